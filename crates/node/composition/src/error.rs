@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use abide_log_server::StoreError as LogServerError;
 use abide_metadata::{JoinError, ServerFailure, StartError};
+use abide_node_member::Exclusion;
 use abide_node_status::ports::BindError;
 use abide_partition_store::OpenError as PartitionStoreError;
 use abide_types::NodeId;
@@ -180,6 +181,17 @@ impl FatalSender {
 
     pub(crate) fn storage_failed(&self, directory: &Path, reason: String) {
         self.send(NodeError::Storage { directory: directory.to_owned(), reason });
+    }
+}
+
+impl From<Exclusion> for NodeError {
+    fn from(exclusion: Exclusion) -> Self {
+        match exclusion {
+            Exclusion::Removed(node) => Self::Removed { node },
+            Exclusion::LaterStart { node, address } => Self::LaterStart { node, address },
+            Exclusion::TooOld(required) => Self::TooOld { required },
+            Exclusion::Recovered(reason) => Self::RestartRequired(reason),
+        }
     }
 }
 

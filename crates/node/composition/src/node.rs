@@ -15,7 +15,6 @@ use abide_types::error_chain;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use crate::background::hand_over;
 use crate::error::{ExitReason, FatalSender, NodeError};
 use crate::reload::{LoadConfig, Reloader};
 use crate::signals::{SignalAction, Signals};
@@ -32,8 +31,6 @@ const LAST_REPLY_TIME: Duration = Duration::from_secs(2);
 /// How long a pod keeps serving after its signal. Kubernetes sends the signal at the same time as it begins to remove
 /// the pod from its Services, so new connections still arrive for a moment.
 const SERVICE_UPDATE_TIME: Duration = Duration::from_secs(5);
-/// The share of `shutdown-timeout` that the hand-over may take.
-const HAND_OVER_SHARE: f64 = 0.5;
 
 /// A node of a cluster.
 pub struct Node;
@@ -159,7 +156,7 @@ fn report_to_others(running: &Running, failure: &NodeError) {
     std::thread::sleep(NOTICE_TIME);
 }
 
-/// Hands the leadership over while everything still works, then stops the parts from the clients inwards.
+/// Stops the member as soon as Kubernetes can do without it, and exports the last spans.
 async fn stop(running: Running, timeout: Duration) {
     let set = StatefulSet::of(&running.state.config);
     if set.is_some() {
@@ -171,29 +168,17 @@ async fn stop(running: Running, timeout: Duration) {
         Box::pin(wait_until_dispensable(&running.state, member, &set)).await;
     }
     let started = Instant::now();
-    hand_over::hand_over(member, started + timeout.mul_f64(HAND_OVER_SHARE)).await;
-    let stopped = async {
+    let stop_clients = async {
         running.clients.cancel();
         running.client_tasks.close();
         running.client_tasks.wait().await;
-        if let Some(processors) = member.processors.get() {
-            processors.stop().await;
-        }
-        running.background.cancel();
-        member.controller.stop().await;
-        if let Some(server) = running.state.server.get() {
-            server.shutdown().await;
-        }
-        member.metadata.close();
-        member.fabric.close();
-        running.node_port.cancel();
-        let exporting = running.exporting.lock().ok().and_then(|mut it| it.take());
-        if let Some(exporting) = exporting {
-            exporting.finish(EXPORT_TIMEOUT).await;
-        }
     };
-    if tokio::time::timeout_at(started + timeout, stopped).await.is_err() {
-        tracing::warn!(?timeout, "stopped before all tasks had finished; committed data is safe");
+    abide_node_member::stop(&running.state, member, &running.background, stop_clients).await;
+    running.node_port.cancel();
+    let exporting = running.exporting.lock().ok().and_then(|mut exporting| exporting.take());
+    if let Some(exporting) = exporting {
+        let left = timeout.saturating_sub(started.elapsed());
+        exporting.finish(EXPORT_TIMEOUT.min(left)).await;
     }
     tracing::info!(took = ?started.elapsed(), "stopped");
 }

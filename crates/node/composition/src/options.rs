@@ -9,7 +9,6 @@ use abide_access::jwt::{Issuer, IssuerOptions, KeySource};
 use abide_access::{AccessControl, ClaimGrants, Grant, TrustedIssuer};
 use abide_admin::AdminOptions;
 use abide_config::{AccessMode, Config, IssuerConfig, KafkaClusterConfig, Sizing};
-use abide_controller::ControllerOptions;
 use abide_encryption::SecretHeaders;
 use abide_ingress_http::{IngressOptions, RateOptions};
 use abide_ingress_kafka::KafkaOptions;
@@ -17,6 +16,7 @@ use abide_invoker::{Identity, IdentityError, InvokerOptions, Proxy, ProxyError};
 use abide_listener::Limits;
 use abide_log::SequencerLimits;
 use abide_log_server::{LogServerOptions, Platform};
+use abide_node_member::Options as MemberOptions;
 use abide_node_status::files;
 use abide_node_status::machine::sizing;
 use abide_node_status::ports::{BoundPort, Port};
@@ -171,11 +171,18 @@ pub(crate) fn snapshots(config: &Config) -> ArchiveOptions {
     }
 }
 
-pub(crate) fn controller(config: &Config) -> ControllerOptions {
-    let nodes_expected = config.metadata_client.addresses.len();
-    let mut options = ControllerOptions::new(config.networking.failure_timeout, nodes_expected);
-    options.move_limits.copies = config.worker.concurrent_copies_limit.get() as usize;
-    options
+/// # Errors
+/// The options of the invoker are invalid.
+pub(crate) fn member(config: &Config, tls: Option<Arc<Tls>>, tracer: &Tracer) -> Result<MemberOptions, NodeError> {
+    Ok(MemberOptions {
+        fabric: fabric(config, tls),
+        invoker: InvokerOptions { tracer: tracer.clone(), ..invoker(config)? },
+        processor: ProcessorOptions { tracer: tracer.clone(), ..processors(config) },
+        schema_defaults: schema_defaults(config),
+        supports: abide_node_member::supports(),
+        log_transport: |fabric| fabric.clone(),
+        attempts: Box::new(|invoker| invoker),
+    })
 }
 
 pub(crate) fn rate(config: &Config) -> RateOptions {

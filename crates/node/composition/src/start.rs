@@ -8,34 +8,34 @@ mod clients;
 mod databases;
 mod duplicate;
 mod join;
-mod member;
 pub(crate) mod running;
 mod tls;
 
 use std::sync::{Arc, Mutex};
 
+use abide_admin_ports::MetricsText;
 use abide_audit::AuditLog;
 use abide_config::Config;
 use abide_ingress_http::RateLimiter;
+use abide_node_member::{Engine, Parts};
 use abide_node_operations::backups;
 use abide_node_operations::kubernetes::{StatefulSet, departed};
 use abide_node_status::exposure;
 use abide_node_status::log_filter::LogFilter;
 use abide_node_status::metrics::{leader_changes, recorder};
 use abide_node_status::ports::{BoundPort, ReservedPort};
-use abide_node_status::problem_log;
-use abide_node_status::state::{Member, NodeState, Phase};
+use abide_node_status::state::{NodeState, Phase};
 use abide_processor::SnapshotRepository;
-use abide_supervisor::{guard, spawn};
+use abide_rpc::Fabric;
+use abide_supervisor::{spawn, supervise};
 use metrics_exporter_prometheus::PrometheusHandle;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use self::clients::ClientServers;
-use self::member::MemberParts;
 use self::running::Running;
-use crate::background::{disk, history, membership, peers, replica_reports};
+use crate::background::{disk, figures};
 use crate::error::{FatalSender, NodeError};
 use crate::listen::listeners::Listeners;
 use crate::listen::metrics_port;
@@ -54,13 +54,13 @@ pub(crate) async fn start(
     abide_supervisor::start_watchdog().map_err(NodeError::Watchdog)?;
     let prometheus = recorder::install(&config)?;
     // Invalid settings should fail the start before other nodes rely on this one.
-    let invoker = options::invoker(&config)?;
     let snapshots = SnapshotRepository::open(options::snapshots(&config))?;
     backups::read_key(&config).map_err(NodeError::Component)?;
     let (tracer, exporting) = options::tracing(&config)?;
     let access = options::access(&config)?;
     let background = CancellationToken::new();
     let tls = tls::load(&config, &background).await?;
+    let options = options::member(&config, tls.clone(), &tracer)?;
     duplicate::refuse(&config, tls.clone()).await?;
     let listeners = Listeners::bind(&config)?;
     let ports = listeners.bound_ports(&config);
@@ -68,7 +68,7 @@ pub(crate) async fn start(
     let audit = AuditLog::open(config.node_dir().join("audit")).map_err(NodeError::Audit)?;
     let state = NodeState::new(config, tls, ports, log_filter, audit, commit);
     let state = Arc::new(state);
-    let databases = databases::open(&state, &fatal).await?;
+    let storage = databases::open(&state, Arc::clone(&snapshots), &fatal).await?;
     let running = Running {
         state: Arc::clone(&state),
         clients: CancellationToken::new(),
@@ -83,14 +83,7 @@ pub(crate) async fn start(
     let metrics = recorder::text(&state, &prometheus);
     let metrics = state.metrics.get_or_init(|| metrics);
     let (fabric_slot, fabric) = watch::channel(None);
-    let port = NodePort {
-        router: Arc::new(routes::router(&state, metrics, &snapshots, &fatal)),
-        open_router: Arc::new(routes::open_router(&state, metrics)),
-        tls: state.tls.clone(),
-        state: Some(Arc::clone(&state)),
-        fabric,
-        stop: running.node_port.clone(),
-    };
+    let port = node_port(&running, metrics, &snapshots, &fatal, fabric);
     spawn("node port", &running.node_port, port.serve(listeners.node));
     if let Some(listener) = listeners.metrics {
         let (metrics, stop) = (Arc::clone(metrics), running.node_port.clone());
@@ -100,14 +93,20 @@ pub(crate) async fn start(
 
     let (metadata, joined) = join::join(&state).await?;
     join::claim_data(&state, &metadata).await?;
-    let recovery = join::watch_recovery(metadata.superseded(), fatal.clone());
-    tokio::spawn(guard("recovery watch", recovery));
-    let parts = MemberParts::new(&running, metadata, joined, Arc::clone(&snapshots));
-    let engine = parts.start(databases, invoker).await;
+    let parts = Parts {
+        state: Arc::clone(&state),
+        metadata,
+        joined,
+        storage,
+        options,
+        on_exclusion: Arc::new(move |exclusion| fatal.send(exclusion.into())),
+        background: running.background.clone(),
+    };
+    let engine = abide_node_member::start(parts).await;
     let member = running.member();
     // All handlers are registered, so other nodes may connect now.
     fabric_slot.send_replace(Some(Arc::clone(&member.fabric)));
-    start_background(&running, member, fatal, prometheus, snapshots);
+    start_background(&running, &engine, prometheus);
     // The ingress computes when delayed calls are due.
     abide_clock::agreement::compared().await;
     let servers = ClientServers { running: &running, member, engine: &engine };
@@ -119,6 +118,24 @@ pub(crate) async fn start(
     Ok(running)
 }
 
+fn node_port(
+    running: &Running,
+    metrics: &MetricsText,
+    snapshots: &Arc<SnapshotRepository>,
+    fatal: &FatalSender,
+    fabric: watch::Receiver<Option<Arc<Fabric>>>,
+) -> NodePort {
+    let state = &running.state;
+    NodePort {
+        router: Arc::new(routes::router(state, metrics, snapshots, fatal)),
+        open_router: Arc::new(routes::open_router(state, metrics)),
+        tls: state.tls.clone(),
+        state: Some(Arc::clone(state)),
+        fabric,
+        stop: running.node_port.clone(),
+    }
+}
+
 /// Warns if other machines can control the cluster without credentials.
 fn warn_if_open(config: &Config, ports: &[BoundPort]) {
     for address in exposure::open_addresses(config, ports) {
@@ -126,29 +143,17 @@ fn warn_if_open(config: &Config, ports: &[BoundPort]) {
     }
 }
 
-/// Starts the tasks that run until [`Running::background`] is cancelled.
-fn start_background(
-    running: &Running,
-    member: &Member,
-    fatal: FatalSender,
-    prometheus: PrometheusHandle,
-    snapshots: Arc<SnapshotRepository>,
-) {
-    let (state, stop) = (&running.state, &running.background);
-    let peers = peers::follow(member.metadata.clone(), Arc::clone(&member.fabric), stop.clone());
-    spawn("peers", stop, peers);
-    let reports = replica_reports::run(Arc::clone(state), stop.clone());
-    spawn("replica reports", stop, reports);
-    let membership = membership::run(Arc::clone(state), fatal, stop.clone());
-    spawn("membership", stop, membership);
+/// Starts the tasks that need a real machine: those for its files, its metrics and Kubernetes.
+fn start_background(running: &Running, engine: &Engine, prometheus: PrometheusHandle) {
+    let state = &running.state;
+    let stop = &running.background;
+    disk::start(running.member(), stop);
+    // With the clients, because the node waits for their tasks before it exits.
+    let clients = &running.clients;
+    let kept = figures::keep(Arc::clone(engine.processors.figures()), state.config.node_dir(), clients.clone());
+    running.client_tasks.spawn(supervise("figures", clients.clone(), kept));
     let upkeep = recorder::run_upkeep(prometheus, stop.clone());
     spawn("metrics", stop, upkeep);
-    let history = history::record(Arc::clone(state), stop.clone());
-    spawn("history", stop, history);
-    let problems = problem_log::run(Arc::clone(state), stop.clone());
-    spawn("problem log", stop, problems);
-    let backups = backups::runner::run(Arc::clone(state), snapshots, stop.clone());
-    spawn("backups", stop, backups);
     if let Some(set) = StatefulSet::of(&state.config) {
         let departed = departed::follow(Arc::clone(state), set, stop.clone());
         spawn("departed pods", stop, departed);

@@ -6,10 +6,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use abide_clock::{now, sleep_until};
 use abide_rpc::proto::cluster::{Problem, Tolerance};
 use abide_types::Role;
 use metrics::gauge;
-use tokio::time::{Instant, MissedTickBehavior, interval_at};
 use tokio_util::sync::CancellationToken;
 
 use crate::cluster;
@@ -28,14 +28,13 @@ pub async fn run(state: Arc<NodeState>, stop: CancellationToken) {
     };
     show_tolerance(None);
     let has_history = state.config.roles.contains(&Role::Admin);
-    let mut checks = interval_at(Instant::now() + FIRST_CHECK_AFTER, CHECK_INTERVAL);
-    checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut check_at = now() + FIRST_CHECK_AFTER;
     let mut logged: Vec<Problem> = Vec::new();
     let mut recorded: Vec<Problem> = Vec::new();
     loop {
         tokio::select! {
             () = stop.cancelled() => return,
-            _ = checks.tick() => {}
+            () = sleep_until(check_at) => check_at = now() + CHECK_INTERVAL,
         }
         let leads = speaks_for_cluster(&state, member);
         if !leads {

@@ -16,7 +16,7 @@ use abide_node_status::state::Member;
 use abide_rpc::proto::metadata::metadata_client::MetadataClient;
 use abide_rpc::proto::metadata::provision_reply::Outcome;
 use abide_rpc::proto::metadata::{ProvisionRequest, ProvisionSpec};
-use abide_types::{NodeId, NodeIncarnation, PartitionId};
+use abide_types::{NodeId, NodeIncarnation, PartitionId, Role};
 use futures::FutureExt as _;
 use tokio::task::JoinHandle;
 
@@ -26,7 +26,8 @@ use super::disk::{MetadataCopy, MetadataDisk};
 use super::grpc::Grpc;
 use super::hosts::{HostId, Hosts};
 use super::links::Links;
-use super::node::{DataPlane, Directory, Program, are_equal, differences};
+use super::node::{ALL_ROLES, DataPlane, Directory, Program, are_equal, differences};
+use super::stand_in::StandIn;
 use super::streams::Streams;
 use super::takeover::has_taken_over;
 use super::traffic::Traffic;
@@ -101,7 +102,7 @@ impl ControlPlane {
             addresses: addresses.clone(),
             listed: nodes,
             location: String::new(),
-            is_only_metadata_server: false,
+            roles: ALL_ROLES,
             partitions,
             disk: MetadataDisk::new(seed, host),
             links: links.clone(),
@@ -112,7 +113,7 @@ impl ControlPlane {
             directory: Arc::default(),
             is_idle: false,
             auto_provision: true,
-            data_plane: data_plane(host, &links, &streams, &checks),
+            data_plane: data_plane(host, &links, &streams, &checks).unwrap_or_else(|| Arc::new(StandIn)),
         };
         Self {
             random: Random::new(seed, "scenario"),
@@ -164,10 +165,9 @@ impl ControlPlane {
         location.clone_into(&mut self.nodes[host].location);
     }
 
-    /// Takes the roles of a worker and a log server from a node or returns them, from its next start on. Returns
-    /// whether that is a change.
-    pub fn set_only_metadata_server(&mut self, host: HostId, is_only: bool) -> bool {
-        std::mem::replace(&mut self.nodes[host].is_only_metadata_server, is_only) != is_only
+    /// Sets the roles of a node, from its next start on. Returns whether that is a change.
+    pub fn set_roles(&mut self, host: HostId, roles: &'static [Role]) -> bool {
+        std::mem::replace(&mut self.nodes[host].roles, roles) != roles
     }
 
     /// The messages between nodes since the run began.
@@ -235,15 +235,11 @@ impl ControlPlane {
 
     fn end(&mut self, host: HostId) {
         self.nodes[host].streams.close_all(host);
-        if let Some(data_plane) = &self.nodes[host].data_plane {
-            data_plane.close_connections();
-        }
+        self.nodes[host].data_plane.close_connections();
         self.nodes[host].grpc.close(host);
         self.hosts.kill(host);
         *self.nodes[host].running.lock() = None;
-        if let Some(data_plane) = &self.nodes[host].data_plane {
-            data_plane.on_killed();
-        }
+        self.nodes[host].data_plane.on_killed();
     }
 
     /// Starts a program outside of the cluster.

@@ -13,6 +13,7 @@ pub mod hosts;
 pub mod links;
 pub mod node;
 pub mod scenario;
+mod stand_in;
 mod state;
 pub mod streams;
 mod takeover;

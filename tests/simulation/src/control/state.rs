@@ -2,6 +2,7 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
+use std::time::Duration;
 
 use abide_config::{ByteCount, Config};
 use abide_metadata::Connector;
@@ -9,16 +10,12 @@ use abide_node_status::files;
 use abide_node_status::log_filter::LogFilter;
 use abide_node_status::ports::{BoundPort, Port};
 use abide_node_status::state::NodeState;
-use abide_types::Role;
 use tracing::subscriber::{NoSubscriber, with_default};
 
 /// The configuration that all simulated nodes share.
 pub(super) fn config() -> Config {
-    let mut config = Config {
-        cluster_name: "simulation".to_owned(),
-        roles: vec![Role::MetadataServer, Role::LogServer, Role::Worker],
-        ..Config::default()
-    };
+    let mut config =
+        Config { cluster_name: "simulation".to_owned(), shutdown_timeout: Duration::from_secs(4), ..Config::default() };
     config.log_server.min_free_space = ByteCount(crate::disk::FREE_BYTES_MIN);
     config
 }

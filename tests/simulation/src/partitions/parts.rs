@@ -117,13 +117,14 @@ impl Parts {
         Self { surroundings, engines, clients, ledger, replicas, durability }
     }
 
-    /// Stores the rules, and waits until all nodes know them and the version of the state machine.
+    /// Stores the schema and the rules, and waits until all nodes know them and the version of the state machine.
     fn prepare(&self, cluster: &mut ControlPlane) -> Result<(), Violation> {
         cluster.settle(RECOVERY_MAX)?;
         let rules = catalogue::rules(self.settings()).to_json();
+        let schema = self.surroundings.schema.to_json();
         cluster.operate(0, |metadata| async move {
             loop {
-                let txn = Txn::new().put(keys::LIMITS, rules.clone());
+                let txn = Txn::new().put(keys::LIMITS, rules.clone()).put(keys::SCHEMA, schema.clone());
                 if metadata.commit(txn).await.is_ok() {
                     return;
                 }

@@ -120,7 +120,8 @@ fn start_runner(cluster: &ControlPlane, parts: &Parts, number: usize, slots: Opt
         load: Some(Arc::clone(&started.load)),
     };
     cluster.begin(program.serve(streams.listen(cluster.outside(), address.clone())));
-    let (key, dialer) = (connect_key(ZONES.len()), streams.dialer(cluster.outside()));
+    let key = connect_key(&cluster.checks().newest_view(), ZONES.len());
+    let dialer = streams.dialer(cluster.outside());
     let (addresses, holder, checks) = (key.addresses.clone(), Arc::clone(&started.holder), cluster.checks().clone());
     let runner = Runner::new(RunnerOptions {
         key,

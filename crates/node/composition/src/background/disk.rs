@@ -1,15 +1,12 @@
-//! Looks after the disk of a node: repairs damaged records and files, and frees the space of deleted rows.
+//! Looks after the disk of a node: repairs damaged files, and frees the space of deleted rows.
 
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use abide_log::LogChain;
-use abide_log_server::{LogServer, Scrubber};
-use abide_metadata::keys;
+use abide_log_server::LogServer;
 use abide_node_status::state::Member;
 use abide_partition_store::PartitionStores;
-use futures::FutureExt as _;
 use tokio_util::sync::CancellationToken;
 
 use crate::storage::spare_copies;
@@ -30,7 +27,7 @@ pub(crate) fn keep_spare_copies(node_dir: PathBuf, stop: &CancellationToken) {
     }
 }
 
-/// Starts the tasks that the roles of the node need.
+/// Starts the thread that frees the space of deleted rows, if the node has partition stores.
 pub(crate) fn start(member: &Member, stop: &CancellationToken) {
     if let Some(stores) = member.stores.clone() {
         let (server, stop) = (member.log_server.as_ref().map(Arc::downgrade), stop.clone());
@@ -40,15 +37,6 @@ pub(crate) fn start(member: &Member, stop: &CancellationToken) {
             tracing::error!(%error, "cannot start the thread that frees disk space; run `abidectl storage compact` instead");
         }
     }
-    let Some(server) = &member.log_server else {
-        return;
-    };
-    let metadata = member.metadata.clone();
-    // The status reports a chain that does not parse.
-    let chain_of = move |log| LogChain::from_json(&metadata.view().raw(&keys::log(log))?.value).ok();
-    let scrubber = Scrubber::new(Arc::clone(server), Arc::clone(&member.log), Box::new(chain_of));
-    let scrub = stop.clone().run_until_cancelled_owned(scrubber.run());
-    abide_supervisor::spawn("log scrubber", stop, scrub.map(drop));
 }
 
 /// Compacts the partition stores while the disk is full, and otherwise where much was deleted. The log server frees

@@ -1,16 +1,6 @@
-//! Tasks that run as long as the node: they follow the metadata and report to other nodes.
-//!
-//! [`hand_over`] runs once, when the node stops.
+//! Tasks that run as long as the node, and look after its files and its clients' access.
 
 pub(crate) mod access;
 pub(crate) mod disk;
 pub(crate) mod figures;
-pub(crate) mod hand_over;
-pub(crate) mod header_key;
-pub(crate) mod history;
-pub(crate) mod instances;
-pub(crate) mod membership;
-pub(crate) mod peers;
-pub(crate) mod replica_reports;
-pub(crate) mod runners;
-pub(crate) mod schema_watch;
+pub(crate) mod other_clusters;

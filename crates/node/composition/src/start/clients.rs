@@ -9,6 +9,7 @@ use abide_encryption::SecretHeaders;
 use abide_ingress_http::{Ingress, IngressOptions};
 use abide_ingress_kafka::KafkaIngress;
 use abide_listener::ByteBudget;
+use abide_node_member::Engine;
 use abide_node_operations::services::admin_operator::AdminOperator;
 use abide_node_status::observer::AdminObserver;
 use abide_node_status::ports::Port;
@@ -17,9 +18,8 @@ use abide_query::{QueryEngine, Sources};
 use abide_types::Role;
 use tokio::net::TcpListener;
 
-use super::member::Engine;
 use super::running::Running;
-use crate::background::{access, membership};
+use crate::background::{access, other_clusters};
 use crate::listen::dial_in_port::DialInPort;
 use crate::listen::listeners::ClientListeners;
 use crate::options;
@@ -106,7 +106,7 @@ impl ClientServers<'_> {
         };
         if let Some(server) = self.running.state.server.get().cloned() {
             let (flag, stop) = (Arc::clone(&options.is_in_second_cluster), self.running.clients.clone());
-            self.spawn("second cluster", membership::watch_other_clusters(server, flag, stop));
+            self.spawn("second cluster", other_clusters::watch(server, flag, stop));
         }
         let router = self.engine.processors.router();
         let ingress = Arc::new(Ingress::new(options, router, self.engine.schema.clone(), observer, limits.budget));

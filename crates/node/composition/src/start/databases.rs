@@ -5,27 +5,24 @@ use std::sync::Arc;
 
 use abide_log_server::{LogServer, LogServerOptions, StoreError};
 use abide_metadata::{MetadataServer, ServerFailure};
+use abide_node_member::Storage;
 use abide_node_status::joining;
 use abide_node_status::machine::sizing;
 use abide_node_status::state::NodeState;
 use abide_partition_store::PartitionStores;
+use abide_processor::SnapshotRepository;
 use abide_types::{Role, error_chain};
 
 use crate::error::{FatalSender, NodeError};
 use crate::options;
 use crate::storage::{compaction_thread, data_dir, outdated, partition_stores, spare_copies};
 
-/// The open databases. Each is `None` without its role.
-pub(super) struct Databases {
-    pub(super) metadata_server: Option<MetadataServer>,
-    pub(super) log_server: Option<Arc<LogServer>>,
-    pub(super) partition_stores: Option<Arc<PartitionStores>>,
-    /// Stops the node when the partition stores fail.
-    pub(super) partition_stores_failed: abide_processor::Fatal,
-}
-
 /// Opens the databases. From then on, a failed database stops the node.
-pub(super) async fn open(state: &Arc<NodeState>, fatal: &FatalSender) -> Result<Databases, NodeError> {
+pub(super) async fn open(
+    state: &Arc<NodeState>,
+    snapshots: Arc<SnapshotRepository>,
+    fatal: &FatalSender,
+) -> Result<Storage, NodeError> {
     let former = outdated::move_aside(&state.config.node_dir()).map_err(NodeError::MoveAside)?;
     let node_dir = state.config.node_dir();
     blocking(move || {
@@ -34,17 +31,17 @@ pub(super) async fn open(state: &Arc<NodeState>, fatal: &FatalSender) -> Result<
     })
     .await?;
     compaction_thread::start(sizing(&state.config).compaction_threads());
-    let (metadata_server, log_server, partition_stores) = tokio::try_join!(
+    let ((), log_server, stores) = tokio::try_join!(
         open_metadata_server(state, fatal, former),
         open_log_server(state, fatal),
         open_partition_stores(state)
     )?;
     let (fatal, path) = (fatal.clone(), partition_stores_dir(state));
-    Ok(Databases {
-        metadata_server,
+    Ok(Storage {
         log_server,
-        partition_stores,
-        partition_stores_failed: Arc::new(move |reason| fatal.storage_failed(&path, reason)),
+        stores,
+        snapshots,
+        on_failed_stores: Arc::new(move |reason| fatal.storage_failed(&path, reason)),
     })
 }
 
@@ -52,9 +49,9 @@ async fn open_metadata_server(
     state: &NodeState,
     fatal: &FatalSender,
     former_directory: Option<u64>,
-) -> Result<Option<MetadataServer>, NodeError> {
+) -> Result<(), NodeError> {
     if !has_role(state, Role::MetadataServer) {
-        return Ok(None);
+        return Ok(());
     }
     let path = state.config.node_dir().join("metadata");
     let description = joining::description(state);
@@ -68,7 +65,8 @@ async fn open_metadata_server(
     }
     let watch = watch_metadata_server(server.clone(), fatal.clone(), path);
     tokio::spawn(abide_supervisor::guard("metadata server watch", watch));
-    Ok(Some(state.server.get_or_init(|| server).clone()))
+    state.server.get_or_init(|| server);
+    Ok(())
 }
 
 async fn open_log_server(state: &NodeState, fatal: &FatalSender) -> Result<Option<Arc<LogServer>>, NodeError> {

@@ -1,25 +1,20 @@
 //! Joins the cluster, or creates it if the configuration says so.
 
 use std::future::pending;
-use std::pin::Pin;
 use std::time::Duration;
 
 use abide_metadata::{JoinError, Joined, Metadata};
 use abide_node_operations::kubernetes::{StatefulSet, replacing};
-use abide_node_status::joining;
 use abide_node_status::state::NodeState;
 use futures::FutureExt as _;
-use tokio::sync::watch;
 
-use crate::error::{FatalSender, NodeError};
+use crate::error::NodeError;
 use crate::storage::{data_dir, outdated};
 
 /// A join that takes longer than this is logged with its reason.
 const LOG_WAIT_AFTER: Duration = Duration::from_secs(2);
 /// The pause between two attempts to replace a former self.
 const REPLACE_AFTER: Duration = Duration::from_secs(3);
-
-type Joining<'a> = Pin<Box<dyn Future<Output = Result<(Metadata, Joined), JoinError>> + Send + 'a>>;
 
 /// Registers this start of the node with the cluster. A pod with a new volume waits until it has replaced its former
 /// self.
@@ -53,14 +48,6 @@ pub(super) async fn join(state: &NodeState) -> Result<(Metadata, Joined), NodeEr
 /// Waits up to `initialization-timeout` for a cluster.
 async fn register(state: &NodeState) -> Result<(Metadata, Joined), NodeError> {
     let config = &state.config;
-    // Boxed, because the futures below nest too deeply for the compiler.
-    let joining: Joining<'_> = match state.server.get() {
-        Some(server) => Box::pin(server.join()),
-        None => {
-            let description = joining::description(state);
-            Box::pin(Metadata::join(joining::metadata_options(state), description))
-        }
-    };
     let log_wait = async {
         tokio::time::sleep(LOG_WAIT_AFTER).await;
         tracing::info!(
@@ -72,7 +59,7 @@ async fn register(state: &NodeState) -> Result<(Metadata, Joined), NodeError> {
     };
     let timeout = config.initialization_timeout;
     tokio::select! {
-        joined = joining => Ok(joined?),
+        joined = abide_node_member::join(state) => Ok(joined?),
         () = log_wait => unreachable!("this future never ends"),
         () = tokio::time::sleep(timeout) => Err(timed_out(state)),
     }
@@ -106,12 +93,4 @@ pub(super) async fn claim_data(state: &NodeState, metadata: &Metadata) -> Result
         data_dir::claim(&state.config.node_dir(), cluster.fingerprint, former)?;
     }
     Ok(())
-}
-
-/// Restarts the node when its cluster was recovered without it, so that it joins the recovered cluster.
-pub(super) async fn watch_recovery(mut superseded: watch::Receiver<Option<String>>, fatal: FatalSender) {
-    let found = superseded.wait_for(Option::is_some).await;
-    if let Ok(Some(reason)) = found.as_deref() {
-        fatal.send(NodeError::RestartRequired(reason.clone()));
-    }
 }

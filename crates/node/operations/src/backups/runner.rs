@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use abide_clock::{Instant, sleep, timeout, timeout_at};
 use abide_metadata::{Metadata, Txn};
 use abide_node_status::backup_schedule::{Claim, Outcome, Schedule, Settings};
 use abide_node_status::state::NodeState;
@@ -15,7 +16,6 @@ use abide_snapshots::{Backups, ClusterId, Destination, History, RepositoryError,
 use abide_types::{Timestamp, error_chain};
 use futures::FutureExt as _;
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use super::read_key;
@@ -50,7 +50,7 @@ fn now() -> Timestamp {
 
 impl Runner<'_> {
     async fn follow(&self) {
-        let mut seen = (None, Instant::now());
+        let mut seen = (None, abide_clock::now());
         loop {
             sleep(CHECK_INTERVAL).await;
             let view = self.metadata.view();
@@ -59,15 +59,15 @@ impl Runner<'_> {
             }
             let mut schedule = Schedule::of(&view).unwrap_or_default();
             if seen.0 != schedule.claim {
-                seen = (schedule.claim.clone(), Instant::now());
+                seen = (schedule.claim.clone(), abide_clock::now());
             }
             let leads = self.state.server.get().is_some_and(|server| server.is_leader());
-            let is_free = schedule.claim.is_none() || ABANDONED_AFTER <= seen.1.elapsed();
+            let is_free = schedule.claim.is_none() || seen.1 + ABANDONED_AFTER <= abide_clock::now();
             let is_next = leads && is_free && schedule.is_due(now());
             let Some(settings) = schedule.settings.clone().filter(|_| is_next) else {
                 continue;
             };
-            let (id, begun) = (new_id(), (Instant::now(), now()));
+            let (id, begun) = (new_id(), (abide_clock::now(), now()));
             let abandoned = schedule.begin(&id, &settings.url);
             let claimed = commit::commit(self.metadata, Txn::new().replace(&schedule));
             if !claimed.await.is_ok_and(|is_claimed| is_claimed) {
@@ -89,12 +89,12 @@ impl Runner<'_> {
         loop {
             let renewal = async {
                 sleep(RENEW_INTERVAL).await;
-                let begun = Instant::now();
+                let begun = abide_clock::now();
                 self.change_claimed(id, renew).await.then_some(begun)
             };
             match timeout_at(renewed_at + LEASE, renewal).await {
                 Ok(Some(at)) => renewed_at = at,
-                Ok(None) if Instant::now() < renewed_at + LEASE => {}
+                Ok(None) if abide_clock::now() < renewed_at + LEASE => {}
                 _ => return,
             }
         }

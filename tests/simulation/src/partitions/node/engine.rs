@@ -137,9 +137,12 @@ impl Engine {
         self.0.statuses()
     }
 
-    /// Whether the last report of the node says that its replica has caught up.
+    /// Whether the node finds that its replica has caught up.
     pub(crate) fn has_caught_up(&self, partition: PartitionId) -> bool {
-        self.0.running.lock().report.caught_up.contains(&partition)
+        self.partitions().is_some_and(|partitions| {
+            let status = partitions.statuses().remove(&partition);
+            status.is_some_and(|status| partitions.has_caught_up(partition, &status))
+        })
     }
 
     /// The last record whose effects are on the disk, whatever the node reports.

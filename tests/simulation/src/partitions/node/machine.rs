@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use abide_controller::ReplicaReport;
 use abide_log_server::LogServer;
 use abide_metadata::{Metadata, View, keys};
 use abide_partition_store::{Exported, PartitionStores, Simulation};
@@ -75,8 +74,6 @@ pub(super) struct Running {
     pub(super) metadata: Option<Metadata>,
     pub(super) log_server: Option<Arc<LogServer>>,
     pub(super) partitions: Option<Arc<PartitionManager>>,
-    /// What the process has last told the controllers.
-    pub(super) report: ReplicaReport,
     /// Asks the process to hand its partitions over and to end.
     pub(super) stop: Arc<Notify>,
     /// Whether it was asked.
@@ -126,9 +123,7 @@ impl Machine {
         }
         let stores = kept.take().unwrap_or_else(|| {
             let opened = PartitionStores::open(self.directory().join("partitions"), options);
-            let opened = opened.expect("the former process has closed the stores");
-            opened.allow_blobs();
-            opened
+            opened.expect("the former process has closed the stores")
         });
         if options.simulation == Some(Simulation::Spills) {
             *kept = Some(Arc::clone(&stores));

@@ -1,29 +1,24 @@
-//! Composes one process of a node that has joined the cluster, as `abide-node` does. Start at [`Composition::run`].
+//! Runs the member of a server, from `abide-node-member`, on simulated disks and links. Start at [`Composition::run`].
 
-use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use abide_clock::{sleep, timeout};
-use abide_invoker::{Instance, InstanceSource, Invoker, InvokerOptions};
-use abide_log_server::{LogServer, LogService};
-use abide_metadata::{MetadataServer, keys};
-use abide_node_status::state::{Member, Phase};
-use abide_partition_client::instance_directory::InstanceDirectory;
-use abide_partition_store::PartitionStores;
-use abide_processor::{Dependencies, PartitionManager};
-use abide_rpc::Service;
-use abide_schema::Schema;
-use abide_types::error_chain;
-use futures::StreamExt as _;
+use abide_clock::sleep;
+use abide_invoker::{Invoker, InvokerOptions};
+use abide_log_server::{LogServer, StoreError};
+use abide_metadata::Supports;
+use abide_node_member::{Options, Parts, Storage};
+use abide_node_status::state::Phase;
+use abide_probe::flaw::{self, Flaw};
+use abide_types::{Feature, Role, error_chain};
+use futures::FutureExt as _;
 use futures::future::OptionFuture;
-use futures::stream::{self, BoxStream};
-use tokio::sync::{Notify, watch};
+use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
 
 use super::machine::Machine;
-use super::reports;
-use super::tunnels::Tunnels;
+use super::tunnels;
 use crate::control::node::JoinedProcess;
 use crate::control::transport::WeakTransport;
 use crate::disk::OnCrash;
@@ -32,8 +27,8 @@ use crate::process::Process;
 
 /// Pause before a node that cannot open its log starts again.
 const RESTART_AFTER: Duration = Duration::from_millis(100);
-/// How long a node that stops waits for its partitions.
-const STOP_TIMEOUT: Duration = Duration::from_secs(2);
+/// A node with an earlier version of the state machine announces no features.
+const FEATURES_SINCE: u32 = 9;
 
 /// A node that has joined the cluster.
 pub(super) struct Composition {
@@ -44,196 +39,136 @@ pub(super) struct Composition {
 impl Composition {
     /// Returns why the node must restart.
     pub(super) async fn run(self) -> String {
-        if self.node.program.is_only_metadata_server {
-            self.serve_metadata().await;
-            return "it was stopped".to_owned();
-        }
-        let machine = &self.machine;
         let process = Process::new(self.node.joined.node);
-        machine.running.lock().process = Some(process.clone());
+        self.machine.running.lock().process = Some(process.clone());
         let failed = Arc::new(Notify::new());
         let fail: OnCrash = {
-            let (process, failed) = (process.clone(), failed.clone());
+            let process = process.clone();
+            let failed = failed.clone();
             Arc::new(move || {
                 process.kill();
                 failed.notify_one();
             })
         };
-        let mut options = platform::options(&machine.disk, &process, &machine.random, fail.clone());
+        let storage = match self.open_storage(&process, fail.clone()).await.map_err(|error| error_chain(&error)) {
+            Ok(storage) => storage,
+            Err(reason) => {
+                sleep(RESTART_AFTER).await;
+                return reason;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = failed.notified() => "it has failed".to_owned(),
+            () = self.serve(storage, fail) => "it was stopped".to_owned(),
+        }
+    }
+
+    async fn open_storage(&self, process: &Process, fail: OnCrash) -> Result<Storage, StoreError> {
+        let roles = &self.node.state.config.roles;
+        let mut log_server = None;
+        if roles.contains(&Role::LogServer) {
+            log_server = Some(self.start_log_server(process, fail.clone()).await?);
+        }
+        self.machine.running.lock().log_server.clone_from(&log_server);
+        Ok(Storage {
+            log_server,
+            stores: roles.contains(&Role::Worker).then(|| self.machine.open_stores()),
+            on_failed_stores: Arc::new(move |reason| {
+                tracing::warn!(reason, "fatal error of a partition store");
+                fail();
+            }),
+            snapshots: Arc::clone(&self.node.snapshots),
+        })
+    }
+
+    async fn start_log_server(&self, process: &Process, fail: OnCrash) -> Result<Arc<LogServer>, StoreError> {
+        let machine = &self.machine;
+        let mut options = platform::options(&machine.disk, process, &machine.random, fail);
         if machine.surroundings.settings.is_timed {
             // Each new file costs syncs, which are rare in a server.
             options.wal_file_bytes = 4 << 20;
         }
         let weak = Arc::downgrade(machine);
         options.free_space = Arc::new(move |_| Ok(weak.upgrade().map_or(0, |machine| machine.free_bytes())));
-        let started = LogServer::start(Path::new("/log"), options).await;
-        let log_server = match started.map_err(|error| error_chain(&error)) {
-            Ok(server) => server,
-            Err(reason) => {
-                sleep(RESTART_AFTER).await;
-                return reason;
-            }
-        };
-        machine.running.lock().log_server = Some(log_server.clone());
-        tokio::select! {
-            biased;
-            () = failed.notified() => "the storage failed".to_owned(),
-            () = self.serve(log_server, fail) => "it was stopped".to_owned(),
-        }
+        LogServer::start(Path::new("/log"), options).await
     }
 
-    /// Returns when the process has to end.
-    async fn serve(&self, log_server: Arc<LogServer>, fail: OnCrash) {
-        let (host, surroundings) = (self.machine.host, &self.machine.surroundings);
-        let (program, state) = (&self.node.program, &self.node.state);
-        let stores = self.machine.open_stores();
-        let member = self.node.start_member(Some((&log_server, &stores)));
-        self.serve_log(member, &log_server);
-        let schema = watch::Sender::new(surroundings.schema_in(&member.metadata.view()));
-        let tunnels = surroundings.settings.has_runners.then(|| Tunnels::new(host, member, surroundings));
-        let partitions = self.start_partitions(member, stores, schema.subscribe(), tunnels.as_ref(), fail);
-        member.processors.get_or_init(|| partitions.clone());
-        self.machine.running.lock().partitions = Some(partitions.clone());
-        state.enter(Phase::Alive);
-        let version = *self.machine.version.lock();
-        let stop = Arc::clone(&self.machine.running.lock().stop);
-        let stopped = async {
-            stop.notified().await;
-            state.enter(Phase::Stopping);
-            reports::leave(member).await;
-            OptionFuture::from(tunnels.as_ref().map(Tunnels::drain)).await;
-            // The process ends in any case.
-            let _ = timeout(STOP_TIMEOUT, partitions.stop()).await;
+    /// Returns when the process has stopped gracefully.
+    async fn serve(&self, storage: Storage, fail: OnCrash) {
+        let host = self.machine.host;
+        let surroundings = &self.machine.surroundings;
+        let state = &self.node.state;
+        let background = CancellationToken::new();
+        let parts = Parts {
+            state: Arc::clone(state),
+            metadata: self.node.metadata.clone(),
+            joined: self.node.joined,
+            storage,
+            options: self.options(),
+            on_exclusion: Arc::new(move |exclusion| {
+                tracing::warn!(?exclusion, "the node cannot stay in its cluster");
+                fail();
+            }),
+            background: background.clone(),
         };
-        let work = async {
-            tokio::join!(
-                biased;
-                program.accept(&member.fabric),
-                self.follow_releases(&schema, &partitions),
-                reports::support(member, version),
-                reports::replicas(state, member, &self.machine),
-                surroundings.ingress.serve(host, partitions.router()),
-                OptionFuture::from(tunnels.as_ref().map(|it| it.serve(host, member, surroundings))),
-            )
+        let engine = abide_node_member::start(parts).boxed().await;
+        let member = state.member.get().expect("the member has started");
+        self.machine.running.lock().partitions = Some(Arc::clone(&engine.processors));
+        state.enter(Phase::Alive);
+
+        let router = engine.invoker.runners().filter(|_| surroundings.settings.has_runners);
+        let holder = router.map(|router| router.holder());
+        let ports = futures::future::join3(
+            self.node.program.accept(member),
+            surroundings.ingress.serve(host, engine.processors.router()),
+            OptionFuture::from(holder.map(|holder| tunnels::serve(holder, host, surroundings))),
+        );
+        let signal = Arc::clone(&self.machine.running.lock().stop);
+        let stopped = async {
+            signal.notified().await;
+            state.enter(Phase::Stopping);
+            let stop_clients = async {
+                if let Some(holder) = holder {
+                    tunnels::drain(holder).await;
+                }
+            };
+            abide_node_member::stop(state, member, &background, stop_clients).boxed().await;
         };
         tokio::select! {
             biased;
-            () = program.connect(member) => {}
-            _ = work => {}
+            _ = ports => {}
             () = stopped => {}
         }
     }
 
-    /// Like [`Self::serve`], for a node without logs and partitions.
-    async fn serve_metadata(&self) {
-        let (program, state, member) = (&self.node.program, &self.node.state, self.node.start_member(None));
-        state.enter(Phase::Alive);
-        let (support, replicas) =
-            (reports::support(member, *self.machine.version.lock()), reports::replicas(state, member, &self.machine));
-        tokio::select! {
-            biased;
-            () = program.connect(member) => {}
-            _ = futures::future::join3(program.accept(&member.fabric), support, replicas) => {}
-        }
-    }
-
-    /// Connects the log server to the other nodes.
-    fn serve_log(&self, member: &Member, server: &Arc<LogServer>) {
-        let transport = WeakTransport::of(&member.fabric);
-        let service = LogService::new(member.log.clone(), Some(server.clone()), transport);
-        let views = member.metadata.watch();
-        service.check_epochs(Arc::new(move |partition| {
-            let view = views.borrow();
-            let entry = view.partition_table.partitions.get(&partition);
-            entry.map_or_else(Default::default, |entry| entry.epoch)
-        }));
-        member.fabric.register(Service::Log, service);
-        platform::use_formats(server, &self.machine.random);
-    }
-
-    fn start_partitions(
-        &self,
-        member: &Member,
-        stores: Arc<PartitionStores>,
-        schema: watch::Receiver<Arc<Schema>>,
-        tunnels: Option<&Tunnels>,
-        fail: OnCrash,
-    ) -> Arc<PartitionManager> {
+    fn options(&self) -> Options {
         let surroundings = &self.machine.surroundings;
-        let (settings, log_server) = (&surroundings.settings, member.log_server.clone());
-        let options = InvokerOptions {
-            dialer: Some(surroundings.streams.dialer(self.machine.host)),
-            runners: tunnels.map(|it| Arc::clone(&it.0)),
-            ..settings.invoker.clone()
-        };
-        let invoker = Invoker::new(options, schema.clone());
-        let dependencies = Dependencies {
-            node: member.incarnation(),
-            partitions: settings.partitions,
-            fabric: member.fabric.clone(),
-            metadata: member.metadata.clone(),
-            log: member.log.clone(),
-            schema,
-            options: settings.processor.clone(),
-            archive: Arc::clone(&self.node.snapshots),
-            disk_full: Arc::new(move || log_server.as_ref().is_some_and(|it| !it.has_room_to_apply())),
-            fatal: Arc::new(move |reason| {
-                tracing::warn!(reason, "fatal error of a partition store");
-                fail();
-            }),
-        };
-        let attempts = surroundings.attempts.watch(invoker.clone(), settings.effects_lag);
-        let partitions = PartitionManager::start(dependencies, Some((stores, attempts)));
-        let directory = InstanceDirectory::new(partitions.router());
-        invoker.follow_instances(Arc::new(Instances(directory)));
-        partitions
-    }
-
-    /// Publishes the stored schema, and looks after its ramps.
-    async fn follow_releases(&self, schema: &watch::Sender<Arc<Schema>>, partitions: &PartitionManager) {
-        let publish = async {
-            let (mut views, mut known) = (self.node.metadata.watch(), None);
-            loop {
-                let view = Arc::clone(&views.borrow_and_update());
-                let version = view.raw(keys::SCHEMA).map(|stored| stored.version);
-                if std::mem::replace(&mut known, version) != version {
-                    schema.send_replace(self.machine.surroundings.schema_in(&view));
-                }
-                if views.changed().await.is_err() {
-                    return;
-                }
-            }
-        };
-        let parts = abide_ramps::Parts {
-            metadata: self.node.metadata.clone(),
-            client: partitions.router(),
-            figures: Arc::clone(partitions.figures()),
-            // The simulated endpoint has no discovery.
-            contact: Box::new(|_| Box::pin(async { Ok(()) })),
-        };
-        let leads = || self.node.state.server.get().is_some_and(MetadataServer::is_leader);
-        let ramps = abide_ramps::follow(parts, schema.subscribe(), leads);
-        tokio::join!(biased; publish, ramps);
+        let settings = &surroundings.settings;
+        let dialer = surroundings.streams.dialer(self.machine.host);
+        let attempts = surroundings.attempts.clone();
+        let lag = settings.effects_lag;
+        Options {
+            fabric: self.node.program.fabric_options(),
+            invoker: InvokerOptions { dialer: Some(dialer), ..settings.invoker.clone() },
+            processor: settings.processor.clone(),
+            schema_defaults: surroundings.schema.defaults().clone(),
+            supports: supports(*self.machine.version.lock()),
+            log_transport: WeakTransport::of,
+            attempts: Box::new(move |invoker| attempts.watch(Invoker::clone(&invoker), lag)),
+        }
     }
 }
 
-/// Tells the invoker which instances are registered.
-struct Instances(InstanceDirectory);
-
-impl InstanceSource for Instances {
-    fn follow(&self, service: &str) -> BoxStream<'static, Vec<Instance>> {
-        let lists = stream::unfold(self.0.subscribe(service), async |mut subscription| {
-            subscription.next().await;
-            let list = subscription.list();
-            let instances = list.instances.iter().filter_map(|instance| {
-                Some(Instance {
-                    id: instance.id.clone(),
-                    address: SocketAddr::new(instance.ip.parse().ok()?, instance.port as u16),
-                    distance: 0,
-                })
-            });
-            Some((instances.collect(), subscription))
-        });
-        lists.boxed()
+/// What a node with this version of the state machine announces.
+fn supports(version: u32) -> Supports {
+    let mut supports = Supports { state_machine: version, ..abide_node_member::supports() };
+    if version < FEATURES_SINCE {
+        supports.features.clear();
     }
+    // Both defects were possible before a cluster had learners.
+    if [Flaw::IncompleteCopyVotes, Flaw::WaitIgnoresCopies].into_iter().any(flaw::is_planted) {
+        supports.features.retain(|name| Feature::Learners.name() != Some(name));
+    }
+    supports
 }

@@ -7,5 +7,4 @@ pub(super) mod engine;
 pub(super) mod ingress;
 mod machine;
 mod member;
-mod reports;
 pub(super) mod tunnels;

@@ -16,6 +16,7 @@ use tokio::task::JoinHandle;
 
 use crate::control::cluster::ControlPlane;
 use crate::control::hosts::HostId;
+use crate::control::node::ALL_ROLES;
 use crate::control::node::node_name;
 use crate::control::scenario::RECOVERY_MAX;
 use crate::coverage;
@@ -185,7 +186,7 @@ impl<'a> Operator<'a> {
     /// replicas may lag.
     pub(super) fn repair(&mut self) -> Result<(), Violation> {
         for host in 0..self.cluster.count() {
-            if self.cluster.set_only_metadata_server(host, false) {
+            if self.cluster.set_roles(host, ALL_ROLES) {
                 self.cluster.kill(host);
             }
         }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use abide_rpc::proto::operations::change_node::Change;
+use abide_types::Role;
 
 use super::advice::follow_advice;
 use super::commands::{any_command, command, return_to_defaults, undo_node_changes};
@@ -37,7 +38,7 @@ pub(super) fn relocate(operator: &mut Operator<'_>) -> Result<(), Violation> {
 pub(super) fn drop_roles(operator: &mut Operator<'_>) -> Result<(), Violation> {
     if let Some(host) = operator.entry() {
         operator.begin_failure(&[host]);
-        operator.cluster.set_only_metadata_server(host, true);
+        operator.cluster.set_roles(host, &[Role::MetadataServer]);
         operator.cluster.start(host);
     }
     operator.cluster.run_for(NOTICED_AFTER)

@@ -3,39 +3,58 @@
 //! The entry lists the features that this version supports. The node stops when the entry is removed or belongs to
 //! a later start, or when the cluster requires a feature that it lacks. Start at [`run`].
 
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use abide_metadata::{MetadataServer, NodeState as MembershipState, Nodes, Supports, View};
+use abide_clock::sleep;
+use abide_metadata::{NodeState as MembershipState, Nodes, Supports, View};
 use abide_node_operations::commit;
 use abide_node_status::state::{Member, NodeState};
 use abide_processor::STATE_MACHINE_VERSION;
-use abide_types::{Feature, NodeIncarnation};
-use tokio::time::sleep;
+use abide_types::{Feature, NodeId, NodeIncarnation};
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
-
-use crate::error::{FatalSender, NodeError};
 
 /// Pause after a failed attempt to write the entry.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
-/// Metadata servers ask each other about their clusters this often.
-const CONFLICTS_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Why a process cannot stay in its cluster.
+#[derive(Debug)]
+pub enum Exclusion {
+    /// An operator has removed the node.
+    Removed(NodeId),
+    /// Another process has registered as this node.
+    LaterStart {
+        /// This node.
+        node: NodeId,
+        /// The node port of the later start.
+        address: String,
+    },
+    /// The cluster uses this format, which the program does not support.
+    TooOld(String),
+    /// The metadata was recovered without this node, as the text describes.
+    Recovered(String),
+}
 
 /// Checks the entry whenever the metadata changes.
-pub(crate) async fn run(state: Arc<NodeState>, fatal: FatalSender, stop: CancellationToken) {
+pub(crate) async fn run(
+    state: Arc<NodeState>,
+    supports: Supports,
+    on_exclusion: Arc<dyn Fn(Exclusion) + Send + Sync>,
+    stop: CancellationToken,
+) {
     let Some(member) = state.member.get() else {
         return;
     };
     let mut views = member.metadata.watch();
     loop {
         let view = Arc::clone(&views.borrow_and_update());
-        if let Some(error) = check_membership(&view, member.incarnation()) {
-            fatal.send(error);
+        if let Some(exclusion) = check_membership(&view, member.incarnation(), &supports) {
+            on_exclusion(exclusion);
             return stop.cancelled().await;
         }
         use_features(&view, member);
-        let failed = is_outdated(&view, member) && !update_entry(member).await;
+        let failed = is_outdated(&view, member, &supports) && !update_entry(member, &supports).await;
         tokio::select! {
             () = stop.cancelled() => return,
             () = sleep(RETRY_AFTER), if failed => {}
@@ -44,41 +63,36 @@ pub(crate) async fn run(state: Arc<NodeState>, fatal: FatalSender, stop: Cancell
     }
 }
 
-/// Keeps `is_outnumbered` up to date: whether this node has created a second cluster beside a larger one.
-pub(crate) async fn watch_other_clusters(
-    server: MetadataServer,
-    is_outnumbered: Arc<AtomicBool>,
-    stop: CancellationToken,
+/// Ends the process when its cluster was recovered without it, so that the next start joins the recovered cluster.
+pub(crate) async fn watch_recovery(
+    mut superseded: watch::Receiver<Option<String>>,
+    on_exclusion: Arc<dyn Fn(Exclusion) + Send + Sync>,
 ) {
-    loop {
-        is_outnumbered.store(server.conflicts().is_outnumbered, Ordering::Relaxed);
-        tokio::select! {
-            () = stop.cancelled() => return,
-            () = sleep(CONFLICTS_INTERVAL) => {}
-        }
+    let found = superseded.wait_for(Option::is_some).await;
+    if let Ok(Some(reason)) = found.as_deref() {
+        on_exclusion(Exclusion::Recovered(reason.clone()));
     }
 }
 
 /// Why this process cannot be a member of the cluster.
-fn check_membership(view: &View, own: NodeIncarnation) -> Option<NodeError> {
+fn check_membership(view: &View, own: NodeIncarnation, supports: &Supports) -> Option<Exclusion> {
     let node = own.node;
     let entry = view.nodes.nodes.get(&node)?;
     if entry.state == MembershipState::Removed {
-        return Some(NodeError::Removed { node });
+        return Some(Exclusion::Removed(node));
     }
     // The registration of a process that was killed can be committed after that of its successor.
     if own.generation < entry.generation {
-        return Some(NodeError::LaterStart { node, address: entry.address.clone() });
+        return Some(Exclusion::LaterStart { node, address: entry.address.clone() });
     }
     let cluster = view.cluster.as_ref()?;
     let required = cluster.state_machine_in_force();
-    if STATE_MACHINE_VERSION < required {
-        return Some(NodeError::TooOld {
-            required: format!("state machine version {required} (this one supports {STATE_MACHINE_VERSION})"),
-        });
+    let supported = supports.state_machine;
+    if supported < required {
+        return Some(Exclusion::TooOld(format!("state machine version {required} (this one supports {supported})")));
     }
-    let unknown = cluster.features.iter().find(|feature| Feature::names().all(|name| name != *feature))?;
-    Some(NodeError::TooOld { required: format!("the feature '{unknown}'") })
+    let unknown = cluster.features.difference(&supports.features).next()?;
+    Some(Exclusion::TooOld(format!("the feature '{unknown}'")))
 }
 
 /// Starts to write the formats that the cluster has enabled.
@@ -100,12 +114,13 @@ fn use_features(view: &View, member: &Member) {
 
 /// Whether the entry lacks the features of this version. Nodes of earlier versions drop the list whenever they write
 /// the document.
-fn is_outdated(view: &View, member: &Member) -> bool {
+fn is_outdated(view: &View, member: &Member, supports: &Supports) -> bool {
     let entry = view.nodes.nodes.get(&member.joined.node);
-    entry.is_some_and(|entry| entry.generation == member.joined.generation && entry.supports != supports())
+    entry.is_some_and(|entry| entry.generation == member.joined.generation && entry.supports != *supports)
 }
 
-fn supports() -> Supports {
+/// The formats that this program supports.
+pub fn supports() -> Supports {
     Supports {
         program: env!("CARGO_PKG_VERSION").to_owned(),
         state_machine: STATE_MACHINE_VERSION,
@@ -114,16 +129,16 @@ fn supports() -> Supports {
 }
 
 /// Returns whether the entry is up to date.
-async fn update_entry(member: &Member) -> bool {
+async fn update_entry(member: &Member, supports: &Supports) -> bool {
     let incarnation = member.incarnation();
     let written = commit::change(&member.metadata, |nodes: &mut Nodes| {
         let Some(entry) = nodes.nodes.get_mut(&incarnation.node) else {
             return Ok(false);
         };
         let is_current = entry.generation == incarnation.generation;
-        let changes = is_current && entry.supports != supports();
+        let changes = is_current && entry.supports != *supports;
         if changes {
-            entry.supports = supports();
+            entry.supports = supports.clone();
         }
         Ok(changes)
     })
@@ -134,7 +149,7 @@ async fn update_entry(member: &Member) -> bool {
 #[cfg(test)]
 mod tests {
     use abide_metadata::NodeEntry;
-    use abide_types::{Generation, NodeId};
+    use abide_types::Generation;
 
     use super::*;
 
@@ -155,8 +170,8 @@ mod tests {
         };
         let (node, mut view) = (NodeId(1), View::default());
         Arc::make_mut(&mut view.nodes).nodes.insert(node, entry);
-        let check = |generation| check_membership(&view, NodeIncarnation { node, generation });
-        assert!(matches!(check(Generation(1)), Some(NodeError::LaterStart { .. })));
+        let check = |generation| check_membership(&view, NodeIncarnation { node, generation }, &supports());
+        assert!(matches!(check(Generation(1)), Some(Exclusion::LaterStart { .. })));
         assert!(check(Generation(2)).is_none());
         assert!(check(Generation(3)).is_none(), "the view can be older than the registration");
     }

@@ -6,10 +6,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use abide_clock::{sleep, timeout};
 use abide_encryption::{HeaderCipher, KEY_BYTES, generate_key};
 use abide_metadata::{Metadata, Txn, Upgrade, View, keys};
 use abide_types::Feature;
-use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 /// Pause after a failed attempt to store a key.
@@ -30,7 +30,7 @@ pub(crate) async fn prepare(metadata: &Metadata, cipher: &HeaderCipher) {
             return;
         }
         create(metadata).await;
-        let _ = tokio::time::timeout(RETRY_AFTER, views.changed()).await;
+        let _ = timeout(RETRY_AFTER, views.changed()).await;
     }
     cipher.enable();
     if is_final || metadata.view().has(Feature::EncryptedCalls) {

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use abide_clock::{Instant, now, timeout, timeout_at};
 use abide_log::LogChain;
 use abide_metadata::{View, keys};
 use abide_node_status::peer_calls;
 use abide_node_status::state::Member;
 use abide_types::{Epoch, NodeIncarnation, PartitionId};
-use tokio::time::{Instant, timeout_at};
 
 /// How often the notice is repeated, because the controller may have moved to another node.
 const REPEAT_INTERVAL: Duration = Duration::from_millis(100);
@@ -17,10 +17,10 @@ const REPEAT_INTERVAL: Duration = Duration::from_millis(100);
 pub(crate) async fn hand_over(member: &Member, deadline: Instant) {
     let own = member.incarnation();
     let led = led_by(&member.metadata.view(), own).len();
-    let started = Instant::now();
+    let started = now();
     let outcome = timeout_at(deadline, wait_for_takeovers(member, own)).await;
     match outcome {
-        Ok(true) => tracing::info!(led, took = ?started.elapsed(), "leadership handed over"),
+        Ok(true) => tracing::info!(led, took = ?(now() - started), "leadership handed over"),
         Ok(false) => tracing::info!(led, "no other node can take over"),
         Err(_) => {
             let left = led_by(&member.metadata.view(), own).len();
@@ -46,7 +46,7 @@ async fn wait_for_takeovers(member: &Member, own: NodeIncarnation) -> bool {
         let nodes = view.nodes.members().map(|(node, _)| node);
         peer_calls::send_notice(&member.fabric, nodes, peer_calls::leaving_notice());
         // If the watch is closed, the metadata client has stopped and the deadline ends the wait.
-        let _ = tokio::time::timeout(REPEAT_INTERVAL, views.changed()).await;
+        let _ = timeout(REPEAT_INTERVAL, views.changed()).await;
     }
 }
 

@@ -6,11 +6,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use abide_clock::{now, sleep_until};
 use abide_controller::ReplicaReport;
 use abide_node_status::state::NodeState;
 use abide_node_status::{peer_calls, replicas};
 use abide_types::Role;
-use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
 /// How often the replicas are checked.
@@ -24,14 +24,16 @@ pub(crate) async fn run(state: Arc<NodeState>, stop: CancellationToken) {
         return;
     };
     let mut peers = member.fabric.peers();
-    let mut checks = interval(CHECK_INTERVAL);
-    checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut check_at = now();
     let mut last_report = ReplicaReport::default();
     let mut checks_since_report = REPEAT_AFTER_CHECKS;
     loop {
         let connected = tokio::select! {
             () = stop.cancelled() => return,
-            _ = checks.tick() => false,
+            () = sleep_until(check_at) => {
+                check_at = now() + CHECK_INTERVAL;
+                false
+            }
             changed = peers.changed() => match changed {
                 Ok(()) => true,
                 Err(_) => return,
