@@ -383,6 +383,7 @@ impl Config {
 
     fn validate_worker(&self) -> Result<(), InvalidValue> {
         at_least("worker.cleanup-interval", self.worker.cleanup_interval, Duration::from_secs(1))?;
+        at_least("worker.replacement-delay", self.worker.replacement_delay, Duration::from_secs(1))?;
         // Each trim writes a small record, which must not cause the next one.
         size_between("worker.min-trim-size", self.worker.min_trim_size, ByteCount::kib(64), ByteCount(u64::MAX))?;
         // With less, a piece of a copy could wait for its turn until its request times out.

@@ -41,6 +41,10 @@ pub struct WorkerConfig {
     /// Total size at which records are trimmed even if there are fewer than `min-trim-records` of them. Higher values
     /// write less often. Lower values save disk space.
     pub min_trim_size: ByteCount,
+    /// How long a node may be dead before other nodes get its replicas. Use the same value on all nodes. Higher values
+    /// copy less data when a node is slow to return. Lower values restore the redundancy sooner.
+    #[serde(with = "duration")]
+    pub replacement_delay: Duration,
     /// Maximum number of partition copies that a node receives at a time when replicas move. The same limit applies to
     /// the copies that it sends. Use the same value on all nodes. Higher values add and drain nodes sooner. Lower
     /// values disturb fewer partitions at once.
@@ -67,6 +71,7 @@ impl Default for WorkerConfig {
             trim_check_interval: Duration::from_secs(1),
             min_trim_records: NonZeroU32::new(1000).expect("not zero"),
             min_trim_size: ByteCount::kib(256),
+            replacement_delay: Duration::from_secs(10 * 60),
             concurrent_copies_limit: NonZeroU32::new(8).expect("not zero"),
             copy_bandwidth_limit: ByteCount::mib(128),
             snapshots: SnapshotsConfig::default(),

@@ -28,9 +28,10 @@ pub struct LivenessOptions {
     /// How long after the start of this process other nodes are assumed to be starting as well. During this time, a
     /// node that has never connected is not dead merely because its port refuses connections.
     pub boot_grace: Duration,
-    /// How long a dead node may return before its replicas are replaced. A node without failures for
-    /// this time is no longer treated as unreliable.
+    /// How long a dead node may return before its replicas are replaced.
     pub replace_after: Duration,
+    /// A node without failures for this time is no longer treated as unreliable.
+    pub reliable_after: Duration,
 }
 
 /// The state of the connection to one node.
@@ -230,7 +231,7 @@ impl Detector {
                     track.stalled |= generation == Some(track.generation);
                 }
                 let since = *track.answers_since.get_or_insert(now);
-                if since + options.replace_after <= now {
+                if since + options.reliable_after <= now {
                     (track.failures, track.stalled) = (0, false);
                 }
                 let stable_at = since + track.probation(&options, common_failures);
@@ -263,7 +264,7 @@ impl Track {
     /// node that fails again and again would receive leaders each time and lose them again.
     ///
     /// By default, the probation is 3 seconds after a restart and 30 seconds after a stall. It doubles with each
-    /// further failure, up to `replace_after`.
+    /// further failure, up to `reliable_after`.
     fn probation(&self, options: &LivenessOptions, common_failures: u32) -> Duration {
         // In an overloaded cluster, one node can stall twice as often as another by chance. So failures count only as
         // far as they exceed twice the median.
@@ -271,7 +272,7 @@ impl Track {
         let first =
             if self.stalled && 0 < failures { options.stable_after * STALL_PENALTY } else { options.stable_after };
         let doublings = failures.saturating_sub(1).min(DOUBLINGS_MAX);
-        (first * (1 << doublings)).min(options.replace_after.max(first))
+        (first * (1 << doublings)).min(options.reliable_after.max(first))
     }
 }
 
@@ -285,6 +286,7 @@ mod tests {
         stable_after: Duration::from_millis(5000),
         boot_grace: Duration::from_millis(500),
         replace_after: Duration::from_millis(60_000),
+        reliable_after: Duration::from_millis(60_000),
     };
 
     /// One peer, and a clock in milliseconds.

@@ -39,6 +39,7 @@ impl ControllerOptions {
                 stable_after: Duration::from_secs(3),
                 boot_grace: Duration::from_millis(500),
                 replace_after: Duration::from_secs(10 * 60),
+                reliable_after: Duration::from_secs(10 * 60),
             },
             balance_interval: Duration::from_millis(500),
             move_limits: MoveLimits::default(),

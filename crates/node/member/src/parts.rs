@@ -71,6 +71,7 @@ type ConnectAttempts = dyn Fn(Arc<Invoker>) -> Arc<dyn RunAttempts> + Send + Syn
 pub fn controller_options(config: &Config) -> ControllerOptions {
     let nodes_expected = config.metadata_client.addresses.len();
     let mut options = ControllerOptions::new(config.networking.failure_timeout, nodes_expected);
+    options.liveness.replace_after = config.worker.replacement_delay;
     options.move_limits.copies = config.worker.concurrent_copies_limit.get() as usize;
     options
 }
