@@ -110,6 +110,8 @@ features! {
     InheritedTenants = Version(9),
     /// A rule can count the handlers that wait for a callback.
     CountedCallbacks = Version(9),
+    /// A partition stores which leaders have written its log, so that two stores can be compared after a trim.
+    Lineage = Version(10),
     /// Metadata servers store their values with bincode.
     MetadataBincode = Announced("metadata-format-2"),
     /// The write-ahead logs of log servers have salted checksums.

@@ -22,6 +22,7 @@ use crate::invocations::decoded::DecodedRows;
 use crate::journal::waits::Waits;
 use crate::keys::{self, Table};
 use crate::legacy::indexed::Indexed;
+use crate::lineage;
 use crate::proto::{self, command::Kind};
 use crate::record::{RecordError, decode_record};
 use crate::store::{Counting, Reads, Store, StoreError};
@@ -331,6 +332,9 @@ impl Transaction<'_> {
         if let Some(term) = self.term.after(announce) {
             self.term = term;
             self.store.put(keys::table_start(Table::Term), term.to_bytes());
+        }
+        if self.has(Feature::Lineage) {
+            lineage::extend(self.store, self.lsn, self.at)?;
         }
         self.begin_names()?;
         self.begin_index()

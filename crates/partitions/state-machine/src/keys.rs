@@ -110,6 +110,8 @@ pub enum Table {
     /// `id(24) hash(16) index(4)` → 1 for a failure, otherwise 0: the notifications of a long journal, by the hash of
     /// their ids. Since version 8.
     Notification = 36,
+    /// Empty key → lsn(8) time(8) of each of the last announcements; see [`crate::lineage`]. Since version 10.
+    Lineage = 37,
 }
 
 /// The purpose of a timer.

@@ -8,6 +8,7 @@
 //! | `record`, `apply`, `action` | the bytes of a record, how it is applied, and what the leader does afterwards |
 //! | `store`, [`keys`], `convert` | the interface to the rows, their layout, and their types |
 //! | `term` | the version of the behaviour, and the term of the current leader |
+//! | [`lineage`] | which leaders have written the log, to tell two histories apart |
 //! | `invocations` | an invocation from its creation to its completion |
 //! | `journal` | the commands of a handler, and their notifications |
 //! | `state` | the state of objects and workflows |
@@ -35,6 +36,7 @@ mod invocations;
 mod journal;
 pub mod keys;
 mod legacy;
+pub mod lineage;
 mod messages;
 mod record;
 mod salvage;

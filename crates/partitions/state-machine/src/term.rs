@@ -9,7 +9,7 @@ use crate::store::{Store, StoreError};
 
 /// The version of the behaviour that this build implements. An announcement of a higher version
 /// stops the partition. The leader announces a version when all nodes support it.
-pub const VERSION: u32 = 9;
+pub const VERSION: u32 = 10;
 
 /// Each term adds 2^20 to the incarnations. They therefore keep increasing if a recovery of the log discards fewer than
 /// 2^20 records and reuses their LSNs.
@@ -24,7 +24,7 @@ pub(crate) struct Term {
     pub(crate) version: u32,
     /// Increases with each leader. Unlike LSNs, terms are not reused after a recovery of the log.
     pub(crate) number: u64,
-    epoch: u64,
+    pub(crate) epoch: u64,
     /// The last leases that this leader or a former one has announced.
     pub(crate) keeper_leases: Option<KeeperLeases>,
     /// Whether each plain service has few or many partition keys in this cluster.

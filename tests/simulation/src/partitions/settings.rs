@@ -13,7 +13,7 @@ use abide_types::{Feature, PartitionId};
 use crate::random::Random;
 
 /// The earlier versions of the state machine.
-const OLD_VERSIONS: [u32; 7] = [2, 3, 4, 5, 6, 7, 8];
+const OLD_VERSIONS: [u32; 8] = [2, 3, 4, 5, 6, 7, 8, 9];
 
 /// The size of a cluster and the options of its nodes and services.
 #[derive(Debug, Clone)]

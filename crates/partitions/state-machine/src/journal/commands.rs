@@ -540,8 +540,7 @@ mod tests {
     #[test]
     fn the_calls_of_one_handler_spread_over_thirty_nodes() {
         let (caller, row) = (InvocationId::new(PartitionKey(1), [2; 16]), Invocation::default());
-        let mut term = Term::default();
-        term.version = crate::VERSION;
+        let term = Term { version: crate::VERSION, ..Term::default() };
         for service in ["S", "greeter", "Checkout"] {
             let target = InvocationTarget {
                 service: service.to_owned(),
