@@ -97,14 +97,16 @@ impl ControlPlane {
         let (grpc, streams) = (Grpc::new(links.clone()), Streams::new(links.clone()));
         let checks = Checks::default();
         let addresses: Vec<String> = (1..=nodes).map(|node| format!("n{node}:5122")).collect();
-        let program = |host| Program {
+        let disks: Vec<MetadataDisk> = (0..nodes).map(|host| MetadataDisk::new(seed, host)).collect();
+        let program = |host: HostId| Program {
             host,
             addresses: addresses.clone(),
             listed: nodes,
             location: String::new(),
             roles: ALL_ROLES,
             partitions,
-            disk: MetadataDisk::new(seed, host),
+            disk: disks[host].clone(),
+            all_disks: disks.clone(),
             links: links.clone(),
             grpc: grpc.clone(),
             streams: streams.clone(),

@@ -18,6 +18,9 @@ use super::hosts::HostId;
 use crate::database::{Rows, apply};
 use crate::random::Random;
 
+/// The first byte of the keys of Raft's entries. Their index follows.
+const ENTRY_PREFIX: u8 = 16;
+
 /// The disk of one host. Clones share it.
 #[derive(Clone)]
 pub struct MetadataDisk(Arc<Inner>);
@@ -30,6 +33,8 @@ struct Inner {
     databases: Mutex<BTreeMap<PathBuf, Arc<Mutex<Tables>>>>,
     /// No sync completes before.
     stalled_until: Mutex<Instant>,
+    /// See [`MetadataDisk::synced_entry`].
+    synced_entry: Mutex<u64>,
 }
 
 #[derive(Default)]
@@ -51,6 +56,13 @@ impl Tables {
         self.synced + self.unsynced.len() as u64
     }
 
+    /// The index of the last durable entry of Raft's log.
+    fn last_entry(&self) -> Option<u64> {
+        let entries = (Included(&[ENTRY_PREFIX][..]), Excluded(&[ENTRY_PREFIX + 1][..]));
+        let (key, _) = self.durable.range::<[u8], _>(entries).next_back()?;
+        Some(u64::from_be_bytes(key[1..].try_into().ok()?))
+    }
+
     /// Makes the first `written` batches durable.
     fn sync(&mut self, written: u64) {
         while self.synced < written
@@ -69,6 +81,7 @@ impl MetadataDisk {
             random: Random::new(seed, &format!("metadata disk {host}")),
             databases: Mutex::default(),
             stalled_until: Mutex::new(now()),
+            synced_entry: Mutex::default(),
         }))
     }
 
@@ -83,6 +96,15 @@ impl MetadataDisk {
             tables.unsynced.clear();
             tables.rows = tables.durable.clone();
         }
+    }
+
+    /// The highest index of Raft's log that has ever been durable here, also if the disk was replaced since.
+    pub fn synced_entry(&self) -> u64 {
+        let databases = self.0.databases.lock();
+        let present = databases.values().filter_map(|tables| tables.lock().last_entry()).max();
+        let mut highest = self.0.synced_entry.lock();
+        *highest = present.unwrap_or(0).max(*highest);
+        *highest
     }
 
     /// Delays all syncs until `duration` has passed.
@@ -100,6 +122,7 @@ impl MetadataDisk {
 
     /// Replaces the disk with a copy.
     pub fn restore(&self, copy: MetadataCopy) {
+        self.wipe();
         let tables = |(path, durable): (PathBuf, Rows)| {
             let tables = Tables { rows: durable.clone(), durable, ..Tables::default() };
             (path, Arc::new(Mutex::new(tables)))
@@ -109,6 +132,8 @@ impl MetadataDisk {
 
     /// Replaces the disk with an empty one.
     pub fn wipe(&self) {
+        // The acknowledgements of the old disk can still be on their way.
+        self.synced_entry();
         self.0.databases.lock().clear();
     }
 }

@@ -69,6 +69,8 @@ pub struct Program {
     pub partitions: u16,
     /// Stores the metadata.
     pub disk: MetadataDisk,
+    /// The same disks of all hosts, for checks.
+    pub all_disks: Vec<MetadataDisk>,
     /// The network.
     pub links: Links,
     /// Calls to metadata servers.
@@ -204,18 +206,31 @@ impl Program {
         if std::mem::take(&mut *self.directory.lock()) == Directory::Restored {
             self.checks.fail(format!("host {} has joined with older disks", self.host));
         }
-        tokio::spawn(self.clone().check_views(metadata.clone()));
+        tokio::spawn(self.clone().check_views(metadata.clone(), state.server.get().cloned()));
         let process = JoinedProcess { program: self.clone(), state: Arc::clone(state), snapshots, metadata, joined };
         self.data_plane.run(process).await
     }
 
     /// Checks each version of the metadata that the node receives.
-    async fn check_views(self, metadata: Metadata) {
+    async fn check_views(self, metadata: Metadata, server: Option<MetadataServer>) {
         let mut views = metadata.watch();
         views.mark_changed();
         while views.changed().await.is_ok() {
             let view = Arc::clone(&views.borrow_and_update());
             self.checks.seen(&view);
+            if let Some(leader) = server.as_ref().filter(|server| server.is_leader()) {
+                self.check_commit(leader, view.version);
+            }
+        }
+    }
+
+    /// Checks that a majority has synced an entry at the moment at which the leader has applied it.
+    fn check_commit(&self, leader: &MetadataServer, index: u64) {
+        let status = leader.status();
+        let voters = status.voters.len();
+        let disks = self.all_disks.iter().filter(|disk| disk.synced_entry() >= index).count();
+        if !status.changing && disks <= voters / 2 {
+            self.checks.fail(format!("entry {index} of the metadata is committed with {disks} of {voters} disks"));
         }
     }
 

@@ -9,7 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_clock::sleep;
-use abide_log::{BoxFuture, LocalLog, LogClient, LogTransport, TailReply};
+use abide_log::{
+    BoxFuture, Incoming, IncomingCall, LocalLog, LogClient, LogTransport, TailReply, decode_call, decode_message,
+};
 use abide_log_server::{LogServer, LogService, StoreError, WalError};
 use abide_rpc::{CallError, SendError, Service};
 use abide_types::{Generation, NodeId, NodeIncarnation, PartitionId, error_chain};
@@ -17,6 +19,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use super::audit::Audit;
 use super::flaws::Flaw;
 use super::history::History;
 use super::metadata::{Metadata, MetadataClient};
@@ -185,7 +188,11 @@ impl Machine {
     fn serve(&self, process: &Process, own: NodeIncarnation, server: Arc<LogServer>) {
         self.state.lock().server = Some(server.clone());
         let port = self.cluster.world.network().attach(process);
+        let world = self.cluster.world.clone();
+        let random = Arc::new(world.random(&format!("audit {own}")));
+        let audit = Audit { node: self.node, disk: self.disk.clone(), world, random };
         let transport: Arc<dyn LogTransport> = Arc::new(LogPort {
+            audit: audit.clone(),
             port: port.clone(),
             broken: Mutex::default(),
             forgets: self.cluster.flaw == Some(Flaw::ForgottenConnection),
@@ -193,7 +200,7 @@ impl Machine {
         let local: Arc<dyn LocalLog> = server.clone();
         let client = LogClient::new(self.node, transport.clone(), Some(local));
         let service = LogService::new(client.clone(), Some(server), transport);
-        port.register(Service::Log, Arc::new(LogEndpoint(service)));
+        port.register(Service::Log, Arc::new(LogEndpoint { service, audit }));
         let metadata = MetadataClient::new(&self.cluster.metadata, process);
         for log in &self.cluster.logs {
             let context = Context {
@@ -215,6 +222,7 @@ impl Machine {
 
 /// Carries the messages of the log.
 struct LogPort {
+    audit: Audit,
     port: Port,
     /// The nodes whose connection has broken.
     broken: Mutex<BTreeSet<NodeId>>,
@@ -224,6 +232,9 @@ struct LogPort {
 
 impl LogTransport for LogPort {
     fn send(&self, to: NodeId, payload: Bytes) -> Result<(), SendError> {
+        if let Ok(Incoming::Replies(replies)) = decode_message(payload.clone()) {
+            replies.iter().for_each(|reply| self.audit.append(reply));
+        }
         self.port.send(to, Service::Log, payload)
     }
 
@@ -240,14 +251,27 @@ impl LogTransport for LogPort {
     }
 }
 
-struct LogEndpoint(Arc<LogService>);
+struct LogEndpoint {
+    service: Arc<LogService>,
+    audit: Audit,
+}
 
 impl Endpoint for LogEndpoint {
     fn on_message(&self, from: NodeId, payload: Bytes) {
-        self.0.message(from, payload);
+        self.service.message(from, payload);
     }
 
     fn on_call(&self, _: NodeId, payload: Bytes, reply: Reply) {
-        self.0.call(payload, reply);
+        let Ok(IncomingCall::Fence(request)) = decode_call(payload.clone()) else {
+            return self.service.call(payload, reply);
+        };
+        let audit = self.audit.clone();
+        let audited: Reply = Box::new(move |answer| {
+            if answer.is_ok() {
+                audit.fence(&request);
+            }
+            reply(answer);
+        });
+        self.service.call(payload, audited);
     }
 }

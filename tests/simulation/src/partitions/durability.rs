@@ -152,10 +152,11 @@ impl Durability {
     fn read_repository(&self, partition: PartitionId, log: &mut Log) -> Result<(), Box<dyn Error>> {
         let mut retained = self.repository.retained(partition)?;
         retained.retain(|it| !log.abandoned.contains(&it.id));
-        let former = log.retained();
-        if retained == former {
+        if retained == log.retained() {
             return Ok(());
         }
+        self.read_chains(partition, log);
+        let former = log.retained();
         let (count, wanted) = (retained.len(), self.settings.archive.num_retained);
         // Recovered metadata can lack its record of the last snapshots, which the next one then replaces.
         let is_recovered = former.last().map(|it| &it.cluster) != retained.last().map(|it| &it.cluster);
@@ -164,7 +165,8 @@ impl Durability {
             return Err(format!("{count} of {wanted} snapshots are retained").into());
         }
         let latest = &retained[count - 1];
-        if former.iter().any(|it| (latest.epoch, latest.lsn) < (it.epoch, it.lsn)) {
+        let is_newer = |old: &SnapshotMetadata| latest.epoch < old.epoch || latest.lsn < old.lsn && log.continues(old);
+        if former.iter().any(is_newer) {
             return Err(format!("the snapshot of record {} replaces a newer one", latest.lsn).into());
         }
         self.repository.verify(latest)?;
@@ -219,14 +221,16 @@ impl Log {
         self.published.last().map_or(&[], |(_, retained)| retained)
     }
 
+    /// Whether no recovery has discarded a record of `snapshot`.
+    fn continues(&self, snapshot: &SnapshotMetadata) -> bool {
+        let mut later = self.recoveries.range(Epoch(snapshot.epoch).next()..);
+        later.all(|(_, at)| snapshot.lsn < at.0)
+    }
+
     /// The last record that all usable snapshots had `delay` ago.
     fn covered(&self, delay: Duration) -> Lsn {
-        let is_usable = |snapshot: &&SnapshotMetadata| {
-            let mut later = self.recoveries.range(Epoch(snapshot.epoch).next()..);
-            later.all(|(_, at)| snapshot.lsn < at.0)
-        };
         let old = self.published.iter().filter(|(at, _)| *at + delay <= now() + INTERVAL);
-        let oldest = old.filter_map(|(_, retained)| retained.iter().find(is_usable));
+        let oldest = old.filter_map(|(_, retained)| retained.iter().find(|snapshot| self.continues(snapshot)));
         Lsn(oldest.map(|snapshot| snapshot.lsn).max().unwrap_or(0))
     }
 }

@@ -97,6 +97,10 @@ fn no_move_fills_a_small_disk() {
 #[test]
 fn a_failed_read_during_a_deletion_harms_no_other_backup() {
     check(Flaw::SweepIgnoresFailedRead, &["cannot be restored"], |seed| run_steps(seed, 3, &[Step::ReplaceBackup; 2]));
+    // A read can fail in several ways, and the seed chooses one.
+    for seed in CASE_SEEDS..8 {
+        assert_eq!(run_steps(seed, 3, &[Step::ReplaceBackup; 2]), Ok(()), "seed {seed}");
+    }
 }
 
 #[test]

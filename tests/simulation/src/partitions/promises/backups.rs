@@ -16,7 +16,7 @@ use crate::world::Violation;
 const FOLDER: &str = "archive";
 
 /// Makes a backup if the cluster serves, and deletes the one before it. During the deletion, a document of the new one
-/// cannot be read.
+/// is missing, is damaged, or fails to be read.
 pub(super) fn replace_backup(operator: &mut Operator<'_>) -> Result<(), Violation> {
     if !operator.serves()? {
         return Ok(());
@@ -31,9 +31,19 @@ pub(super) fn replace_backup(operator: &mut Operator<'_>) -> Result<(), Violatio
         let (hidden, request) =
             (operator.parts.surroundings.directory.join("hidden"), DeleteBackupRequest { url, id, dry_run: false });
         fs::rename(&document, &hidden).expect("the directory belongs to this run");
+        let broken = match operator.cluster.random().index(4) {
+            0 => Ok(()),
+            1 => fs::write(&document, "{"),
+            // Reading a directory fails, as a request to an object store can.
+            _ => fs::create_dir(&document),
+        };
+        broken.expect("the directory belongs to this run");
         let steps = ctl.call(|to| async { SnapshotsClient::new(to).delete_backup(request).await });
         let deleted = operator.cluster.ask(steps.and_then(outcome))?;
         tracing::info!(?deleted, "delete a backup");
+        if document.is_dir() {
+            fs::remove_dir(&document).expect("the directory belongs to this run");
+        }
         let folder = document.parent().map_or(Ok(()), fs::create_dir_all);
         folder.and_then(|()| fs::rename(&hidden, &document)).expect("the directory belongs to this run");
     }

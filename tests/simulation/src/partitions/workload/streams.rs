@@ -3,7 +3,7 @@
 //! - All readers see the acknowledged appends in one order, without gaps or repeats.
 //! - Nothing follows a close, and no older epoch follows a newer one.
 //! - An owned stream closes after its owner's last append.
-//! - A page that is marked as up to date has all earlier appends, also if it comes from the cache of a node.
+//! - A page that is marked as up to date or closed has all earlier appends, also if it comes from the cache of a node.
 //! - A stalled reader delays no writer: one reads on only after all have ended.
 
 use std::collections::BTreeSet;
@@ -59,10 +59,10 @@ pub(super) fn create(token: Token, text: &str) -> ChangeStream {
     ChangeStream { operation: StreamOperation::Create as i32, path: Some(path_of(token)), ..append(text) }
 }
 
-/// Fails if a page claims to be up to date, and lacks an append that ends at `acknowledged`.
+/// Fails if a page claims to be up to date or to be the last one, and lacks an append that ends at `acknowledged`.
 pub(super) fn check_up_to_date(page: &StreamPage, acknowledged: Option<StreamOffset>) -> Result<(), String> {
     let (has, needs) = (page.end().messages, acknowledged.unwrap_or_default().messages);
-    if page.status() != StreamStatus::Done || page.is_up_to_date && has < needs {
+    if page.status() != StreamStatus::Done || (page.is_up_to_date || page.is_closed) && has < needs {
         return Err(format!("a page is not up to date: {:?} with {has} of {needs} messages", page.status()));
     }
     Ok(())
