@@ -18,9 +18,11 @@ use clap::Parser;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// The percentage of a search's time that each scenario gets.
-const SHARES: [(Scenario, u32); 5] = [
-    (Scenario::Partitions, 55),
-    (Scenario::Operations, 25),
+const SHARES: [(Scenario, u32); 7] = [
+    (Scenario::Partitions, 42),
+    (Scenario::Outages, 15),
+    (Scenario::Upgrades, 3),
+    (Scenario::Operations, 20),
     (Scenario::Backups, 5),
     (Scenario::Log, 10),
     (Scenario::Control, 5),

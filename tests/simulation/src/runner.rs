@@ -22,6 +22,10 @@ pub enum Scenario {
     Partitions,
     /// Whole nodes with a random operator, who tests what status and the commands promise.
     Operations,
+    /// Clusters of any shape, in which any nodes fail for any time.
+    Outages,
+    /// Upgrades that are held, undone and finalized.
+    Upgrades,
     /// A backup during a failover, and its restore.
     Backups,
     /// Whole nodes in three zones, which grow, restart and fail under load.
@@ -52,6 +56,8 @@ impl Scenario {
             Self::Control => control::scenario::run(seed),
             Self::Partitions => partitions::scenario::run(seed),
             Self::Operations => partitions::promises::scenario::run(seed),
+            Self::Outages => partitions::outages::run(seed),
+            Self::Upgrades => partitions::upgrades::run(seed),
             Self::Backups => partitions::scenario::run_backup(seed),
             Self::Scale => scale::run(seed, Size::SMALL, &|_| {}),
         }
@@ -64,6 +70,8 @@ impl Scenario {
             Self::Control => "control",
             Self::Partitions => "partitions",
             Self::Operations => "operations",
+            Self::Outages => "outages",
+            Self::Upgrades => "upgrades",
             Self::Backups => "backups",
             Self::Scale => "scale",
         }

@@ -104,6 +104,7 @@ impl ControlPlane {
             listed: nodes,
             location: String::new(),
             roles: ALL_ROLES,
+            replacement_delay: super::state::config().worker.replacement_delay,
             partitions,
             disk: disks[host].clone(),
             all_disks: disks.clone(),
@@ -170,6 +171,13 @@ impl ControlPlane {
     /// Sets the roles of a node, from its next start on. Returns whether that is a change.
     pub fn set_roles(&mut self, host: HostId, roles: &'static [Role]) -> bool {
         std::mem::replace(&mut self.nodes[host].roles, roles) != roles
+    }
+
+    /// Sets `worker.replacement-delay` on all nodes, from their next start on.
+    pub fn set_replacement_delay(&mut self, delay: Duration) {
+        for node in &mut self.nodes {
+            node.replacement_delay = delay;
+        }
     }
 
     /// The messages between nodes since the run began.

@@ -65,6 +65,8 @@ pub struct Program {
     pub location: String,
     /// The roles of the node.
     pub roles: &'static [Role],
+    /// How long a dead node keeps its replicas.
+    pub replacement_delay: Duration,
     /// The number of partitions.
     pub partitions: u16,
     /// Stores the metadata.
@@ -130,6 +132,7 @@ impl Program {
         config.node_name = node_name(self.host);
         config.location.clone_from(&self.location);
         config.roles = self.roles.to_vec();
+        config.worker.replacement_delay = self.replacement_delay;
         config.auto_provision = self.auto_provision && self.host == 0;
         config.default_num_partitions = self.partitions;
         let listed = self.addresses[..self.listed].iter();

@@ -6,6 +6,7 @@
 //! the `ledger` and in `visits`. `replicas` examines the stores, and `durability` the disks and the `repository`. Start
 //! at [`scenario::run`]. [`scale`] runs the same nodes in a large cluster, and [`promises`] tests what status and
 //! commands say. [`commits`] measures calls on slow links and disks, and [`runners`] has services that dial in.
+//! [`outages`] exceed what a cluster tolerates, and [`upgrades`] are held, undone and finalized.
 
 pub mod commits;
 mod durability;
@@ -14,6 +15,7 @@ pub mod lasting;
 mod ledger;
 mod node;
 pub mod operators;
+pub mod outages;
 mod parts;
 mod program;
 pub mod promises;
@@ -25,6 +27,7 @@ pub mod scale;
 pub mod scenario;
 mod services;
 pub mod settings;
+pub mod upgrades;
 mod visits;
 mod workload;
 

@@ -76,6 +76,12 @@ pub(super) fn run(
         for (host, location) in settings.locations.iter().enumerate() {
             cluster.set_location(host, location);
         }
+        for (host, roles) in settings.roles.iter().enumerate() {
+            cluster.set_roles(host, roles);
+        }
+        if let Some(delay) = settings.replacement_delay {
+            cluster.set_replacement_delay(delay);
+        }
         let parts = Parts::start(cluster, surroundings, engines.take());
         parts.prepare(cluster)?;
         parts.clients.set_traffic(Traffic::Busy);

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use abide_clock::now;
 use abide_probe::Probe;
+use abide_processor::STATE_MACHINE_VERSION;
 
 use super::faults::Faults;
 use super::lasting::{self, Lasting};
@@ -72,7 +73,7 @@ pub fn run(seed: u64) -> Result<(), Violation> {
                 _ => {}
             }
             if round == 0 && parts.settings().old_version.is_some() {
-                parts.engines[0].upgrade();
+                parts.engines[0].install(STATE_MACHINE_VERSION);
                 parts.engines[0].restart_gracefully();
             }
         }
@@ -166,15 +167,12 @@ pub fn stall_takeovers(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), 
 
 fn recover(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), Violation> {
     let (clients, replicas) = (&parts.clients, &parts.replicas);
-    wait_until_idle(cluster, parts)?;
-    clients.check_lists();
-    cluster.wait("the lists were not read", RECOVERY_MAX, |_| clients.are_lists_checked())?;
+    check_work(cluster, parts)?;
     cluster.skip(UNTIL_DELETED)?;
     wait_for(cluster, "rows did not expire", RECOVERY_MAX, |view| replicas.unfinished(view, true))?;
     cluster.ask(clients.clone().check_retained())?.map_err(Violation)?;
     wait_until_complete(cluster, parts, RECOVERY_MAX)?;
-    wait_for(cluster, "replicas did not catch up", RECOVERY_MAX, |view| replicas.unequal(view))?;
-    replicas.compare().map_err(Violation)?;
+    compare_replicas(cluster, parts)?;
     let settings = parts.settings();
     let copies = coverage::count(Probe::RebuiltFromPeer) + coverage::count(Probe::RestoredFromSnapshot);
     let keeps_stores = settings.has_fixed_replicas() && !parts.durability.has_removed_stores();
@@ -188,4 +186,18 @@ fn recover(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), Violation> {
         check_moves(cluster, 1)?;
     }
     Ok(())
+}
+
+/// Pauses the clients, and checks that all their work was done once.
+pub(super) fn check_work(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), Violation> {
+    wait_until_idle(cluster, parts)?;
+    parts.clients.check_lists();
+    cluster.wait("the lists were not read", RECOVERY_MAX, |_| parts.clients.are_lists_checked())?;
+    Ok(())
+}
+
+/// Waits until the replicas of an idle cluster have caught up, and checks that they have the same rows.
+pub(super) fn compare_replicas(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), Violation> {
+    wait_for(cluster, "replicas did not catch up", RECOVERY_MAX, |view| parts.replicas.unequal(view))?;
+    parts.replicas.compare().map_err(Violation)
 }

@@ -8,7 +8,7 @@ use abide_invoker::InvokerOptions;
 use abide_log::SequencerLimits;
 use abide_partition_store::{Simulation, StoreOptions};
 use abide_processor::{ArchiveOptions, DurabilityMode, ProcessorOptions, SchedulerLimits};
-use abide_types::{Feature, PartitionId};
+use abide_types::{Feature, PartitionId, Role};
 
 use crate::random::Random;
 
@@ -52,6 +52,10 @@ pub struct Settings {
     pub(super) founders: Option<usize>,
     /// The `region.zone` of each node, or none.
     pub(super) locations: Vec<&'static str>,
+    /// The roles of each node, or none if all nodes have all roles.
+    pub(super) roles: Vec<&'static [Role]>,
+    /// How long a dead node keeps its replicas, unless that is the default.
+    pub(super) replacement_delay: Option<Duration>,
     pub(super) processor: ProcessorOptions,
     pub(super) archive: ArchiveOptions,
     pub(super) stores: StoreOptions,
@@ -86,6 +90,8 @@ impl Settings {
             has_runners: false,
             founders: None,
             locations: Vec::new(),
+            roles: Vec::new(),
+            replacement_delay: None,
             processor: with_copies(processor(&random), &Random::new(seed, "copies")),
             archive: archive(&random, has_snapshots),
             stores: stores(&random),
@@ -175,6 +181,8 @@ impl Settings {
             has_runners: false,
             founders: Some(3),
             locations,
+            roles: Vec::new(),
+            replacement_delay: None,
             processor: ProcessorOptions::default(),
             archive: ArchiveOptions::default(),
             stores,

@@ -5,11 +5,13 @@
 mod commits;
 mod control_plane;
 mod log;
+mod outages;
 mod partitions;
 mod promises;
 mod runners;
 mod scale;
 mod seeds;
+mod upgrades;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

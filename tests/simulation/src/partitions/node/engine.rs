@@ -100,9 +100,9 @@ impl Engine {
         removed.expect("the former process has closed the store");
     }
 
-    /// Lets the next process report the latest version.
-    pub(crate) fn upgrade(&self) {
-        *self.0.version.lock() = STATE_MACHINE_VERSION;
+    /// Lets the next process report this version of the state machine.
+    pub(crate) fn install(&self, version: u32) {
+        *self.0.version.lock() = version;
     }
 
     /// Asks the process to hand its partitions over and to restart.
