@@ -115,21 +115,14 @@ impl Destination {
     fn store_error(&self, doing: &'static str, path: &str, source: StoreError) -> RepositoryError {
         match source {
             StoreError::NotFound { .. } => self.missing(path),
-            source => RepositoryError::Store {
-                doing,
-                path: path.to_owned(),
-                url: self.url.to_string(),
-                source: Box::new(source),
-            },
+            source => {
+                RepositoryError::Store { doing, place: format!("{path} in {}", self.url), source: Box::new(source) }
+            }
         }
     }
 
     pub(crate) fn missing(&self, path: &str) -> RepositoryError {
         RepositoryError::Missing { path: path.to_owned(), url: self.url.to_string() }
-    }
-
-    fn io_error(&self, doing: &'static str, path: &Path, source: std::io::Error) -> RepositoryError {
-        RepositoryError::Io { doing, path: path.to_owned(), source }
     }
 
     /// Performs a file operation on a thread that may block.
@@ -141,7 +134,7 @@ impl Destination {
     ) -> Result<T, RepositoryError> {
         let at = path.clone();
         let done = blocking::run(move || work(&at)).await;
-        done.map_err(|source| self.io_error(doing, &path, source))
+        done.map_err(|source| RepositoryError::of_file(doing, &path, source))
     }
 
     /// Returns a document if it exists.
@@ -240,7 +233,7 @@ impl Destination {
             }
             Backend::Bucket { store, prefix } => (store, below(prefix, path)),
         };
-        let io_error = |source| self.io_error("read", from, source);
+        let io_error = |source| RepositoryError::of_file("read", from, source);
         let store_error = |source| self.store_error("write", path, source);
         let mut file = tokio::fs::File::open(from).await.map_err(io_error)?;
         let bytes = file.metadata().await.map_err(io_error)?.len();
@@ -287,11 +280,11 @@ impl Destination {
                     Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
                         return Err(self.missing(path));
                     }
-                    file => file.map_err(|source| self.io_error("read", &at, source))?,
+                    file => file.map_err(|source| RepositoryError::of_file("read", &at, source))?,
                 };
                 let pieces = stream::try_unfold((file, at, here), async |(file, at, here)| {
                     let read = blocking::run(move || read_piece(file)).await;
-                    let (piece, file) = read.map_err(|source| here.io_error("read", &at, source))?;
+                    let (piece, file) = read.map_err(|source| RepositoryError::of_file("read", &at, source))?;
                     Ok((!piece.is_empty()).then_some((piece, (file, at, here))))
                 });
                 Ok(pieces.boxed())

@@ -1,7 +1,7 @@
 //! The errors of a repository.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::Path;
 use std::time::Duration;
 
 /// Why an operation on a repository failed.
@@ -15,17 +15,15 @@ pub enum RepositoryError {
         /// A hint on how to correct it.
         reason: String,
     },
-    /// The store rejected the request or did not respond, after all retries.
-    #[error("cannot {doing} {path} in {url}")]
+    /// A file operation failed, or the object store rejected a request or did not respond after all retries.
+    #[error("cannot {doing} {place}")]
     Store {
         /// The operation that failed.
         doing: &'static str,
-        /// The object.
-        path: String,
-        /// The destination.
-        url: String,
-        /// The error of the store.
-        source: Box<object_store::Error>,
+        /// The file, or the object and its destination.
+        place: String,
+        /// The error of the store or of the operating system.
+        source: Box<dyn std::error::Error + Send + Sync>,
     },
     /// The destination contains snapshots of another cluster. Clusters must not share a
     /// destination.
@@ -94,19 +92,14 @@ pub enum RepositoryError {
     /// A deletion exceeded its time limit.
     #[error("the deletion took longer than {0:?}")]
     TimedOut(Duration),
-    /// A file operation failed.
-    #[error("cannot {doing} {}", path.display())]
-    Io {
-        /// The operation that failed.
-        doing: &'static str,
-        /// The file.
-        path: PathBuf,
-        /// The error of the operating system.
-        source: io::Error,
-    },
 }
 
 impl RepositoryError {
+    /// The failure of an operation on a file.
+    pub fn of_file(doing: &'static str, path: &Path, source: io::Error) -> Self {
+        Self::Store { doing, place: path.display().to_string(), source: Box::new(source) }
+    }
+
     /// Whether the store has answered, but an object is missing or unusable. A retry does not help then.
     pub fn is_damage(&self) -> bool {
         matches!(self, Self::Missing { .. } | Self::Damaged { .. } | Self::Malformed { .. } | Self::OtherCluster { .. })

@@ -112,7 +112,7 @@ pub(crate) async fn download(
     bytes: u64,
     sha256: &str,
 ) -> Result<(), RepositoryError> {
-    let io_error = |source| RepositoryError::Io { doing: "write", path: to.to_owned(), source };
+    let io_error = |source| RepositoryError::of_file("write", to, source);
     let path = to.to_owned();
     let mut file = blocking::run(move || File::create(path)).await;
     let mut content = destination.content(from).await?;

@@ -261,8 +261,7 @@ impl PartitionSnapshots {
         for file in &new.files {
             let (cache, path) = (Arc::clone(known), file.path.clone());
             let hashed = blocking::run(move || cache.of(&path)).await;
-            let (sha256, length) =
-                hashed.map_err(|source| RepositoryError::Io { doing: "read", path: file.path.clone(), source })?;
+            let (sha256, length) = hashed.map_err(|source| RepositoryError::of_file("read", &file.path, source))?;
             bytes += length;
             let stored = SnapshotFile { name: file.name.clone(), bytes: length, key: key_of(&sha256), sha256 };
             if let Err(error) = inventory.check(&stored, Depth::Changed, known).await {

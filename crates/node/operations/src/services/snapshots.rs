@@ -349,7 +349,7 @@ fn to_status(error: &RepositoryError) -> Status {
         RepositoryError::Url { .. } | RepositoryError::Id { .. } => Status::invalid_argument(message),
         RepositoryError::Busy { .. } => Status::aborted(message),
         RepositoryError::Missing { .. } => Status::not_found(message),
-        RepositoryError::Store { .. } | RepositoryError::Io { .. } => Status::unknown(message),
+        RepositoryError::Store { .. } => Status::unknown(message),
         _ => Status::data_loss(message),
     }
 }

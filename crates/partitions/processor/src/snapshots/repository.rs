@@ -164,11 +164,7 @@ impl SnapshotRepository {
         bandwidth: &Bandwidth,
     ) -> Result<(SnapshotMetadata, Staged), SnapshotError> {
         let dir = self.folder(partition, self.ticket());
-        std::fs::create_dir_all(&dir).map_err(|source| RepositoryError::Io {
-            doing: "make the directory",
-            path: dir.clone(),
-            source,
-        })?;
+        std::fs::create_dir_all(&dir).map_err(|source| RepositoryError::of_file("make the directory", &dir, source))?;
         let staged = Staged(dir);
         let fetched = snapshots.fetch(snapshot, staged.path(), bandwidth);
         Ok((within(TRANSFERRED_WITHIN, fetched).await?, staged))
