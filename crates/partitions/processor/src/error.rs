@@ -18,11 +18,19 @@ pub(crate) enum PartitionError {
     DamagedAgain(u32),
     #[error("the partition store ends before record {first}, where the log begins, and there is no other replica")]
     Lost { first: Lsn },
+    #[error("cannot continue with record {next}: the last applied record is {applied}")]
+    Gap { applied: Lsn, next: Lsn },
     #[error("the log was recovered by {epoch} without the records from {at} on that are applied")]
     Superseded { epoch: Epoch, at: Lsn },
 }
 
 impl PartitionError {
+    /// Fails unless `next` directly follows `applied`. A replica that skipped a record would differ from the others
+    /// without any sign.
+    pub(crate) fn check_sequence(applied: Lsn, next: Lsn) -> Result<(), Self> {
+        if applied.next() == next { Ok(()) } else { Err(Self::Gap { applied, next }) }
+    }
+
     /// Whether the cause can go away without an operator, as a shortage of file descriptors or memory can. Rows that
     /// contradict each other do not count: they come from a bug, which a restart would only repeat.
     pub(crate) fn is_temporary(&self) -> bool {

@@ -301,6 +301,7 @@ impl<'a> Leader<'a> {
             self.parts.attempts.scheduler.on_commit(path, waited, is_full, begun);
             self.partition.deadlines.touch(Deadline::Attempts);
             self.rewind.on_record(&record.batch);
+            PartitionError::check_sequence(self.partition.store.applied(), lsn)?;
             let applied = self.machine.apply(self.partition.store, lsn, record.batch)?;
             self.partition.store.set_applied(lsn);
             metrics.expired(applied.expired);

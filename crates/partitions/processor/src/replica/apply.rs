@@ -43,7 +43,7 @@ pub(super) async fn apply_found(
     Ok(())
 }
 
-/// Applies records without acting on them. Records that are applied already are skipped.
+/// Applies records without acting on them. Records that are applied already are skipped. Fails at a gap.
 pub(super) async fn apply(
     context: &Context,
     machine: &mut StateMachine,
@@ -56,6 +56,7 @@ pub(super) async fn apply(
         if lsn <= store.applied() {
             continue;
         }
+        PartitionError::check_sequence(store.applied(), lsn)?;
         if TURN_BYTES <= turn_bytes {
             turn_bytes = 0;
             // Check the limits of the store in between, because a few compressed records can contain many rows.

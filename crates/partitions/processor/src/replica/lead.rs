@@ -177,5 +177,7 @@ async fn catch_up(
             Err(error) => return Err(error.into()),
         }
     }
-    apply(context, &mut machine, store, suffix).await
+    apply(context, &mut machine, store, suffix).await?;
+    // A store that is ahead of the log would skip the first records of this leader.
+    PartitionError::check_sequence(store.applied(), tail)
 }
