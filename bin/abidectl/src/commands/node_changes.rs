@@ -105,6 +105,7 @@ async fn ask(
             change: request.change.into(),
             force: request.force,
             dry_run,
+            is_replaced: false,
         };
         let reply: ChangeNodeReply = node.reply(node.operations().node(message).await)?;
         if !reply.nodes.is_empty() {

@@ -35,6 +35,11 @@ pub struct Cluster {
     /// A replica that is neither here nor in `behind` has not reported yet. It may lead if necessary, but no other
     /// replica is removed because of it.
     pub caught_up: BTreeSet<(PartitionId, NodeId)>,
+    /// The other replicas that have reported a complete copy: their store and their own log server have all records
+    /// before the open segment. Unlike `caught_up`, this can be true while the partition has stopped.
+    pub complete: BTreeSet<(PartitionId, NodeId)>,
+    /// What the next takeover of each log has to fence. Without an entry, the voters in the table count.
+    pub fences: BTreeMap<PartitionId, Fence>,
     /// The nodes that recently failed to take over the log of a partition in time. Such a node leads that partition
     /// only if no other replica can.
     pub overdue: BTreeSet<(PartitionId, NodeIncarnation)>,
@@ -55,6 +60,15 @@ pub struct Cluster {
     pub balances: bool,
     /// Whether all nodes support learners, so that a new replica can copy a partition before it gets a vote.
     pub has_learners: bool,
+}
+
+/// The voters of a log's open segment. They differ from those in the table until a takeover has ended.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Fence {
+    /// The voters.
+    pub voters: Vec<NodeId>,
+    /// How many of them must reply to a takeover.
+    pub needed: usize,
 }
 
 /// Why a running node should not lead. The variants are ordered from the least to the most serious.
@@ -98,6 +112,8 @@ pub struct Member {
     pub location: String,
     /// Whether the node may have replicas. It must be a worker and a log server, and be neither draining nor removed.
     pub eligible: bool,
+    /// Whether only its roles keep the node from being eligible. That can be a mistake in its configuration.
+    pub lacks_roles: bool,
     /// Whether the node has announced that it is stopping.
     pub leaving: bool,
     /// The node's health, according to the failure detector. A node without a log server counts as lost, because it
@@ -118,7 +134,7 @@ pub enum Health {
     Suspect,
     /// The node has failed. Its partitions get new leaders, but it keeps its replicas.
     Dead,
-    /// The node has been dead for so long that its replicas are replaced.
+    /// The node has been dead for so long that its replicas are replaced, where the other replicas allow that.
     Lost,
 }
 
@@ -260,6 +276,22 @@ impl Cluster {
             && !self.behind.contains(&(partition, node))
     }
 
+    /// Whether the replica of `partition` on `node` responds, and has reported a copy that can fill a new replica.
+    pub(crate) fn has_complete_copy(&self, partition: PartitionId, node: NodeId) -> bool {
+        let replica = (partition, node);
+        self.table.get(&partition).is_some_and(|placement| placement.holds(node))
+            && self.health(node).answers()
+            && (self.caught_up.contains(&replica) || self.complete.contains(&replica))
+    }
+
+    /// Whether enough voters of the open segment run for a takeover of `partition`.
+    pub(crate) fn can_take_over(&self, partition: PartitionId, current: &Placement) -> bool {
+        match self.fences.get(&partition) {
+            Some(fence) => self.live(&fence.voters) >= fence.needed,
+            None => self.live(&current.replicas) >= self.fence_quorum_in(current),
+        }
+    }
+
     /// The rule for `partition`.
     pub fn rule(&self, partition: PartitionId) -> Rule {
         self.rules.get(&partition).copied().unwrap_or_default()
@@ -272,6 +304,33 @@ impl Cluster {
             None => replicas / 2 + 1,
         };
         quorum.max(1)
+    }
+
+    /// The lowest write quorum that the next step of `partition` may have.
+    ///
+    /// Only an operator lowers the quorum in force, so failed nodes count here like running ones. For example, three
+    /// members keep a quorum of two while two of them are dead, but not after these were drained or removed.
+    pub(crate) fn quorum_floor(&self, partition: PartitionId) -> usize {
+        self.table.get(&partition).map_or(1, |current| self.quorum_floor_with(partition, current, &current.replicas))
+    }
+
+    /// Like [`Self::quorum_floor`], if `voters` were the voters. A node without its roles counts only while it is one of
+    /// them, because nothing else tells it from a node that never had these roles.
+    pub(crate) fn quorum_floor_with(&self, partition: PartitionId, current: &Placement, voters: &[NodeId]) -> usize {
+        let is_home =
+            |(node, member): &(&NodeId, &Member)| member.eligible || member.lacks_roles && voters.contains(node);
+        let is_shrunk_by_hand = self.rule(partition).placement_frozen && current.goal().len() < current.replicas.len();
+        let intended = if is_shrunk_by_hand {
+            current.goal().len()
+        } else {
+            self.nodes.iter().filter(is_home).take(self.replicas_configured()).count()
+        };
+        self.quorum_of(intended).min(self.quorum_in(current))
+    }
+
+    /// The write quorum of `partition` when a move to `goal` has ended.
+    pub(crate) fn quorum_at(&self, partition: PartitionId, goal: &[NodeId]) -> usize {
+        self.quorum_of(goal.len()).max(self.quorum_floor(partition))
     }
 
     /// The number of voters that a write needs in `placement`.

@@ -170,6 +170,7 @@ impl Driver {
         let timeout = self.options.takeover_timeout + self.peers.longest_round_trip() * TAKEOVER_ROUND_TRIPS;
         let (overdue, due) = leader_state.takeovers.overdue(now, &leaders, timeout);
         cluster.overdue = overdue;
+        cluster.fences = self.log_epochs.fences(view);
         let taking_over = leaders.iter().filter(|(_, leader)| !leader.has_taken_over);
         cluster.taking_over = taking_over.map(|(partition, _)| *partition).collect();
         let copies_at = leader_state.waits_for_drains(now, &cluster);

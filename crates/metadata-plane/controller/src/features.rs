@@ -56,6 +56,7 @@ mod tests {
                 state: NodeState::Active,
                 directory: 0,
                 never_votes: false,
+                is_replaced: false,
                 supports: Supports {
                     program: String::new(),
                     state_machine: *state_machine,

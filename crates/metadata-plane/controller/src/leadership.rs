@@ -128,6 +128,7 @@ impl<'a> Leadership<'a> {
                 self.unfit(*node) == Some(Unfit::CutOff),
                 self.cluster.behind.contains(&(partition, *node)),
                 !self.cluster.is_settled(partition, *node),
+                !self.cluster.has_complete_copy(partition, *node),
                 self.unfit(*node),
                 self.has_failed_to_lead(*node),
                 Some(*node) != pinned,

@@ -26,7 +26,7 @@ mod space;
 mod step;
 mod takeovers;
 
-pub use cluster::{Cluster, Health, Member, MoveLimits, Placement, Rule, Spread};
+pub use cluster::{Cluster, Fence, Health, Member, MoveLimits, Placement, Rule, Spread};
 pub use controller::Controller;
 pub use links::Link;
 pub use liveness::{Contact, Detector, LivenessOptions};

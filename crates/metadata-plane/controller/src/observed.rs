@@ -89,6 +89,7 @@ pub(crate) fn cluster(view: &View, health: &BTreeMap<NodeId, Health>, reports: &
                 generation: entry.generation,
                 location: entry.location.clone(),
                 eligible: hosts && entry.state == NodeState::Active,
+                lacks_roles: !hosts && entry.state == NodeState::Active,
                 leaving: reports.leaving.contains(&incarnation),
                 health: if entry.roles.contains(&Role::LogServer) {
                     health.get(&node).copied().unwrap_or(Health::Suspect)
@@ -98,6 +99,7 @@ pub(crate) fn cluster(view: &View, health: &BTreeMap<NodeId, Health>, reports: &
             },
         );
     }
+    nodes.extend(being_replaced(view));
     let table = view.partition_table.partitions.iter();
     let replication = document.replication;
     let configured = |count: u8| (count > 0).then_some(usize::from(count));
@@ -118,10 +120,32 @@ pub(crate) fn cluster(view: &View, health: &BTreeMap<NodeId, Health>, reports: &
             let of = |partition: &PartitionId| (*partition, node);
             cluster.behind.extend(report.behind.iter().map(of));
             cluster.caught_up.extend(report.caught_up.iter().map(of));
+            cluster.complete.extend(report.complete.iter().map(of));
             cluster.add_space(node, report);
         }
     }
     Some(cluster)
+}
+
+/// The removed nodes whose replacements are about to join. They count as lost members while they have replicas, so that
+/// the replacement of a volume does not lower a write quorum.
+fn being_replaced(view: &View) -> impl Iterator<Item = (NodeId, Member)> {
+    let waiting = view.nodes.nodes.iter().filter(|(node, entry)| {
+        entry.is_replaced
+            && view.partition_table.partitions.values().any(|placed| placed.holds(**node))
+            && view.nodes.members().all(|(_, member)| member.name != entry.name)
+    });
+    waiting.map(|(node, entry)| {
+        let member = Member {
+            generation: entry.generation,
+            location: entry.location.clone(),
+            eligible: true,
+            lacks_roles: false,
+            leaving: false,
+            health: Health::Lost,
+        };
+        (*node, member)
+    })
 }
 
 fn placement(entry: &PartitionEntry) -> Placement {

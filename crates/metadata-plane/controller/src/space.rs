@@ -12,6 +12,8 @@ pub struct ReplicaReport {
     pub behind: BTreeSet<PartitionId>,
     /// Replicas that have all records.
     pub caught_up: BTreeSet<PartitionId>,
+    /// The other replicas that have a complete copy; see [`crate::Cluster::complete`].
+    pub complete: BTreeSet<PartitionId>,
     /// The bytes of each replica's store.
     pub sizes: BTreeMap<PartitionId, u64>,
     /// The bytes that the node can receive before its disk is nearly full.
@@ -21,7 +23,7 @@ pub struct ReplicaReport {
 impl ReplicaReport {
     /// Whether both differ only in their bytes. Those change all the time, so they wait for the next regular report.
     pub fn has_states_of(&self, other: &Self) -> bool {
-        self.behind == other.behind && self.caught_up == other.caught_up
+        self.behind == other.behind && self.caught_up == other.caught_up && self.complete == other.complete
     }
 }
 

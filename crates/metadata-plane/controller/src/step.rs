@@ -9,7 +9,7 @@ mod learners;
 
 use abide_types::{NodeId, PartitionId};
 
-use crate::cluster::{Cluster, Health, Placement};
+use crate::cluster::{Cluster, Placement};
 use crate::copies::Copies;
 
 /// The replicas of one partition after the next change. The fields are those of [`Placement`].
@@ -31,25 +31,51 @@ impl<'a> Steps<'a> {
         Self { cluster, copies: Copies::of(cluster) }
     }
 
-    /// The next step of `partition` toward `goal`.
+    /// The next step of `partition` toward `goal`. The replicas stay as they are while that step is not safe.
     pub(crate) fn toward(&mut self, partition: PartitionId, goal: Vec<NodeId>) -> Step {
-        let current = self.cluster.table.get(&partition);
-        match current.filter(|current| !current.replicas.is_empty()) {
-            None => self.last_step(goal),
-            Some(current) if self.cluster.has_learners && !self.needs_votes(current) => {
-                self.with_learners(partition, current, goal)
-            }
-            Some(current) => self.joint(partition, current, goal),
+        let cluster = self.cluster;
+        let Some(current) = cluster.table.get(&partition).filter(|current| !current.replicas.is_empty()) else {
+            return self.last_step(goal);
+        };
+        let mut step = if cluster.has_learners && !self.needs_votes(current) {
+            self.with_learners(partition, current, goal)
+        } else {
+            self.joint(partition, current, goal)
+        };
+        step.write_quorum = step.write_quorum.max(cluster.quorum_floor(partition));
+        if self.is_safe(partition, current, &step) {
+            return step;
         }
+        Step {
+            replicas: current.replicas.clone(),
+            next: current.next.clone(),
+            write_quorum: cluster.quorum_in(current),
+        }
+    }
+
+    /// Whether the partition can do without the voters that `step` drops.
+    ///
+    /// A member may return with the only copy, however long it has been dead. It therefore loses its replica only if
+    /// the others can take the log over, keep the quorum, commit, and fill their successors. A removed node never
+    /// returns.
+    fn is_safe(&self, partition: PartitionId, current: &Placement, step: &Step) -> bool {
+        let cluster = self.cluster;
+        let mut dropped = current.replicas.iter().filter(|node| !step.replicas.contains(node));
+        if !dropped.any(|node| cluster.nodes.contains_key(node)) {
+            return step.replicas.len() >= step.write_quorum;
+        }
+        cluster.can_take_over(partition, current)
+            && cluster.quorum_floor_with(partition, current, &step.replicas) == cluster.quorum_floor(partition)
+            && cluster.live(&step.replicas) >= step.write_quorum
+            && step.replicas.iter().any(|node| cluster.has_complete_copy(partition, *node))
     }
 
     /// Whether the partition has stopped, and can continue only with the votes of new replicas. For example, one of two
     /// replicas is dead: the other one can take the log over, but cannot commit alone.
     fn needs_votes(&self, current: &Placement) -> bool {
         let cluster = self.cluster;
-        let (live, quorum) = (cluster.live(&current.replicas), cluster.quorum_in(current));
-        let is_lost = |node: &NodeId| cluster.health(*node) == Health::Lost;
-        (cluster.fence_quorum_in(current)..quorum).contains(&live) || current.replicas.iter().all(is_lost)
+        let live = cluster.live(&current.replicas);
+        (cluster.fence_quorum_in(current)..cluster.quorum_in(current)).contains(&live)
     }
 
     /// Returns the step that ends a move: the nodes of `goal` become the only voters.

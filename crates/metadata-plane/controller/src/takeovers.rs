@@ -5,9 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use abide_clock::Instant;
-use abide_log::LogChain;
-use abide_metadata::{View, keys};
+use abide_log::{LogChain, fence_quorum};
+use abide_metadata::{Versioned, View, keys};
 use abide_types::{Epoch, NodeIncarnation, PartitionId};
+
+use crate::cluster::Fence;
 
 /// How long a takeover that was too slow counts against its node. The node may lead again afterwards, because the cause
 /// may have been a log without a quorum, or busy cores. The time doubles whenever the same process is too slow again.
@@ -111,8 +113,18 @@ impl Takeovers {
 /// Caches the epoch of the last segment of each log, so that each version of a chain is parsed only once.
 #[derive(Debug, Default)]
 pub(crate) struct LogEpochs {
-    /// The version of each chain, the epoch of its last segment, and whether its recovery was ordered.
-    known: BTreeMap<PartitionId, (u64, Epoch, bool)>,
+    known: BTreeMap<PartitionId, KnownChain>,
+}
+
+/// What the controller needs of one version of a chain.
+#[derive(Debug, Default)]
+struct KnownChain {
+    version: u64,
+    /// The epoch of the last segment.
+    epoch: Epoch,
+    /// Whether an operator has ordered a recovery.
+    recovers: bool,
+    fence: Option<Fence>,
 }
 
 impl LogEpochs {
@@ -120,26 +132,43 @@ impl LogEpochs {
     pub(crate) fn leaders(&mut self, view: &View) -> BTreeMap<PartitionId, Leader> {
         let table = view.partition_table.partitions.iter();
         let leaders = table.filter_map(|(partition, entry)| {
-            let (epoch, recovers) = self.of(view, *partition);
+            let KnownChain { epoch, recovers, .. } = *self.of(view, *partition);
             let leader = Leader { node: entry.leader?, has_taken_over: entry.epoch <= epoch, recovers };
             Some((*partition, leader))
         });
         leaders.collect()
     }
 
-    fn of(&mut self, view: &View, partition: PartitionId) -> (Epoch, bool) {
-        let Some(stored) = view.raw(&keys::log(partition)) else {
-            return Default::default();
-        };
-        let (version, epoch, recovers) = self.known.entry(partition).or_default();
-        if *version != stored.version {
-            *version = stored.version;
+    /// Returns what the next takeover has to fence, for each log that has a segment.
+    pub(crate) fn fences(&mut self, view: &View) -> BTreeMap<PartitionId, Fence> {
+        let partitions = view.partition_table.partitions.keys();
+        partitions.filter_map(|partition| Some((*partition, self.of(view, *partition).fence.clone()?))).collect()
+    }
+
+    fn of(&mut self, view: &View, partition: PartitionId) -> &KnownChain {
+        let known = self.known.entry(partition).or_default();
+        match view.raw(&keys::log(partition)) {
+            Some(stored) if stored.version == known.version => {}
+            Some(stored) => *known = KnownChain::parse(stored),
+            None => *known = KnownChain::default(),
+        }
+        known
+    }
+}
+
+impl KnownChain {
+    fn parse(stored: &Versioned) -> Self {
+        let version = stored.version;
+        let Ok(chain) = LogChain::from_json(&stored.value) else {
             // An invalid chain counts as taken over, so that the leader stays and reports the error. Another leader
             // could not read the chain either.
-            (*epoch, *recovers) = LogChain::from_json(&stored.value)
-                .map_or((Epoch(u64::MAX), false), |log| (log.epoch(), log.order().is_some()));
-        }
-        (*epoch, *recovers)
+            return Self { version, epoch: Epoch(u64::MAX), ..Self::default() };
+        };
+        let fence = chain.last().map(|open| Fence {
+            voters: open.nodes().filter(|node| open.storage(*node).is_some()).collect(),
+            needed: fence_quorum(open.voters(), open.write_quorum()),
+        });
+        Self { version, epoch: chain.epoch(), recovers: chain.order().is_some(), fence }
     }
 }
 

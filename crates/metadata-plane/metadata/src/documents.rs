@@ -282,6 +282,9 @@ pub struct NodeEntry {
     /// Whether an operator has excluded the node's metadata server from voting.
     #[serde(default, skip_serializing_if = "is_default")]
     pub never_votes: bool,
+    /// Whether the node was removed for a new one with the same name, as after the loss of its volume.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_replaced: bool,
     /// The versions and features that the node's program supports. Empty if they are unknown, as for older versions.
     #[serde(default, skip_serializing_if = "is_default")]
     pub supports: Supports,
@@ -459,6 +462,7 @@ mod tests {
                 state: NodeState::Draining,
                 directory: 0xabc,
                 never_votes: false,
+                is_replaced: false,
                 supports: Supports::default(),
             },
         );

@@ -44,6 +44,7 @@ fn plan(cluster: &ClusterSnapshot, request: &ChangeNode) -> Result<Planned<Chang
         }
         let mut next = entry.clone();
         let plan = plan_part(cluster, request.change(), node, &mut next)?;
+        next.is_replaced = request.is_replaced && next.state == NodeState::Removed;
         if !plan.nothing_to_do {
             Arc::make_mut(&mut after.nodes).nodes.insert(node, next);
             changed.insert(node);

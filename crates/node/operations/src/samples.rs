@@ -38,6 +38,7 @@ pub(crate) fn cluster(nodes: u32) -> ClusterSnapshot {
             state: NodeState::Active,
             directory: 0,
             never_votes: false,
+            is_replaced: false,
             supports: Supports::default(),
         };
         Arc::make_mut(&mut cluster.nodes).nodes.insert(node, entry);

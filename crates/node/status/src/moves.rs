@@ -107,6 +107,7 @@ fn member(status: &ClusterStatus, node: &NodeEntry) -> Member {
         generation: Generation(node.generation),
         location: node.location.clone(),
         eligible: can_hold_replicas(node),
+        lacks_roles: node.state == "active" && !can_hold_replicas(node),
         leaving: own.is_some_and(|own| own.state == "stopping"),
         health: match node.liveness.as_str() {
             _ if !has_role(node, Role::LogServer) => Health::Lost,

@@ -56,6 +56,7 @@ pub fn replicas_notice(report: &ReplicaReport) -> notice::Body {
     notice::Body::Behind(Behind {
         partitions: numbers(&report.behind),
         caught_up: numbers(&report.caught_up),
+        complete: numbers(&report.complete),
         sizes: report.sizes.iter().map(|(partition, bytes)| (partition.0.into(), *bytes)).collect(),
         room: report.room,
     })

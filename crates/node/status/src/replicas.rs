@@ -60,6 +60,9 @@ pub fn report(state: &NodeState, member: &Member) -> ReplicaReport {
             report.caught_up.insert(partition);
             continue;
         }
+        if processors.has_complete_copy(partition, &status) {
+            report.complete.insert(partition);
+        }
         if !replica(partition, status, committed(member, partition)).state().is_current() {
             report.behind.insert(partition);
         }

@@ -2,6 +2,7 @@
 
 mod learners;
 mod needs;
+mod outages;
 mod properties;
 mod scaling;
 mod tolerance;
@@ -48,6 +49,7 @@ impl TestCluster {
             generation: Generation(0),
             location: String::new(),
             eligible: true,
+            lacks_roles: false,
             leaving: false,
             health: Health::Dead,
         })

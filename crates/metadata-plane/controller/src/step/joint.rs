@@ -14,12 +14,9 @@ use crate::cluster::{Health, Placement};
 
 impl Steps<'_> {
     pub(super) fn joint(&mut self, partition: PartitionId, current: &Placement, goal: Vec<NodeId>) -> Step {
-        // Do not wait for lost replicas, which may never return, unless there are no others.
+        // Do not wait for lost replicas, which may never return.
         let mut voters: BTreeSet<NodeId> =
             current.replicas.iter().copied().filter(|node| self.cluster.health(*node) != Health::Lost).collect();
-        if voters.is_empty() {
-            voters.extend(&current.replicas);
-        }
         let stays = |node: &NodeId| goal.contains(node);
         if voters.iter().all(stays) || self.can_leave_joint(partition, current, &goal) {
             return self.last_step(goal);
@@ -58,7 +55,7 @@ impl Steps<'_> {
         };
         let is_excused = |node: &NodeId| loses_only_dead && is_dead(node) && current.replicas.contains(node);
         let ready = goal.iter().filter(|node| settled(node)).count();
-        goal.iter().all(|node| settled(node) || is_excused(node)) && cluster.quorum_of(goal.len()) <= ready
+        goal.iter().all(|node| settled(node) || is_excused(node)) && cluster.quorum_at(partition, goal) <= ready
     }
 
     /// Returns the write quorum of a joint epoch with the voters `replicas`, of which `kept` remain after the move.

@@ -19,9 +19,10 @@ impl Steps<'_> {
         if keeps_all && voters.len() == goal.len() {
             return self.last_step(goal);
         }
-        let write_quorum = self.quorum_during_move(current, &voters, &goal);
+        let write_quorum = self.quorum_during_move(partition, current, &voters, &goal);
+        let is_too_small = goal.len() < self.cluster.quorum_floor(partition);
         let waits_for_node = !self.cluster.rule(partition).placement_frozen
-            && self.survives_less(&goal, &voters, write_quorum)
+            && (is_too_small || self.survives_less(partition, &goal, &voters, write_quorum))
             && self.lacks_absent_node(&goal);
         if !waits_for_node && self.can_switch(partition, &voters, &goal) {
             return self.last_step(goal);
@@ -63,14 +64,21 @@ impl Steps<'_> {
     ///
     /// The configured write quorum is meant for as many replicas as `goal` has, so it applies only if there are that
     /// many voters. For example, a quorum of three for five replicas must not apply while only three vote.
-    fn quorum_during_move(&self, current: &Placement, voters: &[NodeId], goal: &[NodeId]) -> usize {
+    fn quorum_during_move(
+        &self,
+        partition: PartitionId,
+        current: &Placement,
+        voters: &[NodeId],
+        goal: &[NodeId],
+    ) -> usize {
         let cluster = self.cluster;
         let (before, configured) = (cluster.quorum_in(current), cluster.quorum_of(voters.len()));
-        match voters.len().cmp(&goal.len()) {
+        let quorum = match voters.len().cmp(&goal.len()) {
             Ordering::Equal => configured,
             Ordering::Greater if voters.len() == current.replicas.len() => before,
             Ordering::Greater | Ordering::Less => before.min(configured),
-        }
+        };
+        quorum.max(cluster.quorum_floor(partition))
     }
 
     /// Whether the nodes of `goal` can become the voters. All learners must have caught up. If a live replica leaves,
@@ -84,12 +92,12 @@ impl Steps<'_> {
         let loses_only_dead = departing.all(|node| cluster.health(*node).is_dead());
         let is_excused = |node: &NodeId| loses_only_dead && voters.contains(node);
         let ready = goal.iter().filter(|node| is_ready(node)).count();
-        goal.iter().all(|node| is_ready(node) || is_excused(node)) && cluster.quorum_of(goal.len()) <= ready
+        goal.iter().all(|node| is_ready(node) || is_excused(node)) && cluster.quorum_at(partition, goal) <= ready
     }
 
     /// Whether `goal` would survive fewer node failures than `voters` do now, or would no longer survive the loss of a
     /// zone. To survive, a partition needs enough live voters for both a write and a takeover.
-    fn survives_less(&self, goal: &[NodeId], voters: &[NodeId], write_quorum: usize) -> bool {
+    fn survives_less(&self, partition: PartitionId, goal: &[NodeId], voters: &[NodeId], write_quorum: usize) -> bool {
         let cluster = self.cluster;
         let survives = |nodes: &[NodeId], quorum: usize| {
             let needed = quorum.max(fence_quorum(nodes.len(), quorum));
@@ -99,7 +107,7 @@ impl Steps<'_> {
             (spare, cluster.most_in_a_zone(&live) <= spare)
         };
         let (nodes_before, zone_before) = survives(voters, write_quorum);
-        let (nodes_after, zone_after) = survives(goal, cluster.quorum_of(goal.len()));
+        let (nodes_after, zone_after) = survives(goal, cluster.quorum_at(partition, goal));
         nodes_after < nodes_before || zone_before && !zone_after
     }
 

@@ -69,6 +69,7 @@ pub(crate) fn register(
         state: before.map_or(NodeState::Active, |entry| entry.state),
         directory: request.directory,
         never_votes: before.is_some_and(|entry| entry.never_votes),
+        is_replaced: false,
         // The node may have started another version of the program, so it reports what it supports after it has joined.
         supports: Supports::default(),
     };

@@ -296,6 +296,7 @@ mod tests {
                 },
                 directory: 0,
                 never_votes: letter == 'm',
+                is_replaced: false,
                 supports: Supports::default(),
             };
             nodes.nodes.insert(NodeId(index as u32 + 1), entry);

@@ -217,6 +217,7 @@ fn first_documents(core: &Core, spec: &pb::ProvisionSpec) -> Txn {
             state: NodeState::Active,
             directory: core.identity().directory,
             never_votes: false,
+            is_replaced: false,
             supports: Supports::default(),
         },
     );

@@ -166,6 +166,7 @@ mod tests {
             state: MembershipState::default(),
             directory: 0,
             never_votes: false,
+            is_replaced: false,
             supports: supports(),
         };
         let (node, mut view) = (NodeId(1), View::default());

@@ -38,6 +38,7 @@ pub async fn remove(state: &NodeState, former: NodeId) -> Result<(), String> {
                 change: Change::Remove.into(),
                 // The removal still checks that others have all records.
                 force: true,
+                is_replaced: true,
                 ..ChangeNode::default()
             };
             let mut client = OperationsClient::new(connector.connect(&address).await?);

@@ -22,6 +22,7 @@ fn request(change: Change, nodes: &[u32], force: bool) -> ChangeNode {
         change: change.into(),
         force,
         dry_run: false,
+        is_replaced: false,
     }
 }
 

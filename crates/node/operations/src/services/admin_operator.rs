@@ -36,7 +36,7 @@ impl Operator for AdminOperator {
             change: change.into(),
             force: request.force,
             dry_run: request.dry_run,
-            further_nodes: Vec::new(),
+            ..ChangeNode::default()
         };
         let reply = self.0.node(Request::new(change)).await.map_err(to_error)?;
         Ok(reply.into_inner().plan.unwrap_or_default().lines)

@@ -50,11 +50,12 @@ impl Handler for PeerService {
         let node = NodeIncarnation { node: from, generation: Generation(notice.generation) };
         match notice.body {
             Some(notice::Body::Leaving(Leaving {})) => member.controller.leaving(node),
-            Some(notice::Body::Behind(Behind { partitions, caught_up, sizes, room })) => {
+            Some(notice::Body::Behind(Behind { partitions, caught_up, complete, sizes, room })) => {
                 let sizes = sizes.into_iter().filter_map(|(id, bytes)| Some((PartitionId(id.try_into().ok()?), bytes)));
                 let report = ReplicaReport {
                     behind: partition_ids(partitions),
                     caught_up: partition_ids(caught_up),
+                    complete: partition_ids(complete),
                     sizes: sizes.collect(),
                     room,
                 };

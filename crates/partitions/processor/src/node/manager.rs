@@ -147,6 +147,11 @@ impl PartitionManager {
         self.context.as_ref().is_some_and(|context| replica::has_caught_up(context, partition, status))
     }
 
+    /// Whether the replica with this status could fill a new replica, without help from former ones.
+    pub fn has_complete_copy(&self, partition: PartitionId, status: &PartitionStatus) -> bool {
+        self.context.as_ref().is_some_and(|context| replica::has_complete_copy(context, partition, status))
+    }
+
     /// The time since a replica of this node last fetched data. This includes files of a snapshot whose rows are not
     /// loaded yet.
     pub fn since_last_fetch(&self) -> Option<std::time::Duration> {

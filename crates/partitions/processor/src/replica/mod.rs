@@ -35,7 +35,7 @@ use self::assignment::{Assignment, hand_over_leadership};
 use self::evidence::Effects;
 use self::follow::DISK_FULL_INTERVAL;
 pub use self::progress::MAX_SETTLED_LAG_RECORDS;
-pub(crate) use self::progress::has_caught_up;
+pub(crate) use self::progress::{has_caught_up, has_complete_copy};
 use self::rebuild::{Cause, is_state_available, rebuild};
 use self::repair::Repair;
 pub(crate) use self::state::Replica;

@@ -1,5 +1,6 @@
 //! Reports the progress of a replica to its leader, to the controller and to operators.
 
+use abide_log::Segment;
 use abide_partition_store::PartitionStore;
 use abide_rpc::Service;
 use abide_rpc::proto::partition as wire;
@@ -52,6 +53,25 @@ pub(crate) fn has_caught_up(context: &Context, partition: PartitionId, status: &
         && open.base() <= status.applied
         && has_open_segment
         && status.damage.is_none()
+}
+
+/// Whether this replica has an intact store, and its own log server has all closed segments that the store still needs.
+/// A takeover provides the open segment, so such a replica can restart a partition that has stopped.
+pub(crate) fn has_complete_copy(context: &Context, partition: PartitionId, status: &PartitionStatus) -> bool {
+    let Some(server) = context.log.local() else {
+        return false;
+    };
+    let chain = context.chains.subscribe(partition).borrow().clone();
+    let stored = server.tail(partition);
+    let next = status.applied.next();
+    let is_here = |segment: &Segment| match segment.end() {
+        Some(end) => end <= next || stored.segments.iter().any(|own| own.epoch == segment.epoch() && own.tail >= end),
+        None => segment.storage(context.node.node) == Some(stored.storage),
+    };
+    !matches!(status.role, PartitionRole::Rebuilding | PartitionRole::Stopped)
+        && status.damage.is_none()
+        && chain.first_lsn().max(stored.trimmed) <= next
+        && chain.segments().iter().all(is_here)
 }
 
 /// Counts bytes that the replica has fetched from another node or from a snapshot.

@@ -114,6 +114,7 @@ impl History {
         self.test.cluster.caught_up = self.complete.clone();
         for (partition, after) in plan(&self.test.cluster) {
             let before = &self.test.cluster.table[&partition];
+            self.check_outage_rules(partition, before, &after)?;
             let is_incomplete = |node: &u32| !self.complete.contains(&(partition, id(*node)));
             let incomplete: Vec<u32> = (1..=NODES).filter(is_incomplete).collect();
             // The second case is the death of all nodes that still copy the partition.
@@ -128,6 +129,26 @@ impl History {
             self.complete.retain(|(of, node)| *of != partition || after.holds(*node));
             self.test.cluster.table.insert(partition, after);
         }
+        Ok(())
+    }
+
+    /// Checks what must hold even for a partition that has stopped, and so survives nothing.
+    fn check_outage_rules(
+        &self,
+        partition: PartitionId,
+        before: &Placement,
+        after: &Placement,
+    ) -> Result<(), TestCaseError> {
+        let configured = self.replicas() / 2 + 1;
+        prop_assert!(after.write_quorum >= before.write_quorum.min(configured), "{after:?} lowers {before:?}");
+        if before.replicas.iter().all(|node| after.replicas.contains(node)) {
+            return Ok(());
+        }
+        let is_dead = |node: &&NodeId| self.test.cluster.health(**node).is_dead();
+        let dead = before.replicas.iter().filter(is_dead).count();
+        prop_assert!(dead < before.write_quorum, "{after:?} cannot take over from {before:?}");
+        let has_data = |node: &NodeId| !is_dead(&node) && self.complete.contains(&(partition, *node));
+        prop_assert!(after.replicas.iter().any(has_data), "{after:?} has lost the data of {before:?}");
         Ok(())
     }
 
