@@ -107,6 +107,9 @@ impl Driver {
             let heard = reports.borrow_and_update().clone();
             let leading = *leader.borrow_and_update();
             self.moves.observe(now, &view.partition_table);
+            if let Some(server) = &self.server {
+                self.monitor.discount_outage(now, server);
+            }
             let mut due = self.monitor.update(now, &view, &heard);
             if let Some(server) = &self.server {
                 let elections = &mut self.elections;

@@ -54,6 +54,8 @@ pub struct Contact {
 pub struct Detector {
     options: LivenessOptions,
     born: Instant,
+    /// Earlier time does not count toward the replacement of a dead node.
+    delays_from: Instant,
     nodes: BTreeMap<NodeId, Track>,
 }
 
@@ -105,7 +107,12 @@ enum Verdict {
 impl Detector {
     /// Creates a detector without known nodes.
     pub fn new(options: LivenessOptions, now: Instant) -> Self {
-        Self { options, born: now, nodes: BTreeMap::new() }
+        Self { options, born: now, delays_from: now, nodes: BTreeMap::new() }
+    }
+
+    /// Gives each dead node the whole replacement delay again, because the cluster has had an outage until now.
+    pub fn restart_delays(&mut self, now: Instant) {
+        self.delays_from = now;
     }
 
     /// Returns the health of all nodes in `contacts`, and when to check again without an event.
@@ -119,6 +126,10 @@ impl Detector {
         let mut verdicts = BTreeMap::new();
         for (node, contact) in contacts {
             let (verdict, again) = self.look(now, *node, contact);
+            // The nodes of one outage return one after the other, and the first must not cause the replacement of the rest.
+            if verdict == Verdict::Answers && self.is_lost(*node, now) {
+                self.restart_delays(now);
+            }
             verdicts.insert(*node, verdict);
             next = [next, again].into_iter().flatten().min();
         }
@@ -140,6 +151,16 @@ impl Detector {
             next = [next, again].into_iter().flatten().min();
         }
         (health, next)
+    }
+
+    fn is_lost(&self, node: NodeId, now: Instant) -> bool {
+        let dead = self.nodes.get(&node).and_then(|track| track.dead);
+        dead.is_some_and(|(since, _)| self.lost_at(since) <= now)
+    }
+
+    /// When the replicas of a node that has been dead `since` may be replaced.
+    fn lost_at(&self, since: Instant) -> Instant {
+        since.max(self.delays_from) + self.options.replace_after
     }
 
     /// Returns the median number of failures of all nodes.
@@ -252,7 +273,7 @@ impl Detector {
                 }
                 let generation = track.met.then_some(track.generation);
                 let (since, _) = *track.dead.get_or_insert((now, generation));
-                let lost_at = since + options.replace_after;
+                let lost_at = self.lost_at(since);
                 if lost_at <= now { (Health::Lost, None) } else { (Health::Dead, Some(lost_at)) }
             }
         }
@@ -420,6 +441,29 @@ mod tests {
         peer.contact.generation = Generation(2);
         assert_eq!(peer.health(60_499), Health::Dead);
         assert_eq!(peer.health(60_500), Health::Lost);
+    }
+
+    #[test]
+    fn the_delay_begins_again_after_an_outage() {
+        let mut peer = TestPeer::new();
+        peer.contact.refused = true;
+        assert_eq!(peer.health(500), Health::Dead);
+        assert_eq!(peer.health(70_000), Health::Lost);
+        peer.detector.restart_delays(peer.at(70_000));
+        assert_eq!(peer.health(129_999), Health::Dead);
+        assert_eq!(peer.health(130_000), Health::Lost);
+    }
+
+    #[test]
+    fn a_lost_node_that_returns_gives_the_others_time_to_follow() {
+        let mut peer = TestPeer::new();
+        peer.contact.refused = true;
+        let mut contacts = BTreeMap::from([1, 2].map(|node| (NodeId(node), peer.contact.clone())));
+        peer.detector.assess(peer.at(500), &contacts);
+        assert_eq!(peer.detector.assess(peer.at(70_000), &contacts).0[&NodeId(1)], Health::Lost);
+        peer.receive(70_001);
+        contacts.insert(NodeId(2), peer.contact.clone());
+        assert_eq!(peer.detector.assess(peer.at(70_001), &contacts).0[&NodeId(1)], Health::Dead);
     }
 
     #[test]

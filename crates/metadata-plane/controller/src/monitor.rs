@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use abide_clock::Instant;
 use abide_clock::agreement::{self, ClockFault, Reading};
+use abide_metadata::MetadataServer;
 use abide_metadata::{PartitionEntry, View};
 use abide_rpc::proto::cluster::{Heard, Notice, notice};
 use abide_rpc::{Fabric, Service};
@@ -109,6 +110,20 @@ impl Monitor {
 
     pub(crate) fn health(&self) -> Healths {
         Arc::clone(&self.health.borrow())
+    }
+
+    /// Restarts the replacement delays if most metadata voters have been dead since the last update. No node can join
+    /// without them, so that time says nothing about the other dead nodes.
+    pub(crate) fn discount_outage(&mut self, now: Instant, server: &MetadataServer) {
+        let health = self.health();
+        if health.values().all(|health| !health.is_dead()) {
+            return;
+        }
+        let voters = server.status().voters;
+        let live = voters.iter().filter(|voter| health.get(voter).is_some_and(|health| !health.is_dead()));
+        if live.count() <= voters.len() / 2 {
+            self.detector.restart_delays(now);
+        }
     }
 
     /// Whether the port of `node` refuses connections.
