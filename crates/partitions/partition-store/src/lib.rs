@@ -12,6 +12,7 @@
 //! **Invariant:** damage alone deletes nothing. It is noted in the [`Health`] of the partition, and the rows stay until
 //! a complete replacement is on the disk; see [`PartitionStore::begin_load`].
 
+mod aside;
 mod blobs;
 mod compacted_rows;
 mod current;
@@ -38,6 +39,7 @@ mod stores;
 mod verify;
 mod writers;
 
+pub use aside::ASIDE_FOLDER;
 pub use engine::Parallelism;
 pub use error::{OpenError, is_corruption, needs_reopening};
 pub use export::{Export, ExportError, Exported};

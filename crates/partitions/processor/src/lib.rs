@@ -12,6 +12,7 @@
 pub mod backup;
 mod error;
 mod event;
+mod former;
 mod leader;
 mod limits;
 mod log_trim;
@@ -31,6 +32,7 @@ pub use limits::ProcessorOptions;
 pub use log_trim::DurabilityMode;
 pub use node::chain_store::Chains;
 pub use node::context::{DiskFull, Fatal, RunAttempts};
+pub use node::former_stores::FormerStore;
 pub use node::manager::{Dependencies, PartitionManager};
 pub use replica::MAX_SETTLED_LAG_RECORDS;
 pub use reporting::describe;

@@ -14,7 +14,7 @@ use abide_partition_store::PartitionReader;
 use abide_probe::{self as probe, Probe};
 use abide_rpc::proto::partition as wire;
 use abide_rpc::{Handler, Reply};
-use abide_types::{InvocationId, NodeId, PartitionId};
+use abide_types::{InvocationId, Lsn, NodeId, PartitionId};
 use bytes::Bytes;
 use metrics::Counter;
 use parking_lot::RwLock;
@@ -23,6 +23,7 @@ use tokio::sync::mpsc::{Sender, error::TrySendError};
 
 use crate::event::{Event, Notice, Senders};
 use crate::limits::ProcessorOptions;
+use crate::node::former_stores::FormerStores;
 use crate::node::salvage_requests::{SalvageRequest, SalvageRequests};
 use crate::readers::{Scans, Transfers, unavailable};
 
@@ -40,6 +41,7 @@ pub(crate) struct Inbox {
     transfers: Arc<Transfers>,
     scans: Scans,
     pub(crate) salvages: SalvageRequests,
+    pub(crate) former_stores: FormerStores,
 }
 
 impl Inbox {
@@ -50,6 +52,7 @@ impl Inbox {
             transfers: Arc::new(Transfers::new(options)),
             scans: Scans::default(),
             salvages: SalvageRequests::default(),
+            former_stores: FormerStores::default(),
         }
     }
 
@@ -171,14 +174,22 @@ impl Inbox {
     fn fetch_state(&self, from: NodeId, partition: u32, fetch: wire::FetchState, reply: Reply) {
         let partition = u16::try_from(partition).ok().map(PartitionId);
         let reader = partition.and_then(|partition| {
-            let partitions = self.partitions.read();
-            Some((partition, partitions.get(&partition)?.reader.clone()))
+            let reader = self.reader(partition).or_else(|| self.former_stores.source(partition))?;
+            Some((partition, reader))
         });
         match reader {
             Some((partition, reader)) => {
                 self.transfers.serve(from, partition, &reader, fetch, reply);
             }
             None => reply.send(unavailable("the partition is not on this node")),
+        }
+    }
+
+    fn accept_former_store(&self, partition: u32, applied: Lsn, reply: Reply) {
+        if u16::try_from(partition).is_ok_and(|partition| self.former_stores.accept(PartitionId(partition), applied)) {
+            reply.send(Bytes::new());
+        } else {
+            reply.refuse("the store has changed");
         }
     }
 }
@@ -208,6 +219,9 @@ impl Handler for Inbox {
             }
             Ok(wire::Request { partition, kind: Some(wire::request::Kind::SalvageDryRun(is_dry_run)) }) => {
                 return self.salvages.send(partition, SalvageRequest { is_dry_run, reply });
+            }
+            Ok(wire::Request { partition, kind: Some(wire::request::Kind::AcceptFormerStore(applied)) }) => {
+                return self.accept_former_store(partition, Lsn(applied), reply);
             }
             Ok(request) => Request::from_wire(request),
             Err(_) => Err(Malformed("request")),

@@ -2,12 +2,12 @@
 //!
 //! Start at [`PartitionManager::start`]; what a partition does is in [`crate::replica`].
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use abide_figures::Figures;
 use abide_log::LogClient;
-use abide_metadata::Metadata;
+use abide_metadata::{Metadata, View};
 use abide_partition_client::PartitionClient;
 use abide_partition_store::{PartitionReader, PartitionStores};
 use abide_rpc::{Fabric, Service};
@@ -19,19 +19,19 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use crate::event::queues;
+use crate::former::{self, Fate};
 use crate::limits::ProcessorOptions;
 use crate::node::catch_ups::CatchUps;
 use crate::node::chain_store::Chains;
 use crate::node::context::{Context, DiskFull, Fatal, RunAttempts, threads};
+use crate::node::former_stores::{FormerStore, History};
 use crate::node::inbox::Inbox;
 use crate::node::leader_watch::watch_leaders;
-use crate::node::leftovers::{Leftovers, is_elsewhere};
 use crate::node::value_memory::ValueMemory;
 use crate::replica::{self, Replica};
 use crate::reporting::metrics::Metrics;
-use crate::reporting::status::{PartitionStatus, Statuses};
+use crate::reporting::status::{PartitionRole, PartitionStatus, Statuses};
 use crate::snapshots::{SnapshotRecords, SnapshotRepository};
-use crate::store_writes::may_block;
 
 /// What the partitions of a node need.
 pub struct Dependencies {
@@ -164,6 +164,11 @@ impl PartitionManager {
         self.context.as_ref()?.inbox.reader(partition)
     }
 
+    /// The stores that this node keeps of partitions that have moved to other nodes.
+    pub fn former_stores(&self) -> Vec<FormerStore> {
+        self.context.as_ref().map(|context| context.inbox.former_stores.list()).unwrap_or_default()
+    }
+
     /// The number of partitions that this node leads.
     pub fn leading(&self) -> usize {
         self.context.as_ref().map_or(0, |context| context.statuses.leading())
@@ -205,31 +210,40 @@ impl Placement {
         let own = self.context.node.node;
         let mut views = self.metadata.watch();
         let mut placed: BTreeMap<PartitionId, Placed> = BTreeMap::new();
-        // Partitions can have moved away while the node was not running.
-        let stored = self.stores.partitions().unwrap_or_default();
-        let mut leftovers = Leftovers::new(self.client.clone(), stored);
-        loop {
+        let (released, mut releases) = mpsc::unbounded_channel();
+        let mut former: BTreeMap<PartitionId, JoinHandle<()>> = BTreeMap::new();
+        for partition in self.stop.run_until_cancelled(self.moved_stores()).await.unwrap_or_default() {
+            former.insert(partition, self.keep(partition, History::Unknown, released.clone()));
+        }
+        while !self.stop.is_cancelled() {
             let table = views.borrow_and_update().partition_table.clone();
-            let here: BTreeSet<PartitionId> = table
-                .partitions
-                .iter()
-                .filter(|(_, entry)| entry.holds(own))
-                .map(|(partition, _)| *partition)
-                .collect();
-            for partition in &here {
-                let start = || self.start(*partition, failed.clone());
-                placed.entry(*partition).or_insert_with(start);
+            let is_here =
+                |partition: &PartitionId| table.partitions.get(partition).is_some_and(|entry| entry.holds(own));
+            for partition in table.partitions.keys() {
+                if is_here(partition) && !former.contains_key(partition) {
+                    placed.entry(*partition).or_insert_with(|| self.start(*partition, failed.clone()));
+                }
             }
-            let removed = placed.extract_if(.., |partition, _| !here.contains(partition));
+            let removed = placed.extract_if(.., |partition, _| !is_here(partition));
             for (partition, task) in removed.collect::<Vec<_>>() {
+                // A replica that has not stopped has followed the log until now.
+                let history = match self.context.statuses.all().get(&partition) {
+                    Some(status) if status.role == PartitionRole::Stopped => History::Unknown,
+                    _ => History::Prefix,
+                };
                 self.end(partition, task).await;
                 tracing::info!(%partition, "no longer placed here");
-                leftovers.add(partition);
+                former.insert(partition, self.keep(partition, history, released.clone()));
             }
-            leftovers.update(&table, own);
             tokio::select! {
                 () = self.stop.cancelled() => break,
-                partition = leftovers.next() => if is_elsewhere(&table, partition, own) {self.delete(partition)} else {leftovers.add(partition)},
+                Some((partition, fate)) = releases.recv() => {
+                    former.remove(&partition);
+                    // Also if the partition has left again meanwhile, so that the store has an owner.
+                    if fate == Fate::Reuse {
+                        placed.insert(partition, self.start(partition, failed.clone()));
+                    }
+                }
                 changed = views.changed() => if changed.is_err() {
                     break;
                 },
@@ -243,6 +257,10 @@ impl Placement {
         for (partition, task) in placed {
             self.end(partition, task).await;
         }
+        for task in former.into_values() {
+            // A panic in the task was reported when it happened.
+            let _ = task.await;
+        }
         chains.abort();
     }
 
@@ -255,15 +273,43 @@ impl Placement {
         self.context.statuses.remove(partition);
     }
 
-    /// Deletes the store of a partition that other nodes lead.
-    fn delete(&self, partition: PartitionId) {
-        match may_block(|| self.stores.drop_partition(partition)) {
-            Ok(()) => tracing::info!(%partition, "deleted its store"),
-            Err(error) => {
-                let reason = error_chain(&error);
-                tracing::warn!(%partition, reason, "cannot delete its store; trying again after the next start");
+    /// The stores of partitions whose voters are other nodes at the start of this one.
+    async fn moved_stores(&self) -> Vec<PartitionId> {
+        let own = self.context.node;
+        // An earlier view could lack a move to this node.
+        let is_current =
+            |view: &Arc<View>| view.nodes.get(own.node).is_some_and(|entry| entry.generation >= own.generation);
+        let Ok(view) = self.metadata.watch().wait_for(is_current).await.map(|view| Arc::clone(&view)) else {
+            return Vec::new();
+        };
+        let mut stored = self.stores.partitions().unwrap_or_default();
+        stored.retain(|partition| {
+            let entry = view.partition_table.partitions.get(partition);
+            entry.is_some_and(|entry| !entry.replicas.is_empty() && !entry.replicas.contains(&own.node))
+        });
+        stored
+    }
+
+    /// Starts to look after a former store. Reports its fate to `released`.
+    fn keep(
+        &self,
+        partition: PartitionId,
+        history: History,
+        released: mpsc::UnboundedSender<(PartitionId, Fate)>,
+    ) -> JoinHandle<()> {
+        let context = self.context.clone();
+        let client = self.client.clone();
+        let stores = self.stores.clone();
+        let stop = self.stop.clone();
+        let task = async move {
+            let kept = former::keep(&context, &client, &stores, partition, history);
+            match stop.run_until_cancelled(kept).await {
+                // After the manager has stopped, no replica needs to start.
+                Some(fate) => drop(released.send((partition, fate))),
+                None => context.inbox.former_stores.remove(partition),
             }
-        }
+        };
+        tokio::spawn(abide_supervisor::guard("former store", task))
     }
 
     /// Starts a partition. Reports it to `failed` when it has to be started again.

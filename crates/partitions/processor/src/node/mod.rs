@@ -7,14 +7,14 @@
 //! | `inbox`, `salvage_requests` | pass a request to the replica that it is for |
 //! | `chain_store`, `leader_watch` | the chains of logs and the leaders of partitions, from the metadata plane |
 //! | `catch_ups`, `slot_queue`, `value_memory` | share threads, slots and memory among the partitions |
-//! | `leftovers` | finds the stores of partitions that have moved to other nodes |
+//! | `former_stores` | lists the stores of partitions that have moved to other nodes |
 
 pub(crate) mod catch_ups;
 pub(crate) mod chain_store;
 pub(crate) mod context;
+pub(crate) mod former_stores;
 pub(crate) mod inbox;
 pub(crate) mod leader_watch;
-pub(crate) mod leftovers;
 pub(crate) mod manager;
 pub(crate) mod salvage_requests;
 pub(crate) mod slot_queue;

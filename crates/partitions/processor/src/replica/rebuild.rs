@@ -1,7 +1,8 @@
 //! Replaces a partition's store that is damaged, lost, or ends before the log begins.
 //!
 //! The sources are tried in this order: the latest snapshot of this history that is recent enough, another replica (the
-//! leader first), the log alone, and a snapshot of an earlier version, whose history is unknown. `evidence` decides what
+//! leader first), the store of a learner or a former replica, the log alone, and a snapshot of an earlier version, whose
+//! history is unknown. `evidence` decides what
 //! is recent enough. The store keeps its own rows until the new ones are complete (see [`PartitionStore::begin_load`]),
 //! so a source can fail at any moment. Start at [`rebuild`]; `readers::transfer` has the sender.
 
@@ -19,7 +20,7 @@ use abide_rpc::proto::partition::{
 use abide_rpc::{CallError, Service};
 use abide_snapshots::Provenance;
 use abide_state_machine::StoreError;
-use abide_types::{Epoch, Lsn, NodeId, PartitionId, error_chain};
+use abide_types::{Epoch, Lsn, NodeId, PartitionId, Role, error_chain};
 use bytes::Bytes;
 use prost::Message as _;
 
@@ -134,7 +135,8 @@ async fn try_sources(context: &Context, store: &mut PartitionStore, cause: &Caus
         if restore::restore_latest(context, store, &requirement, Provenance::Own, &mut failures).await? {
             return Ok(true);
         }
-        let (sources, mut refusals) = (other_replicas(context, partition), Vec::new());
+        let sources = sources(context, partition);
+        let mut refusals = Vec::new();
         if fetch_from_any(context, store, &sources, &requirement, &mut refusals).await? {
             return Ok(true);
         }
@@ -151,9 +153,13 @@ async fn try_sources(context: &Context, store: &mut PartitionStore, cause: &Caus
             tracing::warn!(%partition, ?failures, ?refusals, "nothing can replace the damaged store; keeping it");
             return Ok(false);
         }
-        if sources.is_empty() && failures.is_empty() && Lsn::ZERO < requirement.first {
-            let first = requirement.first;
-            return Err(PartitionError::Lost { first });
+        if other_voters(context, partition).is_empty() && failures.is_empty() && requirement.first > Lsn::ZERO {
+            let lost = PartitionError::Lost { first: requirement.first };
+            // Any other worker may still return with a former store.
+            if context.view().nodes.with_role(Role::Worker).count() == 1 {
+                return Err(lost);
+            }
+            failures.push(lost.to_string());
         }
         failures.dedup();
         let restore_failure = (!failures.is_empty()).then(|| failures.join("; "));
@@ -192,14 +198,26 @@ async fn hold_back_trimming(context: &Context, partition: PartitionId) -> Infall
     }
 }
 
-fn other_replicas(context: &Context, partition: PartitionId) -> Vec<NodeId> {
+/// The nodes that may have a state of the partition: the other voters, and then all other connected workers. Those send
+/// the store of a learner, or a [former store](crate::former) whose history is proven.
+fn sources(context: &Context, partition: PartitionId) -> Vec<NodeId> {
+    let mut sources = other_voters(context, partition);
+    for (node, _) in context.view().nodes.with_role(Role::Worker) {
+        if node != context.node.node && !sources.contains(&node) && context.fabric.connection(node).is_some() {
+            sources.push(node);
+        }
+    }
+    sources
+}
+
+fn other_voters(context: &Context, partition: PartitionId) -> Vec<NodeId> {
     Assignment::of(context, partition).map_or_else(Vec::new, |it| it.others(context.node.node))
 }
 
 /// Whether another replica can send a state after which the records from `first` on can be applied.
 pub(super) async fn is_state_available(context: &Context, partition: PartitionId, first: Lsn) -> bool {
     let ask = FetchState { transfer: 0, first: first.0, after: Bytes::new() };
-    for node in other_replicas(context, partition) {
+    for node in sources(context, partition) {
         if fetch_piece(context, partition, node, &ask).await.is_ok() {
             return true;
         }

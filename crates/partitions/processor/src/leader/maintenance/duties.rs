@@ -7,9 +7,10 @@ use abide_log::Sequencer;
 use abide_partition_client::Responder;
 use abide_partition_client::protocol::Response;
 use abide_rpc::proto::partition::{
-    ArchiveRequest, Empty, Progress, archive_reply::Kind as Answer, archive_request::Kind as Ask,
+    ArchiveRequest, Author, Empty, Progress, archive_reply::Kind as Answer, archive_request::Kind as Ask,
 };
 use abide_state_machine::keys::Table;
+use abide_state_machine::lineage::Lineage;
 use abide_state_machine::proto::command::Kind;
 use abide_state_machine::{StateMachine, StoreError};
 use abide_types::{Lsn, NodeId};
@@ -226,10 +227,20 @@ impl<'a> Maintenance<'a> {
                 let snapshot_lsn = self.snapshots.snapshot_lsn();
                 self.trimming.trim_on_request(&trim, snapshot_lsn, partition, sequencer, tasks)
             }
+            Some(Ask::AuthorOf(lsn)) => author_of(Lsn(lsn), partition),
             Some(Ask::Describe(_)) => self.snapshots.describe(partition),
             None => Answer::Refused("unknown request".to_owned()),
         };
         answer(responder, reply);
+    }
+}
+
+/// Says which leader wrote the record `lsn`, so that a node can compare its former store with this history.
+fn author_of(lsn: Lsn, partition: &Partition<'_>) -> Answer {
+    let lineage = Lineage::read(&*partition.store).ok().filter(|_| lsn <= partition.store.applied());
+    match lineage.and_then(|lineage| lineage.author_of(lsn)) {
+        Some(author) => Answer::Author(Author { lsn: author.lsn.0, at: author.at.0 }),
+        None => Answer::Refused(format!("the author of record {lsn} is unknown")),
     }
 }
 

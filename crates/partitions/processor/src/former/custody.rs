@@ -1,0 +1,193 @@
+//! The task that decides the fate of one former store. Start at [`keep`].
+
+use std::error::Error;
+use std::sync::Arc;
+use std::time::Duration;
+
+use abide_log::LogChain;
+use abide_metadata::View;
+use abide_pacing::Backoff;
+use abide_partition_client::PartitionClient;
+use abide_partition_store::{PartitionStore, PartitionStores};
+use abide_rpc::proto::partition::archive_reply::Kind as Answer;
+use abide_rpc::proto::partition::archive_request::Kind as Ask;
+use abide_rpc::proto::partition::{ArchiveRequest, ReplicaDisk, TrimLog};
+use abide_state_machine::lineage::Announcement;
+use abide_types::{Lsn, NodeId, PartitionId, Timestamp, error_chain};
+use tokio::sync::watch;
+
+use super::proof::End;
+use crate::node::chain_store::superseded;
+use crate::node::context::Context;
+use crate::node::former_stores::History;
+use crate::store_writes::may_block;
+
+/// The first and the longest pause between two questions to the leader.
+const ASK_AFTER: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(2));
+const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+/// The pause after a failure of this node's disk.
+const RETRY_AFTER: Duration = Duration::from_secs(30);
+
+/// What happens to a former store in the end.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Fate {
+    /// The partition has returned to this node, and its replica continues with the store.
+    Reuse,
+    Delete,
+    SetAside,
+}
+
+/// Returns when the store is gone, or when a new replica on this node may use it. `history` is what the caller knows.
+/// If the caller cancels this, it must remove the store from the list of former stores.
+pub(crate) async fn keep(
+    context: &Context,
+    client: &PartitionClient,
+    stores: &Arc<PartitionStores>,
+    partition: PartitionId,
+    history: History,
+) -> Fate {
+    let custody = Custody { context, client, partition, history: watch::Sender::new(history) };
+    loop {
+        let reason = match custody.run(stores).await {
+            Ok(fate) => return fate,
+            Err(error) => error_chain(&*error),
+        };
+        tracing::warn!(%partition, reason, "cannot dispose of a former store; trying again in {RETRY_AFTER:?}");
+        abide_clock::sleep(RETRY_AFTER).await;
+    }
+}
+
+struct Custody<'a> {
+    context: &'a Context,
+    client: &'a PartitionClient,
+    partition: PartitionId,
+    history: watch::Sender<History>,
+}
+
+impl Custody<'_> {
+    async fn run(&self, stores: &Arc<PartitionStores>) -> Result<Fate, Box<dyn Error + Send + Sync>> {
+        let partition = self.partition;
+        let mut store = may_block(|| stores.partition(partition))?;
+        while store.is_installing() {
+            may_block(|| store.install_some())?;
+            tokio::task::yield_now().await;
+        }
+        let fate = if store.has_content() { self.wait_for_fate(&mut store).await } else { Fate::Delete };
+        match fate {
+            Fate::Reuse => return Ok(fate),
+            Fate::Delete => {}
+            Fate::SetAside => {
+                let folder = may_block(|| store.set_aside())?;
+                tracing::warn!(%partition, folder, "set a former store aside, because its history is not proven");
+            }
+        }
+        may_block(|| drop(store));
+        may_block(|| stores.drop_partition(partition))?;
+        if fate == Fate::Delete {
+            tracing::info!(%partition, "deleted its store");
+        }
+        Ok(fate)
+    }
+
+    /// Offers the store to other replicas until its fate is decided.
+    async fn wait_for_fate(&self, store: &mut PartitionStore) -> Fate {
+        let end = may_block(|| End::of(store));
+        let listed = &self.context.inbox.former_stores;
+        listed.insert(self.partition, store.reader(), self.history.clone());
+        let examined = async {
+            let mut backoff = Backoff::new(ASK_AFTER.0, ASK_AFTER.1);
+            loop {
+                if let Some(fate) = self.examine(&end).await {
+                    return fate;
+                }
+                backoff.wait().await;
+            }
+        };
+        let fate = tokio::select! {
+            biased;
+            () = self.until_reusable(&end) => Fate::Reuse,
+            fate = examined => fate,
+        };
+        listed.remove(self.partition);
+        fate
+    }
+
+    async fn until_reusable(&self, end: &End) {
+        let mut views = self.context.views.clone();
+        let mut history = self.history.subscribe();
+        loop {
+            // A replica never serves a store without a position. It keeps the files until it has an intact copy.
+            let is_harmless = *history.borrow_and_update() == History::Prefix || end.applied == Lsn::ZERO;
+            if self.is_placed_here(&views.borrow_and_update()) && is_harmless {
+                return;
+            }
+            tokio::select! {
+                biased;
+                Ok(()) = views.changed() => {}
+                _ = history.changed() => {}
+            }
+        }
+    }
+
+    /// Collects evidence once. Returns `None` if the store has to stay for now, as it does while no leader answers.
+    async fn examine(&self, end: &End) -> Option<Fate> {
+        let cached = self.context.chains.subscribe(self.partition).borrow().clone();
+        self.compare_with_log(end, &cached).await;
+        let Answer::Trim(leader) = self.ask(Ask::Trim(TrimLog { dry_run: true, ..TrimLog::default() })).await? else {
+            return None;
+        };
+        self.compare_with_leader(end).await?;
+        // The leader may know a recovery or voters that the cache lacks.
+        let (_, chain) = self.context.chains.load(self.partition).await.ok()?;
+        self.compare_with_log(end, &chain).await;
+        // A leader that has not reached the open segment was deposed.
+        let open = chain.last().filter(|open| open.base() <= Lsn(leader.possible))?;
+
+        let view = self.context.view();
+        let is_proven = *self.history.borrow() == History::Prefix;
+        if self.is_placed_here(&view) {
+            return Some(if is_proven { Fate::Reuse } else { Fate::SetAside });
+        }
+        let entry = view.partition_table.partitions.get(&self.partition)?;
+        let mut voters = open.nodes().chain(entry.replicas.iter().copied());
+        // If the store's position says nothing, the voters must have all records before their own segment.
+        let last = if is_proven && end.applied > Lsn::ZERO { end.applied } else { open.base().previous() };
+        let is_redundant = voters.all(|voter| has_on_disk(&leader.disks, voter, last));
+        is_redundant.then_some(if is_proven { Fate::Delete } else { Fate::SetAside })
+    }
+
+    async fn compare_with_log(&self, end: &End, chain: &LogChain) {
+        let is_unknown = *self.history.borrow() == History::Unknown;
+        if superseded(chain, end.last_recovery, end.applied).is_some() {
+            self.history.send_replace(History::Diverged);
+        } else if is_unknown && end.matches_log(self.context, chain).await {
+            self.history.send_replace(History::Prefix);
+        }
+    }
+
+    /// Returns `None` if the leader does not answer.
+    async fn compare_with_leader(&self, end: &End) -> Option<()> {
+        if let Some(own) = end.author
+            && let Answer::Author(author) = self.ask(Ask::AuthorOf(end.applied.0)).await?
+        {
+            let committed = Announcement { lsn: Lsn(author.lsn), at: Timestamp(author.at) };
+            self.history.send_replace(if own == committed { History::Prefix } else { History::Diverged });
+        }
+        Some(())
+    }
+
+    async fn ask(&self, question: Ask) -> Option<Answer> {
+        self.client.archive(self.partition, ArchiveRequest { kind: Some(question) }, ANSWER_WITHIN).await.ok()
+    }
+
+    fn is_placed_here(&self, view: &View) -> bool {
+        let entry = view.partition_table.partitions.get(&self.partition);
+        entry.is_some_and(|entry| entry.holds(self.context.node.node))
+    }
+}
+
+/// Whether `voter` has recently reported that the effects of the record `last` are on its disk. An old report does not
+/// count, because the disk of a silent node may be lost.
+fn has_on_disk(disks: &[ReplicaDisk], voter: NodeId, last: Lsn) -> bool {
+    disks.iter().any(|disk| disk.node == voter.0 && disk.in_reach && disk.durable >= last.0)
+}

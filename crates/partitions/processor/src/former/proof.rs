@@ -1,0 +1,80 @@
+//! Finds out whether a former store is a prefix of the committed log. Positions prove nothing, so both ways compare
+//! contents: the [`Lineage`] with that of a leader, or the last record with its copy on another node.
+
+use std::time::Duration;
+
+use abide_log::{LogChain, ReadOutcome, ReadRequest};
+use abide_partition_store::PartitionStore;
+use abide_state_machine::lineage::{self, Announcement, Lineage};
+use abide_types::{Epoch, Lsn, NodeId, PartitionId};
+use bytes::Bytes;
+
+use crate::node::context::Context;
+
+const READ_WITHIN: Duration = Duration::from_secs(5);
+
+/// Where a store ends.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct End {
+    pub(super) partition: PartitionId,
+    /// The last applied record; zero if damage has destroyed that number.
+    pub(super) applied: Lsn,
+    /// See [`PartitionStore::history`].
+    pub(super) last_recovery: Epoch,
+    /// The leader that wrote the last record, if the store has a lineage and can read it.
+    pub(super) author: Option<Announcement>,
+    /// The epoch of that leader.
+    epoch: Option<Epoch>,
+}
+
+impl End {
+    pub(super) fn of(store: &PartitionStore) -> Self {
+        Self {
+            partition: store.partition(),
+            applied: store.applied(),
+            last_recovery: store.history(),
+            author: Lineage::read(store).ok().and_then(|lineage| lineage.author_of(store.applied())),
+            epoch: lineage::last_epoch(store).ok(),
+        }
+    }
+
+    /// Whether the log server beside the store has received the store's last record exactly as the log has it. A record
+    /// contains its time, so two histories share none after their fork. This needs no leader, but an untrimmed record.
+    pub(super) async fn matches_log(&self, context: &Context, chain: &LogChain) -> bool {
+        // The last record may be trimmed. The next one of the same leader proves as much.
+        for lsn in [self.applied, self.applied.next()] {
+            if self.compare(context, chain, lsn).await == Some(true) {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// `None` if one of the two copies cannot be read.
+    async fn compare(&self, context: &Context, chain: &LogChain, lsn: Lsn) -> Option<bool> {
+        let own = context.node.node;
+        let epoch = self.epoch?;
+        let segment = chain.segment_at(lsn)?;
+        let request = ReadRequest { partition: self.partition, epoch, from: lsn, end: Some(lsn.next()), bytes_max: 1 };
+        let received = read(context, own, request).await?;
+        // The only copy of a segment is the log by definition.
+        let others = segment.nodes().filter(|node| *node != own || segment.members().len() == 1);
+        for node in others {
+            let request = ReadRequest { epoch: segment.epoch(), end: segment.end(), ..request };
+            if let Some(committed) = read(context, node, request).await {
+                return Some(committed == received);
+            }
+        }
+        None
+    }
+}
+
+/// The payload of the first requested record.
+async fn read(context: &Context, node: NodeId, request: ReadRequest) -> Option<Bytes> {
+    let reply = context.log.read(node, request, Duration::ZERO, READ_WITHIN).await.ok()?;
+    let ReadOutcome::Records { records, .. } = reply.outcome else {
+        return None;
+    };
+    let record = records.into_iter().find(|record| record.lsn() == request.from)?;
+    Some(record.into_payload())
+}
