@@ -28,6 +28,8 @@ pub fn describe(state: &NodeState) -> NodeStatus {
         metadata_server: state.server.get().map(metadata_server),
         metadata_version: member.map_or(0, |member| member.metadata.view().version),
         replicas: member.map(replicas::statuses).unwrap_or_default(),
+        former_stores: member.map(replicas::former_stores).unwrap_or_default(),
+        bytes_set_aside: member.map_or(0, replicas::bytes_set_aside),
         logs: member.map(logs).unwrap_or_default(),
         lost_logs: member.and_then(lost_logs).unwrap_or_default(),
         load: None,

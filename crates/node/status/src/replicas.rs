@@ -8,7 +8,7 @@ use abide_controller::ReplicaReport;
 use abide_log::LocalLog;
 pub use abide_processor::MAX_SETTLED_LAG_RECORDS;
 use abide_processor::{LogCopies, PartitionRole, PartitionStatus, SnapshotHealth};
-use abide_rpc::proto::cluster::{DiskStatus, HotSpot, LogCopy, ReplicaStatus, SnapshotState, Throughput};
+use abide_rpc::proto::cluster::{DiskStatus, FormerStore, HotSpot, LogCopy, ReplicaStatus, SnapshotState, Throughput};
 use abide_rpc::{ReplicaRole, ReplicaState};
 use abide_types::{Lsn, PartitionId};
 
@@ -30,6 +30,21 @@ pub fn statuses(member: &Member) -> Vec<ReplicaStatus> {
         ..replica(partition, status, committed(member, partition))
     });
     statuses.collect()
+}
+
+/// The stores of partitions that have moved to other nodes.
+pub(crate) fn former_stores(member: &Member) -> Vec<FormerStore> {
+    let stores = member.processors.get().map(|processors| processors.former_stores()).unwrap_or_default();
+    let describe = |store: abide_processor::FormerStore| FormerStore {
+        partition: store.partition.0.into(),
+        applied: store.applied.0,
+        is_proven: store.is_proven,
+    };
+    stores.into_iter().map(describe).collect()
+}
+
+pub(crate) fn bytes_set_aside(member: &Member) -> u64 {
+    member.stores.as_ref().and_then(Weak::upgrade).map_or(0, |stores| stores.bytes_set_aside())
 }
 
 /// For how long a replica that has not caught up has made no progress.

@@ -282,10 +282,10 @@ impl Destination {
                     }
                     file => file.map_err(|source| RepositoryError::of_file("read", &at, source))?,
                 };
-                let pieces = stream::try_unfold((file, at, here), async |(file, at, here)| {
+                let pieces = stream::try_unfold((file, at), async |(file, at)| {
                     let read = blocking::run(move || read_piece(file)).await;
                     let (piece, file) = read.map_err(|source| RepositoryError::of_file("read", &at, source))?;
-                    Ok((!piece.is_empty()).then_some((piece, (file, at, here))))
+                    Ok((!piece.is_empty()).then_some((piece, (file, at))))
                 });
                 Ok(pieces.boxed())
             }

@@ -14,6 +14,7 @@ mod log_copies;
 mod metadata;
 mod moves;
 mod nodes;
+mod outages;
 pub(crate) mod partitions;
 mod replicas;
 pub(crate) mod report;

@@ -94,14 +94,19 @@ fn check_ingress(cluster: &ClusterStatus, survival: &Survival, report: &mut Repo
 
 /// Reports a node that was restarted without a role that its replicas need.
 fn check_roles(cluster: &ClusterStatus, node: &NodeEntry, report: &mut Report) {
-    let missing = [Role::LogServer, Role::Worker].into_iter().find(|role| !has_role(node, *role));
-    if let Some(role) = missing.filter(|_| cluster.partitions.iter().any(|it| it.replicas.contains(&node.node))) {
+    let missing = match (has_role(node, Role::LogServer), has_role(node, Role::Worker)) {
+        (true, true) => return,
+        (true, false) => "role worker",
+        (false, true) => "role log-server",
+        (false, false) => "roles log-server and worker",
+    };
+    if cluster.partitions.iter().any(|entry| entry.replicas.contains(&node.node)) {
         report.add(
             Severity::Warning,
             "role-missing",
             vec![node_subject(node.node)],
-            format!("{} still has replicas, but runs without the role {role}", node_name(node)),
-            "start it with that role again, or wait until other nodes have replaced its replicas",
+            format!("{} still has replicas, but runs without the {missing}", node_name(node)),
+            "start it with both roles again; other nodes take its replicas only where they have all data and the write quorum stays",
         );
     }
 }

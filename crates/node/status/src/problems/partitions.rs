@@ -5,6 +5,7 @@ use abide_rpc::{ReplicaRole, ReplicaState};
 use abide_types::{NodeId, PartitionId, Role};
 
 use super::moves::is_handover;
+use super::outages::{self, Lack, Stopped};
 use super::report::{Report, Severity, can_hold_replicas, has_role, reachable_leader, replica};
 use crate::survival::{Layout, Survival};
 
@@ -44,8 +45,15 @@ pub(crate) fn correct_states(cluster: &mut ClusterStatus, layout: &Layout, survi
 pub(super) fn check(cluster: &ClusterStatus, layout: &Layout, survival: &Survival, report: &mut Report) {
     let target = ReplicaTarget::of(cluster);
     let partitions = Partitions::group(cluster, layout, survival, target.possible);
+    Stopped { cluster, layout, partitions: &partitions.without_quorum }.report_lack_of_quorum(survival, report);
+    Stopped { cluster, layout, partitions: &partitions.without_store }.report_lack_of_store(report);
     partitions.report_unavailable(report);
     partitions.report_redundancy(report, target.possible);
+    let write_quorum = match cluster.write_quorum {
+        0 => target.configured as u32 / 2 + 1,
+        configured => configured,
+    };
+    outages::check_write_quorums(cluster, write_quorum, report);
     if target.possible < target.configured && 0 < target.possible {
         report.add(
             Severity::Warning,
@@ -62,8 +70,7 @@ pub(super) fn check(cluster: &ClusterStatus, layout: &Layout, survival: &Surviva
 struct Partitions {
     unplaced: Vec<u32>,
     without_quorum: Vec<u32>,
-    /// Whether one of those may lack records. A recovery refuses logs that have all.
-    needs_recovery: bool,
+    without_store: Vec<u32>,
     without_leader: Vec<u32>,
     failing_over: Vec<u32>,
     at_risk: Vec<u32>,
@@ -82,10 +89,12 @@ impl Partitions {
                 groups.unplaced.push(partition);
                 continue;
             };
-            if !judged.has_quorum {
-                // Without a quorum there is no leader either. One problem is enough.
-                groups.without_quorum.push(partition);
-                groups.needs_recovery |= !judged.has_all_records;
+            if let Some(lack) = Lack::of(cluster, layout, *id, judged) {
+                // Such a partition has no leader either. One problem is enough.
+                match lack {
+                    Lack::Quorum => groups.without_quorum.push(partition),
+                    Lack::Store => groups.without_store.push(partition),
+                }
                 continue;
             }
             match leadership(cluster, entry) {
@@ -107,13 +116,6 @@ impl Partitions {
     }
 
     fn report_unavailable(&self, report: &mut Report) {
-        report.add_partitions(
-            Severity::Critical,
-            "partitions-without-quorum",
-            &self.without_quorum,
-            |partitions| format!("too few reachable replicas to commit: {partitions}"),
-            if self.needs_recovery {"start the dead nodes again; if their disks are lost for good, run `abidectl recover logs` when the metadata servers have a majority"} else {"start the dead nodes again; if they are lost for good, remove them, because the other replicas have all records"},
-        );
         report.add_partitions(
             Severity::Critical,
             "partitions-without-leader",

@@ -143,6 +143,20 @@ impl Layout {
         voters.filter(|node| self.works_as(*node, Role::LogServer)).collect()
     }
 
+    /// The members that have a vote or needed records of `partition`, but are down or lack a role.
+    pub(crate) fn awaited(&self, partition: PartitionId) -> BTreeSet<NodeId> {
+        let Some(partition) = self.partitions.get(&partition) else {
+            return BTreeSet::new();
+        };
+        let applied = partition.stores.values().map(|store| store.applied).max().unwrap_or(Lsn::ZERO);
+        let needed = partition.closed.iter().filter(|segment| applied.next() < segment.end);
+        let mut nodes = &partition.write.nodes | &partition.fence.nodes;
+        nodes.extend(needed.flat_map(|segment| &segment.members));
+        let works = |node: NodeId| self.works_as(node, Role::LogServer) && self.works_as(node, Role::Worker);
+        nodes.retain(|node| self.nodes.contains_key(node) && !works(*node));
+        nodes
+    }
+
     /// The voters of `partition` that have yet to read a closed segment from other nodes.
     pub(crate) fn borrowers(&self, partition: PartitionId) -> BTreeSet<NodeId> {
         let Some(partition) = self.partitions.get(&partition) else {
@@ -221,7 +235,8 @@ impl Layout {
         let can_lead = |(_, store): (&NodeId, &Store)| {
             store.condition != Condition::Stopped && partition.is_readable_after(store.applied, answers)
         };
-        let serves = has_quorum && write.is_met(answers) && (has_leader || stores().any(can_lead));
+        let has_store = has_leader || stores().any(can_lead);
+        let serves = has_quorum && write.is_met(answers) && has_store;
 
         let copies = |position: fn(&Store) -> Lsn| -> BTreeSet<NodeId> {
             let complete = stores().filter(|(node, store)| {
@@ -244,6 +259,7 @@ impl Layout {
         PartitionVerdict {
             verdict: Verdict { serves, copies: count, tolerance: self.tolerance(serves, &quorums, Role::LogServer) },
             has_quorum,
+            has_store,
             has_all_records: can_fence && start.is_some_and(|start| partition.is_readable_after(start, answers)),
             flushed_copies: copies(|store| store.durable).len(),
         }

@@ -33,6 +33,8 @@ pub struct PartitionVerdict {
     pub verdict: Verdict,
     /// Whether enough replicas answer for a write, and for a takeover if the partition needs one.
     pub has_quorum: bool,
+    /// Whether a replica that answers leads, or has a store that the reachable records continue.
+    pub has_store: bool,
     /// Whether the nodes that answer certainly have each committed record or its effects.
     pub has_all_records: bool,
     /// The complete copies that also remain complete if their node crashes.

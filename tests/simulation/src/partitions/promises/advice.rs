@@ -40,6 +40,10 @@ fn advised(problem: &Problem) -> Vec<Advised> {
             ["nodes", "drain", node, "--wait"] => Some(Advised::Drain(node.to_owned())),
             ["metadata-server", "add-node", node] => change(Change::GiveVote, node, false),
             ["metadata-server", "remove-node", node] => change(Change::TakeVote, node, false),
+            ["config", "set", "--replication", quorum] => {
+                let quorum: u32 = quorum.parse().ok()?;
+                Some(Advised::Command(Command::Replication(2 * quorum - 1, quorum)))
+            }
             ["recover", "metadata"] => Some(Advised::RecoverMetadata),
             ["recover", "logs"] => Some(Advised::RecoverLogs),
             _ => None,

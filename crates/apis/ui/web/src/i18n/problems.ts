@@ -8,6 +8,7 @@ export const zhProblems: Messages["problems"] = (code, subjects, values) => {
     const listed = values.partitions?.split(",") ?? [];
     const partitions = listed.length > 8 ? `${number(listed.length)} 个分区` : `分区 ${listed.join("、")}`;
     const cause = values.cause ? `：${values.cause}` : "";
+    const awaited = values.nodes ? `，正在等待 ${values.nodes}` : "";
     const expires = values.time ? `的有效期截至 ${values.time}` : "即将过期";
     const seconds = Number(values.offset_ms) / 1000;
     const offset = `${seconds > 0 ? "快" : "慢"} ${number(Math.abs(seconds))} 秒`;
@@ -100,8 +101,20 @@ export const zhProblems: Messages["problems"] = (code, subjects, values) => {
             "重新启动失联的节点；只要有可用的节点，集群会自动补充副本",
         ],
         "partitions-without-quorum": [
-            `${partitions}可用副本不足，无法提交`,
-            "请重新启动失联的节点；如果磁盘已无法恢复，请将其移除；如果移除被拒绝，请在元数据服务器构成多数后运行 `abidectl recover logs`",
+            `${partitions}可用副本不足，无法提交${awaited}`,
+            "请以 worker 和 log-server 角色重新启动这些节点；如果磁盘已无法恢复，请将其移除；如果移除被拒绝，请在元数据服务器构成多数后运行 `abidectl recover logs`",
+        ],
+        "partitions-without-store": [
+            `${partitions}的可用副本都没有数据${awaited}`,
+            "请重新启动失联的节点；如果原副本仍保留着数据，`abidectl recover logs` 会列出这些数据供您选用",
+        ],
+        "write-quorum-low": [
+            `${partitions}的写入法定数低于设定值`,
+            "请启动或添加具有 worker 和 log-server 角色的节点；在它们追上进度之前，已确认的调用保存在较少的磁盘上",
+        ],
+        "stores-set-aside": [
+            `${names} 保留了无法证明其历史的旧分区数据`,
+            "如果恢复后没有缺少调用，请删除该节点数据目录中的 `partitions.kept` 文件夹；无需停止节点",
         ],
         "copies-not-replaced": [
             `${partitions}在已移除节点上的副本尚未完全补齐`,

@@ -1,6 +1,7 @@
 //! Problems that follow from the voters, the chains and the locations.
 
 use abide_log::{LogChain, Member, Segment, StorageId};
+use abide_rpc::proto::cluster::Problem;
 use abide_rpc::proto::cluster::{ClusterStatus, LogStatus, SegmentStatus, VoterSet};
 use abide_types::{Epoch, Lsn, NodeId, PartitionId};
 
@@ -172,4 +173,40 @@ fn partitions_without_a_worker_have_no_leader() {
     let survival = super::Layout::of(&cluster, &super::Chains::new()).survival();
     assert!(survival.partitions.values().all(|it| !it.verdict.serves));
     assert!(found(&cluster).iter().any(|it| it.starts_with("critical partitions-without-leader")));
+}
+
+fn problem(cluster: &ClusterStatus, code: &str) -> Problem {
+    find::all(cluster).into_iter().find(|problem| problem.code == code).unwrap()
+}
+
+#[test]
+fn a_partition_that_waits_names_the_nodes_and_the_way_to_a_lower_quorum() {
+    let mut cluster = healthy();
+    cluster.write_quorum = 3;
+    kill(&mut cluster, 3);
+    let waiting = problem(&cluster, "partitions-without-quorum");
+    assert!(waiting.message.contains("; waiting for N3 "), "{waiting:?}");
+    assert!(waiting.advice.contains("`abidectl config set --replication 2`"), "{waiting:?}");
+    assert!(waiting.advice.contains("the loss of 2 disks"), "{waiting:?}");
+}
+
+#[test]
+fn replicas_that_are_still_empty_wait_for_the_node_with_the_data() {
+    let mut cluster = healthy();
+    kill(&mut cluster, 3);
+    for node in [1, 2] {
+        for replica in &mut status(&mut cluster, node).replicas {
+            replica.role = "follower".to_owned();
+            replica.state = "rebuilding".to_owned();
+        }
+    }
+    let waiting = problem(&cluster, "partitions-without-store");
+    assert!(waiting.message.contains("; waiting for N3 "), "{waiting:?}");
+}
+
+#[test]
+fn a_write_quorum_below_the_configured_one_is_reported() {
+    let mut cluster = healthy();
+    cluster.partitions[1].write_quorum = 1;
+    assert_eq!(problem(&cluster, "write-quorum-low").message, "the write quorum is 1 instead of 2: partition 1");
 }

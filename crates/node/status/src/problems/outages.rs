@@ -1,0 +1,166 @@
+//! Says for which nodes a partition waits after an outage beyond its tolerance, and what an operator can do instead of
+//! waiting. Also reports what an outage can leave behind: a low write quorum, and stores that were set aside.
+
+use std::collections::BTreeSet;
+
+use abide_partition_store::ASIDE_FOLDER;
+use abide_rpc::proto::cluster::ClusterStatus;
+use abide_types::{NodeId, PartitionId};
+
+use super::report::{
+    Report, Severity, can_hold_replicas, is_reachable, list_partitions, name_of, node_name, node_subject, subjects,
+};
+use crate::survival::{Layout, PartitionVerdict, Survival};
+
+/// What a partition that has stopped lacks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Lack {
+    Quorum,
+    /// Enough replicas answer, but the data is on other nodes.
+    Store,
+}
+
+impl Lack {
+    /// `None` if the partition serves, or will do so without another node or an operator.
+    pub(super) fn of(
+        cluster: &ClusterStatus,
+        layout: &Layout,
+        id: PartitionId,
+        judged: &PartitionVerdict,
+    ) -> Option<Self> {
+        if !judged.has_quorum {
+            return Some(Self::Quorum);
+        }
+        let is_elsewhere = || !layout.awaited(id).is_empty() || has_only_unproven_stores(cluster, id);
+        (!judged.has_store && is_elsewhere()).then_some(Self::Store)
+    }
+}
+
+fn has_only_unproven_stores(cluster: &ClusterStatus, id: PartitionId) -> bool {
+    let stores = cluster.nodes.iter().flat_map(|node| &node.status).flat_map(|status| &status.former_stores);
+    let mut stores = stores.filter(|store| store.partition == u32::from(id.0)).peekable();
+    stores.peek().is_some() && stores.all(|store| !store.is_proven)
+}
+
+/// Partitions that have stopped for the same reason.
+pub(super) struct Stopped<'a> {
+    pub(super) cluster: &'a ClusterStatus,
+    pub(super) layout: &'a Layout,
+    pub(super) partitions: &'a [u32],
+}
+
+impl Stopped<'_> {
+    pub(super) fn report_lack_of_quorum(&self, survival: &Survival, report: &mut Report) {
+        let removal = "the other replicas have all records, so you can remove these nodes if they are lost for good";
+        let has_all_records = self.ids().all(|id| survival.partitions[&id].has_all_records);
+        let mut awaited = self.awaited();
+        if has_all_records {
+            // Any worker could become a successor, and each one counts for the write quorum until it is removed.
+            let absent = self.cluster.nodes.iter().filter(|node| can_hold_replicas(node) && !is_reachable(node));
+            awaited.extend(absent.map(|node| NodeId(node.node)));
+        }
+        // A recovery refuses logs that have all records.
+        let alternative = if !has_all_records {
+            "if the disks are lost for good, run `abidectl recover logs` when the metadata servers have a majority"
+                .to_owned()
+        } else if survival.metadata.serves {
+            let left = self.ids().map(|id| self.layout.live_voters(id).len()).min().unwrap_or(0).max(1);
+            let disks = if left == 1 { "one disk".to_owned() } else { format!("{left} disks") };
+            format!(
+                "{removal}. To serve without them, lower the write quorum with `abidectl config set --replication \
+                 {left}`. All partitions then keep fewer copies, and the loss of {disks} loses acknowledged calls"
+            )
+        } else {
+            format!("{removal}, once the metadata servers have a majority")
+        };
+        self.report(
+            "partitions-without-quorum",
+            "too few reachable replicas to commit",
+            &awaited,
+            Some(alternative),
+            report,
+        );
+    }
+
+    pub(super) fn report_lack_of_store(&self, report: &mut Report) {
+        let is_offered = self.ids().any(|id| has_only_unproven_stores(self.cluster, id));
+        let offer = "`abidectl recover logs` offers the store of a former replica, whose history is not proven";
+        let alternative = is_offered.then(|| offer.to_owned());
+        self.report(
+            "partitions-without-store",
+            "no reachable replica has the data",
+            &self.awaited(),
+            alternative,
+            report,
+        );
+    }
+
+    fn report(
+        &self,
+        code: &str,
+        what: &str,
+        awaited: &BTreeSet<NodeId>,
+        alternative: Option<String>,
+        report: &mut Report,
+    ) {
+        if self.partitions.is_empty() {
+            return;
+        }
+        let names: Vec<String> = awaited.iter().map(|node| name_of(self.cluster, node.0)).collect();
+        let names = names.join(", ");
+        let mut message = format!("{what}: {}", list_partitions(self.partitions));
+        if !awaited.is_empty() {
+            message += &format!("; waiting for {names}");
+        }
+        let mut advice = Vec::new();
+        if awaited.iter().any(|node| !self.layout.answers(*node)) {
+            advice.push("start the dead nodes again".to_owned());
+        }
+        if awaited.iter().any(|node| self.layout.answers(*node)) {
+            advice.push("restart the nodes that lack a role with the roles worker and log-server".to_owned());
+        }
+        advice.extend(alternative);
+        report
+            .add(Severity::Critical, code, subjects(self.partitions), message, advice.join("; "))
+            .partitions(self.partitions)
+            .with("nodes", &names);
+    }
+
+    fn awaited(&self) -> BTreeSet<NodeId> {
+        self.ids().flat_map(|id| self.layout.awaited(id)).collect()
+    }
+
+    fn ids(&self) -> impl Iterator<Item = PartitionId> {
+        self.partitions.iter().map(|partition| PartitionId(*partition as u16))
+    }
+}
+
+/// Reports partitions that acknowledge calls from fewer disks than `configured`, and that no move is about to change.
+pub(super) fn check_write_quorums(cluster: &ClusterStatus, configured: u32, report: &mut Report) {
+    let settled = cluster.partitions.iter().filter(|entry| entry.next.is_empty());
+    let low = settled.filter(|entry| (1..configured).contains(&entry.write_quorum));
+    let lowest = low.clone().map(|entry| entry.write_quorum).min().unwrap_or(configured);
+    let partitions: Vec<u32> = low.map(|entry| entry.partition).collect();
+    report.add_partitions(
+        Severity::Notice,
+        "write-quorum-low",
+        &partitions,
+        |partitions| format!("the write quorum is {lowest} instead of {configured}: {partitions}"),
+        "start or add nodes with the roles worker and log-server; until they have caught up, fewer disks have each acknowledged call",
+    );
+}
+
+pub(super) fn check_stores_set_aside(cluster: &ClusterStatus, report: &mut Report) {
+    for node in &cluster.nodes {
+        let mib = node.status.as_ref().map_or(0, |status| status.bytes_set_aside).div_ceil(1 << 20);
+        if mib > 0 {
+            report.add(
+                Severity::Notice,
+                "stores-set-aside",
+                vec![node_subject(node.node)],
+                format!("{} keeps {mib} MiB of former stores whose history is not proven", node_name(node)),
+                format!("unless you miss calls after a recovery, delete the folder `{ASIDE_FOLDER}` in the node's data directory; the node can keep running"),
+            );
+        }
+    }
+}
