@@ -3,6 +3,8 @@
 //! Both show the remaining data on stdout, and the possible loss on stderr. `--yes` has no effect: the user must type
 //! what to give up. The node checks all conditions again before it starts the recovery.
 
+mod refill;
+
 use std::fmt::Write as _;
 use std::time::Duration;
 
@@ -194,6 +196,9 @@ fn metadata_plan(best: &MetadataHolding, survey: &MetadataSurvey) -> Vec<String>
 /// Recovers logs from their remaining replicas.
 pub(crate) async fn logs(asked: &Node, partitions: &[u32], json: bool) -> Result<String, Failure> {
     let survey = asked.survey_logs(partitions).await?;
+    if survey.iter().any(refill::is_needed) {
+        return refill::run(asked, &survey, json).await;
+    }
     let stuck: Vec<&LogSurvey> = survey.iter().filter(|log| log.stuck).collect();
     let shown = if partitions.is_empty() { stuck.clone() } else { survey.iter().collect() };
     output::print(&logs_survey(&shown, json))?;
@@ -228,7 +233,7 @@ async fn order(asked: &Node, log: &LogSurvey) -> Result<u64, Failure> {
     let deadline = Instant::now() + TIMEOUT;
     let mut version = log.version;
     loop {
-        let request = RecoverLog { partition: log.partition, version, kept: log.kept };
+        let request = RecoverLog { partition: log.partition, version, kept: log.kept, accepted_store: None };
         let failure = match asked.recover_log(request).await {
             Ok(epoch) => return Ok(epoch),
             Err(failure) => failure,
@@ -373,6 +378,9 @@ fn logs_plan(stuck: &[&LogSurvey]) -> Vec<String> {
                  this store has applied.",
             );
         }
+        if !log.successors.is_empty() {
+            let _ = write!(line, " New replicas are placed on {}.", nodes(&log.successors));
+        }
         plan.push(line);
     }
     plan.push(
@@ -435,6 +443,8 @@ mod tests {
             restarts_from_store: false,
             ordered: false,
             obstacle: String::new(),
+            successors: Vec::new(),
+            offered_store: None,
         }
     }
 

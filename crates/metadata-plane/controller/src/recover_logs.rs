@@ -8,6 +8,8 @@
 //! For example, if the last log server has the records up to 90 and a store has applied those up to 99, it continues at
 //! 100.
 
+mod stand_ins;
+
 use std::collections::BTreeMap;
 
 use abide_log::{LogChain, Member as LogMember, RecoveryOrder, Segment, fence_quorum};
@@ -16,7 +18,9 @@ use abide_rpc::proto::cluster::{LogStatus, NodeStatus, ReplicaStatus};
 use abide_rpc::proto::recovery::log_voter::State;
 use abide_rpc::proto::recovery::{LogSurvey, LogVoter, PartitionStore, RecoverLog};
 use abide_rpc::{CallError, ReplicaState};
-use abide_types::{Epoch, Lsn, NodeId, NodeIncarnation, PartitionId, Role};
+use abide_types::{Epoch, Lsn, NodeId, NodeIncarnation, PartitionId};
+
+use self::stand_ins::{Succession, offered_store};
 
 /// The status of each member of the cluster, or why it is unknown.
 pub type NodeStatuses = BTreeMap<NodeId, Result<NodeStatus, CallError>>;
@@ -79,6 +83,7 @@ pub fn survey(view: &View, partition: PartitionId, statuses: &NodeStatuses) -> O
     let catches_up = gap
         .filter(|gap| floor < *gap)
         .map(|gap| format!("a replica still applies the records below {gap}; repeat the command"));
+    let succession = Succession::of(view, partition, statuses)?;
     Some(LogSurvey {
         partition: partition.0.into(),
         version: stored.version,
@@ -90,7 +95,9 @@ pub fn survey(view: &View, partition: PartitionId, statuses: &NodeStatuses) -> O
         known: tail.max(floor).max(committed.unwrap_or(0)),
         restarts_from_store: tail < floor,
         ordered: chain.order().is_some(),
-        obstacle: obstacle(view, partition, &stores, statuses).or(catches_up).unwrap_or_default(),
+        obstacle: obstacle(&succession, &stores).or(catches_up).unwrap_or_default(),
+        successors: succession.successors.iter().filter(|_| stuck).map(|node| node.0).collect(),
+        offered_store: offered_store(partition, &chain, &stores, statuses).filter(|_| !succession.running.is_empty()),
         voters,
         stores,
     })
@@ -185,27 +192,23 @@ fn floor(stores: &[PartitionStore]) -> u64 {
 }
 
 /// Returns why a recovery would fail, or `None` if nothing prevents it. The new leader needs a complete store, and must
-/// write to a quorum of the partition's current replicas.
-fn obstacle(view: &View, partition: PartitionId, stores: &[PartitionStore], statuses: &NodeStatuses) -> Option<String> {
-    let entry = view.partition_table.partitions.get(&partition)?;
-    let cluster = view.cluster.as_ref()?;
-    let wanted = entry.quorum(cluster.replication);
-    let answers = |node: &&NodeId| matches!(statuses.get(node), Some(Ok(_)));
-    let is_log_server = |node: &&NodeId| view.nodes.get(**node).is_some_and(|it| it.roles.contains(&Role::LogServer));
-    let running = entry.replicas.iter().filter(answers).filter(is_log_server).count();
-    if running < wanted {
-        let replicas: Vec<String> = entry.replicas.iter().map(NodeId::to_string).collect();
+/// reach a write quorum.
+fn obstacle(succession: &Succession, stores: &[PartitionStore]) -> Option<String> {
+    if !succession.has_quorum() {
+        let wanted = succession.write_quorum;
+        let running = succession.running.len() + succession.successors.len();
         return Some(format!(
-            "{wanted} of its replicas {} must run, but only {running} do; start the others again or start replacements with \
-             the same names, even with empty disks",
-            replicas.join(" ")
+            "{wanted} of its replicas must run, but only {running} do; start the others again, or start further nodes \
+             with empty disks"
         ));
     }
-    stores.iter().all(|store| !is_complete(store)).then(|| NO_SUCCESSOR.to_owned())
+    let lacks_store = !succession.running.is_empty() && stores.iter().all(|store| !is_complete(store));
+    lacks_store.then(|| NO_SUCCESSOR.to_owned())
 }
 
 /// Orders the log to continue without its lost voters, and makes the replica that has applied the most records the
-/// leader. Returns the new epoch and the leader.
+/// leader. Returns the new epoch and the leader. If no replica runs, this only places the successors, which can then
+/// load a snapshot or a former store.
 ///
 /// # Errors
 ///
@@ -247,6 +250,11 @@ pub async fn order(
     let ordered = chain.with_order(recovery).ok_or_else(unknown)?;
     let mut table = PartitionTable::clone(&view.partition_table);
     let entry = table.partitions.get_mut(&partition).ok_or_else(unknown)?;
+    let succession = Succession::of(&view, partition, statuses).ok_or_else(unknown)?;
+    succession.apply(entry);
+    if succession.running.is_empty() {
+        return place_successors(metadata, &view, table, partition).await;
+    }
     let leader = successor(&view, &found.stores, is_alive)
         .ok_or_else(|| RecoverLogError::Obstacle { partition: number, obstacle: NO_SUCCESSOR.to_owned() })?;
     // The new epoch stops a running takeover, which does not know about the recovery.
@@ -260,6 +268,24 @@ pub async fn order(
         "an operator recovers the log from its remaining replicas"
     );
     Ok((epoch, leader.node))
+}
+
+/// Commits `table`, in which `partition` has only new replicas. The log stays as it is.
+async fn place_successors(
+    metadata: &Metadata,
+    view: &View,
+    mut table: PartitionTable,
+    partition: PartitionId,
+) -> Result<(Epoch, NodeId), RecoverLogError> {
+    let unknown = || RecoverLogError::Unknown(partition.0.into());
+    let entry = table.partitions.get_mut(&partition).ok_or_else(unknown)?;
+    let leader = *entry.replicas.first().ok_or_else(unknown)?;
+    let epoch = entry.epoch.next();
+    entry.epoch = epoch;
+    entry.leader = view.nodes.get(leader).map(|member| member.incarnation(leader));
+    metadata.commit(Txn::new().replace(&table)).await.map_err(RecoverLogError::Commit)?;
+    tracing::warn!(%partition, %epoch, "an operator has replaced all replicas");
+    Ok((epoch, leader))
 }
 
 /// The live replica that has applied the most records, or the lowest node among equal ones.

@@ -9,18 +9,22 @@ use abide_controller::recover_logs::{self, RecoverLogError};
 use abide_metadata::RecoveryError;
 use abide_node_status::peer_calls::describe_members;
 use abide_node_status::state::{Member, NodeState};
+use abide_rpc::Service;
+use abide_rpc::proto::partition as wire;
 use abide_rpc::proto::recovery::recovery_server::Recovery;
 use abide_rpc::proto::recovery::{
-    LogRecoveryOrdered, LogsSurvey, MetadataHolding, MetadataRecovered, MetadataSurvey, RecoverLog, RecoverMetadata,
-    SurveyLogs, SurveyMetadata,
+    LogRecoveryOrdered, LogsSurvey, MetadataHolding, MetadataRecovered, MetadataSurvey, PartitionStore, RecoverLog,
+    RecoverMetadata, SurveyLogs, SurveyMetadata,
 };
 use abide_types::{NodeId, PartitionId, error_chain};
+use prost::Message as _;
 use tonic::{Request, Response, Status};
 
 use crate::recover_metadata;
 
 /// Time for the reply to reach the client before the node stops.
 const REPLY_DELAY: Duration = Duration::from_millis(500);
+const ACCEPT_WITHIN: Duration = Duration::from_secs(5);
 
 /// Shows what is left of the metadata and of logs, and recovers them.
 pub(super) struct RecoveryService {
@@ -121,6 +125,10 @@ impl Recovery for RecoveryService {
 
     async fn go_on_with_log(&self, request: Request<RecoverLog>) -> Result<Response<LogRecoveryOrdered>, Status> {
         let member = self.member()?;
+        if let RecoverLog { partition, accepted_store: Some(store), .. } = request.get_ref() {
+            accept_store(member, *partition, store).await?;
+            return Ok(Response::new(LogRecoveryOrdered::default()));
+        }
         let statuses = describe_members(member, false).await;
         let health = member.controller.health().borrow().clone();
         let is_alive = |node: NodeId| {
@@ -132,6 +140,20 @@ impl Recovery for RecoveryService {
         let (epoch, leader) = ordered.map_err(|error| to_status(&error))?;
         Ok(Response::new(LogRecoveryOrdered { epoch: epoch.0, leader: leader.0 }))
     }
+}
+
+/// Lets the replicas of a partition copy a former store, if it is still the one that a survey offers.
+async fn accept_store(member: &Member, partition: u32, store: &PartitionStore) -> Result<(), Status> {
+    let statuses = describe_members(member, false).await;
+    let id = u16::try_from(partition).ok().map(PartitionId);
+    let survey = id.and_then(|id| recover_logs::survey(&member.metadata.view(), id, &statuses));
+    if survey.and_then(|survey| survey.offered_store).as_ref() != Some(store) {
+        return Err(Status::aborted(format!("partition {partition} has changed; check it again")));
+    }
+    let request = wire::Request { partition, kind: Some(wire::request::Kind::AcceptFormerStore(store.applied)) };
+    let node = NodeId(store.node);
+    let answer = member.fabric.call(node, Service::Partition, request.encode_to_vec().into(), ACCEPT_WITHIN).await;
+    answer.map(drop).map_err(|error| Status::unavailable(format!("cannot use the store of {node}: {error}")))
 }
 
 fn to_status(error: &RecoverLogError) -> Status {
