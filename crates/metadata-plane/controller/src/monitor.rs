@@ -167,6 +167,9 @@ impl Monitor {
                 if known.get(node).map(|known| known.name()) != Some(state.name()) {
                     tracing::info!(%node, state = state.name(), "node health changed");
                 }
+                if *state == Health::Lost && known.get(node) != Some(state) {
+                    tracing::warn!(%node, "a node has been dead for the replacement delay");
+                }
             }
             let news = **known != health;
             if news {

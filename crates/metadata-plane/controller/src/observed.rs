@@ -184,3 +184,44 @@ pub(crate) fn changed(table: &PartitionTable, changes: &BTreeMap<PartitionId, Pl
     }
     table
 }
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use abide_metadata::{ClusterDocument, NodeEntry};
+    use abide_types::Generation;
+
+    use super::*;
+
+    /// The lowest write quorum of a partition on N1 and N2, after the removal of N2.
+    fn floor_after_removal(is_replaced: bool) -> usize {
+        let entry = |name: &str, state, is_replaced| NodeEntry {
+            name: name.to_owned(),
+            generation: Generation(1),
+            address: String::new(),
+            ingress_address: None,
+            admin_address: None,
+            roles: vec![Role::Worker, Role::LogServer],
+            location: String::new(),
+            state,
+            directory: 0,
+            never_votes: false,
+            is_replaced,
+            supports: Default::default(),
+        };
+        let mut view = View::default();
+        view.cluster = Some(Arc::new(ClusterDocument::default()));
+        let nodes = &mut Arc::make_mut(&mut view.nodes).nodes;
+        nodes.insert(NodeId(1), entry("pod-0", NodeState::Active, false));
+        nodes.insert(NodeId(2), entry("pod-1", NodeState::Removed, is_replaced));
+        let placed = PartitionEntry { replicas: vec![NodeId(1), NodeId(2)], write_quorum: 2, ..Default::default() };
+        Arc::make_mut(&mut view.partition_table).partitions.insert(PartitionId(0), placed);
+        cluster(&view, &BTreeMap::new(), &Reports::default()).unwrap().quorum_floor(PartitionId(0))
+    }
+
+    #[test]
+    fn a_removal_lowers_the_write_quorum_unless_it_replaces_a_volume() {
+        assert_eq!(floor_after_removal(false), 1);
+        assert_eq!(floor_after_removal(true), 2);
+    }
+}

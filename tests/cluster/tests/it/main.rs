@@ -30,6 +30,7 @@ mod metrics;
 mod observability;
 mod official_cli;
 mod operator;
+mod outages;
 mod priorities;
 mod proxies;
 mod query;

@@ -86,3 +86,29 @@ pub(super) fn check_history(store: &mut PartitionStore, chain: &LogChain) -> Res
     store.set_history(newest.epoch);
     Ok(true)
 }
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use abide_partition_store::{PartitionStores, StoreOptions};
+    use abide_state_machine::proto::Batch;
+    use abide_types::{Epoch, Lsn, PartitionId};
+    use prost::Message as _;
+
+    use super::*;
+    use crate::leader::tests::World;
+
+    #[tokio::test]
+    async fn a_replica_stops_before_it_skips_a_record() {
+        let world = World::new(Default::default()).await;
+        let partition = PartitionId(0);
+        let dir = tempfile::tempdir().unwrap();
+        let mut store =
+            PartitionStores::open(dir.path(), StoreOptions::default()).unwrap().partition(partition).unwrap();
+        let mut machine = StateMachine::new(partition, 1);
+        let record = |lsn| Record::new(partition, Epoch(1), Lsn(lsn), Batch::default().encode_to_vec().into());
+        let applied = apply(&world.context, &mut machine, &mut store, [1, 1, 2, 4].map(record).into()).await;
+        assert!(matches!(applied, Err(PartitionError::Gap { applied: Lsn(2), next: Lsn(4) })), "{applied:?}");
+        assert_eq!(store.applied(), Lsn(2));
+    }
+}

@@ -1,0 +1,131 @@
+//! The store of a partition that has moved is copied, deleted or set aside, as the evidence allows.
+
+use std::fs;
+
+use abide_test_cluster::{drill, observe};
+use serde_json::json;
+
+use super::site::Site;
+
+const DELETED: &str = "deleted its store";
+
+/// Kills all replicas, and gives their places to empty nodes, as version 0.5.0 does. Returns the former replicas.
+async fn strand(site: &mut Site) -> Vec<usize> {
+    let (voters, spares) = site.voters_and_spares().await;
+    site.fail_for_long(&voters).await;
+    let mut successors: Vec<u32> = spares.iter().map(|node| site.cluster.id(*node).unwrap()).collect();
+    successors.sort_unstable();
+    let patch = json!([{"op": "replace", "path": "/partitions/0/replicas", "value": successors}]).to_string();
+    site.cluster.operator(&["metadata", "patch", "-k", "partition-table", "-p", &patch, "--yes"]).await;
+    voters
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn empty_replicas_copy_a_former_store_that_matches_the_log() {
+    for (workers, replication) in [(6, "2"), (2, "1")] {
+        let mut site = Site::start(workers, replication).await;
+        let former = strand(&mut site).await;
+        site.start_nodes(&former);
+        site.call().await;
+        for node in former {
+            observe::logged(&site.cluster, node, DELETED).await;
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_former_store_without_proof_is_copied_only_after_a_confirmation() {
+    let mut site = Site::start(6, "2").await;
+    let former = strand(&mut site).await;
+    for (node, folder) in former.iter().zip(["log", "partitions", "partitions"]) {
+        fs::remove_dir_all(site.cluster.data(*node).join(folder)).unwrap();
+    }
+    site.start_nodes(&former);
+    let offer = format!("the former store of {}", site.id(former[0]));
+    observe::eventually("the store is offered", async || {
+        let declined = site.cluster.operator_types(0, "recover logs", "no").await;
+        assert!(!declined.is_success());
+        observe::require(declined.stderr.contains(&offer), declined)
+    })
+    .await;
+    let problem = observe::problem(&site.cluster, 0, "partitions-without-store").await;
+    assert!(problem["advice"].as_str().unwrap().contains("`abidectl recover logs`"), "{problem}");
+    let accepted = site.cluster.operator_types(0, "recover logs", "refill").await;
+    assert!(accepted.is_success(), "{accepted:?}");
+    site.call().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replaced_node_deletes_its_store_only_when_all_voters_have_the_data() {
+    let mut site = Site::start(4, "2").await;
+    let voters = site.voters().await;
+    site.fail_for_long(&voters[..1]).await;
+    site.trim().await;
+    site.cluster.operator("partitions placement freeze 0 --reason test --yes").await;
+    site.cluster.kill(voters[1]);
+    site.start_nodes(&voters[..1]);
+    site.cluster.wait_until_serving().await;
+    site.fail_for_long(&voters[1..2]).await;
+    site.call().await;
+    assert!(!site.cluster.output(voters[0]).contains(DELETED));
+    site.start_nodes(&voters[1..2]);
+    observe::logged(&site.cluster, voters[0], DELETED).await;
+}
+
+/// With a spare node, the store stays a former one. Without, its node gets the partition back.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_store_of_an_abandoned_history_is_neither_used_nor_deleted() {
+    for workers in [4, 3] {
+        let mut site = Site::start(workers, "2").await;
+        let late = site.voters().await[0];
+        let name = site.cluster.name(late).to_owned();
+        let mut nodes: Vec<usize> = (0..=workers).collect();
+        let calls = site.calls;
+        restart(&mut site, "cp -a data copy", &nodes).await;
+        drill::add(&site.cluster, 0, "abandoned", 1).await;
+        site.trim().await;
+        let abandoned = site.partition().await["applied"].as_u64();
+
+        nodes.retain(|node| *node != late);
+        restart(&mut site, &format!("rm -r copy/{name}; mv data/{name} copy; rm -r data; mv copy data"), &nodes).await;
+        site.calls = calls;
+        observe::until("the new history has passed the abandoned one", async || {
+            site.call().await;
+            !site.voters().await.contains(&late) && site.partition().await["applied"].as_u64() > abandoned
+        })
+        .await;
+        site.start_nodes(&[late]);
+        let notice = observe::problem(&site.cluster, 0, "stores-set-aside").await;
+        assert!(!site.cluster.output(late).contains(DELETED));
+        assert_eq!(drill::count(&site.cluster, 0, "abandoned").await, 0);
+
+        let folder = notice["advice"].as_str().unwrap().split('`').nth(1).unwrap();
+        fs::remove_dir_all(site.cluster.data(late).join(folder)).unwrap();
+        let status = observe::status(&site.cluster, 0).await.unwrap();
+        assert!(!status.to_string().contains("stores-set-aside"), "{status}");
+        site.call().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_whose_store_is_ahead_of_its_log_stops() {
+    let mut site = Site::start(1, "1").await;
+    restart(&mut site, "cp -a data copy", &[0, 1]).await;
+    site.trim().await;
+    site.cluster.kill(0);
+    site.cluster.kill(1);
+    site.shell("rm -r copy/node2/partitions; mv data/node2/partitions copy/node2; rm -r data; mv copy data");
+    site.start_nodes(&[0, 1]);
+    let problem = observe::problem(&site.cluster, 0, "replica-stopped").await;
+    assert!(problem["message"].as_str().unwrap().contains("the last applied record is"), "{problem}");
+}
+
+/// Runs `command` while all nodes are down, and then starts `nodes`.
+async fn restart(site: &mut Site, command: &str, nodes: &[usize]) {
+    for node in 0..site.cluster.len() {
+        site.cluster.kill(node);
+    }
+    site.shell(command);
+    site.start_nodes(nodes);
+    site.cluster.wait_until_serving().await;
+}
