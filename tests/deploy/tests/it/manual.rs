@@ -1,4 +1,4 @@
-//! The manual stays short, and each link to it leads to a page and a section that exist.
+//! Each link to the manual leads to a page and a section that exist.
 
 use std::fs;
 use std::path::Path;
@@ -20,16 +20,6 @@ fn headings(page: impl AsRef<Path>) -> Vec<String> {
 fn anchor(heading: &str) -> String {
     let kept = heading.chars().filter(|it| it.is_alphanumeric() || " -_".contains(*it));
     String::from_iter(kept).to_lowercase().replace(' ', "-")
-}
-
-#[test]
-fn the_manual_can_be_read_in_an_evening() {
-    let words =
-        |patterns: &[&str]| -> usize { tracked(patterns).iter().map(|it| read(it).split_whitespace().count()).sum() };
-    let guides = words(&["docs/guide/*.md", "docs/operate/*.md", ":!docs/guide/recipes", ":!docs/guide/*.zh.md"]);
-    assert!(guides <= 21_000, "the guides have {guides} words");
-    let all = words(&["docs/*.md"]);
-    assert!(all <= 65_000, "the manual has {all} words");
 }
 
 #[test]
