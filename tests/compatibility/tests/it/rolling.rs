@@ -179,6 +179,11 @@ async fn an_upgraded_cluster_returns_to_release_0_5() {
     switch(&mut cluster, &users, &old).await;
     assert!(cluster.output(2)[logged..].contains("restored from a snapshot"), "0.5.0 reads the new snapshots");
     cluster.operator(&["backup", "verify", "--at", &url("backups")]).await;
+
+    switch(&mut cluster, &users, &new).await;
+    assert_eq!(cluster.operator("config get").await[0]["state_machine"], 9);
+    observe::succeeds(&cluster, 0, "upgrade finalize --yes").await;
+    observe::rows(&cluster, "config get", |rows| rows[0]["state_machine"].as_u64() > Some(9)).await;
     users.stop_and_audit().await;
     cluster.assert_running();
 }
