@@ -77,6 +77,9 @@ pub(crate) enum Nodes {
         /// Remove dead nodes before their replicas are replaced, unless that could lose records
         #[arg(long)]
         force: bool,
+        /// Keep the write quorum, because new nodes will join under the same names
+        #[arg(long)]
+        replace: bool,
     },
 }
 

@@ -98,12 +98,12 @@ async fn nodes(node: &Node, command: &cli::Nodes, cli: &Cli) -> Result<String, F
             return Ok(nodes::list(&node.describe().await?, *extra, cli.json));
         }
         cli::Nodes::Drain { nodes, force, wait } => {
-            let request = Request { change: Change::Drain, force: *force, wait: wait.limit() };
+            let request = Request { force: *force, wait: wait.limit(), ..Request::of(Change::Drain) };
             (nodes, request)
         }
         cli::Nodes::Undrain { nodes } => (nodes, Request::of(Change::Activate)),
-        cli::Nodes::Remove { nodes, force } => {
-            let request = Request { force: *force, ..Request::of(Change::Remove) };
+        cli::Nodes::Remove { nodes, force, replace } => {
+            let request = Request { force: *force, is_replaced: *replace, ..Request::of(Change::Remove) };
             (nodes, request)
         }
     };

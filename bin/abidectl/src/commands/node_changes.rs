@@ -28,13 +28,15 @@ const MAX_OBSTACLES: usize = 8;
 pub(crate) struct Request {
     pub(crate) change: Change,
     pub(crate) force: bool,
+    /// Whether new nodes will take the names of the removed ones.
+    pub(crate) is_replaced: bool,
     /// How long to wait for a drain.
     pub(crate) wait: Option<Duration>,
 }
 
 impl Request {
     pub(crate) fn of(change: Change) -> Self {
-        Self { change, force: false, wait: None }
+        Self { change, force: false, is_replaced: false, wait: None }
     }
 }
 
@@ -105,7 +107,7 @@ async fn ask(
             change: request.change.into(),
             force: request.force,
             dry_run,
-            is_replaced: false,
+            is_replaced: request.is_replaced,
         };
         let reply: ChangeNodeReply = node.reply(node.operations().node(message).await)?;
         if !reply.nodes.is_empty() {

@@ -51,7 +51,6 @@ pub(super) struct Stopped<'a> {
 
 impl Stopped<'_> {
     pub(super) fn report_lack_of_quorum(&self, survival: &Survival, report: &mut Report) {
-        let removal = "the other replicas have all records, so you can remove these nodes if they are lost for good";
         let has_all_records = self.ids().all(|id| survival.partitions[&id].has_all_records);
         let mut awaited = self.awaited();
         if has_all_records {
@@ -59,6 +58,11 @@ impl Stopped<'_> {
             let absent = self.cluster.nodes.iter().filter(|node| can_hold_replicas(node) && !is_reachable(node));
             awaited.extend(absent.map(|node| NodeId(node.node)));
         }
+        let remedy = if awaited.is_empty() {
+            "start a further node with the roles worker and log-server"
+        } else {
+            "the other replicas have all records, so you can remove these nodes if they are lost for good"
+        };
         // A recovery refuses logs that have all records.
         let alternative = if !has_all_records {
             "if the disks are lost for good, run `abidectl recover logs` when the metadata servers have a majority"
@@ -67,11 +71,11 @@ impl Stopped<'_> {
             let left = self.ids().map(|id| self.layout.live_voters(id).len()).min().unwrap_or(0).max(1);
             let disks = if left == 1 { "one disk".to_owned() } else { format!("{left} disks") };
             format!(
-                "{removal}. To serve without them, lower the write quorum with `abidectl config set --replication \
+                "{remedy}. To serve now, lower the write quorum with `abidectl config set --replication \
                  {left}`. All partitions then keep fewer copies, and the loss of {disks} loses acknowledged calls"
             )
         } else {
-            format!("{removal}, once the metadata servers have a majority")
+            format!("{remedy}, once the metadata servers have a majority")
         };
         self.report(
             "partitions-without-quorum",

@@ -73,6 +73,19 @@ async fn only_an_operator_lowers_the_write_quorum() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn replacing_a_lost_disk_keeps_the_write_quorum() {
+    let mut site = Site::start(2, "{node: 2, quorum: 2}").await;
+    site.fail_for_long(&[2]).await;
+    site.cluster.wipe(2);
+    observe::succeeds(&site.cluster, 0, "nodes remove node3 --force --replace --yes").await;
+    let advice = advice_while_waiting_for(&site, &[]).await;
+    assert!(advice.starts_with("start a further node"), "{advice}");
+    assert_eq!(site.voters().await, [1, 2]);
+    site.start_nodes(&[2]);
+    site.call().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_recovery_places_the_successors_that_the_controller_withholds() {
     let mut site = Site::start(5, "2").await;
     let leader = site.cluster.leader_of(0).await.node;
