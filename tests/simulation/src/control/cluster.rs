@@ -688,6 +688,9 @@ impl ControlPlane {
                 check_at = now() + ((now() - begun) / 8).clamp(CHECK_INTERVAL, longest);
             }
             self.hosts.step();
+            if let Some(panic) = panics::take() {
+                self.checks.fail(panic);
+            }
             if let Some(violation) = self.checks.violation() {
                 return Err(Violation(violation));
             }

@@ -14,7 +14,7 @@ use abide_clock::agreement::Slot;
 use abide_clock::simulated::HostClock;
 use abide_clock::{Instant, Sleep, now, simulated, sleep_until};
 use parking_lot::Mutex;
-use tokio::runtime::{Builder, RngSeed, Runtime, UnhandledPanic};
+use tokio::runtime::{Builder, RngSeed, Runtime};
 use tokio::task::JoinHandle;
 
 use crate::random::Random;
@@ -96,7 +96,6 @@ impl Hosts {
             .on_thread_park(move || parked.reach())
             .on_before_task_poll(move |_| polled.count_poll())
             .rng_seed(RngSeed::from_bytes(&seed.to_le_bytes()))
-            .unhandled_panic(UnhandledPanic::ShutdownRuntime)
             .build()
             .expect("a runtime without I/O needs no resources");
         self.processes[host] = Some(Process {
