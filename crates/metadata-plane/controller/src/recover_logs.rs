@@ -26,6 +26,8 @@ use self::stand_ins::{Succession, offered_store};
 pub type NodeStatuses = BTreeMap<NodeId, Result<NodeStatus, CallError>>;
 
 const NO_SUCCESSOR: &str = "no reachable replica can become the leader";
+const NO_DATA: &str = "no reachable replica can become the leader, because none has the data; unless one is still \
+                       copying it, start a node that has it, or restore a backup";
 
 /// Why a recovery was rejected.
 #[derive(Debug, thiserror::Error)]
@@ -83,6 +85,10 @@ pub fn survey(view: &View, partition: PartitionId, statuses: &NodeStatuses) -> O
     let catches_up = gap
         .filter(|gap| floor < *gap)
         .map(|gap| format!("a replica still applies the records below {gap}; repeat the command"));
+    // Empty stores could never reach the kept records, and the recovery would discard those of nodes that return.
+    let is_empty = floor == Lsn::FIRST.0 && present().count() == 0;
+    let lacks_records = chain.first_lsn() > Lsn::FIRST || first_missing(partition, &chain, floor, statuses).is_some();
+    let lacks_data = (is_empty && lacks_records).then(|| NO_DATA.to_owned());
     let succession = Succession::of(view, partition, statuses)?;
     Some(LogSurvey {
         partition: partition.0.into(),
@@ -95,7 +101,7 @@ pub fn survey(view: &View, partition: PartitionId, statuses: &NodeStatuses) -> O
         known: tail.max(floor).max(committed.unwrap_or(0)),
         restarts_from_store: tail < floor,
         ordered: chain.order().is_some(),
-        obstacle: obstacle(&succession, &stores).or(catches_up).unwrap_or_default(),
+        obstacle: obstacle(&succession, &stores).or(lacks_data).or(catches_up).unwrap_or_default(),
         successors: succession.successors.iter().filter(|_| stuck).map(|node| node.0).collect(),
         offered_store: offered_store(partition, &chain, &stores, statuses).filter(|_| !succession.running.is_empty()),
         voters,
@@ -145,6 +151,11 @@ fn gap(partition: PartitionId, chain: &LogChain, floor: u64, statuses: &NodeStat
     if floor <= Lsn::FIRST.0 || floor < chain.first_lsn().0 {
         return None;
     }
+    first_missing(partition, chain, floor, statuses)
+}
+
+/// The first record of a closed segment, from `floor` on, that no reachable log server has.
+fn first_missing(partition: PartitionId, chain: &LogChain, floor: u64, statuses: &NodeStatuses) -> Option<u64> {
     chain.segments().iter().find_map(|segment| {
         let logs = segment.nodes().filter_map(|node| log_of(statuses.get(&node)?.as_ref().ok()?, partition));
         let tails = logs.map(|log| tail_in(log, segment));
@@ -203,7 +214,7 @@ fn obstacle(succession: &Succession, stores: &[PartitionStore]) -> Option<String
         ));
     }
     let lacks_store = !succession.running.is_empty() && stores.iter().all(|store| !is_complete(store));
-    lacks_store.then(|| NO_SUCCESSOR.to_owned())
+    lacks_store.then(|| NO_DATA.to_owned())
 }
 
 /// Orders the log to continue without its lost voters, and makes the replica that has applied the most records the

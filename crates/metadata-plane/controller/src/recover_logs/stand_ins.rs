@@ -64,11 +64,11 @@ pub(super) fn offered_store(
     stores: &[PartitionStore],
     statuses: &NodeStatuses,
 ) -> Option<PartitionStore> {
-    if stores.iter().any(is_complete) {
-        return None;
-    }
     let logs = statuses.values().flatten().filter_map(|status| log_of(status, partition));
     let first = logs.clone().map(|log| log.trimmed).fold(chain.first_lsn().0, u64::max);
+    if stores.iter().any(|store| is_complete(store) && store.applied + 1 >= first) {
+        return None;
+    }
     let open = logs.flat_map(|log| &log.segments).filter(|segment| segment.epoch == chain.epoch().0);
     let tail = open.map(|segment| segment.tail).fold(chain.last()?.base().0, u64::max);
     let former = statuses.values().flatten().filter_map(|status| {

@@ -97,6 +97,21 @@ async fn a_recovery_places_the_successors_that_the_controller_withholds() {
     site.call().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_recovery_that_finds_no_data_leaves_the_log_to_the_nodes_that_return() {
+    let mut site = Site::start(5, "2").await;
+    let voters = site.voters().await;
+    observe::succeeds(&site.cluster, 0, "logs seal 0 --yes").await;
+    site.trim().await;
+    site.fail_for_long(&voters).await;
+    let placed = site.cluster.operator_types(0, "recover logs", "refill").await;
+    assert!(placed.stderr.contains("New replicas are placed"), "{placed:?}");
+    let refused = site.cluster.operator_types(0, "recover logs", "lose 0").await;
+    assert!(refused.stderr.contains("none has the data"), "{refused:?}");
+    site.start_nodes(&voters);
+    site.call().await;
+}
+
 /// Increments counters in all partitions, and checks that each has the calls of all earlier rounds.
 async fn check_round(cluster: &Cluster, round: u64) {
     let calls = (0..30).map(|key| async move { drill::add(cluster, key % 6, &format!("key{key}"), round).await });
