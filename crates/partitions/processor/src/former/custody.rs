@@ -16,6 +16,7 @@ use abide_state_machine::lineage::Announcement;
 use abide_types::{Lsn, NodeId, PartitionId, Timestamp, error_chain};
 use tokio::sync::watch;
 
+use super::doubt::Doubt;
 use super::proof::End;
 use crate::node::chain_store::superseded;
 use crate::node::context::Context;
@@ -72,17 +73,20 @@ impl Custody<'_> {
             may_block(|| store.install_some())?;
             tokio::task::yield_now().await;
         }
+        let doubt = Doubt::about(stores, partition);
+        if *self.history.borrow() != History::Prefix {
+            may_block(|| doubt.note())?;
+        }
         let fate = if store.has_content() { self.wait_for_fate(&mut store).await } else { Fate::Delete };
-        match fate {
-            Fate::Reuse => return Ok(fate),
-            Fate::Delete => {}
-            Fate::SetAside => {
-                let folder = may_block(|| store.set_aside())?;
-                tracing::warn!(%partition, folder, "set a former store aside, because its history is not proven");
-            }
+        if fate == Fate::SetAside {
+            let folder = may_block(|| store.set_aside())?;
+            tracing::warn!(%partition, folder, "set a former store aside, because its history is not proven");
         }
         may_block(|| drop(store));
-        may_block(|| stores.drop_partition(partition))?;
+        if fate != Fate::Reuse {
+            may_block(|| stores.drop_partition(partition))?;
+        }
+        may_block(|| doubt.clear())?;
         if fate == Fate::Delete {
             tracing::info!(%partition, "deleted its store");
         }

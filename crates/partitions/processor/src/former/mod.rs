@@ -6,6 +6,8 @@
 //! operator. Start at [`keep`].
 
 mod custody;
+mod doubt;
 mod proof;
 
 pub(crate) use custody::{Fate, keep};
+pub(crate) use doubt::Doubt;

@@ -19,7 +19,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use crate::event::queues;
-use crate::former::{self, Fate};
+use crate::former::{self, Doubt, Fate};
 use crate::limits::ProcessorOptions;
 use crate::node::catch_ups::CatchUps;
 use crate::node::chain_store::Chains;
@@ -273,7 +273,8 @@ impl Placement {
         self.context.statuses.remove(partition);
     }
 
-    /// The stores of partitions whose voters are other nodes at the start of this one.
+    /// The stores of partitions whose voters are other nodes at the start of this one, and those that an earlier
+    /// process has left without proof.
     async fn moved_stores(&self) -> Vec<PartitionId> {
         let own = self.context.node;
         // An earlier view could lack a move to this node.
@@ -286,6 +287,7 @@ impl Placement {
         stored.retain(|partition| {
             let entry = view.partition_table.partitions.get(partition);
             entry.is_some_and(|entry| !entry.replicas.is_empty() && !entry.replicas.contains(&own.node))
+                || Doubt::about(&self.stores, *partition).is_noted()
         });
         stored
     }

@@ -13,11 +13,32 @@ const DELETED: &str = "deleted its store";
 async fn strand(site: &mut Site) -> Vec<usize> {
     let (voters, spares) = site.voters_and_spares().await;
     site.fail_for_long(&voters).await;
-    let mut successors: Vec<u32> = spares.iter().map(|node| site.cluster.id(*node).unwrap()).collect();
-    successors.sort_unstable();
-    let patch = json!([{"op": "replace", "path": "/partitions/0/replicas", "value": successors}]).to_string();
-    site.cluster.operator(&["metadata", "patch", "-k", "partition-table", "-p", &patch, "--yes"]).await;
+    set_voters(site, &spares).await;
     voters
+}
+
+/// Edits the partition table, without the checks of the controller.
+async fn set_voters(site: &Site, nodes: &[usize]) {
+    let mut ids: Vec<u32> = nodes.iter().map(|node| site.cluster.id(*node).unwrap()).collect();
+    ids.sort_unstable();
+    let epoch = site.partition().await["epoch"].as_u64().unwrap() + 10;
+    let patch = json!([
+        {"op": "replace", "path": "/partitions/0/replicas", "value": ids},
+        {"op": "replace", "path": "/partitions/0/epoch", "value": epoch},
+    ]);
+    let patch = patch.to_string();
+    site.cluster.operator(&["metadata", "patch", "-k", "partition-table", "-p", &patch, "--yes"]).await;
+}
+
+/// Waits until `recover logs` offers the store of `node`.
+async fn decline_offer(site: &Site, node: usize) {
+    let offer = format!("the former store of {}", site.id(node));
+    observe::eventually("the store is offered", async || {
+        let declined = site.cluster.operator_types(0, "recover logs", "no").await;
+        assert!(!declined.is_success());
+        observe::require(declined.stderr.contains(&offer), declined)
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -41,15 +62,18 @@ async fn a_former_store_without_proof_is_copied_only_after_a_confirmation() {
         fs::remove_dir_all(site.cluster.data(*node).join(folder)).unwrap();
     }
     site.start_nodes(&former);
-    let offer = format!("the former store of {}", site.id(former[0]));
-    observe::eventually("the store is offered", async || {
-        let declined = site.cluster.operator_types(0, "recover logs", "no").await;
-        assert!(!declined.is_success());
-        observe::require(declined.stderr.contains(&offer), declined)
-    })
-    .await;
+    decline_offer(&site, former[0]).await;
     let problem = observe::problem(&site.cluster, 0, "partitions-without-store").await;
     assert!(problem["advice"].as_str().unwrap().contains("`abidectl recover logs`"), "{problem}");
+
+    // Neither a vote nor a restart proves anything.
+    let mut voters = site.voters().await;
+    voters[0] = former[0];
+    set_voters(&site, &voters).await;
+    site.cluster.kill(former[0]);
+    site.start_nodes(&former[..1]);
+    decline_offer(&site, former[0]).await;
+
     let accepted = site.cluster.operator_types(0, "recover logs", "refill").await;
     assert!(accepted.is_success(), "{accepted:?}");
     site.call().await;
