@@ -386,11 +386,11 @@ impl Route {
             Ok(Err(status)) => {
                 let detail = format!("{}: {}", status.code(), status.message());
                 match status.code() {
-                    Code::FailedPrecondition
-                    | Code::InvalidArgument
-                    | Code::OutOfRange
-                    | Code::ResourceExhausted
-                    | Code::Unimplemented => Err(Attempt::Refused(status.message().to_owned())),
+                    Code::FailedPrecondition | Code::InvalidArgument | Code::OutOfRange | Code::ResourceExhausted => {
+                        Err(Attempt::Refused(status.message().to_owned()))
+                    }
+                    // The node at this address runs without the role, so ask the others.
+                    Code::Unimplemented => Err(Attempt::NotSent(detail)),
                     _ => {
                         self.channels.forget_if_broken(address, &status);
                         Err(Attempt::Unknown(detail))

@@ -112,6 +112,23 @@ async fn a_recovery_that_finds_no_data_leaves_the_log_to_the_nodes_that_return()
     site.call().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn workers_that_return_first_wait_for_the_metadata_server() {
+    let mut site = Site::start(2, "1").await;
+    site.cluster.kill(0);
+    site.cluster.kill(2);
+    let logged = site.cluster.output(2).len();
+    // Its list of addresses includes the other worker, which answers, but has no metadata.
+    site.start_nodes(&[2]);
+    observe::until("the worker waits", async || {
+        site.cluster.output(2)[logged..].contains("not a member of a cluster yet")
+    })
+    .await;
+    site.start_nodes(&[0]);
+    site.call().await;
+    site.cluster.assert_running();
+}
+
 /// Increments counters in all partitions, and checks that each has the calls of all earlier rounds.
 async fn check_round(cluster: &Cluster, round: u64) {
     let calls = (0..30).map(|key| async move { drill::add(cluster, key % 6, &format!("key{key}"), round).await });
