@@ -19,7 +19,7 @@ async fn strand(site: &mut Site) -> Vec<usize> {
 
 /// Edits the partition table, without the checks of the controller.
 async fn set_voters(site: &Site, nodes: &[usize]) {
-    let mut ids: Vec<u32> = nodes.iter().map(|node| site.cluster.id(*node).unwrap()).collect();
+    let mut ids: Vec<u32> = nodes.iter().map(|node| site.id(*node)[1..].parse().unwrap()).collect();
     ids.sort_unstable();
     let epoch = site.partition().await["epoch"].as_u64().unwrap() + 10;
     let patch = json!([

@@ -18,14 +18,16 @@ pub struct Site {
     pub cluster: Cluster,
     /// The number of acknowledged calls.
     pub calls: u64,
+    /// The rows of `nodes list` at the start.
+    members: Vec<Value>,
 }
 
 impl Site {
     /// Starts the nodes, and waits until the log has been trimmed.
     pub async fn start(workers: usize, replication: &str) -> Self {
-        let options = Options { replication: replication.to_owned(), ..Options::small() };
+        let options = Options { replication: format!("{replication:?}"), ..Options::small() };
         let cluster = Cluster::prepare(1 + workers, options.with_partitions(1).with_config(CONFIG));
-        let mut site = Self { cluster, calls: 0 };
+        let mut site = Self { cluster, calls: 0, members: Vec::new() };
         site.set_roles(0, r#"["metadata-server", "admin", "http-ingress"]"#);
         for worker in 1..=workers {
             site.set_roles(worker, STORAGE_ROLES);
@@ -33,6 +35,7 @@ impl Site {
         site.cluster.start_nodes().await;
         drill::register(&site.cluster).await;
         site.cluster.operator(&["config", "set", "--replication", replication, "--yes", "--wait"]).await;
+        site.members = site.cluster.operator("nodes list").await;
         site.trim().await;
         site
     }
@@ -54,7 +57,12 @@ impl Site {
         eventually("the log is trimmed", async || {
             self.call().await;
             let logs = self.cluster.try_operator("logs describe").await?;
-            require(observe::trimmed_everywhere(&logs[0]) > Some(applied), logs)
+            let partition = self.partition().await;
+            let is_trimmed = |voter: &Value| {
+                let mut servers = logs[0]["replicas"].as_array().unwrap().iter();
+                servers.any(|server| server["node"] == *voter && server["trimmed"].as_u64() > Some(applied))
+            };
+            require(partition["replicas"].as_array().unwrap().iter().all(is_trimmed), &logs)
         })
         .await;
     }
@@ -65,7 +73,8 @@ impl Site {
 
     /// The ID of a node, such as `N2`.
     pub fn id(&self, node: usize) -> String {
-        format!("N{}", self.cluster.id(node).unwrap())
+        let member = self.members.iter().find(|member| member["name"] == self.cluster.name(node));
+        member.unwrap()["node"].as_str().unwrap().to_owned()
     }
 
     /// The workers with a vote, and the others.
