@@ -67,7 +67,8 @@ fn would_stop(cluster: &Cluster, partition: PartitionId, current: &Placement) ->
     let live = cluster.live(&current.replicas);
     current.leader.is_some_and(runs)
         && !cluster.taking_over.contains(&partition)
-        && (cluster.quorum_in(current)..cluster.fence_quorum_in(current)).contains(&live)
+        && live >= cluster.quorum_in(current)
+        && !cluster.can_take_over(partition, current)
 }
 
 impl Placement {

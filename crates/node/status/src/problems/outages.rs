@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use abide_partition_store::ASIDE_FOLDER;
 use abide_rpc::proto::cluster::ClusterStatus;
-use abide_types::{NodeId, PartitionId};
+use abide_types::{NodeId, PartitionId, Role};
 
 use super::report::{
     Report, Severity, can_hold_replicas, is_reachable, list_partitions, name_of, node_name, node_subject, subjects,
@@ -21,7 +21,7 @@ pub(super) enum Lack {
 }
 
 impl Lack {
-    /// `None` if the partition serves, or will do so without another node or an operator.
+    /// `None` if the partition serves, or lacks only a leader.
     pub(super) fn of(
         cluster: &ClusterStatus,
         layout: &Layout,
@@ -32,7 +32,8 @@ impl Lack {
             return Some(Self::Quorum);
         }
         let is_elsewhere = || !layout.awaited(id).is_empty() || has_only_unproven_stores(cluster, id);
-        (!judged.has_store && is_elsewhere()).then_some(Self::Store)
+        let has_worker = || layout.live_voters(id).iter().any(|node| layout.works_as(*node, Role::Worker));
+        (!judged.has_store && has_worker() && is_elsewhere()).then_some(Self::Store)
     }
 }
 
@@ -71,8 +72,8 @@ impl Stopped<'_> {
             let left = self.ids().map(|id| self.layout.live_voters(id).len()).min().unwrap_or(0).max(1);
             let disks = if left == 1 { "one disk".to_owned() } else { format!("{left} disks") };
             format!(
-                "{remedy}. To serve now, lower the write quorum with `abidectl config set --replication \
-                 {left}`. All partitions then keep fewer copies, and the loss of {disks} loses acknowledged calls"
+                "{remedy}. To serve now, lower the write quorum with `abidectl config set --replication {left}`. \
+                 All partitions then keep fewer copies, and the loss of {disks} loses acknowledged calls"
             )
         } else {
             format!("{remedy}, once the metadata servers have a majority")

@@ -171,6 +171,9 @@ fn a_leader_that_commits_gets_no_epoch_that_it_could_not_take_over() {
     test.check(expect![""]);
     // An operator recovers the log without the dead node.
     test.cluster.taking_over.insert(PartitionId(0));
+    test.check(expect![""]);
+    test.cluster.taking_over.clear();
+    test.cluster.fences.insert(PartitionId(0), crate::Fence { voters: vec![id(1)], needed: 1 });
     test.check(expect![[r#"
         0 e3 N1:1 of N1
     "#]]);
