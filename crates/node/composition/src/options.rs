@@ -182,6 +182,7 @@ pub(crate) fn member(config: &Config, tls: Option<Arc<Tls>>, tracer: &Tracer) ->
         supports: abide_node_member::supports(),
         log_transport: |fabric| fabric.clone(),
         attempts: Box::new(|invoker| invoker),
+        contact: |invoker, request| Box::pin(async move { invoker.discover(&request).await.map(drop) }),
     })
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use abide_config::Config;
 use abide_controller::ControllerOptions;
-use abide_invoker::{Invoker, InvokerOptions};
+use abide_invoker::{DiscoverError, DiscoverRequest, Invoker, InvokerOptions};
 use abide_log::LogTransport;
 use abide_log_server::LogServer;
 use abide_metadata::{Joined, Metadata, Supports};
@@ -13,6 +13,7 @@ use abide_partition_store::PartitionStores;
 use abide_processor::{Fatal, ProcessorOptions, RunAttempts, SnapshotRepository};
 use abide_rpc::{Fabric, FabricOptions};
 use abide_schema::Defaults;
+use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 
 use crate::background::membership::Exclusion;
@@ -63,8 +64,11 @@ pub struct Options {
     pub log_transport: fn(&Arc<Fabric>) -> Arc<dyn LogTransport>,
     /// Connects the leaders to the invoker.
     pub attempts: Box<ConnectAttempts>,
+    /// Checks that the candidate of a ramp answers. A discovery opens a socket of its own.
+    pub contact: fn(Arc<Invoker>, DiscoverRequest) -> Contacting,
 }
 
+type Contacting = BoxFuture<'static, Result<(), DiscoverError>>;
 type ConnectAttempts = dyn Fn(Arc<Invoker>) -> Arc<dyn RunAttempts> + Send + Sync;
 
 /// The options of a node's controller.

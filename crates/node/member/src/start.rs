@@ -186,14 +186,12 @@ impl Parts {
             return;
         };
         let invoker = Arc::clone(&engine.invoker);
+        let contact = self.options.contact;
         let parts = abide_ramps::Parts {
             metadata: self.metadata.clone(),
             client: engine.processors.router(),
             figures: Arc::clone(engine.processors.figures()),
-            contact: Box::new(move |request| {
-                let invoker = Arc::clone(&invoker);
-                async move { invoker.discover(&request).await.map(drop) }.boxed()
-            }),
+            contact: Box::new(move |request| contact(Arc::clone(&invoker), request)),
         };
         let leads = move || server.is_leader();
         self.spawn_until_stopped("ramps", abide_ramps::follow(parts, engine.schema.clone(), leads));

@@ -16,6 +16,8 @@ use tracing::subscriber::{NoSubscriber, with_default};
 pub(super) fn config() -> Config {
     let mut config =
         Config { cluster_name: "simulation".to_owned(), shutdown_timeout: Duration::from_secs(4), ..Config::default() };
+    // Without this port, a node has no room for the tunnels of runners.
+    config.dial_in.bind_port = Some(5123);
     config.log_server.min_free_space = ByteCount(crate::disk::FREE_BYTES_MIN);
     config
 }

@@ -154,6 +154,8 @@ impl Composition {
             processor: settings.processor.clone(),
             schema_defaults: surroundings.schema.defaults().clone(),
             supports: supports(*self.machine.version.lock()),
+            // Discoveries do not use the simulated network.
+            contact: |_, _| Box::pin(async { Ok(()) }),
             log_transport: WeakTransport::of,
             attempts: Box::new(move |invoker| attempts.watch(Invoker::clone(&invoker), lag)),
         }

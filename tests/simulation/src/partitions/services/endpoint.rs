@@ -69,11 +69,8 @@ impl Endpoint {
 
     async fn serve_attempt(self, request: Request<RecvStream>, respond: SendResponse<Bytes>) {
         let random = &self.random;
-        if request.uri().path().ends_with("/discover") {
-            return send_manifest(respond);
-        }
         if self.load.is_some() {
-            return self.run(request, respond).await;
+            return self.serve_for_runner(request, respond).await;
         }
         if request.uri().path().contains(BROKEN) {
             return;
@@ -94,6 +91,17 @@ impl Endpoint {
             // Dropping the stream resets it.
             Some(_) => drop(timeout(random.millis(0..30), self.run(request, respond)).await),
         }
+    }
+
+    async fn serve_for_runner(&self, request: Request<RecvStream>, mut respond: SendResponse<Bytes>) {
+        if request.uri().path() == "/discover" {
+            let head = Response::builder().header("content-type", MANIFEST_TYPE).body(()).expect("it is constant");
+            // The node may have died.
+            let _ =
+                respond.send_response(head, false).and_then(|mut it| it.send_data(manifest_of_runners().into(), true));
+            return;
+        }
+        self.run(request, respond).await;
     }
 
     async fn run(&self, request: Request<RecvStream>, respond: SendResponse<Bytes>) {
@@ -139,11 +147,4 @@ fn refuse(mut respond: SendResponse<Bytes>) {
     *response.status_mut() = StatusCode::TOO_MANY_REQUESTS;
     // The node may have ended the attempt.
     let _ = respond.send_response(response, true);
-}
-
-/// Answers a discovery. Only runners are asked for their services; a ramp merely checks that its candidate answers.
-fn send_manifest(mut respond: SendResponse<Bytes>) {
-    let head = Response::builder().header("content-type", MANIFEST_TYPE).body(()).expect("it is constant");
-    // The node may have died.
-    let _ = respond.send_response(head, false).and_then(|mut body| body.send_data(manifest_of_runners().into(), true));
 }
