@@ -3,8 +3,6 @@
 //! Both show the remaining data on stdout, and the possible loss on stderr. `--yes` has no effect: the user must type
 //! what to give up. The node checks all conditions again before it starts the recovery.
 
-mod refill;
-
 use std::fmt::Write as _;
 use std::time::Duration;
 
@@ -196,8 +194,8 @@ fn metadata_plan(best: &MetadataHolding, survey: &MetadataSurvey) -> Vec<String>
 /// Recovers logs from their remaining replicas.
 pub(crate) async fn logs(asked: &Node, partitions: &[u32], json: bool) -> Result<String, Failure> {
     let survey = asked.survey_logs(partitions).await?;
-    if survey.iter().any(refill::is_needed) {
-        return refill::run(asked, &survey, json).await;
+    if survey.iter().any(needs_refill) {
+        return refill(asked, &survey, json).await;
     }
     let stuck: Vec<&LogSurvey> = survey.iter().filter(|log| log.stuck).collect();
     let shown = if partitions.is_empty() { stuck.clone() } else { survey.iter().collect() };
@@ -225,6 +223,51 @@ pub(crate) async fn logs(asked: &Node, partitions: &[u32], json: bool) -> Result
         let _ = writeln!(text, "recovered log {partition} in epoch {epoch}");
     }
     Ok(text)
+}
+
+/// Whether the partition can get the store of a former replica, or needs new replicas because none runs.
+fn needs_refill(log: &LogSurvey) -> bool {
+    let needs_replicas = log.stores.is_empty() && !log.successors.is_empty() && log.obstacle.is_empty();
+    log.offered_store.is_some() || needs_replicas
+}
+
+/// The first step for partitions of which no replica has a store. It discards no record.
+async fn refill(asked: &Node, survey: &[LogSurvey], json: bool) -> Result<String, Failure> {
+    let logs: Vec<&LogSurvey> = survey.iter().filter(|log| needs_refill(log)).collect();
+    let mut plan: Vec<String> = logs.iter().copied().map(refill_line).collect();
+    plan.push("If the disk of a missing replica still exists, start its node instead.".to_owned());
+    confirm_loss(&plan, "refill".to_owned())?;
+    for log in &logs {
+        let accepted_store = log.offered_store.clone();
+        asked
+            .recover_log(RecoverLog { partition: log.partition, version: log.version, kept: log.kept, accepted_store })
+            .await?;
+    }
+    if survey.iter().any(|log| log.stuck) {
+        return Err(Failure::RecoveryPending {
+            what: "replicas are being filled, and logs still lack a quorum".to_owned(),
+        });
+    }
+    if json {
+        return Ok(json_lines(logs.iter().map(|log| json!({ "partition": log.partition, "epoch": log.epoch }))));
+    }
+    Ok("the replicas are copying the stores; `abidectl status` shows the progress\n".to_owned())
+}
+
+fn refill_line(log: &LogSurvey) -> String {
+    let partition = log.partition;
+    match &log.offered_store {
+        Some(store) => format!(
+            "partition {partition}: no replica has the data. They will copy the former store of {}, which ends at record \
+             {}. Its history is not proven: if data directories were put back or the metadata was recovered since it was \
+             written, restore a backup instead.",
+            node(store.node),
+            store.applied
+        ),
+        None => {
+            format!("partition {partition}: no replica runs. New replicas are placed on {}.", nodes(&log.successors))
+        }
+    }
 }
 
 /// Starts the recovery of one log. Unrelated changes of the partition table can make the request fail. It is repeated
