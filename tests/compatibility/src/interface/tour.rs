@@ -29,6 +29,10 @@ const ENUMERATIONS: [&str; 10] = [
     "ty",
 ];
 
+/// A section, and a field that its response has only by chance: a backfill is answered before or after its first run has
+/// begun. The OpenAPI document covers that field.
+const BY_CHANCE: (&str, &str) = ("admin POST /schedules/tour/backfill", "history");
+
 /// Starts a cluster with work of every kind, and lists its routes, JSON fields, SQL columns and metrics.
 pub(super) async fn list(programs: Programs, released: &List) -> List {
     let nodes = Nodes::create(programs).await;
@@ -177,6 +181,9 @@ fn add_fields(list: &mut List, section: &str, path: &str, value: &Value) {
         add_fields(list, section, &format!("{path}[]"), item);
     }
     for (name, field) in fields(value) {
+        if (section, name.as_str()) == BY_CHANCE {
+            continue;
+        }
         list.add(section, format!("{path}.{name}"));
         add_fields(list, section, &format!("{path}.{name}"), field);
     }
