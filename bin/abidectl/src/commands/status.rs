@@ -28,7 +28,7 @@ pub(crate) async fn check_own_certificate(
     if let Some(ending) = lifetime.filter(|it| it.is_ending(now)) {
         let (file, until) = (folder.join("operator.pem"), crate::output::time(ending.until));
         let problem = Problem {
-            severity: "warning".to_owned(),
+            severity: "notice".to_owned(),
             code: "certificate-expires".to_owned(),
             subjects: vec!["operator".to_owned()],
             message: format!("your certificate {} is valid only until {until}", file.display()),

@@ -1,4 +1,6 @@
 //! Announces the certificates and tokens that will expire soon.
+//!
+//! These are notices, because the cluster still works, and scripts wait until status exits with 0. An alert covers them.
 
 use abide_rpc::proto::cluster::ClusterStatus;
 
@@ -12,11 +14,10 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
             let advice =
                 "renew it as docs/operate/security.md describes; the node reads the new files without a restart";
             report
-                .add(Severity::Warning, "certificate-expires", vec![node_subject(node.node)], message, advice)
+                .add(Severity::Notice, "certificate-expires", vec![node_subject(node.node)], message, advice)
                 .with("time", &until);
         }
     }
-    // Only a notice, because many tokens are meant to expire.
     for token in &cluster.ending_tokens {
         let (subject, until) = (format!("token {:?}", token.name), time(token.expires_at));
         let message = format!("the {subject} is valid only until {until}");
