@@ -130,7 +130,10 @@ fn filter(text: &str) -> Result<EnvFilter, String> {
         Ok(filter)
     } else {
         let quiet = format!("{RAFT}=error").parse();
-        Ok(filter.add_directive(quiet.map_err(|error| wrong(&error))?))
+        // That module logs an error for each call that meets a stop. Its callers handle the result, and report failures.
+        let calls = format!("{RAFT}::raft=off").parse();
+        let filter = filter.add_directive(quiet.map_err(|error| wrong(&error))?);
+        Ok(filter.add_directive(calls.map_err(|error| wrong(&error))?))
     }
 }
 
@@ -253,6 +256,7 @@ mod tests {
     #[test]
     fn raft_messages_are_hidden_by_default() {
         assert!(filter("info").unwrap().to_string().contains("openraft=error"));
+        assert!(filter("info").unwrap().to_string().contains("openraft::raft=off"));
         assert!(!filter("openraft=debug").unwrap().to_string().contains("openraft=error"));
     }
 }
