@@ -126,11 +126,17 @@ pub(crate) enum AdminError {
     NoState(&'static str),
     #[error(transparent)]
     Rules(#[from] PreconditionFailed),
-    #[error("the rule needs a newer version on some nodes: upgrade all nodes of the cluster, and finalize the upgrade")]
+    #[error(
+        "the rule needs a newer version on some nodes: upgrade all nodes of the cluster, then run `abidectl upgrade finalize`"
+    )]
     RulesUnsupported,
-    #[error("limits on state need a newer version on some nodes: upgrade all nodes of the cluster")]
+    #[error(
+        "limits on state need a newer version on some nodes: upgrade all nodes of the cluster, then run `abidectl upgrade finalize`"
+    )]
     StateLimitsUnsupported,
-    #[error("streams need a newer version on some nodes: upgrade all nodes of the cluster")]
+    #[error(
+        "streams need a newer version on some nodes: upgrade all nodes of the cluster, then run `abidectl upgrade finalize`"
+    )]
     StreamsUnsupported,
     #[error("cannot change the state of a scope: upgrade all nodes, then run `abidectl upgrade finalize`")]
     ScopedObjectsUnsupported,
@@ -192,14 +198,18 @@ pub(crate) enum ScheduleError {
     Conflict { name: String, expected: u64, actual: u64 },
     #[error("schedule '{0}' cannot queue another backfill: try again when the earlier ones have ended")]
     Busy(String),
-    #[error("schedules need a newer version on some nodes: upgrade all nodes of the cluster")]
+    #[error(
+        "schedules need a newer version on some nodes: upgrade all nodes of the cluster, then run `abidectl upgrade finalize`"
+    )]
     Unsupported,
 }
 
 /// Why a deployment was not checked or removed, or an invocation not repaired.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ReleaseError {
-    #[error("standby, rollbacks, ramps and moves need a newer version on some nodes: upgrade all nodes of the cluster")]
+    #[error(
+        "standby, rollbacks, ramps and moves need a newer version on some nodes: upgrade all nodes of the cluster, then run `abidectl upgrade finalize`"
+    )]
     Unsupported,
     #[error("cannot delete deployment {0} during its ramp: promote it or roll it back first")]
     IsCandidate(DeploymentId),

@@ -73,7 +73,9 @@ pub(crate) enum IngressError {
         "cannot use the idempotency key with workflow handlers. The handler invocation will already be idempotent by the workflow key itself."
     )]
     IdempotencyKeyOnWorkflow,
-    #[error("scope is not supported for Virtual Object targets until the upgrade is finalized")]
+    #[error(
+        "scope is not supported for Virtual Object targets until the upgrade is finalized: run `abidectl upgrade finalize`"
+    )]
     ScopedObject,
     #[error("bad scope value: {0}")]
     BadScope(NameError),

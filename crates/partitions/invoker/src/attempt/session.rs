@@ -323,7 +323,9 @@ impl Session {
         if is_scoped_object && !Feature::ScopedObjects.is_in(self.limits.state_machine) {
             return Err(AttemptError::coded(
                 ErrorCode::Rt0017,
-                format!("cannot call the object {service} within a scope until the upgrade is finalized"),
+                format!(
+                    "cannot call the object {service} within a scope until the upgrade is finalized: run `abidectl upgrade finalize`"
+                ),
             ));
         }
         let key = if resolved.service_kind.is_keyed() {
