@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 use crate::cli::{self, Cli};
 use crate::client::Node;
 use crate::commands::replication;
-use crate::confirm::{Answer, confirm};
+use crate::confirm::{Answer, confirm, confirmed};
 use crate::failure::Failure;
 use crate::output::json_lines;
 
@@ -27,9 +27,13 @@ pub(crate) async fn set(node: &Node, wanted: &cli::SetConfig, cli: &Cli) -> Resu
     let now = fetch(node).await?;
     let before = now.replication.map(replication::from_wire).unwrap_or_default();
     let after = change(before, wanted)?;
-    let mut request =
-        SetConfig { replication: Some(replication::to_wire(after)), expected_version: now.version, dry_run: true };
-    let checked = send(node, request).await?;
+    let mut request = SetConfig {
+        replication: Some(replication::to_wire(after)),
+        expected_version: now.version,
+        dry_run: true,
+        confirmed: None,
+    };
+    let checked = send(node, request.clone()).await?;
     if before == after {
         note!("already up to date");
     } else {
@@ -42,8 +46,9 @@ pub(crate) async fn set(node: &Node, wanted: &cli::SetConfig, cli: &Cli) -> Resu
         }
         confirm(&plan, &Answer::Yes, cli.yes)?;
         request.dry_run = false;
+        request.confirmed = confirmed(&checked.notes, cli.yes);
         // The cluster enables features in the same document. Only another replication makes the plan outdated.
-        while let Err(failure) = send(node, request).await {
+        while let Err(failure) = send(node, request.clone()).await {
             match fetch(node).await {
                 Ok(it) if it.version != request.expected_version && it.replication == now.replication => {
                     request.expected_version = it.version;

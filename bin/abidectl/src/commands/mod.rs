@@ -142,7 +142,7 @@ async fn logs(node: &Node, command: &cli::Logs, cli: &Cli) -> Result<String, Fai
                 partitions: which.numbers(),
                 leader: leader.clone(),
                 replicas: replicas.clone(),
-                freeze: String::new(),
+                ..Reassign::default()
             };
             placement::reconfigure(node, request, cli).await
         }

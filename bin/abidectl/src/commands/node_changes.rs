@@ -5,14 +5,14 @@
 use std::time::Duration;
 
 use abide_rpc::proto::operations::change_node::Change;
-use abide_rpc::proto::operations::{ChangeNode, ChangeNodeReply, GetHoldings, Holdings, NodePlan, Obstacle};
+use abide_rpc::proto::operations::{ChangeNode, ChangeNodeReply, GetHoldings, Holdings, NodePlan, Obstacle, Plan};
 use abide_terminal::note;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use crate::cli::{self, Cli};
 use crate::client::Node;
-use crate::confirm::{Answer, confirm};
+use crate::confirm::{Answer, confirm, confirmed};
 use crate::failure::Failure;
 use crate::output::{count, json_lines, known_node, node};
 
@@ -43,7 +43,8 @@ impl Request {
 /// Shows the plan for all nodes, asks for confirmation and makes the change.
 pub(crate) async fn run(node: &Node, names: &cli::NodeNames, request: Request, cli: &Cli) -> Result<String, Failure> {
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    let (parts, effects) = ask(node, &names, request, true).await?;
+    let (parts, effects) = ask(node, &names, request, true, None).await?;
+    let shown = confirmed(&effects, cli.yes);
     let (unchanged, due): (Vec<_>, Vec<_>) =
         parts.into_iter().partition(|part| part.plan.as_ref().is_some_and(|plan| plan.nothing_to_do));
     let lines = |part: &NodePlan| part.plan.clone().unwrap_or_default().lines;
@@ -66,7 +67,7 @@ pub(crate) async fn run(node: &Node, names: &cli::NodeNames, request: Request, c
         }
     }
     // Another operator may have changed a node since the plan, so the output follows this reply.
-    let applied = if due.is_empty() { due } else { ask(node, &names, request, false).await?.0 };
+    let applied = if due.is_empty() { due } else { ask(node, &names, request, false, shown).await?.0 };
     if request.change == Change::Remove {
         return Ok(removed(applied.iter(), cli.json));
     }
@@ -98,6 +99,7 @@ async fn ask(
     mut names: &[&str],
     request: Request,
     dry_run: bool,
+    confirmed: Option<Plan>,
 ) -> Result<(Vec<NodePlan>, Vec<String>), Failure> {
     let mut parts = Vec::new();
     while let [first, further @ ..] = names {
@@ -108,6 +110,7 @@ async fn ask(
             force: request.force,
             dry_run,
             is_replaced: request.is_replaced,
+            confirmed: confirmed.clone(),
         };
         let reply: ChangeNodeReply = node.reply(node.operations().node(message).await)?;
         if !reply.nodes.is_empty() {

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::cli::{self, Cli};
 use crate::client::Node;
-use crate::confirm::{Answer, confirm};
+use crate::confirm::{Answer, confirm, confirmed};
 use crate::failure::Failure;
 use crate::output::{json_lines, known_node, node_names, nodes, or_dash, table, unless_empty};
 use crate::select::selects;
@@ -46,16 +46,16 @@ pub(crate) async fn placement(asked: &Node, command: &cli::Placement, cli: &Cli)
         P::Set { which, replicas, freeze } => {
             let request = Reassign {
                 partitions: which.numbers(),
-                leader: String::new(),
                 replicas: replicas.clone(),
                 freeze: freeze.clone(),
+                ..Reassign::default()
             };
             let plan = format!(
                 "The replicas of {} move to {}. Old replicas are removed when the new ones have caught up.",
                 named(&request.partitions),
                 replicas.join(" ")
             );
-            confirm_reassignment(asked, &request, plan, cli).await?;
+            let request = confirm_reassignment(asked, request, plan, cli).await?;
             reassign(asked, request).await?;
             which.numbers()
         }
@@ -94,19 +94,21 @@ pub(crate) async fn reconfigure(asked: &Node, request: Reassign, cli: &Cli) -> R
         plan.push_str(&format!(", led by {}", request.leader));
     }
     plan.push('.');
-    confirm_reassignment(asked, &request, plan, cli).await?;
+    let request = confirm_reassignment(asked, request, plan, cli).await?;
     let done = reassign(asked, request).await?;
     Ok(show_reassigned(&done, cli.json))
 }
 
-/// Shows `plan` with the warnings of the server, and asks for confirmation.
-async fn confirm_reassignment(asked: &Node, request: &Reassign, plan: String, cli: &Cli) -> Result<(), Failure> {
+/// Shows `plan` with the warnings of the server, and asks for confirmation. Returns the confirmed request.
+async fn confirm_reassignment(asked: &Node, request: Reassign, plan: String, cli: &Cli) -> Result<Reassign, Failure> {
     let warnings = match asked.operations().plan_reassignment(request.clone()).await {
         // A server of version 0.3 or earlier checks the request only when it makes the change.
         Err(status) if status.code() == tonic::Code::Unimplemented => Vec::new(),
         answer => asked.reply(answer)?.lines,
     };
-    confirm(&[vec![plan], warnings].concat(), &Answer::Yes, cli.yes)
+    let lines = [vec![plan], warnings].concat();
+    confirm(&lines, &Answer::Yes, cli.yes)?;
+    Ok(Reassign { confirmed: confirmed(&lines, cli.yes), ..request })
 }
 
 fn named(partitions: &[u32]) -> String {

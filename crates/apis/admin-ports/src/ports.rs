@@ -136,6 +136,8 @@ pub struct NodeChangeRequest {
     pub force: bool,
     /// Whether to return the effects without changing anything.
     pub dry_run: bool,
+    /// The effects that the operator has confirmed. Further warnings refuse the change.
+    pub confirmed: Option<Vec<String>>,
 }
 
 /// What to change about a node.

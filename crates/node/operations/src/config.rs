@@ -13,7 +13,7 @@ use abide_types::PartitionId;
 
 use super::cluster_snapshot::ClusterSnapshot;
 use super::commit::{self, Planned};
-use super::effects::Effects;
+use super::effects::{Effects, check_confirmed};
 use super::error::OperationError;
 use super::wording::{list_nodes, list_partitions};
 
@@ -74,7 +74,9 @@ fn plan(cluster: &ClusterSnapshot, request: &SetConfig) -> Result<Planned<SetCon
     let mut notes = notes(current, wanted);
     let effects = Effects::of(cluster, &after);
     notes.extend(effects.check_space(true)?);
-    notes.extend(effects.check()?);
+    let warnings = effects.check()?;
+    check_confirmed(&warnings, request.confirmed.as_ref())?;
+    notes.extend(warnings);
     let reply = SetConfigReply { before: Some(show(cluster)), after: Some(show(&after)), notes };
     let after = (!request.dry_run && current != wanted).then_some(after);
     Ok(Planned { reply, after })
@@ -255,6 +257,7 @@ mod tests {
     /// The notes or the error of a change to `replicas` and `write_quorum`.
     fn set(cluster: &ClusterSnapshot, replicas: u32, write_quorum: u32) -> String {
         let request = SetConfig {
+            confirmed: None,
             replication: Some(wire::Replication { replicas, write_quorum, ..wire::Replication::default() }),
             ..SetConfig::default()
         };

@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use abide_node_status::survival::{Forecast, Layout, Outage, Tolerance};
+use abide_rpc::proto::operations::Plan;
 use abide_types::{NodeId, PartitionId};
 
 use super::cluster_snapshot::ClusterSnapshot;
@@ -115,6 +116,13 @@ impl Effects {
         let parts = partitions.chain(metadata);
         parts.map(|(part, loss)| format!("Warning: {part} will survive the failure of {loss}.")).collect()
     }
+}
+
+/// Refuses a change with a warning that the operator has not seen. For example, another drain has begun while the
+/// question was on the screen.
+pub(crate) fn check_confirmed(warnings: &[String], confirmed: Option<&Plan>) -> Result<(), OperationError> {
+    let unseen = confirmed.and_then(|plan| warnings.iter().find(|warning| !plan.lines.contains(warning)));
+    unseen.map_or(Ok(()), |warning| Err(OperationError::PlanChanged(warning.clone())))
 }
 
 /// `0 nodes instead of 1, and of 0 zones instead of 1`. `None` if nothing is lowered.

@@ -76,6 +76,8 @@ pub enum OperationError {
     Version { key: String, expected: u64, actual: u64 },
     #[error("too many concurrent changes")]
     Contended,
+    #[error("the cluster has changed since the plan was shown, so nothing was done. {0}")]
+    PlanChanged(String),
     #[error("the metadata contains an invalid document")]
     Document(#[from] DocumentError),
     #[error("the metadata servers do not answer")]
@@ -114,7 +116,7 @@ impl OperationError {
             | Self::TrimUnsafe { .. }
             | Self::Leader { .. }
             | Self::TooFewNodesForQuorum { .. } => Code::FailedPrecondition,
-            Self::Version { .. } | Self::Contended => Code::Aborted,
+            Self::Version { .. } | Self::Contended | Self::PlanChanged(_) => Code::Aborted,
             Self::Document(_) => Code::DataLoss,
             Self::NoLeader { .. } | Self::Metadata(_) | Self::Commit(_) => Code::Unavailable,
         }
@@ -188,6 +190,7 @@ impl OperationError {
             | Self::Invalid { .. }
             | Self::InvalidDocument { .. }
             | Self::Fixed { .. } => "see `--help`".into(),
+            Self::PlanChanged(_) => "repeat the command to see the new plan".into(),
             Self::Contended | Self::Metadata(_) | Self::Commit(_) => {
                 "try again; `abidectl status` shows whether the metadata servers have a leader".into()
             }

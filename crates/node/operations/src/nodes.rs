@@ -13,7 +13,7 @@ use abide_types::{NodeId, PartitionId, Role};
 
 use super::cluster_snapshot::ClusterSnapshot;
 use super::commit::{self, Planned};
-use super::effects::Effects;
+use super::effects::{Effects, check_confirmed};
 use super::error::OperationError;
 use super::holdings::Held;
 use super::wording::list_nodes;
@@ -103,7 +103,7 @@ fn judge(
     let effects = Effects::of(before, after);
     let mut lines = Vec::new();
     // A lost node must be removable, whatever room its successors have.
-    lines.extend(effects.check_space(request.force || request.change() != Change::Drain)?);
+    let space = effects.check_space(request.force || request.change() != Change::Drain)?;
     if request.change() == Change::Drain {
         lines.extend(check_replicas_left(after, &effects, nodes, request.force)?);
     }
@@ -120,7 +120,8 @@ fn judge(
         lines.push("Warning: no other node has the role http-ingress, which clients need.".to_owned());
     }
     lines.extend(effects.check()?);
-    Ok(lines)
+    check_confirmed(&lines, request.confirmed.as_ref())?;
+    Ok([space, lines].concat())
 }
 
 /// Refuses a drain that leaves a partition with fewer replicas than the configured write quorum. The controller would

@@ -18,7 +18,7 @@ use abide_types::{NodeId, NodeIncarnation, PartitionId};
 
 use super::cluster_snapshot::{ClusterSnapshot, can_hold_replicas, state_name};
 use super::commit::{self, Planned};
-use super::effects::Effects;
+use super::effects::{Effects, check_confirmed};
 use super::error::OperationError;
 
 /// All rules.
@@ -95,7 +95,8 @@ pub(crate) async fn reassign(
 ) -> Result<ReassignReply, OperationError> {
     let plan = |cluster: &ClusterSnapshot| {
         let (reply, after) = plan_reassignment(cluster, request)?;
-        Effects::of(cluster, &after).check()?;
+        let warnings = Effects::of(cluster, &after).check()?;
+        check_confirmed(&warnings, request.confirmed.as_ref())?;
         let after = Some(after);
         Ok(Planned { reply, after })
     };

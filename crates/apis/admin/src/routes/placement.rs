@@ -39,6 +39,8 @@ struct ChangeQuery {
     #[serde(default)]
     #[param(default = false)]
     dry_run: bool,
+    /// The effects of an earlier dry run, one on each line. Further warnings refuse the change.
+    confirmed: Option<String>,
     /// Accept fewer replicas than the write quorum. Never accepts data loss.
     #[serde(default)]
     #[param(default = false)]
@@ -96,7 +98,8 @@ async fn change(
     change: NodeChange,
     query: ChangeQuery,
 ) -> Result<Json<EffectsBody>, AdminError> {
-    let request = NodeChangeRequest { node, change, force: query.force, dry_run: query.dry_run };
+    let confirmed = query.confirmed.map(|effects| effects.lines().map(str::to_owned).collect());
+    let request = NodeChangeRequest { node, change, force: query.force, dry_run: query.dry_run, confirmed };
     let effects = operator.change_node(request).await?;
     Ok(Json(EffectsBody { effects }))
 }

@@ -21,8 +21,7 @@ fn request(change: Change, nodes: &[u32], force: bool) -> ChangeNode {
         further_nodes: nodes[1..].iter().map(u32::to_string).collect(),
         change: change.into(),
         force,
-        dry_run: false,
-        is_replaced: false,
+        ..ChangeNode::default()
     }
 }
 
@@ -282,4 +281,19 @@ fn a_drain_shows_the_space_and_needs_room() {
     let mut waiting = with_room(99);
     set_state(&mut waiting, 3, NodeState::Draining);
     assert!(holdings::describe(&waiting, "3").unwrap().waits[0].what.contains("disk space"));
+}
+
+#[test]
+fn a_confirmation_covers_only_the_warnings_that_were_shown() {
+    let mut cluster = cluster(4);
+    let mut drain = request(Change::Drain, &[1], false);
+    drain.confirmed = plan(&cluster, &drain).unwrap().reply.plan;
+    assert!(plan(&cluster, &drain).is_ok());
+
+    set_state(&mut cluster, 4, NodeState::Draining);
+    assert!(matches!(plan(&cluster, &drain), Err(OperationError::PlanChanged(_))));
+
+    drain.confirmed = None;
+    drain.confirmed = plan(&cluster, &drain).unwrap().reply.plan;
+    assert!(plan(&cluster, &drain).is_ok());
 }

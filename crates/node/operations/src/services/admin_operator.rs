@@ -7,7 +7,7 @@ use abide_node_status::state::NodeState;
 use abide_rpc::proto::operations::change_node::Change;
 use abide_rpc::proto::operations::change_rules::{Change as RuleChange, Unset};
 use abide_rpc::proto::operations::operations_server::Operations as _;
-use abide_rpc::proto::operations::{ChangeNode, ChangeRules, GetRules, Reassign};
+use abide_rpc::proto::operations::{ChangeNode, ChangeRules, GetRules, Plan, Reassign};
 use abide_types::NodeId;
 use async_trait::async_trait;
 use tonic::{Code, Request, Status};
@@ -36,6 +36,7 @@ impl Operator for AdminOperator {
             change: change.into(),
             force: request.force,
             dry_run: request.dry_run,
+            confirmed: request.confirmed.map(|lines| Plan { lines, nothing_to_do: false }),
             ..ChangeNode::default()
         };
         let reply = self.0.node(Request::new(change)).await.map_err(to_error)?;

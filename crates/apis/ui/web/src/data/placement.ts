@@ -44,9 +44,13 @@ export async function loadLog(partition: number, signal: AbortSignal): Promise<L
 
 export type NodeChange = "drain" | "activate";
 
-/** Changes a node, or only returns the effects. Each is one sentence of the server. */
-export async function changeNode(node: string, change: NodeChange, { dryRun = false } = {}): Promise<string[]> {
-    const url = `${route("api", "v1", "cluster", "nodes", node, change)}?dry_run=${dryRun}`;
+/**
+ * Changes a node if it has no warnings beyond the `confirmed` effects. Without those, only returns the effects. Each is
+ * one sentence of the server.
+ */
+export async function changeNode(node: string, change: NodeChange, confirmed?: string[]): Promise<string[]> {
+    const query = confirmed ? `confirmed=${encodeURIComponent(confirmed.join("\n"))}` : "dry_run=true";
+    const url = `${route("api", "v1", "cluster", "nodes", node, change)}?${query}`;
     return (await getJson<api.NodeChangeEffects>(url, { method: "POST" })).effects;
 }
 

@@ -107,7 +107,7 @@ function ChangeButton({ member, onChange }: { member: Member; onChange: () => vo
     const change: NodeChange = member.state === "draining" ? "activate" : "drain";
     const ask = async () => {
         try {
-            const effects = await changeNode(member.node, change, { dryRun: true });
+            const effects = await changeNode(member.node, change);
             const yes = await confirm({
                 title: t.changeTitle(t.changes[change], member.name),
                 text: effects.map((effect) => (
@@ -118,7 +118,7 @@ function ChangeButton({ member, onChange }: { member: Member; onChange: () => vo
                 action: t.changes[change],
             });
             if (!yes) return;
-            await changeNode(member.node, change);
+            await changeNode(member.node, change, effects);
             toast(t.changed[change](member.name));
             onChange();
         } catch (error) {
