@@ -131,6 +131,7 @@ fn replica(partition: PartitionId, status: PartitionStatus, committed: Option<Ls
         applied: status.applied.0,
         durable: status.durable.0,
         snapshot_lsn: status.snapshot_lsn.0,
+        snapshot_bytes_set_aside: status.snapshot_bytes_set_aside,
         snapshots: status.snapshots.map(snapshots),
         tail: tail.0,
         problem: status.stopped.unwrap_or_default(),

@@ -1,5 +1,5 @@
-//! Keeps stores whose history is not proven in a folder beside the database, where no version loads or deletes them.
-//! Start at [`PartitionStore::set_aside`].
+//! Keeps stores whose history is not proven, or that are ahead of a recovered log, in a folder beside the database. No
+//! version loads or deletes them there by itself. Start at [`PartitionStore::set_aside`].
 
 use std::fs::{self, DirEntry, File};
 use std::path::{Path, PathBuf};

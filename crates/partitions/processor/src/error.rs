@@ -1,6 +1,7 @@
 //! Why a partition stops on this node.
 
 use abide_log::ReadError;
+use abide_partition_store::ExportError;
 use abide_state_machine::{ApplyError, Contradiction, StoreError};
 use abide_types::{Epoch, Lsn};
 
@@ -22,6 +23,8 @@ pub(crate) enum PartitionError {
     Gap { applied: Lsn, next: Lsn },
     #[error("the log was recovered by {epoch} without the records from {at} on that are applied")]
     Superseded { epoch: Epoch, at: Lsn },
+    #[error("cannot set the store aside, which is ahead of the recovered log")]
+    SetAside(#[source] Box<ExportError>),
 }
 
 impl PartitionError {
@@ -35,7 +38,7 @@ impl PartitionError {
     /// contradict each other do not count: they come from a bug, which a restart would only repeat.
     pub(crate) fn is_temporary(&self) -> bool {
         let is_bug = |error: &StoreError| error.source.as_ref().is_some_and(|it| it.is::<Contradiction>());
-        self.of_store().is_some_and(|error| !is_bug(error)) || matches!(self, Self::Read(_))
+        self.of_store().is_some_and(|error| !is_bug(error)) || matches!(self, Self::Read(_) | Self::SetAside(_))
     }
 
     /// The failure of the partition store, if that is the cause.

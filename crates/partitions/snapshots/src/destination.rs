@@ -266,6 +266,17 @@ impl Destination {
         }
     }
 
+    /// Copies an object within the destination.
+    pub(crate) async fn copy(&self, from: &str, to: &str) -> Result<(), RepositoryError> {
+        match &self.backend {
+            Backend::Directory(root) => self.upload(&root.join(from), to).await,
+            Backend::Bucket { store, prefix } => {
+                let copied = store.copy(&below(prefix, from), &below(prefix, to)).await;
+                copied.map_err(|source| self.store_error("copy", from, source))
+            }
+        }
+    }
+
     /// Streams the content of an object.
     pub(crate) async fn content(
         &self,

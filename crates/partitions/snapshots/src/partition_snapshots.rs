@@ -4,6 +4,7 @@
 //! <root>/<partition>/latest.json
 //! <root>/<partition>/lsn_<20 digits>-snap_<id>/metadata.json
 //! <root>/<partition>/files/<epoch>-<sha256>
+//! <root>/<partition>/kept/lsn_<20 digits>-snap_<id>/
 //! ```
 //!
 //! `latest.json` is the pointer to the retained snapshots. `metadata.json` lists the files of a
@@ -35,11 +36,12 @@ use crate::documents::{
 use crate::error::RepositoryError;
 use crate::files::{self, KnownFiles};
 use crate::inventory::{Depth, Inventory, note_damage, note_path};
-use crate::provenance::{Provenance, RecordSnapshots};
+use crate::provenance::{OwnSnapshots, Provenance, RecordSnapshots};
 
 const POINTER: &str = "latest.json";
 pub(crate) const METADATA: &str = "metadata.json";
 pub(crate) const FILES: &str = "files";
+const KEPT: &str = "kept";
 
 /// The snapshots of one partition at a destination.
 #[derive(Debug, Clone)]
@@ -47,6 +49,7 @@ pub struct PartitionSnapshots {
     destination: Destination,
     cluster: ClusterId,
     former_fingerprints: Vec<String>,
+    recoveries: Vec<(Epoch, Lsn)>,
     partition: PartitionId,
     root: String,
 }
@@ -86,6 +89,8 @@ pub struct Saved {
     pub sent_bytes: u64,
     /// The LSN of the oldest retained snapshot.
     pub snapshot_lsn: Lsn,
+    /// See [`PartitionSnapshots::bytes_set_aside`].
+    pub bytes_set_aside: u64,
 }
 
 /// The pointer, with its version for a conditional write.
@@ -106,11 +111,65 @@ impl PartitionSnapshots {
         Self { former_fingerprints, ..self }
     }
 
+    /// Names the recoveries of the partition's log, each with its epoch and the first record that it has not kept.
+    #[must_use]
+    pub fn with_recoveries(self, recoveries: Vec<(Epoch, Lsn)>) -> Self {
+        Self { recoveries, ..self }
+    }
+
+    /// Like [`OwnSnapshots::judge`], and considers the recoveries of the metadata and of the log.
+    pub fn judge(&self, own: &OwnSnapshots, snapshot: &SnapshotMetadata, epoch: Epoch) -> Provenance {
+        if self.recoveries.iter().any(|(epoch, lost)| snapshot.epoch < epoch.0 && snapshot.lsn >= lost.0) {
+            return Provenance::Discarded;
+        }
+        match own.judge(snapshot, epoch) {
+            Provenance::Foreign if snapshot.cluster != self.cluster => Provenance::Forgotten,
+            provenance => provenance,
+        }
+    }
+
+    /// The size of the snapshots that were set aside after recoveries.
+    ///
+    /// # Errors
+    /// The store failed.
+    pub async fn bytes_set_aside(&self) -> Result<u64, RepositoryError> {
+        if self.recoveries.is_empty() && self.former_fingerprints.is_empty() {
+            return Ok(0);
+        }
+        let objects = self.destination.list(&self.path(&[KEPT])).await?;
+        Ok(objects.values().map(|object| object.bytes).sum())
+    }
+
+    /// Deletes the snapshots that were set aside.
+    ///
+    /// # Errors
+    /// The store failed.
+    pub async fn delete_set_aside(&self) -> Result<(), RepositoryError> {
+        let objects = self.destination.list(&self.path(&[KEPT])).await?;
+        self.destination.delete(objects.into_keys().collect()).await
+    }
+
+    /// Copies what is left of a snapshot to a folder of its own, where no version loads or deletes it.
+    async fn set_aside(&self, snapshot: &SnapshotRef, metadata: &SnapshotMetadata) -> Result<(), RepositoryError> {
+        let folder = self.path(&[KEPT, &snapshot.folder]);
+        let stored = self.destination.list(&self.path(&[FILES])).await?;
+        for file in &metadata.files {
+            let from = self.path(&[FILES, &file.key]);
+            if stored.contains_key(&from) {
+                self.destination.copy(&from, &format!("{folder}/{}", file.name)).await?;
+            }
+        }
+        self.destination.put(&format!("{folder}/{METADATA}"), encode(metadata)).await?;
+        tracing::warn!(partition = %self.partition, folder, "set a snapshot from before a recovery aside");
+        Ok(())
+    }
+
     pub(crate) fn below(destination: &Destination, cluster: ClusterId, partition: PartitionId, root: &str) -> Self {
         Self {
             destination: destination.clone(),
             cluster,
             former_fingerprints: Vec::new(),
+            recoveries: Vec::new(),
             partition,
             root: match root {
                 "" => partition.to_string(),
@@ -189,7 +248,8 @@ impl PartitionSnapshots {
         let (id, epoch) = (new_id(), new.epoch);
         let retained = pointer.map_or_else(Vec::new, |pointer| pointer.retained);
         let own = records.record(self.partition, epoch, &id, &retained).await?;
-        let (mut kept, present) = self.valid_snapshots(retained, |it| own.judge(it, epoch)).await?;
+        let (mut kept, present) = self.valid_snapshots(retained, |snapshot| self.judge(&own, snapshot, epoch)).await?;
+        let bytes_set_aside = self.bytes_set_aside().await?;
         let key_of = |sha256: &str| match present.get(sha256) {
             Some(key) => key.clone(),
             None => format!("{:020}-{sha256}", epoch.0),
@@ -215,11 +275,12 @@ impl PartitionSnapshots {
             snapshot_lsn: Lsn(pointer.oldest().map_or(snapshot.lsn, |oldest| oldest.lsn)),
             snapshot,
             sent_bytes,
+            bytes_set_aside,
         })
     }
 
     /// Returns those of the `retained` snapshots whose metadata is valid and not foreign, and a map from the checksums
-    /// of their files to the keys.
+    /// of their files to the keys. Sets those aside that a recovery has left behind.
     async fn valid_snapshots(
         &self,
         retained: Vec<SnapshotRef>,
@@ -229,6 +290,7 @@ impl PartitionSnapshots {
         let mut valid = Vec::new();
         for snapshot in retained {
             match self.metadata(&snapshot).await {
+                Ok(metadata) if judge(&metadata).is_set_aside() => self.set_aside(&snapshot, &metadata).await?,
                 Ok(metadata) if judge(&metadata) == Provenance::Foreign => {
                     tracing::warn!(partition = %self.partition, snapshot = snapshot.folder, "dropping a snapshot of another history");
                 }
@@ -352,9 +414,17 @@ impl PartitionSnapshots {
     /// # Errors
     /// A file is missing or damaged.
     pub async fn verify(&self, snapshot: &SnapshotRef) -> Result<u64, RepositoryError> {
+        self.check(snapshot, Depth::All).await
+    }
+
+    /// Like [`Self::verify`], but downloads only the files that `depth` selects.
+    ///
+    /// # Errors
+    /// A file is missing or damaged.
+    pub async fn check(&self, snapshot: &SnapshotRef, depth: Depth) -> Result<u64, RepositoryError> {
         let metadata = self.metadata(snapshot).await?;
         let (mut inventory, known) = (self.inventory().await?, KnownFiles::default());
-        inventory.check_all(&metadata.files, Depth::All, &known).await?;
+        inventory.check_all(&metadata.files, depth, &known).await?;
         Ok(metadata.files.iter().map(|file| file.bytes).sum())
     }
 

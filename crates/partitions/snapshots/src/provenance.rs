@@ -31,6 +31,17 @@ pub enum Provenance {
     Unproven,
     /// It belongs to another history.
     Foreign,
+    /// It is from before a recovery of the metadata, which may have lost its ID. It can belong to either history.
+    Forgotten,
+    /// It has records that a recovery of the log has not kept.
+    Discarded,
+}
+
+impl Provenance {
+    /// Whether the snapshot may have calls that exist nowhere else, so that only an operator may delete it.
+    pub fn is_set_aside(self) -> bool {
+        matches!(self, Self::Forgotten | Self::Discarded)
+    }
 }
 
 /// Stores [`OwnSnapshots`].

@@ -562,6 +562,7 @@ impl<'a> Leader<'a> {
             status.durable = partition.store.durable_applied();
             status.snapshot_lsn = self.maintenance.snapshot_lsn().unwrap_or_default();
             status.snapshots = snapshots;
+            status.snapshot_bytes_set_aside = self.maintenance.snapshot_bytes_set_aside();
             status.tail = self.log.sequencer().next();
             let copies = self.log.sequencer().replicas();
             let copies = copies.map(|(node, connected, _, end)| (node, connected, end));

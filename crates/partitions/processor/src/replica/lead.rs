@@ -130,6 +130,7 @@ pub(super) fn end_term(context: &Context, partition: PartitionId) {
         status.rule_book_version = None;
         status.snapshot_lsn = Lsn::ZERO;
         status.snapshots = None;
+        status.snapshot_bytes_set_aside = 0;
         status.load = PartitionLoad::default();
         status.backlogs = Arc::default();
     });

@@ -318,6 +318,9 @@ async fn recover(replica: &mut Replica, cause: &Cause) -> Result<bool, Partition
     }
     tracing::warn!(%partition, reason = %cause, "rebuilding the partition store");
     hand_over_leadership(&replica.context, &replica.metadata, partition).await;
+    if let Cause::Superseded { .. } = cause {
+        set_aside(&mut replica.store)?;
+    }
     let rebuilt = rebuild_store(replica, cause, format!("being rebuilt: {cause}")).await;
     if let Err(PartitionError::Store(error)) = &rebuilt
         && replica.store.is_stopped_by_damage()
@@ -330,6 +333,14 @@ async fn recover(replica: &mut Replica, cause: &Cause) -> Result<bool, Partition
         (replica.context.fatal)(reason);
     }
     rebuilt
+}
+
+/// Moves the rows of a store that is ahead of a recovered log out of the database. They can be the last trace of
+/// acknowledged calls.
+fn set_aside(store: &mut PartitionStore) -> Result<(), PartitionError> {
+    let folder = may_block(|| store.set_aside()).map_err(|error| PartitionError::SetAside(Box::new(error)))?;
+    tracing::warn!(partition = %store.partition(), folder, "set a store aside, because it is ahead of the recovered log");
+    Ok(may_block(|| store.begin_empty())?)
 }
 
 /// Handles the loss of the log's records before `first`. Returns `true` if another replica has applied them and can

@@ -65,15 +65,14 @@ impl Cause {
 
     /// What the replacement of `store` has to provide.
     fn requirement(&self, store: &PartitionStore) -> Requirement {
-        let (first, applied) = match self {
-            Self::Trimmed { first } | Self::LogLost { first } => (*first, store.applied()),
-            Self::Damaged(_) => (Lsn::ZERO, store.applied()),
-            Self::Superseded { at } => (Lsn::ZERO, at.previous()),
+        let first = match self {
+            Self::Trimmed { first } | Self::LogLost { first } => *first,
+            Self::Damaged(_) | Self::Superseded { .. } => Lsn::ZERO,
         };
         Requirement {
             partition: store.partition(),
             first,
-            effects: if store.is_position_lost() { Effects::Unknown } else { Effects::Until(applied) },
+            effects: if store.is_position_lost() { Effects::Unknown } else { Effects::Until(store.applied()) },
         }
     }
 }

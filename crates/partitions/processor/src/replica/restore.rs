@@ -109,11 +109,13 @@ async fn sources(
             let folder = &snapshot.folder;
             match provenance {
                 _ if provenance == wanted => sources.push((snapshots.clone(), snapshot, Log::Own)),
-                Provenance::Foreign if wanted == Provenance::Own => {
+                Provenance::Foreign | Provenance::Discarded if wanted == Provenance::Own => {
                     failures.push(format!("{folder} belongs to another history of this cluster"));
                 }
-                Provenance::Unproven => failures.push(format!("{folder} has no evidence of its history")),
-                Provenance::Own | Provenance::Foreign => {}
+                Provenance::Unproven | Provenance::Forgotten => {
+                    failures.push(format!("{folder} has no evidence of its history"))
+                }
+                Provenance::Own | Provenance::Foreign | Provenance::Discarded => {}
             }
         }
     }

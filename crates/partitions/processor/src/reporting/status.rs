@@ -22,6 +22,8 @@ pub struct PartitionStatus {
     pub durable: Lsn,
     /// On a leader: the last record that all retained snapshots contain; zero without a snapshot.
     pub snapshot_lsn: Lsn,
+    /// On a leader: the size of the snapshots that were set aside after recoveries.
+    pub snapshot_bytes_set_aside: u64,
     /// On a leader with scheduled snapshots: their state.
     pub snapshots: Option<SnapshotHealth>,
     /// On a leader: the position of the next record.
@@ -65,6 +67,7 @@ impl PartitionStatus {
             applied: Lsn::ZERO,
             durable: Lsn::ZERO,
             snapshot_lsn: Lsn::ZERO,
+            snapshot_bytes_set_aside: 0,
             snapshots: None,
             tail: Lsn::ZERO,
             log_copies: LogCopies::default(),

@@ -17,5 +17,6 @@ pub(crate) use error::SnapshotError;
 pub(crate) use export::SnapshotAuthor;
 pub use options::{ArchiveOptions, RestoreSource};
 pub(crate) use records::SnapshotRecords;
+pub use records::own_snapshots;
 pub use repository::SnapshotRepository;
 pub(crate) use repository::{Retained, cluster_id, read_retained};

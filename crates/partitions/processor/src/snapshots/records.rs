@@ -35,7 +35,7 @@ impl RecordSnapshots for SnapshotRecords {
 }
 
 /// The snapshots that `view` knows as the cluster's own. A late view only lacks some.
-pub(super) fn own_snapshots(view: &View, partition: PartitionId) -> OwnSnapshots {
+pub fn own_snapshots(view: &View, partition: PartitionId) -> OwnSnapshots {
     parse(view.raw(&keys::snapshots(partition)))
 }
 

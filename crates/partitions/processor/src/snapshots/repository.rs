@@ -7,7 +7,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use abide_metadata::View;
+use abide_log::LogChain;
+use abide_metadata::{View, keys};
 use abide_pacing::Bandwidth;
 use abide_partition_store::{Export, PartitionStore};
 use abide_snapshots::{
@@ -76,11 +77,14 @@ impl SnapshotRepository {
     }
 
     /// The snapshots of a partition, if a destination is configured.
-    pub(crate) fn snapshots_of(&self, view: &View, partition: PartitionId) -> Option<PartitionSnapshots> {
+    pub fn snapshots_of(&self, view: &View, partition: PartitionId) -> Option<PartitionSnapshots> {
         let cluster = cluster_id(view)?;
         let destination = self.destination.as_ref()?;
         let former = view.cluster.as_ref()?.former_fingerprints.clone();
-        Some(PartitionSnapshots::new(destination, cluster, partition).with_former_fingerprints(former))
+        let chain = view.raw(&keys::log(partition)).and_then(|stored| LogChain::from_json(&stored.value).ok());
+        let recoveries = chain.iter().flat_map(LogChain::recoveries).map(|mark| (mark.epoch, mark.at)).collect();
+        let snapshots = PartitionSnapshots::new(destination, cluster, partition);
+        Some(snapshots.with_former_fingerprints(former).with_recoveries(recoveries))
     }
 
     /// Returns a new *ticket*: the ID of an export, with which a client asks about its upload. Tickets are unique in
@@ -192,6 +196,7 @@ pub(crate) struct Retained {
     pub(crate) epoch: Epoch,
     /// The oldest first.
     pub(crate) snapshots: Vec<(SnapshotRef, Provenance)>,
+    pub(crate) bytes_set_aside: u64,
 }
 
 /// Reads the list of a partition's snapshots, and judges their history by `view`.
@@ -209,14 +214,15 @@ pub(crate) async fn read_retained(
         let mut judged = Vec::new();
         for snapshot in pointer.retained {
             let provenance = match snapshots.metadata(&snapshot).await {
-                Ok(metadata) => own.judge(&metadata, epoch),
+                Ok(metadata) => snapshots.judge(&own, &metadata, epoch),
                 // No leader trims for it, and a replica that tries it reports the damage.
                 Err(error) if error.is_damage() => Provenance::Unproven,
                 Err(error) => return Err(error),
             };
             judged.push((snapshot, provenance));
         }
-        Ok(Retained { epoch: Epoch(pointer.epoch), snapshots: judged })
+        let bytes_set_aside = snapshots.bytes_set_aside().await?;
+        Ok(Retained { epoch: Epoch(pointer.epoch), snapshots: judged, bytes_set_aside })
     };
     within(LOOKED_UP_WITHIN, read).await
 }

@@ -1,5 +1,6 @@
 //! Operations that run beside the leader's loop, and their outcomes.
 
+use abide_partition_client::Responder;
 use abide_snapshots::{Saved, SnapshotRef};
 use tokio::task::{JoinError, JoinSet};
 
@@ -16,6 +17,8 @@ pub(crate) enum Outcome {
     /// The upload of the partition's part of a backup, with this ticket, has ended. A success includes the number of
     /// uploaded bytes.
     BackupStored(u64, Result<(SnapshotRef, u64), SnapshotError>),
+    /// The deletion of the snapshots that were set aside has ended. The operator waits for the answer.
+    SetAsideDeleted(Responder, Result<(), SnapshotError>),
 }
 
 /// The running operations. They are cancelled when this is dropped.

@@ -20,7 +20,7 @@ use super::backup::{self, Backup, answer};
 use super::deletion::retention::Retention;
 use super::deletion::state_expiry;
 use super::deletion::sweep::Sweep;
-use super::snapshots::SnapshotSchedule;
+use super::snapshots::{SnapshotSchedule, delete_set_aside};
 use super::tickets::Tickets;
 use super::trim::Trimming;
 use crate::leader::partition::Partition;
@@ -163,6 +163,10 @@ impl<'a> Maintenance<'a> {
         self.snapshots.snapshot_lsn()
     }
 
+    pub(crate) fn snapshot_bytes_set_aside(&self) -> u64 {
+        self.snapshots.bytes_set_aside
+    }
+
     pub(crate) fn snapshot_health(&self, now: Instant, context: &Context) -> Option<SnapshotHealth> {
         self.snapshots.health(now, context)
     }
@@ -181,6 +185,13 @@ impl<'a> Maintenance<'a> {
                 if self.snapshots.on_stored(ticket, saved, partition, &mut self.tickets) {
                     self.trim_to_snapshot(partition, sequencer);
                 }
+            }
+            Outcome::SetAsideDeleted(responder, Ok(())) => {
+                self.snapshots.bytes_set_aside = 0;
+                answer(responder, Answer::Released(Empty {}));
+            }
+            Outcome::SetAsideDeleted(responder, Err(error)) => {
+                answer(responder, Answer::Refused(abide_types::error_chain(&error)));
             }
             Outcome::BackupStored(ticket, stored) => {
                 backup::on_stored(ticket, stored, partition, &mut self.tickets);
@@ -228,6 +239,7 @@ impl<'a> Maintenance<'a> {
                 self.trimming.trim_on_request(&trim, snapshot_lsn, partition, sequencer, tasks)
             }
             Some(Ask::AuthorOf(lsn)) => author_of(Lsn(lsn), partition),
+            Some(Ask::DeleteSetAside(_)) => return delete_set_aside(partition, tasks, responder),
             Some(Ask::Describe(_)) => self.snapshots.describe(partition),
             None => Answer::Refused("unknown request".to_owned()),
         };

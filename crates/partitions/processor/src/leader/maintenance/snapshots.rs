@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_clock::Instant;
+use abide_partition_client::Responder;
 use abide_probe::{self as probe, Probe};
 use abide_rpc::proto::partition::{ArchiveStatus, Begun, TakeSnapshot, archive_reply::Kind as Answer};
 use abide_snapshots::{Provenance, RepositoryError, Saved, SnapshotRef};
@@ -45,6 +46,8 @@ pub(super) struct SnapshotSchedule {
     /// Since when a snapshot has been due. An unreadable repository also counts as a due snapshot.
     due_since: Option<Instant>,
     problem: Option<String>,
+    /// The size of the snapshots that were set aside after recoveries.
+    pub(super) bytes_set_aside: u64,
 }
 
 impl SnapshotSchedule {
@@ -60,6 +63,7 @@ impl SnapshotSchedule {
             led_since: now,
             due_since: None,
             problem: None,
+            bytes_set_aside: 0,
         }
     }
 
@@ -121,6 +125,10 @@ impl SnapshotSchedule {
         if self.retained.is_none() {
             // While the repository cannot be read, assume that a snapshot is due.
             return scheduled && self.problem.is_some();
+        }
+        // Only a new snapshot sets these aside. Until then, an earlier version would delete them.
+        if self.unusable.iter().any(|(_, provenance)| provenance.is_set_aside()) {
+            return true;
         }
         let newest = self.newest();
         if newest.is_none() && !self.unusable.is_empty() {
@@ -218,7 +226,8 @@ impl SnapshotSchedule {
         match read {
             // A snapshot on request has been stored during the read, whose result is outdated.
             _ if self.retained.is_some() => {}
-            Ok(Retained { epoch, snapshots }) => {
+            Ok(Retained { epoch, snapshots, bytes_set_aside }) => {
+                self.bytes_set_aside = bytes_set_aside;
                 let chain = partition.context.chains.subscribe(partition.id).borrow().clone();
                 let retained = self.retained.insert(Vec::new());
                 for (snapshot, provenance) in snapshots {
@@ -228,6 +237,7 @@ impl SnapshotSchedule {
                     match provenance {
                         Provenance::Own if is_in_log => retained.push(snapshot),
                         Provenance::Unproven if is_in_log => self.unusable.push((snapshot, provenance)),
+                        Provenance::Forgotten | Provenance::Discarded => self.unusable.push((snapshot, provenance)),
                         _ => {
                             tracing::warn!(partition = %partition.id, snapshot = snapshot.folder, "ignoring a snapshot of another history");
                             self.unusable.push((snapshot, Provenance::Foreign));
@@ -272,6 +282,7 @@ impl SnapshotSchedule {
                 let surplus = retained.len().saturating_sub(retained_max);
                 retained.drain(..surplus);
                 self.unusable.clear();
+                self.bytes_set_aside = saved.bytes_set_aside;
                 self.oldest = Some(saved.snapshot_lsn);
                 self.problem = None;
                 self.due_since = None;
@@ -321,6 +332,19 @@ impl SnapshotSchedule {
             problem: self.problem.clone().unwrap_or_default(),
         })
     }
+}
+
+/// Begins to delete the snapshots that were set aside. An operator has asked for that.
+pub(super) fn delete_set_aside(partition: &Partition<'_>, tasks: &mut BackgroundTasks, responder: Responder) {
+    let context = partition.context;
+    let snapshots = context.snapshots.snapshots_of(&context.view(), partition.id);
+    tasks.spawn(async move {
+        let deleted = match snapshots {
+            Some(snapshots) => snapshots.delete_set_aside().await,
+            None => Ok(()),
+        };
+        Outcome::SetAsideDeleted(responder, deleted.map_err(SnapshotError::from))
+    });
 }
 
 /// Returns the age of a snapshot. A snapshot from the future was taken with a wrong clock and can have any age, so it
