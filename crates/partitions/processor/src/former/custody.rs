@@ -137,6 +137,10 @@ impl Custody<'_> {
     async fn examine(&self, end: &End) -> Option<Fate> {
         let cached = self.context.chains.subscribe(self.partition).borrow().clone();
         self.compare_with_log(end, &cached).await;
+        // The store is in the way of a replica, which may be the one that has to lead.
+        if *self.history.borrow() == History::Diverged && self.is_placed_here(&self.context.view()) {
+            return Some(Fate::SetAside);
+        }
         let Answer::Trim(leader) = self.ask(Ask::Trim(TrimLog { dry_run: true, ..TrimLog::default() })).await? else {
             return None;
         };

@@ -84,6 +84,8 @@ pub(super) fn check_history(store: &mut PartitionStore, chain: &LogChain) -> Res
         return Err(PartitionError::Superseded { epoch, at });
     }
     store.set_history(newest.epoch);
+    // The log may no longer have the records that this store has only in memory.
+    store.flush_within(Duration::ZERO);
     Ok(true)
 }
 

@@ -17,6 +17,7 @@ use abide_types::{Epoch, Lsn, PartitionId, error_chain};
 
 use super::apply::{READ_AGAIN_AFTER, apply, apply_found, check_history};
 use super::assignment::{Assignment, request_epoch};
+use super::rebuild::until_recovered;
 use super::restore::origin;
 use super::state::Replica;
 use crate::error::PartitionError;
@@ -101,9 +102,15 @@ async fn leave_lost_epochs(replica: &Replica, epoch: Epoch, winner: Epoch) {
 /// Leads with a log that was taken over. `begun` is when the takeover started.
 async fn lead_term(replica: &mut Replica, epoch: Epoch, taken: Taken, begun: Instant) -> Result<(), PartitionError> {
     let (context, partition) = (replica.context.clone(), replica.partition);
-    if let Err(error) = catch_up(replica, &taken.chain, taken.suffix, taken.tail).await {
+    // The leader may wait for records on dead nodes, which a recovery then does without.
+    let end = tokio::select! {
+        biased;
+        caught_up = catch_up(replica, &taken.chain, taken.suffix, taken.tail) => caught_up.err().map(Err),
+        () = until_recovered(&context, partition, epoch) => Some(Ok(())),
+    };
+    if let Some(end) = end {
         context.log.unregister(partition);
-        return Err(error);
+        return end;
     }
     let (log, chains) = (context.log.clone(), context.chains.clone());
     let leadership = Leadership {

@@ -36,7 +36,7 @@ use self::evidence::Effects;
 use self::follow::DISK_FULL_INTERVAL;
 pub use self::progress::MAX_SETTLED_LAG_RECORDS;
 pub(crate) use self::progress::{has_caught_up, has_complete_copy};
-use self::rebuild::{Cause, is_state_available, rebuild};
+use self::rebuild::{Cause, is_state_available, rebuild, until_recovered};
 use self::repair::Repair;
 pub(crate) use self::state::Replica;
 use crate::error::PartitionError;
@@ -112,11 +112,13 @@ async fn run(mut replica: Replica) -> bool {
         step_down(&context, &replica.metadata, partition, reason.clone()).await;
         let reopens = error.of_store().is_some_and(needs_reopening) || replica.store.is_read_only();
         let refusal = Response::Stopped(reason.clone());
+        let epoch = context.chains.subscribe(partition).borrow().epoch();
         tokio::select! {
             biased;
             () = stop.cancelled() => {}
             never = restart_node(&context, reason), if reopens => match never {},
             () = abide_clock::sleep(RESTART_AFTER), if error.is_temporary() && !reopens => restarts = true,
+            () = until_recovered(&context, partition, epoch), if !reopens => restarts = true,
             never = replica.incoming.refuse_all(&refusal) => match never {},
         }
     }

@@ -110,7 +110,8 @@ enum FetchError {
 }
 
 /// Replaces the content of the store, and returns `true` if it was replaced. For a damaged store, each source is tried
-/// once, because its replica can continue without a rebuild. For other causes, this tries again until a source answers.
+/// once, because its replica can continue without a rebuild. For other causes, this tries again until a source answers,
+/// or until a recovery has changed which records the log has.
 pub(super) async fn rebuild(
     context: &Context,
     store: &mut PartitionStore,
@@ -129,6 +130,7 @@ async fn try_sources(context: &Context, store: &mut PartitionStore, cause: &Caus
     let requirement = cause.requirement(store);
     let mut backoff = Backoff::new(RETRY_AFTER.0, RETRY_AFTER.1);
     let mut warn_at = abide_clock::now();
+    let known_recovery = store.history();
     loop {
         let mut failures = Vec::new();
         if restore::restore_latest(context, store, &requirement, Provenance::Own, &mut failures).await? {
@@ -167,7 +169,20 @@ async fn try_sources(context: &Context, store: &mut PartitionStore, cause: &Caus
             warn_at = abide_clock::now() + WARN_INTERVAL;
             tracing::warn!(%partition, ?failures, ?refusals, "no state from a snapshot or another replica; trying again");
         }
-        backoff.wait().await;
+        tokio::select! {
+            biased;
+            () = until_recovered(context, partition, known_recovery) => return Ok(false),
+            () = backoff.wait() => {}
+        }
+    }
+}
+
+/// Waits until the log has been recovered in a later epoch than `known`.
+pub(super) async fn until_recovered(context: &Context, partition: PartitionId, known: Epoch) {
+    let mut chains = context.chains.subscribe(partition);
+    if chains.wait_for(|chain| chain.recoveries().iter().any(|mark| mark.epoch > known)).await.is_err() {
+        // The node stops.
+        std::future::pending().await
     }
 }
 
