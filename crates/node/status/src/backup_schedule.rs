@@ -153,7 +153,8 @@ impl Schedule {
         self.last_backup().map(|(_, at)| at)
     }
 
-    fn last_backup(&self) -> Option<(String, u64)> {
+    /// The ID and the time of the last backup at any destination.
+    pub fn last_backup(&self) -> Option<(String, u64)> {
         let scheduled = (!self.last_id.is_empty()).then(|| (self.last_id.clone(), self.good_at));
         scheduled.into_iter().chain(self.unscheduled.clone()).max_by_key(|(_, at)| *at)
     }

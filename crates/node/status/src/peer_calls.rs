@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use abide_controller::ReplicaReport;
 use abide_rpc::proto::cluster::{
-    Answer, AuditEntries, Behind, Call, Compact, CompactState, DescribeNode, Failed, Leaving, LogFilterChange,
-    LogFilterState, NodeStatus, Notice, ReadAudit, answer, call, notice,
+    Answer, AuditEntries, Behind, Call, Compact, CompactState, DeleteStoresSetAside, DescribeNode, Failed, Leaving,
+    LogFilterChange, LogFilterState, NodeStatus, Notice, ReadAudit, answer, call, notice,
 };
 use abide_rpc::{CallError, Fabric, Service};
 use abide_types::{NodeId, PartitionId};
@@ -73,6 +73,11 @@ pub async fn describe_members(member: &Member, with_load: bool) -> NodeStatuses 
         _ => None,
     };
     call_all(&member.fabric, nodes, describe, status).await
+}
+
+/// Lets nodes delete the stores that they have set aside.
+pub async fn delete_stores_set_aside(fabric: &Arc<Fabric>, nodes: Vec<NodeId>) -> Answers<()> {
+    call_all(fabric, nodes, call::Body::DeleteStoresSetAside(DeleteStoresSetAside {}), |_| Some(())).await
 }
 
 /// Changes or reads the log filter of nodes.

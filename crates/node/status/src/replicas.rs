@@ -8,7 +8,9 @@ use abide_controller::ReplicaReport;
 use abide_log::LocalLog;
 pub use abide_processor::MAX_SETTLED_LAG_RECORDS;
 use abide_processor::{LogCopies, PartitionRole, PartitionStatus, SnapshotHealth};
-use abide_rpc::proto::cluster::{DiskStatus, FormerStore, HotSpot, LogCopy, ReplicaStatus, SnapshotState, Throughput};
+use abide_rpc::proto::cluster::{
+    DiskStatus, FormerStore, HotSpot, LogCopy, ReplicaStatus, SnapshotState, StoreEnd, Throughput,
+};
 use abide_rpc::{ReplicaRole, ReplicaState};
 use abide_types::{Lsn, PartitionId};
 
@@ -27,6 +29,13 @@ pub fn statuses(member: &Member) -> Vec<ReplicaStatus> {
         stalled_ms: (!processors.has_caught_up(partition, &status))
             .then(|| millis(stalled(member, partition, &status))),
         store_bytes: store_bytes(member, partition),
+        store: processors.reader(partition).and_then(|store| {
+            Some(StoreEnd {
+                applied: store.applied()?.0,
+                last_recovery: store.history().0,
+                is_loading: store.is_loading(),
+            })
+        }),
         ..replica(partition, status, committed(member, partition))
     });
     statuses.collect()
@@ -39,6 +48,8 @@ pub(crate) fn former_stores(member: &Member) -> Vec<FormerStore> {
         partition: store.partition.0.into(),
         applied: store.applied.0,
         is_proven: store.is_proven,
+        epoch: store.epoch.0,
+        last_recovery: store.last_recovery.0,
     };
     stores.into_iter().map(describe).collect()
 }
@@ -146,6 +157,7 @@ fn replica(partition: PartitionId, status: PartitionStatus, committed: Option<Ls
         },
         copied_bytes: status.copied_bytes,
         store_bytes: 0,
+        store: None,
         stalled_ms: None,
         epoch_age_ms: Some(millis(now() - status.epoch_since)),
         throughput: (status.role == PartitionRole::Leader).then(|| throughput(status.throughput)),

@@ -112,7 +112,7 @@ impl Request {
             Kind::Get(bytes) => Self::Get(id(bytes)?),
             Kind::Scan(scan) => Self::Scan(ScanRequest::from_wire(scan)?),
             // Handled by every replica, not only by the leader.
-            Kind::FetchState(_) | Kind::SalvageDryRun(_) | Kind::AcceptFormerStore(_) => {
+            Kind::FetchState(_) | Kind::SalvageDryRun(_) | Kind::AcceptFormerStore(_) | Kind::RejectFormerStore(_) => {
                 return Err(Malformed("request"));
             }
         };

@@ -46,6 +46,14 @@ impl PartitionStores {
         files.filter_map(|file| file.metadata().ok()).map(|file| file.len()).sum()
     }
 
+    /// Deletes the stores that were set aside. Blocks.
+    ///
+    /// # Errors
+    /// A file cannot be deleted.
+    pub fn delete_set_aside(&self) -> std::io::Result<()> {
+        entries(&self.aside_dir()).try_for_each(|export| fs::remove_dir_all(export.path()))
+    }
+
     fn aside_dir(&self) -> PathBuf {
         self.dir().with_file_name(ASIDE_FOLDER)
     }

@@ -44,6 +44,16 @@ impl PartitionReader {
         (!current.is_position_lost).then_some(current.applied)
     }
 
+    /// See [`crate::PartitionStore::history`].
+    pub fn history(&self) -> Epoch {
+        self.shared.current.lock().history
+    }
+
+    /// Whether the store is being replaced, or has lost its position.
+    pub fn is_loading(&self) -> bool {
+        self.shared.current.lock().loading
+    }
+
     /// Returns the state after the last applied record, which does not change while the view
     /// exists.
     ///

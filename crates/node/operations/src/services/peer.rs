@@ -112,8 +112,19 @@ impl Handler for PeerService {
                     send(reply, answer::Body::Audit(AuditEntries { entries }));
                 });
             }
+            Some(call::Body::DeleteStoresSetAside(_)) => {
+                tokio::task::spawn_blocking(move || delete_stores_set_aside(&state, reply));
+            }
             None => reply.refuse("this version of the node does not support the call"),
         }
+    }
+}
+
+fn delete_stores_set_aside(state: &NodeState, reply: Reply) {
+    let stores = state.member.get().and_then(|member| member.stores.as_ref()?.upgrade());
+    match stores.map_or(Ok(()), |stores| stores.delete_set_aside()) {
+        Ok(()) => send(reply, answer::Body::Node(node::describe(state))),
+        Err(error) => reply.refuse(error.to_string()),
     }
 }
 

@@ -97,7 +97,7 @@ impl Custody<'_> {
     async fn wait_for_fate(&self, store: &mut PartitionStore) -> Fate {
         let end = may_block(|| End::of(store));
         let listed = &self.context.inbox.former_stores;
-        listed.insert(self.partition, store.reader(), self.history.clone());
+        listed.insert(self.partition, store.reader(), end.epoch.unwrap_or_default(), self.history.clone());
         let examined = async {
             let mut backoff = Backoff::new(ASK_AFTER.0, ASK_AFTER.1);
             loop {

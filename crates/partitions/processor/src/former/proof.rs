@@ -24,7 +24,7 @@ pub(super) struct End {
     /// The leader that wrote the last record, if the store has a lineage and can read it.
     pub(super) author: Option<Announcement>,
     /// The epoch of that leader.
-    epoch: Option<Epoch>,
+    pub(super) epoch: Option<Epoch>,
 }
 
 impl End {

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use abide_partition_store::PartitionReader;
-use abide_types::{Lsn, PartitionId};
+use abide_types::{Epoch, Lsn, PartitionId};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -17,6 +17,10 @@ pub struct FormerStore {
     pub applied: Lsn,
     /// Whether the store is known to be a prefix of the committed log, so that replicas may copy it.
     pub is_proven: bool,
+    /// The epoch of the leader that wrote the last record; zero if it is unknown.
+    pub epoch: Epoch,
+    /// The last recovery of the log that the store knows.
+    pub last_recovery: Epoch,
 }
 
 /// How a store relates to the committed log.
@@ -35,12 +39,19 @@ pub(crate) struct FormerStores(Mutex<BTreeMap<PartitionId, Entry>>);
 
 struct Entry {
     reader: PartitionReader,
+    epoch: Epoch,
     history: watch::Sender<History>,
 }
 
 impl FormerStores {
-    pub(crate) fn insert(&self, partition: PartitionId, reader: PartitionReader, history: watch::Sender<History>) {
-        self.0.lock().insert(partition, Entry { reader, history });
+    pub(crate) fn insert(
+        &self,
+        partition: PartitionId,
+        reader: PartitionReader,
+        epoch: Epoch,
+        history: watch::Sender<History>,
+    ) {
+        self.0.lock().insert(partition, Entry { reader, epoch, history });
     }
 
     pub(crate) fn remove(&self, partition: PartitionId) {
@@ -52,7 +63,13 @@ impl FormerStores {
         let describe = |(partition, entry): (&PartitionId, &Entry)| {
             let history = *entry.history.borrow();
             let applied = entry.reader.applied().filter(|_| history != History::Diverged)?;
-            Some(FormerStore { partition: *partition, applied, is_proven: history == History::Prefix })
+            Some(FormerStore {
+                partition: *partition,
+                applied,
+                is_proven: history == History::Prefix,
+                epoch: entry.epoch,
+                last_recovery: entry.reader.history(),
+            })
         };
         self.0.lock().iter().filter_map(describe).collect()
     }
@@ -64,15 +81,15 @@ impl FormerStores {
         proven.map(|entry| entry.reader.clone())
     }
 
-    /// Takes an operator's word that the store of `partition` belongs to the current history. Returns `false` unless
-    /// there is such a store that ends at `applied`.
-    pub(crate) fn accept(&self, partition: PartitionId, applied: Lsn) -> bool {
+    /// Takes an operator's word on the history of the store of `partition`. Returns `false` unless there is such a store
+    /// that ends at `applied`.
+    pub(crate) fn decide(&self, partition: PartitionId, applied: Lsn, history: History) -> bool {
         let stores = self.0.lock();
         let Some(entry) = stores.get(&partition).filter(|entry| entry.reader.applied() == Some(applied)) else {
             return false;
         };
-        tracing::warn!(%partition, %applied, "an operator has accepted a store without proof of its history");
-        entry.history.send_replace(History::Prefix);
+        tracing::warn!(%partition, %applied, ?history, "a recovery has decided on a store without proof");
+        entry.history.send_replace(history);
         true
     }
 }

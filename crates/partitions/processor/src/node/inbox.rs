@@ -23,7 +23,7 @@ use tokio::sync::mpsc::{Sender, error::TrySendError};
 
 use crate::event::{Event, Notice, Senders};
 use crate::limits::ProcessorOptions;
-use crate::node::former_stores::FormerStores;
+use crate::node::former_stores::{FormerStores, History};
 use crate::node::salvage_requests::{SalvageRequest, SalvageRequests};
 use crate::readers::{Scans, Transfers, unavailable};
 
@@ -185,8 +185,10 @@ impl Inbox {
         }
     }
 
-    fn accept_former_store(&self, partition: u32, applied: Lsn, reply: Reply) {
-        if u16::try_from(partition).is_ok_and(|partition| self.former_stores.accept(PartitionId(partition), applied)) {
+    fn decide_on_former_store(&self, partition: u32, applied: Lsn, history: History, reply: Reply) {
+        if u16::try_from(partition)
+            .is_ok_and(|partition| self.former_stores.decide(PartitionId(partition), applied, history))
+        {
             reply.send(Bytes::new());
         } else {
             reply.refuse("the store has changed");
@@ -221,7 +223,10 @@ impl Handler for Inbox {
                 return self.salvages.send(partition, SalvageRequest { is_dry_run, reply });
             }
             Ok(wire::Request { partition, kind: Some(wire::request::Kind::AcceptFormerStore(applied)) }) => {
-                return self.accept_former_store(partition, Lsn(applied), reply);
+                return self.decide_on_former_store(partition, Lsn(applied), History::Prefix, reply);
+            }
+            Ok(wire::Request { partition, kind: Some(wire::request::Kind::RejectFormerStore(applied)) }) => {
+                return self.decide_on_former_store(partition, Lsn(applied), History::Diverged, reply);
             }
             Ok(request) => Request::from_wire(request),
             Err(_) => Err(Malformed("request")),
