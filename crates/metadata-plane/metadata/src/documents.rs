@@ -282,7 +282,8 @@ pub struct NodeEntry {
     /// Whether an operator has excluded the node's metadata server from voting.
     #[serde(default, skip_serializing_if = "is_default")]
     pub never_votes: bool,
-    /// Whether the node was removed for a new one with the same name, as after the loss of its volume.
+    /// Whether a new node with the same name is expected, as after the loss of a volume. If this node is still a member,
+    /// the start of the new one removes it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_replaced: bool,
     /// The versions and features that the node's program supports. Empty if they are unknown, as for older versions.

@@ -38,11 +38,11 @@ pub(crate) fn register(
         ));
     }
     let roles = check_description(request)?;
-    let known = match request.node {
-        0 => by_name(nodes, request)?,
-        node => Some(by_id(nodes, NodeId(node), request)?),
-    };
     let mut nodes = nodes.clone();
+    let known = match request.node {
+        0 => by_name(&mut nodes, request)?,
+        node => Some(by_id(&nodes, NodeId(node), request)?),
+    };
     let node = match known {
         Some(node) => node,
         None => {
@@ -118,8 +118,9 @@ fn by_id(nodes: &Nodes, node: NodeId, request: &pb::JoinRequest) -> Result<NodeI
 }
 
 /// Finds the ID of a node that does not know its own, by its name. Returns `None` for a new name. Refuses the request
-/// if the name is registered with another data directory that the caller does not replace.
-fn by_name(nodes: &Nodes, request: &pb::JoinRequest) -> Result<Option<NodeId>, pb::JoinRefusal> {
+/// if the name is registered with another data directory that the caller does not replace. If an operator has
+/// declared that directory lost, removes its node instead.
+fn by_name(nodes: &mut Nodes, request: &pb::JoinRequest) -> Result<Option<NodeId>, pb::JoinRefusal> {
     match nodes.by_name(&request.name) {
         None => Ok(None),
         // A metadata server that lost its directory must not keep its ID, because it has forgotten
@@ -130,7 +131,11 @@ fn by_name(nodes: &Nodes, request: &pb::JoinRequest) -> Result<Option<NodeId>, p
                 && entry.directory != request.directory
                 && !replaces(entry, request) =>
         {
-            Err(name_taken(node, request))
+            if !entry.is_replaced {
+                return Err(name_taken(node, request));
+            }
+            nodes.nodes.entry(node).and_modify(|lost| lost.state = NodeState::Removed);
+            Ok(None)
         }
         Some((node, _)) => Ok(Some(node)),
     }
@@ -200,6 +205,20 @@ mod tests {
         nodes.nodes.get_mut(&NodeId(1)).unwrap().state = NodeState::Removed;
         assert_eq!(join(&mut nodes, &request("a", 0, 8)), Ok((2, 1)));
         assert_eq!(join(&mut nodes, &request("a", 1, 7)), Err(Reason::Removed));
+    }
+
+    #[test]
+    fn a_node_that_was_declared_lost_returns_with_either_disk() {
+        let mut lost = Nodes::default();
+        join(&mut lost, &request("a", 0, 7)).unwrap();
+        lost.nodes.get_mut(&NodeId(1)).unwrap().is_replaced = true;
+
+        let mut nodes = lost.clone();
+        assert_eq!(join(&mut nodes, &request("a", 1, 7)), Ok((1, 2)));
+        assert_eq!(join(&mut nodes, &request("a", 0, 8)), Err(Reason::NameTaken));
+
+        assert_eq!(join(&mut lost, &request("a", 0, 8)), Ok((2, 1)));
+        assert_eq!(join(&mut lost, &request("a", 1, 7)), Err(Reason::Removed));
     }
 
     #[test]
