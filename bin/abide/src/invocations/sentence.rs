@@ -63,6 +63,7 @@ fn clause(link: &Link, now: Timestamp) -> String {
             (None, Some(runners)) => crate::runners::waits_for(runners, now),
             (None, None) => blocked(link.blocked_by.as_deref()).to_owned(),
         },
+        "call" if link.result_lost == Some(true) => "waits in vain, because a recovery has lost the result of ".to_owned(),
         "call" => "waits for the result of ".to_owned(),
         "sleep" => format!("sleeps and continues {when}"),
         "schedule" => format!("is scheduled to start {when}"),

@@ -68,6 +68,9 @@ pub struct Link {
     /// Whether its next attempt can be late, because many invocations of the handler fail.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub retries_limited: Option<bool>,
+    /// Whether a recovery has lost the call or its result, so that the wait cannot end by itself.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub result_lost: Option<bool>,
     /// Where it runs.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub deployment: Option<String>,

@@ -14,6 +14,7 @@ use abide_state_machine::{keys, proto as state};
 use abide_types::{InvocationId, Timestamp};
 
 use crate::inspect::{Detail, Inspected, inspect};
+use crate::lost_calls::{Prospect, prospect};
 use crate::outline::OpenStep;
 
 /// The longest chain that is returned, unless it is a deadlock.
@@ -58,6 +59,8 @@ pub enum Cause {
     Limit(Option<String>),
     /// The result of this other invocation.
     Callee(InvocationId),
+    /// The result of this other invocation, which a recovery has lost.
+    LostCallee(InvocationId),
     /// The end of a sleep.
     Sleep(Timestamp),
     /// The time for which its start is scheduled.
@@ -94,10 +97,11 @@ impl Cause {
         }
     }
 
-    /// Whether the invocation with this cause is paused, waits for a retry, or is repeating a failed attempt.
+    /// Whether the invocation with this cause is paused, waits for a retry or a lost result, or is repeating a failed
+    /// attempt.
     pub fn needs_repair(&self, inspected: &Inspected) -> bool {
         match self {
-            Self::Paused | Self::Retry { .. } => true,
+            Self::Paused | Self::Retry { .. } | Self::LostCallee(_) => true,
             Self::Working(_) | Self::Running => inspected.stored.attempt.is_retried,
             _ => false,
         }
@@ -112,7 +116,13 @@ pub async fn explain(client: &PartitionClient, id: InvocationId) -> Result<Chain
     let mut read = BTreeSet::from([id]);
     let (mut path, mut best) = (Vec::new(), Vec::<(Arc<Inspected>, Cause)>::new());
     let mut is_complete = true;
-    while let Some((depth, inspected, cause)) = pending.pop() {
+    while let Some((depth, inspected, mut cause)) = pending.pop() {
+        if let Cause::Callee(callee) = cause
+            && is_complete
+            && prospect(client, &inspected, callee).await? == Prospect::Lost
+        {
+            cause = Cause::LostCallee(callee);
+        }
         let (next, needs_repair) = (cause.next(), cause.needs_repair(&inspected));
         path.truncate(depth);
         path.push((inspected, cause));

@@ -215,6 +215,15 @@ impl Inspected {
         })
     }
 
+    /// The callees whose results the journal lacks, each with the completion id of its call.
+    pub(crate) fn open_calls(&self) -> Vec<(u32, InvocationId)> {
+        let calls = self.outline.open.iter().filter_map(|(completion, step)| match step {
+            OpenStep::Call { callee, .. } => Some((*completion, (*callee)?)),
+            _ => None,
+        });
+        calls.collect()
+    }
+
     /// When the earliest sleep ends that is enough to let the handler continue. If the handler also awaits another
     /// step, that sleep is the step's timeout. `None` if there is no such sleep.
     pub fn timeout(&self) -> Option<Timestamp> {

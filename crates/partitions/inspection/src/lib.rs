@@ -8,12 +8,14 @@
 //! | Which remain on a release that was rolled back? | [`stranded`] |
 //! | What has an invocation done, and what is open? | [`inspect`] |
 //! | What does it wait for? | [`explain`] |
+//! | Which wait for a result that a recovery has lost? | [`lost_calls`] |
 //! | Which should an operation change, how, and in what order? | [`plan`] |
 
 pub mod dependents;
 pub mod explain;
 pub mod incidents;
 pub mod inspect;
+pub mod lost_calls;
 mod outline;
 pub mod plan;
 pub mod search;

@@ -93,6 +93,10 @@ fn link(schema: &Schema, inspected: &Inspected, cause: &Cause) -> Link {
     match cause {
         Cause::Holder(_) => link.key = info.target.key.clone(),
         Cause::Queue(ahead) => (link.key, link.ahead) = (info.target.key.clone(), Some(*ahead)),
+        Cause::LostCallee(callee) => {
+            link.next = Some(callee.to_string());
+            link.result_lost = Some(true);
+        }
         Cause::Limit(rule) => link.rule = rule.clone(),
         Cause::Sleep(until) => link.until = Some(time_of(*until)),
         Cause::Scheduled => link.until = info.execute_at.map(time_of),
@@ -126,7 +130,7 @@ fn name(cause: &Cause) -> &'static str {
         Cause::Holder(_) => "key",
         Cause::Queue(_) => "queue",
         Cause::Limit(_) => "limit",
-        Cause::Callee(_) => "call",
+        Cause::Callee(_) | Cause::LostCallee(_) => "call",
         Cause::Sleep(_) => "sleep",
         Cause::Scheduled => "schedule",
         Cause::Promise(_) => "promise",
@@ -174,6 +178,8 @@ fn advice(schema: &Schema, inspected: &Inspected, cause: &Cause) -> Option<Advic
     // Its next attempt goes to the current deployment.
     let has_left = info.deployment.is_none() && inspected.stored.deployment() != current.map(|it| it.deployment);
     Some(match (cause, &info.last_failure) {
+        (Cause::LostCallee(_), _) if inspected.is_cancelled() => Advice::Kill,
+        (Cause::LostCallee(_), _) => Advice::Cancel,
         (Cause::Paused, None) => Advice::Resume,
         (_, Some((_, message, Some(code)))) if cause.needs_repair(inspected) && is_abort_timeout(code, message) => {
             Advice::RaiseTimeout

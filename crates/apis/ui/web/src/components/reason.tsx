@@ -74,6 +74,7 @@ function causeText(link: WaitingLink): string {
             if (link.rule) return t.rule(link.rule);
             return link.runners ? runnersText(link.runners) : blockedText(link.blocked_by);
         case "call":
+            if (link.result_lost) return t.lostCallee;
             return link.timeout_at ? t.calleeOrTimeout(timeUntil(link.timeout_at)) : t.callee;
         case "sleep":
             return t.sleep(when);

@@ -732,6 +732,7 @@ export const en = {
             runner: "waits for a runner.",
         },
         rule: (pattern: string) => `waits for the limits of ${pattern}.`,
+        lostCallee: "waits in vain, because a recovery has lost the result of ",
         callee: "waits for the result of ",
         sleep: (when: string) => `sleeps and wakes up ${when}.`,
         promise: (name: string) => `waits for promise ${name} to be resolved.`,

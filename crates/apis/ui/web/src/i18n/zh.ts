@@ -711,6 +711,7 @@ export const zh: Messages = {
             runner: "正在等待运行器。",
         },
         rule: (pattern) => `正在等待 ${pattern} 的限制。`,
+        lostCallee: "无法继续，因为集群恢复时丢失了以下调用的结果：",
         callee: "正在等待以下调用的结果：",
         sleep: (when) => `正在休眠，${when}唤醒。`,
         promise: (name) => `正在等待 Promise ${name} 完成。`,

@@ -1,0 +1,159 @@
+//! Finds calls whose result can never arrive. Start at [`page`].
+//!
+//! A recovery takes some partitions back in time, and not others. A partition can thus forget a call or a result whose
+//! message it had acknowledged, and the sender never repeats that message.
+//!
+//! An open call is always in one of three places, through which it moves in this order: the caller's outbox, the
+//! waiters of the callee, and the callee's outbox. The check reads them in the same order, and then the caller again. A
+//! call that is in none of them, and is still open, is lost.
+
+use std::ops::ControlFlow;
+use std::time::Duration;
+
+use abide_partition_client::PartitionClient;
+use abide_partition_client::rows::{only_key, page_of};
+use abide_partition_client::scan::{ScanError, ScanRequest};
+use abide_state_machine::OutboxPosition;
+use abide_state_machine::keys::{self, Table};
+use abide_state_machine::proto::{Invocation, Status};
+use abide_types::{InvocationId, PartitionId};
+use bytes::Bytes;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use prost::Message as _;
+
+use crate::inspect::{Detail, Inspected, inspect};
+
+/// The number of invocations that a page checks, and how many of them at a time.
+const PAGE_INVOCATIONS: usize = 256;
+const CONCURRENT_CHECKS: usize = 16;
+/// The pause before a call whose message is on its way is checked again.
+const CHECK_AGAIN_AFTER: Duration = Duration::from_millis(100);
+
+/// A call whose result can never arrive.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LostCall {
+    /// The invocation that would wait for ever.
+    pub caller: InvocationId,
+    /// Its service, key and handler.
+    pub target: String,
+    /// The invocation that is gone, or whose result is.
+    pub callee: InvocationId,
+}
+
+/// What is known of an open call.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Prospect {
+    /// Its result has arrived, or the callee will send it.
+    Answered,
+    /// An outbox has a message that names the caller. It may be about this call.
+    InTransit,
+    Lost,
+}
+
+/// Checks some invocations of `partition`, from the key `from` on. Returns one lost call of each caller that has any,
+/// and the key of the next page. Waits while a message of such a caller is on its way.
+pub async fn page(
+    client: &PartitionClient,
+    partition: PartitionId,
+    from: &Bytes,
+) -> Result<(Vec<LostCall>, Option<Bytes>), ScanError> {
+    let mut request = ScanRequest {
+        statuses: vec![Status::Invoked, Status::Suspended, Status::Paused],
+        value_bytes_max: Some(0),
+        rows_max: PAGE_INVOCATIONS,
+        ..page_of(vec![keys::table_start(Table::Invocation)..keys::table_end(Table::Invocation)])
+    };
+    request.continue_at(from);
+    let page = client.scan(partition, request).await?;
+    let callers: Vec<InvocationId> = page.rows.iter().filter_map(|row| keys::parse_invocation(&row.key)).collect();
+    let checks = stream::iter(callers).map(|caller| first_lost_call(client, caller));
+    let found: Vec<Option<LostCall>> = checks.buffered(CONCURRENT_CHECKS).try_collect().await?;
+    Ok((found.into_iter().flatten().collect(), page.next))
+}
+
+async fn first_lost_call(client: &PartitionClient, caller: InvocationId) -> Result<Option<LostCall>, ScanError> {
+    let Some(inspected) = inspect(client, caller, Detail::Waits).await? else {
+        return Ok(None);
+    };
+    for (_, callee) in inspected.open_calls() {
+        loop {
+            match prospect(client, &inspected, callee).await? {
+                Prospect::Answered => break,
+                Prospect::InTransit => abide_clock::sleep(CHECK_AGAIN_AFTER).await,
+                Prospect::Lost => {
+                    return Ok(Some(LostCall { caller, target: inspected.stored.info.target.to_string(), callee }));
+                }
+            }
+        }
+    }
+    Ok(None)
+}
+
+/// Follows the open calls of `caller` to `callee`.
+pub(crate) async fn prospect(
+    client: &PartitionClient,
+    caller: &Inspected,
+    callee: InvocationId,
+) -> Result<Prospect, ScanError> {
+    let id = caller.stored.info.id;
+    let here = client.partition_of(&id);
+    let there = client.partition_of(&callee);
+    // This is the usual case, which needs no outbox.
+    if has_waiter(client, callee, id).await? {
+        return Ok(Prospect::Answered);
+    }
+    let is_sending = names_in_outbox(client, here, there, id).await?;
+    if has_waiter(client, callee, id).await? {
+        return Ok(Prospect::Answered);
+    }
+    let is_answering = names_in_outbox(client, there, here, id).await?;
+    let open_now = inspect(client, id, Detail::Waits).await?.map(|now| now.open_calls()).unwrap_or_default();
+    if !caller.open_calls().iter().any(|call| call.1 == callee && open_now.contains(call)) {
+        return Ok(Prospect::Answered);
+    }
+    Ok(if is_sending || is_answering { Prospect::InTransit } else { Prospect::Lost })
+}
+
+/// Whether `callee` exists, and will send its result to `caller`.
+async fn has_waiter(client: &PartitionClient, callee: InvocationId, caller: InvocationId) -> Result<bool, ScanError> {
+    let partition = client.partition_of(&callee);
+    let request = ScanRequest { value_bytes_max: Some(0), ..page_of(vec![only_key(keys::invocation(&callee))]) };
+    let Some(row) = client.scan(partition, request).await?.rows.pop() else {
+        return Ok(false);
+    };
+    let row = Invocation::decode(row.value)
+        .map_err(|error| ScanError::Unreadable { partition, reason: error.to_string() })?;
+    if row.sinks.iter().any(|sink| sink.invocation[..] == caller.to_bytes()) {
+        return Ok(true);
+    }
+    let further = keys::rows_of(Table::Sink, &callee);
+    let end = keys::prefix_end(&further);
+    Ok(row.has_more_sinks && any_row_names(client, partition, further..end, caller).await?)
+}
+
+async fn names_in_outbox(
+    client: &PartitionClient,
+    from: PartitionId,
+    to: PartitionId,
+    id: InvocationId,
+) -> Result<bool, ScanError> {
+    any_row_names(client, from, keys::outbox(to, OutboxPosition::default())..keys::outbox_end(to), id).await
+}
+
+/// Whether a row contains the bytes of `id`. Calls, attachments, responses and waiters all have the id of the caller.
+async fn any_row_names(
+    client: &PartitionClient,
+    partition: PartitionId,
+    range: std::ops::Range<Bytes>,
+    id: InvocationId,
+) -> Result<bool, ScanError> {
+    let id = id.to_bytes();
+    let mut is_found = false;
+    client
+        .for_each_row(partition, page_of(vec![range]), |row| {
+            is_found = row.value.windows(id.len()).any(|bytes| bytes == id);
+            Ok(if is_found { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+        })
+        .await?;
+    Ok(is_found)
+}
