@@ -29,7 +29,7 @@ pub(crate) use self::logs::{Dump, Logs};
 pub(crate) use self::metadata::{Document, Metadata};
 pub(crate) use self::partitions::{Leadership, Partitions, Placement, Sort};
 pub(crate) use self::snapshots::{Backup, BackupSchedule, Snapshots};
-pub(crate) use self::storage::{Compact, Recover, Salvage, Storage};
+pub(crate) use self::storage::{Compact, Recover, RecoverStep, Salvage, Storage};
 
 /// Manage Abide clusters.
 #[derive(Debug, Parser)]
@@ -101,6 +101,11 @@ impl Target {
         Self { address: vec![address.to_owned()], ..self.clone() }
     }
 
+    /// The same nodes, for requests that can take `min`.
+    pub(crate) fn with_request_timeout_min(&self, min: Duration) -> Self {
+        Self { request_timeout: self.request_timeout.max(min), ..self.clone() }
+    }
+
     pub(crate) fn connect_timeout(&self) -> Duration {
         self.connect_timeout
     }
@@ -161,8 +166,8 @@ pub(crate) enum Command {
     /// Create, verify and restore cluster backups
     #[command(subcommand, after_help = examples::BACKUP_EXAMPLES)]
     Backup(Backup),
-    /// Recover after losing a quorum
-    #[command(subcommand)]
+    /// Recover from the best remaining copies after losing too many disks
+    #[command(after_help = examples::RECOVER_NOTE)]
     Recover(Recover),
     /// Inspect, trim and reconfigure partition logs
     #[command(subcommand, after_help = examples::LOGS_EXAMPLES)]

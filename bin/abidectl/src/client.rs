@@ -98,7 +98,7 @@ impl Node {
         Ok(self.reply(answer)?.epoch)
     }
 
-    fn recovery(&self) -> RecoveryClient<Channel> {
+    pub(crate) fn recovery(&self) -> RecoveryClient<Channel> {
         RecoveryClient::new(self.channel.clone()).max_decoding_message_size(MAX_RESPONSE_BYTES)
     }
 

@@ -59,8 +59,8 @@ pub(crate) enum Failure {
     ConfirmationMismatch,
     #[error("nothing to recover: {what}")]
     NothingToRecover { what: String },
-    #[error("cannot recover: {what}")]
-    Unrecoverable { what: String },
+    #[error("cannot recover: no available metadata server has data of a cluster")]
+    NoMetadata,
     #[error("the recovery is not complete: {what}")]
     RecoveryPending { what: String },
     #[error("{name} skips the recovery: a majority of the metadata servers has returned")]
@@ -107,7 +107,7 @@ impl Failure {
             Self::Address { .. } => "use http://HOST:PORT of a node port",
             Self::Unreachable { .. } => "set `--address` or ABIDECTL_ADDRESS to a node port; the default port is 5122",
             Self::NotJoined { .. } => {
-                "run `abidectl provision` to create a cluster, or start the other nodes of an existing one"
+                "run `abidectl provision` to create a cluster, or start the other nodes of an existing one; if their disks are lost, run `abidectl recover`"
             }
             Self::NotReady { .. } => "run `abidectl status` to see the problems of the cluster",
             Self::InvocationId { .. } => "copy the complete id, which starts with inv_",
@@ -128,10 +128,12 @@ impl Failure {
             Self::RecoverySkipped { name } => {
                 return Some(format!("start {name} again unless a supervisor does so, then run `abidectl status`"));
             }
+            Self::NoMetadata => {
+                "start a metadata server that still has its disk. If none is left, restore a backup to empty nodes; see `abidectl backup restore --help`"
+            }
+            Self::NothingToRecover { .. } => "`abidectl recover --dry-run` examines the whole cluster",
             Self::NotConfirmed => "use `--yes` to skip the confirmation",
             Self::ConfirmationMismatch
-            | Self::NothingToRecover { .. }
-            | Self::Unrecoverable { .. }
             | Self::Refused { .. }
             | Self::File { .. }
             | Self::Tokens(_)
@@ -171,7 +173,7 @@ impl Failure {
             | Self::TimedOut { .. }
             | Self::ConfirmationMismatch
             | Self::NothingToRecover { .. }
-            | Self::Unrecoverable { .. }
+            | Self::NoMetadata
             | Self::RecoveryPending { .. }
             | Self::RecoverySkipped { .. }
             | Self::Problems { .. }

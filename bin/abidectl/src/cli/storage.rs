@@ -5,8 +5,23 @@ use clap::{Args, Subcommand, ValueEnum};
 use super::arguments::{AnyPartitions, node_id};
 use super::examples;
 
+#[derive(Debug, Args)]
+pub(crate) struct Recover {
+    #[command(subcommand)]
+    pub(crate) step: Option<RecoverStep>,
+    /// Show the plan, and change nothing
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    /// Plan without the snapshot repository, if it cannot be read
+    #[arg(long)]
+    pub(crate) without_snapshots: bool,
+    /// Use a copy that gets further than the others, even if its history is not proven
+    #[arg(long)]
+    pub(crate) accept_unproven: bool,
+}
+
 #[derive(Debug, Subcommand)]
-pub(crate) enum Recover {
+pub(crate) enum RecoverStep {
     /// Recover the metadata from one server after most metadata servers were lost
     #[command(after_help = examples::RECOVER_NOTE)]
     Metadata,
@@ -16,6 +31,8 @@ pub(crate) enum Recover {
         #[command(flatten)]
         which: AnyPartitions,
     },
+    /// Delete the stores and snapshots that were set aside
+    Purge,
 }
 
 #[derive(Debug, Subcommand)]

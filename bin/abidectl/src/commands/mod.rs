@@ -211,8 +211,17 @@ async fn backup(node: &Node, command: &cli::Backup, cli: &Cli) -> Result<String,
 }
 
 async fn recover(node: &Node, command: &cli::Recover, cli: &Cli) -> Result<String, Failure> {
-    match command {
-        cli::Recover::Metadata => recover::metadata(node, cli.json).await,
-        cli::Recover::Logs { which } => recover::logs(node, &which.numbers(), cli.json).await,
+    use cli::RecoverStep as R;
+    match &command.step {
+        None => recover::cluster::run(node, command, cli.json).await,
+        // Clap could refuse this too, but would then refuse global options before a subcommand.
+        Some(_) if command.dry_run || command.without_snapshots || command.accept_unproven => Err(Failure::Operation {
+            detail: "cannot combine the options of `recover` with a subcommand".to_owned(),
+            hint: "leave out the subcommand".to_owned(),
+            misused: true,
+        }),
+        Some(R::Metadata) => recover::metadata::run(node, cli.json).await,
+        Some(R::Logs { which }) => recover::logs::run(node, &which.numbers(), cli.json).await,
+        Some(R::Purge) => recover::purge::run(node, cli).await,
     }
 }

@@ -3,8 +3,8 @@
 //! The chain is stored in the metadata plane and changes only by compare-and-set: a takeover adds a
 //! segment ([`LogChain::extended`]), a leader promotes a replica of its own segment to a voter
 //! ([`LogChain::enrolled`]), and trimming removes old segments ([`LogChain::trimmed`]). After the
-//! permanent loss of a quorum, an operator adds a [`RecoveryOrder`], and the takeover that uses it
-//! records a [`RecoveryMark`]. Start at [`LogChain`].
+//! permanent loss of a quorum, an operator cuts the chain to the remaining records, which leaves a
+//! [`RecoveryMark`] ([`LogChain::continued`]). Start at [`LogChain`].
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -176,7 +176,7 @@ impl Segment {
 /// An operator's order that allows the next takeover to proceed without a fence quorum of the last
 /// segment.
 ///
-/// The order expires as soon as another segment follows.
+/// The order expires as soon as another segment follows. Only nodes of version 0.5.0 and earlier write one.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct RecoveryOrder {
     /// The segment that the order applies to.
@@ -308,6 +308,20 @@ impl LogChain {
         chain = chain.extended(segment);
         chain.recoveries.push(mark);
         chain
+    }
+
+    /// The chain after a recovery that keeps the records from `first` up to the base of `segment`. The last segment must
+    /// be fenced on its remaining replicas. No leader writes to `segment`, so the next takeover removes it.
+    ///
+    /// # Panics
+    /// If the epoch does not increase.
+    #[must_use]
+    pub fn continued(&self, first: Lsn, segment: Segment) -> Self {
+        assert!(self.epoch() < segment.epoch, "epochs must increase");
+        let at = segment.base;
+        let mut kept = self.trimmed(first);
+        kept.segments.retain(|old| old.base < at);
+        kept.recovered_with(segment, at, first >= at)
     }
 
     /// Returns a copy of the chain whose open segment records the storage IDs of `voters`, which gives them a vote.

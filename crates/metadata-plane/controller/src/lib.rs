@@ -20,7 +20,6 @@ mod moves;
 mod observed;
 mod options;
 mod plan;
-pub mod recover_logs;
 mod replicas;
 mod space;
 mod step;

@@ -154,7 +154,7 @@ impl OperationError {
             Self::NoRoom(_) => "free or add disk space, or start another node".into(),
             Self::WouldStop { .. } => "start or remove the nodes that `abidectl status` reports, or add a node".into(),
             Self::RecordsAtRisk { .. } => {
-                "start a lost node again with its disk; `abidectl logs describe` shows what each node stores".into()
+                "start a lost node again with its disk; if the disks are lost for good, run `abidectl recover`".into()
             }
             Self::LastVoter { .. } => "start another metadata server first".into(),
             Self::NoMetadataServer { .. } => {

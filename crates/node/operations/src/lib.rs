@@ -20,7 +20,7 @@ mod log_pages;
 mod logs;
 mod nodes;
 mod partitions;
-mod recover_metadata;
+mod recovery;
 mod salvage;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]

@@ -123,7 +123,7 @@ impl Core {
         }
         tracing::warn!(
             %witness,
-            "another node knows a later state of this data directory; waiting for a majority without it, or for `abidectl recover metadata`"
+            "another node knows a later state of this data directory; waiting for a majority without it, or for `abidectl recover`"
         );
     }
 

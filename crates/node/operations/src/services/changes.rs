@@ -13,16 +13,19 @@ use tonic::Status;
 /// The services with changes.
 const SERVICES: [&str; 3] = ["abide.operations.Operations", "abide.recovery.Recovery", "abide.snapshots.Snapshots"];
 /// Their methods that only read.
-const READS: [&str; 10] = [
+const READS: [&str; 13] = [
     "Config",
     "List",
     "ListBackups",
+    "ListLostCalls",
     "Logs",
     "Metadata",
     "NodeHoldings",
     "PlanReassignment",
+    "PlanRecovery",
     "PlanRestore",
     "Rules",
+    "SurveySnapshots",
     "VerifyBackup",
 ];
 

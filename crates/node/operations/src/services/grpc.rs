@@ -33,7 +33,11 @@ pub fn router(
     };
     routes
         .add_service(OperationsServer::new(OperationsService { state: Arc::clone(state) }))
-        .add_service(RecoveryServer::new(RecoveryService { state: Arc::clone(state), restart }))
+        .add_service(RecoveryServer::new(RecoveryService {
+            state: Arc::clone(state),
+            repository: Arc::clone(snapshots),
+            restart,
+        }))
         .add_service(ObserveServer::new(ObserveService { state: Arc::clone(state) }))
         .add_service(SnapshotsServer::new(SnapshotsService {
             state: Arc::clone(state),

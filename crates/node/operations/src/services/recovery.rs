@@ -5,30 +5,36 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use abide_controller::recover_logs::{self, RecoverLogError};
+use abide_inspection::lost_calls;
+use abide_metadata::Channel;
 use abide_metadata::RecoveryError;
-use abide_node_status::peer_calls::describe_members;
+use abide_node_status::peer_calls::delete_stores_set_aside;
 use abide_node_status::state::{Member, NodeState};
-use abide_rpc::Service;
-use abide_rpc::proto::partition as wire;
+use abide_partition_client::PartitionClient;
+use abide_processor::SnapshotRepository;
+use abide_rpc::proto::partition::{ArchiveRequest, Empty, archive_reply, archive_request};
+use abide_rpc::proto::recovery::recovery_client::RecoveryClient;
 use abide_rpc::proto::recovery::recovery_server::Recovery;
 use abide_rpc::proto::recovery::{
-    LogRecoveryOrdered, LogsSurvey, MetadataHolding, MetadataRecovered, MetadataSurvey, PartitionStore, RecoverLog,
-    RecoverMetadata, SurveyLogs, SurveyMetadata,
+    CarriedOut, CarryOutPlan, CopiesPurged, FindLostCalls, LogRecoveryOrdered, LogsSurvey, LostCall, LostCalls,
+    MetadataHolding, MetadataRecovered, MetadataSurvey, PlanOptions, PurgeCopies, RecoverLog, RecoverMetadata,
+    RecoveryPlan, SnapshotsSurvey, SurveyLogs, SurveyMetadata,
 };
 use abide_types::{NodeId, PartitionId, error_chain};
-use prost::Message as _;
 use tonic::{Request, Response, Status};
 
-use crate::recover_metadata;
+use crate::recovery::survey::Survey;
+use crate::recovery::{execute, metadata, overview, snapshots};
 
 /// Time for the reply to reach the client before the node stops.
 const REPLY_DELAY: Duration = Duration::from_millis(500);
-const ACCEPT_WITHIN: Duration = Duration::from_secs(5);
+/// The time for one page of lost calls, or for the deletion of one partition's snapshots.
+const PARTITION_WITHIN: Duration = Duration::from_secs(60);
 
 /// Shows what is left of the metadata and of logs, and recovers them.
 pub(super) struct RecoveryService {
     pub(super) state: Arc<NodeState>,
+    pub(super) repository: Arc<SnapshotRepository>,
     pub(super) restart: Arc<dyn Fn(&str) + Send + Sync>,
 }
 
@@ -37,6 +43,33 @@ impl RecoveryService {
     fn member(&self) -> Result<&Member, Status> {
         let joined = self.state.joined();
         joined.map_err(|blocker| Status::unavailable(blocker.to_string()))
+    }
+
+    fn survey(&self, options: PlanOptions) -> Result<Survey<'_>, Status> {
+        Ok(Survey { state: &self.state, member: self.member()?, repository: &self.repository, options })
+    }
+
+    fn partitions(&self) -> Result<PartitionClient, Status> {
+        let processors = self.member()?.processors.get();
+        Ok(processors.ok_or_else(|| Status::unavailable("the node is starting"))?.router())
+    }
+
+    fn partition(&self, number: u32) -> Result<PartitionId, Status> {
+        let count = self.member()?.partition_count();
+        let id = u16::try_from(number).ok().filter(|id| *id < count);
+        id.map(PartitionId).ok_or_else(|| Status::not_found(format!("partition {number} does not exist")))
+    }
+
+    /// The node with the best metadata, if this one has not joined. The operator may well have reached the empty
+    /// replacement of a lost node, which cannot join before the recovery.
+    async fn delegate(&self) -> Option<RecoveryClient<Channel>> {
+        if self.state.member.get().is_some() {
+            return None;
+        }
+        let survey = metadata::survey(&self.state).await;
+        let own = metadata::own(&self.state).map(|own| own.node);
+        let best = abide_recovery::best_server(&survey).filter(|best| Some(best.node) != own)?;
+        metadata::client(&self.state, &best.address).await.ok()
     }
 
     /// Recovers the cluster from the metadata server of this node. The node must restart afterwards.
@@ -60,7 +93,7 @@ impl RecoveryService {
         let Some(server) = self.state.server.get() else {
             return Err(Status::aborted("this node does not run a metadata server"));
         };
-        let last = recover_metadata::position(request.last.as_ref());
+        let last = metadata::position(request.last.as_ref());
         let fingerprint = server.order_recovery(last).await;
         let fingerprint = fingerprint.map_err(|error| match error {
             RecoveryError::Storage(_) => Status::internal(error.to_string()),
@@ -81,11 +114,11 @@ impl Recovery for RecoveryService {
     async fn metadata(&self, request: Request<SurveyMetadata>) -> Result<Response<MetadataSurvey>, Status> {
         if request.get_ref().local {
             return Ok(Response::new(MetadataSurvey {
-                servers: recover_metadata::own(&self.state).into_iter().collect(),
+                servers: metadata::own(&self.state).into_iter().collect(),
                 ..MetadataSurvey::default()
             }));
         }
-        Ok(Response::new(recover_metadata::survey(&self.state).await))
+        Ok(Response::new(metadata::survey(&self.state).await))
     }
 
     async fn go_on_with_metadata(
@@ -93,76 +126,120 @@ impl Recovery for RecoveryService {
         request: Request<RecoverMetadata>,
     ) -> Result<Response<MetadataRecovered>, Status> {
         let request = request.into_inner();
-        let survey = recover_metadata::survey(&self.state).await;
+        let survey = metadata::survey(&self.state).await;
         let mut servers = survey.servers.iter();
         let Some(chosen) = servers.find(|found| found.node == request.node) else {
             return Err(Status::aborted(format!("N{} does not answer", request.node)));
         };
-        let own = recover_metadata::own(&self.state).map(|own| own.node);
+        let own = metadata::own(&self.state).map(|own| own.node);
         if own == Some(request.node) {
             return self.recover_own_metadata(request, &survey, chosen).await;
         }
         let address = &chosen.address;
-        let client = recover_metadata::client(&self.state, address).await;
+        let client = metadata::client(&self.state, address).await;
         let mut client = client.map_err(|reason| Status::unavailable(format!("{address}: {reason}")))?;
         client.go_on_with_metadata(request).await
     }
 
     async fn logs(&self, request: Request<SurveyLogs>) -> Result<Response<LogsSurvey>, Status> {
-        let member = self.member()?;
-        let statuses = describe_members(member, false).await;
-        let view = member.metadata.view();
-        let count = member.partition_count();
         let selected = request.into_inner().partitions;
-        if let Some(missing) = selected.iter().find(|number| u32::from(count) <= **number) {
-            return Err(Status::not_found(format!("partition {missing} does not exist")));
+        for number in &selected {
+            self.partition(*number)?;
         }
-        let logs = (0..count)
-            .filter(|partition| selected.is_empty() || selected.contains(&u32::from(*partition)))
-            .filter_map(|partition| recover_logs::survey(&view, PartitionId(partition), &statuses));
-        Ok(Response::new(LogsSurvey { logs: logs.collect() }))
+        let (mut logs, _) = overview::logs(&self.survey(PlanOptions::default())?).await?;
+        logs.retain(|log| selected.is_empty() || selected.contains(&log.partition));
+        Ok(Response::new(LogsSurvey { logs }))
     }
 
     async fn go_on_with_log(&self, request: Request<RecoverLog>) -> Result<Response<LogRecoveryOrdered>, Status> {
-        let member = self.member()?;
-        if let RecoverLog { partition, accepted_store: Some(store), .. } = request.get_ref() {
-            accept_store(member, *partition, store).await?;
-            return Ok(Response::new(LogRecoveryOrdered::default()));
-        }
-        let statuses = describe_members(member, false).await;
-        let health = member.controller.health().borrow().clone();
-        let is_alive = |node: NodeId| {
-            let health = health.get(&node).map(|health| health.name());
-            node == member.joined.node || health == Some("alive")
+        let RecoverLog { partition, version, kept } = request.into_inner();
+        let id = self.partition(partition)?;
+        let survey = self.survey(PlanOptions::default())?;
+        let (logs, missing) = overview::logs(&survey).await?;
+        let Some(log) = logs.into_iter().find(|log| log.partition == partition && log.stuck) else {
+            return Err(Status::aborted(format!("log {partition} has a quorum and needs no recovery")));
         };
-        let request = request.get_ref();
-        let ordered = recover_logs::order(&member.metadata, request, &statuses, is_alive).await;
-        let (epoch, leader) = ordered.map_err(|error| to_status(&error))?;
-        Ok(Response::new(LogRecoveryOrdered { epoch: epoch.0, leader: leader.0 }))
-    }
-}
-
-/// Lets the replicas of a partition copy a former store, if it is still the one that a survey offers.
-async fn accept_store(member: &Member, partition: u32, store: &PartitionStore) -> Result<(), Status> {
-    let statuses = describe_members(member, false).await;
-    let id = u16::try_from(partition).ok().map(PartitionId);
-    let survey = id.and_then(|id| recover_logs::survey(&member.metadata.view(), id, &statuses));
-    if survey.and_then(|survey| survey.offered_store).as_ref() != Some(store) {
-        return Err(Status::aborted(format!("partition {partition} has changed; check it again")));
-    }
-    let request = wire::Request { partition, kind: Some(wire::request::Kind::AcceptFormerStore(store.applied)) };
-    let node = NodeId(store.node);
-    let answer = member.fabric.call(node, Service::Partition, request.encode_to_vec().into(), ACCEPT_WITHIN).await;
-    answer.map(drop).map_err(|error| Status::unavailable(format!("cannot use the store of {node}: {error}")))
-}
-
-fn to_status(error: &RecoverLogError) -> Status {
-    let message = error_chain(error);
-    match error {
-        RecoverLogError::Unknown(_) => Status::not_found(message),
-        RecoverLogError::Commit(_) => Status::unavailable(message),
-        RecoverLogError::NotStuck(_) | RecoverLogError::Changed { .. } | RecoverLogError::Obstacle { .. } => {
-            Status::aborted(message)
+        if !log.obstacle.is_empty() {
+            return Err(Status::aborted(format!("log {partition}: {}", log.obstacle)));
         }
+        let is_confirmed = log.version == version && log.kept == kept;
+        if !is_confirmed || execute::carry_out(&survey, log.plan.as_slice(), &missing).await?.is_empty() {
+            return Err(Status::aborted(format!("log {partition} has changed; check it again")));
+        }
+        let entry = survey.member.metadata.view().partition_table.partitions.get(&id).cloned().unwrap_or_default();
+        let leader = entry.leader.map_or(0, |leader| leader.node.0);
+        Ok(Response::new(LogRecoveryOrdered { epoch: entry.epoch.0, leader }))
+    }
+
+    async fn plan_recovery(&self, request: Request<PlanOptions>) -> Result<Response<RecoveryPlan>, Status> {
+        let options = request.into_inner();
+        if let Some(mut delegate) = self.delegate().await {
+            return delegate.plan_recovery(options).await;
+        }
+        let servers = metadata::survey(&self.state).await;
+        let is_superseded = |member: &Member| {
+            abide_recovery::best_server(&servers).is_some_and(|best| best.former.contains(&member.joined.fingerprint))
+        };
+        let name = &self.state.config.node_name;
+        let plan = match self.state.joined() {
+            Err(blocker) => overview::metadata_plan(servers, format!("{name} has not joined: {blocker}")),
+            Ok(member) if is_superseded(member) => overview::metadata_plan(servers, format!("{name} has to restart")),
+            Ok(_) => overview::whole_plan(&self.survey(options)?, servers).await?,
+        };
+        Ok(Response::new(plan))
+    }
+
+    async fn carry_out(&self, request: Request<CarryOutPlan>) -> Result<Response<CarriedOut>, Status> {
+        let request = request.into_inner();
+        if let Some(mut delegate) = self.delegate().await {
+            return delegate.carry_out(request).await;
+        }
+        let survey = self.survey(request.options.unwrap_or_default())?;
+        let partitions = execute::carry_out(&survey, &request.partitions, &request.missing).await?;
+        Ok(Response::new(CarriedOut { partitions }))
+    }
+
+    async fn survey_snapshots(&self, request: Request<SurveyLogs>) -> Result<Response<SnapshotsSurvey>, Status> {
+        let ids: Result<Vec<_>, _> =
+            request.get_ref().partitions.iter().map(|number| self.partition(*number)).collect();
+        let view = self.member()?.metadata.view();
+        Ok(Response::new(SnapshotsSurvey { partitions: snapshots::read_all(&self.repository, &view, &ids?).await }))
+    }
+
+    async fn list_lost_calls(&self, request: Request<FindLostCalls>) -> Result<Response<LostCalls>, Status> {
+        let request = request.into_inner();
+        if let Some(mut delegate) = self.delegate().await {
+            return delegate.list_lost_calls(request).await;
+        }
+        let client = self.partitions()?;
+        let page = lost_calls::page(&client, self.partition(request.partition)?, &request.from);
+        let page = abide_clock::timeout(PARTITION_WITHIN, page).await;
+        let page = page.map_err(|_| Status::unavailable("messages between partitions are still on their way"))?;
+        let (calls, next) = page.map_err(|error| Status::unavailable(error_chain(&error)))?;
+        let calls = calls.into_iter().map(|call| LostCall {
+            caller: call.caller.to_string(),
+            target: call.target,
+            callee: call.callee.to_string(),
+        });
+        Ok(Response::new(LostCalls { calls: calls.collect(), next }))
+    }
+
+    async fn purge(&self, request: Request<PurgeCopies>) -> Result<Response<CopiesPurged>, Status> {
+        let PurgeCopies { nodes, partitions } = request.into_inner();
+        let nodes = nodes.into_iter().map(NodeId).collect();
+        for (node, answer) in delete_stores_set_aside(&self.member()?.fabric, nodes).await {
+            answer.map_err(|error| Status::unavailable(format!("cannot delete the stores on {node}: {error}")))?;
+        }
+        let client = self.partitions()?;
+        for number in partitions {
+            let request = ArchiveRequest { kind: Some(archive_request::Kind::DeleteSetAside(Empty {})) };
+            let reason = match client.archive(self.partition(number)?, request, PARTITION_WITHIN).await {
+                Ok(archive_reply::Kind::Refused(reason)) => reason,
+                Ok(_) => continue,
+                Err(error) => error_chain(&error),
+            };
+            return Err(Status::unavailable(format!("cannot delete the snapshots of partition {number}: {reason}")));
+        }
+        Ok(Response::new(CopiesPurged {}))
     }
 }

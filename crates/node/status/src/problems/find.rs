@@ -23,7 +23,7 @@ pub(crate) fn problems(cluster: &ClusterStatus, layout: &Layout, survival: &Surv
     locations::check(cluster, layout, survival, &mut report);
     moves::check(cluster, &mut report);
     disks::check(cluster, &mut report);
-    outages::check_stores_set_aside(cluster, &mut report);
+    outages::check_copies_set_aside(cluster, &mut report);
     credentials::check(cluster, &mut report);
     expiry::check(cluster, &mut report);
     snapshots::check(cluster, &mut report);

@@ -27,7 +27,7 @@ pub(super) fn check(cluster: &ClusterStatus, layout: &Layout, survival: &Surviva
                 "{reachable} of {total} voting metadata servers are reachable, but {majority} are required: metadata cannot change and leaders cannot fail over"
             ),
             format!(
-                "start {names} again; if their disks are lost for good, run `abidectl recover metadata`"
+                "start {names} again; if their disks are lost for good, run `abidectl recover`"
             ),
         );
     } else if cluster.metadata_leader == 0 {

@@ -115,6 +115,8 @@ fn check_roles(cluster: &ClusterStatus, node: &NodeEntry, report: &mut Report) {
 fn restart_or_remove(node: &NodeEntry, allows_removal: bool) -> String {
     if node.liveness == "dead" && allows_removal {
         format!("start it again, or run `abidectl nodes remove N{} --force` if it is lost for good", node.node)
+    } else if node.liveness == "dead" {
+        "start it again; if its disk is lost, `abidectl recover --dry-run` shows what remains".to_owned()
     } else {
         "start it again".to_owned()
     }

@@ -1,16 +1,24 @@
 //! Says for which nodes a partition waits after an outage beyond its tolerance, and what an operator can do instead of
-//! waiting. Also reports what an outage can leave behind: a low write quorum, and stores that were set aside.
+//! waiting. Also reports what an outage can leave behind: a low write quorum, and copies that were set aside.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use abide_partition_store::ASIDE_FOLDER;
+use abide_rpc::ReplicaState;
 use abide_rpc::proto::cluster::ClusterStatus;
 use abide_types::{NodeId, PartitionId, Role};
 
 use super::report::{
-    Report, Severity, can_hold_replicas, is_reachable, list_partitions, name_of, node_name, node_subject, subjects,
+    Report, Severity, can_hold_replicas, is_reachable, list_partitions, name_of, node_name, node_subject, replica,
+    subjects,
 };
 use crate::survival::{Layout, PartitionVerdict, Survival};
+
+/// A replica tries all sources more often than this.
+const STALLED_MS: u64 = 5000;
+
+const RECOVER: &str = "if the disks are lost for good, run `abidectl recover`";
+const PURGE: &str = "unless you miss calls after a recovery, delete them with `abidectl recover purge`";
 
 /// What a partition that has stopped lacks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,8 +41,15 @@ impl Lack {
         }
         let is_elsewhere = || !layout.awaited(id).is_empty() || has_only_unproven_stores(cluster, id);
         let has_worker = || layout.live_voters(id).iter().any(|node| layout.works_as(*node, Role::Worker));
-        (!judged.has_store && has_worker() && is_elsewhere()).then_some(Self::Store)
+        (!judged.has_store && has_worker() && (is_elsewhere() || finds_no_source(cluster, id))).then_some(Self::Store)
     }
+}
+
+/// Whether no running replica fetches or applies anything. Damaged and stopped ones have their own problems.
+fn finds_no_source(cluster: &ClusterStatus, id: PartitionId) -> bool {
+    let mut replicas = cluster.nodes.iter().filter_map(|node| replica(node, id.0.into())).peekable();
+    replicas.peek().is_some()
+        && replicas.all(|replica| replica.state() != ReplicaState::Stopped && replica.stalled_ms > Some(STALLED_MS))
 }
 
 fn has_only_unproven_stores(cluster: &ClusterStatus, id: PartitionId) -> bool {
@@ -64,10 +79,8 @@ impl Stopped<'_> {
         } else {
             "the other replicas have all records, so you can remove these nodes if they are lost for good"
         };
-        // A recovery refuses logs that have all records.
         let alternative = if !has_all_records {
-            "if the disks are lost for good, run `abidectl recover logs` when the metadata servers have a majority"
-                .to_owned()
+            RECOVER.to_owned()
         } else if survival.metadata.serves {
             let left = self.ids().map(|id| self.layout.live_voters(id).len()).min().unwrap_or(0).max(1);
             let disks = if left == 1 { "one disk".to_owned() } else { format!("{left} disks") };
@@ -78,36 +91,20 @@ impl Stopped<'_> {
         } else {
             format!("{remedy}, once the metadata servers have a majority")
         };
-        self.report(
-            "partitions-without-quorum",
-            "too few reachable replicas to commit",
-            &awaited,
-            Some(alternative),
-            report,
-        );
+        self.report("partitions-without-quorum", "too few reachable replicas to commit", &awaited, alternative, report);
     }
 
     pub(super) fn report_lack_of_store(&self, report: &mut Report) {
-        let is_offered = self.ids().any(|id| has_only_unproven_stores(self.cluster, id));
-        let offer = "`abidectl recover logs` offers the store of a former replica, whose history is not proven";
-        let alternative = is_offered.then(|| offer.to_owned());
         self.report(
             "partitions-without-store",
             "no reachable replica has the data",
             &self.awaited(),
-            alternative,
+            RECOVER.to_owned(),
             report,
         );
     }
 
-    fn report(
-        &self,
-        code: &str,
-        what: &str,
-        awaited: &BTreeSet<NodeId>,
-        alternative: Option<String>,
-        report: &mut Report,
-    ) {
+    fn report(&self, code: &str, what: &str, awaited: &BTreeSet<NodeId>, alternative: String, report: &mut Report) {
         if self.partitions.is_empty() {
             return;
         }
@@ -124,7 +121,7 @@ impl Stopped<'_> {
         if awaited.iter().any(|node| self.layout.answers(*node)) {
             advice.push("restart the nodes that lack a role with the roles worker and log-server".to_owned());
         }
-        advice.extend(alternative);
+        advice.push(alternative);
         report
             .add(Severity::Critical, code, subjects(self.partitions), message, advice.join("; "))
             .partitions(self.partitions)
@@ -155,7 +152,7 @@ pub(super) fn check_write_quorums(cluster: &ClusterStatus, configured: u32, repo
     );
 }
 
-pub(super) fn check_stores_set_aside(cluster: &ClusterStatus, report: &mut Report) {
+pub(super) fn check_copies_set_aside(cluster: &ClusterStatus, report: &mut Report) {
     for node in &cluster.nodes {
         let mib = node.status.as_ref().map_or(0, |status| status.bytes_set_aside).div_ceil(1 << 20);
         if mib > 0 {
@@ -163,9 +160,23 @@ pub(super) fn check_stores_set_aside(cluster: &ClusterStatus, report: &mut Repor
                 Severity::Notice,
                 "stores-set-aside",
                 vec![node_subject(node.node)],
-                format!("{} keeps {mib} MiB of former stores whose history is not proven", node_name(node)),
-                format!("unless you miss calls after a recovery, delete the folder `{ASIDE_FOLDER}` in the node's data directory; the node can keep running"),
+                format!(
+                    "{} keeps {mib} MiB of stores in `{ASIDE_FOLDER}` that may be of another history",
+                    node_name(node)
+                ),
+                PURGE,
             );
         }
     }
+    let replicas = cluster.nodes.iter().flat_map(|node| &node.status).flat_map(|status| &status.replicas);
+    let keeping = replicas.filter(|replica| replica.snapshot_bytes_set_aside > 0);
+    let sizes: BTreeMap<u32, u64> = keeping.map(|leader| (leader.partition, leader.snapshot_bytes_set_aside)).collect();
+    let mib = sizes.values().sum::<u64>().div_ceil(1 << 20);
+    report.add_partitions(
+        Severity::Notice,
+        "snapshots-set-aside",
+        &Vec::from_iter(sizes.into_keys()),
+        |partitions| format!("the repository keeps {mib} MiB of snapshots from before a recovery: {partitions}"),
+        PURGE,
+    );
 }

@@ -121,7 +121,7 @@ impl Partitions {
             "partitions-without-leader",
             &self.without_leader,
             |partitions| format!("no leader, requests wait: {partitions}"),
-            "wait a second for the failover; if the problem persists, check the metadata servers and the logs of the nodes that hold replicas",
+            "wait a second for the failover; if the problem persists, check the metadata servers and the logs of the nodes that hold replicas; `abidectl recover --dry-run` shows whether data is lost",
         );
         report.add_partitions(
             Severity::Critical,

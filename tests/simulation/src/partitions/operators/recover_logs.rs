@@ -115,8 +115,7 @@ pub(super) async fn recover(ctl: &Ctl, partition: PartitionId) -> Option<NodeId>
         let ordered = match survey_logs(ctl, vec![partition.0.into()]).await {
             Ok(logs) => {
                 let log = logs.into_iter().find(|log| log.stuck)?;
-                let request =
-                    RecoverLog { partition: log.partition, version: log.version, kept: log.kept, accepted_store: None };
+                let request = RecoverLog { partition: log.partition, version: log.version, kept: log.kept };
                 tracing::info!(%partition, log.kept, log.known, "order a recovery");
                 let order = ctl.call(move |to| async move { RecoveryClient::new(to).go_on_with_log(request).await });
                 order.await

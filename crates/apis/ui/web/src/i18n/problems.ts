@@ -86,7 +86,7 @@ export const zhProblems: Messages["problems"] = (code, subjects, values) => {
         ],
         "metadata-quorum-lost": [
             "多数元数据服务器不可用：无法更改元数据，也无法切换领导者",
-            `重新启动 ${names}；如果磁盘已无法恢复，请运行 \`abidectl recover metadata\``,
+            `重新启动 ${names}；如果磁盘已无法恢复，请运行 \`abidectl recover\``,
         ],
         "metadata-without-leader": [
             "元数据服务器没有领导者",
@@ -102,19 +102,23 @@ export const zhProblems: Messages["problems"] = (code, subjects, values) => {
         ],
         "partitions-without-quorum": [
             `${partitions}可用副本不足，无法提交${awaited}`,
-            "请以 worker 和 log-server 角色重新启动这些节点；如果磁盘已无法恢复，请将其移除；如果移除被拒绝，请在元数据服务器构成多数后运行 `abidectl recover logs`",
+            "请以 worker 和 log-server 角色重新启动这些节点；如果磁盘已无法恢复，请运行 `abidectl recover`",
         ],
         "partitions-without-store": [
             `${partitions}的可用副本都没有数据${awaited}`,
-            "请重新启动失联的节点；如果原副本仍保留着数据，`abidectl recover logs` 会列出这些数据供您选用",
+            "请重新启动失联的节点；如果磁盘已无法恢复，请运行 `abidectl recover`",
         ],
         "write-quorum-low": [
             `${partitions}的写入法定数低于设定值`,
             "请启动或添加具有 worker 和 log-server 角色的节点；在它们追上进度之前，已确认的调用保存在较少的磁盘上",
         ],
         "stores-set-aside": [
-            `${names} 保留了无法证明其历史的旧分区数据`,
-            "如果恢复后没有缺少调用，请删除该节点数据目录中的 `partitions.kept` 文件夹；无需停止节点",
+            `${names} 保留了可能属于另一段历史的分区数据`,
+            "如果恢复后没有缺少调用，请运行 `abidectl recover purge` 将其删除",
+        ],
+        "snapshots-set-aside": [
+            `${partitions}保留了恢复之前的快照`,
+            "如果恢复后没有缺少调用，请运行 `abidectl recover purge` 将其删除",
         ],
         "copies-not-replaced": [
             `${partitions}在已移除节点上的副本尚未完全补齐`,

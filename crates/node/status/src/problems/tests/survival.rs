@@ -72,7 +72,7 @@ fn a_recovery_is_advised_only_if_records_may_be_lost() {
         let problems = find::all(&cluster);
         assert!(problems.iter().any(|it| it.code == "partitions-without-quorum"));
         let advises = |command| problems.iter().any(|it| it.advice.contains(command));
-        (advises("recover logs"), advises("nodes remove N3"))
+        (advises("recover`"), advises("nodes remove N3"))
     };
     assert_eq!(advice(3, &[3]), (false, true));
     assert_eq!(advice(2, &[2, 3]), (true, false));

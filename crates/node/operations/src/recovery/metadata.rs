@@ -70,7 +70,8 @@ fn addresses(state: &NodeState) -> BTreeSet<String> {
     addresses
 }
 
-async fn ask(state: &NodeState, address: &str) -> MetadataHolding {
+/// What the node at `address` stores. The answer is empty if it runs no metadata server.
+pub(super) async fn ask(state: &NodeState, address: &str) -> MetadataHolding {
     let asked = async {
         let mut client = client(state, address).await?;
         let survey = client.metadata(SurveyMetadata { local: true }).await;
@@ -89,7 +90,7 @@ async fn ask(state: &NodeState, address: &str) -> MetadataHolding {
 
 /// A connection to the recovery service of another node.
 pub(crate) async fn client(state: &NodeState, address: &str) -> Result<RecoveryClient<Channel>, String> {
-    let connecting = timeout(ANSWER_TIMEOUT, state.connector.connect(address)).await;
+    let connecting = timeout(ANSWER_TIMEOUT, state.connector.connect(host_and_port(address))).await;
     let channel = connecting.map_err(|_| format!("no connection within {ANSWER_TIMEOUT:?}"))??;
     Ok(RecoveryClient::new(channel))
 }

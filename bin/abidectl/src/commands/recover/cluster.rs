@@ -1,0 +1,120 @@
+//! `abidectl recover` without a subcommand. The crate `abide-recovery` has the steps, and this is their terminal.
+
+use std::time::Duration;
+
+use abide_recovery::{Operator, Progress, Stop, changes, check, find_lost_calls, recover};
+use abide_rpc::proto::recovery::{
+    CarriedOut, CarryOutPlan, FindLostCalls, LostCalls, MetadataRecovered, PlanOptions, RecoverMetadata, RecoveryPlan,
+};
+use abide_terminal::note;
+
+use super::confirmation::{confirm_loss, word};
+use super::{objects, sentences};
+use crate::cli::{self, Target};
+use crate::client::Node;
+use crate::failure::Failure;
+use crate::output::{self, json_lines};
+
+/// A node needs this long if other nodes and the repository let it wait for their timeouts.
+const REQUEST_TIMEOUT_MIN: Duration = Duration::from_secs(120);
+
+/// Shows the plan, and carries it out after a confirmation.
+pub(crate) async fn run(asked: &Node, wanted: &cli::Recover, json: bool) -> Result<String, Failure> {
+    let mut terminal = Terminal::new(asked, json);
+    let options = PlanOptions { without_snapshots: wanted.without_snapshots, accepts_unproven: wanted.accept_unproven };
+    if wanted.dry_run {
+        let plan = terminal.plan(options).await?;
+        check(&plan).map_err(failure)?;
+        return Ok(if json { json_lines([objects::plan(&plan)]) } else { text(&sentences::plan(&plan)) });
+    }
+    let recovered = recover(&mut terminal, options).await.map_err(failure)?;
+    Ok(if json { json_lines([objects::result(&recovered)]) } else { text(&sentences::result(&recovered)) })
+}
+
+/// Names the invocations that wait in vain, or says how to find them later.
+pub(super) async fn note_lost_calls(asked: &Node) {
+    let search = async {
+        let partitions = asked.describe().await?.partitions_count;
+        find_lost_calls(&mut Terminal::new(asked, false), partitions).await
+    };
+    match tokio::time::timeout(asked.target().request_timeout(), search).await {
+        Ok(Ok(calls)) => sentences::lost_calls(&calls).iter().for_each(|line| note!("{line}")),
+        _ => note!("when all partitions serve, `abidectl recover` lists the invocations that wait for lost results"),
+    }
+}
+
+fn text(lines: &[String]) -> String {
+    lines.iter().map(|line| abide_terminal::escape(line).to_string() + "\n").collect()
+}
+
+fn failure(stop: Stop<Failure>) -> Failure {
+    match stop {
+        Stop::Request(failure) => failure,
+        Stop::NoMetadata => Failure::NoMetadata,
+        Stop::Repository(detail) => Failure::Operation {
+            detail,
+            hint: "make the repository readable and repeat the command, because a snapshot may be the best copy. If it is lost too, run `abidectl recover --without-snapshots`".to_owned(),
+            misused: false,
+        },
+        Stop::NotConfirmed => Failure::ConfirmationMismatch,
+        Stop::Skipped(name) => Failure::RecoverySkipped { name },
+        Stop::TimedOut(progress) => Failure::RecoveryPending { what: sentences::progress(&progress) },
+    }
+}
+
+struct Terminal {
+    target: Target,
+    json: bool,
+}
+
+impl Terminal {
+    fn new(asked: &Node, json: bool) -> Self {
+        Self { target: asked.target().with_request_timeout_min(REQUEST_TIMEOUT_MIN), json }
+    }
+}
+
+impl Operator for Terminal {
+    type Error = Failure;
+
+    async fn plan(&self, options: PlanOptions) -> Result<RecoveryPlan, Failure> {
+        let node = Node::connect(&self.target).await?;
+        match node.recovery().plan_recovery(options).await {
+            Err(status) if status.code() == tonic::Code::Unimplemented => Err(Failure::Operation {
+                detail: format!("cannot plan a recovery: the node at {} has an earlier version", node.address()),
+                hint: "restart the remaining nodes with this version, which needs no finalization".to_owned(),
+                misused: false,
+            }),
+            answer => node.reply(answer),
+        }
+    }
+
+    async fn recover_metadata(&self, order: RecoverMetadata) -> Result<MetadataRecovered, Failure> {
+        let node = Node::connect(&self.target).await?;
+        node.reply(node.recovery().go_on_with_metadata(order).await)
+    }
+
+    async fn carry_out(&self, confirmed: CarryOutPlan) -> Result<CarriedOut, Failure> {
+        let node = Node::connect(&self.target).await?;
+        node.reply(node.recovery().carry_out(confirmed).await)
+    }
+
+    async fn lost_calls(&self, page: FindLostCalls) -> Result<LostCalls, Failure> {
+        let node = Node::connect(&self.target).await?;
+        node.reply(node.recovery().list_lost_calls(page).await)
+    }
+
+    fn confirm(&mut self, plan: &RecoveryPlan) -> bool {
+        if self.json && output::print(&json_lines([objects::plan(plan)])).is_err() {
+            return false;
+        }
+        let word = match sentences::metadata_source(plan) {
+            Some((server, _)) => server.name.clone(),
+            None => word(changes(plan).map(|partition| partition.partition)),
+        };
+        confirm_loss(&sentences::plan(plan), word).is_ok()
+    }
+
+    fn report(&mut self, progress: &Progress) {
+        note!("{}", sentences::progress(progress));
+    }
+}

@@ -1,0 +1,12 @@
+//! `abidectl recover`: recovers a cluster after the loss of more disks than its replication covers.
+//!
+//! [`cluster`] does all that is needed. [`metadata`] and [`logs`] are its two steps as separate commands. `--yes` has no
+//! effect on these three: the user must type what to give up. [`purge`] deletes what a recovery has set aside.
+
+pub(super) mod cluster;
+mod confirmation;
+pub(super) mod logs;
+pub(super) mod metadata;
+mod objects;
+pub(super) mod purge;
+mod sentences;

@@ -1,0 +1,14 @@
+//! The operator's side of a recovery: asks a node for the plan, has it confirmed, and carries it out step by step.
+//!
+//! `abidectl` and the simulation both run this code, each as an [`Operator`]. The nodes make the plan; see `recovery` in
+//! `abide-node-operations`. Start at [`recover`].
+
+mod confirmation;
+mod metadata;
+mod operator;
+mod procedure;
+
+pub use confirmation::{changes, is_covered};
+pub use metadata::{MetadataOutcome, best_server, metadata_outcome};
+pub use operator::{Operator, Progress, Recovered, Stop};
+pub use procedure::{check, find_lost_calls, recover};

@@ -1,0 +1,235 @@
+//! The loop of a recovery: plan, take the next step, and plan again. Start at [`recover`].
+//!
+//! The loop remembers only what the operator has confirmed, and which nodes it has restarted. It can therefore be
+//! interrupted and repeated at any point.
+
+use std::time::Duration;
+
+use abide_clock::{Instant, now, sleep};
+use abide_rpc::proto::recovery::partition_plan::Step;
+use abide_rpc::proto::recovery::{
+    CarryOutPlan, FindLostCalls, LostCall, MetadataHolding, PartitionPlan, PlanOptions, RecoverMetadata, RecoveryPlan,
+};
+
+use crate::confirmation::{changes, is_covered};
+use crate::metadata::{MetadataOutcome, best_server, metadata_outcome};
+use crate::operator::{Operator, Progress, Recovered, Stop};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const SEARCH_REPORT_INTERVAL: Duration = Duration::from_secs(3);
+/// A recovery ends when it has had nothing new to report for this long.
+const STALL_MAX: Duration = Duration::from_secs(120);
+
+/// Recovers a cluster, and returns when all its partitions serve.
+///
+/// # Errors
+/// See [`Stop`].
+pub async fn recover<O: Operator>(operator: &mut O, options: PlanOptions) -> Result<Recovered, Stop<O::Error>> {
+    let mut plan = operator.plan(options).await.map_err(Stop::Request)?;
+    let mut procedure = Procedure {
+        operator,
+        confirmed: CarryOutPlan { options: Some(options), ..CarryOutPlan::default() },
+        reported: Vec::new(),
+        advanced_at: now(),
+        has_asked: false,
+        done: Recovered::default(),
+    };
+    while !procedure.step(&plan).await? {
+        plan = procedure.plan().await?;
+    }
+    Ok(Recovered { last: plan, ..procedure.done })
+}
+
+/// Returns the server from which `plan` recovers the metadata, if it has to.
+///
+/// # Errors
+/// The plan must not be carried out.
+pub fn check<E>(plan: &RecoveryPlan) -> Result<Option<&MetadataHolding>, Stop<E>> {
+    let survey = plan.metadata.as_ref().ok_or(Stop::NoMetadata)?;
+    let best = best_server(survey).ok_or(Stop::NoMetadata)?;
+    if !plan.repository_problem.is_empty() {
+        return Err(Stop::Repository(plan.repository_problem.clone()));
+    }
+    Ok((!survey.quorum).then_some(best))
+}
+
+/// Lists the calls whose results can never arrive. All partitions must serve.
+///
+/// # Errors
+/// A request has failed.
+pub async fn find_lost_calls<O: Operator>(operator: &mut O, partitions: u32) -> Result<Vec<LostCall>, O::Error> {
+    let mut calls = Vec::new();
+    let mut report_at = now() + SEARCH_REPORT_INTERVAL;
+    for partition in 0..partitions {
+        let mut next = Some(FindLostCalls { partition, ..FindLostCalls::default() });
+        while let Some(page) = next {
+            if now() > report_at {
+                operator.report(&Progress::Searching { percent: partition * 100 / partitions });
+                report_at = now() + SEARCH_REPORT_INTERVAL;
+            }
+            let found = operator.lost_calls(page).await?;
+            calls.extend(found.calls);
+            next = found.next.map(|from| FindLostCalls { partition, from });
+        }
+    }
+    Ok(calls)
+}
+
+struct Procedure<'a, O> {
+    operator: &'a mut O,
+    /// What the operator has confirmed, without the partitions that are recovered by now.
+    confirmed: CarryOutPlan,
+    /// All reports since the last step. Leaders that take turns in vain repeat themselves, which is no progress.
+    reported: Vec<Progress>,
+    advanced_at: Instant,
+    has_asked: bool,
+    done: Recovered,
+}
+
+impl<O: Operator> Procedure<'_, O> {
+    /// Takes the next step of `plan`, or waits a moment. Returns whether the recovery is complete.
+    async fn step(&mut self, plan: &RecoveryPlan) -> Result<bool, Stop<O::Error>> {
+        if let Some(server) = check(plan)? {
+            if self.ask(plan).await? {
+                self.recover_metadata(plan, server).await?;
+            }
+        } else if !plan.unexamined.is_empty() {
+            self.wait(Progress::Retrying(plan.unexamined.clone())).await?;
+        } else if !self.covers(plan) {
+            self.ask(plan).await?;
+        } else if self.has_work(plan) {
+            self.carry_out().await?;
+        } else if let Some(progress) = awaited(plan) {
+            self.wait(progress).await?;
+        } else {
+            match find_lost_calls(self.operator, plan.partition_count).await {
+                Ok(lost_calls) => {
+                    self.done.lost_calls = lost_calls;
+                    return Ok(true);
+                }
+                Err(error) => self.wait(Progress::Retrying(error.to_string())).await?,
+            }
+        }
+        Ok(false)
+    }
+
+    fn covers(&self, plan: &RecoveryPlan) -> bool {
+        changes(plan).all(|partition| is_covered(partition, &self.confirmed.partitions))
+    }
+
+    /// Whether a log can continue now, or an empty node needs the name of a lost one.
+    fn has_work(&self, plan: &RecoveryPlan) -> bool {
+        let needs_name = plan.missing.iter().any(|node| node.is_name_taken && self.confirmed.missing.contains(node));
+        changes(plan).any(|partition| partition.step() == Step::Continue || needs_name)
+    }
+
+    /// Has `plan` confirmed. Returns `false` if a node has returned meanwhile, so that another plan is needed.
+    async fn ask(&mut self, plan: &RecoveryPlan) -> Result<bool, Stop<O::Error>> {
+        if self.has_asked {
+            self.operator.report(&Progress::PlanChanged);
+        }
+        self.has_asked = true;
+        self.confirmed.partitions.clear();
+        if !self.operator.confirm(plan) {
+            return Err(Stop::NotConfirmed);
+        }
+        self.advance();
+        let current = self.plan().await?;
+        check(&current)?;
+        let mut returned: Vec<String> = plan.missing.iter().map(|node| node.name.clone()).collect();
+        returned.retain(|name| current.missing.iter().all(|node| node.name != *name));
+        if !returned.is_empty() {
+            self.operator.report(&Progress::Returned(returned));
+            return Ok(false);
+        }
+        self.confirmed.partitions = changes(plan).cloned().collect();
+        self.confirmed.missing.clone_from(&plan.missing);
+        Ok(true)
+    }
+
+    /// Orders the recovery, and waits until the nodes that ran before have joined again. A plan without them would
+    /// overlook their copies.
+    async fn recover_metadata(&mut self, plan: &RecoveryPlan, server: &MetadataHolding) -> Result<(), Stop<O::Error>> {
+        let order = RecoverMetadata { node: server.node, fingerprint: server.fingerprint, last: server.last };
+        let fingerprint = match self.operator.recover_metadata(order).await {
+            Ok(recovered) => recovered.fingerprint,
+            Err(error) => return self.wait(Progress::Retrying(error.to_string())).await,
+        };
+        let mut awaited = [&plan.running[..], &plan.starting].concat();
+        awaited.sort_unstable();
+        awaited.dedup();
+        while !awaited.is_empty() {
+            self.wait(Progress::Restarting(awaited.clone())).await?;
+            let Ok(current) =
+                self.operator.plan(PlanOptions { without_snapshots: true, accepts_unproven: false }).await
+            else {
+                continue;
+            };
+            match metadata_outcome(&current.metadata.unwrap_or_default(), server, fingerprint) {
+                MetadataOutcome::Pending => {}
+                MetadataOutcome::Recovered => awaited.retain(|name| !current.running.contains(name)),
+                MetadataOutcome::Skipped => return Err(Stop::Skipped(server.name.clone())),
+            }
+        }
+        self.done.metadata_from = Some(server.name.clone());
+        Ok(())
+    }
+
+    async fn carry_out(&mut self) -> Result<(), Stop<O::Error>> {
+        let recovered = match self.operator.carry_out(self.confirmed.clone()).await {
+            Ok(reply) => reply.partitions,
+            Err(error) => return self.wait(Progress::Retrying(error.to_string())).await,
+        };
+        let is_left = |confirmed: &PartitionPlan| recovered.iter().all(|done| done.partition != confirmed.partition);
+        self.confirmed.partitions.retain(is_left);
+        self.done.partitions.extend(recovered);
+        self.advance();
+        sleep(POLL_INTERVAL).await;
+        Ok(())
+    }
+
+    /// Asks for the current plan until a node answers.
+    async fn plan(&mut self) -> Result<RecoveryPlan, Stop<O::Error>> {
+        loop {
+            match self.operator.plan(self.confirmed.options.unwrap_or_default()).await {
+                Ok(plan) => return Ok(plan),
+                Err(error) => self.wait(Progress::Retrying(error.to_string())).await?,
+            }
+        }
+    }
+
+    async fn wait(&mut self, progress: Progress) -> Result<(), Stop<O::Error>> {
+        self.report(&progress);
+        if now() > self.advanced_at + STALL_MAX {
+            return Err(Stop::TimedOut(progress));
+        }
+        sleep(POLL_INTERVAL).await;
+        Ok(())
+    }
+
+    fn report(&mut self, progress: &Progress) {
+        if !self.reported.contains(progress) {
+            self.operator.report(progress);
+            self.reported.push(progress.clone());
+            self.advanced_at = now();
+        }
+    }
+
+    fn advance(&mut self) {
+        self.reported.clear();
+        self.advanced_at = now();
+    }
+}
+
+/// What the partitions of a plan without work wait for. `None` if all of them serve.
+fn awaited(plan: &RecoveryPlan) -> Option<Progress> {
+    if let Some(partition) = changes(plan).next() {
+        return Some(Progress::NeedsNodes { running: partition.replicas.len(), needed: partition.write_quorum });
+    }
+    let first = plan.partitions.first()?;
+    Some(Progress::Partitions {
+        count: plan.partitions.len(),
+        first: first.partition,
+        waits_for: first.waits_for.clone(),
+    })
+}
