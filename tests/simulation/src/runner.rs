@@ -24,6 +24,8 @@ pub enum Scenario {
     Operations,
     /// Clusters of any shape, in which any nodes fail for any time.
     Outages,
+    /// Losses of any disks, and `abidectl recover`.
+    Recoveries,
     /// Upgrades that are held, undone and finalized.
     Upgrades,
     /// A backup during a failover, and its restore.
@@ -56,6 +58,7 @@ impl Scenario {
             Self::Control => control::scenario::run(seed),
             Self::Partitions => partitions::scenario::run(seed),
             Self::Operations => partitions::promises::scenario::run(seed),
+            Self::Recoveries => partitions::recoveries::run(seed),
             Self::Outages => partitions::outages::run(seed),
             Self::Upgrades => partitions::upgrades::run(seed),
             Self::Backups => partitions::scenario::run_backup(seed),
@@ -70,6 +73,7 @@ impl Scenario {
             Self::Control => "control",
             Self::Partitions => "partitions",
             Self::Operations => "operations",
+            Self::Recoveries => "recoveries",
             Self::Outages => "outages",
             Self::Upgrades => "upgrades",
             Self::Backups => "backups",

@@ -30,6 +30,8 @@ struct State {
     /// A digest of the versions of all documents, for each version of the metadata.
     documents: BTreeMap<u64, u64>,
     newest_view: Arc<View>,
+    /// The fingerprints that nodes have received, the current one last.
+    fingerprints: Vec<u64>,
     rule: Option<Rule>,
     granted: BTreeMap<(PartitionId, Epoch), NodeIncarnation>,
     /// The last version of the partition table that was checked.
@@ -41,6 +43,19 @@ struct State {
 }
 
 impl State {
+    /// Whether `view` is from after the last recovery of the metadata, with which versions can repeat.
+    fn is_current(&mut self, view: &View) -> bool {
+        let Some(cluster) = &view.cluster else {
+            return true;
+        };
+        if !self.fingerprints.contains(&cluster.fingerprint) {
+            self.fingerprints.push(cluster.fingerprint);
+            self.documents.clear();
+            self.table_version = 0;
+        }
+        self.fingerprints.last() == Some(&cluster.fingerprint)
+    }
+
     fn fail(&mut self, violation: String) {
         tracing::error!(violation);
         self.violation.get_or_insert(violation);
@@ -106,6 +121,9 @@ impl Checks {
     pub fn seen(&self, view: &Arc<View>) {
         let table: &PartitionTable = &view.partition_table;
         let mut state = self.0.lock();
+        if !state.is_current(view) {
+            return;
+        }
         let version = |key: &str| view.raw(key).map_or(0, |stored| stored.version);
         let documents = || view.keys().map(|key| (key, version(key)));
         let mut hasher = DefaultHasher::new();

@@ -8,7 +8,7 @@ use abide_metadata::{Channel, Connector};
 use abide_rpc::proto::cluster::cluster_client::ClusterClient;
 use abide_rpc::proto::cluster::{ClusterStatus, DescribeCluster};
 use abide_rpc::proto::recovery::recovery_client::RecoveryClient;
-use abide_rpc::proto::recovery::{MetadataSurvey, RecoverMetadata, SurveyMetadata};
+use abide_rpc::proto::recovery::{MetadataSurvey, PlanOptions, RecoverMetadata, RecoveryPlan, SurveyMetadata};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use tonic::{Response, Status};
@@ -50,6 +50,11 @@ impl Ctl {
             let request = DescribeCluster::default();
             ClusterClient::new(channel).describe(request).await
         })
+    }
+
+    /// `abidectl recover --dry-run`.
+    pub fn plan_recovery(&self, options: PlanOptions) -> Call<RecoveryPlan> {
+        self.call(move |channel| async move { RecoveryClient::new(channel).plan_recovery(options).await })
     }
 
     /// The first request of `abidectl recover metadata`, which shows what the metadata servers store.

@@ -3,6 +3,7 @@
 //! - Each published snapshot is whole, and the configured number of them is retained.
 //! - A log is trimmed only as far as the durability mode allows, and only after the trim delay.
 //! - A snapshot with records that a recovery has discarded allows no trim, and nor does one of an abandoned history.
+//!   The first kind is set aside, and not deleted.
 //! - A replica reports no more than its disk has.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -160,7 +161,9 @@ impl Durability {
         let (count, wanted) = (retained.len(), self.settings.archive.num_retained);
         // Recovered metadata can lack its record of the last snapshots, which the next one then replaces.
         let is_recovered = former.last().map(|it| &it.cluster) != retained.last().map(|it| &it.cluster);
-        let least = if is_recovered { 1 } else { wanted.min(former.len() + 1) };
+        let discarded: Vec<_> = former.iter().filter(|old| !log.continues(old) && !retained.contains(old)).collect();
+        discarded.iter().try_for_each(|snapshot| self.repository.check_set_aside(snapshot))?;
+        let least = if is_recovered || !discarded.is_empty() { 1 } else { wanted.min(former.len() + 1) };
         if !(least..=wanted).contains(&count) {
             return Err(format!("{count} of {wanted} snapshots are retained").into());
         }

@@ -63,6 +63,14 @@ impl Repository {
         }
     }
 
+    /// Checks that all files of a snapshot were set aside.
+    pub(super) fn check_set_aside(&self, snapshot: &SnapshotMetadata) -> Result<(), String> {
+        let name = format!("kept/lsn_{:020}-snap_{}", snapshot.lsn, snapshot.id);
+        let folder = self.folder(PartitionId(snapshot.partition)).join(&name);
+        let missing = snapshot.files.iter().find(|file| !folder.join(&file.name).exists());
+        missing.map_or(Ok(()), |file| Err(format!("{name} lacks {}", file.name)))
+    }
+
     /// Begins or ends an outage, during which all uploads and downloads of files fail.
     pub(super) fn set_outage(&self, is_on: bool) {
         for folder in (0..self.partitions).map(|it| self.folder(PartitionId(it))) {

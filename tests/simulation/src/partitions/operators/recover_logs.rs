@@ -1,4 +1,4 @@
-//! The command `abidectl recover logs`, after most replicas of the logs were lost.
+//! The recovery of single partitions, after most replicas of the logs were lost.
 //!
 //! The remaining replicas have all records, so the recovery must keep the results of all calls. Start at
 //! [`recover_logs`].
@@ -7,16 +7,17 @@ use std::time::Duration;
 
 use abide_clock::sleep;
 use abide_metadata::{Document as _, Metadata, PartitionTable, Txn, View, keys};
+use abide_rpc::proto::recovery::partition_plan::Step;
 use abide_rpc::proto::recovery::recovery_client::RecoveryClient;
-use abide_rpc::proto::recovery::{LogSurvey, RecoverLog, SurveyLogs};
+use abide_rpc::proto::recovery::{CarryOutPlan, PlanOptions};
 use abide_types::{NodeId, PartitionId};
-use futures::{FutureExt as _, TryFutureExt as _};
+use tonic::Status;
 
 use super::machines::replace_machine;
 use super::requests::wait_for_status;
 use super::waits::{MOVED_MAX, RETRY_AFTER, wait_for, wait_until_complete, wait_until_idle};
 use crate::control::cluster::ControlPlane;
-use crate::control::ctl::{Call, Ctl};
+use crate::control::ctl::Ctl;
 use crate::control::hosts::HostId;
 use crate::control::scenario::{RECOVERY_MAX, recover_soon};
 use crate::partitions::node::engine::Engine;
@@ -90,7 +91,7 @@ fn lose_others(cluster: &mut ControlPlane, parts: &Parts, survivor: HostId, loss
         }
     })?;
     wait_until_complete(cluster, parts, MOVED_MAX)?;
-    wait_for_status(cluster, survivor, |it| it.advice.contains("recover logs"))?;
+    wait_for_status(cluster, survivor, |it| it.advice.contains("`abidectl recover`"))?;
     parts.clients.set_traffic(Traffic::Slow);
     Ok(())
 }
@@ -108,33 +109,32 @@ fn is_recoverable(view: &View, engines: &[Engine], victims: [HostId; 2]) -> bool
     })
 }
 
-/// Confirms what the recovery of a log would lose, until it is ordered. Returns the new leader, or `None` if the log
-/// has a quorum.
+/// Confirms the plan for a partition, until it is carried out. Returns the new leader, or `None` if the partition needs no
+/// recovery. Continues without the repository if that cannot be read.
 pub(super) async fn recover(ctl: &Ctl, partition: PartitionId) -> Option<NodeId> {
+    let mut options = PlanOptions::default();
     loop {
-        let ordered = match survey_logs(ctl, vec![partition.0.into()]).await {
-            Ok(logs) => {
-                let log = logs.into_iter().find(|log| log.stuck)?;
-                let request = RecoverLog { partition: log.partition, version: log.version, kept: log.kept };
-                tracing::info!(%partition, log.kept, log.known, "order a recovery");
-                let order = ctl.call(move |to| async move { RecoveryClient::new(to).go_on_with_log(request).await });
-                order.await
+        let carried_out = match ctl.plan_recovery(options).await {
+            Ok(plan) if !plan.unexamined.is_empty() => Err(Status::unavailable(plan.unexamined)),
+            Ok(plan) => {
+                options.without_snapshots |= !plan.repository_problem.is_empty();
+                let planned =
+                    plan.partitions.into_iter().find(|planned| planned.partition == u32::from(partition.0))?;
+                if planned.step() == Step::Wait && planned.is_lossless {
+                    return None;
+                }
+                tracing::info!(?planned, "confirm a recovery");
+                let confirmed = CarryOutPlan { options: Some(options), partitions: vec![planned], missing: Vec::new() };
+                ctl.call(|to| async { RecoveryClient::new(to).carry_out(confirmed).await }).await
             }
             Err(error) => Err(error),
         };
-        match ordered {
-            Ok(ordered) => return Some(NodeId(ordered.leader)),
-            Err(error) => tracing::info!(%partition, error = error.message(), "no recovery"),
+        match carried_out.map(|mut done| done.partitions.pop()) {
+            Ok(Some(done)) => return Some(NodeId(done.replicas[0])),
+            other => tracing::info!(%partition, ?other, "no recovery"),
         }
         sleep(RETRY_AFTER).await;
     }
-}
-
-/// The first request of `abidectl recover logs`, which shows what is left of some logs, or else of all.
-pub(crate) fn survey_logs(ctl: &Ctl, partitions: Vec<u32>) -> Call<Vec<LogSurvey>> {
-    let request = SurveyLogs { partitions };
-    let survey = ctl.call(|to| async { RecoveryClient::new(to).logs(request).await });
-    survey.map_ok(|survey| survey.logs).boxed()
 }
 
 /// Moves the leader to another replica, as the controller may. The command for it would reject an empty replica.

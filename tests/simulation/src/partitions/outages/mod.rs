@@ -5,7 +5,6 @@
 //! disks. Start at [`run`].
 
 mod scenario;
-mod shape;
 mod watch;
 
 pub use scenario::run;

@@ -6,7 +6,6 @@ use abide_metadata::View;
 use abide_rpc::proto::operations::change_node::Change;
 use abide_types::Lsn;
 
-use super::shape::Shape;
 use super::watch::Watch;
 use crate::control::cluster::ControlPlane;
 use crate::control::hosts::HostId;
@@ -18,6 +17,7 @@ use crate::partitions::operators::requests::{Command, wait_for_replication};
 use crate::partitions::operators::waits::{MOVED_MAX, wait_for};
 use crate::partitions::parts::{self, Parts};
 use crate::partitions::scenario::{check_work, compare_replicas};
+use crate::partitions::shape::Shape;
 use crate::partitions::workload::clients::Traffic;
 use crate::world::Violation;
 

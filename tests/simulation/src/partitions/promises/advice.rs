@@ -3,13 +3,13 @@
 use abide_clock::now;
 use abide_rpc::proto::cluster::Problem;
 use abide_rpc::proto::operations::change_node::Change;
+use abide_rpc::proto::recovery::PlanOptions;
 
 use super::commands::{command, return_to_defaults};
 use super::operator::{NOTICED_AFTER, Operator};
 use crate::control::scenario::RECOVERY_MAX;
 use crate::coverage;
 use crate::partitions::operators::machines::{forced_removal, lose_machine};
-use crate::partitions::operators::recover_logs::survey_logs;
 use crate::partitions::operators::requests::{Answer, Command, wait_for_drain, wait_for_status, wait_until_healthy};
 use crate::world::Violation;
 
@@ -19,9 +19,8 @@ enum Advised {
     Command(Command),
     /// `nodes drain NODE --wait`.
     Drain(String),
-    /// The recoveries can lose data, so this scenario runs them only up to their confirmation.
-    RecoverMetadata,
-    RecoverLogs,
+    /// A recovery can lose data, so this scenario runs it only up to its confirmation.
+    Recover,
 }
 
 /// The commands in the advice of a problem, in their order.
@@ -44,8 +43,7 @@ fn advised(problem: &Problem) -> Vec<Advised> {
                 let quorum: u32 = quorum.parse().ok()?;
                 Some(Advised::Command(Command::Replication(2 * quorum - 1, quorum)))
             }
-            ["recover", "metadata"] => Some(Advised::RecoverMetadata),
-            ["recover", "logs"] => Some(Advised::RecoverLogs),
+            ["recover"] => Some(Advised::Recover),
             _ => None,
         }
     };
@@ -105,13 +103,9 @@ fn run(operator: &mut Operator<'_>, step: &Advised) -> Result<Answer, Violation>
         Advised::Drain(node) => {
             return wait_for_drain(operator.cluster, via, node).map(|()| Answer::Accepted);
         }
-        Advised::RecoverMetadata => {
-            let survey = operator.cluster.ask(ctl.survey_metadata())?;
-            survey.map(|survey| !survey.quorum)
-        }
-        Advised::RecoverLogs => {
-            let logs = operator.cluster.ask(survey_logs(&ctl, Vec::new()))?;
-            logs.map(|logs| logs.iter().any(|log| log.stuck))
+        Advised::Recover => {
+            let plan = operator.cluster.ask(ctl.plan_recovery(PlanOptions::default()))?;
+            plan.map(|plan| plan.metadata.is_some_and(|servers| !servers.quorum) || !plan.partitions.is_empty())
         }
     };
     Ok(match is_needed {

@@ -150,7 +150,7 @@ fn services() -> Value {
     json!([
         {"name": "Programs", "ty": "SERVICE", "handlers": [
             {"name": "run"}, {"name": "undoable"}, {"name": "complete"}, {"name": "tick"}, {"name": "scatter"},
-            {"name": "narrate"}, {"name": "refund"},
+            {"name": "narrate"}, {"name": "refund"}, {"name": "order"},
         ]},
         {"name": "List", "ty": "VIRTUAL_OBJECT", "handlers": [
             {"name": "append", "ty": "EXCLUSIVE"}, {"name": "items", "ty": "SHARED"},

@@ -34,6 +34,7 @@ pub(super) async fn run(handler: &str, context: &mut Context) -> Result<Bytes, S
         "Programs/complete" => complete_awakeable(context, token),
         "Programs/tick" => tick(context, token).await,
         "Programs/scatter" => scatter(context, token),
+        "Programs/order" => order(context, token).await,
         "Programs/narrate" => narrate(context, token).await,
         "Programs/refund" => refund(context, token).await,
         "Rental/run" => rent(context, token).await,
@@ -271,6 +272,17 @@ fn scatter(context: &mut Context, token: Token) -> Result<Bytes, Stop> {
         context.send(session, encode(token), None)?;
     }
     Ok(Bytes::new())
+}
+
+/// Awaits a call of a list, which is usually in another partition.
+async fn order(context: &mut Context, token: Token) -> Result<Bytes, Stop> {
+    let list = Target { key: Some(order_list(token).to_string()), ..target("List", "append") };
+    context.call(list, encode(token)).await
+}
+
+/// The list to which an order is appended. No other job uses it.
+pub(crate) fn order_list(token: Token) -> u32 {
+    u32::MAX - token % 7
 }
 
 /// The list that counts the runs of a schedule.

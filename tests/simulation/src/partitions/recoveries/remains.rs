@@ -1,0 +1,69 @@
+//! Reads how far the disks and the repository can take each partition. Start at [`Remains::read`].
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use abide_log::{LocalLog as _, LogChain};
+use abide_metadata::{View, keys};
+use abide_types::{Lsn, PartitionId};
+
+use crate::control::hosts::HostId;
+use crate::partitions::node::engine::Engine;
+use crate::partitions::parts::Parts;
+
+/// The copies of one partition just before the loss.
+#[derive(Debug)]
+pub(super) struct Remains {
+    snapshot: Lsn,
+    stores: BTreeMap<HostId, Lsn>,
+    /// The committed records on each running log server.
+    records: BTreeMap<HostId, Vec<Range<Lsn>>>,
+}
+
+impl Remains {
+    pub(super) fn read(parts: &Parts, view: &View, partition: PartitionId) -> Self {
+        let chain = chain(view, partition);
+        let engines = parts.engines.iter().enumerate();
+        Self {
+            snapshot: parts.durability.in_snapshot(partition),
+            stores: engines.clone().map(|(host, engine)| (host, engine.on_disk(partition))).collect(),
+            records: engines.map(|(host, engine)| (host, committed_records(engine, partition, &chain))).collect(),
+        }
+    }
+
+    pub(super) fn lose(&mut self, host: HostId) {
+        self.stores.remove(&host);
+        self.records.remove(&host);
+    }
+
+    /// A first recovery drops the records that its best copy does not need, so a second one has only the states.
+    pub(super) fn lose_during_recovery(&mut self, host: HostId) {
+        self.stores.remove(&host);
+        self.records.clear();
+    }
+
+    /// The first record that no state reaches with the records that continue it.
+    pub(super) fn end(&self) -> Lsn {
+        let mut next = self.stores.values().copied().fold(self.snapshot, Lsn::max).next();
+        while let Some(records) = self.records.values().flatten().find(|records| records.contains(&next)) {
+            next = records.end;
+        }
+        next
+    }
+}
+
+pub(super) fn chain(view: &View, partition: PartitionId) -> LogChain {
+    let stored = view.raw(&keys::log(partition)).expect("the partition has had a leader");
+    LogChain::from_json(&stored.value).expect("this version has written it")
+}
+
+fn committed_records(engine: &Engine, partition: PartitionId, chain: &LogChain) -> Vec<Range<Lsn>> {
+    let Some(log) = engine.log_server().map(|server| server.tail(partition)) else {
+        return Vec::new();
+    };
+    let ranges = chain.segments().iter().filter_map(|segment| {
+        let stored = log.segments.iter().find(|stored| stored.epoch == segment.epoch())?;
+        Some(stored.base.max(log.trimmed)..stored.tail.min(segment.end().unwrap_or(stored.committed)))
+    });
+    ranges.collect()
+}
