@@ -17,6 +17,8 @@ usage: cluster.sh COMMAND
   pause node      suspend a node, like a stall; `resume node` continues it
   wipe node [--yes]
                   kill a node and remove its data, like a lost disk
+  recover [options]
+                  run `abidectl recover`, and start the nodes that were wiped or have to restart
   status          show the nodes
   services        start the sample services of examples/rust at port 9080
   logs [node]     follow the logs of all nodes, or of one (1 or node1)
@@ -425,6 +427,11 @@ replace_if_removed() {
     launch_node "$1"
 }
 
+# Each node exits once after a recovery of the metadata.
+restart_if_required() {
+    [[ $(tail -n 1 "$state/logs/node$1.log") == *"restart required"* ]] && launch_node "$1"
+}
+
 start_nodes() {
     local i
     local missing=()
@@ -466,11 +473,13 @@ require_process() {
 }
 
 wait_until_serving() {
-    local i deadline=$((SECONDS + start_seconds_max))
+    local i j deadline=$((SECONDS + start_seconds_max))
     for ((i = 1; i <= nodes; i++)); do
         until is_serving "$i"; do
-            pid_of "node$i" >/dev/null || replace_if_removed "$i" || require_process "$i"
-            ((SECONDS < deadline)) || die "node$i does not accept requests after $start_seconds_max s; see $state/logs/node$i.log"
+            for ((j = 1; j <= nodes; j++)); do pid_of "node$j" >/dev/null || restart_if_required "$j" || true; done
+            pid_of "node$i" >/dev/null || replace_if_removed "$i" || restart_if_required "$i" || require_process "$i"
+            ((SECONDS < deadline)) || die "node$i does not accept requests after $start_seconds_max s; see $state/logs/node$i.log
+hint: if several nodes were wiped, run cluster.sh recover"
             sleep 0.05
         done
     done
@@ -591,6 +600,42 @@ wipe_node() {
     ! pid_of "$name" >/dev/null || kill_node "$name"
     rm -rf "${state:?}/data/$name"
     say "removed the data of $name"
+}
+
+has_joined() { grep -qs '"fingerprint"' "$state/data/node$1/node.json"; }
+
+# Starts the nodes that a recovery needs, as a service manager would. A node that was killed with its data stays down.
+revive_nodes() {
+    local i
+    for ((i = 1; i <= nodes; i++)); do
+        pid_of "node$i" >/dev/null || restart_if_required "$i" || has_joined "$i" || launch_node "$i"
+    done
+}
+
+recover() {
+    local i survivor='' supervisor code=0
+    load_shape
+    is_started_once || die "no cluster was started here: run cluster.sh start"
+    find_binaries
+    for ((i = nodes; i >= 1; i--)); do
+        if pid_of "node$i" >/dev/null && has_joined "$i"; then survivor=$i; fi
+    done
+    [[ -n $survivor ]] || die "no node with data is running: run cluster.sh start, and then this command"
+    [[ " $* " != *" --dry-run "* ]] || { abidectl recover "$@"; return; }
+    revive_nodes
+    # A node that appears while the plan is shown would void the confirmation.
+    sleep 2
+    (
+        # It must not end between the launch of a node and the record of its process.
+        trap 'is_done=1' TERM
+        while sleep 1 && [[ -z ${is_done:-} ]] && kill -0 $$ 2>/dev/null; do revive_nodes; done
+    ) &
+    supervisor=$!
+    abidectl recover "$@" || code=$?
+    kill "$supervisor"
+    wait "$supervisor" || true
+    ((code != 0)) || revive_nodes
+    return "$code"
 }
 
 # `node2` for `2` and `node2`.
@@ -790,6 +835,7 @@ case $command in
     pause) pause_node "$@" ;;
     resume) resume_node "$@" ;;
     wipe) wipe_node "$@" ;;
+    recover) recover "$@" ;;
     status) status ;;
     services) services ;;
     logs) logs "$@" ;;

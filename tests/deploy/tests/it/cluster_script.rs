@@ -182,3 +182,8 @@ async fn without_proc_running_nodes_are_found_in_another_time_zone() {
     ])
     .await;
 }
+
+#[tokio::test]
+async fn the_address_of_the_node_port_does_not_open_the_port_of_runners() {
+    run(&[("ABIDE_BIND_IP=0.0.0.0 ./cluster.sh start 1", 0, "node1 ... serving ...")]).await;
+}
