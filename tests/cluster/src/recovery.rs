@@ -3,7 +3,7 @@
 use std::process::Stdio;
 use std::time::Duration;
 
-use tokio::io::AsyncWriteExt as _;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::cluster::Cluster;
 use crate::tool::{CommandLine, ToolOutput};
@@ -33,6 +33,43 @@ impl Cluster {
         ran.await.expect("the task does not panic")
     }
 
+    /// Runs `abidectl recover` under supervision, and types each word for which it asks. `meanwhile` runs while the first
+    /// question is shown.
+    pub async fn recover(
+        &mut self,
+        node: usize,
+        options: &[&str],
+        meanwhile: impl AsyncFnOnce(&mut Self),
+    ) -> ToolOutput {
+        let mut command = self.abidectl(node);
+        command.arg("recover").args(options);
+        let mut child = spawn(command);
+        let mut stdin = child.stdin.take().expect("the standard input is a pipe");
+        let mut stderr = child.stderr.take().expect("the standard error is a pipe");
+        let ended = tokio::spawn(child.wait_with_output());
+        let mut meanwhile = Some(meanwhile);
+        let mut shown = Vec::new();
+        loop {
+            self.restart_exited_nodes();
+            let Ok(read) = tokio::time::timeout(Duration::from_millis(200), stderr.read_buf(&mut shown)).await else {
+                continue;
+            };
+            if read.expect("read the output of abidectl") == 0 {
+                break;
+            }
+            let text = String::from_utf8_lossy(&shown);
+            if let Some((_, word)) = text.strip_suffix(" to confirm: ").and_then(|text| text.rsplit_once("Type ")) {
+                if let Some(meanwhile) = meanwhile.take() {
+                    meanwhile(self).await;
+                }
+                stdin.write_all(format!("{word}\n").as_bytes()).await.expect("abidectl waits for the word");
+            }
+        }
+        let mut output = ended.await.expect("the task does not panic").expect("read the output of abidectl");
+        output.stderr = shown;
+        output.into()
+    }
+
     /// Restarts every node that has exited by itself.
     pub fn restart_exited_nodes(&mut self) {
         for node in 0..self.len() {
@@ -43,14 +80,18 @@ impl Cluster {
     }
 }
 
-async fn run(mut command: tokio::process::Command, line: String) -> ToolOutput {
-    let mut child = command
+fn spawn(mut command: tokio::process::Command) -> tokio::process::Child {
+    command
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .kill_on_drop(true)
         .spawn()
-        .expect("start abidectl");
+        .expect("start abidectl")
+}
+
+async fn run(command: tokio::process::Command, line: String) -> ToolOutput {
+    let mut child = spawn(command);
     let mut stdin = child.stdin.take().expect("the standard input is a pipe");
     // The command may exit without reading its input.
     let _ = stdin.write_all(format!("{line}\n").as_bytes()).await;

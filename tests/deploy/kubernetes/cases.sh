@@ -49,6 +49,35 @@ chart() {
     [[ $(request 8080 /Counter/c0/get) == "$before" ]] || fail "the data is gone"
 }
 
+two_volumes() { lose_volumes 3 abide-0 abide-1; }
+
+three_volumes() { lose_volumes 5 abide-1 abide-2 abide-4; }
+
+# Deletes the volumes of most pods, and recovers through pod 0. Snapshots have all calls. The arguments are the number of
+# replicas, and the pods.
+lose_volumes() {
+    local replicas=$1 before pod
+    shift
+    rm -rf store/snapshots
+    mkdir -p store/snapshots
+    start_store
+    install_chart --values snapshots.yaml --set "replicaCount=$replicas" --wait
+    settles_with "$replicas"
+    start_load
+    stop_load
+    before=$(read_counters)
+    ctl snapshots create >/dev/null
+    step "the volumes of $* are deleted"
+    for pod in "$@"; do kubectl delete pvc "data-$pod" --wait=false >/dev/null; done
+    kubectl delete pod "$@" --grace-period 1 >/dev/null
+    eventually prints "abidectl recover" ctl status
+    # The recovery of the metadata can restart the container in which the command runs.
+    eventually recover
+    settles_with "$replicas"
+    [[ $(read_counters) == "$before" ]] || fail "the recovery has lost calls"
+    pkill -KILL minio
+}
+
 # New pods cannot be scheduled while the machine is cordoned. Running ones stay.
 stuck_pod() {
     install_chart --wait
@@ -216,7 +245,7 @@ secure() {
 }
 
 bin/abide-example --listen "$host:9080" >example.log 2>&1 &
-(($# > 0)) || set -- chart zones stuck_pod upgrades rollback manifests secure
+(($# > 0)) || set -- chart zones stuck_pod two_volumes three_volumes upgrades rollback manifests secure
 for name in "$@"; do
     step "=== $name"
     kubectl create namespace "${name/_/-}" >/dev/null

@@ -119,3 +119,15 @@ restart_container() {
     id=$(kubectl get pod "$1" --output jsonpath='{.status.containerStatuses[0].containerID}')
     ctr --namespace k8s.io tasks kill "${id#*://}"
 }
+
+read_counters() {
+    local i
+    for ((i = 0; i < counters; i++)); do request 8080 "/Counter/c$i/get" --retry 5 && echo; done
+}
+
+# Runs `abidectl recover`, and types the word for which it asks.
+recover() {
+    local word
+    word=$(ctl recover 2>&1 | sed -n 's/.*Type \(.*\) to confirm.*/\1/p') || true
+    kubectl exec --stdin abide-0 -- abidectl recover <<<"$word"
+}

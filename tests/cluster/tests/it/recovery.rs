@@ -2,6 +2,12 @@
 
 #![allow(clippy::too_many_lines, reason = "tests")]
 
+mod callers;
+mod copies;
+pub mod disks;
+mod moments;
+mod regions;
+
 use std::fs;
 
 use abide_test_cluster::drill::{self, add};

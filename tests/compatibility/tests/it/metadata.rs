@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use abide_test_cluster::{Cluster, Options, observe};
+use abide_test_cluster::{Cluster, Options, drill, observe};
 use abide_test_compatibility::{Programs, Release};
 use http::Method;
 use serde_json::{Value, json};
@@ -20,6 +20,30 @@ async fn a_current_server_follows_and_replaces_servers_of_release_0_5() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_server_of_release_0_5_follows_and_replaces_current_servers() {
     mix(&Programs::current().path("abide-server"), &released_server()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn release_0_5_reads_a_cluster_that_was_recovered_before_the_finalization() {
+    let mut cluster = Cluster::prepare(NODES, Options::small());
+    restart_all(&mut cluster, &released_server()).await;
+    drill::register(&cluster).await;
+    assert_eq!(drill::add(&cluster, 0, "counter", 1).await, 1);
+    wait_until_equal(&cluster).await;
+    cluster.terminate(2).await;
+    start(&mut cluster, 2, &Programs::current().path("abide-server")).await;
+    for node in [0, 1] {
+        cluster.kill(node);
+        cluster.wipe(node);
+    }
+    cluster.start_node(0);
+    cluster.start_node(1);
+
+    let recovered = cluster.recover(2, &[], async |_| ()).await;
+    assert!(recovered.is_success(), "{recovered:?}");
+    assert_eq!(drill::add(&cluster, 2, "counter", 2).await, 2);
+    observe::healthy(&cluster).await;
+    restart_all(&mut cluster, &released_server()).await;
+    assert_eq!(drill::add(&cluster, 0, "counter", 3).await, 3);
 }
 
 fn released_server() -> PathBuf {

@@ -1,4 +1,4 @@
-//! An S3 server becomes unreachable during a daily backup.
+//! An S3 server becomes unreachable during a daily backup, or during a recovery.
 //!
 //! The server is moto, or the MinIO whose path is in `ABIDE_TEST_MINIO`.
 
@@ -13,6 +13,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::process::{Child, Command};
 
 use super::{next_backup, printed, status};
+use crate::recovery::disks::Disks;
 
 const URL: &str = "s3://abide/daily";
 
@@ -66,6 +67,17 @@ async fn forward(mut client: TcpStream, address: String, link: Arc<Mutex<Link>>)
     }
 }
 
+fn config(endpoint: &str) -> String {
+    format!(
+        "worker.snapshots.aws-endpoint-url = \"{endpoint}\"\n\
+         worker.snapshots.aws-allow-http = true\n\
+         worker.snapshots.aws-region = \"us-east-1\"\n\
+         worker.snapshots.aws-access-key-id = \"key\"\n\
+         worker.snapshots.aws-secret-access-key = \"not-secret\"\n\
+         worker.snapshots.object-store-retry-policy.max-attempts = 1"
+    )
+}
+
 /// Makes the next backup due, as if a day had passed.
 async fn make_due(cluster: &Cluster) {
     let patch = ["/good_at", "/tried_at"].map(|path| json!({ "op": "add", "path": path, "value": 0 }));
@@ -82,15 +94,7 @@ async fn idle(cluster: &Cluster) {
 async fn outage_after(request: &'static str) -> (Value, Value) {
     let link = Arc::new(Mutex::new(Link::Up));
     let (_server, endpoint) = start_store(Arc::clone(&link)).await;
-    let config = format!(
-        "worker.snapshots.aws-endpoint-url = \"{endpoint}\"\n\
-         worker.snapshots.aws-allow-http = true\n\
-         worker.snapshots.aws-region = \"us-east-1\"\n\
-         worker.snapshots.aws-access-key-id = \"key\"\n\
-         worker.snapshots.aws-secret-access-key = \"not-secret\"\n\
-         worker.snapshots.object-store-retry-policy.max-attempts = 1"
-    );
-    let options = Options::small().with_config(config);
+    let options = Options::small().with_config(config(&endpoint));
     let cluster = Cluster::start(1, options).await;
     cluster.operator(&["backup", "schedule", "--every", "1d", "--keep", "3", "--to", URL]).await;
     let (mut schedule, mut old) = (Value::Null, Vec::new());
@@ -132,4 +136,14 @@ async fn a_failed_backup_is_repeated_and_keeps_the_history() {
 async fn a_failed_pruning_is_repeated_without_a_backup() {
     let (during, after) = outage_after("PUT /abide/daily/backup-marks/deleting").await;
     assert_eq!(during["last_backup"], after["last_backup"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_recovery_asks_before_it_does_without_the_bucket() {
+    let link = Arc::new(Mutex::new(Link::Up));
+    let (_server, endpoint) = start_store(Arc::clone(&link)).await;
+    let disks =
+        Disks::start(5, &format!("{}\nworker.snapshots.destination = \"s3://abide/snapshots\"", config(&endpoint)))
+            .await;
+    disks.recover_without_repository(|is_up| *link.lock().unwrap() = if is_up { Link::Up } else { Link::Down }).await;
 }

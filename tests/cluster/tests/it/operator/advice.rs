@@ -22,7 +22,7 @@ async fn advised(cluster: &Cluster, node: usize, code: &str) -> Vec<String> {
 async fn remove_as_advised(cluster: &Cluster, code: &str) {
     let commands = eventually("the advice has commands", async || {
         let commands = advised(cluster, 0, code).await;
-        require(!commands.is_empty(), code).map(|()| commands)
+        require(commands.iter().any(|command| command.contains("remove")), code).map(|()| commands)
     });
     for command in commands.await {
         let arguments: Vec<_> = command.split(' ').chain(["--yes"]).collect();
@@ -57,6 +57,6 @@ async fn a_leader_without_a_quorum_answers_503_and_advises_a_recovery() {
     cluster.kill((leader + 1) % 3);
     cluster.kill((leader + 2) % 3);
     cluster.call(leader, "RustBasics/echo", &json!("a")).await.expect_status(503);
-    assert_eq!(advised(&cluster, leader, "node-dead").await, [""; 0]);
-    assert_eq!(advised(&cluster, leader, "metadata-quorum-lost").await, ["recover metadata"]);
+    assert_eq!(advised(&cluster, leader, "node-dead").await, ["recover --dry-run"]);
+    assert_eq!(advised(&cluster, leader, "metadata-quorum-lost").await, ["recover"]);
 }

@@ -30,11 +30,11 @@ async fn set_voters(site: &Site, nodes: &[usize]) {
     site.cluster.operator(&["metadata", "patch", "-k", "partition-table", "-p", &patch, "--yes"]).await;
 }
 
-/// Waits until `recover logs` offers the store of `node`.
+/// Waits until `recover` offers the store of `node`.
 async fn decline_offer(site: &Site, node: usize) {
-    let offer = format!("the former store of {}", site.id(node));
+    let offer = format!("the former store of {}", site.cluster.name(node));
     observe::eventually("the store is offered", async || {
-        let declined = site.cluster.operator_types(0, "recover logs", "no").await;
+        let declined = site.cluster.operator_types(0, "recover", "no").await;
         assert!(!declined.is_success());
         observe::require(declined.stderr.contains(&offer), declined)
     })
@@ -64,7 +64,7 @@ async fn a_former_store_without_proof_is_copied_only_after_a_confirmation() {
     site.start_nodes(&former);
     decline_offer(&site, former[0]).await;
     let problem = observe::problem(&site.cluster, 0, "partitions-without-store").await;
-    assert!(problem["advice"].as_str().unwrap().contains("`abidectl recover logs`"), "{problem}");
+    assert!(problem["advice"].as_str().unwrap().contains("`abidectl recover`"), "{problem}");
 
     // Neither a vote nor a restart proves anything.
     let mut voters = site.voters().await;
@@ -74,7 +74,7 @@ async fn a_former_store_without_proof_is_copied_only_after_a_confirmation() {
     site.start_nodes(&former[..1]);
     decline_offer(&site, former[0]).await;
 
-    let accepted = site.cluster.operator_types(0, "recover logs", "refill").await;
+    let accepted = site.cluster.operator_types(0, "recover", "lose 0").await;
     assert!(accepted.is_success(), "{accepted:?}");
     site.call().await;
 }
@@ -123,8 +123,8 @@ async fn a_store_of_an_abandoned_history_is_neither_used_nor_deleted() {
         assert!(!site.cluster.output(late).contains(DELETED));
         assert_eq!(drill::count(&site.cluster, 0, "abandoned").await, 0);
 
-        let folder = notice["advice"].as_str().unwrap().split('`').nth(1).unwrap();
-        fs::remove_dir_all(site.cluster.data(late).join(folder)).unwrap();
+        assert!(notice["advice"].as_str().unwrap().contains("`abidectl recover purge`"));
+        site.cluster.operator("recover purge --yes").await;
         let status = observe::status(&site.cluster, 0).await.unwrap();
         assert!(!status.to_string().contains("stores-set-aside"), "{status}");
         site.call().await;

@@ -98,16 +98,14 @@ async fn a_recovery_places_the_successors_that_the_controller_withholds() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_recovery_that_finds_no_data_leaves_the_log_to_the_nodes_that_return() {
+async fn a_wrong_answer_leaves_the_log_to_the_nodes_that_return() {
     let mut site = Site::start(5, "2").await;
     let voters = site.voters().await;
     observe::succeeds(&site.cluster, 0, "logs seal 0 --yes").await;
     site.trim().await;
     site.fail_for_long(&voters).await;
-    let placed = site.cluster.operator_types(0, "recover logs", "refill").await;
-    assert!(placed.stderr.contains("New replicas are placed"), "{placed:?}");
-    let refused = site.cluster.operator_types(0, "recover logs", "lose 0").await;
-    assert!(refused.stderr.contains("none has the data"), "{refused:?}");
+    let declined = site.cluster.operator_types(0, "recover --yes", "yes").await;
+    assert!(declined.stderr.contains("begins EMPTY") && !declined.is_success(), "{declined:?}");
     site.start_nodes(&voters);
     site.call().await;
 }
