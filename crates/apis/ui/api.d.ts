@@ -853,6 +853,7 @@ export type WaitingInvocation = {
     latest_deployment?: string | null;
     name?: string | null;
     next?: string | null;
+    result_lost?: boolean | null;
     retries_limited?: boolean | null;
     rule?: string | null;
     runners?: AwaitedRunners | null;
