@@ -75,7 +75,7 @@ lose_volumes() {
     eventually recover
     settles_with "$replicas"
     [[ $(read_counters) == "$before" ]] || fail "the recovery has lost calls"
-    pkill -KILL minio
+    kill "$store_pid"
 }
 
 # New pods cannot be scheduled while the machine is cordoned. Running ones stay.
