@@ -12,6 +12,8 @@ use std::fmt;
 use abide_types::{Epoch, Lsn, NodeId};
 use serde::{Deserialize, Serialize};
 
+use crate::quorum::fence_quorum;
+
 /// Identity of a log server's directory, generated at random when it is created. A wiped disk gets
 /// a new one.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -164,6 +166,17 @@ impl Segment {
     /// The storage ID that the segment records for `node`; `None` if the node is not a voter of the segment.
     pub fn storage(&self, node: NodeId) -> Option<StorageId> {
         self.members.iter().find(|member| member.node == node)?.storage
+    }
+
+    /// How many voters must reply to a takeover in `epoch`.
+    ///
+    /// A later range of epochs means that the metadata was recovered, and may lack later segments. The replies must then
+    /// also include a voter that their takeover has fenced, which knows them. For example, either of two replicas with a
+    /// write quorum of two can be fenced alone, so the other one cannot tell whether the log has continued elsewhere.
+    pub fn fence_quorum(&self, epoch: Epoch) -> usize {
+        let usual = fence_quorum(self.voters(), self.write_quorum);
+        let may_be_stale = epoch.0 >> Epoch::RANGE_BITS > self.epoch.0 >> Epoch::RANGE_BITS;
+        if may_be_stale { usual.max(self.write_quorum.min(self.voters())) } else { usual }
     }
 
     /// The number of replicas that count toward quorums.

@@ -25,7 +25,7 @@ use abide_types::{Epoch, Lsn, NodeId, PartitionId};
 
 use crate::chain::{ChainError, LogChain, Member, RecoveryMark, RecoveryOrder, Segment};
 use crate::message::{AppendReply, FenceOutcome, FenceReply, FenceRequest};
-use crate::quorum::{fence_quorum, quorum_tail};
+use crate::quorum::quorum_tail;
 use crate::record::Record;
 use crate::sequencer::{Fenced, Sequencer, SequencerLimits};
 
@@ -460,7 +460,7 @@ impl Takeover {
     fn stretch(&self, last: &Segment, answers: &BTreeMap<NodeId, Answer>) -> Option<SuffixRange> {
         let committed = answers.values().map(|answer| answer.committed).max();
         let tail = answers.values().map(|answer| answer.tail).max();
-        if fence_quorum(last.voters(), last.write_quorum()) <= answers.len()
+        if answers.len() >= last.fence_quorum(self.epoch)
             && let (Some(base), Some(tail)) = (committed, tail)
             && base <= tail
         {

@@ -660,3 +660,16 @@ fn only_a_recovery_order_discards_a_lost_commit() {
         "#]],
     );
 }
+
+#[test]
+fn after_a_recovery_of_the_metadata_one_of_two_replicas_is_no_quorum() {
+    let chain = LogChain::default().extended(segment(&["1", "1", "1,2"]));
+    let recovered = Epoch(1).next_range(std::num::NonZeroU16::MIN).unwrap();
+    for (epoch, next) in [(Epoch(2), "write [1..1)"), (recovered, "fence e1 at 2")] {
+        let nodes = vec![NodeId(1), NodeId(2)];
+        let mut takeover = Takeover::new(LOG, epoch, 1, chain.clone(), nodes, 2, SequencerLimits::default()).unwrap();
+        let outcome = crate::ReplicaLog::default().fence(epoch, Epoch(1));
+        takeover.on_fenced(NodeId(1), FenceReply { storage: StorageId(1), outcome }).unwrap();
+        assert_eq!(show(&mut takeover), next);
+    }
+}

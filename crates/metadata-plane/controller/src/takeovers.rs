@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use abide_clock::Instant;
-use abide_log::{LogChain, fence_quorum};
+use abide_log::{LogChain, Segment};
 use abide_metadata::{Versioned, View, keys};
 use abide_types::{Epoch, NodeIncarnation, PartitionId};
 
@@ -124,7 +124,7 @@ struct KnownChain {
     epoch: Epoch,
     /// Whether an operator has ordered a recovery.
     recovers: bool,
-    fence: Option<Fence>,
+    open: Option<Segment>,
 }
 
 impl LogEpochs {
@@ -141,8 +141,12 @@ impl LogEpochs {
 
     /// Returns what the next takeover has to fence, for each log that has a segment.
     pub(crate) fn fences(&mut self, view: &View) -> BTreeMap<PartitionId, Fence> {
-        let partitions = view.partition_table.partitions.keys();
-        partitions.filter_map(|partition| Some((*partition, self.of(view, *partition).fence.clone()?))).collect()
+        let fences = view.partition_table.partitions.iter().filter_map(|(partition, entry)| {
+            let open = self.of(view, *partition).open.as_ref()?;
+            let voters = open.nodes().filter(|node| open.storage(*node).is_some()).collect();
+            Some((*partition, Fence { voters, needed: open.fence_quorum(entry.epoch) }))
+        });
+        fences.collect()
     }
 
     fn of(&mut self, view: &View, partition: PartitionId) -> &KnownChain {
@@ -164,11 +168,7 @@ impl KnownChain {
             // could not read the chain either.
             return Self { version, epoch: Epoch(u64::MAX), ..Self::default() };
         };
-        let fence = chain.last().map(|open| Fence {
-            voters: open.nodes().filter(|node| open.storage(*node).is_some()).collect(),
-            needed: fence_quorum(open.voters(), open.write_quorum()),
-        });
-        Self { version, epoch: chain.epoch(), recovers: chain.order().is_some(), fence }
+        Self { version, epoch: chain.epoch(), recovers: chain.order().is_some(), open: chain.last().cloned() }
     }
 }
 

@@ -18,6 +18,8 @@ pub(crate) struct Facts {
     pub(super) statuses: NodeStatuses,
     /// The members whose processes run, but cannot tell yet what their disks have.
     pub(super) starting: BTreeSet<NodeId>,
+    /// Whether the metadata is recovered first, after which all epochs are in a later range.
+    pub(super) recovers_metadata: bool,
     pub(super) partitions: Vec<PartitionFacts>,
 }
 

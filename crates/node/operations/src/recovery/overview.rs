@@ -23,7 +23,7 @@ const SETS_ASIDE_SINCE: u32 = 10;
 
 /// The plan of a node that has joined the cluster.
 pub(crate) async fn whole_plan(survey: &Survey<'_>, metadata: MetadataSurvey) -> Result<RecoveryPlan, Status> {
-    let facts = survey.facts().await?;
+    let facts = Facts { recovers_metadata: !metadata.quorum, ..survey.facts().await? };
     let backup = Schedule::of(&survey.member.metadata.view()).and_then(|schedule| schedule.last_backup());
     let mut whole = RecoveryPlan {
         metadata: Some(metadata),

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use abide_log::{Segment, fence_quorum};
+use abide_log::Segment;
 use abide_rpc::proto::cluster::LogStatus;
 use abide_rpc::proto::recovery::LogVoter;
 use abide_rpc::proto::recovery::log_voter::State;
@@ -44,7 +44,7 @@ impl Remains {
         }
         held.sort_by_key(|held| held.records.start);
         Self {
-            needed: fence_quorum(voters.len(), open.write_quorum()),
+            needed: open.fence_quorum(if facts.recovers_metadata { Epoch(u64::MAX) } else { partition.entry.epoch }),
             tail: voters.iter().map(|voter| voter.tail).fold(open.base().0, u64::max),
             committed: voters.iter().map(|voter| voter.committed).fold(open.base().0, u64::max),
             voters,

@@ -5,11 +5,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use abide_log::{LogChain, Segment, StorageId, fence_quorum};
+use abide_log::{LogChain, Segment, StorageId};
 use abide_metadata::{View, keys};
 use abide_rpc::proto::cluster::{ClusterStatus, LogStatus, NodeEntry, NodeStatus, PartitionEntry, ReplicaStatus};
 use abide_rpc::{ReplicaRole, ReplicaState};
-use abide_types::{Lsn, NodeId, PartitionId};
+use abide_types::{Epoch, Lsn, NodeId, PartitionId};
 
 use super::layout::{ClosedSegment, Condition, Layout, Liveness, Node, Partition, Quorum, Store};
 
@@ -143,7 +143,7 @@ impl Observed<'_> {
             let recorded = open.storage(*node);
             recorded.is_some() && !self.has_other_disk(*node, recorded)
         };
-        Quorum { nodes: open.nodes().filter(votes).collect(), needed: fence_quorum(open.voters(), open.write_quorum()) }
+        Quorum { nodes: open.nodes().filter(votes).collect(), needed: open.fence_quorum(Epoch(self.entry.epoch)) }
     }
 
     fn closed(&self, segment: &Segment) -> Option<ClosedSegment> {
