@@ -1,6 +1,6 @@
 //! `abidectl recover` without a subcommand. The crate `abide-recovery` has the steps, and this is their terminal.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use abide_recovery::{Operator, Progress, Stop, changes, check, find_lost_calls, recover};
 use abide_rpc::proto::recovery::{
@@ -17,6 +17,9 @@ use crate::output::{self, json_lines};
 
 /// A node needs this long if other nodes and the repository let it wait for their timeouts.
 const REQUEST_TIMEOUT_MIN: Duration = Duration::from_secs(120);
+
+/// The progress of a copy changes all the time.
+const REPORT_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Shows the plan, and carries it out after a confirmation.
 pub(crate) async fn run(asked: &Node, wanted: &cli::Recover, json: bool) -> Result<String, Failure> {
@@ -65,11 +68,13 @@ fn failure(stop: Stop<Failure>) -> Failure {
 struct Terminal {
     target: Target,
     json: bool,
+    /// When the state of the partitions was last shown.
+    shown_at: Option<Instant>,
 }
 
 impl Terminal {
     fn new(asked: &Node, json: bool) -> Self {
-        Self { target: asked.target().with_request_timeout_min(REQUEST_TIMEOUT_MIN), json }
+        Self { target: asked.target().with_request_timeout_min(REQUEST_TIMEOUT_MIN), json, shown_at: None }
     }
 }
 
@@ -115,6 +120,12 @@ impl Operator for Terminal {
     }
 
     fn report(&mut self, progress: &Progress) {
+        if let Progress::Partitions { .. } = progress {
+            if self.shown_at.is_some_and(|at| at.elapsed() < REPORT_INTERVAL) {
+                return;
+            }
+            self.shown_at = Some(Instant::now());
+        }
         note!("{}", sentences::progress(progress));
     }
 }

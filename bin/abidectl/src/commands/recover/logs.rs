@@ -185,7 +185,9 @@ fn logs_plan(stuck: &[&LogSurvey]) -> Vec<String> {
             log.partition, log.needed, log.kept
         );
         // Writing to a string does not fail.
-        let _ = if log.kept < log.known {
+        let _ = if log.plan.as_ref().is_some_and(|planned| planned.is_lossless) {
+            write!(line, "No record is lost.")
+        } else if log.kept < log.known {
             write!(line, "Records {} to {} and all later ones are lost.", log.kept, log.known - 1)
         } else {
             write!(line, "Later records are lost, if the lost replicas had any.")

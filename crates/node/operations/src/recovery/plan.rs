@@ -130,7 +130,12 @@ impl Planner<'_> {
         let name = self.facts.name(node);
         match replica.state() {
             ReplicaState::Stopped => format!("it has stopped on {name}: {}; see `abidectl status`", replica.problem),
-            ReplicaState::Rebuilding => format!("{name} fetches a copy"),
+            ReplicaState::Rebuilding if !replica.restore_failure.is_empty() => {
+                format!("{name} cannot load a copy: {}", replica.restore_failure)
+            }
+            ReplicaState::Rebuilding => {
+                format!("{name} fetches a copy ({} min so far)", replica.epoch_age_ms.unwrap_or(0) / 60_000)
+            }
             _ => format!("{name} takes the log over"),
         }
     }

@@ -43,7 +43,8 @@ impl<'a> Successors<'a> {
                 (
                     Some(*node) != source,
                     is_full(*node),
-                    facts.undecided_store(*node, partition.id).is_some(),
+                    chosen.is_empty() && facts.undecided_store(*node, partition.id).is_some(),
+                    !remains.is_present(*node),
                     !has_data(*node),
                     chosen.iter().filter(|(_, other)| other.location == member.location).count(),
                     self.added.get(node).copied().unwrap_or(0),

@@ -55,7 +55,7 @@ const CASES: &[(&[Fact], &str)] = &[
     // One replica is left.
     (&[Log(3, 1..90), Store(3, 80), Empty(4), Empty(5)], "Store 80, log 1..90 of 90, on [3, 4, 5]"),
     (&[Log(3, 1..90), Store(3, 99), Empty(4)], "Store 99, log 100..100 of 100, on [3, 4]"),
-    (&[Log(3, 1..90), Empty(1), Empty(2)], "Log 0, log 1..90 of 90, on [1, 2, 3]"),
+    (&[Log(3, 1..90), Empty(1), Empty(2)], "Log 0, log 1..90 of 90, on [3, 1, 2]"),
     (&[Log(3, 1..40), Store(3, 20), Empty(4)], "Store 20, log 1..40 of 50, on [3, 4]"),
     (&[Log(1, 1..90), Store(1, 89), Leads(1), Empty(4)], "Store 89, log 1..90 of 90, on [1, 4]"),
     (&[Log(3, 60..90), DamagedStore(3, 89), Snapshot(70), Empty(4)], "Snapshot 70, log 50..90 of 90, on [3, 4]"),
