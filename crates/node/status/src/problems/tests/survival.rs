@@ -210,3 +210,18 @@ fn a_write_quorum_below_the_configured_one_is_reported() {
     cluster.partitions[1].write_quorum = 1;
     assert_eq!(problem(&cluster, "write-quorum-low").message, "the write quorum is 1 instead of 2: partition 1");
 }
+
+#[test]
+fn a_cluster_without_any_ingress_names_the_role() {
+    let mut cluster = healthy();
+    cluster.nodes.iter_mut().for_each(|node| node.roles.retain(|role| role != "http-ingress"));
+    assert_eq!(found(&cluster), ["notice too-few-ingresses: cluster"]);
+}
+
+#[test]
+fn an_aging_certificate_leaves_the_cluster_healthy() {
+    let mut cluster = healthy();
+    let credential = abide_rpc::proto::cluster::Credential { is_ending: true, ..Default::default() };
+    cluster.nodes[0].status.as_mut().unwrap().credentials.push(credential);
+    assert_eq!(found(&cluster), ["notice certificate-expires: N1"]);
+}
