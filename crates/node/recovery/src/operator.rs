@@ -35,6 +35,8 @@ pub enum Progress {
     PlanChanged,
     /// These nodes exit because the metadata is recovered, and have to be started again.
     Restarting(Vec<String>),
+    /// The confirmation is recorded, but no log could continue yet.
+    Preparing,
     /// Too few nodes run for a write quorum.
     NeedsNodes {
         /// How many can have a replica.

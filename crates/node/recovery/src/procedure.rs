@@ -180,6 +180,9 @@ impl<O: Operator> Procedure<'_, O> {
             Ok(reply) => reply.partitions,
             Err(error) => return self.wait(Progress::Retrying(error.to_string())).await,
         };
+        if recovered.is_empty() {
+            return self.wait(Progress::Preparing).await;
+        }
         let is_left = |confirmed: &PartitionPlan| recovered.iter().all(|done| done.partition != confirmed.partition);
         self.confirmed.partitions.retain(is_left);
         self.done.partitions.extend(recovered);

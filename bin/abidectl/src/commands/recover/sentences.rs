@@ -159,6 +159,7 @@ pub(super) fn progress(progress: &Progress) -> String {
             "waiting for the restart of {}; start each node when it has exited, unless a supervisor does so. If this command is interrupted, run it again",
             names.join(", ")
         ),
+        Progress::Preparing => "preparing the recovery of the partitions".to_owned(),
         Progress::NeedsNodes { running, needed } => format!("waiting for nodes: {}", add_nodes(*running, *needed)),
         Progress::Partitions { count: number, first, waits_for } => {
             format!("waiting for {}; partition {first}: {waits_for}", count(*number, "partition"))

@@ -9,7 +9,7 @@ use abide_types::{Lsn, NodeId};
 use super::copies::Choice;
 use super::facts::{Facts, PartitionFacts};
 use super::remains::Remains;
-use super::successors::{Successors, running_voters, write_quorum};
+use super::successors::{Successors, has_roles, running_voters, write_quorum};
 
 /// The plans of all partitions that are not [intact](is_intact), each with its facts.
 pub(super) fn plan(facts: &Facts, accepts_unproven: bool) -> Vec<(&PartitionFacts, PartitionPlan)> {
@@ -81,6 +81,10 @@ impl Planner<'_> {
         let id = self.partition.id;
         if let Some(node) = facts.starting.first() {
             return Some(format!("{} runs, but has not joined yet; stop it if it cannot join", facts.name(*node)));
+        }
+        let mut voters = facts.running().filter(|(node, _)| self.partition.entry.replicas.contains(node));
+        if let Some((_, member)) = voters.find(|(_, member)| !has_roles(member)) {
+            return Some(format!("restart {} with the roles worker and log-server, or stop it", member.name));
         }
         running_voters(facts, self.partition).into_iter().find_map(|node| match facts.replica(node, id) {
             None if facts.former_store(node, id).is_none() => Some(format!("{} opens its store", facts.name(node))),

@@ -72,6 +72,7 @@ pub(super) fn running_voters(facts: &Facts, partition: &PartitionFacts) -> Vec<N
     able.map(|(node, _)| node).filter(|node| partition.entry.replicas.contains(node)).collect()
 }
 
-fn has_roles(member: &NodeEntry) -> bool {
+/// Whether a member can have a replica.
+pub(super) fn has_roles(member: &NodeEntry) -> bool {
     member.roles.contains(&Role::Worker) && member.roles.contains(&Role::LogServer)
 }

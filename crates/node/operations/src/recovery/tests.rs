@@ -35,6 +35,7 @@ enum Fact {
     UnprovenSnapshot(u64),
     UnreadableRepository,
     Starting(u32),
+    WithoutRoles(u32),
     Zone(u32, &'static str),
     Configured(u8, u8),
     /// The metadata is from before a move from these nodes.
@@ -76,6 +77,7 @@ const CASES: &[(&[Fact], &str)] = &[
     (&[RecoveredAt(71), Log(1, 80..90), Store(1, 89), Log(2, 0..0), Snapshot(20)], "Snapshot 20, log 21..21 of 71, on [1, 2]"),
     // The evidence is incomplete.
     (&[Empty(4), Empty(5), Starting(3)], "waits: node3 runs, but has not joined yet; stop it if it cannot join"),
+    (&[Empty(3), WithoutRoles(3), Empty(4), Empty(5)], "waits: restart node3 with the roles worker and log-server, or stop it"),
     (&[Empty(4), Loading(3)], "waits: node3 loads a copy (0 MiB so far)"),
     (&[Log(3, 1..90), Empty(4), UnreadableRepository], "cannot read the snapshots of partition 0: refused"),
     // Successors.
@@ -186,6 +188,7 @@ fn add(facts: &mut Facts, fact: Fact) {
             facts.partitions[0].snapshots.copies.push(copy);
         }
         UnreadableRepository => facts.partitions[0].snapshots.problem = "refused".to_owned(),
+        WithoutRoles(node) => Arc::make_mut(&mut facts.nodes).nodes.get_mut(&NodeId(node)).unwrap().roles.clear(),
         Starting(node) => _ = facts.starting.insert(NodeId(node)),
         Zone(node, zone) => {
             Arc::make_mut(&mut facts.nodes).nodes.get_mut(&NodeId(node)).unwrap().location = zone.to_owned()
