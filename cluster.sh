@@ -427,9 +427,9 @@ replace_if_removed() {
     launch_node "$1"
 }
 
-# Each node exits once after a recovery of the metadata.
+# Each node exits once after a recovery of the metadata. An empty line follows its last message.
 restart_if_required() {
-    [[ $(tail -n 1 "$state/logs/node$1.log") == *"restart required"* ]] && launch_node "$1"
+    [[ $(tail -n 2 "$state/logs/node$1.log") == *"restart required"* ]] && launch_node "$1"
 }
 
 start_nodes() {
