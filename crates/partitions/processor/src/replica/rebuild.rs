@@ -9,7 +9,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use abide_log::ReadError;
+use abide_log::{LogReader, ReadError};
 use abide_pacing::Backoff;
 use abide_partition_client::protocol::Malformed;
 use abide_partition_store::{PartitionStore, is_corruption};
@@ -174,6 +174,24 @@ async fn try_sources(context: &Context, store: &mut PartitionStore, cause: &Caus
             () = until_recovered(context, partition, known_recovery) => return Ok(false),
             () = backoff.wait() => {}
         }
+        if let Cause::Trimmed { first } = cause
+            && begins_before(context, partition, store.applied().next(), *first).await
+        {
+            return Ok(false);
+        }
+    }
+}
+
+/// Whether a reader at `from` now finds that the log begins before `first`. A log server lowers its trim point only when
+/// the first leader after a recovery reaches it, so a follower can have read the former one.
+async fn begins_before(context: &Context, partition: PartitionId, from: Lsn, first: Lsn) -> bool {
+    let chain = context.chains.subscribe(partition).borrow().clone();
+    if chain.recoveries().is_empty() {
+        return false;
+    }
+    match LogReader::read_page(&context.log, partition, &chain, from, 1).await {
+        Ok(_) => true,
+        Err(error) => matches!(error, ReadError::Trimmed { first: now, .. } if now < first),
     }
 }
 
