@@ -5,12 +5,12 @@ use std::time::Duration;
 use abide_log::{ReadOutcome, ReadRequest};
 use abide_node_status::backup_schedule::Schedule;
 use abide_node_status::state::Member;
-use abide_processor::describe;
+use abide_processor::{RestoreSource, describe};
 use abide_rpc::proto::recovery::partition_plan::Step;
 use abide_rpc::proto::recovery::{
     LatestBackup, LogSurvey, MetadataSurvey, MissingNode, PartitionPlan, PartitionStore, RecoveryPlan,
 };
-use abide_types::{Lsn, NodeId};
+use abide_types::{Lsn, NodeId, PartitionId};
 use tonic::Status;
 
 use super::facts::{Facts, PartitionFacts, is_name_taken};
@@ -24,7 +24,9 @@ const SETS_ASIDE_SINCE: u32 = 10;
 /// The plan of a node that has joined the cluster.
 pub(crate) async fn whole_plan(survey: &Survey<'_>, metadata: MetadataSurvey) -> Result<RecoveryPlan, Status> {
     let facts = Facts { recovers_metadata: !metadata.quorum, ..survey.facts().await? };
-    let backup = Schedule::of(&survey.member.metadata.view()).and_then(|schedule| schedule.last_backup());
+    let view = survey.member.metadata.view();
+    let restored = RestoreSource::of(&view, PartitionId(0)).map(|origin| (origin.backup, origin.snapshot.created_at));
+    let backup = Schedule::of(&view).and_then(|schedule| schedule.last_backup()).or(restored);
     let mut whole = RecoveryPlan {
         metadata: Some(metadata),
         running: facts.running().map(|(_, member)| member.name.clone()).collect(),

@@ -4,18 +4,19 @@ use std::time::Duration;
 
 use abide_metadata::View;
 use abide_node_status::state::NodeState;
-use abide_processor::{SnapshotRepository, own_snapshots};
+use abide_processor::{RestoreSource, SnapshotRepository, own_snapshots};
 use abide_rpc::proto::recovery::partition_copy::Kind;
 use abide_rpc::proto::recovery::{PartitionCopy, SnapshotCopies, SurveyLogs};
-use abide_snapshots::{Depth, PartitionSnapshots, Provenance, RepositoryError};
+use abide_snapshots::{Backups, Depth, PartitionSnapshots, Provenance, RepositoryError};
 use abide_types::{PartitionId, Role, error_chain};
 use futures::{StreamExt as _, stream};
 
-use super::facts::Facts;
+use super::facts::{Facts, PartitionFacts};
 use super::metadata::client;
 
 /// The time that the repository has for all partitions together.
 const READ_WITHIN: Duration = Duration::from_secs(30);
+const ORIGIN_WITHIN: Duration = Duration::from_secs(10);
 const CONCURRENT_READS: usize = 32;
 
 /// Returns one entry for each of `partitions`. If this node has no repository, a worker reads it.
@@ -109,4 +110,36 @@ async fn read(
         }
     }
     Ok(())
+}
+
+/// Adds the state with which each replica begins, if the cluster was restored from a backup. That backup may have been
+/// deleted long ago, so a failure does not stop the recovery.
+pub(super) async fn add_origin(repository: &SnapshotRepository, view: &View, partition: &mut PartitionFacts) {
+    let Some(origin) = RestoreSource::of(view, partition.id) else {
+        return;
+    };
+    if partition.chain.recoveries().iter().any(|mark| mark.at.0 <= origin.snapshot.lsn) {
+        return;
+    }
+    let check = async {
+        let backups = Backups::at(repository.destination(&origin.url)?);
+        backups.shelf(&origin.cluster, partition.id).check(&origin.snapshot, Depth::Noted).await
+    };
+    let checked = abide_clock::timeout(ORIGIN_WITHIN, check).await;
+    let reason = match checked {
+        Ok(Ok(_)) => {
+            partition.snapshots.copies.push(PartitionCopy {
+                kind: Kind::Backup.into(),
+                name: origin.backup,
+                applied: origin.snapshot.lsn,
+                is_proven: true,
+                created_at: origin.snapshot.created_at,
+                ..PartitionCopy::default()
+            });
+            return;
+        }
+        Ok(Err(error)) => error_chain(&error),
+        Err(_) => format!("no answer within {ORIGIN_WITHIN:?}"),
+    };
+    partition.snapshots.ignored.push(format!("the restored backup {} cannot be read: {reason}", origin.backup));
 }

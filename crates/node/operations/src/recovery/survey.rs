@@ -7,9 +7,8 @@ use abide_log::{LogChain, PublishedChain};
 use abide_metadata::{PartitionEntry, View, keys};
 use abide_node_status::peer_calls::describe_members;
 use abide_node_status::state::{Member, NodeState, Phase};
-use abide_processor::{RestoreSource, SnapshotRepository};
-use abide_rpc::proto::recovery::partition_copy::Kind;
-use abide_rpc::proto::recovery::{PartitionCopy, PlanOptions, SnapshotCopies};
+use abide_processor::SnapshotRepository;
+use abide_rpc::proto::recovery::{PlanOptions, SnapshotCopies};
 use abide_types::{NodeId, PartitionId, error_chain};
 use futures::future::{join_all, try_join_all};
 use tonic::Status;
@@ -61,10 +60,12 @@ impl Survey<'_> {
             found = snapshots::survey(self.state, self.repository, &view, &facts, &affected).await;
         }
         let partitions = facts.partitions.iter_mut().filter(|partition| affected.contains(&partition.id));
+        let mut origins = Vec::new();
         for (partition, snapshots) in partitions.zip(found) {
             partition.snapshots = snapshots;
-            partition.snapshots.copies.extend(origin(&view, partition.id));
+            origins.push(snapshots::add_origin(self.repository, &view, partition));
         }
+        join_all(origins).await;
         Ok(facts)
     }
 
@@ -115,18 +116,5 @@ fn stored(view: &View, id: PartitionId, entry: &PartitionEntry) -> Result<Partit
         chain: chain.unwrap_or_default(),
         is_chain_lost: false,
         snapshots: SnapshotCopies::default(),
-    })
-}
-
-/// The state with which each replica begins, if the cluster was restored from a backup.
-fn origin(view: &View, partition: PartitionId) -> Option<PartitionCopy> {
-    let origin = RestoreSource::of(view, partition)?;
-    Some(PartitionCopy {
-        kind: Kind::Backup.into(),
-        name: origin.backup,
-        applied: origin.snapshot.lsn,
-        is_proven: true,
-        created_at: origin.snapshot.created_at,
-        ..PartitionCopy::default()
     })
 }

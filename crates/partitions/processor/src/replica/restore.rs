@@ -26,9 +26,11 @@ enum Log {
     BackedUp,
 }
 
-/// The initial state of a partition, if the cluster was restored from a backup.
+/// The initial state of a partition, if the cluster was restored from a backup and no recovery has done without it.
 pub(super) fn origin(context: &Context, partition: PartitionId) -> Option<RestoreSource> {
-    RestoreSource::of(&context.view(), partition)
+    let origin = RestoreSource::of(&context.view(), partition)?;
+    let chain = context.chains.subscribe(partition).borrow().clone();
+    superseded(&chain, Epoch::default(), Lsn(origin.snapshot.lsn)).is_none().then_some(origin)
 }
 
 /// Whether any snapshot meets the requirement, judging by its LSN alone. No files are downloaded.
