@@ -9,6 +9,7 @@ use tokio::sync::watch;
 use tonic::service::Routes;
 
 use crate::client::{Joined, Metadata, join_until_stopped};
+use crate::documents::Nodes;
 use crate::errors::{CommitError, JoinError, ProvisionError, RecoveryError, ServerFailure, StartError};
 use crate::options::{MetadataOptions, NodeDescription, ProvisionSettings};
 use crate::server::{Conflicts, Core, Holdings, LogPosition, ServerStatus, recovery, service, transaction};
@@ -171,6 +172,11 @@ impl MetadataServer {
     /// without a majority.
     pub fn holdings(&self) -> Result<Holdings, RecoveryError> {
         recovery::holdings(&self.core).map_err(|error| RecoveryError::Storage(error.to_string()))
+    }
+
+    /// The nodes of the cluster, as far as this server has applied their changes. Needs no majority.
+    pub fn nodes(&self) -> Arc<Nodes> {
+        self.core.nodes()
     }
 
     /// Orders this server to continue as the only voter after its next start, and returns the cluster's new

@@ -13,7 +13,7 @@ use abide_node_status::state::NodeState;
 use abide_node_status::survival::Quorum;
 use abide_rpc::proto::recovery::recovery_client::RecoveryClient;
 use abide_rpc::proto::recovery::{
-    DocumentVersion, LogPosition as Position, MetadataHolding, MetadataSurvey, SurveyMetadata, VoterSet,
+    DocumentVersion, LogPosition as Position, MetadataHolding, MetadataSurvey, SurveyLogs, SurveyMetadata, VoterSet,
 };
 use abide_types::{NodeId, Role};
 
@@ -54,6 +54,32 @@ pub(crate) async fn survey(state: &NodeState) -> MetadataSurvey {
         best: best.map_or(0, |best| best.node),
         servers,
     }
+}
+
+/// A node that knows more than this one, if this one has not joined.
+///
+/// The operator may have reached the empty replacement of a lost node, which asks the best server. That server may
+/// have restarted, and cannot join either. It asks a member that still runs, and that knows which nodes have data.
+pub(crate) async fn delegate(state: &NodeState) -> Option<RecoveryClient<Channel>> {
+    if state.member.get().is_some() {
+        return None;
+    }
+    let survey = survey(state).await;
+    let best = abide_recovery::best_server(&survey)?;
+    if own(state).is_none_or(|own| own.node != best.node) {
+        return client(state, &best.address).await.ok();
+    }
+    let nodes = state.server.get().filter(|_| !survey.quorum)?.nodes();
+    let asked: Vec<_> = nodes.members().map(|(_, member)| joined(state, &member.address)).collect();
+    futures::future::join_all(asked).await.into_iter().flatten().next()
+}
+
+/// A connection to the node at `address`, if it has joined the cluster.
+async fn joined(state: &NodeState, address: &str) -> Option<RecoveryClient<Channel>> {
+    let mut node = client(state, address).await.ok()?;
+    // Only a member answers this request, which names no partition and therefore reads nothing.
+    let answer = timeout(ANSWER_TIMEOUT, node.survey_snapshots(SurveyLogs::default())).await;
+    answer.is_ok_and(|answer| answer.is_ok()).then_some(node)
 }
 
 /// All known addresses: from the configuration, the metadata, and the log of this node's server.

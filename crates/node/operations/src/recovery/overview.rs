@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use abide_log::{ReadOutcome, ReadRequest};
+use abide_log::{ReadOutcome, ReadRequest, Segment};
 use abide_node_status::backup_schedule::Schedule;
-use abide_node_status::state::Member;
+use abide_node_status::node_order::NodeOrder;
+use abide_node_status::state::{Member, NodeState};
 use abide_processor::{RestoreSource, describe};
 use abide_rpc::proto::recovery::partition_plan::Step;
 use abide_rpc::proto::recovery::{
@@ -16,7 +17,7 @@ use tonic::Status;
 use super::facts::{Facts, PartitionFacts, is_name_taken};
 use super::plan::plan;
 use super::remains::Remains;
-use super::survey::{ANSWER_WITHIN, Survey};
+use super::survey::{ANSWER_WITHIN, Survey, starting};
 
 /// The first version of the state machine whose nodes set aside what is ahead of a recovered log.
 const SETS_ASIDE_SINCE: u32 = 10;
@@ -50,13 +51,14 @@ pub(crate) async fn whole_plan(survey: &Survey<'_>, metadata: MetadataSurvey) ->
     Ok(whole)
 }
 
-/// The plan of a node that knows only the metadata servers, for this `reason`.
-pub(crate) fn metadata_plan(metadata: MetadataSurvey, reason: String) -> RecoveryPlan {
-    let silent = metadata.servers.iter().filter(|server| !server.unreachable.is_empty());
-    let members = metadata.servers.iter().filter(|server| server.node != 0);
+/// The plan of a node that cannot examine the partitions, for this `reason`.
+pub(crate) async fn metadata_plan(state: &NodeState, metadata: MetadataSurvey, reason: String) -> RecoveryPlan {
+    let nodes = state.server.get().map(|server| server.nodes()).unwrap_or_default();
+    let mut facts = Facts { nodes, ..Facts::default() };
+    facts.starting = starting(state, &facts).await;
     RecoveryPlan {
-        missing: silent.map(|server| MissingNode { name: server.address.clone(), is_name_taken: false }).collect(),
-        starting: members.map(|server| server.name.clone()).collect(),
+        missing: missing_nodes(&facts),
+        starting: facts.starting.iter().map(|node| facts.name(*node)).collect(),
         metadata: Some(metadata),
         unexamined: reason,
         ..RecoveryPlan::default()
@@ -83,10 +85,18 @@ pub(super) fn repository_problem(partition: &PartitionFacts, plan: &PartitionPla
 }
 
 fn missing_nodes(facts: &Facts) -> Vec<MissingNode> {
-    facts
+    let members = facts
         .missing()
-        .map(|(_, member)| MissingNode { name: member.name.clone(), is_name_taken: is_name_taken(member) })
-        .collect()
+        .map(|(_, member)| MissingNode { name: member.name.clone(), is_name_taken: is_name_taken(member) });
+    // Recovered metadata can lack the nodes that joined last. Only the chains from the log servers name them.
+    let voters = facts.partitions.iter().filter_map(|partition| partition.chain.last()).flat_map(Segment::nodes);
+    let unknown = voters.filter(|node| !facts.nodes.nodes.contains_key(node));
+    let unknown =
+        unknown.map(|node| MissingNode { name: format!("the node that had joined as {node}"), is_name_taken: false });
+    let mut missing: Vec<MissingNode> = members.chain(unknown).collect();
+    missing.sort_by_cached_key(|node| NodeOrder::of(&node.name));
+    missing.dedup();
+    missing
 }
 
 fn outdated_nodes(facts: &Facts) -> Vec<String> {

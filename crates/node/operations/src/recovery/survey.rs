@@ -41,7 +41,7 @@ impl Survey<'_> {
         let cluster = view.cluster.as_ref().ok_or_else(|| Status::unavailable("the node is starting"))?;
         let mut facts =
             Facts { nodes: view.nodes.clone(), replication: cluster.replication, statuses, ..Facts::default() };
-        facts.starting = self.starting(&facts).await;
+        facts.starting = starting(self.state, &facts).await;
 
         let mut affected = Vec::new();
         for (id, entry) in view.partition_table.partitions.iter().filter(|(_, entry)| !entry.replicas.is_empty()) {
@@ -69,21 +69,6 @@ impl Survey<'_> {
         Ok(facts)
     }
 
-    /// The members whose processes run without having reported their disks. After a recovery of the metadata, each node
-    /// passes through this state, and must not be taken for a lost one.
-    async fn starting(&self, facts: &Facts) -> BTreeSet<NodeId> {
-        let checks = facts.nodes.members().map(|(node, member)| async move {
-            if let Some(status) = facts.status(node) {
-                return (status.state == Phase::Starting.name()).then_some(node);
-            }
-            let has_successor = facts.running().any(|(_, other)| other.address == member.address);
-            let process = metadata::ask(self.state, &member.address).await;
-            let is_refused = process.node == 0 && is_name_taken(member);
-            (process.unreachable.is_empty() && !has_successor && !is_refused).then_some(node)
-        });
-        join_all(checks).await.into_iter().flatten().collect()
-    }
-
     /// Replaces the chain with a later one, if a log server has any. The metadata may be from before a move.
     async fn find_lost_chain(&self, facts: &Facts, partition: &mut PartitionFacts) -> Result<(), Status> {
         let id = partition.id;
@@ -102,6 +87,23 @@ impl Survey<'_> {
         }
         Ok(())
     }
+}
+
+/// The members whose processes run without having reported their disks. After a recovery of the metadata, each node
+/// passes through this state, and must not be taken for a lost one.
+pub(super) async fn starting(state: &NodeState, facts: &Facts) -> BTreeSet<NodeId> {
+    let checks = facts.nodes.members().map(|(node, member)| async move {
+        if let Some(status) = facts.status(node) {
+            return (status.state == Phase::Starting.name()).then_some(node);
+        }
+        let has_successor = facts.running().any(|(_, other)| other.address == member.address);
+        let process = metadata::ask(state, &member.address).await;
+        // A node that is connected has joined, and was only too busy to report.
+        let is_connected = state.member.get().is_some_and(|own| own.fabric.connection(node).is_some());
+        let is_refused = process.node == 0 && is_name_taken(member) && !is_connected;
+        (process.unreachable.is_empty() && !has_successor && !is_refused).then_some(node)
+    });
+    join_all(checks).await.into_iter().flatten().collect()
 }
 
 /// What the metadata has of a partition.

@@ -6,14 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_inspection::lost_calls;
-use abide_metadata::Channel;
 use abide_metadata::RecoveryError;
 use abide_node_status::peer_calls::delete_stores_set_aside;
 use abide_node_status::state::{Member, NodeState};
 use abide_partition_client::PartitionClient;
 use abide_processor::SnapshotRepository;
 use abide_rpc::proto::partition::{ArchiveRequest, Empty, archive_reply, archive_request};
-use abide_rpc::proto::recovery::recovery_client::RecoveryClient;
 use abide_rpc::proto::recovery::recovery_server::Recovery;
 use abide_rpc::proto::recovery::{
     CarriedOut, CarryOutPlan, CopiesPurged, FindLostCalls, LogRecoveryOrdered, LogsSurvey, LostCall, LostCalls,
@@ -58,18 +56,6 @@ impl RecoveryService {
         let count = self.member()?.partition_count();
         let id = u16::try_from(number).ok().filter(|id| *id < count);
         id.map(PartitionId).ok_or_else(|| Status::not_found(format!("partition {number} does not exist")))
-    }
-
-    /// The node with the best metadata, if this one has not joined. The operator may well have reached the empty
-    /// replacement of a lost node, which cannot join before the recovery.
-    async fn delegate(&self) -> Option<RecoveryClient<Channel>> {
-        if self.state.member.get().is_some() {
-            return None;
-        }
-        let survey = metadata::survey(&self.state).await;
-        let own = metadata::own(&self.state).map(|own| own.node);
-        let best = abide_recovery::best_server(&survey).filter(|best| Some(best.node) != own)?;
-        metadata::client(&self.state, &best.address).await.ok()
     }
 
     /// Recovers the cluster from the metadata server of this node. The node must restart afterwards.
@@ -173,7 +159,7 @@ impl Recovery for RecoveryService {
 
     async fn plan_recovery(&self, request: Request<PlanOptions>) -> Result<Response<RecoveryPlan>, Status> {
         let options = request.into_inner();
-        if let Some(mut delegate) = self.delegate().await {
+        if let Some(mut delegate) = metadata::delegate(&self.state).await {
             return delegate.plan_recovery(options).await;
         }
         let servers = metadata::survey(&self.state).await;
@@ -181,17 +167,17 @@ impl Recovery for RecoveryService {
             abide_recovery::best_server(&servers).is_some_and(|best| best.former.contains(&member.joined.fingerprint))
         };
         let name = &self.state.config.node_name;
-        let plan = match self.state.joined() {
-            Err(blocker) => overview::metadata_plan(servers, format!("{name} has not joined: {blocker}")),
-            Ok(member) if is_superseded(member) => overview::metadata_plan(servers, format!("{name} has to restart")),
-            Ok(_) => overview::whole_plan(&self.survey(options)?, servers).await?,
+        let reason = match self.state.joined() {
+            Err(_) => format!("{name} has not joined the cluster yet"),
+            Ok(member) if is_superseded(member) => format!("{name} has to restart"),
+            Ok(_) => return overview::whole_plan(&self.survey(options)?, servers).await.map(Response::new),
         };
-        Ok(Response::new(plan))
+        Ok(Response::new(overview::metadata_plan(&self.state, servers, reason).await))
     }
 
     async fn carry_out(&self, request: Request<CarryOutPlan>) -> Result<Response<CarriedOut>, Status> {
         let request = request.into_inner();
-        if let Some(mut delegate) = self.delegate().await {
+        if let Some(mut delegate) = metadata::delegate(&self.state).await {
             return delegate.carry_out(request).await;
         }
         let survey = self.survey(request.options.unwrap_or_default())?;
@@ -208,7 +194,7 @@ impl Recovery for RecoveryService {
 
     async fn list_lost_calls(&self, request: Request<FindLostCalls>) -> Result<Response<LostCalls>, Status> {
         let request = request.into_inner();
-        if let Some(mut delegate) = self.delegate().await {
+        if let Some(mut delegate) = metadata::delegate(&self.state).await {
             return delegate.list_lost_calls(request).await;
         }
         let client = self.partitions()?;
