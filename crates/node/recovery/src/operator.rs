@@ -48,8 +48,8 @@ pub enum Progress {
     Partitions {
         /// Their number.
         count: usize,
-        /// The first of them.
-        first: u32,
+        /// One of them.
+        example: u32,
         /// What it waits for.
         waits_for: String,
     },

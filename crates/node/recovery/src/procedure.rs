@@ -99,7 +99,7 @@ impl<O: Operator> Procedure<'_, O> {
             self.ask(plan).await?;
         } else if self.has_work(plan) {
             self.carry_out().await?;
-        } else if let Some(progress) = awaited(plan) {
+        } else if let Some(progress) = awaited(plan, &self.reported) {
             self.wait(progress).await?;
         } else {
             match find_lost_calls(self.operator, plan.partition_count).await {
@@ -185,6 +185,7 @@ impl<O: Operator> Procedure<'_, O> {
         }
         let is_left = |confirmed: &PartitionPlan| recovered.iter().all(|done| done.partition != confirmed.partition);
         self.confirmed.partitions.retain(is_left);
+        self.done.partitions.retain(is_left);
         self.done.partitions.extend(recovered);
         self.advance();
         sleep(POLL_INTERVAL).await;
@@ -224,15 +225,15 @@ impl<O: Operator> Procedure<'_, O> {
     }
 }
 
-/// What the partitions of a plan without work wait for. `None` if all of them serve.
-fn awaited(plan: &RecoveryPlan) -> Option<Progress> {
+/// What the partitions of a plan without work wait for, if possible one that has news. `None` if all of them serve.
+fn awaited(plan: &RecoveryPlan, reported: &[Progress]) -> Option<Progress> {
     if let Some(partition) = changes(plan).next() {
         return Some(Progress::NeedsNodes { running: partition.replicas.len(), needed: partition.write_quorum });
     }
-    let first = plan.partitions.first()?;
-    Some(Progress::Partitions {
+    let mut states = plan.partitions.iter().map(|partition| Progress::Partitions {
         count: plan.partitions.len(),
-        first: first.partition,
-        waits_for: first.waits_for.clone(),
-    })
+        example: partition.partition,
+        waits_for: partition.waits_for.clone(),
+    });
+    states.clone().find(|state| !reported.contains(state)).or_else(|| states.next())
 }

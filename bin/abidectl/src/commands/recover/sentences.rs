@@ -9,7 +9,7 @@ use abide_rpc::proto::recovery::{
 use abide_terminal::inline;
 
 use super::metadata::metadata_plan;
-use crate::output::{count, duration, nodes};
+use crate::output::{count, duration, known_node, nodes};
 
 /// The server from which `plan` recovers the metadata, if it has to.
 pub(super) fn metadata_source(plan: &RecoveryPlan) -> Option<(&MetadataHolding, &MetadataSurvey)> {
@@ -84,7 +84,7 @@ pub(super) fn source(plan: &PartitionPlan) -> String {
 }
 
 fn copy(copy: &PartitionCopy) -> String {
-    let name = &copy.name;
+    let name = known_node(copy.node).map_or_else(|| copy.name.clone(), |node| format!("{} ({node})", copy.name));
     let last = copy.reach.saturating_sub(1);
     let state = match copy.kind() {
         Kind::Log => return format!("the log, up to record {last}"),
@@ -161,8 +161,8 @@ pub(super) fn progress(progress: &Progress) -> String {
         ),
         Progress::Preparing => "preparing the recovery of the partitions".to_owned(),
         Progress::NeedsNodes { running, needed } => format!("waiting for nodes: {}", add_nodes(*running, *needed)),
-        Progress::Partitions { count: number, first, waits_for } => {
-            format!("waiting for {}; partition {first}: {waits_for}", count(*number, "partition"))
+        Progress::Partitions { count: number, example, waits_for } => {
+            format!("waiting for {}; partition {example}: {waits_for}", count(*number, "partition"))
         }
         Progress::Searching { percent } => format!("looking for invocations that wait for lost results: {percent} %"),
         Progress::Retrying(reason) => format!("trying again: {reason}"),

@@ -1,10 +1,11 @@
 //! Decides what a recovery does with each partition. The functions are pure. Start at [`plan`].
 
+use abide_metadata::NodeEntry;
 use abide_rpc::proto::recovery::partition_copy::Kind;
 use abide_rpc::proto::recovery::partition_plan::Step;
 use abide_rpc::proto::recovery::{PartitionCopy, PartitionPlan};
 use abide_rpc::{ReplicaRole, ReplicaState};
-use abide_types::{Lsn, NodeId};
+use abide_types::{Lsn, NodeId, Role};
 
 use super::copies::Choice;
 use super::facts::{Facts, PartitionFacts};
@@ -79,8 +80,12 @@ impl Planner<'_> {
     fn unknown_copy(&self) -> Option<String> {
         let facts = self.facts;
         let id = self.partition.id;
-        if let Some(node) = facts.starting.first() {
-            return Some(format!("{} runs, but has not joined yet; stop it if it cannot join", facts.name(*node)));
+        let stores_data =
+            |member: &NodeEntry| member.roles.contains(&Role::Worker) || member.roles.contains(&Role::LogServer);
+        if let Some(member) =
+            facts.starting.iter().filter_map(|node| facts.nodes.get(*node)).find(|member| stores_data(member))
+        {
+            return Some(format!("{} is starting, and may have a copy", member.name));
         }
         let mut voters = facts.running().filter(|(node, _)| self.partition.entry.replicas.contains(node));
         if let Some((_, member)) = voters.find(|(_, member)| !has_roles(member)) {

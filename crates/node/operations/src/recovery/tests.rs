@@ -76,7 +76,7 @@ const CASES: &[(&[Fact], &str)] = &[
     (&[RecoveredAt(71), Log(1, 80..90), Log(2, 0..0), Snapshot(70)], "waits: node1 takes the log over"),
     (&[RecoveredAt(71), Log(1, 80..90), Store(1, 89), Log(2, 0..0), Snapshot(20)], "Snapshot 20, log 21..21 of 71, on [1, 2]"),
     // The evidence is incomplete.
-    (&[Empty(4), Empty(5), Starting(3)], "waits: node3 runs, but has not joined yet; stop it if it cannot join"),
+    (&[Empty(4), Empty(5), Starting(3)], "waits: node3 is starting, and may have a copy"),
     (&[Empty(3), WithoutRoles(3), Empty(4), Empty(5)], "waits: restart node3 with the roles worker and log-server, or stop it"),
     (&[Empty(4), Loading(3)], "waits: node3 loads a copy (0 MiB so far)"),
     (&[Log(3, 1..90), Empty(4), UnreadableRepository], "cannot read the snapshots of partition 0: refused"),
