@@ -60,3 +60,21 @@ async fn a_restore_does_not_take_the_backup_of_a_test_in_silence() {
     new.wait_until_serving().await;
     assert_eq!(add(&new).await, 3);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_recovery_does_not_wait_for_a_restored_backup_that_was_deleted() {
+    let (place, url) = place();
+    back_up(&counting_cluster(String::new()).await, &url).await;
+    let mut cluster = empty_cluster().await;
+    cluster.operator(&["backup", "restore", "--from", &url, "--yes"]).await;
+    cluster.wait_until_serving().await;
+    drop(place);
+    cluster.kill(0);
+    std::fs::remove_dir_all(cluster.data(0).join("partitions")).unwrap();
+    cluster.start_node(0);
+    abide_test_cluster::observe::listening(&cluster.node_address(0)).await;
+    let recovered = cluster.recover(0, &[], async |_| ()).await;
+    assert!(recovered.is_success() && recovered.stderr.contains("cannot be read"), "{recovered:?}");
+    cluster.kill_and_restart(0).await;
+    cluster.wait_until_serving().await;
+}

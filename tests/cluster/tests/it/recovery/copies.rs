@@ -93,9 +93,10 @@ async fn metadata_that_has_missed_a_move_finds_the_new_replicas() {
     // No node of the old placement is left to tell of the new one.
     disks.wipe(&[0, 1, 3, 4, 5]);
     disks.start_nodes(&[2]);
-    disks.entry = 8;
+    disks.entry = 2;
     observe::listening(&disks.cluster.node_address(2)).await;
     let recovered = disks.recover(&[]).await;
+    assert!(recovered.stderr.contains("restart of node3, node7, node8, node9"), "{recovered:?}");
     assert!(recovered.stderr.contains("No record is lost"), "{recovered:?}");
     disks.call(1).await;
 }
