@@ -30,6 +30,14 @@ pub(super) fn check(cluster: &ClusterStatus, layout: &Layout, survival: &Surviva
                 "start {names} again; if their disks are lost for good, run `abidectl recover`"
             ),
         );
+    } else if cluster.metadata_leader == 0 && total == 0 {
+        report.add(
+            Severity::Critical,
+            "metadata-without-leader",
+            vec!["metadata".to_owned()],
+            "no metadata server has reported its state".to_owned(),
+            "start the nodes with the role metadata-server; if their disks are lost for good, run `abidectl recover`",
+        );
     } else if cluster.metadata_leader == 0 {
         report.add(
             Severity::Critical,
