@@ -27,7 +27,11 @@ async fn a_partition_without_replicas_continues_from_its_snapshot() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_log_with_a_quorum_and_without_any_store_is_recovered_too() {
     let mut disks = Disks::start(3, "").await;
-    observe::rows(&disks.cluster, "logs describe", |logs| observe::trimmed_everywhere(&logs[0]) > Some(1)).await;
+    observe::until("the log is trimmed", async || {
+        disks.call(1).await;
+        observe::trimmed_everywhere(&disks.cluster.operator("logs describe").await[0]) > Some(1)
+    })
+    .await;
     for node in 0..3 {
         disks.cluster.kill(node);
         fs::remove_dir_all(disks.cluster.data(node).join("partitions")).unwrap();
@@ -93,6 +97,8 @@ async fn metadata_that_has_missed_a_move_finds_the_new_replicas() {
     // No node of the old placement is left to tell of the new one.
     disks.wipe(&[0, 1, 3, 4, 5]);
     disks.start_nodes(&[2]);
+    let problem = observe::problem(&disks.cluster, 8, "metadata-without-leader").await;
+    assert!(problem["advice"].as_str().unwrap().contains("`abidectl recover`"), "{problem}");
     disks.entry = 2;
     observe::listening(&disks.cluster.node_address(2)).await;
     let recovered = disks.recover(&[]).await;

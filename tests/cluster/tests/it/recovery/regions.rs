@@ -28,7 +28,10 @@ async fn either_region_has_all_calls() {
             disks.cluster.operator_types_under_supervision(entry, "recover metadata", name).await;
             observe::eventually("both nodes have joined", async || {
                 disks.cluster.restart_exited_nodes();
-                disks.cluster.try_operator("config set --replication 2 --yes").await
+                let nodes = disks.cluster.try_operator("nodes list").await?;
+                observe::require(nodes.iter().filter(|node| node["liveness"] == "alive").count() == 2, nodes)?;
+                let lowered = disks.cluster.tool(entry, "config set --replication 2 --yes").await;
+                observe::require(lowered.is_success(), lowered)
             })
             .await;
         }
