@@ -129,7 +129,7 @@ impl Failure {
                 return Some(format!("start {name} again unless a supervisor does so, then run `abidectl status`"));
             }
             Self::NoMetadata => {
-                "start a metadata server that still has its disk. If none is left, restore a backup to empty nodes; see `abidectl backup restore --help`"
+                "start a metadata server that still has its disk. If none is left, restore a backup to empty nodes, as docs/operate/backup.md describes"
             }
             Self::NothingToRecover { .. } => "`abidectl recover --dry-run` examines the whole cluster",
             Self::NotConfirmed => "use `--yes` to skip the confirmation",

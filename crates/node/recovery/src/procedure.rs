@@ -79,7 +79,7 @@ struct Procedure<'a, O> {
     operator: &'a mut O,
     /// What the operator has confirmed, without the partitions that are recovered by now.
     confirmed: CarryOutPlan,
-    /// All reports since the last step. Leaders that take turns in vain repeat themselves, which is no progress.
+    /// All reports since the last step. Leaders that take turns in vain only repeat them.
     reported: Vec<Progress>,
     advanced_at: Instant,
     has_asked: bool,

@@ -68,6 +68,7 @@ async fn a_recovery_does_not_wait_for_a_restored_backup_that_was_deleted() {
     let mut cluster = empty_cluster().await;
     cluster.operator(&["backup", "restore", "--from", &url, "--yes"]).await;
     cluster.wait_until_serving().await;
+    add(&cluster).await;
     drop(place);
     cluster.kill(0);
     std::fs::remove_dir_all(cluster.data(0).join("partitions")).unwrap();
