@@ -235,8 +235,10 @@ impl Schedule {
     fn recover_metadata(&self) {
         let metadata = &self.cluster.metadata;
         let outdated = self.outdated.lock().take();
+        // Such a log then waits for `abidectl recover`, which the scenario `recoveries` covers.
+        let needs_operator = self.wiped_at.lock().keys().any(|log| !self.tolerates_lost_voter(*log, Epoch(u64::MAX)));
         match outdated {
-            Some(outdated) if metadata.recover(&outdated) => {
+            Some(outdated) if !needs_operator && metadata.recover(&outdated) => {
                 tracing::info!("the metadata was recovered");
                 let down = self.random.millis(1..500);
                 self.machines.iter().for_each(|machine| machine.crash(down));
@@ -350,6 +352,12 @@ impl Schedule {
             let applied = machine(*node).map(|machine| machine.applied(log));
             applied.is_some_and(|applied| last.base() <= applied.durable.next())
         });
-        1 < last.write_quorum() && is_complete && is_applied
+        let epoch = self.cluster.metadata.assignments()[&log].epoch;
+        self.tolerates_lost_voter(log, epoch) && is_complete && is_applied
+    }
+
+    /// Whether a takeover in `epoch` can do without one voter of the last segment.
+    fn tolerates_lost_voter(&self, log: PartitionId, epoch: Epoch) -> bool {
+        self.cluster.metadata.chain(log).last().is_some_and(|last| last.fence_quorum(epoch) < last.voters())
     }
 }
