@@ -14,25 +14,29 @@ use abide_schema::{RampPlan, ReleaseKind, Schema, TrafficError, roll_back, start
 use abide_types::{DeploymentId, Timestamp};
 
 use super::commands::end_drains;
+use super::waits::wait_until_idle;
 use crate::control::cluster::ControlPlane;
 use crate::control::scenario::RECOVERY_MAX;
 use crate::partitions::faults::Faults;
 use crate::partitions::node::engine::Engine;
 use crate::partitions::parts::Parts;
 use crate::partitions::services::catalogue::{self, FIRST};
+use crate::partitions::workload::clients::Traffic;
 use crate::world::Violation;
 
 /// The time of a step.
 const EVERY: Duration = Duration::from_millis(700);
 /// The storms after which the operator ends a ramp.
 const STORMS_MAX: usize = 20;
+/// The storms after the second ramp, during which invocations of all kinds move.
+const STORMS_WITH_ALL_JOBS: usize = 6;
 
 /// What has happened in a run.
 #[derive(Debug, Clone, Copy)]
 pub struct Released {
     /// Whether the broken candidate was rolled back by itself. Few clients all get stuck there before that is certain.
     pub is_rolled_back: bool,
-    /// Whether the sound candidate got all traffic. By chance, it can get more of the handlers that always fail.
+    /// Whether the sound candidate got all traffic.
     pub is_promoted: bool,
     /// How often an invocation has moved.
     pub moves: usize,
@@ -46,8 +50,16 @@ pub fn release(cluster: &mut ControlPlane, parts: &Parts) -> Result<Released, Vi
     let moves = Arc::new(AtomicUsize::new(0));
     let broken = start(cluster, parts, catalogue::BROKEN, &[50])?;
     let is_rolled_back = storm(cluster, parts, broken, None)? == Some(ReleaseKind::RolledBack);
+    // By chance, a sound candidate could get more of the random jobs that always fail or wait, which holds its ramp.
+    wait_until_idle(cluster, parts)?;
     let sound = start(cluster, parts, "/", &[25, 50, 100])?;
     let is_promoted = storm(cluster, parts, sound, Some(&moves))? == Some(ReleaseKind::Promoted);
+    parts.clients.set_traffic(Traffic::Busy);
+    let mut faults = Faults::new(parts);
+    for _ in 0..STORMS_WITH_ALL_JOBS {
+        begin_moves(cluster, parts, sound, &moves);
+        inject(cluster, parts, &mut faults)?;
+    }
     Ok(Released { is_rolled_back, is_promoted, moves: moves.load(Ordering::Relaxed) })
 }
 
@@ -60,20 +72,16 @@ fn storm(
 ) -> Result<Option<ReleaseKind>, Violation> {
     let mut faults = Faults::new(parts);
     for _ in 0..STORMS_MAX {
-        let host = cluster.random().index(cluster.count());
-        if let (Some(router), Some(moves)) = (parts.engines[host].router(), moves) {
-            cluster.begin_command(host, |_| keep_moving(router, id, Arc::clone(moves)));
-        }
-        if moves.is_none() {
+        if let Some(moves) = moves {
+            parts.clients.begin_relays();
+            begin_moves(cluster, parts, id, moves);
+        } else {
             // A verdict needs several calls of one handler, and the jobs soon get stuck at the broken candidate.
             for number in 0..10 {
                 parts.clients.call("Programs/scatter", EVERY / 10 * number);
             }
         }
-        faults.storm(cluster, parts, 3)?;
-        cluster.run_for(EVERY)?;
-        cluster.abort_commands();
-        settle(cluster, parts)?;
+        inject(cluster, parts, &mut faults)?;
         let schema = stored(cluster, parts);
         if schema.ramp(id).is_none() {
             return Ok(schema.releases().last().map(|release| release.kind));
@@ -82,6 +90,21 @@ fn storm(
     let schema = stored(cluster, parts);
     store(cluster, parts, move |now| roll_back(&schema, id, now, ""))?;
     Ok(None)
+}
+
+fn begin_moves(cluster: &mut ControlPlane, parts: &Parts, candidate: DeploymentId, moves: &Arc<AtomicUsize>) {
+    let host = cluster.random().index(cluster.count());
+    if let Some(router) = parts.engines[host].router() {
+        cluster.begin_command(host, |_| keep_moving(router, candidate, Arc::clone(moves)));
+    }
+}
+
+/// Injects a few faults, and ends the moves.
+fn inject(cluster: &mut ControlPlane, parts: &Parts, faults: &mut Faults) -> Result<(), Violation> {
+    faults.storm(cluster, parts, 3)?;
+    cluster.run_for(EVERY)?;
+    cluster.abort_commands();
+    settle(cluster, parts)
 }
 
 fn settle(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), Violation> {
