@@ -11,11 +11,11 @@ from cluster import Setup, require
 from figures import Failure
 from loads import in_flight
 from programs import WORK
-from usage import processor_seconds
+from usage import processor_seconds, written_until_quiet
 
 COUNTED_CALLS = 1500
 SYSTEM_CALLS = "raw_syscalls:sys_enter"
-SCANNED_ROWS = 20_000
+SCANNED_ROWS = 80_000
 SCANS = 10
 
 
@@ -57,10 +57,12 @@ def measure_system_calls(measuring: Round) -> None:
 
 def measure_scan(measuring: Round) -> None:
     """Measures the CPU of a query that reads all invocations."""
-    query = {"query": "select target_handler_name, count(*), max(created_at) from sys_invocation group by 1"}
+    query = {"query": "select target_handler_name, count(*), max(completed_at - created_at) from sys_invocation group by 1"}
     with measuring.bench() as bench:
         # With a key, both servers keep each invocation.
         bench.load("echo", [*IN_FLIGHT, "--idempotent", "--count", str(SCANNED_ROWS)], UNLIMITED, 0)
+        # Flushes and compactions of these rows are not part of a query.
+        written_until_quiet(bench.cluster.running)
         bench.admin("POST", "/query", query)
         before = processor_seconds(bench.cluster.running)
         for _ in range(SCANS):

@@ -4,12 +4,15 @@ import functools
 import json
 import os
 import subprocess
+import sys
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 WORK = ROOT / ".bench"
 PEER_PACKAGE = ("@restatedev/restate-server", "1.8.1")
 DBOS_PACKAGE = ("@dbos-inc/dbos-sdk", "5.3.0")
+HONO_PACKAGES = [("hono", "5.0.7"), ("@hono/node-server", "2.2.0"), ("@restatedev/restate-sdk", "1.17.2")]
+FASTAPI_PACKAGES = ["fastapi==0.170.9", "uvicorn==0.58.0", "restate-sdk==1.5.5"]
 
 
 class Programs:
@@ -45,6 +48,21 @@ def dbos_packages() -> Path:
     return install(WORK / "dbos", *DBOS_PACKAGE)
 
 
+def hono_packages() -> Path:
+    for package in HONO_PACKAGES:
+        install(WORK / "hono", *package)
+    return WORK / "hono/node_modules"
+
+
+def fastapi_command(application: str, port: int) -> list[str | Path]:
+    """The command that serves an application of this directory with uvicorn."""
+    python = WORK / "fastapi/bin/python"
+    if not python.exists():
+        subprocess.run([sys.executable, "-m", "venv", WORK / "fastapi"], check=True)
+    subprocess.run([python, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", *FASTAPI_PACKAGES], check=True)
+    return [python, "-B", "-m", "uvicorn", application, "--app-dir", ROOT / "benches", "--port", str(port), "--log-level", "error"]
+
+
 @functools.cache
 def typescript_packages() -> Path:
     """The packages of the tests, with the TypeScript SDK."""
@@ -67,7 +85,8 @@ def install(folder: Path, package: str, version: str) -> Path:
     manifest = folder / "node_modules" / package / "package.json"
     if not manifest.exists() or json.loads(manifest.read_text())["version"] != version:
         folder.mkdir(parents=True, exist_ok=True)
-        (folder / "package.json").write_text('{"private": true}\n')
+        if not (folder / "package.json").exists():
+            (folder / "package.json").write_text('{"private": true}\n')
         # Install scripts could report the installation to their makers.
         options = ["--no-audit", "--no-fund", "--ignore-scripts", "--loglevel=error"]
         subprocess.run(["npm", "install", *options, f"{package}@{version}"], cwd=folder, check=True, stdout=subprocess.DEVNULL)
