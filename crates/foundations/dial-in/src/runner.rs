@@ -13,6 +13,7 @@ use std::time::Duration;
 use abide_clock::{random, timeout};
 use abide_pacing::Backoff;
 use abide_rpc::Dialer;
+use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -106,9 +107,13 @@ impl Runner {
         }
     }
 
-    async fn connect(&self, address: &str) -> Result<Session, Rejection> {
-        let stream = self.cluster.dial(address).await.map_err(|error| Rejection::Temporary(error.to_string()))?;
-        Session::open(stream, Arc::clone(&self.service)).await
+    /// The future is boxed, so that the relay is compiled in this crate. The crate of the caller is not optimized.
+    #[inline(never)]
+    fn connect<'a>(&'a self, address: &'a str) -> BoxFuture<'a, Result<Session, Rejection>> {
+        Box::pin(async move {
+            let stream = self.cluster.dial(address).await.map_err(|error| Rejection::Temporary(error.to_string()))?;
+            Session::open(stream, Arc::clone(&self.service)).await
+        })
     }
 
     /// Takes no further attempts, and waits for the running ones. The future of [`Self::run`] must be dropped first.
