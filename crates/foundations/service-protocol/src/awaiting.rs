@@ -223,6 +223,23 @@ impl Await {
         }
         progress.is_satisfied()
     }
+
+    /// Whether these notifications resume the handler, whatever their outcomes are and whichever others have arrived.
+    pub fn is_settled_by(&self, has_arrived: impl Fn(&NotificationId) -> bool) -> bool {
+        // For each node, whether any of its children is settled, and whether all are.
+        let of_leaves = |node: &Node| (node.leaves.iter().any(&has_arrived), node.leaves.iter().all(&has_arrived));
+        let mut children: Vec<_> = self.nodes.iter().map(of_leaves).collect();
+        let mut is_settled = false;
+        for (index, node) in self.nodes.iter().enumerate().rev() {
+            let (any, all) = children[index];
+            is_settled =
+                if matches!(node.combinator, Combinator::Unknown | Combinator::FirstCompleted) { any } else { all };
+            let (any_sibling, all_siblings) = &mut children[node.parent];
+            *any_sibling |= is_settled;
+            *all_siblings &= is_settled;
+        }
+        is_settled
+    }
 }
 
 /// The evaluation of a tree while its notifications arrive one after the other. A notification
@@ -401,6 +418,24 @@ mod tests {
             ("failure(first(1 3) 2)", &[1], false),
         ] {
             assert_eq!(wakes(text, done), expected, "{text} {done:?}");
+        }
+    }
+
+    #[test]
+    fn notifications_that_settle_a_tree_satisfy_it_with_all_outcomes() {
+        let combinators = ["any", "first", "all", "success", "failure"];
+        for (outer, inner) in combinators.into_iter().flat_map(|outer| combinators.map(|inner| (outer, inner))) {
+            let text = format!("{outer}({inner}(1 2) 3)");
+            let awaiting = Await::decode(tree(&text).encode_to_vec().into()).unwrap();
+            assert!(awaiting.is_settled_by(|_| true), "{text}");
+            // Each set has a bit for each of the three completions.
+            let has = |set: u32, id: &NotificationId| matches!(id, NotificationId::Completion(id) if set >> (id - 1) & 1 == 1);
+            for known in (0..8).filter(|known| awaiting.is_settled_by(|id| has(*known, id))) {
+                for (others, failed) in (0..64).map(|both| (both / 8, both % 8)) {
+                    let lookup = |id: &NotificationId| has(known | others, id).then(|| IsFailure(has(failed, id)));
+                    assert!(awaiting.is_satisfied(lookup), "{text} {known} {others} {failed}");
+                }
+            }
         }
     }
 

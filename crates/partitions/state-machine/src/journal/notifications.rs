@@ -9,7 +9,7 @@ use crate::apply::Transaction;
 use crate::invocations::cancellation::Canceller;
 use crate::invocations::repeats::remember_request;
 use crate::journal::reads::StoredEntry;
-use crate::journal::waits::Wait;
+use crate::journal::waits::{Wait, is_ended_by_last_attempt};
 use crate::proto::{self, Invocation, SharedValue, Status};
 use crate::state::rows::StateValue;
 use crate::store::StoreError;
@@ -111,12 +111,15 @@ impl Transaction<'_> {
         replayed: u32,
     ) -> Result<(), StoreError> {
         invocation.awaiting = awaiting.clone();
+        let mut has_ended = false;
         if self.has(Feature::StoredAwaits) {
             invocation.replayed = replayed;
-            let last = Await::decode(awaiting.clone()).map_or(0, |tree| tree.last_awakeable());
-            invocation.last_awakeable = invocation.last_awakeable.max(last);
+            if let Ok(tree) = Await::decode(awaiting.clone()) {
+                invocation.last_awakeable = invocation.last_awakeable.max(tree.last_awakeable());
+                has_ended = is_ended_by_last_attempt(self.store, id, invocation, &tree)?;
+            }
         }
-        if self.should_resume(id, invocation, None)? {
+        if has_ended || self.should_resume(id, invocation, None)? {
             self.start(id, invocation);
             return Ok(());
         }

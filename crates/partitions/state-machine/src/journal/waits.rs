@@ -119,6 +119,30 @@ impl Wait {
     }
 }
 
+/// Whether the entries of the attempt that is just suspending already give the handler what it awaits.
+///
+/// If each step is a request, a handler suspends on the result that it has just sent. This shortcut then saves reading
+/// the rest of the journal. **Invariant:** if it returns `true`, a [`Wait`] has ended too.
+pub(crate) fn is_ended_by_last_attempt(
+    store: &dyn Store,
+    id: &InvocationId,
+    invocation: &Invocation,
+    tree: &Await,
+) -> Result<bool, StoreError> {
+    let unseen = invocation.replayed..invocation.journal_length;
+    // If the shortcut fails, these entries are read twice.
+    if unseen.len() > invocation.replayed.min(INDEXED_FROM) as usize {
+        return Ok(false);
+    }
+    let mut arrived = Vec::new();
+    visit_journal(store, id, invocation, unseen, &mut |entry| {
+        if entry.rest.is_notification() {
+            arrived.extend(Notification::decode(&entry.outline()).map(|notification| notification.id));
+        }
+    })?;
+    Ok(tree.is_settled_by(|id| arrived.contains(id)))
+}
+
 /// A cache of the waits of suspended handlers with long journals.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Waits {
