@@ -2,10 +2,10 @@
 //! fields that later versions add.
 
 use abide_types::Timestamp;
+use ring::digest::{SHA256, digest};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use sha2::{Digest as _, Sha256};
 use ulid::Ulid;
 
 use crate::error::RepositoryError;
@@ -238,7 +238,7 @@ pub(crate) fn compare_checksum(path: &str, expected: &str, found: &str) -> Resul
 }
 
 pub(crate) fn sha256(bytes: &[u8]) -> String {
-    hex(&Sha256::digest(bytes))
+    hex(digest(&SHA256, bytes).as_ref())
 }
 
 pub(crate) fn hex(bytes: &[u8]) -> String {

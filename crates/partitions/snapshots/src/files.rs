@@ -11,7 +11,7 @@ use std::time::Duration;
 use abide_clock::Instant;
 use futures::StreamExt as _;
 use parking_lot::Mutex;
-use sha2::{Digest as _, Sha256};
+use ring::digest::{Context, SHA256};
 
 use crate::blocking;
 use crate::destination::Destination;
@@ -94,11 +94,11 @@ impl KnownFiles {
 }
 
 fn hash(file: &mut File) -> io::Result<String> {
-    let mut hasher = Sha256::new();
+    let mut hasher = Context::new(&SHA256);
     let mut buffer = vec![0; 1 << 20];
     loop {
         match file.read(&mut buffer)? {
-            0 => return Ok(hex(&hasher.finalize())),
+            0 => return Ok(hex(hasher.finish().as_ref())),
             read => hasher.update(&buffer[..read]),
         }
     }
@@ -116,7 +116,7 @@ pub(crate) async fn download(
     let path = to.to_owned();
     let mut file = blocking::run(move || File::create(path)).await;
     let mut content = destination.content(from).await?;
-    let (mut hasher, mut got) = (Sha256::new(), 0);
+    let (mut hasher, mut got) = (Context::new(&SHA256), 0);
     while let Some(piece) = content.next().await {
         let piece = piece?;
         hasher.update(&piece);
@@ -126,17 +126,17 @@ pub(crate) async fn download(
     }
     file.map_err(io_error)?;
     compare_size(from, bytes, got)?;
-    compare_checksum(from, sha256, &hex(&hasher.finalize()))
+    compare_checksum(from, sha256, &hex(hasher.finish().as_ref()))
 }
 
 /// Downloads an object only to compute its SHA-256.
 pub(crate) async fn stored_checksum(destination: &Destination, object: &str) -> Result<String, RepositoryError> {
     let mut content = destination.content(object).await?;
-    let mut hasher = Sha256::new();
+    let mut hasher = Context::new(&SHA256);
     while let Some(piece) = content.next().await {
         hasher.update(&piece?);
     }
-    Ok(hex(&hasher.finalize()))
+    Ok(hex(hasher.finish().as_ref()))
 }
 
 pub(crate) fn compare_size(path: &str, expected: u64, found: u64) -> Result<(), RepositoryError> {

@@ -1,7 +1,7 @@
 //! Names and reads the pieces of [large values](crate::values::references). Start at [`ValueReader`].
 
 use bytes::{Buf as _, Bytes};
-use sha2::{Digest as _, Sha256};
+use ring::digest::{SHA256, digest};
 
 use crate::keys::{self, LEAF, Table};
 use crate::proto::SharedValue;
@@ -32,7 +32,8 @@ pub(crate) fn node_id(content: &[u8]) -> PieceId {
 fn id_of(kind: u8, content: &[u8]) -> PieceId {
     let mut id = [kind; _];
     let length = id.len() - 1;
-    id[1..].copy_from_slice(&Sha256::digest(content)[..length]);
+    // On processors without instructions for SHA-256, `ring` is several times as fast as `sha2`.
+    id[1..].copy_from_slice(&digest(&SHA256, content).as_ref()[..length]);
     id
 }
 
