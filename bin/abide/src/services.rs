@@ -1,6 +1,6 @@
 //! `abide services`: lists, shows and registers services.
 
-use abide_admin_types::deployments::RegisterDeploymentResponse;
+use abide_admin_types::deployments::{DetailedDeploymentResponse, RegisterDeploymentResponse};
 use abide_admin_types::figures::{HandlerFigures, ServiceFigures};
 use abide_admin_types::services::{ListServicesResponse, ServiceMetadata, ServiceType};
 use abide_input::names::closest;
@@ -129,6 +129,10 @@ async fn register(server: &Server, options: &Register, json: bool) -> Result<Str
             body[field] = true.into();
         }
     }
+    let stream = (options.stream || options.no_stream).then_some(options.stream);
+    if let Some(stream) = stream {
+        body["stream_http_11"] = stream.into();
+    }
     if options.standby {
         // Such a server would give it all traffic.
         server.get::<Value>("/api/v1/traffic").await?;
@@ -142,8 +146,12 @@ async fn register(server: &Server, options: &Register, json: bool) -> Result<Str
     }
     let response = response.map_err(|failure| advise(failure, &options.url))?;
     let is_known = response.status() == StatusCode::OK && !options.force;
-    let registered: WithJson<RegisterDeploymentResponse> = decode(response).await?;
-    if is_known {
+    let mut registered: WithJson<RegisterDeploymentResponse> = decode(response).await?;
+    if is_known && let Some(stream) = stream {
+        set_streaming(server, &registered.body.id, stream).await?;
+        // The notes in the first response describe the former setting.
+        registered = decode(server.admin(Method::POST, "/deployments", Some(&body)).await?).await?;
+    } else if is_known {
         note!("the URL is registered already; use `--force` to discover its services again");
     }
     for info in &registered.body.info {
@@ -163,6 +171,16 @@ async fn register(server: &Server, options: &Register, json: bool) -> Result<Str
         }
     }
     Ok(if json { json_lines([registered.json]) } else { overview(services) })
+}
+
+/// Changes whether a deployment streams over HTTP/1.1. Its services and its traffic stay as they are.
+async fn set_streaming(server: &Server, id: &str, stream: bool) -> Result<(), Failure> {
+    let body = json!({ "stream_http_11": stream });
+    let response = server.admin(Method::PATCH, &route(&["deployments", id]), Some(&body)).await?;
+    let changed: DetailedDeploymentResponse = decode(response).await?;
+    let state = if changed.fields.stream_http_11 { "on" } else { "off" };
+    note!("the URL is registered already; streaming over HTTP/1.1 is now {state}");
+    Ok(())
 }
 
 /// Adds a hint to a failed registration of `url`. If the endpoint has answered, the error already says what is wrong.

@@ -40,4 +40,10 @@ pub(crate) struct Register {
     /// Send no invocations to the deployment until it is promoted or ramped
     #[arg(long)]
     pub(crate) standby: bool,
+    /// Run all steps of a handler in one request over HTTP/1.1; no proxy before the service may buffer
+    #[arg(long, conflicts_with = "no_stream")]
+    pub(crate) stream: bool,
+    /// Undo `--stream` for a URL that is registered already
+    #[arg(long)]
+    pub(crate) no_stream: bool,
 }

@@ -45,7 +45,7 @@ impl Plan {
             let words: Vec<_> = options.command.iter().map(|it| it.to_string_lossy()).collect();
             plan.commands.push(UserCommand::new(options.command.clone(), words.join(" "), first.clone(), options));
         }
-        plan.services.push(first);
+        plan.services.push(if options.command.is_empty() { first } else { first.started_here() });
         for other in options.services.iter().skip(1) {
             plan.services.push(Endpoint::parse(other)?.below(&options.path));
         }
@@ -71,7 +71,7 @@ impl Plan {
                     let endpoint = Endpoint::parse(&free.next().unwrap_or(first_port).to_string())?.below(&path);
                     let words = ["sh", "-c", &text].map(Into::into).into();
                     plan.commands.push(UserCommand::new(words, text, endpoint.clone(), options));
-                    endpoint
+                    endpoint.started_here()
                 }
             });
         }

@@ -20,6 +20,8 @@ pub(crate) struct Endpoint {
     pub(crate) url: Url,
     /// Whether it lacks HTTP/2, as [`Self::discover`] has found.
     pub(crate) uses_http_11: bool,
+    /// Whether streams over HTTP/1.1 are safe, because no proxy can stand before it.
+    pub(crate) may_stream: bool,
 }
 
 impl Endpoint {
@@ -31,7 +33,12 @@ impl Endpoint {
             message: format!("invalid service '{text}'"),
             hint: "use a URL such as http://localhost:9080, or a port; write a command after `--`".to_owned(),
         })?;
-        Ok(Self { url, uses_http_11: false })
+        Ok(Self { url, uses_http_11: false, may_stream: false })
+    }
+
+    /// Notes that this command starts the program at the address.
+    pub(crate) fn started_here(self) -> Self {
+        Self { may_stream: true, ..self }
     }
 
     /// Sets the path of the handlers, unless the URL has a path of its own.
@@ -86,14 +93,20 @@ impl Endpoint {
     }
 
     async fn post(&self, server: &Server, dry_run: bool) -> Result<RegisterDeploymentResponse, Failure> {
-        let body = json!({
+        let mut body = json!({
             "uri": self.url.as_str(),
             "use_http_11": self.uses_http_11,
+            "stream_http_11": self.uses_http_11 && self.may_stream,
             "force": true,
             "dry_run": dry_run,
         });
-        let response = server.admin(Method::POST, "/deployments", Some(&body));
-        decode(response.await?).await
+        let mut response = server.admin(Method::POST, "/deployments", Some(&body)).await;
+        if response.as_ref().is_err_and(|failure| failure.has_status(501)) {
+            // The data is from an earlier version, and its upgrade is not finalized.
+            body["stream_http_11"] = false.into();
+            response = server.admin(Method::POST, "/deployments", Some(&body)).await;
+        }
+        decode(response?).await
     }
 }
 

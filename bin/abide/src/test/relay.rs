@@ -38,6 +38,7 @@ pub(super) struct Relay {
     client: Client,
     service: String,
     uses_http_11: bool,
+    may_stream: bool,
     /// The handlers that do not replay, as `Service/handler`.
     exempt: Vec<String>,
     repeats_steps: bool,
@@ -75,6 +76,7 @@ impl Relay {
             client: service.client()?,
             service: service.base().to_owned(),
             uses_http_11: service.uses_http_11 || exempt.is_empty(),
+            may_stream: service.may_stream && !exempt.is_empty(),
             exempt,
             repeats_steps,
             repeated: Mutex::default(),
@@ -89,11 +91,11 @@ impl Relay {
         let (address, listener) = listener.map_err(Failure::cannot("find a free port"))?;
         // Frames are small, and the node waits for each.
         let listener = listener.tap_io(|stream| drop(stream.set_nodelay(true)));
-        let uses_http_11 = self.uses_http_11;
+        let Self { uses_http_11, may_stream, .. } = self;
         let router = axum::Router::new().fallback(pass_on).with_state(Arc::new(self));
         // It never returns.
         tasks.spawn(async move { drop(axum::serve(listener, router).await) });
-        Ok(Endpoint { uses_http_11, ..Endpoint::parse(&address.to_string())? })
+        Ok(Endpoint { uses_http_11, may_stream, ..Endpoint::parse(&address.to_string())? })
     }
 }
 

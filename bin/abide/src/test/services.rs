@@ -69,7 +69,7 @@ impl Service {
                 let mut command = Command::new("sh");
                 command.args(["-c", &text]).envs(variables.iter().cloned());
                 let process = Process::service(command.env(PORT_VARIABLE, port.to_string()), log)?;
-                (Endpoint::parse(&port.to_string())?.below(&path), Some((text, process)))
+                (Endpoint::parse(&port.to_string())?.below(&path).started_here(), Some((text, process)))
             }
         };
         Ok(Self { endpoint, started })

@@ -54,6 +54,9 @@ pub struct DeploymentFields {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(inline, nullable = false)]
     pub http_version: Option<HttpVersionName>,
+    /// Whether the type BidiStream is also used over HTTP/1.1. Otherwise each step is a request there.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stream_http_11: bool,
     /// ARN of the AWS Lambda function. Only of the type lambda.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -101,7 +104,7 @@ names! {
     /// Whether the endpoint is an HTTP server or an AWS Lambda function.
     DeploymentType { Http = "http", Lambda = "lambda" }
 
-    /// Whether the request stays open during an attempt. Only of the type http.
+    /// Whether the endpoint offers to keep the request open during an attempt. Only of the type http.
     ProtocolName { BidiStream = "BidiStream", RequestResponse = "RequestResponse" }
 
     /// Only of the type http.

@@ -142,6 +142,8 @@ pub(crate) enum AdminError {
     ScopedObjectsUnsupported,
     #[error("cannot register runners: upgrade all nodes, then run `abidectl upgrade finalize`")]
     RunnersUnsupported,
+    #[error("cannot stream over HTTP/1.1: upgrade all nodes, then run `abidectl upgrade finalize`")]
+    Http1StreamsUnsupported,
     #[error("the admin API has no such path; to call a handler, use the ingress at {0}")]
     UnknownRoute(String),
     #[error("the stream '{0}' does not exist")]
@@ -359,6 +361,7 @@ impl AdminError {
             | Self::StreamsUnsupported
             | Self::ScopedObjectsUnsupported
             | Self::RunnersUnsupported
+            | Self::Http1StreamsUnsupported
             | Self::Schedule(ScheduleError::Unsupported) => StatusCode::NOT_IMPLEMENTED,
         }
     }

@@ -25,6 +25,7 @@ fn schema() -> Schema {
         additional_headers: BTreeMap::new(),
         metadata: BTreeMap::new(),
         http_version: HttpVersion::Http2,
+        stream_http_11: false,
         sdk_version: None,
         manifest: manifest.unwrap(),
     };

@@ -112,6 +112,8 @@ features! {
     CountedCallbacks = Version(9),
     /// A partition stores which leaders have written its log, so that two stores can be compared after a trim.
     Lineage = Version(10),
+    /// A deployment can stream over HTTP/1.1. Older nodes would drop that setting when they change the schema.
+    Http1Streams = Version(10),
     /// Metadata servers store their values with bincode.
     MetadataBincode = Announced("metadata-format-2"),
     /// The write-ahead logs of log servers have salted checksums.

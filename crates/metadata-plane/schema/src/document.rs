@@ -99,6 +99,9 @@ struct DeploymentDoc {
     id_token: Option<IdTokenDoc>,
     protocol_type: ProtocolTypeDoc,
     http_version: HttpVersionDoc,
+    /// Set only with the feature `Http1Streams`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    stream_http_11: bool,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     additional_headers: BTreeMap<String, String>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -381,6 +384,7 @@ impl From<&Deployment> for DeploymentDoc {
                 ProtocolType::BidiStream => ProtocolTypeDoc::BidiStream,
                 ProtocolType::RequestResponse => ProtocolTypeDoc::RequestResponse,
             },
+            stream_http_11: deployment.stream_http_11,
             http_version: match deployment.http_version {
                 HttpVersion::Http11 => HttpVersionDoc::Http11,
                 HttpVersion::Http2 => HttpVersionDoc::Http2,
@@ -413,6 +417,7 @@ impl TryFrom<DeploymentDoc> for Deployment {
                 ProtocolTypeDoc::BidiStream => ProtocolType::BidiStream,
                 ProtocolTypeDoc::RequestResponse => ProtocolType::RequestResponse,
             },
+            stream_http_11: doc.stream_http_11,
             http_version: match doc.http_version {
                 HttpVersionDoc::Http11 => HttpVersion::Http11,
                 HttpVersionDoc::Http2 => HttpVersion::Http2,

@@ -31,6 +31,8 @@ pub struct Discovered {
     pub metadata: BTreeMap<String, String>,
     /// The HTTP version that the endpoint used at discovery.
     pub http_version: HttpVersion,
+    /// See [`Deployment::stream_http_11`].
+    pub stream_http_11: bool,
     /// The version that the SDK reported.
     pub sdk_version: Option<String>,
     /// The services that the endpoint offers.
@@ -239,6 +241,7 @@ pub fn register(
         id_token: discovered.id_token,
         protocol_type: protocol_type(&discovered.manifest),
         http_version: discovered.http_version,
+        stream_http_11: discovered.stream_http_11,
         additional_headers: discovered.additional_headers,
         metadata: discovered.metadata,
         created_at: options.at,
@@ -302,6 +305,7 @@ pub fn update_deployment(
         id_token: discovered.id_token,
         protocol_type: protocol_type(manifest),
         http_version: discovered.http_version,
+        stream_http_11: discovered.stream_http_11,
         additional_headers: discovered.additional_headers,
         sdk_version: discovered.sdk_version,
         services,

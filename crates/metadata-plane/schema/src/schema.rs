@@ -55,6 +55,8 @@ pub struct Deployment {
     pub protocol_type: ProtocolType,
     /// The HTTP version that the endpoint used at discovery, which is also used for invocations.
     pub http_version: HttpVersion,
+    /// Whether the operator allows bidirectional streams over HTTP/1.1. They hang behind a proxy that buffers.
+    pub stream_http_11: bool,
     /// Headers for discovery and for every invocation. Names are in lower case.
     pub additional_headers: BTreeMap<String, String>,
     /// Labels of the operator.
@@ -72,6 +74,12 @@ pub struct Deployment {
 }
 
 impl Deployment {
+    /// Whether the request of an attempt stays open, so that the handler needs no replay after each step.
+    pub fn is_bidirectional(&self) -> bool {
+        self.protocol_type == ProtocolType::BidiStream
+            && (self.http_version == HttpVersion::Http2 || self.stream_http_11 && !self.is_function())
+    }
+
     /// Whether the deployment is an AWS Lambda function.
     pub fn is_function(&self) -> bool {
         FunctionArn::is_arn(&self.uri)

@@ -64,6 +64,12 @@ impl AttemptError {
         self
     }
 
+    /// Appends a likely cause to the message.
+    pub(crate) fn with_hint(mut self, hint: &str) -> Self {
+        self.0.failure.message = format!("{}; {hint}", self.failure.message);
+        self
+    }
+
     pub(crate) fn after(mut self, delay: Duration) -> Self {
         self.0.retry = Retry::After(delay);
         self

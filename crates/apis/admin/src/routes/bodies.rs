@@ -107,6 +107,7 @@ fn deployment_fields(deployment: &Deployment) -> DeploymentFields {
             HttpVersion::Http11 => HttpVersionName::Http11,
             HttpVersion::Http2 => HttpVersionName::Http2,
         }),
+        stream_http_11: deployment.stream_http_11,
         arn: (!is_http).then(|| deployment.uri.clone()),
         assume_role_arn: deployment.role.clone().filter(|_| !is_http),
         additional_headers: deployment.additional_headers.clone(),
@@ -135,7 +136,7 @@ pub(super) fn deployment(schema: &Schema, deployment: &Deployment) -> DetailedDe
     DetailedDeploymentResponse {
         fields: deployment_fields(deployment),
         services: services_of(schema, deployment),
-        info: notes(deployment.notes()),
+        info: notes(deployment.notes()).into_iter().chain(unused_streams(deployment)).collect(),
     }
 }
 
@@ -154,8 +155,31 @@ pub(super) fn registered(schema: &Schema, deployment: &Deployment) -> RegisterDe
         min_protocol_version: deployment.min_protocol_version,
         max_protocol_version: deployment.max_protocol_version,
         sdk_version: deployment.sdk_version.clone(),
-        info: notes(deployment.notes()).into_iter().chain(repeated_random_values(deployment)).collect(),
+        info: notes(deployment.notes())
+            .into_iter()
+            .chain(repeated_random_values(deployment))
+            .chain(unused_streams(deployment))
+            .collect(),
     }
+}
+
+/// Streams over HTTP/1.1 need the consent of the endpoint and of the operator. Says so if only one of them has given it.
+fn unused_streams(deployment: &Deployment) -> Option<SchemaInfo> {
+    if deployment.is_bidirectional() || deployment.is_function() {
+        return None;
+    }
+    let message = match deployment.protocol_type {
+        ProtocolType::BidiStream => {
+            "The endpoint offers streaming over HTTP/1.1, which would save a request and a replay of the journal after each step. \
+            If no proxy before it buffers, as nginx does, register it with `--stream` (`stream_http_11` in the admin API)."
+        }
+        ProtocolType::RequestResponse if deployment.stream_http_11 => {
+            "The endpoint does not offer streaming, so each step is a request. \
+            Set `bidirectional: true` in TypeScript or `protocol=\"bidi\"` in Python, and register it again with `--force`."
+        }
+        ProtocolType::RequestResponse => return None,
+    };
+    Some(SchemaInfo { code: None, message: message.to_owned() })
 }
 
 /// Protocol 6 has introduced the random seed. Earlier SDKs derive theirs from the id of the invocation.

@@ -116,6 +116,9 @@ struct RegisterBody {
     /// Use HTTP/1.1 only.
     #[serde(default)]
     use_http_11: bool,
+    /// Keep the request of an attempt open over HTTP/1.1, if the endpoint offers that. No proxy before it may buffer.
+    /// By default, a replaced deployment keeps its setting, and a new one does not stream.
+    stream_http_11: Option<bool>,
     /// How requests to the URI are authenticated.
     #[schema(inline)]
     auth: Option<Auth>,
@@ -234,8 +237,9 @@ async fn register(
     if let (Some(known), false) = (known, force) {
         return unchanged(version, &schema, known);
     }
+    let stream_http_11 = body.stream_http_11.unwrap_or(known.is_some_and(|known| known.stream_http_11));
     let request = DiscoverRequest { uri: address, role, id_token, use_http_11: body.use_http_11, additional_headers };
-    let discovered = discover(&context, request, body.metadata).await?;
+    let discovered = discover(&context, request, body.metadata, stream_http_11).await?;
     let options = RegisterOptions {
         id: DeploymentId(ulid::Ulid::generate().into()),
         at: Timestamp::from_system(abide_clock::time_of_day()),
@@ -267,7 +271,11 @@ async fn discover(
     context: &Context,
     request: DiscoverRequest,
     metadata: BTreeMap<String, String>,
+    stream_http_11: bool,
 ) -> Result<Discovered, AdminError> {
+    if stream_http_11 && !context.engine.has(Feature::Http1Streams) {
+        return Err(AdminError::Http1StreamsUnsupported);
+    }
     if abide_input::address::runners_at(&request.uri).is_some() {
         if !context.engine.has(Feature::DialIn) {
             return Err(AdminError::RunnersUnsupported);
@@ -285,6 +293,7 @@ async fn discover(
         additional_headers: request.additional_headers,
         metadata,
         http_version: endpoint.http_version,
+        stream_http_11,
         sdk_version: endpoint.sdk_version,
         manifest: endpoint.manifest,
     })
@@ -409,6 +418,8 @@ struct UpdateBody {
     additional_headers: Option<Headers>,
     /// Use HTTP/1.1 only.
     use_http_11: Option<bool>,
+    /// Keep the request of an attempt open over HTTP/1.1, if the endpoint offers that. No proxy before it may buffer.
+    stream_http_11: Option<bool>,
     /// Replace the recorded services by those of the new address.
     #[serde(default)]
     overwrite: bool,
@@ -428,7 +439,7 @@ struct UpdateBody {
     request_body = UpdateBody,
     responses(
         (status = 200, description = "The updated deployment.", body = DetailedDeploymentResponse),
-        BadRequest, NotFound, Conflict, InvalidJson, ServerError,
+        BadRequest, NotFound, Conflict, InvalidJson, NotImplemented, ServerError,
     ),
 )]
 async fn update(
@@ -443,8 +454,9 @@ async fn update(
     let old = schema.deployment(id).ok_or(AdminError::DeploymentNotFound(id))?;
     let role = body.assume_role_arn;
     let address = Address::new(body.uri, body.arn, role.clone());
-    if address.is_none() && role.is_none() && body.additional_headers.is_none() && body.use_http_11.is_none() {
-        warnings.add("nothing has changed: set `uri`, `arn`, `assume_role_arn`, `additional_headers` or `use_http_11`");
+    let changes_protocol = body.use_http_11.is_some() || body.stream_http_11.is_some();
+    if address.is_none() && role.is_none() && body.additional_headers.is_none() && !changes_protocol {
+        warnings.add("nothing has changed: set `uri`, `arn`, `assume_role_arn`, `additional_headers`, `use_http_11` or `stream_http_11`");
         return show(&schema, id);
     }
     // A new address may support another HTTP version, so discovery tries HTTP/2 first.
@@ -466,7 +478,8 @@ async fn update(
         use_http_11: body.use_http_11.unwrap_or(keep_http_11),
         additional_headers,
     };
-    let discovered = discover(&context, request, old.metadata.clone()).await?;
+    let stream_http_11 = body.stream_http_11.unwrap_or(old.stream_http_11);
+    let discovered = discover(&context, request, old.metadata.clone(), stream_http_11).await?;
     let change = |schema: &Schema| Ok(update_deployment(schema, id, discovered.clone(), body.overwrite)?);
     let next = store(&context, &warnings, body.dry_run, change).await?;
     show(&next, id)

@@ -28,6 +28,7 @@ fn endpoint(uri: &str, services: Value) -> Discovered {
         additional_headers: BTreeMap::new(),
         metadata: BTreeMap::new(),
         http_version: HttpVersion::Http2,
+        stream_http_11: false,
         sdk_version: Some("sdk/1".to_owned()),
         manifest: manifest(services),
     }

@@ -43,6 +43,7 @@ fn discovered(id: DeploymentId, handlers: &[&str]) -> Discovered {
         additional_headers: Default::default(),
         metadata: Default::default(),
         http_version: HttpVersion::Http2,
+        stream_http_11: false,
         sdk_version: None,
         manifest: manifest.unwrap(),
     }

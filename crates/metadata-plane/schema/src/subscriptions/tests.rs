@@ -24,6 +24,7 @@ fn with_a_service(defaults: Defaults) -> Schema {
         additional_headers: BTreeMap::new(),
         metadata: BTreeMap::new(),
         http_version: HttpVersion::Http2,
+        stream_http_11: false,
         sdk_version: None,
         manifest: manifest.unwrap(),
     };

@@ -14,14 +14,16 @@ use std::time::Duration;
 
 use abide_clock::{Instant, Sleep, now, time_of_day};
 use abide_memory::Reservation;
-use abide_pacing::{Demand, LimitedPlace};
+use abide_pacing::LimitedPlace;
 use abide_service_protocol::codes::ABORT_MESSAGE;
 use abide_service_protocol::{ErrorCode, Frame, FrameDecoder, FrameError, MessageType, RawEntry};
+use futures::future::BoxFuture;
 use http::{Response, StatusCode};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use crate::api::{Attempt, Effect, Effects, Guard, LargeValue, OutageWaiter, Sent, ToAttempt};
+use crate::attempt::buffering;
 use crate::attempt::handover::{Reporter, Started, StreamEnd};
 use crate::attempt::head;
 use crate::attempt::plan::{Plan, start_message};
@@ -85,7 +87,9 @@ pub(super) struct Driver<'a> {
     has_head: bool,
     /// See [`Attempt::unanswered`].
     unanswered: Option<Guard>,
-    /// Whether a registered instance has sent a message.
+    /// Set when a stream over HTTP/1.1 gets no response. Completes if a proxy that buffers is the cause.
+    buffering: Option<BoxFuture<'static, ()>>,
+    /// Whether the endpoint has sent a message.
     has_frame: bool,
     /// Effects that are not delivered yet. Reading pauses until they are.
     effects: Vec<Effect>,
@@ -151,6 +155,9 @@ impl<'a> Driver<'a> {
             // A Lambda function answers only when its handler has ended, and the holder of a tunnel has its own pings.
             timeouts.never_suspect();
         }
+        if plan.streams_over_http1() && plan.can_replay {
+            timeouts.limit_http1_request(now());
+        }
         Self {
             timeouts,
             outage_waiter: None,
@@ -172,6 +179,7 @@ impl<'a> Driver<'a> {
             phase: Phase::Replaying,
             has_head: false,
             unanswered,
+            buffering: None,
             has_frame: false,
             effects: Vec::new(),
             effect_bytes: 0,
@@ -198,15 +206,16 @@ impl<'a> Driver<'a> {
         self.session.spare_place().filter(|_| self.plan.preemptable && self.phase == Phase::Open)
     }
 
-    /// The flag that asks for the slot of a runner, while the handler only waits and could do without it.
-    fn spare_runner(&self) -> Option<&Demand> {
+    /// Whether others need the attempt's runner or connection. `None` unless the handler only waits, and could do
+    /// without it.
+    fn spare_exchange(&self) -> Option<bool> {
         self.exchange
-            .demand()
+            .is_needed()
             .filter(|_| self.plan.preemptable && self.phase == Phase::Open && self.session.is_waiting())
     }
 
     fn can_yield(&self) -> bool {
-        self.spare_place().is_some() || self.spare_runner().is_some()
+        self.spare_place().is_some() || self.spare_exchange().is_some()
     }
 
     fn activity(&self) -> Activity {
@@ -221,14 +230,14 @@ impl<'a> Driver<'a> {
         }
     }
 
-    /// Whether the handler waits while another invocation needs its place or its runner, or sleeps beyond its inactivity timeout on a
-    /// crowded node.
+    /// Whether the handler waits while another invocation needs its place, runner or connection, or sleeps beyond its
+    /// inactivity timeout on a crowded node.
     fn suspends_early(&self) -> bool {
         let now = || abide_types::Timestamp::from_system(time_of_day());
         let is_long = |until: abide_types::Timestamp| self.plan.inactivity_timeout < until.since(now());
         let sleeps = || self.session.sleeps_until().is_some_and(is_long) && self.shared.slots.is_crowded();
         self.spare_place().is_some_and(LimitedPlace::is_needed)
-            || self.spare_runner().is_some_and(Demand::is_set)
+            || self.spare_exchange() == Some(true)
             || self.plan.preemptable && sleeps()
     }
 
@@ -285,6 +294,9 @@ impl<'a> Driver<'a> {
                 self.unanswered = None;
                 let outages = &self.shared.outages;
                 self.outage_waiter = Some(outages.suspect(self.plan.deployment, begun));
+                if self.plan.streams_over_http1() {
+                    self.buffering = Some(Box::pin(buffering::until_detected(self.remote.clone())));
+                }
             } else if self.phase == Phase::Open && self.long_running.is_none() {
                 self.long_running = Some(self.shared.slots.add_long_running());
                 self.note_activity();
@@ -305,8 +317,9 @@ impl<'a> Driver<'a> {
     fn try_read(&mut self, cx: &mut Context<'_>) -> Result<(), AttemptError> {
         if !self.has_head {
             let Poll::Ready(response) = self.exchange.poll_head(cx) else {
-                return Ok(());
+                return self.check_buffering(cx);
             };
+            self.buffering = None;
             let needs_probe = unavailable::needs_probe(&response);
             match self.on_head(response) {
                 Err(error) if needs_probe => {
@@ -324,8 +337,8 @@ impl<'a> Driver<'a> {
                     self.warn_large_message(&frame);
                 }
                 let before = self.effects.len();
-                if let Some(health) = &self.remote.health
-                    && !std::mem::replace(&mut self.has_frame, true)
+                if !std::mem::replace(&mut self.has_frame, true)
+                    && let Some(health) = &self.remote.health
                 {
                     health.on_success();
                 }
@@ -359,6 +372,18 @@ impl<'a> Driver<'a> {
                 Poll::Pending => return Ok(()),
             }
         }
+    }
+
+    /// Fails if a proxy holds back the open request.
+    fn check_buffering(&mut self, cx: &mut Context<'_>) -> Result<(), AttemptError> {
+        let detected = self.buffering.take_if(|probe| probe.as_mut().poll(cx).is_ready());
+        if detected.is_none() || self.phase == Phase::Closed {
+            return Ok(());
+        }
+        self.outage_waiter = None;
+        self.after_last_effect = StreamEnd::Aborted;
+        let cause = "cannot stream over HTTP/1.1: a proxy or middleware before the service buffers requests";
+        Err(AttemptError::protocol(cause).with_hint(buffering::ADVICE))
     }
 
     fn on_head(&mut self, response: Result<Response<()>, ExchangeError>) -> Result<(), AttemptError> {
@@ -515,6 +540,10 @@ impl<'a> Driver<'a> {
 
     /// Sends what the endpoint accepts. Fails if a large value cannot be read.
     fn poll_write(&mut self, cx: &mut Context<'_>) -> Result<(), String> {
+        // A regular end would let a proxy pass on a request that it has buffered, and the handler would run unobserved.
+        if matches!(self.after_last_effect, StreamEnd::Aborted) {
+            return Ok(());
+        }
         if self.phase == Phase::Replaying {
             loop {
                 let last = self.encode_journal()?;
@@ -667,9 +696,15 @@ impl<'a> Driver<'a> {
     /// Handles a stream that has ended too early. If it was idle, a proxy has probably closed it: further attempts
     /// suspend in time, and this one is sent again. That happens once, so that a handler that crashes uses up its
     /// attempts.
-    fn cut(&self, error: AttemptError) -> AttemptError {
+    fn cut(&self, mut error: AttemptError) -> AttemptError {
         let now = now();
         let silence = self.timeouts.idle_before_cut(self.phase == Phase::Open, now);
+        let may_be_buffered = silence.is_some() && self.plan.streams_over_http1() && !self.has_frame;
+        if may_be_buffered {
+            error = error
+                .with_hint("the stream got no answer, as behind a proxy that buffers")
+                .with_hint(buffering::ADVICE);
+        }
         let Some(silence) = silence.filter(|_| self.plan.can_replay && !self.session.is_running_step()) else {
             return error;
         };

@@ -4,6 +4,7 @@
 //! the I/O, and `session` validates the frames without I/O. Start at [`run()`]. [`replay()`] sends a journal
 //! without any effect.
 
+mod buffering;
 mod driver;
 mod handover;
 pub(crate) mod head;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use abide_schema::{Deployment, HttpVersion, ProtocolType, Schema};
+use abide_schema::{Deployment, HttpVersion, Schema};
 use abide_service_protocol::{ErrorCode, ProtocolVersion, proto};
 use abide_types::{DeploymentId, TraceContext};
 use bytes::Bytes;
@@ -39,6 +39,10 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
+    pub(crate) fn streams_over_http1(&self) -> bool {
+        self.http_version == HttpVersion::Http11 && !self.request_response
+    }
+
     pub(crate) fn request_type(&self) -> RequestType {
         if self.request_response { RequestType::RequestResponse } else { RequestType::Bidirectional }
     }
@@ -76,10 +80,7 @@ pub(crate) fn plan<'s>(schema: &'s Schema, attempt: &Attempt) -> Result<(Plan, &
             .pinned
             .is_none()
             .then_some(PinnedDeployment { deployment: deployment.id, protocol: version.number() }),
-        // Few HTTP/1.1 servers support bidirectional streams.
-        request_response: deployment.protocol_type == ProtocolType::RequestResponse
-            || deployment.http_version == HttpVersion::Http11
-            || settings.inactivity_timeout.is_zero(),
+        request_response: !deployment.is_bidirectional() || settings.inactivity_timeout.is_zero(),
         inactivity_timeout: settings.inactivity_timeout.min(TIMEOUT_MAX),
         abort_timeout: settings.abort_timeout.clamp(ABORT_TIMEOUT_MIN, TIMEOUT_MAX),
         preemptable: settings.preemptable,

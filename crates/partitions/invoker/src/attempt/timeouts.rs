@@ -19,6 +19,9 @@ use crate::outages::SUSPECT_AFTER;
 /// A proxy can still close a stream as idle this long after the request has ended, before the suspension reaches it.
 const SUSPENSION_TIME: Duration = Duration::from_secs(1);
 
+/// How long a request over HTTP/1.1 stays open. Node.js cuts one that is incomplete after five minutes, even in a step.
+const HTTP1_REQUEST_MAX: Duration = Duration::from_secs(270);
+
 /// The settings of an attempt's timeouts.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Durations {
@@ -55,6 +58,8 @@ pub(super) struct Timeouts {
     inactivity_left: Duration,
     /// When to suspect that the deployment is unreachable. `None` once the response has begun.
     suspect_at: Option<Instant>,
+    /// When the request has to end, however active the handler is.
+    open_until: Option<Instant>,
 }
 
 impl Timeouts {
@@ -67,20 +72,27 @@ impl Timeouts {
             closed_at: None,
             inactivity_left: Duration::ZERO,
             suspect_at: Some(now + SUSPECT_AFTER),
+            open_until: None,
         }
     }
 
     /// When the timeout for `activity` expires, unless something happens before.
     pub(super) fn timeout_at(&self, activity: Activity, now: Instant) -> Instant {
         let Durations { inactivity, abort, idle_limit } = self.durations;
-        match (activity, idle_limit) {
-            (Activity::NotOpen, _) => self.active_at + self.inactivity_left + abort,
+        let timeout = match (activity, idle_limit) {
+            (Activity::NotOpen, _) => return self.active_at + self.inactivity_left + abort,
             (Activity::Brief, _) => self.active_at + inactivity.min(QUIET_AFTER),
             (Activity::InStep | Activity::Waiting, None) => self.active_at + inactivity,
             // Ending the request would not help during a step, so the driver only looks again later.
             (Activity::InStep, Some(limit)) => (self.active_at + inactivity).min(now + limit),
             (Activity::Waiting, Some(limit)) => (self.active_at + inactivity).min(self.heard_at + limit),
-        }
+        };
+        self.open_until.map_or(timeout, |until| until.min(timeout))
+    }
+
+    /// Limits the duration of a request over HTTP/1.1 that begins `now`.
+    pub(super) fn limit_http1_request(&mut self, now: Instant) {
+        self.open_until = Some(now + HTTP1_REQUEST_MAX);
     }
 
     /// When the driver has to wake up: at the timeout, or earlier to suspect an outage.
@@ -213,5 +225,19 @@ mod tests {
         timeouts.on_request_ended(at(30));
         assert_eq!(timeouts.idle_before_cut(false, at(30)), Some(30 * SECOND));
         assert_eq!(timeouts.idle_before_cut(false, at(32)), None);
+    }
+
+    #[test]
+    fn a_request_over_http1_ends_within_five_minutes_and_its_step_keeps_its_time() {
+        let minutes = Duration::from_mins;
+        let begun = abide_clock::now();
+        let mut timeouts =
+            Timeouts::new(Durations { inactivity: minutes(1), abort: minutes(10), idle_limit: None }, begun);
+        timeouts.limit_http1_request(begun);
+        timeouts.on_frame(begun + minutes(4));
+        let ended = timeouts.timeout_at(Activity::InStep, begun + minutes(4));
+        assert!(ended < begun + minutes(5));
+        timeouts.on_request_ended(ended);
+        assert_eq!(timeouts.timeout_at(Activity::NotOpen, ended), begun + minutes(4 + 1 + 10));
     }
 }

@@ -96,11 +96,8 @@ async fn is_up(remote: &Arc<Remote>, http_version: HttpVersion) -> bool {
 /// Sends one request to the path `health`. An error says why the deployment seems unreachable. Any answer of the
 /// endpoint itself is a success, even 404, so the endpoint need not implement the path.
 pub(crate) async fn probe(remote: &Arc<Remote>, http_version: HttpVersion) -> Result<(), String> {
-    let mut request = Request::new(());
-    *request.uri_mut() = remote.address.uri(&["health"]);
-    *request.headers_mut() = remote.address.headers.clone();
     let response = async {
-        let mut exchange = Exchange::start(remote, http_version, request).await?;
+        let mut exchange = Exchange::start(remote, http_version, health_request(remote)).await?;
         poll_fn(|cx| {
             // Errors of sending can be ignored, because polling the response reports them too.
             let _ = exchange.poll_send(cx, &mut Outgoing::default(), true);
@@ -113,4 +110,11 @@ pub(crate) async fn probe(remote: &Arc<Remote>, http_version: HttpVersion) -> Re
         Ok(_) => Ok(()),
         Err(error) => Cause::of_error(&error, now()).map_or(Ok(()), |cause| Err(cause.reason)),
     }
+}
+
+pub(super) fn health_request(remote: &Remote) -> Request<()> {
+    let mut request = Request::new(());
+    *request.uri_mut() = remote.address.uri(&["health"]);
+    *request.headers_mut() = remote.address.headers.clone();
+    request
 }

@@ -7,7 +7,6 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use abide_dial_in::{Opened, Slot, is_draining, is_refused};
-use abide_pacing::Demand;
 use abide_schema::HttpVersion;
 use bytes::Bytes;
 use h2::client::ResponseFuture;
@@ -87,10 +86,12 @@ impl Exchange {
         Ok(Self::Http2(Http2 { request, request_ended: false, response: Some(response), body: None, carrier }))
     }
 
-    /// Whether the runner's slot is needed. `None` unless the exchange is with a runner.
-    pub(crate) fn demand(&self) -> Option<&Demand> {
+    /// Whether other attempts need what this exchange occupies: the slot of a runner, or a whole connection. `None` if it
+    /// occupies neither.
+    pub(crate) fn is_needed(&self) -> Option<bool> {
         match self {
-            Self::Http2(Http2 { carrier: Carrier::Tunnel(slot), .. }) => Some(slot.demand()),
+            Self::Http2(Http2 { carrier: Carrier::Tunnel(slot), .. }) => Some(slot.demand().is_set()),
+            Self::Http1(exchange) => Some(exchange.remote.lacks_connections()),
             _ => None,
         }
     }

@@ -25,7 +25,7 @@ type Responding = Pin<Box<dyn Future<Output = Result<(Response<Incoming>, Connec
 
 /// One exchange over HTTP/1.1.
 pub(crate) struct Http1 {
-    remote: Arc<Remote>,
+    pub(super) remote: Arc<Remote>,
     /// Takes the pieces of the request's body. `None` after the body has ended.
     request: Option<mpsc::Sender<Bytes>>,
     /// Resolves to the head of the response, and owns the connection until then. `None` afterwards.
@@ -122,6 +122,8 @@ impl Http1 {
             }
         }
         if end {
+            // Each sender has a place of its own in the channel, so the end never waits for the last piece.
+            let _ = request.clone().try_send(Bytes::new());
             self.request = None;
         }
         Poll::Ready(Ok(()))

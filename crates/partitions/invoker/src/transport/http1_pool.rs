@@ -3,7 +3,6 @@
 //! A connection carries one exchange at a time. Afterwards it waits in [`IdleConnections`] for the
 //! next one, until the endpoint closes it, it times out, or its lifetime has ended.
 
-use std::convert::Infallible;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -103,15 +102,20 @@ impl Connection {
     }
 }
 
-/// A request body that is sent piece by piece.
+/// A request body that is sent piece by piece. An empty piece ends it.
+///
+/// Without that piece the body fails, because a proxy that buffers would pass on an aborted request that looks complete.
 pub(crate) struct RequestBody(pub(crate) mpsc::Receiver<Bytes>);
 
 impl Body for RequestBody {
     type Data = Bytes;
-    type Error = Infallible;
+    type Error = &'static str;
 
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
-        let piece = ready!(Pin::new(&mut self.0).poll_next(cx));
-        Poll::Ready(piece.map(|piece| Ok(Frame::data(piece))))
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
+        Poll::Ready(match ready!(Pin::new(&mut self.0).poll_next(cx)) {
+            Some(piece) if piece.is_empty() => None,
+            Some(piece) => Some(Ok(Frame::data(piece))),
+            None => Some(Err("the request was aborted")),
+        })
     }
 }

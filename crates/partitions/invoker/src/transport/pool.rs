@@ -47,6 +47,8 @@ pub(crate) struct Remote {
     pub(crate) health: Option<Arc<Health>>,
     /// When the last probe after a 503 began, and whether it succeeded. Locked while a probe runs.
     pub(crate) last_probe: tokio::sync::Mutex<Option<(Instant, bool)>>,
+    /// When the last probe for a proxy that buffers ended, and whether it found one. Locked while such a probe runs.
+    pub(crate) last_stream_probe: tokio::sync::Mutex<Option<(Instant, bool)>>,
     http2: Mutex<Http2Pool>,
     pub(crate) idle_http1: IdleConnections,
     /// One permit for each exchange that needs a connection of its own. These are all exchanges over HTTP/1.1, and
@@ -134,6 +136,7 @@ impl Remote {
             sockets: Arc::clone(sockets),
             health,
             last_probe: tokio::sync::Mutex::default(),
+            last_stream_probe: tokio::sync::Mutex::default(),
             http2: Mutex::default(),
             idle_http1: IdleConnections::default(),
             own_connections: Arc::new(Semaphore::new(exchanges_max)),
@@ -197,6 +200,11 @@ impl Remote {
     /// `None` if the node stops.
     pub(crate) async fn own_connection(&self) -> Option<OwnedSemaphorePermit> {
         self.own_connections.clone().acquire_owned().await.ok()
+    }
+
+    /// Whether a further exchange over HTTP/1.1 would have to wait for a connection.
+    pub(crate) fn lacks_connections(&self) -> bool {
+        self.own_connections.available_permits() == 0 || self.sockets.is_exhausted()
     }
 
     /// Reserves a stream on an open connection. Opens a new one if all have reached their limit.

@@ -211,6 +211,7 @@ fn discovered(settings: &Settings, uri: String, services: Value) -> Discovered {
         additional_headers: BTreeMap::new(),
         metadata: BTreeMap::new(),
         http_version: HttpVersion::Http2,
+        stream_http_11: false,
         sdk_version: None,
         manifest: manifest.expect("the manifest is constant"),
     }
