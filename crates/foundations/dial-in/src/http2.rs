@@ -63,6 +63,23 @@ where
     Ok((sender, connection))
 }
 
+/// Drives a connection, but lets the other ready tasks run before each poll.
+///
+/// Tokio runs a woken task next, so each message would get a write of its own. The other streams often have their
+/// messages ready too, because one read or one commit has woken them all.
+pub(crate) async fn batched<T>(connection: impl Future<Output = T>) -> T {
+    let mut connection = pin!(connection);
+    let mut has_yielded = false;
+    poll_fn(|cx| {
+        has_yielded = !has_yielded;
+        if has_yielded {
+            std::task::ready!(pin!(tokio::task::yield_now()).poll(cx));
+        }
+        connection.as_mut().poll(cx)
+    })
+    .await
+}
+
 /// Whether a connection takes no further requests.
 pub(crate) fn has_ended(requests: &SendRequest<Bytes>) -> bool {
     matches!(requests.clone().poll_ready(&mut Context::from_waker(Waker::noop())), Poll::Ready(Err(_)))

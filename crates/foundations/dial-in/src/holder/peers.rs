@@ -39,7 +39,7 @@ impl Holder {
         };
         tokio::select! {
             biased;
-            () = serving => {}
+            () = http2::batched(serving) => {}
             () = silent => {}
         }
     }

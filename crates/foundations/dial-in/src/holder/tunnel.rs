@@ -202,7 +202,7 @@ async fn drive(connection: &mut Connection, sender: &Sender, member: &Member) ->
         }
         polled
     });
-    ended.await.map_or_else(|error| error.to_string(), |()| "it has closed the connection".to_owned())
+    http2::batched(ended).await.map_or_else(|error| error.to_string(), |()| "it has closed the connection".to_owned())
 }
 
 /// Repeats a signed discovery whenever the runner is unusable. Without it, a runner with a wrong key would use up the

@@ -55,7 +55,7 @@ impl Peer {
         let task = tokio::spawn(async move {
             tokio::select! {
                 biased;
-                _ = connection => {}
+                _ = http2::batched(connection) => {}
                 () = silent => {}
             }
         });

@@ -105,7 +105,7 @@ impl Program {
             let pinging = http2::watch_silence(connection.ping_pong(), PING_INTERVAL, None, set_silent);
             tokio::select! {
                 biased;
-                _ = connection => set_silent(false),
+                _ = http2::batched(connection) => set_silent(false),
                 () = pinging => {}
             }
         });

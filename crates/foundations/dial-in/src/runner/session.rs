@@ -72,7 +72,7 @@ impl Session {
         let abandoned = CancellationToken::new();
         let guard = abandoned.clone().drop_guard();
         service.tasks.spawn(abandoned.run_until_cancelled_owned(async move {
-            let reason = Arc::clone(&tunnel).drive(stream).await;
+            let reason = http2::batched(Arc::clone(&tunnel).drive(stream)).await;
             // The handshake's task may still have to read a rejection that arrived just before the end.
             tokio::task::yield_now().await;
             let _ = tunnel.replaced.try_send(reason);
