@@ -1,25 +1,32 @@
 //! Opens the connections of `abide run --connect` to the nodes.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use abide_rpc::{Dialer, Dialing, Stream, Tcp};
+use abide_rpc::{Dialer, Dialing, Proxy, Stream, Tcp};
+use abide_terminal::note;
 use reqwest::Url;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
 use tokio_rustls::TlsConnector;
 
+use crate::clients::is_local;
 use crate::failure::Failure;
 
 /// Connects to a URL, with TLS if its scheme is `https`.
 #[derive(Debug)]
-pub(super) struct NodeDialer(Arc<ClientConfig>);
+pub(super) struct NodeDialer {
+    tls: Arc<ClientConfig>,
+    /// The URLs that are reached through a proxy.
+    proxies: BTreeMap<String, Proxy>,
+}
 
 impl NodeDialer {
     /// Trusts the authorities in a file, or else those of this machine.
-    pub(super) fn new(authority: Option<&Path>) -> Result<Self, Failure> {
+    pub(super) fn new(addresses: &[String], authority: Option<&Path>) -> Result<Self, Failure> {
         let mut roots = RootCertStore::empty();
         if let Some(path) = authority {
             let failed = Failure::cannot(&format!("read {}", path.display()));
@@ -38,7 +45,10 @@ impl NodeDialer {
         let config = config.with_safe_default_protocol_versions().expect("ring supports the default versions");
         let mut config = config.with_root_certificates(roots).with_no_client_auth();
         config.alpn_protocols = vec![b"h2".to_vec()];
-        Ok(Self(Arc::new(config)))
+        let proxies = addresses
+            .iter()
+            .filter_map(|address| Some((address.clone(), proxy_for(address, |name| std::env::var(name).ok())?)));
+        Ok(Self { tls: Arc::new(config), proxies: proxies.collect() })
     }
 }
 
@@ -47,16 +57,59 @@ impl Dialer for NodeDialer {
         Box::pin(async move {
             let url = Url::parse(address).map_err(io::Error::other)?;
             let (host, port) = (url.host_str().unwrap_or_default(), url.port_or_known_default().unwrap_or_default());
-            let stream = Tcp::default().dial(&format!("{host}:{port}")).await?;
+            let stream: Box<dyn Stream> = match self.proxies.get(address) {
+                Some(proxy) => {
+                    let stream = proxy.tunnel(host.trim_matches(['[', ']']), port).await.map_err(io::Error::other)?;
+                    stream.set_nodelay(true)?;
+                    Box::new(stream)
+                }
+                None => Tcp::default().dial(&format!("{host}:{port}")).await?,
+            };
             if url.scheme() != "https" {
                 return Ok(stream);
             }
             let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned()).map_err(io::Error::other)?;
-            let secured = TlsConnector::from(Arc::clone(&self.0)).connect(name, stream).await.map_err(|error| {
+            let secured = TlsConnector::from(Arc::clone(&self.tls)).connect(name, stream).await.map_err(|error| {
                 let is_untrusted = error.to_string().contains("UnknownIssuer");
                 if is_untrusted { io::Error::other("its certificate is not trusted; set `--cacert`") } else { error }
             });
             Ok(Box::new(secured?) as Box<dyn Stream>)
         })
+    }
+}
+
+/// The proxy that the environment names for a URL. Loopback never has one.
+fn proxy_for(address: &str, environment: impl Fn(&str) -> Option<String>) -> Option<Proxy> {
+    let url = Url::parse(address).ok().filter(|url| !is_local(url))?;
+    let variable = |name: &str| {
+        let mut values = [name.to_lowercase(), name.to_owned()].into_iter().filter_map(|name| environment(&name));
+        values.find(|value| !value.trim().is_empty())
+    };
+    // A tunnel without TLS needs `CONNECT` too, which the proxy for HTTPS allows.
+    let mut names = ["HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY"].into_iter().skip(usize::from(url.scheme() == "https"));
+    let (name, uri) = names.find_map(|name| Some((name, variable(name)?)))?;
+    let proxy = Proxy::new(&uri, variable("NO_PROXY").as_slice());
+    let proxy = proxy.inspect_err(|error| note!("warning: connecting to {address} without {name}: {error}")).ok()?;
+    proxy.is_for(url.host_str()?.trim_matches(['[', ']']), url.port_or_known_default()?).then_some(proxy)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_environment_names_the_proxy_except_for_loopback() {
+        let variables =
+            BTreeMap::from([("HTTPS_PROXY", "secure:3128"), ("http_proxy", "plain:80"), ("NO_PROXY", ".svc")]);
+        for (address, expected) in [
+            ("https://abide.example:9090", "Some(Proxy(secure:3128))"),
+            ("http://abide.example:9090", "Some(Proxy(plain:80))"),
+            ("https://abide.svc:9090", "None"),
+            ("https://localhost:9090", "None"),
+            ("http://127.0.0.2:9090", "None"),
+        ] {
+            let proxy = proxy_for(address, |name| variables.get(name).map(|value| (*value).to_owned()));
+            assert_eq!(format!("{proxy:?}"), expected, "{address}");
+        }
     }
 }

@@ -154,8 +154,8 @@ pub struct InvokerConfig {
     /// `http://user:password@proxy:3128`. [default: direct connections]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub http_proxy: Option<String>,
-    /// Hosts and domains to connect to without the proxy. A domain includes its subdomains. `*`
-    /// matches all hosts.
+    /// Hosts, domains and ranges such as `10.0.0.0/8` to connect to without the proxy. A domain includes its
+    /// subdomains, and `host:port` only that port. `*` matches all hosts.
     pub no_proxy: Vec<String>,
     /// Headers for each request to a service.
     pub additional_request_headers: BTreeMap<String, String>,

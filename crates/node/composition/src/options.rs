@@ -333,7 +333,7 @@ fn identity(config: &Config) -> Result<Option<Identity>, IdentityError> {
 /// The proxy for requests to services, if one is configured.
 fn proxy(config: &Config) -> Result<Option<Arc<Proxy>>, ProxyError> {
     let invoker = &config.worker.invoker;
-    let uri = invoker.http_proxy.as_deref();
+    let uri = invoker.http_proxy.as_deref().filter(|uri| !uri.trim().is_empty());
     let proxy = uri.map(|uri| Proxy::new(uri, &invoker.no_proxy));
     Ok(proxy.transpose()?.map(Arc::new))
 }

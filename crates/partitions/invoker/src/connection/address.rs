@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use abide_rpc::Proxy;
 use abide_schema::{FunctionArn, FunctionArnError, IdToken};
 use http::uri::{Authority, PathAndQuery, Scheme};
 use http::{HeaderMap, HeaderName, HeaderValue, Uri};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use crate::auth::id_tokens::TokenKey;
-use crate::connection::proxy::Proxy;
 use crate::lambda::Function;
 
 /// Why an address cannot be used.
@@ -124,7 +124,7 @@ impl Address {
 
     /// Uses `proxy`, unless the host is one of its exceptions.
     pub(crate) fn through(mut self, proxy: Option<&Arc<Proxy>>) -> Self {
-        self.proxy = proxy.filter(|proxy| proxy.is_for(self.host())).cloned();
+        self.proxy = proxy.filter(|proxy| proxy.is_for(self.host(), self.port())).cloned();
         self
     }
 

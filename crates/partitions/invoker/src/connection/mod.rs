@@ -3,6 +3,5 @@
 pub(crate) mod address;
 pub(crate) mod connect;
 pub(crate) mod error;
-pub(crate) mod proxy;
 mod quick_ack;
 pub(crate) mod tls;

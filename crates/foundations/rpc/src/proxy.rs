@@ -1,13 +1,17 @@
-//! Connects to deployments through an HTTP proxy.
+//! Connects to deployments or to nodes through an HTTP proxy.
 //!
 //! Each connection uses a tunnel (`CONNECT`), because proxies forward neither HTTP/2 without TLS nor bidirectional
 //! streams. The proxy support of `hyper-util` is not used: it hides the proxy's status, and does not apply the
 //! exception `*` to IP addresses.
 
+use std::net::IpAddr;
+
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use http::Uri;
 use http::uri::Scheme;
+use ipnet::IpNet;
+use percent_encoding::percent_decode_str;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
@@ -20,8 +24,8 @@ pub enum ProxyError {
     /// The address of the proxy does not have the form `http://host:port`.
     #[error("expected an address like http://proxy:3128 or http://user:password@proxy:3128")]
     Uri,
-    /// An exception is not a valid host name.
-    #[error("invalid exception '{0}': expected a host, a domain or '*'")]
+    /// An exception is neither a host nor a range of addresses.
+    #[error("invalid exception '{0}': expected a host, a domain, a range such as 10.0.0.0/8, or '*'")]
     Exception(String),
 }
 
@@ -32,7 +36,22 @@ pub struct Proxy {
     port: u16,
     /// User and password, encoded with base64.
     credentials: Option<String>,
-    exceptions: Vec<String>,
+    exceptions: Vec<Exception>,
+}
+
+/// Hosts that do not use the proxy, at one port or at all.
+#[derive(Clone, PartialEq, Eq)]
+struct Exception {
+    hosts: Hosts,
+    port: Option<u16>,
+}
+
+#[derive(Clone, PartialEq, Eq)]
+enum Hosts {
+    All,
+    /// A name and its subdomains.
+    Domain(String),
+    Range(IpNet),
 }
 
 impl std::fmt::Debug for Proxy {
@@ -42,45 +61,42 @@ impl std::fmt::Debug for Proxy {
 }
 
 impl Proxy {
-    /// Creates a proxy at `uri`. It is not used for the hosts in `exceptions` and their subdomains.
+    /// Creates a proxy at `uri`. It is not used for the hosts in `exceptions` and their subdomains. Both
+    /// can be written as in the variables `HTTPS_PROXY` and `NO_PROXY`.
     ///
     /// # Errors
     /// The address or an exception is invalid.
     pub fn new(uri: &str, exceptions: &[String]) -> Result<Self, ProxyError> {
-        let parsed: Uri = uri.parse().map_err(|_| ProxyError::Uri)?;
+        let scheme = if uri.contains("://") { "" } else { "http://" };
+        let parsed: Uri = format!("{scheme}{}", uri.trim()).parse().map_err(|_| ProxyError::Uri)?;
         let authority = parsed.authority().ok_or(ProxyError::Uri)?;
         let is_bare = matches!(parsed.path(), "" | "/") && parsed.query().is_none();
         if parsed.scheme() != Some(&Scheme::HTTP) || !is_bare {
             return Err(ProxyError::Uri);
         }
         let credentials = authority.as_str().rsplit_once('@');
-        let mut hosts = Vec::with_capacity(exceptions.len());
-        for name in exceptions {
-            let host = name.trim().trim_start_matches('.').to_ascii_lowercase();
-            if host.is_empty() || host.contains(['/', '@', ',', ' ']) {
-                return Err(ProxyError::Exception(name.clone()));
-            }
-            hosts.push(host);
-        }
+        let names =
+            exceptions.iter().flat_map(|list| list.split([',', ' ', '\t', '\r', '\n'])).filter(|name| !name.is_empty());
+        let exceptions = names.map(|name| Exception::parse(name).ok_or_else(|| ProxyError::Exception(name.to_owned())));
         Ok(Self {
             host: authority.host().trim_start_matches('[').trim_end_matches(']').to_owned(),
             port: authority.port_u16().unwrap_or(80),
-            credentials: credentials.map(|(user, _)| BASE64_STANDARD.encode(user)),
-            exceptions: hosts,
+            credentials: credentials.map(|(user, _)| BASE64_STANDARD.encode(Vec::from_iter(percent_decode_str(user)))),
+            exceptions: exceptions.collect::<Result<_, _>>()?,
         })
     }
 
     /// Whether to use the proxy for `host`.
-    pub(crate) fn is_for(&self, host: &str) -> bool {
-        let host = host.to_ascii_lowercase();
-        !self.exceptions.iter().any(|name| {
-            name == "*"
-                || host.strip_suffix(name.as_str()).is_some_and(|front| front.is_empty() || front.ends_with('.'))
-        })
+    pub fn is_for(&self, host: &str, port: u16) -> bool {
+        let host = host.trim_end_matches('.').to_ascii_lowercase();
+        !self.exceptions.iter().any(|exception| exception.covers(&host, port))
     }
 
     /// Opens a tunnel to a host and port.
-    pub(crate) async fn tunnel(&self, to: &str, to_port: u16) -> Result<TcpStream, String> {
+    ///
+    /// # Errors
+    /// Why the proxy has not opened it.
+    pub async fn tunnel(&self, to: &str, to_port: u16) -> Result<TcpStream, String> {
         let Self { host, port, .. } = self;
         let failed = |what: &str| format!("the proxy {host}:{port} {what}");
         let broken = |error: std::io::Error| failed(&format!("is unreachable: {error}"));
@@ -110,6 +126,42 @@ impl Proxy {
     }
 }
 
+impl Exception {
+    fn parse(text: &str) -> Option<Self> {
+        if let Some(hosts) = Hosts::parse(text) {
+            return Some(Self { hosts, port: None });
+        }
+        let (hosts, port) = text.rsplit_once(':')?;
+        Some(Self { hosts: Hosts::parse(hosts)?, port: Some(port.parse().ok()?) })
+    }
+
+    fn covers(&self, host: &str, port: u16) -> bool {
+        let has_host = match &self.hosts {
+            Hosts::All => true,
+            Hosts::Domain(domain) => {
+                host.strip_suffix(domain).is_some_and(|front| front.is_empty() || front.ends_with('.'))
+            }
+            Hosts::Range(range) => host.parse().is_ok_and(|address: IpAddr| range.contains(&address)),
+        };
+        has_host && self.port.is_none_or(|own| own == port)
+    }
+}
+
+impl Hosts {
+    fn parse(text: &str) -> Option<Self> {
+        let bare = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text);
+        if let Ok(range) = bare.parse().or_else(|_| bare.parse::<IpAddr>().map(IpNet::from)) {
+            return Some(Self::Range(range));
+        }
+        let domain = text.trim_start_matches('*').trim_matches('.');
+        match text {
+            "*" => Some(Self::All),
+            _ if domain.is_empty() || domain.contains(['/', '@', ':']) => None,
+            _ => Some(Self::Domain(domain.to_ascii_lowercase())),
+        }
+    }
+}
+
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
@@ -133,19 +185,41 @@ mod tests {
             ("110.0.0.1", true),
             ("example", true),
         ] {
-            assert_eq!(proxy.is_for(host), through, "{host}");
+            assert_eq!(proxy.is_for(host, 80), through, "{host}");
         }
         let none = Proxy::new("http://p:1/", &owned(&["*"])).unwrap();
-        assert!(!none.is_for("anything"));
+        assert!(!none.is_for("anything", 80));
+    }
+
+    #[test]
+    fn the_spellings_of_other_programs_are_accepted() {
+        let exceptions = owned(&["10.96.0.0/12, *.svc,shop:9080,", "::1 [fd00::2]:443 fe80::/10", "cluster.local."]);
+        let proxy = Proxy::new(" me:p%40ss@proxy:3128 ", &exceptions).unwrap();
+        assert_eq!(proxy.credentials, Some(BASE64_STANDARD.encode("me:p@ss")));
+        let direct = [
+            ("10.100.0.1", 1),
+            ("a.b.svc", 1),
+            ("shop", 9080),
+            ("::1", 1),
+            ("fd00::2", 443),
+            ("fe80::5", 1),
+            ("a.cluster.local.", 1),
+        ];
+        for (host, port) in direct {
+            assert!(!proxy.is_for(host, port), "{host}");
+        }
+        for (host, port) in [("10.112.0.1", 1), ("shop", 80), ("fd00::2", 80)] {
+            assert!(proxy.is_for(host, port), "{host}");
+        }
     }
 
     #[test]
     fn invalid_proxies_are_rejected() {
-        for uri in ["proxy", "https://p:1", "http://p:1/path", "socks5://p:1", ""] {
+        for uri in ["https://p:1", "http://p:1/path", "socks5://p:1", ""] {
             assert_eq!(Proxy::new(uri, &[]), Err(ProxyError::Uri), "{uri}");
         }
-        let error = Proxy::new("http://p:1", &owned(&["10.0.0.0/8"])).unwrap_err();
-        assert_eq!(error, ProxyError::Exception("10.0.0.0/8".to_owned()));
+        let error = Proxy::new("http://p:1", &owned(&["10.0.0.0/80"])).unwrap_err();
+        assert_eq!(error, ProxyError::Exception("10.0.0.0/80".to_owned()));
     }
 
     /// Connects through a proxy that sends `answer`. Returns its request and the data of the
