@@ -34,7 +34,7 @@ use crate::cli::{Dev, Target};
 use crate::failure::Failure;
 use crate::local::cluster::{Cluster, Layout};
 use crate::local::endpoint::Endpoint;
-use crate::local::signals::{ENDING, Signals};
+use crate::local::signals::Signals;
 use crate::server::Server;
 
 /// Events that wait to be printed. A full queue slows down the watchers.
@@ -43,7 +43,7 @@ pub(crate) const MAX_EVENTS: usize = 100;
 /// Runs until the user or the server ends it, or a command of the user fails to start.
 pub(crate) async fn run(options: &Dev, json: bool) -> Result<(), Failure> {
     let Plan { services, mut commands } = Plan::of(options).await?;
-    let mut signals = Signals::new(&ENDING)?;
+    let mut signals = Signals::new()?;
     let mut cluster = Cluster::start(&layout(options))?;
     let (events, happened) = mpsc::channel(MAX_EVENTS);
     let returned = Arc::new(Notify::new());

@@ -7,8 +7,9 @@ mod dialer;
 mod ports;
 mod registration;
 
-use std::io;
+use std::io::{self, IsTerminal as _};
 use std::net::{IpAddr, Ipv4Addr};
+use std::process::Stdio;
 use std::time::Duration;
 
 use rustix::process::Signal;
@@ -18,7 +19,7 @@ use self::ports::{INTERVAL, accepts, detected_port};
 use self::registration::{Registration, keep_registered};
 use crate::cli::{Run, Target};
 use crate::failure::Failure;
-use crate::local::process::{command, exit_code, send};
+use crate::local::process::{EXIT_TIMEOUT, Process, command};
 use crate::local::signals::Signals;
 use crate::local::sockets;
 use crate::server::Server;
@@ -33,43 +34,40 @@ pub(crate) async fn run(options: &Run, target: &Target, server: &Server) -> Resu
     if let Some(name) = &options.connect {
         return connect::run(name, options, target).await;
     }
-    let mut signals = Signals::new(&[Signal::INT, Signal::TERM])?;
+    let mut signals = Signals::new()?;
     let mut command = command(&options.command);
-    let start = format!("start {}", command.as_std().get_program().display());
-    let mut child = command.kill_on_drop(true).spawn().map_err(Failure::cannot(&start))?;
-    let process = child.id().unwrap_or_default();
-    let found = tokio::select! {
-        found = find(options, target, process) => found,
-        status = child.wait() => return exit_code(status),
-        received = signals.next() => {
-            send(&child, received);
-            return exit_code(child.wait().await);
-        }
-    };
-    let registration = match found {
-        Ok(registration) => registration,
-        Err(failure) => {
-            // Other services would not find it.
-            let _ = child.kill().await;
-            return Err(failure);
-        }
-    };
-    let received = tokio::select! {
-        status = child.wait() => {
-            registration.remove(server).await;
-            return exit_code(status);
-        }
-        received = signals.next() => received,
-        never = keep_registered(server, &registration) => match never {},
-    };
-    registration.remove(server).await;
-    tokio::select! {
-        status = child.wait() => return exit_code(status),
-        () = drain(registration.port, options.drain_timeout.unwrap_or(DRAIN_TIMEOUT)) => {}
-        _ = signals.next() => {}
+    if io::stdin().is_terminal() {
+        command.stdin(Stdio::null());
     }
-    send(&child, received);
-    exit_code(child.wait().await)
+    // In a group of its own, Ctrl-C does not stop the service before its attempts have ended.
+    let mut service = Process::in_own_group(&mut command)?;
+    let process = service.id();
+    let mut registration = None;
+    let serving = async {
+        let found = registration.insert(find(options, target, process).await?);
+        match keep_registered(server, found).await {}
+    };
+    let ended: Result<Option<Signal>, Failure> = tokio::select! {
+        failed = serving => failed,
+        signal = signals.next() => Ok(Some(signal)),
+        _ = service.exited() => Ok(None),
+    };
+    if let Some(registration) = registration {
+        registration.remove(server).await;
+        tokio::select! {
+            _ = service.exited() => {}
+            () = drain(registration.port, options.drain_timeout.unwrap_or(DRAIN_TIMEOUT)) => {}
+            _ = signals.next() => {}
+        }
+    }
+    match ended {
+        // The sender of the signal decides how long the service may take.
+        Ok(Some(signal)) => service.stop_or_kill(signal, Duration::MAX, &mut signals).await,
+        // The service can have left processes behind, or other services would not find it.
+        Ok(None) | Err(_) => service.stop_or_kill(Signal::TERM, EXIT_TIMEOUT, &mut signals).await,
+    }
+    ended?;
+    service.exited().await
 }
 
 /// Waits until the service listens, and returns how others find it.

@@ -29,7 +29,7 @@ use crate::failure::Failure;
 use crate::local::cluster::{Cluster, Layout};
 use crate::local::process::{Process, code_of_signal, command};
 use crate::local::project::Source;
-use crate::local::signals::{ENDING, Signals};
+use crate::local::signals::Signals;
 use crate::server::Server;
 
 /// Options of the node: a failing handler ends within seconds, so that its test fails instead of waiting.
@@ -50,7 +50,7 @@ const STOP_WITHIN: Duration = Duration::from_secs(3);
 /// Runs the tests and returns their exit code. Leaves no process and no data behind.
 pub(crate) async fn run(options: &Test) -> Result<u8, Failure> {
     let sources = services::sources(options)?;
-    let mut signals = Signals::new(&ENDING)?;
+    let mut signals = Signals::new()?;
     let mut ports = FreePorts::default();
     let layout = layout(options, &mut ports)?;
     let service_ports = sources.iter().map(|_| ports.take());

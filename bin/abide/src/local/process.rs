@@ -7,14 +7,22 @@ use std::os::unix::process::ExitStatusExt as _;
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process, kill_process_group, test_kill_process_group};
+use rustix::process::{
+    Pid, Signal, WaitOptions, getpgid, getpid, kill_process, kill_process_group, test_kill_process_group, waitpgid,
+    waitpid,
+};
 use tokio::process::{Child, Command};
 
+use super::signals::Signals;
 use super::sockets;
 use crate::failure::Failure;
 
 /// The environment variable that tells a service where to listen.
 pub(crate) const PORT_VARIABLE: &str = "PORT";
+/// How long a service has to exit after its signal.
+pub(crate) const EXIT_TIMEOUT: Duration = Duration::from_secs(30);
+/// How often the first process of a container looks for the ended processes that it has inherited.
+const REAP_INTERVAL: Duration = Duration::from_secs(1);
 /// Pause between two looks at whether a process group is empty.
 const INTERVAL: Duration = Duration::from_millis(10);
 
@@ -62,7 +70,21 @@ impl Process {
 
     /// Waits until the command exits. Returns its exit code, as a shell would report it.
     pub(crate) async fn exited(&mut self) -> Result<u8, Failure> {
+        while getpid().is_init() && tokio::time::timeout(REAP_INTERVAL, self.child.wait()).await.is_err() {
+            self.reap();
+        }
         exit_code(self.child.wait().await)
+    }
+
+    /// Removes the ended processes of the group. The first process of a container inherits those whose parent has exited,
+    /// and until it waits for them, they stay in the group.
+    fn reap(&self) {
+        let children = std::fs::read_to_string("/proc/1/task/1/children").unwrap_or_default();
+        let ids = children.split_whitespace().filter_map(|id| Pid::from_raw(id.parse().ok()?));
+        // The first process of the group is `child`, for which tokio waits.
+        for id in ids.filter(|id| self.group.is_some_and(|group| *id != group && getpgid(Some(*id)) == Ok(group))) {
+            let _ = waitpid(Some(id), WaitOptions::NOHANG);
+        }
     }
 
     /// The ID of the process; 0 after it has exited.
@@ -82,6 +104,14 @@ impl Process {
         (!ports.is_empty() && !ports.contains(&wanted)).then(|| listed.join(", "))
     }
 
+    /// Like [`Self::stop`], but a further signal to this program ends the wait.
+    pub(crate) async fn stop_or_kill(&mut self, signal: Signal, patience: Duration, signals: &mut Signals) {
+        tokio::select! {
+            () = self.stop(signal, patience) => {}
+            _ = signals.next() => self.stop(Signal::KILL, EXIT_TIMEOUT).await,
+        }
+    }
+
     /// Sends a signal to all processes, and kills those that remain after `patience`.
     pub(crate) async fn stop(&mut self, signal: Signal, patience: Duration) {
         // Each signal fails if its receivers have exited.
@@ -92,7 +122,9 @@ impl Process {
         }
         let ended = async {
             let _ = self.child.wait().await;
-            while self.group.is_some_and(|group| test_kill_process_group(group).is_ok()) {
+            while let Some(group) = self.group.filter(|group| test_kill_process_group(*group).is_ok()) {
+                // See `reap`.
+                while let Ok(Some(_)) = waitpgid(group, WaitOptions::NOHANG) {}
                 tokio::time::sleep(INTERVAL).await;
             }
         };
@@ -135,7 +167,7 @@ pub(crate) fn send(child: &Child, signal: Signal) {
 }
 
 /// The exit code of a process, as a shell would report it.
-pub(crate) fn exit_code(status: io::Result<ExitStatus>) -> Result<u8, Failure> {
+fn exit_code(status: io::Result<ExitStatus>) -> Result<u8, Failure> {
     let status = status.map_err(Failure::cannot("wait for the command"))?;
     let code = status.code().and_then(|code| u8::try_from(code).ok());
     Ok(code.or(status.signal().map(code_of_signal)).unwrap_or(1))

@@ -7,14 +7,16 @@ use tokio::signal::unix::{self, SignalKind};
 
 use crate::failure::Failure;
 
-/// Ctrl-C, `kill`, and a closed terminal.
-pub(crate) const ENDING: [Signal; 3] = [Signal::INT, Signal::TERM, Signal::HUP];
-
 /// Receives signals, which then no longer end this program by themselves.
 pub(crate) struct Signals(Vec<(Signal, unix::Signal)>);
 
 impl Signals {
-    pub(crate) fn new(signals: &[Signal]) -> Result<Self, Failure> {
+    /// Listens for Ctrl-C, `kill`, and a closed terminal.
+    pub(crate) fn new() -> Result<Self, Failure> {
+        let mut signals = vec![Signal::INT, Signal::TERM];
+        if !ignores_hangup() {
+            signals.push(Signal::HUP);
+        }
         let listen = |signal: &Signal| {
             let stream = unix::signal(SignalKind::from_raw(signal.as_raw()));
             Ok((*signal, stream.map_err(Failure::cannot("listen for signals"))?))
@@ -31,4 +33,10 @@ impl Signals {
         })
         .await
     }
+}
+
+/// Whether this program runs under `nohup`. Only unsafe code could ask the system, but a shell inherits the setting.
+fn ignores_hangup() -> bool {
+    let survived = std::process::Command::new("/bin/sh").args(["-c", "kill -s HUP $$"]).status();
+    survived.is_ok_and(|status| status.success())
 }

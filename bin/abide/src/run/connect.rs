@@ -15,20 +15,19 @@ use super::dialer::NodeDialer;
 use super::ports::{INTERVAL, accepts, detected_port};
 use crate::cli::{Run, Target};
 use crate::failure::Failure;
-use crate::local::process::{Process, command};
-use crate::local::signals::{ENDING, Signals};
+use crate::local::process::{EXIT_TIMEOUT, Process, command};
+use crate::local::signals::Signals;
 
 /// The environment variable with the connect key. The Python SDK reads the same one.
 const KEY_VARIABLE: &str = "RESTATE_CONNECT_KEY";
 /// How long the service may start before the user learns what this program waits for.
 const REMIND_AFTER: Duration = Duration::from_secs(10);
-/// How long the service has to exit after its signal.
-const EXIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Runs until the service exits, or the cluster rejects the runner. Returns the exit code of the service.
 pub(super) async fn run(name: &str, options: &Run, target: &Target) -> Result<u8, Failure> {
-    let (key, cluster) = (key(name)?, NodeDialer::new(target.cacert.as_deref())?);
-    let mut signals = Signals::new(&ENDING)?;
+    let key = key(name)?;
+    let cluster = NodeDialer::new(&key.addresses, target.cacert.as_deref())?;
+    let mut signals = Signals::new()?;
     // In a group of its own, Ctrl-C does not stop the service before its attempts have ended.
     let mut service =
         Process::in_own_group(command(&options.command).env_remove(KEY_VARIABLE).stdin(std::process::Stdio::null()))?;
@@ -77,10 +76,7 @@ pub(super) async fn run(name: &str, options: &Run, target: &Target) -> Result<u8
         }
     }
     let signal = ended.as_ref().map_or(Signal::TERM, |signal| *signal);
-    tokio::select! {
-        () = service.stop(signal, EXIT_TIMEOUT) => {}
-        _ = signals.next() => service.stop(Signal::KILL, EXIT_TIMEOUT).await,
-    }
+    service.stop_or_kill(signal, EXIT_TIMEOUT, &mut signals).await;
     ended?;
     service.exited().await
 }
