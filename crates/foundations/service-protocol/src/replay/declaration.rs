@@ -7,8 +7,9 @@ use std::collections::BTreeMap;
 
 /// The metadata of a service or handler. Each value but `true` declares that it does not replay.
 const DECLARATION: &str = "abide.replay";
-/// The metadata that the Python SDK gives each session object, and thus the agents that are built on one.
-const SESSION: (&str, &str) = ("dev.restate.tooling.journal.hidden.name.prefix", "v22/");
+/// The metadata that the Python SDK gives each session object, and thus the agents that are built on one. Among its
+/// prefixes is the version of the SDK's storage, such as `v22/`.
+const SESSION: &str = "dev.restate.tooling.journal.hidden.name.prefix";
 
 /// Why the journal of such a handler is not sent to it.
 pub const NO_REPLAY: &str = "the handler does not replay its journal, so it would run its steps again";
@@ -17,9 +18,14 @@ pub const DECLARE_IT: &str = "if the handler uses explicit recovery, give it the
 
 /// Whether a handler replays, by the metadata of its service and its own. The handler's declaration comes first.
 pub fn can_replay(service: &BTreeMap<String, String>, handler: &BTreeMap<String, String>) -> bool {
-    let is_session = service.get(SESSION.0).is_some_and(|prefixes| prefixes.split(',').any(|it| it == SESSION.1));
+    let is_session = service.get(SESSION).is_some_and(|prefixes| prefixes.split(',').any(is_storage_version));
     let declared = handler.get(DECLARATION).or_else(|| service.get(DECLARATION));
     declared.map_or(!is_session, |value| value.eq_ignore_ascii_case("true"))
+}
+
+fn is_storage_version(prefix: &str) -> bool {
+    let number = prefix.strip_prefix('v').and_then(|rest| rest.strip_suffix('/'));
+    number.is_some_and(|number| number.parse::<u64>().is_ok())
 }
 
 #[cfg(test)]
@@ -33,8 +39,10 @@ mod tests {
         let declared = |value| Some((DECLARATION, value));
         for (service, handler, expected) in [
             (None, None, true),
-            (Some((SESSION.0, "cache/")), None, true),
-            (Some(SESSION), None, false),
+            (Some((SESSION, "cache/")), None, true),
+            (Some((SESSION, "v22/")), None, false),
+            (Some((SESSION, "cache/,v103/")), None, false),
+            (Some((SESSION, "video/")), None, true),
             (declared("false"), None, false),
             (None, declared("no"), false),
             (declared("false"), declared("True"), true),
