@@ -299,13 +299,18 @@ signal_process() {
     kill "-$1" "$pid" 2>/dev/null
 }
 
-# Sends SIGTERM, and SIGKILL if the process does not exit in time.
+# Sends SIGTERM, and SIGKILL if the process does not exit in time. A node that waits for steps has its own `shutdown-timeout`.
 stop_process() {
-    local name=$1 deadline=$((SECONDS + stop_seconds_max))
+    local name=$1 deadline=$((SECONDS + stop_seconds_max)) log=$state/logs/$1.log from wait=''
+    from=$(wc -c 2>/dev/null <"$log") || from=0
     signal_process TERM "$name" || return 0
     while pid_of "$name" >/dev/null; do
+        if [[ -z $wait ]] && wait=$(tail -c "+$((from + 1))" "$log" 2>/dev/null | grep -o 'waiting up to [0-9]* s for running steps'); then
+            say "$name is $wait"
+            deadline=$((deadline + ${wait//[^0-9]/}))
+        fi
         if ((SECONDS >= deadline)); then
-            say "$name did not stop within $stop_seconds_max s; killing it"
+            say "$name did not stop in time; killing it"
             signal_process KILL "$name" || true
             break
         fi

@@ -1,6 +1,7 @@
 # Runners of a service, which scaled-object.yaml scales. They need no Service. docs/guide/runners.md explains it.
 #
-# The image needs the program `abide`, which is /usr/local/bin/abide in the image of Abide. Create the Secret first:
+# The image needs the program `abide`, from a release archive, which runs on glibc 2.35 or later, as in `node:22`. The one in an image
+# that you have built with deploy/docker/Dockerfile needs Debian 13, as in `node:22-trixie`. Create the Secret first:
 #
 #   abidectl access token create orders --grant 'runner on orders-*' --connect-key >connect-key
 #   kubectl create secret generic orders-runner --from-file connect-key --from-file ca.pem
@@ -17,8 +18,8 @@ spec:
       labels:
         app.kubernetes.io/name: orders
     spec:
-      # Kubernetes also removes busy pods. After SIGTERM, a runner takes no further attempts and exits when its own have
-      # ended. Allow more than the longest attempt, or its current step runs again on another pod.
+      # Kubernetes also removes busy pods. After SIGTERM, a runner takes no further attempts and exits when its running steps
+      # have ended. Allow more than the longest step, or that step runs again on another pod.
       terminationGracePeriodSeconds: 3600
       containers:
         - name: orders

@@ -22,6 +22,10 @@ pub(crate) const TIMEOUT_ADVICE: &str = "the abort timeout ends each attempt, so
     starts again; if the step needs more time, raise `abortTimeout` (Python: `abort_timeout`) in the options of the \
     handler and register it, or send `{\"abort_timeout\": \"1h\"}` to `PATCH /services/NAME`; then run";
 
+/// The advice for a service that answers no pings. A command follows it.
+pub(crate) const KEEP_ALIVE_ADVICE: &str = "if a step blocks the service, make it asynchronous, raise \
+    `worker.invoker.http2-keep-alive-timeout` above its duration, or use a runner; otherwise check the network; then run";
+
 /// Runs `abide incidents`.
 pub(crate) async fn run(server: &Server, options: &Options, cli: &Cli) -> Result<String, Failure> {
     let service = options.service.as_deref();
@@ -144,6 +148,7 @@ fn advice(incident: &Incident) -> &'static str {
         Some(Advice::StartRunner) => "they continue when a runner connects; to list the runners, run",
         Some(Advice::Move) => MOVE_ADVICE,
         Some(Advice::RaiseTimeout) => TIMEOUT_ADVICE,
+        Some(Advice::RaiseKeepAlive) => KEEP_ALIVE_ADVICE,
         _ if incident.kind == Kind::Stranded => {
             "no other deployment has the handler, so register a fix; to list them, run"
         }

@@ -5,7 +5,7 @@ use abide_terminal::{count, duration, inline};
 use jiff::Timestamp;
 
 use crate::format::millis_between;
-use crate::incidents::TIMEOUT_ADVICE;
+use crate::incidents::{KEEP_ALIVE_ADVICE, TIMEOUT_ADVICE};
 
 /// One sentence, such as `Shop/order waits for the result of Payment/charge (inv_…), which is paused.`
 pub(crate) fn sentence(chain: &Chain, now: Timestamp) -> String {
@@ -18,6 +18,12 @@ pub(crate) fn sentence(chain: &Chain, now: Timestamp) -> String {
         }
         text.push(' ');
         text.push_str(&clause(link, now));
+        if link.next.is_none() && link.held == Some(true) {
+            text.push_str(", and is held until the attempt from before a move or restart has finished its step");
+        }
+        if link.cancelling == Some(true) {
+            text.push_str("; its cancellation waits for the end of the step");
+        }
         if let Some(next) = &link.next {
             text.push_str(&named(chain, next));
         }
@@ -133,6 +139,7 @@ pub(crate) fn advice(chain: &Chain) -> Option<String> {
         Some(Advice::RaiseTimeout) => {
             format!("{TIMEOUT_ADVICE} `abide invocations resume {} --deployment latest`", link.id)
         }
+        Some(Advice::RaiseKeepAlive) => format!("{KEEP_ALIVE_ADVICE} `abide invocations resume {}`", link.id),
         Some(Advice::Restart) => format!(
             "remove the cause or register a fix, then run `abide invocations restart {} --repair` to continue its tree of calls from the failed steps",
             link.id
@@ -149,6 +156,7 @@ pub(crate) fn advice(chain: &Chain) -> Option<String> {
         _ if link.blocked_by.as_deref() == Some("cluster-paused") => {
             "run `abidectl backup resume` to let the cluster call services".to_owned()
         }
+        _ if link.cancelling == Some(true) => format!("{} to end it now, without its compensation", run("kill")),
         _ if chain.end == "cut" => format!("{} to continue", run("why")),
         _ if link.waits_for == "completed" => format!("{} to see its steps", run("show")),
         _ => return None,

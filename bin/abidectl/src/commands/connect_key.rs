@@ -12,6 +12,9 @@ use crate::client::Node;
 use crate::failure::Failure;
 use crate::output::json_lines;
 
+/// With it, the client of TypeScript leaves a silent node within 16 seconds. By default, that takes 160.
+const PING_INTERVAL_MS: u32 = 3000;
+
 /// A key without its token, which is created only if the key can work.
 pub(super) async fn prepare(node: &Node, grants: &[Grant]) -> Result<ConnectKey, Failure> {
     let refused = |reason, hint| Failure::ConnectKey { reason, hint };
@@ -48,6 +51,7 @@ pub(super) fn show(name: &str, key: &ConnectKey, json: bool) -> String {
         "environment_id": key.environment,
         "signing_public_key": key.signing_key,
         "tunnel_servers": key.addresses,
+        "ping_interval_ms": PING_INTERVAL_MS,
     })])
 }
 
@@ -60,6 +64,7 @@ pub(super) fn explain(key: &ConnectKey) {
     note!("  tunnelServers: {:?}", key.addresses);
     note!("  environmentId: {:?}", key.environment);
     note!("  signingPublicKey: {:?}", key.signing_key);
+    note!("  pingIntervalMs: {PING_INTERVAL_MS}");
     if std::io::stdout().is_terminal() {
         note!("  authToken: {:?}", key.token);
     } else {

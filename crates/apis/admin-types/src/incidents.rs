@@ -85,6 +85,7 @@ names! {
 
     /// `release` means that the code or the cause has to be fixed first. `start-service` means that the deployment is
     /// unreachable. `raise-timeout` means that the abort timeout ends the attempts.
+    /// `raise-keep-alive` means that the service answers no pings, as during a step that blocks.
     Advice {
         Resume = "resume",
         ResumeOnLatest = "resume-on-latest",
@@ -93,6 +94,7 @@ names! {
         Restart = "restart",
         Move = "move",
         RaiseTimeout = "raise-timeout",
+        RaiseKeepAlive = "raise-keep-alive",
         StartRunner = "start-runner",
     }
 }

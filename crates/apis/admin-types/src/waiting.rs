@@ -71,6 +71,12 @@ pub struct Link {
     /// Whether a recovery has lost the call or its result, so that the wait cannot end by itself.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub result_lost: Option<bool>,
+    /// Its step has begun under an earlier leader or over an earlier tunnel. No attempt starts until the step ends.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub held: Option<bool>,
+    /// It was cancelled during its running step, and its handler has not reacted yet.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cancelling: Option<bool>,
     /// Where it runs.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub deployment: Option<String>,
@@ -103,6 +109,7 @@ names! {
     /// `release` means that the deployment fails and no other one is current, so that only fixed code or a rollback
     /// helps. `start-service` means that the deployment is unreachable. `raise-timeout` means that the abort timeout
     /// ends its attempts. `restart` means that it has failed, and was not cancelled, killed or restarted.
+    /// `raise-keep-alive` means that the service answers no pings, as during a step that blocks.
     Advice {
         Resume = "resume",
         ResumeOnLatest = "resume-on-latest",
@@ -114,6 +121,7 @@ names! {
         Kill = "kill",
         ChangeRule = "change-rule",
         RaiseTimeout = "raise-timeout",
+        RaiseKeepAlive = "raise-keep-alive",
         Restart = "restart",
         StartRunner = "start-runner",
     }

@@ -67,7 +67,7 @@ pub struct Config {
     #[serde(with = "duration")]
     pub initialization_timeout: Duration,
     /// Maximum time for a graceful shutdown, in which the node transfers leadership and finishes
-    /// requests. Higher values let more requests finish. Lower values stop the node sooner.
+    /// requests and running steps. Higher values let longer steps finish. Lower values stop the node sooner.
     #[serde(with = "duration")]
     pub shutdown_timeout: Duration,
     /// Where the ingress and the admin API listen. Sockets are in the data directory of the node

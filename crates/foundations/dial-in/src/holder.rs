@@ -5,18 +5,20 @@
 
 pub(crate) mod peers;
 pub(crate) mod pool;
+pub(crate) mod sender;
 mod tunnel;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
 
+use abide_orphans::{Chunk, Order, Origin, Wanted};
 use abide_types::NodeId;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use self::pool::Pool;
-pub use self::pool::{Handlers, Headers};
+pub use self::pool::{Claimant, Handlers, Headers};
 pub use self::tunnel::Tunnel;
 use crate::report::NameReport;
 use crate::signature::Signer;
@@ -69,6 +71,22 @@ impl Holder {
     /// Refuses further tunnels, and asks the runners to connect to another node. Each tunnel ends with its last attempt.
     pub fn drain(&self) {
         self.draining.cancel();
+    }
+
+    /// The wanted attempts that runners have named, each with the name of its runner.
+    pub fn named(&self, wanted: Wanted) -> Vec<(String, Origin)> {
+        let state = self.state.lock();
+        let mut named = Vec::new();
+        for (name, pool) in &state.pools {
+            named.extend(pool.named(wanted).into_iter().map(|origin| (name.clone(), origin)));
+        }
+        named
+    }
+
+    /// Passes an order to the runner of `name` that has named its attempt. `None` if no such runner answers.
+    pub async fn pass(&self, name: &str, order: &Order) -> Option<Chunk> {
+        let sender = self.pool(name).sender_for(&Origin::parse(&order.origin)?)?;
+        sender.pass(order).await
     }
 
     /// Replaces the registered names. A runner that lacks one of the handlers of its name gets no attempts.

@@ -1,32 +1,24 @@
-//! HTTP/2 as all three parties use it: settings, pings, and the copying of streams. Start at [`relay`].
+//! HTTP/2 as all three parties use it: settings, pings and bodies. Start at [`connect`].
 
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use abide_clock::{Instant, now, sleep, timeout};
+use abide_clock::{sleep, timeout};
 use bytes::{Bytes, BytesMut};
-use futures::FutureExt as _;
 use futures::future::OptionFuture;
-use h2::client::{ResponseFuture, SendRequest};
+use h2::client::SendRequest;
 use h2::server::SendResponse;
 use h2::{Ping, PingPong, Reason, RecvStream, SendStream};
 use http::{Request, Response, StatusCode, Uri};
-use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite};
-
-use crate::wire;
 
 /// The most bytes of one stream that wait in a party for the next one.
 const STREAM_WINDOW: u32 = 256 << 10;
 /// Connections have the largest window, so that the streams of a slow runner cannot block the others.
 const CONNECTION_WINDOW: u32 = (1 << 31) - 1;
 const HEADERS_BYTES_MAX: u32 = 64 << 10;
-/// How long a request may stay open after its response has ended. Servers close a connection on which many streams are
-/// reset, so a relay waits for the regular end.
-const REQUEST_END_TIMEOUT: Duration = Duration::from_secs(5);
-
 /// The settings of both roles, whose builders share no trait.
 macro_rules! configured {
     ($builder:expr) => {{
@@ -207,120 +199,15 @@ pub(crate) async fn receive(from: &mut RecvStream) -> Result<Option<Bytes>, h2::
     }
 }
 
-/// The end of a copy that has failed.
-enum Broken {
-    Source,
-    Sink,
-}
-
-/// Copies a body. The source gets its window back only when the sink has taken the data.
-async fn copy(from: &mut RecvStream, to: &mut SendStream<Bytes>, active_at: &Mutex<Instant>) -> Result<(), Broken> {
-    loop {
-        let data = tokio::select! {
-            biased;
-            data = receive(from) => data.map_err(|_| Broken::Source)?,
-            () = until_reset(to) => return Err(Broken::Sink),
-        };
-        if data.as_ref().is_some_and(|data| !data.is_empty()) {
-            *active_at.lock() = now();
+/// Reads a whole body as a protobuf message. `None` if it breaks, is invalid or has more than `bytes_max`.
+pub(crate) async fn receive_message<T: prost::Message + Default>(mut body: RecvStream, bytes_max: usize) -> Option<T> {
+    let mut collected = BytesMut::new();
+    while let Some(data) = receive(&mut body).await.ok()? {
+        if collected.len() + data.len() > bytes_max {
+            return None;
         }
-        let is_last = data.is_none() || from.is_end_stream();
-        let data = data.unwrap_or_default();
-        let length = data.len();
-        send(to, data, is_last).await.map_err(|_| Broken::Sink)?;
-        if is_last {
-            return Ok(());
-        }
-        let _ = from.flow_control().release_capacity(length);
+        collected.extend_from_slice(&data);
+        body.flow_control().release_capacity(data.len()).ok()?;
     }
-}
-
-/// The request that a relay has sent on, and its response. Dropping it resets the stream.
-pub(crate) struct Forwarded {
-    request: SendStream<Bytes>,
-    head: Option<ResponseFuture>,
-    body: Option<RecvStream>,
-    pub(crate) status: Option<StatusCode>,
-    /// When data has last passed in either direction.
-    active_at: Mutex<Instant>,
-}
-
-impl Forwarded {
-    pub(crate) fn new((head, request): (ResponseFuture, SendStream<Bytes>)) -> Self {
-        Self { request, head: Some(head), body: None, status: None, active_at: Mutex::new(now()) }
-    }
-
-    /// Ends the request, so that the handler suspends after its step, and discards the rest of the response. Resets the
-    /// stream when the step has lasted for `step_max`.
-    pub(crate) async fn wind_down(self, step_max: Duration) {
-        let lasted = now() - *self.active_at.lock();
-        let _ = timeout(step_max.saturating_sub(lasted), self.discard()).await;
-    }
-
-    async fn discard(mut self) {
-        let _ = self.request.send_data(Bytes::new(), true);
-        if let Some(head) = self.head {
-            self.body = head.await.ok().map(Response::into_body);
-        }
-        while let Some(body) = &mut self.body
-            && let Ok(Some(data)) = receive(body).await
-        {
-            let _ = body.flow_control().release_capacity(data.len());
-        }
-    }
-}
-
-/// Copies a request to the next party, and its response back. Calls `on_end` as soon as the next party has ended or
-/// broken its response. If the client leaves first, it returns without that call.
-pub(crate) async fn relay(
-    mut body: RecvStream,
-    mut respond: SendResponse<Bytes>,
-    next: &mut Forwarded,
-    on_end: impl FnOnce(),
-) {
-    let Forwarded { request, head, body: response, status, active_at } = next;
-    let active_at = &*active_at;
-    let mut forth = pin!(copy(&mut body, request, active_at).fuse());
-    let mut is_sent = false;
-    let back = async {
-        let Some(waiting) = head.as_mut() else { return Ok(()) };
-        let received = tokio::select! {
-            biased;
-            received = waiting => received,
-            _ = poll_fn(|cx| respond.poll_reset(cx)) => return Err(Broken::Sink),
-        };
-        *head = None;
-        let (parts, body) = received
-            .map_err(|error| {
-                respond.send_reset(if wire::is_refused(&error) {
-                    Reason::REFUSED_STREAM
-                } else {
-                    Reason::INTERNAL_ERROR
-                });
-                Broken::Source
-            })?
-            .into_parts();
-        *status = Some(parts.status);
-        let body = response.insert(body);
-        let mut to = respond.send_response(Response::from_parts(parts, ()), false).map_err(|_| Broken::Sink)?;
-        copy(body, &mut to, active_at).await.inspect_err(|_| to.send_reset(Reason::INTERNAL_ERROR))
-    };
-    let mut back = pin!(back);
-    let returned = loop {
-        tokio::select! {
-            biased;
-            returned = &mut back => break returned,
-            // A server may stop reading before its response ends.
-            sent = &mut forth => match sent {
-                Err(Broken::Source) => return,
-                Ok(()) | Err(Broken::Sink) => is_sent = true,
-            },
-        }
-    };
-    if !matches!(returned, Err(Broken::Sink)) {
-        on_end();
-    }
-    if returned.is_ok() && !is_sent {
-        let _ = timeout(REQUEST_END_TIMEOUT, forth).await;
-    }
+    T::decode(collected.freeze()).ok()
 }

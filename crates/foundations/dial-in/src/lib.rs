@@ -12,16 +12,18 @@
 mod holder;
 mod http2;
 mod key;
+mod relay;
 mod report;
 mod router;
 mod runner;
 mod signature;
 mod wire;
 
-pub use holder::{Handlers, Headers, Holder, Tunnel};
+pub use holder::{Claimant, Handlers, Headers, Holder, Tunnel};
 pub use key::{ConnectKey, InvalidKey};
+pub use relay::{Departure, Forwarded};
 pub use report::{NameReport, Report, TunnelReport, TunnelState};
 pub use router::{Opened, Route, Router, Slot};
 pub use runner::{Event, Runner, RunnerOptions, SLOTS_MAX};
 pub use signature::Signer;
-pub use wire::{STEP_MAX, is_draining, is_refused};
+pub use wire::{ORIGIN, STEP_MAX, is_draining, is_refused};

@@ -42,6 +42,9 @@ pub struct TunnelReport {
     pub slots: usize,
     /// The attempts that it carries now, including those that are about to start.
     pub running: usize,
+    /// How many of them only await a call, and cannot suspend.
+    #[serde(default)]
+    pub idle: usize,
 }
 
 /// Whether a tunnel gets attempts.

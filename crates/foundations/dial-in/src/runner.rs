@@ -1,8 +1,12 @@
 //! The runner's end of a tunnel, for a program that only listens on a local port. Start at [`Runner::run`].
 //!
-//! `session` serves one tunnel, `slots` counts the attempts of all tunnels, and `program` passes requests on.
+//! `session` serves one tunnel, and `service` one attempt. `slots` counts the attempts of all tunnels, and `program` has the
+//! connections to the program. `recorder` and `offers` keep the results that another leader may need.
 
+mod offers;
 mod program;
+mod recorder;
+mod service;
 mod session;
 mod slots;
 
@@ -14,12 +18,15 @@ use abide_clock::{random, timeout};
 use abide_pacing::Backoff;
 use abide_rpc::Dialer;
 use futures::future::BoxFuture;
+use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use self::offers::Offers;
 use self::program::Program;
-pub use self::session::SLOTS_MAX;
-use self::session::{Rejection, Service, Session};
+use self::service::Service;
+use self::session::{Rejection, Session};
+pub use self::slots::SLOTS_MAX;
 use self::slots::Slots;
 use crate::key::ConnectKey;
 use crate::signature::Verifier;
@@ -74,8 +81,11 @@ impl Runner {
             name,
             id,
             slots: slots.map(Slots::new),
-            program: Program::new(program, address, path),
+            program: Program::new(program, address, path, slots),
             stopping: CancellationToken::new(),
+            offers: Offers::new(),
+            named: Notify::new(),
+            attempts: TaskTracker::new(),
             tasks: TaskTracker::new(),
         };
         Self { cluster, service: Arc::new(service) }
@@ -116,9 +126,10 @@ impl Runner {
         })
     }
 
-    /// Takes no further attempts, and waits for the running ones. The future of [`Self::run`] must be dropped first.
+    /// Takes no further attempts, and waits for the running steps. The future of [`Self::run`] must be dropped first.
     pub async fn drain(&self) {
         self.service.stopping.cancel();
+        self.service.attempts.close();
         self.service.tasks.close();
         self.service.tasks.wait().await;
     }

@@ -13,6 +13,12 @@ pub(crate) const START: &str = "/_/start-tunnel";
 pub(crate) const DRAIN: &str = "/_/drain-tunnel";
 /// The response has a line for each change of the tunnel's [`Limits`].
 pub(crate) const LIMITS: &str = "/_/abide-limits";
+/// The response has a line for each change of the runner's long attempts; see [`Named`].
+pub(crate) const ATTEMPTS: &str = "/_/abide-attempts";
+/// The request is an [`abide_orphans::Order`], and the response an [`abide_orphans::Chunk`].
+pub(crate) const ORPHAN: &str = "/_/abide-orphan";
+/// While this request is open, one attempt only awaits a call and cannot suspend, so it does not count toward the slots.
+pub(crate) const IDLE: &str = "/_/abide-idle";
 /// Precedes the path of each request for the service. Signatures do not cover it.
 pub(crate) const PREFIX: &str = "/http/in-process/9080";
 
@@ -24,6 +30,12 @@ pub(crate) const STATUS: HeaderName = HeaderName::from_static("tunnel-status");
 pub(crate) const REASON: HeaderName = HeaderName::from_static("abide-reason");
 /// The slots of a runner that serves [`LIMITS`].
 pub(crate) const SLOTS: HeaderName = HeaderName::from_static("abide-slots");
+/// Announces that a runner serves [`ATTEMPTS`], [`ORPHAN`] and [`IDLE`], and understands [`ABORTED`].
+pub(crate) const FORWARDS: HeaderName = HeaderName::from_static("abide-forwards");
+/// The [`abide_orphans::Origin`] of an attempt whose handler replays, so that it can outlive its leader.
+pub const ORIGIN: HeaderName = HeaderName::from_static("abide-origin");
+/// Resets the stream of an attempt that no leader wants, as after a kill. Any other reset can mean a lost leader.
+pub(crate) const ABORTED: u32 = 0xab1de;
 /// Marks a request that executes no step and needs no slot, such as a discovery.
 pub(crate) const CONTROL: HeaderName = HeaderName::from_static("abide-control");
 /// The milliseconds for which the handler of an attempt may be silent before its leader aborts it.
@@ -45,7 +57,15 @@ pub(crate) const CLAIM: HeaderName = HeaderName::from_static("abide-claim");
 /// How many microseconds the invocation of a claim has waited, with the head start of its priority.
 pub(crate) const WAITED: HeaderName = HeaderName::from_static("abide-waited");
 
+/// The tenant or handler for which a claim waits, and the head start of its priority in microseconds.
+pub(crate) const PARTY: HeaderName = HeaderName::from_static("abide-party");
+pub(crate) const HEAD_START: HeaderName = HeaderName::from_static("abide-head-start");
+/// The stream of the attempt that is idle.
+pub(crate) const STREAM: HeaderName = HeaderName::from_static("abide-stream");
+
 pub(crate) mod verbs {
+    /// Keep [`IDLE`](super::IDLE) open at the runner of an attempt until this stream ends.
+    pub(crate) const IDLE: &str = "idle";
     /// Forward the request to a runner with a free slot.
     pub(crate) const ATTEMPT: &str = "attempt";
     /// Forward the request to the newest runner.
@@ -65,6 +85,16 @@ pub(crate) struct Limits {
     pub(crate) slots: u32,
     pub(crate) program: Health,
 }
+
+/// A change of the attempts whose tails a runner offers. Each is the text of an [`abide_orphans::Origin`].
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Named {
+    pub(crate) added: Vec<String>,
+    pub(crate) removed: Vec<String>,
+}
+
+/// The most attempts that a runner names at a time.
+pub(crate) const NAMED_MAX: usize = 8192;
 
 /// The state of the program behind a runner.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]

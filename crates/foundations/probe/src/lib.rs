@@ -95,6 +95,12 @@ probes! {
     NotificationQueueFull,
     /// An attempt has reported effects after it was replaced or ended.
     SupersededEffectsIgnored,
+    /// A new leader has waited for the attempt of an earlier one.
+    InvocationHeld,
+    /// A leader has taken a message of such an attempt.
+    ForwardedFrameTaken,
+    /// The node with such an attempt has stopped answering.
+    ForwarderLost,
     /// An attempt could not start, because effects of the previous one were not applied.
     WaitedForEffects,
     /// An attempt could not start, because the invoker had no free slot.

@@ -19,10 +19,12 @@ pub enum Service {
     Figures = 4,
     /// The counts of ingresses.
     IngressRates = 5,
+    /// Attempts that have lost their leader.
+    Orphans = 6,
 }
 
 /// The highest service number plus one.
-pub(crate) const SERVICES: usize = 6;
+pub(crate) const SERVICES: usize = 7;
 
 /// Processes the messages and calls for one service. Both methods run on the task that reads the
 /// connection (or on the sending task, if a node sends to itself), so they must not block.

@@ -114,6 +114,8 @@ features! {
     Lineage = Version(10),
     /// A deployment can stream over HTTP/1.1. Older nodes would drop that setting when they change the schema.
     Http1Streams = Version(10),
+    /// An attempt outlives its leader, and the next leader takes its results.
+    Orphans = Version(10),
     /// Metadata servers store their values with bincode.
     MetadataBincode = Announced("metadata-format-2"),
     /// The write-ahead logs of log servers have salted checksums.

@@ -12,6 +12,8 @@ use abide_types::{Epoch, NodeIncarnation, PartitionId};
 
 /// How often the notice is repeated, because the controller may have moved to another node.
 const REPEAT_INTERVAL: Duration = Duration::from_millis(100);
+/// A longer wait for steps is logged.
+const ANNOUNCE_AFTER: Duration = Duration::from_secs(1);
 
 /// Returns when other nodes have taken over, or at the deadline.
 pub(crate) async fn hand_over(member: &Member, deadline: Instant) {
@@ -26,6 +28,39 @@ pub(crate) async fn hand_over(member: &Member, deadline: Instant) {
             let left = led_by(&member.metadata.view(), own).len();
             tracing::warn!(led, left, "some partitions were not handed over in time");
         }
+    }
+}
+
+/// Waits until the new leaders have the results of the steps that run over this node's connections. Returns sooner at
+/// the deadline, or if no other node stays.
+pub(crate) async fn finish_steps(member: &Member, deadline: Instant) {
+    let Some(orphans) = member.invoker.get().and_then(|invoker| invoker.orphans()) else {
+        return;
+    };
+    let finished = async {
+        let mut announce_at = Some(now() + ANNOUNCE_AFTER);
+        loop {
+            let view = member.metadata.view();
+            // The notice also tells the nodes that stop at the same time that this one does not stay.
+            peer_calls::send_notice(
+                &member.fabric,
+                view.nodes.members().map(|(node, _)| node),
+                peer_calls::leaving_notice(),
+            );
+            let without_successor = led_by(&view, member.incarnation());
+            if !member.controller.others_stay(&view) || !orphans.is_needed(&without_successor).await {
+                return;
+            }
+            if announce_at.take_if(|at| *at <= now()).is_some() {
+                // cluster.sh reads the time from this line.
+                let seconds = deadline.saturating_duration_since(now()).as_secs();
+                tracing::warn!("waiting up to {seconds} s for running steps; send the signal again to stop now");
+            }
+            abide_clock::sleep(REPEAT_INTERVAL).await;
+        }
+    };
+    if timeout_at(deadline, finished).await.is_err() {
+        tracing::warn!("some steps have outlasted `shutdown-timeout`, and will run again");
     }
 }
 

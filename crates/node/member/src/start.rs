@@ -123,12 +123,15 @@ impl Parts {
         let (schema, schema_refresh) = schema_watch::follow(&self.metadata, defaults, self.background.clone());
         let cipher = Arc::new(HeaderCipher::default());
         let secret_headers = SecretHeaders::new(&config.ingress.secret_headers, Arc::clone(&cipher));
+        let router = self.start_router(&schema);
+        let holder = Arc::clone(router.holder());
         let invoker = InvokerOptions {
             secret_headers: secret_headers.clone(),
-            runners: Some(self.start_router(&schema)),
+            runners: Some(router),
             ..self.options.invoker.clone()
         };
         let invoker = Arc::new(Invoker::new(invoker, schema.clone()));
+        invoker.forward_orphans(Arc::clone(&member.fabric), holder);
         member.invoker.get_or_init(|| Arc::clone(&invoker));
         let partitions = self.partition_count().await;
         header_key::prepare(&self.metadata, &cipher).await;

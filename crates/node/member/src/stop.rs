@@ -1,16 +1,20 @@
 //! Stops a member in an order that fails no request.
 
+use std::time::Duration;
+
 use abide_clock::{now, timeout_at};
 use abide_node_status::state::{Member, NodeState};
 use tokio_util::sync::CancellationToken;
 
-use crate::hand_over::hand_over;
+use crate::hand_over::{finish_steps, hand_over};
 
 /// The share of `shutdown-timeout` that the hand-over may take.
 const HAND_OVER_SHARE: f64 = 0.5;
+/// The end of `shutdown-timeout` is kept for closing the stores.
+const CLOSING_TIME: Duration = Duration::from_millis(500);
 
-/// Hands the leadership over while everything still works, then stops the parts from the clients inwards. Returns
-/// after `shutdown-timeout` at the latest.
+/// Hands the leadership over while everything still works, lets requests and steps finish, and then stops the parts from
+/// the clients inwards. Returns after `shutdown-timeout` at the latest.
 pub async fn stop(
     state: &NodeState,
     member: &Member,
@@ -21,7 +25,7 @@ pub async fn stop(
     let started = now();
     hand_over(member, started + timeout.mul_f64(HAND_OVER_SHARE)).await;
     let stopped = async {
-        stop_clients.await;
+        tokio::join!(stop_clients, finish_steps(member, started + timeout.saturating_sub(CLOSING_TIME)));
         if let Some(processors) = member.processors.get() {
             processors.stop().await;
         }

@@ -137,6 +137,11 @@ impl Inspected {
         self.stored.row.cancelled
     }
 
+    /// Whether the handler has issued no command since its cancellation.
+    pub fn has_unanswered_cancellation(&self) -> bool {
+        self.outline.has_late_cancellation
+    }
+
     /// The awakeables for which the handler is known to wait. SDKs before protocol 7 tell that only when they suspend.
     pub fn awakeables(&self) -> Vec<AwakeableId> {
         let signals = self.awaited.iter().flatten().filter_map(NotificationId::awakeable);

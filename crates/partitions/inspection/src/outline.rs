@@ -18,6 +18,8 @@ pub(crate) struct Outline {
     pub(crate) results: BTreeMap<NotificationId, IsFailure>,
     /// Whether the result of an awakeable or a named signal has arrived after the last command.
     pub(crate) has_late_signal: bool,
+    /// Whether a cancellation has arrived after the last command.
+    pub(crate) has_late_cancellation: bool,
     /// The completion id of the last entry, if that entry is a command that expects a result.
     pub(crate) last: Option<u32>,
     /// The calls whose callee is not known yet. A call has two completions: one for the id of the callee, and one for
@@ -49,11 +51,13 @@ impl Outline {
         self.last = None;
         if entry.is_command() {
             self.has_late_signal = false;
+            self.has_late_cancellation = false;
             if let Some((completion, step)) = self.step_of(entry, keys) {
                 self.last = Some(completion);
                 self.open.insert(completion, step);
             }
         } else if let Ok(notification) = Notification::decode(entry) {
+            self.has_late_cancellation |= notification.id == NotificationId::CANCEL;
             self.add_result(notification);
         }
     }

@@ -79,6 +79,10 @@ pub struct Attempt {
     pub unanswered: Option<Guard>,
     /// The slot of a runner, which an attempt needs if the processes of its deployment dial in.
     pub runner: Option<abide_dial_in::Slot>,
+    /// The leader and the start that the attempt works for. `None` until all nodes can take the results of orphans.
+    pub assignment: Option<abide_orphans::Assignment>,
+    /// Whether an earlier attempt may still run at a runner that was absent when the leader looked for it.
+    pub may_have_orphan: bool,
 }
 
 /// The value of a journal entry that is not kept in memory, but read piece by piece while it is sent.
@@ -144,6 +148,8 @@ pub enum ToAttempt {
     /// The queue is full, and further messages are lost. The attempt ends its request, so that the handler finishes its
     /// step and suspends. The next attempt finds the notifications in the journal.
     Overflow,
+    /// The leader steps down. The attempt ends its request, and its further effects are kept for the next leader.
+    StepDown,
     /// The attempt counts against limits on concurrency. It suspends if its place is needed while its handler waits only
     /// for a call, a promise, an awakeable or a signal.
     YieldPlace(LimitedPlace),
@@ -254,6 +260,13 @@ pub enum Effect {
     Awaiting(Await),
     /// The deployment is unreachable. Precedes `Failed`.
     Unreachable(OutageWaiter),
+    /// Whether a handler that cannot suspend only awaits a call. It does not count toward limits meanwhile, because its
+    /// callee may need the place.
+    Idle(bool),
+    /// The attempt waits for the steps of an orphan, and reports their results.
+    Held,
+    /// Terminal: the wait for an orphan has ended, and the invocation needs an ordinary attempt.
+    Released,
     /// Terminal: the handler is suspended.
     Suspended {
         /// The condition for the next attempt, an encoded `abide_service_protocol::Await`.
@@ -268,7 +281,7 @@ pub enum Effect {
 impl Effect {
     /// Whether this effect ends its attempt.
     pub fn is_terminal(&self) -> bool {
-        matches!(self, Self::Suspended { .. } | Self::End | Self::Failed(_))
+        matches!(self, Self::Released | Self::Suspended { .. } | Self::End | Self::Failed(_))
     }
 }
 

@@ -6,7 +6,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Instant;
 
-use abide_memory::{MemoryPool, Reservation};
+use abide_memory::MemoryPool;
 use abide_schema::Schema;
 use abide_service_protocol::ErrorCode;
 use abide_service_protocol::replay::{Recording, Verdict};
@@ -17,17 +17,20 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::api::{Attempt, AttemptHandle, Effect, Effects, Sent};
+use crate::api::{Attempt, AttemptHandle, Effect, Effects};
 use crate::attempt;
+use crate::attempt::handover::Reporter;
+use crate::attempt::hold;
 use crate::attempt::idle_limits::IdleLimits;
 use crate::attempt::request_limits::RequestLimits;
 use crate::attempt::shared::Shared;
-use crate::attempt::slots::Slots;
+use crate::attempt::slots::{Claim, Slots};
 use crate::attempt::unfinished::Unfinished;
 use crate::auth::identity::RELOAD_INTERVAL;
 use crate::failure::AttemptError;
 use crate::metrics::Metrics;
 use crate::options::InvokerOptions;
+use crate::orphans::directory::{Orphan, Orphans};
 use crate::outages::Outage;
 use crate::probes;
 use crate::registry::balancer::{Balancers, NoInstance};
@@ -79,6 +82,7 @@ impl Invoker {
             unfinished: Unfinished::default(),
             idle_limits: IdleLimits::default(),
             request_limits: RequestLimits::default(),
+            orphans: std::sync::OnceLock::new(),
             outages: probes::outages(shared.clone()),
             _key_reloader: options.identity.clone().map(|identity| {
                 let reloads = identity.reload_on_change(RELOAD_INTERVAL);
@@ -96,6 +100,18 @@ impl Invoker {
     /// `registry` cannot run.
     pub fn follow_instances(&self, source: Arc<dyn InstanceSource>) {
         self.shared.balancers.set_source(source);
+    }
+
+    /// Lets attempts outlive their leaders, through `fabric`. Tails get as much memory as the messages of attempts.
+    pub fn forward_orphans(&self, fabric: Arc<abide_rpc::Fabric>, holder: Arc<abide_dial_in::Holder>) {
+        let shared = &self.shared;
+        let memory_bytes = shared.options.message_memory_bytes();
+        shared.orphans.get_or_init(|| Orphans::start(fabric, holder, shared.schema.clone(), memory_bytes));
+    }
+
+    /// The access to the attempts that have lost their leader, after [`Self::forward_orphans`].
+    pub fn orphans(&self) -> Option<&Arc<Orphans>> {
+        self.shared.orphans.get()
     }
 
     /// Resolves a `registry` address to the URI of a random instance. Returns any other address unchanged.
@@ -169,12 +185,17 @@ impl Invoker {
 
     /// Starts an attempt. `slot` is released after the last effect. An aborted attempt sends no
     /// more effects.
-    pub fn start(
-        &self,
-        slot: OwnedSemaphorePermit,
-        mut attempt: Attempt,
-        effects: mpsc::Sender<Effects>,
-    ) -> AttemptHandle {
+    pub fn start(&self, slot: OwnedSemaphorePermit, attempt: Attempt, effects: mpsc::Sender<Effects>) -> AttemptHandle {
+        self.spawn(Task::Run(self.shared.slots.claim(slot, &attempt)), attempt, effects)
+    }
+
+    /// Waits for the steps of `orphans` in place of `attempt`. That needs no slot, because each orphan has kept its own.
+    pub fn hold(&self, orphans: Vec<Orphan>, attempt: Attempt, effects: mpsc::Sender<Effects>) -> AttemptHandle {
+        assert!(!orphans.is_empty(), "a hold waits for something");
+        self.spawn(Task::Hold(orphans), attempt, effects)
+    }
+
+    fn spawn(&self, task: Task, mut attempt: Attempt, effects: mpsc::Sender<Effects>) -> AttemptHandle {
         let (at, target) = (attempt.pinned.map(|it| it.deployment), &attempt.target);
         let can_replay = self.shared.schema.borrow().can_replay(at, &target.service, &target.handler);
         // An overflow suspends the handler. Without a replay, it would make all its calls again, and overflow again.
@@ -183,17 +204,26 @@ impl Invoker {
         let token = CancellationToken::new();
         let guard = token.clone().drop_guard();
         let shared = self.shared.clone();
-        let claim = shared.slots.claim(slot, &attempt);
         // Without the box, the runtime would copy this large future several times.
         tokio::spawn(Box::pin(async move {
             let begun = Instant::now();
             shared.metrics.started();
-            let (invocation, number) = (attempt.invocation, attempt.attempt);
+            let invocation = attempt.invocation;
+            let reporter = Reporter { invocation, attempt: attempt.attempt, sender: effects };
+            let task = if attempt.may_have_orphan { Box::pin(task.or_hold(&shared, &attempt)).await } else { task };
             let tails = attempt.large_values.values_mut().map(|it| &mut it.tail);
             let entries = attempt.journal.iter_mut().chain(tails);
             let decrypted = shared.options.secret_headers.decrypt(entries);
             let error = if decrypted.is_ok() {
-                let run = attempt::run(&shared, claim, attempt, effects.clone(), messages, token);
+                let run = match task {
+                    Task::Run(claim) => {
+                        attempt::run(&shared, claim, attempt, reporter.clone(), messages, &token).left_future()
+                    }
+                    Task::Hold(orphans) => {
+                        Box::pin(hold::run(&shared, attempt, orphans, reporter.clone(), (messages, &token)))
+                            .right_future()
+                    }
+                };
                 // Report a panic as a failure. Otherwise the leader would wait forever.
                 let panicked = AssertUnwindSafe(run).catch_unwind().await.is_err();
                 panicked.then(|| {
@@ -204,18 +234,27 @@ impl Invoker {
                 Some(AttemptError::coded(ErrorCode::Rt0016, FOREIGN_HEADERS))
             };
             if let Some(error) = error {
-                let effect = Effect::Failed(error.into_attempt_failure(None));
-                let failed = Effects {
-                    invocation,
-                    attempt: number,
-                    effects: vec![effect],
-                    memory: Reservation::default(),
-                    sent: Sent::default(),
-                };
-                let _ = effects.send(failed).await;
+                reporter.send(vec![Effect::Failed(error.into_attempt_failure(None))]).await;
             }
             shared.metrics.ended(begun.elapsed());
         }));
         AttemptHandle { sender, guard }
+    }
+}
+
+/// What the task of an attempt does.
+enum Task {
+    Run(Claim),
+    Hold(Vec<Orphan>),
+}
+
+impl Task {
+    /// Becomes a hold if an earlier attempt is found after all.
+    async fn or_hold(self, shared: &Shared, attempt: &Attempt) -> Self {
+        let (Some(directory), Some(assignment)) = (shared.orphans.get(), attempt.assignment) else {
+            return self;
+        };
+        let found = hold::find(directory, attempt.invocation, assignment).await;
+        if found.is_empty() { self } else { Self::Hold(found) }
     }
 }

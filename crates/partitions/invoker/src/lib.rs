@@ -5,6 +5,7 @@
 //! through `transport`, which pools what `connection` opens, or calls a function with `lambda`.
 //! `registry` chooses among the instances of a service, `auth` signs requests, and `discovery` asks
 //! an endpoint for its services. `outages` knows the deployments that this node cannot reach.
+//! `orphans` lets an attempt outlive its leader.
 //!
 //! **Invariant:** a leader receives only validated messages, and the memory that an endpoint can
 //! make this node use is limited.
@@ -20,20 +21,23 @@ mod invoker;
 mod lambda;
 mod metrics;
 mod options;
+mod orphans;
 mod outages;
 mod probes;
 mod registry;
 mod transport;
 
+pub use abide_rpc::{Proxy, ProxyError};
 pub use auth::id_tokens::IdTokens;
 pub use auth::identity::{Identity, IdentityError};
 pub use connection::address::AddressError;
-pub use connection::proxy::{Proxy, ProxyError};
 pub use discovery::discover::{DiscoverError, DiscoverRequest, DiscoveredEndpoint};
 pub use discovery::serdes::{SerdesError, SerdesOperation, SerdesRequest};
 pub use invoker::{Invoker, InvokerLoad};
 pub use lambda::{Environment, Lambda};
 pub use options::InvokerOptions;
+pub use orphans::directory::{Orphan, Orphans};
+pub use orphans::forwarder::{Abandoned, Term};
 pub use outages::Outage;
 pub use registry::balancer::NoInstance;
 pub use registry::instances::{Instance, InstanceSource};

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use abide_encryption::SecretHeaders;
 use abide_rpc::Dialer;
+use abide_rpc::Proxy;
 use abide_service_protocol::{ErrorCode, awaiting, frame};
 use abide_telemetry::Tracer;
 
 use crate::auth::id_tokens::IdTokens;
 use crate::auth::identity::Identity;
 use crate::connection::error::ConnectError;
-use crate::connection::proxy::Proxy;
 use crate::failure::AttemptError;
 use crate::lambda::Lambda;
 

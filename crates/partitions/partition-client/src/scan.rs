@@ -93,6 +93,8 @@ pub struct AttemptInfo {
     pub retries_limited: bool,
     /// Whether the last attempt has failed, and the handler has neither stored an entry nor returned to a wait since.
     pub is_retried: bool,
+    /// Whether the leader waits for a step that has begun under another leader or over another tunnel.
+    pub is_held: bool,
 }
 
 /// Why a page was not read.

@@ -113,18 +113,22 @@ impl FairQueue {
 
     /// Describes the party whose turn it is, for a queue of leaders. The default claim if no lane waits.
     pub(crate) fn claim(&self, now: Instant) -> Claim {
-        let Some((rank, party)) = self.order.first() else {
-            return Claim::default();
-        };
-        let bonus = match rank.precedence {
-            Precedence::Cancelled => CANCELLED_HEAD_START,
-            Precedence::Normal => Duration::ZERO,
-        };
-        Claim {
-            party: party.0,
-            head_start: rank.head_start + bonus,
-            waited: now.saturating_duration_since(rank.since) + bonus,
-        }
+        self.claims(now).next().unwrap_or_default()
+    }
+
+    /// Describes all parties, in the order of their turns.
+    pub(crate) fn claims(&self, now: Instant) -> impl Iterator<Item = Claim> {
+        self.order.iter().map(move |(rank, party)| {
+            let bonus = match rank.precedence {
+                Precedence::Cancelled => CANCELLED_HEAD_START,
+                Precedence::Normal => Duration::ZERO,
+            };
+            Claim {
+                party: party.0,
+                head_start: rank.head_start + bonus,
+                waited: now.saturating_duration_since(rank.since) + bonus,
+            }
+        })
     }
 
     /// Whether another party with the precedence and head start of `turn` has been waiting since before the rank
@@ -161,6 +165,15 @@ impl FairQueue {
     /// Removes and returns the lane whose turn it is.
     pub(crate) fn pop(&mut self, ranks: &mut RankCounter) -> Option<QueuedLane> {
         let first = self.iter().next()?;
+        self.served(first, ranks);
+        Some(first)
+    }
+
+    /// Like [`Self::pop`], but prefers a lane of `party`.
+    pub(crate) fn pop_of(&mut self, party: Option<Party>, ranks: &mut RankCounter) -> Option<QueuedLane> {
+        let Some(&first) = party.and_then(|party| self.parties.get(&party)?.1.first()) else {
+            return self.pop(ranks);
+        };
         self.served(first, ranks);
         Some(first)
     }

@@ -55,6 +55,21 @@ impl Scheduler {
         }
     }
 
+    /// Counts an attempt that runs without a turn, such as that of a former leader. It can exceed a limit, and further
+    /// starts then wait. `subjects` replaces those that the invocation is known to belong to.
+    pub fn count_as_running(&mut self, id: &InvocationId, subjects: Option<Vec<String>>) {
+        self.change(id, |entry| {
+            entry.has_run = true;
+            if let Some(subjects) = subjects {
+                entry.subjects = subjects;
+            }
+        });
+        if let Some(lane) = self.lane_for(id, false) {
+            self.rules.join(&self.lanes[lane].levels);
+            self.move_to_lane(id, Some((lane, EntryState::Running(self.window.period))));
+        }
+    }
+
     /// Pauses or resumes the queue of a scope and limit key. Running attempts continue.
     pub fn pause_queue(&mut self, queue: QueueId, is_paused: bool) {
         self.rules.pause(queue, is_paused);

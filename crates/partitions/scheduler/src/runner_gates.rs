@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::fair_queue::{FairQueue, QueuedLane, RankCounter};
+use crate::fair_queue::{FairQueue, Party, QueuedLane, RankCounter};
 
 /// The gates of the subjects that lanes wait for, or that the leader has a slot for.
 #[derive(Debug, Default)]
@@ -26,11 +26,11 @@ impl RunnerGates {
         self.parked.retain(|_, parked| !parked.is_empty());
     }
 
-    /// Opens a gate for one start, and returns the lane whose turn it is.
-    pub(crate) fn open(&mut self, subject: &str, ranks: &mut RankCounter) -> Option<QueuedLane> {
+    /// Opens a gate for one start, and returns a lane of `party`, or else the lane whose turn it is.
+    pub(crate) fn open(&mut self, subject: &str, party: Option<Party>, ranks: &mut RankCounter) -> Option<QueuedLane> {
         self.close(subject);
         self.open.push(subject.to_owned());
-        let first = self.parked.get_mut(subject)?.pop(ranks);
+        let first = self.parked.get_mut(subject)?.pop_of(party, ranks);
         self.parked.retain(|_, parked| !parked.is_empty());
         first
     }

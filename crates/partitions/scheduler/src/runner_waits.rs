@@ -7,6 +7,7 @@
 use abide_clock::Instant;
 use abide_types::InvocationId;
 
+use crate::fair_queue::Party;
 use crate::leader_queue::Claim;
 use crate::scheduler::Scheduler;
 
@@ -27,14 +28,15 @@ impl Scheduler {
         self.runners.parked.keys().map(String::as_str)
     }
 
-    /// Describes the party whose turn it is at the runners of a subject. `None` if no lane waits for them.
-    pub fn runners_claim(&self, subject: &str, now: Instant) -> Option<Claim> {
-        Some(self.runners.parked.get(subject)?.claim(now))
+    /// Describes the parties that wait for the runners of a subject, in the order of their turns.
+    pub fn runners_claims(&self, subject: &str, now: Instant) -> impl Iterator<Item = Claim> {
+        self.runners.parked.get(subject).into_iter().flat_map(move |parked| parked.claims(now))
     }
 
-    /// Notes that the leader has a slot for one start, and releases the lane whose turn it is.
-    pub fn open_runners(&mut self, subject: &str) {
-        if let Some(turn) = self.runners.open(subject, &mut self.ranks) {
+    /// Notes that the leader has a slot for one start. Releases a lane of the `party` for which the slot was claimed, or
+    /// else the lane whose turn it is.
+    pub fn open_runners(&mut self, subject: &str, party: Option<u64>) {
+        if let Some(turn) = self.runners.open(subject, party.map(Party), &mut self.ranks) {
             self.give_turn(turn);
         }
     }

@@ -89,4 +89,4 @@ pub use store::{Contradiction, Lookup, Store, StoreError};
 pub use term::VERSION;
 pub use values::outcomes::{HasOutcome, MESSAGE_BYTES_KEPT, StoredOutcome};
 pub use values::pieces::{LEAF_BYTES_MAX, ValueReader};
-pub use values::sharing::Sharer;
+pub use values::sharing::{Sharer, Unshared};

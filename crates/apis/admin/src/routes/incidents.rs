@@ -11,7 +11,7 @@ use abide_inspection::incidents::Incident as Group;
 use abide_partition_client::troubles::{Signature, TroubleKind, TroubleSum};
 use abide_schema::Schema;
 use abide_service_protocol::ErrorCode;
-use abide_service_protocol::codes::is_abort_timeout;
+use abide_service_protocol::codes::{is_abort_timeout, is_missed_ping};
 use abide_types::DeploymentId;
 use axum::extract::State;
 use axum::routing::get;
@@ -212,6 +212,8 @@ fn advice(schema: &Schema, signature: &Signature, releases: &[IncidentDeployment
         Advice::Resume
     } else if is_abort_timeout(&signature.documented_code, cause) {
         Advice::RaiseTimeout
+    } else if is_missed_ping(&signature.documented_code, cause) {
+        Advice::RaiseKeepAlive
     } else if has_newer && current.is_some() {
         Advice::ResumeOnLatest
     } else if signature.documented_code == ErrorCode::Rt0010.as_str() {
@@ -224,7 +226,7 @@ fn advice(schema: &Schema, signature: &Signature, releases: &[IncidentDeployment
 fn action(advice: &Advice) -> Option<Action> {
     let (operation, deployment) = match advice {
         Advice::StartRunner => return None,
-        Advice::Resume | Advice::StartService | Advice::Other(_) => ("resume", "keep"),
+        Advice::Resume | Advice::StartService | Advice::RaiseKeepAlive | Advice::Other(_) => ("resume", "keep"),
         Advice::ResumeOnLatest | Advice::Release | Advice::RaiseTimeout => ("resume", "latest"),
         Advice::Restart => ("repair", "latest"),
         // A move has its own route, which checks each journal.

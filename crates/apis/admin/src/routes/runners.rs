@@ -16,6 +16,10 @@ use crate::authorize::Readable;
 use crate::context::Context;
 use crate::request::Json;
 
+/// The client of an SDK cannot lend the slot of such a handler, because its slots are streams of HTTP/2.
+const DEADLOCK: &str = "all its streams have handlers that await a call and cannot suspend, which is a deadlock if their \
+    callees wait here; raise its limit on streams, or use `abide run --connect`";
+
 #[derive(OpenApi)]
 #[openapi(paths(list))]
 pub(super) struct Api;
@@ -73,12 +77,15 @@ pub(super) fn awaited(report: &Report, name: &str) -> Awaited {
     // A program that computes can be too busy for pings, which does not matter while it has no free slot.
     let is_silent = |it: &TunnelReport| it.state == TunnelState::Silent;
     let is_ready = |it: &&TunnelReport| it.state == TunnelState::Ready || is_silent(it) && it.slots <= it.running;
-    let ready: BTreeSet<_> = tunnels().filter(is_ready).map(|it| &it.runner).collect();
+    let is_deadlocked = |tunnel: &TunnelReport| tunnel.slots > 0 && tunnel.idle >= tunnel.slots;
+    let deadlock = || tunnels().any(is_deadlocked).then(|| DEADLOCK.to_owned());
+    let ready: BTreeSet<_> =
+        tunnels().filter(|tunnel| is_ready(tunnel) && !is_deadlocked(tunnel)).map(|it| &it.runner).collect();
     let silence = || tunnels().any(is_silent).then(|| "it answers no pings".to_owned());
     Awaited {
         name: name.to_owned(),
         ready: ready.len(),
         left_at: found.and_then(|it| it.left_at).map(|at| time_of(Timestamp(at))),
-        problem: tunnels().find_map(|it| runner(it.clone()).problem).or_else(silence),
+        problem: tunnels().find_map(|it| runner(it.clone()).problem).or_else(silence).or_else(deadlock),
     }
 }

@@ -9,7 +9,7 @@ use abide_partition_client::Blocked;
 use abide_partition_client::api::{InvocationInfo, InvocationStatus};
 use abide_partition_client::troubles::{Trouble, TroubleKind};
 use abide_schema::Schema;
-use abide_service_protocol::codes::is_abort_timeout;
+use abide_service_protocol::codes::{is_abort_timeout, is_missed_ping};
 use abide_types::{DeploymentId, HandlerKind, ServiceKind};
 use axum::extract::{Path, State};
 use axum::routing::get;
@@ -88,6 +88,9 @@ fn link(schema: &Schema, inspected: &Inspected, cause: &Cause) -> Link {
         awakeables: inspected.awakeables().iter().map(ToString::to_string).collect(),
         failure: open_failure(inspected),
         actions: actions(schema, inspected),
+        held: inspected.stored.attempt.is_held.then_some(true),
+        cancelling: (matches!(cause, Cause::Working(_) | Cause::Running) && inspected.has_unanswered_cancellation())
+            .then_some(true),
         ..Link::default()
     };
     match cause {
@@ -183,6 +186,9 @@ fn advice(schema: &Schema, inspected: &Inspected, cause: &Cause) -> Option<Advic
         (Cause::Paused, None) => Advice::Resume,
         (_, Some((_, message, Some(code)))) if cause.needs_repair(inspected) && is_abort_timeout(code, message) => {
             Advice::RaiseTimeout
+        }
+        (_, Some((_, message, Some(code)))) if cause.needs_repair(inspected) && is_missed_ping(code, message) => {
+            Advice::RaiseKeepAlive
         }
         (Cause::Paused | Cause::Retry { .. }, _) if other_deployment(schema, info).is_some() => Advice::ResumeOnLatest,
         (Cause::Retry { .. }, _) if has_left => Advice::Resume,

@@ -1,6 +1,7 @@
 //! The tunnels of one name on this node, and their slots. Start at [`Pool::claim`].
 //!
-//! The claim that has waited longest gets the next slot, so the leaders of all nodes take turns. While a tunnel has
+//! The claim that has waited longest gets the next slot. All other claims of its party then go to the end, so a party
+//! gains nothing by waiting in many partitions. While a tunnel has
 //! *ample* room, leaders skip the claim and its round trip, and the pool refuses the attempts that turn out to be too many.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,18 +10,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_clock::Instant;
+use abide_orphans::{Origin, Wanted};
 use abide_types::Timestamp;
-use bytes::Bytes;
-use h2::SendStream;
-use h2::client::{ResponseFuture, SendRequest};
-use http::{HeaderValue, Request};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, watch};
 
+use super::sender::Sender;
 use crate::report::{NameReport, TunnelReport, TunnelState};
-use crate::signature::Signer;
-use crate::{http2, wire};
+use crate::wire;
 
 /// The free slots from which a tunnel has ample room.
 const AMPLE: usize = 64;
@@ -55,8 +53,8 @@ pub(crate) struct Pool {
 struct State {
     tunnels: BTreeMap<u64, Entry>,
     next_tunnel: u64,
-    /// The first claim is notified when a slot is free.
-    claims: BTreeMap<Rank, Arc<Notify>>,
+    /// The waiting claims by their number. The first in turn is notified when a slot is free.
+    claims: BTreeMap<u64, Claim>,
     next_claim: u64,
     /// Counts the granted slots, so that equally busy tunnels take turns.
     grants: u64,
@@ -64,8 +62,30 @@ struct State {
     left_at: Option<u64>,
 }
 
-/// When the wait of a claim began, in microseconds after the creation of the pool, and the number of the claim.
-type Rank = (i128, u64);
+/// For whom a leader claims a slot.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Claimant {
+    /// Identifies a tenant or a handler in all partitions. Older nodes do not name it.
+    pub party: Option<u64>,
+    /// The priority of the party.
+    pub head_start: Duration,
+    /// How long the party has waited, plus its head start.
+    pub waited: Duration,
+}
+
+struct Claim {
+    claimant: Claimant,
+    /// When the wait began, in microseconds after the creation of the pool.
+    since: i128,
+    turn: Arc<Notify>,
+}
+
+impl State {
+    /// The claim whose turn it is.
+    fn first_claim(&self) -> Option<(&u64, &Claim)> {
+        self.claims.iter().min_by_key(|(_, claim)| claim.since)
+    }
+}
 
 /// A tunnel.
 pub(super) struct Entry {
@@ -77,6 +97,8 @@ pub(super) struct Entry {
     pub(super) is_silent: bool,
     pub(super) is_program_silent: bool,
     pub(super) is_draining: bool,
+    /// The attempts whose tails the runner offers.
+    named: BTreeMap<Origin, ()>,
     last_grant: u64,
     /// Notified when the tunnel drains and has no attempts left.
     drained: Arc<Notify>,
@@ -94,34 +116,6 @@ pub(super) struct Undiscovered {
 impl From<String> for Undiscovered {
     fn from(reason: String) -> Self {
         Self { reason, is_denied: false }
-    }
-}
-
-/// Sends requests to the service behind a tunnel.
-#[derive(Clone)]
-pub(crate) struct Sender {
-    pub(super) requests: SendRequest<Bytes>,
-    pub(super) signer: Arc<Signer>,
-}
-
-impl Sender {
-    /// Signs a request and sends its head. After an error, nothing was sent.
-    pub(crate) fn send(
-        mut self,
-        mut request: Request<()>,
-        is_control: bool,
-    ) -> Result<(ResponseFuture, SendStream<Bytes>), h2::Error> {
-        let uri = std::mem::take(request.uri_mut());
-        *request.uri_mut() = http2::url(&[wire::PREFIX, uri.path()].concat());
-        let headers = request.headers_mut();
-        for internal in [wire::VERB, wire::NAME, wire::CLAIM, wire::CONTROL] {
-            headers.remove(internal);
-        }
-        if is_control {
-            headers.insert(wire::CONTROL, HeaderValue::from_static("true"));
-        }
-        self.signer.sign(uri.path(), headers);
-        self.requests.send_request(request, false)
     }
 }
 
@@ -156,6 +150,7 @@ impl Pool {
             is_silent: false,
             is_program_silent: false,
             is_draining: false,
+            named: BTreeMap::new(),
             last_grant: 0,
             drained: Arc::clone(&drained),
             unusable: Arc::clone(&unusable),
@@ -173,9 +168,9 @@ impl Pool {
         self.publish(&state);
     }
 
-    /// Waits for a slot for an invocation that has already `waited`, which includes the head start of its priority.
-    pub(crate) async fn claim(self: Arc<Self>, waited: Duration) -> Ticket {
-        struct Queued<'a>(&'a Pool, Rank);
+    /// Waits for a slot.
+    pub(crate) async fn claim(self: Arc<Self>, claimant: Claimant) -> Ticket {
+        struct Queued<'a>(&'a Pool, u64);
         impl Drop for Queued<'_> {
             fn drop(&mut self) {
                 let mut state = self.0.state.lock();
@@ -186,25 +181,47 @@ impl Pool {
         if let Some(ticket) = self.try_take() {
             return ticket;
         }
-        let since = (abide_clock::now() - self.created).as_micros().cast_signed() - waited.as_micros().cast_signed();
+        let since = self.micros_before_now(claimant.waited);
         let turn = Arc::new(Notify::new());
         let queued = {
             let mut state = self.state.lock();
             state.next_claim += 1;
-            let rank = (since, state.next_claim);
-            state.claims.insert(rank, Arc::clone(&turn));
+            let number = state.next_claim;
+            state.claims.insert(number, Claim { claimant, since, turn: Arc::clone(&turn) });
             self.publish(&state);
-            Queued(&self, rank)
+            Queued(&self, number)
         };
         loop {
             turn.notified().await;
             let mut state = self.state.lock();
-            if state.claims.keys().next() == Some(&queued.1)
+            if state.first_claim().is_some_and(|(number, _)| *number == queued.1)
                 && let Some(ticket) = self.take(&mut state)
             {
+                let is_of_party =
+                    |claim: &&mut Claim| claimant.party.is_some() && claim.claimant.party == claimant.party;
+                for claim in state.claims.values_mut().filter(is_of_party) {
+                    claim.since = self.micros_before_now(claim.claimant.head_start);
+                }
                 return ticket;
             }
         }
+    }
+
+    fn micros_before_now(&self, time: Duration) -> i128 {
+        (abide_clock::now() - self.created).as_micros().cast_signed() - time.as_micros().cast_signed()
+    }
+
+    /// The wanted attempts that the runners have named.
+    pub(super) fn named(&self, wanted: Wanted) -> Vec<Origin> {
+        let state = self.state.lock();
+        let answering = state.tunnels.values().filter(|entry| !entry.is_silent);
+        answering.flat_map(|entry| wanted.select(&entry.named)).collect()
+    }
+
+    /// The newest tunnel of the runner that has named an attempt.
+    pub(super) fn sender_for(&self, origin: &Origin) -> Option<Sender> {
+        let state = self.state.lock();
+        state.tunnels.values().rfind(|entry| entry.named.contains_key(origin)).map(|entry| entry.sender.clone())
     }
 
     /// Takes a slot if the waiting claims leave one.
@@ -237,7 +254,11 @@ impl Pool {
     pub(super) fn report(&self) -> NameReport {
         let state = self.state.lock();
         NameReport {
-            tunnels: state.tunnels.values().map(|entry| entry.report.clone()).collect(),
+            tunnels: state
+                .tunnels
+                .values()
+                .map(|entry| TunnelReport { idle: entry.sender.idle_attempts(), ..entry.report.clone() })
+                .collect(),
             left_at: state.left_at,
         }
     }
@@ -246,8 +267,8 @@ impl Pool {
     fn publish(&self, state: &State) {
         let tunnels = || state.tunnels.values();
         let has_room = tunnels().any(|entry| 0 < entry.free());
-        if let Some(first) = state.claims.values().next().filter(|_| has_room) {
-            first.notify_one();
+        if has_room && let Some((_, first)) = state.first_claim() {
+            first.turn.notify_one();
         }
         let is_busy_draining = |entry: &Entry| entry.is_draining && 0 < entry.report.running;
         let presence = Presence {
@@ -330,6 +351,16 @@ impl Drop for Ticket {
 }
 
 impl Member {
+    pub(super) fn rename(&self, change: &wire::Named) {
+        let mut state = self.pool.state.lock();
+        let named = &mut state.tunnels.get_mut(&self.tunnel).expect("a member is in its pool").named;
+        for origin in change.removed.iter().filter_map(|text| Origin::parse(text)) {
+            named.remove(&origin);
+        }
+        let added = change.added.iter().filter_map(|text| Origin::parse(text));
+        named.extend(added.take(wire::NAMED_MAX - named.len()).map(|origin| (origin, ())));
+    }
+
     pub(super) fn is_unusable(&self) -> bool {
         self.pool.state.lock().tunnels[&self.tunnel].is_unusable()
     }

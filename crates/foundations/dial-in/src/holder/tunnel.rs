@@ -17,7 +17,8 @@ use bytes::Bytes;
 use h2::Ping;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 
-use super::pool::{Member, Sender, Undiscovered};
+use super::pool::{Member, Undiscovered};
+use super::sender::Sender;
 use super::{Handlers, Headers, Holder, TokenShare};
 use crate::http2::{self, Lines};
 use crate::report::{TunnelReport, TunnelState};
@@ -39,6 +40,7 @@ const REFUSED_PAUSE: Duration = Duration::from_millis(100);
 const MANIFEST_BYTES_MAX: usize = 32 << 20;
 const RUNNER_CHARS_MAX: usize = 128;
 const LIMITS_BYTES_MAX: usize = 1024;
+const NAMES_BYTES_MAX: usize = 4 << 20;
 const NO_PROGRAM: &str = "its program accepts no connections";
 
 type Connection = h2::client::Connection<Box<dyn Stream>, Bytes>;
@@ -132,8 +134,10 @@ impl Holder {
             state: TunnelState::Starting,
             slots: if has_limits { 0 } else { requests.current_max_send_streams().min(u32::MAX as usize) },
             running: 0,
+            idle: 0,
         };
-        Ok(Admitted { name, owner, share, sender: Sender { requests, signer: Arc::clone(signer) }, report, has_limits })
+        let sender = Sender::new(requests, Arc::clone(signer), headers.contains_key(wire::FORWARDS));
+        Ok(Admitted { name, owner, share, sender, report, has_limits })
     }
 }
 
@@ -186,7 +190,7 @@ impl Tunnel {
             () = until_silent => format!("it has answered no ping for {SILENCE_MAX:?}"),
             () = until_drained => "the node is stopping".to_owned(),
             never = check(&sender, &share, &member, || holder.headers_of(&name)) => match never {},
-            never = follow_limits(&sender, &member), if has_limits => match never {},
+            never = follow_runner(&sender, &member), if has_limits => match never {},
         };
         tracing::info!(name, runner, reason, "runner disconnected");
     }
@@ -278,7 +282,27 @@ async fn discover(sender: Sender, headers: Headers) -> Result<Handlers, Undiscov
         .collect())
 }
 
-/// Follows what `abide run` knows: the slots that its earlier tunnels still use, and the state of its program.
+/// Follows what `abide run` knows. Its tunnel gets slots only after it has named its attempts, so that a leader which
+/// gets a slot also finds the orphans.
+async fn follow_runner(sender: &Sender, member: &Member) -> Infallible {
+    if sender.forwards()
+        && let Ok(response) = http2::fetch(&sender.requests, http2::get(wire::ATTEMPTS)).await
+    {
+        let mut lines = Lines::new(response.into_body(), NAMES_BYTES_MAX);
+        if let Some(all) = lines.next().await {
+            member.rename(&all);
+        }
+        let follow_names = async {
+            while let Some(change) = lines.next().await {
+                member.rename(&change);
+            }
+        };
+        return futures::future::join(follow_limits(sender, member), follow_names).await.0;
+    }
+    follow_limits(sender, member).await
+}
+
+/// Follows the limits of a runner: the slots that its earlier tunnels still use, and the state of its program.
 async fn follow_limits(sender: &Sender, member: &Member) -> Infallible {
     if let Ok(response) = http2::fetch(&sender.requests, http2::get(wire::LIMITS)).await {
         let (mut lines, mut failures) = (Lines::new(response.into_body(), LIMITS_BYTES_MAX), None);

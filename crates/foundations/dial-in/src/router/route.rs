@@ -17,7 +17,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::peer::{LINE_BYTES_MAX, Peer, Peers, request};
 use super::slot::{Promise, Slot, Way};
-use crate::holder::pool::{Pool, Presence};
+use crate::holder::pool::{Claimant, Pool, Presence};
 use crate::http2::{self, Lines};
 use crate::wire::{self, verbs};
 
@@ -68,8 +68,8 @@ impl Route {
     }
 
     /// Waits for a slot, however long no runner is connected. It claims one at each holder, takes the first, and
-    /// withdraws the other claims. Holders prefer the invocation that has `waited` longest.
-    pub async fn reserve(&self, waited: Duration) -> Slot {
+    /// withdraws the other claims. Holders prefer the claimant that has waited longest.
+    pub async fn reserve(&self, claimant: Claimant) -> Slot {
         let began = abide_clock::now();
         let (mut view, mut asked, mut claims) = (self.view.clone(), Vec::new(), FuturesUnordered::new());
         loop {
@@ -77,8 +77,8 @@ impl Route {
                 if presence.is_ready && !asked.contains(holder) {
                     let holder = *holder;
                     asked.push(holder);
-                    let waited = waited + (abide_clock::now() - began);
-                    claims.push(claim(way.clone(), &self.name, waited).map(move |granted| granted.ok_or(holder)));
+                    let claimant = Claimant { waited: claimant.waited + (abide_clock::now() - began), ..claimant };
+                    claims.push(claim(way.clone(), &self.name, claimant).map(move |granted| granted.ok_or(holder)));
                 }
             }
             tokio::select! {
@@ -114,15 +114,18 @@ impl Route {
     }
 
     fn slot(&self, way: Way, promise: Promise) -> Slot {
-        Slot { name: self.name.clone(), way, promise, demand: self.demand.clone() }
+        Slot { name: self.name.clone(), way, promise, demand: self.demand.clone(), tunnel: None }
     }
 }
 
-async fn claim(way: Way, name: &HeaderValue, waited: Duration) -> Option<(Way, Promise)> {
+async fn claim(way: Way, name: &HeaderValue, claimant: Claimant) -> Option<(Way, Promise)> {
     let mut asking = request(verbs::CLAIM, name);
-    asking.headers_mut().insert(wire::WAITED, HeaderValue::from(waited.as_micros() as u64));
+    let headers = asking.headers_mut();
+    headers.insert(wire::WAITED, HeaderValue::from(claimant.waited.as_micros() as u64));
+    headers.insert(wire::HEAD_START, HeaderValue::from(claimant.head_start.as_micros() as u64));
+    headers.extend(claimant.party.map(|party| (wire::PARTY, HeaderValue::from(party))));
     let promise = match &way {
-        Way::Here(pool) => Promise::Ticket(Arc::clone(pool).claim(waited).await),
+        Way::Here(pool) => Promise::Ticket(Arc::clone(pool).claim(claimant).await),
         Way::There(requests) => match http2::fetch(requests, asking).await {
             Ok(granted) if granted.status().is_success() => Promise::Claim(granted.into_body()),
             _ => return sleep(CLAIM_AGAIN_AFTER).map(|()| None).await,

@@ -1,5 +1,6 @@
 //! The right to send one request to a runner. Start at [`Slot::open`].
 
+use std::any::Any;
 use std::sync::Arc;
 
 use abide_pacing::Demand;
@@ -10,7 +11,9 @@ use http::{HeaderValue, Request};
 
 use super::peer::addressed;
 use crate::holder::pool::{Pool, Ticket};
+use crate::holder::sender::Sender;
 use crate::http2;
+use crate::relay::{Departure, Forwarded};
 use crate::wire::{self, verbs};
 
 /// The way to the runners of one name at one holder.
@@ -38,6 +41,8 @@ pub struct Slot {
     pub(super) way: Way,
     pub(super) promise: Promise,
     pub(super) demand: Demand,
+    /// The tunnel that carries the request, if it is at this node.
+    pub(super) tunnel: Option<Sender>,
 }
 
 /// A request whose head was sent.
@@ -77,8 +82,11 @@ impl Slot {
                 if matches!(self.promise, Promise::Ample) {
                     self.promise = Promise::Ticket(pool.try_take().ok_or("all runners are busy")?);
                 }
-                let sender = if let Promise::Ticket(ticket) = &self.promise { ticket.sender() } else { pool.newest() };
-                sender.and_then(|sender| sender.send(request, is_control).ok()).ok_or("the runner has left")?
+                self.tunnel = if let Promise::Ticket(ticket) = &self.promise { ticket.sender() } else { pool.newest() };
+                self.tunnel
+                    .as_mut()
+                    .and_then(|sender| sender.send(request, is_control).ok())
+                    .ok_or("the runner has left")?
             }
             Way::There(requests) => {
                 match &self.promise {
@@ -92,6 +100,24 @@ impl Slot {
             }
         };
         Ok(Opened { response: sent.0, request: sent.1, slot: self })
+    }
+
+    /// Ends the stream that [`Self::open`] has returned, before the end of its response.
+    pub fn reset(self, mut stream: Forwarded, departure: Departure) {
+        match self.tunnel {
+            Some(tunnel) => tunnel.reset(stream, departure, self.promise),
+            None => stream.request.send_reset(departure.reason()),
+        }
+    }
+
+    /// Lets another attempt use the slot until the result is dropped, because that of `request` only awaits a call.
+    pub fn mark_idle(&self, request: &SendStream<Bytes>) -> Box<dyn Any + Send + Sync> {
+        let Way::There(requests) = &self.way else {
+            return Box::new(self.tunnel.as_ref().map(Sender::mark_idle));
+        };
+        let mut idle = addressed(http2::get("/"), verbs::IDLE, &self.name);
+        idle.headers_mut().insert(wire::STREAM, request.stream_id().as_u32().into());
+        Box::new(requests.clone().send_request(idle, true))
     }
 }
 

@@ -3,11 +3,13 @@
 //! Web frameworks often lack HTTP/2. For such a program, an adapter in this process translates each stream to a
 //! connection of HTTP/1.1, so that the rest of the runner needs only one protocol.
 
+use std::collections::BTreeMap;
 use std::io;
+use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::Duration;
 
-use abide_clock::timeout;
+use abide_clock::{Instant, now, timeout};
 use abide_rpc::{Dialer, Stream};
 use bytes::Bytes;
 use h2::client::SendRequest;
@@ -28,19 +30,36 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const PING_INTERVAL: Duration = Duration::from_secs(5);
 /// The requests of one connection. Hypercorn closes a connection at the thousandth, and cuts the attempts that still run.
 const REQUESTS_MAX: u32 = 500;
+/// A connection reaches only one worker process of the program. So each slot gets a connection, up to this many.
+const SPREAD_MAX: usize = 64;
+/// The same for a runner without a number of slots.
+const SPREAD_DEFAULT: usize = 8;
+/// A connection is replaced after this time, because several may have reached the same worker.
+const LIFETIME: Duration = Duration::from_secs(5);
 const ADAPTER_BUFFER_BYTES: usize = 64 << 10;
 
 /// The program, which listens on a port of this machine.
 pub(super) struct Program {
     port: Arc<Port>,
     path: String,
-    connections: Mutex<Vec<Connection>>,
+    /// Up to this many connections, a request gets one of its own.
+    spread: usize,
+    connections: Mutex<Connections>,
+}
+
+#[derive(Default)]
+struct Connections {
+    open: Vec<Connection>,
+    /// When connecting has last failed.
+    failed_at: Option<Instant>,
 }
 
 struct Port {
     dialer: Arc<dyn Dialer>,
     address: String,
     health: watch::Sender<Health>,
+    /// For each open connection, whether the answer to a ping is overdue.
+    silent: parking_lot::Mutex<BTreeMap<u64, bool>>,
 }
 
 struct Connection {
@@ -48,13 +67,16 @@ struct Connection {
     /// Each open stream holds a clone.
     streams: Arc<()>,
     used: u32,
+    opened_at: Instant,
     task: JoinHandle<()>,
 }
 
 impl Program {
-    pub(super) fn new(dialer: Arc<dyn Dialer>, address: String, path: String) -> Self {
-        let port = Arc::new(Port { dialer, address, health: watch::Sender::default() });
-        Self { port, path, connections: Mutex::default() }
+    pub(super) fn new(dialer: Arc<dyn Dialer>, address: String, path: String, slots: Option<NonZeroU32>) -> Self {
+        let spread = slots.map_or(SPREAD_DEFAULT, |slots| SPREAD_MAX.min(slots.get() as usize));
+        let port =
+            Arc::new(Port { dialer, address, health: watch::Sender::default(), silent: parking_lot::Mutex::default() });
+        Self { port, path, spread, connections: Mutex::default() }
     }
 
     /// The URL of a path below the program's handlers.
@@ -69,21 +91,25 @@ impl Program {
     /// A connection with room for another stream. The stream counts until the second value is dropped. `None` if the
     /// program accepts no connection.
     pub(super) async fn connection(&self) -> Option<(SendRequest<Bytes>, Arc<()>)> {
-        let failures = self.port.health.borrow().failures;
-        let mut connections = self.connections.lock().await;
+        let asked_at = now();
+        let Connections { open, failed_at } = &mut *self.connections.lock().await;
         // A connection that is dropped here closes after its last stream.
-        connections.retain(|it| it.used < REQUESTS_MAX && !it.task.is_finished() && !http2::has_ended(&it.requests));
-        // Above the program's limit on streams, a request would wait for the end of another one.
-        let has_room = |it: &&mut Connection| Arc::strong_count(&it.streams) <= it.requests.current_max_send_streams();
-        if let Some(connection) = connections.iter_mut().find(has_room) {
-            return Some(connection.stream());
-        }
+        open.retain(Connection::is_usable);
+        let with_room = (0..open.len()).filter(|index| open[*index].has_room());
+        let best = with_room.min_by_key(|index| open[*index].streams());
+        let replaced =
+            best.filter(|index| open[*index].streams() == 0 && open[*index].opened_at + LIFETIME <= asked_at);
+        let wants_another = best.is_none_or(|index| open[index].streams() > 0 && open.len() < self.spread);
         // The requests that have waited for a failed connection would otherwise time out one after another.
-        if failures != self.port.health.borrow().failures {
-            return None;
+        if (wants_another || replaced.is_some()) && failed_at.is_none_or(|at| at < asked_at) {
+            if let Ok(Some(connection)) = timeout(CONNECT_TIMEOUT, self.connect()).await {
+                drop(replaced.map(|index| open.remove(index)));
+                return Some(open.push_mut(connection).stream());
+            }
+            *failed_at = Some(now());
         }
-        let connected = timeout(CONNECT_TIMEOUT, self.connect()).await.ok().flatten();
-        Some(connections.push_mut(connected.or_else(|| self.port.fail())?).stream())
+        // A program that computes accepts no connection, but will read an open one later.
+        best.map(|index| open[index].stream()).or_else(|| self.port.fail())
     }
 
     /// Makes the holders repeat their discovery before they send further attempts.
@@ -101,15 +127,17 @@ impl Program {
         .ok()?;
         let port = Arc::clone(&self.port);
         let task = tokio::spawn(async move {
-            let set_silent = |is_silent| port.health.send_modify(|health| health.is_silent = is_silent);
+            let id = abide_clock::random::bits();
+            let set_silent = |is_silent| port.set_silent(id, Some(is_silent));
+            set_silent(false);
             let pinging = http2::watch_silence(connection.ping_pong(), PING_INTERVAL, None, set_silent);
             tokio::select! {
                 biased;
-                _ = http2::batched(connection) => set_silent(false),
+                _ = http2::batched(connection) => port.set_silent(id, None),
                 () = pinging => {}
             }
         });
-        Some(Connection { requests, streams: Arc::default(), used: 0, task })
+        Some(Connection { requests, streams: Arc::default(), used: 0, opened_at: now(), task })
     }
 
     /// A connection to a server of HTTP/2 that sends each request to the program over HTTP/1.1.
@@ -124,6 +152,19 @@ impl Program {
 }
 
 impl Connection {
+    fn is_usable(&self) -> bool {
+        self.used < REQUESTS_MAX && !self.task.is_finished() && !http2::has_ended(&self.requests)
+    }
+
+    fn streams(&self) -> usize {
+        Arc::strong_count(&self.streams) - 1
+    }
+
+    /// Above the program's limit on streams, a request would wait for the end of another one.
+    fn has_room(&self) -> bool {
+        self.streams() < self.requests.current_max_send_streams()
+    }
+
     fn stream(&mut self) -> (SendRequest<Bytes>, Arc<()>) {
         self.used += 1;
         (self.requests.clone(), Arc::clone(&self.streams))
@@ -131,6 +172,15 @@ impl Connection {
 }
 
 impl Port {
+    /// Notes the state of a connection, or its end with `None`. The program is silent if none of its workers answers.
+    fn set_silent(&self, connection: u64, is_silent: Option<bool>) {
+        let mut silent = self.silent.lock();
+        silent.remove(&connection);
+        silent.extend(is_silent.map(|is_silent| (connection, is_silent)));
+        let are_all = !silent.is_empty() && silent.values().all(|is_silent| *is_silent);
+        self.health.send_if_modified(|health| std::mem::replace(&mut health.is_silent, are_all) != are_all);
+    }
+
     /// Reports a failure to connect.
     fn fail<T>(&self) -> Option<T> {
         self.health.send_modify(|health| health.failures += 1);

@@ -1,5 +1,6 @@
 //! One tunnel, as its runner serves it. Start at [`Session::open`].
 
+use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,37 +10,18 @@ use bytes::Bytes;
 use futures::future::OptionFuture;
 use h2::RecvStream;
 use h2::server::SendResponse;
-use http::{Method, Request, Response, StatusCode, header};
+use http::{Request, Response, StatusCode, header};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 
-use super::program::Program;
-use super::slots::Slots;
-use crate::http2::{self, Forwarded};
-use crate::key::ConnectKey;
-use crate::signature::Verifier;
-use crate::wire;
+use super::service::Service;
+use super::slots::SLOTS_MAX;
+use crate::{http2, wire};
 
 /// The interval of pings, and how long one may stay unanswered before the runner opens another tunnel.
 const PINGS: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(15));
-/// The most slots of a runner, and the slots of one without a limit.
-pub const SLOTS_MAX: u32 = 4000;
 /// The streams of a tunnel that carry no attempt.
 const CONTROL_STREAMS: u32 = 96;
-
-/// What the tunnels of a runner share.
-pub(super) struct Service {
-    pub(super) key: ConnectKey,
-    pub(super) name: String,
-    pub(super) id: String,
-    pub(super) verifier: Verifier,
-    pub(super) slots: Option<Slots>,
-    pub(super) program: Program,
-    pub(super) stopping: CancellationToken,
-    /// The tunnels. Each ends after its last stream once the runner stops.
-    pub(super) tasks: TaskTracker,
-}
 
 /// Why a tunnel was not opened.
 pub(super) enum Rejection {
@@ -100,12 +82,15 @@ impl Session {
 
 impl Tunnel {
     async fn drive(self: Arc<Self>, stream: Box<dyn Stream>) -> String {
-        let streams = SLOTS_MAX + CONTROL_STREAMS;
+        // An attempt can have a second stream, which reads its tail or marks it as idle.
+        let streams = 2 * SLOTS_MAX + CONTROL_STREAMS;
         let mut connection = match http2::server().max_concurrent_streams(streams).handshake(stream).await {
             Ok(connection) => connection,
             Err(error) => return format!("the other end does not accept runners: {error}"),
         };
         let mut silent = std::pin::pin!(http2::until_silent(connection.ping_pong(), PINGS.0, PINGS.1));
+        // A leader needs new streams to read a tail, so the tunnel accepts them until the last attempt has ended.
+        let mut drained = std::pin::pin!(self.service.attempts.wait());
         let mut is_stopping = false;
         loop {
             tokio::select! {
@@ -115,7 +100,7 @@ impl Tunnel {
                     Some(Err(error)) => return error.to_string(),
                     None => return "the node has closed the connection".to_owned(),
                 },
-                () = self.service.stopping.cancelled(), if !is_stopping => {
+                () = &mut drained, if !is_stopping => {
                     is_stopping = true;
                     connection.graceful_shutdown();
                 }
@@ -129,16 +114,38 @@ impl Tunnel {
         match (uri.path(), uri.path().strip_prefix(wire::PREFIX)) {
             (wire::START, _) => drop(self.identify(request.into_body(), respond).await),
             (wire::LIMITS, _) => drop(self.service.stopping.run_until_cancelled(self.send_limits(respond)).await),
-            (wire::DRAIN, _) => {
-                http2::reply(&mut respond, StatusCode::OK);
-                let _ = self.replaced.try_send("the node is stopping".to_owned());
+            (wire::ATTEMPTS, _) => tokio::select! {
+                biased;
+                _ = self.service.offers.send_names(respond) => {}
+                () = self.service.attempts.wait() => {}
+            },
+            (wire::ORPHAN, _) => drop(self.service.offers.obey(request.into_body(), respond).await),
+            (wire::IDLE, _) => {
+                let _lent = self.service.slots.as_ref().map(|slots| slots.lend());
+                let _ = poll_fn(|cx| respond.poll_reset(cx)).await;
             }
+            (wire::DRAIN, _) => self.replace(respond).await,
             (_, Some(path)) if self.service.verifier.accepts(path, request.headers()) => {
-                self.forward(path, request, respond).await;
+                self.service.forward(self.id, path, request, respond).await;
             }
             (_, Some(_)) => http2::reply(&mut respond, StatusCode::UNAUTHORIZED),
             (_, None) => http2::reply(&mut respond, StatusCode::NOT_FOUND),
         }
+    }
+
+    /// Asks for another tunnel. The holder may close this one after the answer, which therefore waits until leaders can
+    /// find the runner's attempts elsewhere.
+    async fn replace(&self, mut respond: SendResponse<Bytes>) {
+        let named = self.service.named.notified();
+        let _ = self.replaced.try_send("the node is stopping".to_owned());
+        if !self.service.offers.is_empty() {
+            tokio::select! {
+                biased;
+                () = named => {}
+                _ = poll_fn(|cx| respond.poll_reset(cx)) => {}
+            }
+        }
+        http2::reply(&mut respond, StatusCode::OK);
     }
 
     async fn identify(&self, mut body: RecvStream, mut respond: SendResponse<Bytes>) -> Option<()> {
@@ -148,12 +155,15 @@ impl Tunnel {
             .header(wire::ENVIRONMENT, &key.environment)
             .header(wire::NAME, name)
             .header(wire::RUNNER, id)
+            .header(wire::FORWARDS, "true")
             .header(wire::SLOTS, slots.as_ref().map_or(SLOTS_MAX, |slots| slots.count));
         let _open = respond.send_response(response.body(()).ok()?, true).ok()?;
         self.decision.try_send(body.trailers().await.ok()??).ok()
     }
 
     async fn send_limits(&self, mut respond: SendResponse<Bytes>) -> Option<()> {
+        // A holder asks for the limits after it has read the names of the attempts.
+        self.service.named.notify_waiters();
         let (slots, mut health) = (self.service.slots.as_ref(), self.service.program.health());
         let mut body = respond.send_response(Response::new(()), false).ok()?;
         loop {
@@ -168,38 +178,4 @@ impl Tunnel {
             }
         }
     }
-
-    async fn forward(&self, path: &str, request: Request<RecvStream>, respond: SendResponse<Bytes>) {
-        let Service { slots, program, stopping, .. } = &*self.service;
-        let (mut head, body) = request.into_parts();
-        let needs_slot = head.headers.remove(wire::CONTROL).is_none();
-        let mut slot = match slots.as_ref().filter(|_| needs_slot).map(|slots| slots.try_take(self.id)) {
-            Some(None) => return refuse(respond),
-            _ if stopping.is_cancelled() => return refuse(respond),
-            slot => slot.flatten(),
-        };
-        let step_max = Duration::from_millis(wire::text(&head.headers, &wire::STEP_MAX).parse().unwrap_or_default());
-        head.uri = program.url(path);
-        // Hypercorn closes its connection if the end of a request arrives after the response.
-        let is_empty = body.is_end_stream() || head.method == Method::GET;
-        let sent = program.connection().await.and_then(|(mut requests, stream)| {
-            Some((requests.send_request(Request::from_parts(head, ()), is_empty).ok()?, stream))
-        });
-        let Some((sent, _stream)) = sent else { return refuse(respond) };
-        let mut forwarded = Forwarded::new(sent);
-        http2::relay(body, respond, &mut forwarded, || slot = None).await;
-        if needs_slot && forwarded.status == Some(StatusCode::NOT_FOUND) {
-            // The program may have reloaded other code.
-            program.doubt();
-        }
-        if let Some(slot) = &mut slot {
-            // Several SDKs cannot interrupt a step, so only the end of the response shows that the slot is free.
-            slot.orphan();
-            forwarded.wind_down(step_max).await;
-        }
-    }
-}
-
-fn refuse(mut respond: SendResponse<Bytes>) {
-    let _ = respond.send_response(wire::refusal(()), true);
 }

@@ -4,6 +4,8 @@
 //! go to the leader in batches. Each direction has a limit on its unsent bytes, so a slow reader slows its writer down.
 //! [`Session`] checks the frames, and [`Timeouts`] says how long to wait. Start at [`Driver::poll`].
 
+mod request;
+
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::iter::Enumerate;
@@ -14,21 +16,23 @@ use std::time::Duration;
 
 use abide_clock::{Instant, Sleep, now, time_of_day};
 use abide_memory::Reservation;
+use abide_orphans::Origin;
 use abide_pacing::LimitedPlace;
-use abide_service_protocol::codes::ABORT_MESSAGE;
+use abide_service_protocol::codes::{ABORT_MESSAGE, MISSED_PING_MESSAGE};
 use abide_service_protocol::{ErrorCode, Frame, FrameDecoder, FrameError, MessageType, RawEntry};
 use futures::future::BoxFuture;
 use http::{Response, StatusCode};
-use tokio::sync::mpsc;
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio_util::sync::CancellationToken;
 
 use crate::api::{Attempt, Effect, Effects, Guard, LargeValue, OutageWaiter, Sent, ToAttempt};
 use crate::attempt::buffering;
 use crate::attempt::handover::{Reporter, Started, StreamEnd};
 use crate::attempt::head;
+use crate::attempt::hold::Hold;
 use crate::attempt::plan::{Plan, start_message};
 use crate::attempt::request_limits::reducible_bytes;
-use crate::attempt::session::{Limits, Session, frame_error};
+use crate::attempt::session::{Session, frame_error};
 use crate::attempt::shared::Shared;
 use crate::attempt::slots::{LongRunningAttempt, QUIET_AFTER};
 use crate::attempt::timeouts::{Activity, Durations, Timeouts};
@@ -44,8 +48,6 @@ use crate::transport::pool::Remote;
 /// Limits of one batch of effects. Reading pauses until the leader has received it.
 const EFFECTS_BATCH_MAX: usize = 128;
 const EFFECT_BYTES_BATCH_MAX: usize = 1024 * 1024;
-/// How many bytes of the journal are encoded ahead of the endpoint.
-const REPLAY_AHEAD: usize = 64 * 1024;
 /// Messages of the leader stay in their queue while this many bytes are unsent.
 const MESSAGES_AHEAD: usize = 256 * 1024;
 /// Size of incomplete messages that does not count towards the common budget.
@@ -116,6 +118,15 @@ pub(super) struct Driver<'a> {
     /// Set if only a probe of the deployment can tell how the attempt has failed. The attempt then ends without a
     /// terminal effect.
     pub(super) unavailable: Option<Box<Unavailable>>,
+    /// See [`Started::origin`].
+    origin: Option<Origin>,
+    /// Set if the tunnel has broken, and the runner may continue the step. The driver then ends without a terminal
+    /// effect.
+    pub(super) broken_tunnel: Option<Box<(Origin, AttemptError)>>,
+    /// The slot of the node.
+    pub(super) slot: Option<OwnedSemaphorePermit>,
+    /// Set while the attempt is [idle](Effect::Idle).
+    idle: Option<Guard>,
 }
 
 impl<'a> Driver<'a> {
@@ -127,19 +138,8 @@ impl<'a> Driver<'a> {
         messages: mpsc::Receiver<ToAttempt>,
         aborted: &'a CancellationToken,
     ) -> Self {
-        let Started { exchange, plan, remote } = started;
-        let session = Session::new(
-            &attempt.target,
-            &plan,
-            &attempt.journal,
-            shared.schema.clone(),
-            Limits {
-                await_depth_max: shared.options.await_depth_max,
-                scopes: shared.options.scopes,
-                state_machine: attempt.state_machine,
-            },
-            shared.options.secret_headers.clone(),
-        );
+        let Started { exchange, plan, remote, origin } = started;
+        let session = Session::new(shared, &plan, &attempt);
         let mut outgoing = Outgoing::default();
         let (sent, reducible_bytes) = (Sent::starting(&attempt), reducible_bytes(&attempt));
         let journal = std::mem::take(&mut attempt.journal);
@@ -163,6 +163,10 @@ impl<'a> Driver<'a> {
             outage_waiter: None,
             reducible_bytes,
             unavailable: None,
+            origin,
+            broken_tunnel: None,
+            slot: None,
+            idle: None,
             shared,
             reporter,
             messages,
@@ -215,7 +219,27 @@ impl<'a> Driver<'a> {
     }
 
     fn can_yield(&self) -> bool {
-        self.spare_place().is_some() || self.spare_exchange().is_some()
+        self.spare_place().is_some() || self.spare_exchange().is_some() || self.idle.is_none() && self.may_idle()
+    }
+
+    fn may_idle(&self) -> bool {
+        !self.plan.can_replay && self.phase == Phase::Open && self.session.awaits_call()
+    }
+
+    /// Gives up the slots of a handler that cannot suspend while it only awaits a call, and takes them again afterwards.
+    /// Otherwise such handlers could fill all slots, and their callees would never start.
+    fn update_idle(&mut self) {
+        if self.idle.is_none() && self.may_idle() && now() >= self.timeouts.active_at() + QUIET_AFTER {
+            self.idle = Some(self.exchange.mark_idle());
+            self.slot = None;
+            self.effects.push(Effect::Idle(true));
+        } else if self.idle.is_some() && !self.may_idle() {
+            self.idle = None;
+            if !self.terminal {
+                self.slot = self.shared.slots.try_acquire();
+                self.effects.push(Effect::Idle(false));
+            }
+        }
     }
 
     fn activity(&self) -> Activity {
@@ -248,7 +272,7 @@ impl<'a> Driver<'a> {
             if self.effects.is_empty() {
                 self.poll_read(cx);
             }
-            if self.unavailable.is_some() {
+            if self.unavailable.is_some() || self.broken_tunnel.is_some() {
                 return Poll::Ready(self.after_last_effect);
             }
             let phase = self.phase;
@@ -271,6 +295,7 @@ impl<'a> Driver<'a> {
                     break;
                 }
             }
+            self.update_idle();
             let may_suspend = || self.can_yield() || self.suspends_early();
             if phase != self.phase || self.long_running.is_some() && may_suspend() {
                 sleep.as_mut().reset(self.deadline());
@@ -309,7 +334,9 @@ impl<'a> Driver<'a> {
 
     /// Reads available frames into `effects`, up to the limits of a batch.
     fn poll_read(&mut self, cx: &mut Context<'_>) {
-        if let Err(error) = self.try_read(cx) {
+        if let Err(error) = self.try_read(cx)
+            && self.broken_tunnel.is_none()
+        {
             self.fail(error);
         }
     }
@@ -488,120 +515,6 @@ impl<'a> Driver<'a> {
         Err(if fits_alone { error.not_started() } else { error.not_counted() })
     }
 
-    /// Encodes messages of the leader while the request is open. Returns `false` if the leader has
-    /// dropped its handle.
-    fn poll_messages(&mut self, cx: &mut Context<'_>) -> bool {
-        self.more_messages = false;
-        if self.terminal {
-            return true;
-        }
-        while self.outgoing.len() < MESSAGES_AHEAD && !self.outgoing.has_unread() {
-            // Messages must follow the journal. The session drops notifications that the journal
-            // contains.
-            if self.phase == Phase::Replaying {
-                return !self.messages.is_closed() || !self.messages.is_empty();
-            }
-            match self.messages.poll_recv(cx) {
-                Poll::Ready(Some(ToAttempt::Overflow)) if self.phase == Phase::Open => {
-                    self.end_request();
-                }
-                Poll::Ready(Some(message)) if self.phase == Phase::Open => {
-                    if !matches!(message, ToAttempt::YieldPlace(_)) {
-                        self.timeouts.on_activity(now());
-                    }
-                    self.session.on_message(message, &mut self.outgoing);
-                    // The Python SDK wakes one task for each DATA frame. With two results in one, `asyncio.gather`
-                    // would stall.
-                    self.outgoing.finish_chunk();
-                    self.note_activity();
-                }
-                // The request has ended. The next attempt receives the message with the journal.
-                Poll::Ready(Some(_)) => {}
-                Poll::Ready(None) => return false,
-                Poll::Pending => return true,
-            }
-        }
-        self.more_messages = true;
-        true
-    }
-
-    /// Moves the next entries of the journal to `outgoing`. Returns whether all of the journal has moved.
-    fn encode_journal(&mut self) -> Result<bool, String> {
-        self.outgoing.read_value(MESSAGES_AHEAD)?;
-        while self.outgoing.len() < REPLAY_AHEAD
-            && let Some((index, entry)) = self.journal.next()
-        {
-            let large_value = self.large_values.remove(&index).map(Box::new);
-            self.outgoing.put_entry(entry, large_value);
-            self.outgoing.read_value(MESSAGES_AHEAD)?;
-        }
-        Ok(self.journal.len() == 0 && !self.outgoing.has_unread())
-    }
-
-    /// Sends what the endpoint accepts. Fails if a large value cannot be read.
-    fn poll_write(&mut self, cx: &mut Context<'_>) -> Result<(), String> {
-        // A regular end would let a proxy pass on a request that it has buffered, and the handler would run unobserved.
-        if matches!(self.after_last_effect, StreamEnd::Aborted) {
-            return Ok(());
-        }
-        if self.phase == Phase::Replaying {
-            loop {
-                let last = self.encode_journal()?;
-                let unsent = self.outgoing.len();
-                let end = last && self.plan.request_response;
-                let sent = self.exchange.poll_send(cx, &mut self.outgoing, end);
-                let taken = unsent.saturating_sub(self.outgoing.len());
-                if 0 < taken {
-                    self.timeouts.on_activity(now());
-                    self.sent.bytes += taken as u64;
-                    self.shared.metrics.sent_bytes.increment(taken as u64);
-                }
-                match sent {
-                    Poll::Ready(Ok(())) if last => {
-                        self.phase = if end { Phase::Closed } else { Phase::Open };
-                        // Poll the leader's messages, which were ignored until now.
-                        self.more_messages = true;
-                        return Ok(());
-                    }
-                    Poll::Ready(Ok(())) => {}
-                    Poll::Ready(Err(_)) => {
-                        self.stop_sending();
-                        return Ok(());
-                    }
-                    Poll::Pending => return Ok(()),
-                }
-            }
-        }
-        self.outgoing.read_value(MESSAGES_AHEAD)?;
-        let end = self.phase == Phase::Closed && !self.outgoing.has_unread();
-        let unsent = self.outgoing.len();
-        let sent = self.exchange.poll_send(cx, &mut self.outgoing, end);
-        let taken = unsent.saturating_sub(self.outgoing.len());
-        if 0 < taken {
-            self.sent.bytes += taken as u64;
-            self.shared.metrics.sent_bytes.increment(taken as u64);
-        }
-        if let Poll::Ready(Err(_)) = sent {
-            self.stop_sending();
-        }
-        Ok(())
-    }
-
-    /// Stops sending, because the endpoint has closed its side. Its response is still valid.
-    fn stop_sending(&mut self) {
-        if self.phase == Phase::Open {
-            self.timeouts.on_closed_by_endpoint(now());
-        }
-        self.discard_unsent();
-    }
-
-    fn discard_unsent(&mut self) {
-        self.outgoing.clear();
-        self.journal = Vec::new().into_iter().enumerate();
-        self.large_values.clear();
-        self.phase = Phase::Closed;
-    }
-
     /// Delivers the effects to the leader.
     fn poll_deliver(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), ()>> {
         if let Some(reserving) = &mut self.reserving {
@@ -685,12 +598,30 @@ impl<'a> Driver<'a> {
         if let Some(health) = &self.remote.health {
             health.on_error(error, now());
         }
-        match error {
+        let failure = match error {
             // Like a change of the leader, this is a failure of the cluster, which must not use up attempts.
             _ if self.exchange.has_lost_holder() => AttemptError::from(error).resending(),
+            _ if self.exchange.has_missed_ping() => {
+                self.cut(AttemptError::coded(ErrorCode::Rt0010, MISSED_PING_MESSAGE))
+            }
             ExchangeError::Broken(_) => self.cut(error.into()),
             _ => error.into(),
+        };
+        if let (ExchangeError::Broken(_), Some(origin)) = (error, self.origin) {
+            self.broken_tunnel = Some(Box::new((origin, failure.clone())));
         }
+        failure
+    }
+
+    /// Reads the rest of the response from the runner, over another tunnel.
+    pub(super) async fn hold(mut self, broken: (Origin, AttemptError)) {
+        if let Some(mut recorder) = self.recorder.take() {
+            recorder.record(&Effect::Failed(broken.1.clone().into_attempt_failure(Some(self.plan.deployment))));
+        }
+        drop((self.exchange, self.replay_memory, self.unanswered, self.long_running, self.memory));
+        self.reporter.send(self.effects).await;
+        let hold = Hold::after_break(self.shared, broken, self.plan, self.session, self.reporter);
+        hold.run(Vec::new(), self.messages, self.aborted).await;
     }
 
     /// Handles a stream that has ended too early. If it was idle, a proxy has probably closed it: further attempts

@@ -15,16 +15,26 @@ pub(super) struct Started {
     pub(super) exchange: Exchange,
     pub(super) plan: Plan,
     pub(super) remote: Arc<Remote>,
+    /// Set if a runner may keep the tail of the attempt.
+    pub(super) origin: Option<abide_orphans::Origin>,
 }
 
 /// Sends effects of one attempt to the leader.
-pub(super) struct Reporter {
-    pub(super) invocation: abide_types::InvocationId,
-    pub(super) attempt: crate::api::AttemptId,
-    pub(super) sender: mpsc::Sender<Effects>,
+#[derive(Clone)]
+pub(crate) struct Reporter {
+    pub(crate) invocation: abide_types::InvocationId,
+    pub(crate) attempt: crate::api::AttemptId,
+    pub(crate) sender: mpsc::Sender<Effects>,
 }
 
 impl Reporter {
+    /// Sends effects, if there are any. A leader that has ended needs none.
+    pub(crate) async fn send(&self, effects: Vec<Effect>) {
+        if !effects.is_empty() {
+            let _ = self.sender.send(self.effects(effects)).await;
+        }
+    }
+
     pub(super) fn effects(&self, effects: Vec<Effect>) -> Effects {
         Effects {
             invocation: self.invocation,

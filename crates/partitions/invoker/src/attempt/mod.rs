@@ -2,13 +2,15 @@
 //!
 //! `plan` decides where and how it runs, and `slots` limits how many run. `run` starts it, `driver` does
 //! the I/O, and `session` validates the frames without I/O. Start at [`run()`]. [`replay()`] sends a journal
-//! without any effect.
+//! without any effect. `hold` waits for the attempt of an earlier leader instead.
 
 mod buffering;
 mod driver;
-mod handover;
+pub(crate) mod handover;
 pub(crate) mod head;
+pub(crate) mod hold;
 pub(crate) mod idle_limits;
+mod overlap;
 mod plan;
 mod replay;
 pub(crate) mod request_limits;

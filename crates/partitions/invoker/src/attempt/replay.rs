@@ -75,6 +75,8 @@ fn attempt_of(schema: &Schema, deployment: DeploymentId, recording: &Recording) 
         trace: None,
         unanswered: None,
         runner: None,
+        assignment: None,
+        may_have_orphan: false,
     })
 }
 

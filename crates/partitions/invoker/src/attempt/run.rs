@@ -5,17 +5,20 @@ use std::pin::pin;
 use std::task::Poll;
 
 use abide_clock::{now, sleep_until, timeout};
+use abide_dial_in::Departure;
+use abide_orphans::Origin;
 use abide_schema::FunctionArn;
 use abide_service_protocol::ErrorCode;
 use abide_types::InvocationId;
 use futures::future::OptionFuture;
+use http::HeaderValue;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use crate::api::{Attempt, Effect, Effects, OutageWaiter, ToAttempt};
+use crate::api::{Attempt, Effect, OutageWaiter, ToAttempt};
 use crate::attempt::driver::Driver;
 use crate::attempt::handover::{Reporter, Started, StreamEnd};
-use crate::attempt::plan::{StartError, plan, request};
+use crate::attempt::plan::{Plan, StartError, plan, request};
 use crate::attempt::shared::Shared;
 use crate::attempt::slots::Claim;
 use crate::attempt::trace::Recorder;
@@ -34,12 +37,12 @@ pub(crate) async fn run(
     shared: &Shared,
     Claim { slot, memory }: Claim,
     mut attempt: Attempt,
-    effects: mpsc::Sender<Effects>,
+    reporter: Reporter,
     messages: mpsc::Receiver<ToAttempt>,
-    token: CancellationToken,
+    token: &CancellationToken,
 ) {
     let invocation = attempt.invocation;
-    let reporter = Reporter { invocation, attempt: attempt.attempt, sender: effects };
+    let has_assignment = attempt.assignment.is_some();
     let cancelled = token.cancelled();
     let mut cancelled = pin!(cancelled);
     let mut recorder = Recorder::new(&shared.options.tracer, &attempt);
@@ -70,7 +73,8 @@ pub(crate) async fn run(
             return;
         }
     };
-    let mut driver = Driver::new(shared, attempt, started, reporter, messages, &token);
+    let mut driver = Driver::new(shared, attempt, started, reporter, messages, token);
+    driver.slot = Some(slot);
     driver.recorder = recorder;
     driver.replay_memory = replay_memory;
     let mut sleep = pin!(sleep_until(driver.deadline()));
@@ -81,7 +85,14 @@ pub(crate) async fn run(
         driver.poll(cx, sleep.as_mut())
     })
     .await;
-    drop(slot);
+    driver.slot = None;
+    if let Some(broken) = driver.broken_tunnel.take() {
+        return Box::pin(driver.hold(*broken)).await;
+    }
+    // Without an assignment, a leader also aborts its attempts when it steps down.
+    if has_assignment && token.is_cancelled() {
+        return driver.exchange.reset(Departure::Aborted);
+    }
     let unavailable = driver.unavailable.take();
     // Close the stream before the probe, which may need the connection of this attempt.
     close(shared, invocation, driver, ended).await;
@@ -98,7 +109,7 @@ async fn close(shared: &Shared, invocation: InvocationId, mut driver: Driver<'_>
         StreamEnd::Drain => {
             let drained = timeout(drain_timeout, poll_fn(|cx| driver.poll_drain(cx))).await;
             if drained.is_err() {
-                driver.exchange.reset();
+                driver.exchange.reset(Departure::Left);
             }
         }
         StreamEnd::Unfinished => {
@@ -108,10 +119,10 @@ async fn close(shared: &Shared, invocation: InvocationId, mut driver: Driver<'_>
                 () = stream.until_reset() => false,
             };
             if !has_ended {
-                driver.exchange.reset();
+                driver.exchange.reset(Departure::Left);
             }
         }
-        StreamEnd::Aborted => driver.exchange.reset(),
+        StreamEnd::Aborted => driver.exchange.reset(Departure::Left),
     }
 }
 
@@ -150,17 +161,20 @@ async fn start_exchange(
         if remote.address.runners.is_some() {
             let step_max = (plan.inactivity_timeout + plan.abort_timeout).as_millis() as u64;
             request.headers_mut().insert(abide_dial_in::STEP_MAX, step_max.into());
+            let origin = origin_of(attempt, &plan);
+            let text = origin.and_then(|origin| HeaderValue::try_from(origin.to_string()).ok());
+            request.headers_mut().extend(text.map(|text| (abide_dial_in::ORIGIN, text)));
             // The leader has chosen the slot for the deployment that the schema had then.
             let slot = attempt.runner.take().filter(|slot| remote.address.runners.as_deref() == Some(slot.name()));
             let slot = slot.ok_or_else(|| ExchangeError::Refused("the deployment has changed".to_owned()));
             return match slot.and_then(|slot| Exchange::at_runner(slot, request)) {
-                Ok(exchange) => Ok(Started { exchange, plan, remote }),
+                Ok(exchange) => Ok(Started { exchange, plan, remote, origin }),
                 Err(error) => Err(((&error).into(), Some(plan.deployment))),
             };
         }
         let error = match Exchange::start(&remote, plan.http_version, request).await {
             Ok(exchange) => {
-                return Ok(Started { exchange, plan, remote });
+                return Ok(Started { exchange, plan, remote, origin: None });
             }
             Err(error) => error,
         };
@@ -177,6 +191,17 @@ async fn start_exchange(
             return Err(((&error).into(), Some(plan.deployment)));
         }
     }
+}
+
+/// `None` if the attempt cannot outlive its leader.
+fn origin_of(attempt: &Attempt, plan: &Plan) -> Option<Origin> {
+    Some(Origin {
+        invocation: attempt.invocation,
+        assignment: attempt.assignment.filter(|_| plan.can_replay)?,
+        attempt: attempt.attempt.0,
+        deployment: plan.deployment,
+        protocol: plan.version.number(),
+    })
 }
 
 /// Checks that each state entry fits into the memory limit of one attempt, as each message of the endpoint must.

@@ -11,12 +11,13 @@ use abide_service_protocol::{
     AttachTarget, Await, AwaitError, Command, ErrorCode, Failure, Frame, FrameError, MessageClass, MessageType,
     Notification, NotificationId, Outcome, ProtocolVersion, RawEntry, invocation_code, proto,
 };
-use abide_types::{DeploymentId, Feature, HandlerKind, InvocationTarget, STREAMS_SERVICE, ServiceKind, Timestamp};
+use abide_types::{DeploymentId, Feature, HandlerKind, STREAMS_SERVICE, ServiceKind, Timestamp};
 use prost::Message;
 use tokio::sync::watch;
 
-use crate::api::{Effect, LargeValue, PinnedDeployment, RelatedCommand, ResolvedTarget, Retry, ToAttempt};
+use crate::api::{Attempt, Effect, LargeValue, PinnedDeployment, RelatedCommand, ResolvedTarget, Retry, ToAttempt};
 use crate::attempt::plan::Plan;
+use crate::attempt::shared::Shared;
 use crate::attempt::waits::{Awaited, Waits};
 use crate::failure::{AttemptError, Details};
 use crate::transport::outgoing::Outgoing;
@@ -86,14 +87,9 @@ fn wakes_up_at(command: &Command) -> Option<Timestamp> {
 }
 
 impl Session {
-    pub(crate) fn new(
-        target: &InvocationTarget,
-        plan: &Plan,
-        journal: &[RawEntry],
-        schema: watch::Receiver<Arc<Schema>>,
-        limits: Limits,
-        secret_headers: SecretHeaders,
-    ) -> Self {
+    pub(crate) fn new(shared: &Shared, plan: &Plan, attempt: &Attempt) -> Self {
+        let Attempt { target, journal, .. } = attempt;
+        let options = &shared.options;
         let commands = journal.iter().filter(|entry| entry.is_command()).count();
         let output = MessageType::Output.code();
         let count = |ty: MessageType| journal.iter().filter(|entry| entry.ty == ty.code()).count();
@@ -107,9 +103,13 @@ impl Session {
             version: plan.version,
             service_kind: target.service_kind,
             handler_kind: target.handler_kind,
-            schema,
-            limits,
-            secret_headers,
+            schema: shared.schema.clone(),
+            limits: Limits {
+                await_depth_max: options.await_depth_max,
+                scopes: options.scopes,
+                state_machine: attempt.state_machine,
+            },
+            secret_headers: options.secret_headers.clone(),
             unpinned: plan.unpinned,
             replayed: u32::try_from(journal.len()).unwrap_or(u32::MAX),
             commands: u32::try_from(commands).unwrap_or(u32::MAX),
@@ -131,6 +131,16 @@ impl Session {
     /// Whether the handler executes a step that it cannot interrupt.
     pub(crate) fn is_running_step(&self) -> bool {
         0 < self.open_runs
+    }
+
+    /// The number of commands so far, including the replayed ones.
+    pub(crate) fn commands(&self) -> u32 {
+        self.commands
+    }
+
+    /// Whether the handler runs no step, and awaits another invocation.
+    pub(crate) fn awaits_call(&self) -> bool {
+        !self.is_running_step() && self.waits.awaited() == Some(Awaited::Callee)
     }
 
     /// Whether a silent handler probably waits for a notification. It may also compute outside of a step.
@@ -201,7 +211,7 @@ impl Session {
     pub(crate) fn on_message(&mut self, message: ToAttempt, out: &mut Outgoing) {
         match message {
             ToAttempt::Notification { index, .. } if index < self.replayed => {}
-            ToAttempt::Overflow => {}
+            ToAttempt::Overflow | ToAttempt::StepDown => {}
             ToAttempt::YieldPlace(place) => self.place = Some(place),
             ToAttempt::Notification { entry, large_value, .. } => {
                 self.waits.add(&entry);

@@ -1,6 +1,6 @@
 //! The state that all attempts of an invoker share.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use abide_memory::MemoryPool;
 use abide_schema::{Deployment, Schema};
@@ -16,6 +16,7 @@ use crate::attempt::unfinished::Unfinished;
 use crate::failure::AttemptError;
 use crate::metrics::Metrics;
 use crate::options::InvokerOptions;
+use crate::orphans::directory::Orphans;
 use crate::outages::Outages;
 use crate::registry::balancer::{Balancers, NoInstance};
 use crate::registry::instances::RegistryUri;
@@ -34,6 +35,8 @@ pub(crate) struct Shared {
     pub(crate) idle_limits: IdleLimits,
     pub(crate) request_limits: RequestLimits,
     pub(crate) outages: Outages,
+    /// Set on the nodes of a cluster.
+    pub(crate) orphans: OnceLock<Arc<Orphans>>,
     /// Reloads the signing key when its file changes.
     pub(crate) _key_reloader: Option<AbortOnDropHandle<()>>,
     pub(crate) metrics: Arc<Metrics>,

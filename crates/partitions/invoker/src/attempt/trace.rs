@@ -41,7 +41,13 @@ impl Recorder {
     /// Adds an effect to the span.
     pub(crate) fn record(&mut self, effect: &Effect) {
         match effect {
-            Effect::Pinned(_) | Effect::Awaiting(_) | Effect::ReadState { .. } | Effect::Unreachable(_) => {}
+            Effect::Idle(_)
+            | Effect::Held
+            | Effect::Released
+            | Effect::Pinned(_)
+            | Effect::Awaiting(_)
+            | Effect::ReadState { .. }
+            | Effect::Unreachable(_) => {}
             Effect::Command { entry, .. } => self.command(entry),
             Effect::RunProposal { entry } => {
                 let id = match Notification::decode(entry).map(|notification| notification.id) {

@@ -2,11 +2,12 @@
 //!
 //! Over HTTP, the two bodies are independent, so the response can begin before the request has ended.
 
+use std::any::Any;
 use std::future::Future;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-use abide_dial_in::{Opened, Slot, is_draining, is_refused};
+use abide_dial_in::{Departure, Forwarded, Opened, Slot, is_draining, is_refused};
 use abide_schema::HttpVersion;
 use bytes::Bytes;
 use h2::client::ResponseFuture;
@@ -47,7 +48,7 @@ pub(crate) struct Http2 {
 
 /// What a stream occupies until it is dropped.
 enum Carrier {
-    Pooled { _lease: Lease, _own_connection: Option<OwnedSemaphorePermit> },
+    Pooled { lease: Lease, _own_connection: Option<OwnedSemaphorePermit> },
     Tunnel(Slot),
 }
 
@@ -148,10 +149,25 @@ impl Exchange {
     }
 
     /// Resets the stream, so that the endpoint notices immediately.
-    pub(crate) fn reset(self) {
-        if let Self::Http2(mut exchange) = self {
-            exchange.request.send_reset(Reason::CANCEL);
+    pub(crate) fn reset(self, departure: Departure) {
+        let Self::Http2(Http2 { mut request, response, body, carrier, .. }) = self else { return };
+        match carrier {
+            Carrier::Tunnel(slot) => slot.reset(Forwarded { request, head: response, body }, departure),
+            Carrier::Pooled { .. } => request.send_reset(Reason::CANCEL),
         }
+    }
+
+    /// Lets another attempt use the runner's slot until the result is dropped.
+    pub(crate) fn mark_idle(&self) -> Box<dyn Any + Send + Sync> {
+        match self {
+            Self::Http2(Http2 { carrier: Carrier::Tunnel(slot), request, .. }) => slot.mark_idle(request),
+            _ => Box::new(()),
+        }
+    }
+
+    /// Whether this node has closed the connection, because the endpoint answered no ping.
+    pub(crate) fn has_missed_ping(&self) -> bool {
+        matches!(self, Self::Http2(Http2 { carrier: Carrier::Pooled { lease, .. }, .. }) if lease.has_missed_ping())
     }
 }
 
@@ -173,7 +189,7 @@ impl Http2 {
                         request_ended: false,
                         response: Some(response),
                         body: None,
-                        carrier: Carrier::Pooled { _lease: lease, _own_connection: own_connection },
+                        carrier: Carrier::Pooled { lease, _own_connection: own_connection },
                     });
                 }
                 // The connection has just ended. Nothing was sent, so another one can be used.

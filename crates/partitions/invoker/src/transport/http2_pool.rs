@@ -163,6 +163,7 @@ pub(crate) struct Connection {
     last_turn: AtomicU64,
     /// Whether the connection takes no new streams.
     closed: AtomicBool,
+    has_missed_ping: AtomicBool,
     opened_at: Instant,
     lifetime: Duration,
     used_at: Mutex<Instant>,
@@ -187,6 +188,7 @@ impl Connection {
             served: AtomicUsize::new(0),
             last_turn: AtomicU64::new(0),
             closed: AtomicBool::new(false),
+            has_missed_ping: AtomicBool::new(false),
             opened_at: now(),
             lifetime: lifetime(),
             used_at: Mutex::new(now()),
@@ -234,6 +236,10 @@ impl Lease {
         let allowed = sender.current_max_send_streams();
         self.0.streams_allowed.store(allowed, Ordering::Relaxed);
         sender
+    }
+
+    pub(crate) fn has_missed_ping(&self) -> bool {
+        self.0.has_missed_ping.load(Ordering::SeqCst)
     }
 
     /// Marks the connection as closed for new streams.
@@ -284,6 +290,9 @@ async fn drive<T>(
                 Poll::Ready(Err(_)) => return Poll::Ready(()),
                 Poll::Pending if silence.as_mut().poll(cx).is_ready() => {
                     tracing::info!("closing a connection to a deployment that does not answer pings");
+                    if let Some(shared) = shared.upgrade() {
+                        shared.has_missed_ping.store(true, Ordering::SeqCst);
+                    }
                     return Poll::Ready(());
                 }
                 Poll::Pending => {}

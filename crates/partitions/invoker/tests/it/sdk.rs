@@ -62,6 +62,8 @@ fn next_attempt(first: &Attempt, pinned: Option<PinnedDeployment>, journal: &[Ra
         since_last_entry: Duration::ZERO,
         unanswered: None,
         runner: None,
+        assignment: None,
+        may_have_orphan: false,
         run: abide_types::RunTag::NONE,
         random_seed: 1,
         scope: None,

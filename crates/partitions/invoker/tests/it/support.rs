@@ -340,6 +340,8 @@ impl Leader {
             since_last_entry: Duration::from_millis(3),
             unanswered: None,
             runner: None,
+            assignment: None,
+            may_have_orphan: false,
             run: abide_types::RunTag::NONE,
             random_seed: 42,
             scope: None,
@@ -418,6 +420,7 @@ pub fn describe(effect: &Effect) -> String {
             format!("suspended on {}", leaves.join(", "))
         }
         Effect::ReadState { completion, name } => format!("read {completion} {name:?}"),
+        Effect::Idle(_) | Effect::Held | Effect::Released => format!("{effect:?}"),
         Effect::Awaiting(_) => "awaiting".into(),
         Effect::Unreachable(_) => "unreachable".into(),
         Effect::End => "end".into(),

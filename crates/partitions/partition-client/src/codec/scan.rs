@@ -94,6 +94,7 @@ impl AttemptInfo {
             waits_for_rule: self.waits_for_rule,
             retries_limited: self.retries_limited,
             is_retried: self.is_retried,
+            is_held: self.is_held,
         }
     }
 
@@ -116,6 +117,7 @@ impl AttemptInfo {
             waits_for_rule: attempt.waits_for_rule,
             retries_limited: attempt.retries_limited,
             is_retried: attempt.is_retried,
+            is_held: attempt.is_held,
         })
     }
 }

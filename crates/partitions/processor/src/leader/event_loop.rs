@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_clock::Instant;
+use abide_invoker::Term;
 use abide_invoker::api::Effects;
 use abide_log::SegmentWriter;
 use abide_partition_client::protocol::Response;
@@ -19,7 +20,7 @@ use abide_types::{Epoch, Lsn};
 use tokio::sync::mpsc;
 
 use super::actions;
-use super::attempts::{effects, grants, start};
+use super::attempts::{effects, grants, orphans, start};
 use super::clients::status_index::Known;
 use super::clients::{replies, requests};
 use super::deadlines::Deadline;
@@ -88,6 +89,17 @@ pub(crate) struct Leader<'a> {
     blocked: (Instant, [u64; Blocked::ALL.len()]),
     log: SegmentWriter,
     invariants: Option<Box<Invariants>>,
+    /// Takes the running attempts when this leader ends.
+    term: Option<Term>,
+}
+
+impl Drop for Leader<'_> {
+    /// A leader is cancelled when its partition leaves the node, or the node stops.
+    fn drop(&mut self) {
+        if !std::thread::panicking() {
+            self.abandon_attempts();
+        }
+    }
 }
 
 impl<'a> Leader<'a> {
@@ -107,6 +119,7 @@ impl<'a> Leader<'a> {
             rewind: Rewind::new(),
             jumps: Jumps::default(),
             parts: Parts::new(&partition),
+            term: context.invoker.orphans().map(|orphans| orphans.begin_term(partition.id, partition.epoch)),
             partition,
             active: false,
             begun: leadership.begun,
@@ -130,9 +143,22 @@ impl<'a> Leader<'a> {
             self.partition.proposals.flush();
             self.append();
         }
+        if end.is_err() {
+            // A record may be half applied, so the journals do not show where the tails begin.
+            self.term = None;
+        }
+        self.abandon_attempts();
         self.parts.waiters.dismiss();
         self.partition.proposals.dismiss();
         end
+    }
+
+    /// Leaves the running attempts to the node, which keeps their results for the next leader.
+    fn abandon_attempts(&mut self) {
+        if let Some(term) = self.term.take() {
+            let effects = std::mem::replace(&mut self.effects, mpsc::channel(1).1);
+            term.end(orphans::abandon(&self.partition, &mut self.parts.attempts), effects);
+        }
     }
 
     async fn lead(&mut self) -> Result<StepDown, PartitionError> {
@@ -154,7 +180,12 @@ impl<'a> Leader<'a> {
                 return Ok(StepDown::Deposed);
             }
             self.partition.proposals.lacks_space = self.log.sequencer().lacks_space();
+            let was_active = self.active;
             self.apply_committed()?;
+            if self.active && !was_active {
+                // Boxed, because it runs only once.
+                Box::pin(orphans::adopt(&mut self.partition, &mut self.parts.attempts, &self.effects_sender)).await?;
+            }
             store_writes::maintain(self.partition.store).await?;
             let wake_at = if self.active {
                 self.work()?;

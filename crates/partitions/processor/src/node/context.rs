@@ -9,8 +9,8 @@ use std::time::Duration;
 use abide_clock::agreement::Times;
 use abide_dial_in::Router;
 use abide_figures::Figures;
-use abide_invoker::Invoker;
 use abide_invoker::api::{Attempt, AttemptHandle, Effects};
+use abide_invoker::{Invoker, Orphans};
 use abide_log::{BoxFuture, ChainStore, LogClient};
 use abide_metadata::View;
 use abide_rpc::proto::partition as wire;
@@ -59,15 +59,25 @@ pub trait RunAttempts: Send + Sync {
     /// Starts an attempt, which reports to `effects` until the returned handle is dropped.
     fn start(&self, slot: OwnedSemaphorePermit, attempt: Attempt, effects: mpsc::Sender<Effects>) -> AttemptHandle;
 
+    /// The invoker of the node. A test in memory has none.
+    fn invoker(&self) -> Option<&Invoker> {
+        None
+    }
+
     /// The access to the services that dial in, if this node has one.
     fn runners(&self) -> Option<&Router> {
-        None
+        self.invoker()?.runners()
+    }
+
+    /// The access to the attempts that have lost their leader, if this node has one.
+    fn orphans(&self) -> Option<&Arc<Orphans>> {
+        self.invoker()?.orphans()
     }
 }
 
 impl RunAttempts for Invoker {
-    fn runners(&self) -> Option<&Router> {
-        Invoker::runners(self)
+    fn invoker(&self) -> Option<&Invoker> {
+        Some(self)
     }
 
     fn try_slot(&self) -> Option<OwnedSemaphorePermit> {

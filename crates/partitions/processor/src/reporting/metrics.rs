@@ -260,6 +260,9 @@ impl Metrics {
                 Effect::RunProposal { .. }
                 | Effect::Pinned(_)
                 | Effect::Awaiting(_)
+                | Effect::Idle(_)
+                | Effect::Held
+                | Effect::Released
                 | Effect::ReadState { .. }
                 | Effect::Unreachable(_) => {}
             }

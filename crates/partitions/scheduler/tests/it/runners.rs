@@ -8,7 +8,7 @@ const RUNNERS: &str = "runners:dp_1";
 
 /// The leader receives one slot. Returns what starts.
 fn grant(leader: &mut Leader) -> Vec<u64> {
-    leader.scheduler.open_runners(RUNNERS);
+    leader.scheduler.open_runners(RUNNERS, None);
     let started = leader.start();
     leader.check();
     started
@@ -35,7 +35,7 @@ fn handlers_take_turns_at_the_slots_and_a_backlog_on_disk_keeps_its_order() {
     assert_eq!(leader.scheduler.waiting_for_runners().map(|lane| lane.count).sum::<u64>(), 5001);
     assert!([grant(&mut leader), grant(&mut leader)].concat().contains(&late));
     let rest = (1..5000).flat_map(|_| {
-        leader.scheduler.open_runners(RUNNERS);
+        leader.scheduler.open_runners(RUNNERS, None);
         leader.start()
     });
     assert_eq!(Vec::from_iter(rest), Vec::from_iter(1..5000));

@@ -7,15 +7,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use abide_service_protocol::{MessageType, proto as wire};
+use abide_service_protocol::{MessageType, RawEntry, proto as wire};
 use abide_types::Lsn;
 use bytes::Bytes;
 use fastcdc::v2020::FastCDC;
 use prost::Message as _;
 
+use crate::keys::{self, Table};
 use crate::proto::{AttemptEffect, Entry, Piece, SharedValue, Sharing, attempt_effect::Kind};
-use crate::store::{Store, StoreError};
-use crate::values::pieces::{LEAF_BYTES_MAX, PieceId, SHARED_BYTES_MIN, Use, children, leaf_id, node_id};
+use crate::store::{Lookup, Store, StoreError};
+use crate::values::pieces::{LEAF_BYTES_MAX, PieceId, SHARED_BYTES_MIN, Use, children, leaf_id, node_id, splice_value};
 
 /// The minimum, average and maximum size of a leaf. Small leaves make an edit cheap, because it rewrites one or two of
 /// them. But each leaf costs two rows.
@@ -96,6 +97,39 @@ impl<'a> Sharer<'a> {
         }));
         entry.payload = rest.concat().into();
         Ok(!all.is_empty())
+    }
+}
+
+/// Undoes [`Sharer::share`] for the effects of one start that are not applied.
+pub struct Unshared<'a> {
+    store: &'a dyn Store,
+    /// The pieces in the effects, by the keys that their rows would have.
+    pieces: BTreeMap<Bytes, Bytes>,
+}
+
+impl<'a> Unshared<'a> {
+    /// Reads pieces from `effects`, and those that they omit from `store`.
+    pub fn new<'e>(store: &'a dyn Store, effects: impl Iterator<Item = &'e AttemptEffect>) -> Self {
+        let pieces = effects.filter_map(|effect| effect.sharing.as_ref()).flat_map(|sharing| &sharing.pieces);
+        let pieces = pieces.map(|piece| (keys::piece(Table::Piece, &piece.id), piece.content.clone()));
+        Self { store, pieces: pieces.collect() }
+    }
+
+    /// Puts the value back into `rest`, the entry of `effect`.
+    ///
+    /// # Errors
+    /// A piece cannot be read.
+    pub fn entry(&self, mut rest: RawEntry, effect: &AttemptEffect) -> Result<RawEntry, StoreError> {
+        if let Some(value) = effect.sharing.as_ref().and_then(|sharing| sharing.value.as_ref()) {
+            rest.payload = splice_value(self, value, &rest.payload)?;
+        }
+        Ok(rest)
+    }
+}
+
+impl Lookup for Unshared<'_> {
+    fn row(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+        self.pieces.get(key).map_or_else(|| self.store.get(key), |piece| Ok(Some(piece.clone())))
     }
 }
 

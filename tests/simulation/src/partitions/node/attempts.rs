@@ -151,8 +151,8 @@ struct Watched {
 }
 
 impl RunAttempts for Watched {
-    fn runners(&self) -> Option<&abide_dial_in::Router> {
-        self.invoker.runners()
+    fn invoker(&self) -> Option<&Invoker> {
+        Some(&self.invoker)
     }
 
     fn try_slot(&self) -> Option<OwnedSemaphorePermit> {

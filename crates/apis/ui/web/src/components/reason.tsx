@@ -55,7 +55,9 @@ export function textOf(link: WaitingLink): string {
     const { why, repair } = messages.value;
     const cause = causeText(link);
     if (link.next) return cause;
-    const text = link.timeout_at ? why.orTimeout(cause, timeUntil(link.timeout_at)) : cause;
+    let text = link.timeout_at ? why.orTimeout(cause, timeUntil(link.timeout_at)) : cause;
+    if (link.held) text += why.held;
+    if (link.cancelling) text += why.cancelling;
     // The text of a retry has its failure.
     return link.failure && link.waits_for !== "retry" ? repair.withFailure(text, failureOf(link)) : text;
 }

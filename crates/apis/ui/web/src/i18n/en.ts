@@ -732,6 +732,8 @@ export const en = {
             runner: "waits for a runner.",
         },
         rule: (pattern: string) => `waits for the limits of ${pattern}.`,
+        held: " It is held until the attempt from before a move or restart has finished its step.",
+        cancelling: " Its cancellation waits for the end of the step.",
         lostCallee: "waits in vain, because a recovery has lost the result of ",
         callee: "waits for the result of ",
         sleep: (when: string) => `sleeps and wakes up ${when}.`,

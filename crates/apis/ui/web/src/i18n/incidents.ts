@@ -23,6 +23,7 @@ export const enIncidents = {
     advice: {
         release: "Remove the cause first. If the code is at fault, register a fix or roll back.",
         "raise-timeout": enRepair.advice["raise-timeout"],
+        "raise-keep-alive": enRepair.advice["raise-keep-alive"],
         "start-service": "Check that the deployment runs.",
         "start-runner": "They continue when a runner connects. The page of the deployment lists its runners.",
         "resume-on-latest": "Their deployment is no longer current.",
@@ -51,6 +52,7 @@ export const zhIncidents: typeof enIncidents = {
     advice: {
         release: "请先排除原因。如果是代码的问题，请注册修复版本或回滚。",
         "raise-timeout": zhRepair.advice["raise-timeout"],
+        "raise-keep-alive": zhRepair.advice["raise-keep-alive"],
         "start-service": "请确认该部署正在运行。",
         "start-runner": "运行器连接后，这些调用会自动继续。部署页面列出了它的运行器。",
         "resume-on-latest": "它们所在的部署已不是当前部署。",

@@ -301,6 +301,8 @@ export const enRepair = {
             "Its deployment is no longer current. Resume it on the latest one, or open its deployment to move all invocations that pass a check.",
         release:
             "If the code is at fault, register a fix or roll back, then resume it on the latest deployment. Otherwise remove the cause and resume it.",
+        "raise-keep-alive":
+            "The service answers no pings. If a step blocks it, make the step asynchronous, raise worker.invoker.http2-keep-alive-timeout, or use a runner. Otherwise check the network.",
         "raise-timeout":
             "The abort timeout ends each attempt, and the running step starts again. If it needs more time, raise the abort timeout in the settings of the service, or abortTimeout in the code. Then resume on the latest deployment.",
         restart: "Remove the cause, then repair it.",
@@ -351,6 +353,8 @@ export const zhRepair: typeof enRepair = {
         resume: "恢复后即可继续。",
         "resume-on-latest": "它的部署已不是当前部署。请在最新部署上恢复，或打开它的部署，迁移所有通过检查的调用。",
         release: "如果是代码的问题，请注册修复版本或回滚，再在最新部署上恢复。否则请排除原因后恢复。",
+        "raise-keep-alive":
+            "服务不响应 ping。如果某个步骤阻塞了它，请改为异步、调高 worker.invoker.http2-keep-alive-timeout，或使用 runner。否则请检查网络。",
         "raise-timeout":
             "每次尝试都因中止超时而结束，正在执行的步骤会从头开始。如果它需要更多时间，请在服务设置中调大中止超时，或修改代码中的 abortTimeout，然后在最新部署上恢复。",
         restart: "请先排除原因，再修复该调用。",

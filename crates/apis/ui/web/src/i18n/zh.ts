@@ -711,6 +711,8 @@ export const zh: Messages = {
             runner: "正在等待运行器。",
         },
         rule: (pattern) => `正在等待 ${pattern} 的限制。`,
+        held: "在迁移或重启之前的尝试完成其步骤前，不会开始新的尝试。",
+        cancelling: "其取消正在等待该步骤结束。",
         lostCallee: "无法继续，因为集群恢复时丢失了以下调用的结果：",
         callee: "正在等待以下调用的结果：",
         sleep: (when) => `正在休眠，${when}唤醒。`,

@@ -73,6 +73,12 @@ pub(crate) struct ActiveInvocation {
     pub(super) span: u64,
     /// Whether the handler has to react to a cancellation.
     pub(super) is_cancelled: bool,
+    /// Whether the last attempt has reported anything.
+    pub(super) has_answered: bool,
+    /// Whether the last attempt waits for the steps of an orphan.
+    pub(super) is_held: bool,
+    /// Whether an earlier attempt has lost its leader or its connection, so that its runner may still have it.
+    pub(super) may_have_orphan: bool,
 }
 
 /// The phase of an active invocation.
@@ -127,6 +133,9 @@ impl ActiveInvocation {
             created_at: Timestamp::default(),
             span: 0,
             is_cancelled: false,
+            has_answered: false,
+            is_held: false,
+            may_have_orphan: false,
         }
     }
 

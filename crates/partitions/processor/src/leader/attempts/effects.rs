@@ -11,7 +11,7 @@ use abide_memory::Reservation;
 use abide_partition_client::millis;
 use abide_probe::{self as probe, Probe};
 use abide_schema::{OnMaxAttempts, RetryPolicy, Schema};
-use abide_service_protocol::Await;
+use abide_service_protocol::{Await, ErrorCode};
 use abide_state_machine::StoreError;
 use abide_state_machine::proto::{self as state, attempt_effect, command::Kind, journal_event};
 use abide_types::{DeploymentId, Feature, InvocationId, STREAMS_SERVICE, Timestamp};
@@ -56,12 +56,15 @@ pub(crate) fn on_effects(
     partition.deadlines.touch(Deadline::Attempts);
     partition.context.metrics.attempt_did(partition.id, &effects);
     active.usage.sent.add(effects.sent);
+    active.has_answered = true;
     let (start, handler) = (active.start, active.handler);
     let mut proposed = Vec::with_capacity(effects.effects.len());
     let mut stored = false;
     let mut ended = false;
     let mut replayed = 0;
     let mut failure = None;
+    let mut is_idle = None;
+    let mut is_released = false;
     let mut reads = Vec::new();
     for effect in effects.effects {
         ended |= effect.is_terminal();
@@ -77,6 +80,9 @@ pub(crate) fn on_effects(
         match into_stored(effect, &partition.context.schema) {
             Ok(effect) => proposed.push(effect),
             Err(NotStored::Failure(failed)) => failure = Some(failed),
+            Err(NotStored::Idle(idle)) => is_idle = Some(idle),
+            Err(NotStored::Held) => active.is_held = true,
+            Err(NotStored::Released) => is_released = true,
             Err(NotStored::Read(read)) => reads.push(read),
             Err(NotStored::OutageWaiter(outage_waiter)) => active.outage_waiter = Some(outage_waiter),
             Err(NotStored::Awaiting(tree)) => proposed.extend(note_wait(active, tree, partition.version)),
@@ -105,7 +111,12 @@ pub(crate) fn on_effects(
     if !reads.is_empty() {
         state_reads::answer(attempts, partition.store, &id, reads)?;
     }
-    if stored || ended && failure.is_none() {
+    match is_idle {
+        Some(true) => attempts.scheduler.ended(&id),
+        Some(false) => attempts.scheduler.count_as_running(&id, None),
+        None => {}
+    }
+    if stored || ended && failure.is_none() && !is_released {
         attempts.scheduler.progressed(&id);
     }
     if ended {
@@ -115,6 +126,8 @@ pub(crate) fn on_effects(
     }
     if let Some(failure) = failure {
         on_failure(partition, attempts, id, start, *failure);
+    } else if is_released {
+        attempts.release(&id);
     }
     Ok(())
 }
@@ -176,6 +189,7 @@ fn on_failure(
     }
     active.deployment = failure.deployment.or(active.deployment);
     active.created_at = Timestamp(row.created_at);
+    active.may_have_orphan = failure.code == Some(ErrorCode::Rt0010.as_str());
     let policy = retry_policy(&partition.context.schema.borrow(), failure.deployment, &target);
     let missed_cancellation = active.missed_cancellation;
     let next = decide(active, failure.retry, &policy);
@@ -332,6 +346,9 @@ enum NotStored {
     Read(StateRead),
     OutageWaiter(OutageWaiter),
     Awaiting(Await),
+    Idle(bool),
+    Held,
+    Released,
 }
 
 /// Converts an effect to its stored form. Returns `Err` for an effect that the leader handles without storing it.
@@ -361,6 +378,9 @@ fn into_stored(effect: Effect, schema: &watch::Receiver<Arc<Schema>>) -> Result<
         Effect::Failed(failure) => return Err(NotStored::Failure(Box::new(failure))),
         Effect::Unreachable(outage_waiter) => return Err(NotStored::OutageWaiter(outage_waiter)),
         Effect::Awaiting(tree) => return Err(NotStored::Awaiting(tree)),
+        Effect::Idle(is_idle) => return Err(NotStored::Idle(is_idle)),
+        Effect::Held => return Err(NotStored::Held),
+        Effect::Released => return Err(NotStored::Released),
         Effect::ReadState { completion, name } => {
             return Err(NotStored::Read(StateRead { completion, name }));
         }

@@ -57,6 +57,8 @@ pub(crate) struct Attempts {
     /// The invocations for which a client has begun or stopped waiting since the last pass.
     awaited_changes: Vec<InvocationId>,
     next_attempt: u64,
+    /// When this leader has loaded the work of the former one.
+    loaded_at: Timestamp,
 }
 
 impl Attempts {
@@ -70,6 +72,7 @@ impl Attempts {
             outage_waiters: HashMap::default(),
             awaited_changes: Vec::new(),
             next_attempt: 0,
+            loaded_at: Timestamp::default(),
         }
     }
 
@@ -82,6 +85,7 @@ impl Attempts {
             }
             ControlFlow::Continue(())
         })?;
+        self.loaded_at = time;
         self.load_lanes(store, now)?;
         for id in invoked_ids(store)? {
             if let Some(row) = read_invocation(store, &id)? {
@@ -96,6 +100,7 @@ impl Attempts {
     fn inherit(&mut self, id: InvocationId, mut row: state::Invocation, now: Instant, time: Timestamp) {
         let retry = row.retry.take().map(|retry| *retry).unwrap_or_default();
         let active = self.insert_row(id, &row, true, now);
+        active.may_have_orphan = true;
         if let Some(past) = retry.attempts {
             active.restore(past, now, time);
         }
@@ -229,6 +234,15 @@ impl Attempts {
             handle.guard.disarm();
         }
         self.scheduler.ended(id);
+    }
+
+    /// Queues an ordinary attempt after the end of a hold. That attempt finds any cancellation in the journal.
+    pub(crate) fn release(&mut self, id: &InvocationId) {
+        if let Some(active) = self.active.get_mut(id) {
+            active.phase = Phase::Waiting;
+            active.missed_cancellation = false;
+            self.scheduler.enqueue(id);
+        }
     }
 
     /// Schedules the next attempt after `delay`.

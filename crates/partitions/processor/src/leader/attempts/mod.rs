@@ -2,7 +2,8 @@
 //!
 //! Start at [`invoked`], which tracks the attempts of each invocation and tells the scheduler about them. [`start`]
 //! passes the invocations that the scheduler chooses to the invoker. [`effects`] proposes what attempts do, and decides
-//! about retries. [`grants`] carries the messages between the scheduler and the keeper.
+//! about retries. [`grants`] carries the messages between the scheduler and the keeper. [`orphans`] passes running
+//! attempts from one leader to the next.
 
 pub(super) mod active;
 mod answers;
@@ -14,6 +15,7 @@ mod failures;
 pub(super) mod grants;
 pub(super) mod invoked;
 mod lazy;
+pub(super) mod orphans;
 pub(crate) mod runners;
 mod sharing;
 pub(super) mod slots;

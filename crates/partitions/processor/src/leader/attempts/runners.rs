@@ -10,7 +10,7 @@ use std::task::{self, Poll};
 use std::time::Duration;
 
 use abide_clock::{Sleep, sleep};
-use abide_dial_in::{Route, Router, Slot};
+use abide_dial_in::{Claimant, Route, Router, Slot};
 use abide_log::BoxFuture;
 use abide_scheduler::{Claim, RUNNERS, Scheduler};
 use abide_schema::Schema;
@@ -21,6 +21,10 @@ use tokio::sync::watch;
 /// How long a leader keeps a slot whose lane has met another obstacle. That is usually a start that the keeper has to
 /// grant again, and without this wait, such a lane would never have both at once.
 const KEPT_FOR: Duration = Duration::from_millis(250);
+
+/// A leader claims a slot for each of its first parties. With a single claim, a tenant would wait behind a party of its
+/// partition, which in turn waits behind its own claims from all other partitions.
+const CLAIMS_MAX: usize = 8;
 
 /// The subject of an invocation that goes to `deployment`. `None` if that has no runners.
 ///
@@ -52,93 +56,108 @@ pub(crate) struct Runners {
     subjects: BTreeMap<String, State>,
 }
 
-enum State {
-    /// The future resolves to `None` if the subject has to be resolved again. The duration is the head start of the lane
-    /// for which the slot was claimed.
-    Claimed(BoxFuture<'static, Option<Slot>>, Duration),
-    Granted(Slot, std::pin::Pin<Box<Sleep>>),
-    /// The slot was not used in time, so its gate has to close.
-    Returned,
+#[derive(Default)]
+struct State {
+    /// The claims by party and head start. A future resolves to `None` if the subject has to be resolved again.
+    claims: BTreeMap<(u64, Duration), BoxFuture<'static, Option<Slot>>>,
+    granted: Option<Granted>,
+    /// Whether a slot was not used in time, so that the gate has to close.
+    is_returned: bool,
+}
+
+struct Granted {
+    slot: Slot,
+    /// The party for which the slot was claimed.
+    party: Option<u64>,
+    kept: std::pin::Pin<Box<Sleep>>,
 }
 
 impl Runners {
-    /// Claims a slot for each subject that lanes wait for, and releases a lane for each slot that has arrived.
+    /// Claims slots for the lanes that wait for them, and releases a lane for each slot that has arrived.
     pub(super) fn supply(
         &mut self,
         scheduler: &mut Scheduler,
         router: Option<&Router>,
         schema: &watch::Receiver<Arc<Schema>>,
     ) {
-        self.subjects.retain(|subject, state| match state {
-            // A lane with another priority needs another place in the queues of the holders.
-            State::Claimed(_, head_start) => {
-                scheduler.runners_claim(subject, abide_clock::now()).is_some_and(|it| it.head_start == *head_start)
-            }
-            State::Granted(..) => true,
-            State::Returned => {
+        self.subjects.retain(|subject, state| {
+            if std::mem::take(&mut state.is_returned) {
                 scheduler.close_runners(subject);
-                false
             }
+            state.granted.is_some() || scheduler.wanted_runners().any(|wanted| wanted == subject)
         });
         let Some(router) = router else { return };
         for subject in Vec::from_iter(scheduler.wanted_runners().map(str::to_owned)) {
-            if !self.subjects.contains_key(&subject) {
-                let mut schema = schema.clone();
-                let name = resolve(&schema.borrow_and_update(), &subject).map(str::to_owned);
-                // The invocations of an outdated subject need no slot to move to their new lanes.
-                let Some(name) = name else {
-                    scheduler.open_runners(&subject);
-                    continue;
-                };
-                let route = router.route(&name);
-                let claimed = || {
-                    let Claim { head_start, waited, .. } =
-                        scheduler.runners_claim(&subject, abide_clock::now()).unwrap_or_default();
-                    let claiming = claim(Arc::clone(&route), waited, schema, subject.clone(), name);
-                    State::Claimed(Box::pin(claiming), head_start)
-                };
-                let state = route.try_reserve().map_or_else(claimed, granted);
-                self.subjects.insert(subject.clone(), state);
+            let name = resolve(&schema.borrow(), &subject).map(str::to_owned);
+            // The invocations of an outdated subject need no slot to move to their new lanes.
+            let Some(name) = name else {
+                scheduler.open_runners(&subject, None);
+                continue;
+            };
+            let route = router.route(&name);
+            let state = self.subjects.entry(subject.clone()).or_default();
+            if state.granted.is_none() {
+                state.granted = route.try_reserve().map(|slot| Granted::new(slot, None));
             }
-            if matches!(self.subjects[&subject], State::Granted(..)) {
-                scheduler.open_runners(&subject);
+            if let Some(granted) = &state.granted {
+                scheduler.open_runners(&subject, granted.party);
+                continue;
+            }
+            let mut former = std::mem::take(&mut state.claims);
+            for Claim { party, head_start, waited } in
+                scheduler.runners_claims(&subject, abide_clock::now()).take(CLAIMS_MAX)
+            {
+                let claimant = Claimant { party: Some(party), head_start, waited };
+                let new = || claim(Arc::clone(&route), claimant, schema.clone(), subject.clone(), name.clone()).boxed();
+                let claim = former.remove(&(party, head_start)).unwrap_or_else(new);
+                state.claims.insert((party, head_start), claim);
             }
         }
     }
 
     /// Takes the slot for an attempt that starts now.
     pub(super) fn take(&mut self, subject: &str) -> Option<Slot> {
-        match self.subjects.remove(subject)? {
-            State::Granted(slot, _) => Some(slot),
-            State::Claimed(..) | State::Returned => None,
-        }
+        Some(self.subjects.get_mut(subject)?.granted.take()?.slot)
     }
 
     /// Ready when [`Self::supply`] has something to do.
     pub(crate) fn poll(&mut self, cx: &mut task::Context<'_>) -> Poll<()> {
-        let mut polled = Poll::Pending;
-        for state in self.subjects.values_mut() {
-            let next = match state {
-                State::Claimed(claim, _) => claim.poll_unpin(cx).map(|slot| slot.map_or(State::Returned, granted)),
-                State::Granted(_, kept) => kept.poll_unpin(cx).map(|()| State::Returned),
-                State::Returned => Poll::Pending,
-            };
-            if let Poll::Ready(next) = next {
-                (*state, polled) = (next, Poll::Ready(()));
-            }
-        }
-        polled
+        let ready = self.subjects.values_mut().map(|state| state.poll(cx)).filter(Poll::is_ready);
+        if ready.count() > 0 { Poll::Ready(()) } else { Poll::Pending }
     }
 }
 
-fn granted(slot: Slot) -> State {
-    State::Granted(slot, Box::pin(sleep(KEPT_FOR)))
+impl State {
+    fn poll(&mut self, cx: &mut task::Context<'_>) -> Poll<()> {
+        if let Some(granted) = &mut self.granted {
+            // The slot was not usable at once. A claim that is not polled would block those of other leaders.
+            self.claims.clear();
+            task::ready!(granted.kept.poll_unpin(cx));
+            self.granted = None;
+            self.is_returned = true;
+            return Poll::Ready(());
+        }
+        for (&(party, head_start), claim) in &mut self.claims {
+            if let Poll::Ready(slot) = claim.poll_unpin(cx) {
+                self.claims.remove(&(party, head_start));
+                self.granted = slot.map(|slot| Granted::new(slot, Some(party)));
+                return Poll::Ready(());
+            }
+        }
+        Poll::Pending
+    }
+}
+
+impl Granted {
+    fn new(slot: Slot, party: Option<u64>) -> Self {
+        Self { slot, party, kept: Box::pin(sleep(KEPT_FOR)) }
+    }
 }
 
 /// Waits for a slot, or until `subject` no longer stands for the runners `name`.
 async fn claim(
     route: Arc<Route>,
-    waited: Duration,
+    claimant: Claimant,
     mut schema: watch::Receiver<Arc<Schema>>,
     subject: String,
     name: String,
@@ -146,7 +165,7 @@ async fn claim(
     let is_outdated = |schema: &Arc<Schema>| resolve(schema, &subject) != Some(&name);
     tokio::select! {
         biased;
-        slot = route.reserve(waited) => Some(slot),
+        slot = route.reserve(claimant) => Some(slot),
         true = async { schema.wait_for(is_outdated).await.is_ok() } => None,
     }
 }

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use abide_clock::Instant;
-use abide_invoker::api::{Attempt, Effects, PinnedDeployment};
+use abide_invoker::api::{Attempt, AttemptId, Effects, PinnedDeployment};
 use abide_memory::Reservation;
+use abide_orphans::Assignment;
 use abide_partition_client::deployment_of;
 use abide_partition_store::is_corruption;
 use abide_schema::{RuleBook, Schema, StateLimits};
@@ -14,6 +15,7 @@ use abide_types::{DeploymentId, Feature, InvocationId, InvocationTarget, Timesta
 use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
+use super::active::{ActiveInvocation, Start};
 use super::eager_state::{self, Preloaded};
 use super::invoked::Attempts;
 use super::slots::Slots;
@@ -117,19 +119,41 @@ fn start(
         }
     }
     let runner = runners.and_then(|subject| attempts.runners.take(&subject));
-    let Some((journal, preloaded)) = read_inputs(partition, &id, &row, &target)? else {
+    let Some(inputs) = read_inputs(partition, &id, &row, &target)? else {
         attempts.back_off(&id, READ_DAMAGED_AFTER, abide_clock::now());
         return Ok(());
     };
-    let number = attempts.next_attempt();
-    let now = abide_clock::now();
     let handler = attempts.scheduler.began(&id, deployment);
-    let unanswered = handler.map(|handler| attempts.answers.expect(handler, now));
-    let trace = row.trace.as_deref().and_then(|trace| spans::of_attempt(&id, trace));
+    let unanswered = handler.map(|handler| attempts.answers.expect(handler, abide_clock::now()));
+    let number = attempts.next_attempt();
     let Some(active) = attempts.get_mut(&id) else {
         return Ok(());
     };
     counts::attempt_started(partition.context, active, &row, &target, deployment);
+    partition.context.metrics.attempt_started(partition.id);
+    active.deployment = deployment;
+    let mut attempt = prepare(partition, active, (id, number), (row, target), inputs);
+    attempt.may_have_orphan = std::mem::take(&mut active.may_have_orphan) && runner.is_some();
+    attempt.unanswered = unanswered;
+    attempt.runner = runner;
+    let handle = partition.context.invoker.start(permit, attempt, effects.clone());
+    attempts.began(&id, number, handle);
+    Ok(())
+}
+
+/// Describes an attempt for the invoker, and notes its start in `active`.
+pub(super) fn prepare(
+    partition: &Partition<'_>,
+    active: &mut ActiveInvocation,
+    (id, number): (InvocationId, AttemptId),
+    (row, target): (state::Invocation, InvocationTarget),
+    (journal, preloaded): (Vec<StoredEntry>, Preloaded),
+) -> Attempt {
+    let trace = row.trace.as_deref().and_then(|trace| spans::of_attempt(&id, trace));
+    active.started += 1;
+    active.last_start_at = Some(partition.context.now());
+    active.has_answered = false;
+    active.is_held = false;
     active.last_awakeable = row.last_awakeable;
     active.replayed = row.journal_length;
     active.span = trace.as_ref().map_or(0, |trace| trace.context.span_id);
@@ -142,29 +166,32 @@ fn start(
         attempt: number,
         target,
         idempotency_key: row.idempotency_key,
-        pinned,
+        pinned: row.pinned.as_ref().and_then(pinned_deployment),
         journal,
         large_values,
         state: preloaded.entries,
         partial_state: preloaded.is_partial,
         retry_count: active.retry_count,
-        since_last_entry: now - active.last_entry,
+        since_last_entry: abide_clock::now() - active.last_entry,
         random_seed: row.random_seed,
         scope: row.concurrency_scope.as_ref().map(|it| it.scope.clone()),
         limit_key: row.concurrency_scope.and_then(|it| it.limit_key),
         state_machine: partition.version,
         trace,
-        unanswered,
-        runner,
+        unanswered: None,
+        runner: None,
+        assignment: assignment(partition, active.start),
+        may_have_orphan: false,
     };
     active.usage.journal_bytes = attempt.journal_bytes();
-    partition.context.metrics.attempt_started(partition.id);
-    let handle = partition.context.invoker.start(permit, attempt, effects.clone());
-    active.started += 1;
-    active.last_start_at = Some(partition.context.now());
-    active.deployment = deployment;
-    attempts.began(&id, number, handle);
-    Ok(())
+    attempt
+}
+
+/// What the attempts of a start work for. `None` if they cannot outlive this leader.
+pub(super) fn assignment(partition: &Partition<'_>, start: Start) -> Option<Assignment> {
+    let Start { incarnation, number } = start;
+    let assignment = Assignment { partition: partition.id, epoch: partition.epoch, incarnation, start: number };
+    Feature::Orphans.is_in(partition.version).then_some(assignment)
 }
 
 /// The deployment of an attempt that starts now, and the subject of its runners if it has any.
@@ -185,7 +212,7 @@ fn destination(
 /// The damage delays only this invocation and does not stop the partition, because the store may be the last copy of
 /// many intact invocations. The store has noted the damage, so its replica hands the leadership over if another copy
 /// exists.
-fn read_inputs(
+pub(super) fn read_inputs(
     partition: &Partition<'_>,
     id: &InvocationId,
     row: &state::Invocation,
@@ -201,7 +228,7 @@ fn read_inputs(
     }
 }
 
-fn pinned_deployment(pinned: &state::Pinned) -> Option<PinnedDeployment> {
+pub(super) fn pinned_deployment(pinned: &state::Pinned) -> Option<PinnedDeployment> {
     Some(PinnedDeployment { deployment: deployment_of(pinned)?, protocol: u16::try_from(pinned.protocol).ok()? })
 }
 
@@ -274,7 +301,12 @@ pub(crate) fn count_running(partition: &Partition<'_>, attempts: &mut Attempts) 
 
 /// Returns the subjects with a rule that an invocation belongs to, among its service, handler, key, deployment and
 /// client. The scope is not included. `client` is empty if it is unknown.
-fn subjects(book: &RuleBook, target: &InvocationTarget, deployment: Option<DeploymentId>, client: &str) -> Vec<String> {
+pub(super) fn subjects(
+    book: &RuleBook,
+    target: &InvocationTarget,
+    deployment: Option<DeploymentId>,
+    client: &str,
+) -> Vec<String> {
     let InvocationTarget { service, handler, .. } = target;
     let subjects = [
         Some(format!("service:{service}")),

@@ -162,13 +162,16 @@ impl Attempts {
     }
 
     /// Takes an invocation of the backlog into memory.
-    fn recall(&mut self, id: InvocationId, mut row: state::Invocation, now: Instant, time: Timestamp) {
+    pub(crate) fn recall(&mut self, id: InvocationId, mut row: state::Invocation, now: Instant, time: Timestamp) {
         probe::reached(Probe::BacklogRead);
         let Some(deferred) = row.deferred.take() else {
             return;
         };
         let lane = deferred.lane_id();
+        let is_inherited = Timestamp(deferred.at) <= self.loaded_at;
         let active = self.insert_row(id, &row, deferred.attempts.is_some() || 1 < row.starts, now);
+        // An invocation leaves the backlog only with its first entry, which can follow a long step.
+        active.may_have_orphan = is_inherited || deferred.attempts.is_some();
         if let Some(past) = deferred.attempts {
             active.restore(past, now, time);
         }

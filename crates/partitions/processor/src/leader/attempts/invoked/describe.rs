@@ -74,6 +74,7 @@ impl Attempts {
             failure: active.last_failure.as_deref().cloned(),
             awaiting: active.awaiting.clone(),
             is_retried: active.is_stuck(time),
+            is_held: active.is_held && matches!(active.phase, Phase::Running { .. }),
             ..self.scheduler.why(id).map(reason).unwrap_or_default()
         }
     }

@@ -1,0 +1,128 @@
+//! Sends the request of an attempt: the journal, and then the messages of the leader. Start at [`Driver::poll_write`].
+
+use std::task::{Context, Poll};
+
+use abide_clock::now;
+
+use super::{Driver, MESSAGES_AHEAD, Phase};
+use crate::api::ToAttempt;
+use crate::attempt::handover::StreamEnd;
+
+/// How many bytes of the journal are encoded ahead of the endpoint.
+const REPLAY_AHEAD: usize = 64 * 1024;
+
+impl Driver<'_> {
+    /// Encodes messages of the leader while the request is open. Returns `false` if the leader has
+    /// dropped its handle.
+    pub(super) fn poll_messages(&mut self, cx: &mut Context<'_>) -> bool {
+        self.more_messages = false;
+        if self.terminal {
+            return true;
+        }
+        while self.outgoing.len() < MESSAGES_AHEAD && !self.outgoing.has_unread() {
+            // Messages must follow the journal. The session drops notifications that the journal
+            // contains.
+            if self.phase == Phase::Replaying {
+                return !self.messages.is_closed() || !self.messages.is_empty();
+            }
+            match self.messages.poll_recv(cx) {
+                Poll::Ready(Some(ToAttempt::Overflow | ToAttempt::StepDown)) if self.phase == Phase::Open => {
+                    self.end_request();
+                }
+                Poll::Ready(Some(message)) if self.phase == Phase::Open => {
+                    if !matches!(message, ToAttempt::YieldPlace(_)) {
+                        self.timeouts.on_activity(now());
+                    }
+                    self.session.on_message(message, &mut self.outgoing);
+                    // The Python SDK wakes one task for each DATA frame. With two results in one, `asyncio.gather`
+                    // would stall.
+                    self.outgoing.finish_chunk();
+                    self.note_activity();
+                }
+                // The request has ended. The next attempt receives the message with the journal.
+                Poll::Ready(Some(_)) => {}
+                Poll::Ready(None) => return false,
+                Poll::Pending => return true,
+            }
+        }
+        self.more_messages = true;
+        true
+    }
+
+    /// Moves the next entries of the journal to `outgoing`. Returns whether all of the journal has moved.
+    fn encode_journal(&mut self) -> Result<bool, String> {
+        self.outgoing.read_value(MESSAGES_AHEAD)?;
+        while self.outgoing.len() < REPLAY_AHEAD
+            && let Some((index, entry)) = self.journal.next()
+        {
+            let large_value = self.large_values.remove(&index).map(Box::new);
+            self.outgoing.put_entry(entry, large_value);
+            self.outgoing.read_value(MESSAGES_AHEAD)?;
+        }
+        Ok(self.journal.len() == 0 && !self.outgoing.has_unread())
+    }
+
+    /// Sends what the endpoint accepts. Fails if a large value cannot be read.
+    pub(super) fn poll_write(&mut self, cx: &mut Context<'_>) -> Result<(), String> {
+        // A regular end would let a proxy pass on a request that it has buffered, and the handler would run unobserved.
+        if matches!(self.after_last_effect, StreamEnd::Aborted) {
+            return Ok(());
+        }
+        if self.phase == Phase::Replaying {
+            loop {
+                let last = self.encode_journal()?;
+                let unsent = self.outgoing.len();
+                let end = last && self.plan.request_response;
+                let sent = self.exchange.poll_send(cx, &mut self.outgoing, end);
+                let taken = unsent.saturating_sub(self.outgoing.len());
+                if 0 < taken {
+                    self.timeouts.on_activity(now());
+                    self.sent.bytes += taken as u64;
+                    self.shared.metrics.sent_bytes.increment(taken as u64);
+                }
+                match sent {
+                    Poll::Ready(Ok(())) if last => {
+                        self.phase = if end { Phase::Closed } else { Phase::Open };
+                        // Poll the leader's messages, which were ignored until now.
+                        self.more_messages = true;
+                        return Ok(());
+                    }
+                    Poll::Ready(Ok(())) => {}
+                    Poll::Ready(Err(_)) => {
+                        self.stop_sending();
+                        return Ok(());
+                    }
+                    Poll::Pending => return Ok(()),
+                }
+            }
+        }
+        self.outgoing.read_value(MESSAGES_AHEAD)?;
+        let end = self.phase == Phase::Closed && !self.outgoing.has_unread();
+        let unsent = self.outgoing.len();
+        let sent = self.exchange.poll_send(cx, &mut self.outgoing, end);
+        let taken = unsent.saturating_sub(self.outgoing.len());
+        if 0 < taken {
+            self.sent.bytes += taken as u64;
+            self.shared.metrics.sent_bytes.increment(taken as u64);
+        }
+        if let Poll::Ready(Err(_)) = sent {
+            self.stop_sending();
+        }
+        Ok(())
+    }
+
+    /// Stops sending, because the endpoint has closed its side. Its response is still valid.
+    fn stop_sending(&mut self) {
+        if self.phase == Phase::Open {
+            self.timeouts.on_closed_by_endpoint(now());
+        }
+        self.discard_unsent();
+    }
+
+    pub(super) fn discard_unsent(&mut self) {
+        self.outgoing.clear();
+        self.journal = Vec::new().into_iter().enumerate();
+        self.large_values.clear();
+        self.phase = Phase::Closed;
+    }
+}
