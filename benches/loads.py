@@ -3,7 +3,7 @@
 import time
 from typing import NamedTuple
 
-from bench import IN_FLIGHT, LOW_RATE, WARMUP, Bench, Line, Round
+from bench import IN_FLIGHT, LOW_RATE, WARMUP, Bench, Line, Round, rate_of, result_of, without_errors
 from figures import quotient
 from usage import processor_seconds, resident_mib, written_until_quiet
 
@@ -97,6 +97,19 @@ def note_speed(measuring: Round, name: str, line: Line) -> None:
     measuring.note(f"{name} rate", "per second", line["rate"])
     measuring.note(f"{name} median", "ms", line["p50_ms"])
     measuring.note(f"{name} p99", "ms", line["p99_ms"])
+
+
+def measure_restart(measuring: Round) -> None:
+    """Measures calls to objects through the other nodes, while the first one stops and starts again."""
+    with measuring.bench() as bench:
+        # Leaders are balanced shortly after the start.
+        time.sleep(5)
+        with bench.start_load("counter", rate_of(100), 15, 1, bench.cluster.nodes[1:]) as load:
+            time.sleep(1 + 2)
+            bench.cluster.script("restart", "1").wait()
+            line = without_errors(result_of(load))
+        note_speed(measuring, "restart", line)
+        bench.note("restart slowest call", "ms", line["max_ms"])
 
 
 def measure_forwarding(measuring: Round) -> None:

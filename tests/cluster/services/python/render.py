@@ -10,13 +10,15 @@ service = restate.Service("Render")
 
 @service.handler()
 async def job(ctx, task):
-    async def render():
-        print(f"start {task['name']} 0", flush=True)
+    async def render(name):
+        print(f"start {name} 0", flush=True)
         while "until" in task and not os.path.exists(task["until"]):
             await asyncio.sleep(0.02)
         await asyncio.sleep(task.get("ms", 0) / 1000)
 
-    await ctx.run_typed("render", render)
+    names = [task["name"], f"{task['name']}-twin"] if task.get("twin") else [task["name"]]
+    for step in await restate.gather(*(ctx.run_typed("render", render, name=name) for name in names)):
+        await step
     return f"{task['name']} by v1"
 
 

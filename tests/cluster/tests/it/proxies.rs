@@ -19,7 +19,7 @@ const WITHIN: Duration = Duration::from_secs(60);
 const DEFAULT_IDLE: &str = "50s";
 
 /// A running proxy.
-struct Proxy {
+pub(crate) struct Proxy {
     command: Command,
     process: Process,
     port: u16,
@@ -28,7 +28,7 @@ struct Proxy {
 
 impl Proxy {
     /// Starts nginx with one location. `listen` has the parameters of its port.
-    async fn nginx(listen: &str, location: &str) -> Self {
+    pub(crate) async fn nginx(listen: &str, location: &str) -> Self {
         let (folder, port) = (tempfile::tempdir().unwrap(), free_port());
         let temporary = ["client_body", "proxy", "fastcgi", "scgi", "uwsgi"];
         let temporary = temporary.map(|name| format!("{name}_temp_path {name};"));
@@ -76,7 +76,7 @@ impl Proxy {
         self.process = listening(&mut self.command, self.port, self.folder.path()).await;
     }
 
-    fn uri(&self) -> String {
+    pub(crate) fn uri(&self) -> String {
         format!("http://127.0.0.1:{}", self.port)
     }
 }

@@ -64,7 +64,7 @@ async fn commands_print_what_the_page_on_frameworks_shows() {
     // The system's Node.js can be too old.
     let node = node();
     let path = format!("{}:{}", node.parent().unwrap().display(), env::var("PATH").unwrap());
-    for framework in ["hono", "next", "fastapi"] {
+    for framework in ["hono", "express", "next", "fastapi"] {
         let mut session = Session::new(&root()).unwrap();
         session.environment.push(("PATH", format!("{}/bin:{path}", session.folder().display())));
         session.environment.push(("NEXT_TELEMETRY_DISABLED", "1".to_owned()));

@@ -123,6 +123,11 @@ impl Ledger {
         *executions
     }
 
+    /// How often a side effect has run.
+    pub(super) fn executions(&self, token: Token) -> u32 {
+        self.state.lock().executions.get(&token).copied().unwrap_or(0)
+    }
+
     /// Something must not happen before `delay` has passed. Of repeated calls, the first one counts.
     pub(super) fn delay(&self, token: Token, delay: Duration) {
         self.state.lock().due.entry(token).or_insert(now() + delay);

@@ -1,7 +1,7 @@
 //! Calls a service whose processes dial in, while the nodes that hold their tunnels fail. Start at [`run`].
 //!
 //! The runners are those of `abide run --connect`. Each call must return its result, and no program may get more
-//! attempts at once than its runner has slots.
+//! attempts at once than its runner has slots. [`run_planned`] has only planned changes, which must repeat no step.
 
 use std::num::NonZeroU32;
 use std::sync::Arc;
@@ -11,12 +11,13 @@ use abide_dial_in::{Event, Runner, RunnerOptions};
 use parking_lot::Mutex;
 
 use super::node::tunnels::connect_key;
+use super::operators::commands::drain;
 use super::parts::{self, Parts};
 use super::services::catalogue::RUNNERS;
 use super::services::endpoint::{Endpoint, Load};
 use super::settings::Settings;
 use super::workload::clients::Traffic;
-use super::workload::renders::render;
+use super::workload::renders::{render, toil};
 use crate::control::cluster::ControlPlane;
 use crate::control::hosts::HostId;
 use crate::control::scenario::RECOVERY_MAX;
@@ -85,6 +86,43 @@ pub fn run(seed: u64, slots: Option<NonZeroU32>, losses: &[Loss]) -> Result<(), 
             Some(load) => Err(Violation(format!("a runner with the slots {slots:?} has had {load:?}"))),
             None => Ok(()),
         }
+    })
+}
+
+/// Restarts each node and drains one, while steps run at a direct deployment and at runners with free slots.
+///
+/// # Errors
+/// A step has not run exactly once, or another rule did not hold.
+pub fn run_planned(seed: u64) -> Result<(), Violation> {
+    let random = Random::new(seed, "planned");
+    let settings = Settings {
+        latency: random.millis(0..10),
+        has_runners: true,
+        has_operators: true,
+        is_bidirectional: seed.is_multiple_of(2),
+        ..Settings::located(seed, [ZONES.as_slice(), &["eu.d"]].concat(), PARTITIONS)
+    };
+    let runners_stream = settings.is_bidirectional;
+    parts::run(settings, |cluster, parts| {
+        parts.clients.set_traffic(Traffic::Paused);
+        for number in 0..RUNNERS_COUNT {
+            start_runner(cluster, parts, number, NonZeroU32::new(CALLS as u32));
+        }
+        // Without a stream, their long steps would exceed the abort timeout.
+        let mut calls = Vec::from_iter(
+            runners_stream.then(|| cluster.begin(toil(parts.clients.clone(), "Render/toil", CALLS / 2))),
+        );
+        for host in 0..cluster.count() {
+            calls.push(cluster.begin(toil(parts.clients.clone(), "Programs/toil", CALLS / 2)));
+            cluster.run_for(random.millis(50..2000))?;
+            lose(cluster, parts, host, Loss::Restart)?;
+            if !cluster.is_started(host) {
+                cluster.start(host);
+            }
+            cluster.settle(RECOVERY_MAX)?;
+        }
+        drain(cluster, parts, random.index(ZONES.len()))?;
+        calls.into_iter().try_for_each(|calls| cluster.finish(calls))
     })
 }
 

@@ -2,7 +2,7 @@
 
 use std::num::NonZeroU32;
 
-use abide_simulation::partitions::runners::{Loss, run};
+use abide_simulation::partitions::runners::{Loss, run, run_planned};
 
 const LOSSES: [Loss; 4] = [Loss::Kill, Loss::Restart, Loss::Freeze, Loss::Isolation];
 
@@ -17,5 +17,19 @@ fn runners_with_slots_lose_no_call_and_keep_their_limit_when_holders_fail() {
 fn runners_without_slots_lose_no_call_when_holders_fail() {
     for seed in 4..6 {
         run(seed, None, &LOSSES).unwrap_or_else(|it| panic!("seed {seed}: {it:?}"));
+    }
+}
+
+#[test]
+fn restarts_and_drains_repeat_no_step() {
+    for seed in 0..2 {
+        run_planned(seed).unwrap_or_else(|violation| panic!("seed {seed}: {violation:?}"));
+    }
+}
+
+#[test]
+fn many_restarts_and_drains_repeat_no_step() {
+    for seed in 2..24 {
+        run_planned(seed).unwrap_or_else(|violation| panic!("seed {seed}: {violation:?}"));
     }
 }

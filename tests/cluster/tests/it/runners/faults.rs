@@ -43,8 +43,9 @@ async fn no_call_is_lost_when_the_holder_is_killed() {
     assert!(first["id"] == second["id"] && first["node"] != second["node"], "{first} {second}");
     hold.release();
     farm.expect_results(&jobs, "v1").await;
-    // The steps of the lost tunnel keep their slots until they end.
+    // The steps of the lost tunnel keep their slots until they end, and their results count.
     assert_eq!(peak(&runner), SLOTS);
+    assert_each_ran_once(&jobs, &[runner]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -86,6 +87,7 @@ async fn steps_that_outlast_the_stop_of_their_holder_use_no_attempt_and_keep_the
     hold.release();
     farm.expect_results(&jobs, "v1").await;
     assert_eq!(peak(&runner), SLOTS);
+    assert_each_ran_once(&jobs, &[runner]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

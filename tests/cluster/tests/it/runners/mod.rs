@@ -1,11 +1,14 @@
-//! Services that connect to the cluster. Start at [`Farm`].
+//! Services that connect to the cluster, and the steps of services of any kind. Start at [`Farm`].
 
 mod access;
 mod clients;
 mod deployments;
 mod faults;
+mod http1;
+mod long_steps;
 mod programs;
 mod slots;
+mod supervision;
 
 use std::cell::Cell;
 use std::fs;
@@ -65,7 +68,6 @@ impl Farm {
 
     async fn start_prepared(mut cluster: Cluster) -> Farm {
         cluster.start_nodes().await;
-        // A leader that moves later would interrupt steps, which then run twice.
         observe::all_nodes_lead(&cluster).await;
         observe::healthy(&cluster).await;
         let token = create_token(&cluster, "gpu", "runner on render-*").await;
@@ -97,6 +99,45 @@ impl Farm {
     fn runner(&self, version: &str, slots: usize) -> Process {
         let (options, program) = (format!("render-{version} --slots {slots}"), format!("http2 {version}"));
         self.spawn("runner", &mut self.run_command(&options, &program))
+    }
+
+    /// Starts `render.js`, or with `python` `render.py`, for a direct deployment. Returns it with its port.
+    async fn listening(&self, transport: &str) -> (Process, u16) {
+        let port = free_port();
+        let mut command = Command::new(node());
+        command.arg(service("typescript/render.js")).args([transport, "v1"]).env("PORT", port.to_string());
+        if transport == "python" {
+            command = Command::new(service("../../conformance/services/python/.venv/bin/python"));
+            command.args([
+                "-B",
+                "-m",
+                "hypercorn",
+                "render:app",
+                "--workers",
+                "0",
+                "--bind",
+                &format!("127.0.0.1:{port}"),
+            ]);
+            command.current_dir(service("python"));
+        }
+        let process = self.spawn("service", &mut command);
+        observe::listening(&format!("127.0.0.1:{port}")).await;
+        (process, port)
+    }
+
+    /// The client of the TypeScript SDK, with one tunnel.
+    fn client(&self, version: &str, streams: usize) -> Process {
+        let mut token = self.token.clone();
+        token["tunnel_servers"].as_array_mut().unwrap().truncate(1);
+        let mut command = Command::new(node());
+        command.arg(service("typescript/render.js")).args(["tunnel", version]).env("TOKEN", token.to_string());
+        self.spawn("client", command.env("STREAMS", streams.to_string()))
+    }
+
+    /// Sends further requests to this node.
+    fn use_node(&mut self, node: usize) {
+        self.node = node;
+        self.abide = Abide::at(&self.cluster, node);
     }
 
     /// Waits until `abide runners` lists `count` tunnels in a state, and returns them.
@@ -177,6 +218,11 @@ fn steps(runner: &Process) -> Vec<(String, usize)> {
     let output = runner.output();
     let steps = output.lines().filter_map(|line| line.strip_prefix("start ")?.split_once(' '));
     steps.map(|(job, running)| (job.to_owned(), running.parse().unwrap())).collect()
+}
+
+/// The process of each attempt that `render.js` has received.
+fn attempts(program: &Process) -> Vec<String> {
+    program.output().lines().filter_map(|line| line.strip_prefix("attempt at ")).map(str::to_owned).collect()
 }
 
 /// The most steps that a runner has run at once.

@@ -87,15 +87,79 @@ async fn a_scope_with_a_priority_gets_the_slots_first_whichever_nodes_lead() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_typescript_client_with_one_stream_loses_no_attempt() {
     let mut farm = Farm::start(3, ONE_ATTEMPT).await;
-    let mut token = farm.token.clone();
-    token["tunnel_servers"].as_array_mut().unwrap().truncate(1);
-    let mut command = Command::new(node());
-    command.arg(service("typescript/render.js")).args(["tunnel", "v1"]).env("TOKEN", token.to_string());
-    let runner = farm.spawn("client", command.env("STREAMS", "1"));
+    let runner = farm.client("v1", 1);
     farm.register(1).await;
     for node in 0..3 {
         farm.node = node;
         farm.expect_results(&farm.send(50, &json!({})).await, "v1").await;
     }
     assert_eq!((steps(&runner).len(), peak(&runner)), (150, 1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tenant_gets_half_of_the_starts_beside_a_handler_that_waits_in_all_partitions() {
+    let farm = Farm::start(3, ONE_ATTEMPT).await;
+    let runner = farm.runner("v1", 1);
+    farm.register(1).await;
+    let hold = farm.hold();
+    for node in (0..3).cycle().take(90) {
+        farm.cluster.send(node, "Render/job", &json!({ "name": "other", "until": hold.0, "ms": 50 })).await;
+    }
+    for _ in 0..30 {
+        farm.cluster
+            .call(0, "restate/scope/acme/send/Render/job", &json!({ "name": "acme", "ms": 50 }))
+            .await
+            .expect_success();
+    }
+    expect_backlog(&farm.cluster, 119).await;
+    hold.release();
+    until_started(&runner, 40).await;
+    let of_tenant = steps(&runner)[..40].iter().filter(|(name, _)| name == "acme").count();
+    assert!((16..=24).contains(&of_tenant), "{:?}", steps(&runner));
+}
+
+/// Sends calls of a handler that does not replay and awaits `Render/job`, while no runner is connected.
+async fn send_agents(farm: &Farm) -> Vec<Job> {
+    let mut first = farm.runner("agent", 1);
+    farm.tunnels("ready", 1).await;
+    farm.abide.prints("services register connect://render-agent");
+    stop(&mut first).await;
+    let send = async |number| {
+        let name = format!("agent{number}");
+        Job { id: farm.cluster.send(number % farm.cluster.len(), "Render/agent", &json!({ "name": name })).await, name }
+    };
+    futures::future::join_all((0..6).map(send)).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_handler_that_cannot_suspend_lends_its_slots_and_its_place_to_its_callee() {
+    let farm = Farm::start(3, &format!("worker.invoker.concurrent-invocations-limit = 1\n{ONE_ATTEMPT}")).await;
+    let jobs = send_agents(&farm).await;
+    farm.abide.prints("limits set service:Render --concurrency 1");
+    let runner = farm.runner("agent", 1);
+    farm.expect_results(&jobs, "agent").await;
+    assert_eq!((attempts(&runner).len(), peak(&runner)), (2 * jobs.len(), 1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_incident_names_the_deadlock_on_the_streams_of_an_sdk() {
+    let farm = Farm::start(1, ONE_ATTEMPT).await;
+    let jobs = send_agents(&farm).await;
+    let _client = farm.client("agent", 1);
+    until("an incident names the deadlock", async || {
+        json!(farm.abide.json("incidents")).to_string().contains("a deadlock")
+    })
+    .await;
+    let _runner = farm.runner("agent", 1);
+    farm.expect_results(&jobs, "agent").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn all_worker_processes_of_a_program_get_jobs() {
+    let farm = Farm::start(1, ONE_ATTEMPT).await;
+    let runner = farm.spawn("runner", &mut farm.run_command("render-v1 --slots 3", "workers v1"));
+    until("all workers listen", async || runner.output().matches("process ").count() == 3).await;
+    farm.register(1).await;
+    farm.expect_results(&farm.send(30, &json!({ "blocks": 1000 })).await, "v1").await;
+    assert_eq!(std::collections::BTreeSet::from_iter(attempts(&runner)).len(), 3);
 }

@@ -112,7 +112,7 @@ fn recover_metadata(cluster: &mut ControlPlane, parts: &Parts, survivor: HostId)
 }
 
 /// Moves everything away from a node, and then lets it participate again.
-fn drain(cluster: &mut ControlPlane, parts: &Parts, host: HostId) -> Result<(), Violation> {
+pub(crate) fn drain(cluster: &mut ControlPlane, parts: &Parts, host: HostId) -> Result<(), Violation> {
     tracing::info!(host, "drain");
     let via = cluster.random().index(cluster.count());
     let drain = Command::node(Change::Drain, host).send(&cluster.ctl(via));

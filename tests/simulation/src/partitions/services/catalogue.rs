@@ -150,7 +150,7 @@ fn services() -> Value {
     json!([
         {"name": "Programs", "ty": "SERVICE", "handlers": [
             {"name": "run"}, {"name": "undoable"}, {"name": "complete"}, {"name": "tick"}, {"name": "scatter"},
-            {"name": "narrate"}, {"name": "refund"}, {"name": "order"},
+            {"name": "narrate"}, {"name": "refund"}, {"name": "order"}, {"name": "toil"},
         ]},
         {"name": "List", "ty": "VIRTUAL_OBJECT", "handlers": [
             {"name": "append", "ty": "EXCLUSIVE"}, {"name": "items", "ty": "SHARED"},
@@ -177,7 +177,7 @@ fn services() -> Value {
 }
 
 fn of_runners() -> Value {
-    json!([{"name": "Render", "ty": "SERVICE", "handlers": [{"name": "run"}]}])
+    json!([{"name": "Render", "ty": "SERVICE", "handlers": [{"name": "run"}, {"name": "toil"}]}])
 }
 
 /// The answer of a runner to a discovery.

@@ -52,8 +52,8 @@ pub(super) struct Context {
     pub(super) vm: CoreVM,
     pub(super) input: Input,
     pub(super) ledger: Ledger,
-    /// Whether side effects take a random time, or none.
-    pub(super) has_slow_steps: bool,
+    /// A side effect takes one of these numbers of milliseconds. `None`: no time.
+    pub(super) step_millis: Option<[u64; 4]>,
     random: Arc<Random>,
     request: RecvStream,
     response: SendStream<Bytes>,
@@ -80,7 +80,7 @@ impl Context {
             read(&mut request, &mut vm).await.ok()?;
         }
         let input = vm.sys_input().expect("a journal begins with the input");
-        Some(Self { vm, input, ledger, has_slow_steps: true, random, request, response })
+        Some(Self { vm, input, ledger, step_millis: Some([0, 2, 20, 150]), random, request, response })
     }
 
     /// Ends the attempt with what the handler has returned.
@@ -132,6 +132,9 @@ impl Context {
         let handle = self.vm.sys_run(token.to_string())?.handle;
         let result = self.drive(&[handle], Some((token, failures))).await?;
         if let Value::Success(value) = result {
+            if !value.ends_with(&encode(token)) {
+                self.ledger.fail(format!("step {token} has received the result of another step: {value:?}"));
+            }
             self.ledger.received(token, decode(&value).into());
         }
         Ok(())
@@ -172,13 +175,13 @@ impl Context {
     async fn execute(&mut self, handle: NotificationHandle, token: Token, failures: u32) -> Result<(), Stop> {
         self.flush()?;
         let execution = self.ledger.execute(token);
-        if self.has_slow_steps {
-            sleep(Duration::from_millis(self.random.one_of([0, 2, 20, 150]))).await;
+        if let Some(millis) = self.step_millis {
+            sleep(Duration::from_millis(self.random.one_of(millis))).await;
         }
         if execution <= failures {
             return Err(Stop::Retry);
         }
-        let result = RunExitResult::Success(encode(execution));
+        let result = RunExitResult::Success([encode(execution), encode(token)].concat().into());
         Ok(self.vm.propose_run_completion(handle, result, RetryPolicy::Infinite)?)
     }
 

@@ -48,6 +48,9 @@ pub(super) async fn run(handler: &str, context: &mut Context) -> Result<Bytes, S
         "Echo/run" => Ok(encode(token)),
         "Steps/run" => run_three_steps(context, token).await,
         "Render/run" => render(context, token).await,
+        // A node waits four seconds for steps, and those of runners can be longer.
+        "Programs/toil" => toil(context, token, [2, 150, 1000, 1500]).await,
+        "Render/toil" => toil(context, token, [2, 150, 1500, 12_000]).await,
         "Climber/run" => climb(context, token).await,
         "Limited/run" | "Nested/run" => context.run(token, 0).await.map(|()| encode(token)),
         // A client leaves the note when the handler may succeed.
@@ -104,7 +107,7 @@ async fn run_scoped(context: &mut Context, token: Token) -> Result<Bytes, Stop> 
 
 /// Runs three side effects that take no time.
 async fn run_three_steps(context: &mut Context, token: Token) -> Result<Bytes, Stop> {
-    context.has_slow_steps = false;
+    context.step_millis = None;
     for step in 0..3 {
         context.run((3 * token + step) | SIDE_EFFECT, 0).await?;
     }
@@ -115,6 +118,17 @@ async fn run_three_steps(context: &mut Context, token: Token) -> Result<Bytes, S
 async fn render(context: &mut Context, token: Token) -> Result<Bytes, Stop> {
     context.work(Duration::from_millis(100)).await?;
     run_three_steps(context, token).await
+}
+
+/// The number of steps of `toil`, whose tokens follow that of its call.
+pub(crate) const TOIL_STEPS: u32 = 16;
+
+async fn toil(context: &mut Context, token: Token, step_millis: [u64; 4]) -> Result<Bytes, Stop> {
+    context.step_millis = Some(step_millis);
+    for step in 1..=TOIL_STEPS {
+        context.run(token + step, 0).await?;
+    }
+    Ok(encode(token))
 }
 
 /// Fails in its first step until one attempt is left. That attempt completes the step, and fails some time later. A
