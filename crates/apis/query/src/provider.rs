@@ -63,11 +63,22 @@ pub(crate) struct PartitionTable<R: 'static> {
     schema: SchemaRef,
     definition: Arc<Definition<R>>,
     sources: Sources,
+    shortcut: Option<Shortcut<R>>,
+}
+
+/// A cheaper way to read rows, for queries that use only these columns.
+pub(crate) struct Shortcut<R> {
+    pub(crate) columns: &'static [&'static str],
+    pub(crate) read: ReadRows<R>,
 }
 
 impl<R> PartitionTable<R> {
     pub(crate) fn new(definition: Definition<R>, sources: Sources) -> Self {
-        Self { schema: schema_of(&definition.columns), definition: Arc::new(definition), sources }
+        Self { schema: schema_of(&definition.columns), definition: Arc::new(definition), sources, shortcut: None }
+    }
+
+    pub(crate) fn with_shortcut(self, shortcut: Shortcut<R>) -> Self {
+        Self { shortcut: Some(shortcut), ..self }
     }
 }
 
@@ -125,6 +136,8 @@ impl<R: Send + Sync + 'static> TableProvider for PartitionTable<R> {
             },
             ..ScanRequest::default()
         };
+        let shortcut =
+            self.shortcut.as_ref().filter(|shortcut| projected().all(|column| shortcut.columns.contains(&column.name)));
         let streams = state.config().target_partitions().max(1);
         let requests = split_requests(&plan, &needs, streams);
         let stream = |requests| {
@@ -133,6 +146,7 @@ impl<R: Send + Sync + 'static> TableProvider for PartitionTable<R> {
                 projection: projection.clone(),
                 definition: self.definition.clone(),
                 sources: self.sources.clone(),
+                read: shortcut.map_or(self.definition.read, |shortcut| shortcut.read),
                 requests,
                 limit,
             }) as Arc<dyn PartitionStream>
@@ -176,6 +190,7 @@ struct PartitionScan<R: 'static> {
     projection: Vec<usize>,
     definition: Arc<Definition<R>>,
     sources: Sources,
+    read: ReadRows<R>,
     requests: Requests,
     limit: Option<usize>,
 }
@@ -203,6 +218,7 @@ impl<R: Send + Sync + 'static> PartitionStream for PartitionScan<R> {
             definition: self.definition.clone(),
             partitions: self.sources.partitions.clone(),
             registry: self.sources.schema(),
+            read: self.read,
             requests: self.requests.clone(),
             rows_left: self.limit.unwrap_or(usize::MAX),
             memory: MemoryConsumer::new("page").register(context.memory_pool()),
@@ -228,6 +244,7 @@ struct Reader<R: 'static> {
     definition: Arc<Definition<R>>,
     partitions: PartitionClient,
     registry: Arc<Schema>,
+    read: ReadRows<R>,
     requests: Requests,
     rows_left: usize,
     /// The memory of the last page.
@@ -250,7 +267,7 @@ impl<R> Reader<R> {
                 continue;
             }
             self.reserve_for(&page)?;
-            let rows = (self.definition.read)(page, &self.registry);
+            let rows = (self.read)(page, &self.registry);
             let mut rows = rows.map_err(|error| DataFusionError::External(error.into()))?;
             let guard = &self.definition.guard;
             self.gate.retain(guard, &mut rows, &self.partitions).await?;

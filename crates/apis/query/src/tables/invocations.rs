@@ -17,7 +17,7 @@ use crate::column::{Cell, Column, Ty, at};
 use crate::guard::Guard;
 use crate::json::{AwaitedFuture, command_type};
 use crate::lookup::{KeyShape, Lookup};
-use crate::provider::{Definition, PartitionTable, Tables, malformed};
+use crate::provider::{Definition, PartitionTable, Shortcut, Tables, malformed};
 use crate::source::Sources;
 
 /// An invocation and its attempts.
@@ -26,10 +26,38 @@ pub(super) struct Row {
     pub(super) invocation: state::Invocation,
     pub(super) target: abide_types::InvocationTarget,
     /// From the leader if the invocation is invoked; only the last failure if it is paused.
-    pub(super) attempt: Option<AttemptInfo>,
+    pub(super) attempt: Option<Box<AttemptInfo>>,
     waits: Option<AwaitedFuture>,
     schema: Arc<Schema>,
 }
+
+/// The columns that need only what [`state::Invocation::merge_brief`] decodes.
+const BRIEF: Shortcut<Row> = Shortcut {
+    columns: &[
+        "id",
+        "partition_key",
+        "status",
+        "scope",
+        "limit_key",
+        "target",
+        "target_service_name",
+        "target_service_key",
+        "target_handler_name",
+        "target_service_ty",
+        "pinned_deployment_id",
+        "journal_size",
+        "journal_commands_size",
+        "created_at",
+        "modified_at",
+        "inboxed_at",
+        "scheduled_at",
+        "scheduled_start_at",
+        "running_at",
+        "completed_at",
+        "retry_count",
+    ],
+    read: |page, schema| read_with(page, schema, |invocation, row| invocation.merge_brief(&row)),
+};
 
 pub(super) fn add(tables: &mut Tables, sources: &Sources) {
     let definition = Definition {
@@ -39,7 +67,7 @@ pub(super) fn add(tables: &mut Tables, sources: &Sources) {
         guard: Guard::Row(is_visible),
         is_view: true,
     };
-    let table = PartitionTable::new(definition, sources.clone());
+    let table = PartitionTable::new(definition, sources.clone()).with_shortcut(BRIEF);
     tables.insert("sys_invocation", Arc::new(table));
     let definition = Definition {
         lookup: lookup(Some(durable_status)),
@@ -48,7 +76,7 @@ pub(super) fn add(tables: &mut Tables, sources: &Sources) {
         guard: Guard::Row(is_visible),
         is_view: false,
     };
-    let table = PartitionTable::new(definition, sources.clone());
+    let table = PartitionTable::new(definition, sources.clone()).with_shortcut(BRIEF);
     tables.insert("sys_invocation_status", Arc::new(table));
     let definition = Definition {
         lookup: Lookup { service: None, ..lookup(None) },
@@ -80,21 +108,28 @@ pub(super) fn is_visible(row: &mut Row, visible: &Visible) -> bool {
 }
 
 pub(super) fn read(page: ScanPage, schema: &Arc<Schema>) -> Result<Vec<Row>, String> {
+    read_with(page, schema, state::Invocation::merge)
+}
+
+fn read_with(
+    page: ScanPage,
+    schema: &Arc<Schema>,
+    decode: fn(&mut state::Invocation, Bytes) -> Result<(), prost::DecodeError>,
+) -> Result<Vec<Row>, String> {
     let now = Timestamp::from_system(abide_clock::times().expiry);
     let mut rows = Vec::with_capacity(page.rows.len());
     for row in page.rows {
         let id = keys::parse_invocation(&row.key).ok_or_else(|| malformed("invocation id"))?;
-        let invocation =
-            state::Invocation::decode(row.value).map_err(|error| malformed(&format!("invocation {id} ({error})")))?;
+        let mut invocation = state::Invocation::default();
+        decode(&mut invocation, row.value).map_err(|error| malformed(&format!("invocation {id} ({error})")))?;
         // Its row is only kept to recognize duplicates.
         if abide_state_machine::is_forgotten(&invocation, now) {
             continue;
         }
-        let target = invocation.target.clone().unwrap_or_default();
         rows.push(Row {
             id,
-            target: (&target).into(),
-            attempt: row.attempt.or_else(|| paused(&invocation)),
+            target: (&invocation.target.take().unwrap_or_default()).into(),
+            attempt: row.attempt.or_else(|| paused(&invocation)).map(Box::new),
             waits: match invocation.status() {
                 Status::Suspended => AwaitedFuture::read(&invocation.awaiting),
                 _ => None,
@@ -241,7 +276,7 @@ impl Row {
     }
 
     pub(super) fn started(&self) -> Option<&AttemptInfo> {
-        self.attempt.as_ref().filter(|attempt| attempt.started > 0)
+        self.attempt.as_deref().filter(|attempt| attempt.started > 0)
     }
 
     fn has_journal(&self) -> bool {

@@ -42,7 +42,7 @@ const ROWS_MAX: usize = 4096;
 const BYTES_MAX: usize = 4 << 20;
 /// The result of a successful invocation is left out of the page if it is larger than this, because no SQL table shows
 /// it.
-const OUTCOME_BYTES_MAX: usize = 256;
+const OUTCOME_BYTES_MAX: usize = 1024;
 
 /// The scans of one node.
 pub(crate) struct Scans {
@@ -274,7 +274,9 @@ fn select_invocation(request: &ScanRequest, key: &[u8], value: &Bytes) -> Result
     if !filters && value.len() <= OUTCOME_BYTES_MAX {
         return Ok(Some(value.clone()));
     }
-    let mut row = state::Invocation::decode(value.clone()).map_err(|error| {
+    let mut row = state::Invocation::default();
+    let decoded = if value.len() <= OUTCOME_BYTES_MAX { row.merge_brief(value) } else { row.merge(value.clone()) };
+    decoded.map_err(|error| {
         let id = keys::parse_invocation(key).map_or_else(String::new, |id| id.to_string());
         format!("the row of invocation {id} is damaged: {error}")
     })?;
@@ -297,12 +299,19 @@ fn select_invocation(request: &ScanRequest, key: &[u8], value: &Bytes) -> Result
     }
 }
 
+/// The fields `status` and `deferred` of an invocation alone, which are quicker to decode than the whole row.
+#[derive(prost::Message)]
+struct Standing {
+    #[prost(int32, tag = "2")]
+    status: i32,
+    #[prost(message, optional, boxed, tag = "42")]
+    deferred: Option<Box<state::Deferred>>,
+}
+
 fn invoked(row: &ScanRow) -> Option<Invoked> {
     let id = keys::parse_invocation(&row.key)?;
-    let row = state::Invocation::decode(row.value.clone()).ok()?;
-    let status = row.status();
-    let deferred = row.deferred;
-    (status == Status::Invoked).then_some(Invoked { id, deferred })
+    let Standing { status, deferred } = Standing::decode(&row.value[..]).ok()?;
+    (status == Status::Invoked as i32).then_some(Invoked { id, deferred })
 }
 
 #[cfg(test)]

@@ -65,6 +65,7 @@ impl<'a> WholeRows<'a> {
         }
         // Only failures are resolved, because no SQL table shows the result of a successful invocation.
         if is(Table::Invocation)
+            && bytes_max > 0
             && decode::<SharedOutcome>(&row).is_some_and(|it| is_wanted(it.value.as_ref()))
             && has_failed(&row)
         {

@@ -19,6 +19,7 @@
 
 pub(crate) mod awakeables;
 pub(crate) mod backlog;
+mod brief;
 pub(crate) mod cancellation;
 pub(crate) mod cause;
 mod continuation;
