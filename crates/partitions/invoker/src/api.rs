@@ -179,6 +179,8 @@ pub struct Effects {
     pub memory: Reservation,
     /// What the attempt has sent since its previous effects.
     pub sent: Sent,
+    /// Whether the request has ended, so that the handler cannot receive the result of a step.
+    pub has_request_ended: bool,
 }
 
 /// What attempts have sent to their endpoints.

@@ -546,7 +546,12 @@ impl<'a> Driver<'a> {
         self.timeouts.on_activity(now());
         let (effects, bytes) = (std::mem::take(&mut self.effects), std::mem::take(&mut self.effect_bytes));
         let memory = if self.terminal { std::mem::take(&mut self.memory) } else { self.memory.split(bytes) };
-        Effects { memory, sent: std::mem::take(&mut self.sent), ..self.reporter.effects(effects) }
+        Effects {
+            has_request_ended: self.phase == Phase::Closed,
+            memory,
+            sent: std::mem::take(&mut self.sent),
+            ..self.reporter.effects(effects)
+        }
     }
 
     /// Ends the request, so that the handler suspends when it needs more input.

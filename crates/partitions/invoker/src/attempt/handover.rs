@@ -42,6 +42,7 @@ impl Reporter {
             effects,
             memory: Reservation::default(),
             sent: Sent::default(),
+            has_request_ended: false,
         }
     }
 }

@@ -105,7 +105,8 @@ pub(crate) fn on_effects(
             state_limits: state_limits(&partition.context.schema.borrow(), attempts.scheduler.names(handler).0),
             replayed,
         };
-        propose(partition, &id, start, command, effects.memory)?;
+        let laziness = command.effects.iter().map(|effect| lazy::laziness(effect, effects.has_request_ended)).min();
+        propose(partition, (&id, start), command, effects.memory, laziness.unwrap_or(Laziness::None))?;
         attempts.scheduler.hold(&id);
     }
     if !reads.is_empty() {
@@ -136,13 +137,12 @@ pub(crate) fn on_effects(
 /// already has are left out.
 fn propose(
     partition: &mut Partition<'_>,
-    id: &InvocationId,
-    start: Start,
+    (id, start): (&InvocationId, Start),
     mut command: state::AttemptEffects,
     memory: Reservation,
+    laziness: Laziness,
 ) -> Result<(), StoreError> {
     sharing::share(partition, id, start, &mut command.effects)?;
-    let laziness = command.effects.iter().map(lazy::laziness).min().unwrap_or(Laziness::None);
     let callback = Callback::Effects(*id, start, memory);
     partition.proposals.propose_lazily(Kind::AttemptEffects(command), callback, laziness);
     Ok(())

@@ -14,12 +14,14 @@ const JOURNAL_ONLY: [MessageType; 4] =
 const STATE_CHANGES: [MessageType; 3] = [MessageType::SetState, MessageType::ClearState, MessageType::ClearAllState];
 
 /// How long an effect can wait for another command.
-pub(super) fn laziness(effect: &AttemptEffect) -> Laziness {
+pub(super) fn laziness(effect: &AttemptEffect, has_request_ended: bool) -> Laziness {
     let has = |types: &[MessageType], code| types.iter().any(|ty| u32::from(ty.code()) == code);
     match &effect.kind {
         Some(Kind::Pinned(_)) => Laziness::Long,
         Some(Kind::Command(entry)) if !effect.ack && has(&JOURNAL_ONLY, entry.ty) => Laziness::Long,
         Some(Kind::Command(entry)) if !effect.ack && has(&STATE_CHANGES, entry.ty) => Laziness::Brief,
+        // The handler cannot receive the result, so its suspension usually follows at once.
+        Some(Kind::RunProposal(_)) if has_request_ended => Laziness::Brief,
         _ => Laziness::None,
     }
 }

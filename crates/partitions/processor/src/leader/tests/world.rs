@@ -491,6 +491,7 @@ impl World {
             effects,
             memory: Default::default(),
             sent: Default::default(),
+            has_request_ended: false,
         };
         let sent = running.effects.send(effects).await;
         sent.expect("the leader that started the attempt");
