@@ -31,6 +31,7 @@ const CONNECTIONS_MAX: u32 = 3;
 
 /// A request and its response, which can start before the request has ended. Dropping it resets the
 /// stream.
+#[expect(clippy::large_enum_variant, reason = "the usual exchange needs no allocation")]
 pub(crate) enum Exchange {
     Http2(Http2),
     Http1(Box<Http1>),

@@ -291,6 +291,7 @@ impl Leader {
         change: impl FnOnce(&mut InvokerOptions),
     ) -> Self {
         let discovered = Discovered {
+            stream_http_11: Default::default(),
             uri: uri.to_owned(),
             role: None,
             id_token: None,

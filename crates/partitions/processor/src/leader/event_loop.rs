@@ -211,9 +211,7 @@ impl<'a> Leader<'a> {
                     // The request may have asked to hold the partition for a backup.
                     self.partition.deadlines.touch(Deadline::Backup);
                 }
-                () = poll_fn(|cx| self.parts.slots.poll(cx)) => {
-                    self.partition.deadlines.touch(Deadline::Attempts);
-                }
+                () = poll_fn(|cx| self.parts.slots.poll(cx)) => self.partition.deadlines.touch(Deadline::Attempts),
                 () = poll_fn(|cx| self.parts.attempts.runners.poll(cx)) => {
                     self.partition.deadlines.touch(Deadline::Attempts);
                 }

@@ -41,6 +41,54 @@ const DELAY_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 /// ones are recorded, and wait for the intervals of the retry policy.
 const RESENDS_MAX: u32 = 12;
 
+/// A batch of effects, by what the leader does with them.
+#[derive(Default)]
+struct Sorted {
+    proposed: Vec<state::AttemptEffect>,
+    /// Whether the journal gets a new entry.
+    stored: bool,
+    ended: bool,
+    replayed: u32,
+    failure: Option<Box<AttemptFailure>>,
+    is_idle: Option<bool>,
+    is_released: bool,
+    reads: Vec<StateRead>,
+}
+
+/// Also notes in `active` what the effects say about the attempt.
+fn sort(partition: &Partition<'_>, active: &mut ActiveInvocation, effects: Vec<Effect>) -> Sorted {
+    let mut sorted = Sorted { proposed: Vec::with_capacity(effects.len()), ..Sorted::default() };
+    for effect in effects {
+        sorted.ended |= effect.is_terminal();
+        sorted.stored |= matches!(effect, Effect::Command { .. } | Effect::RunProposal { .. });
+        match &effect {
+            Effect::Command { entry, .. } => {
+                active.awaiting = Bytes::new();
+                active.usage.journal_bytes += entry.payload.len() as u64;
+            }
+            Effect::Suspended { .. } => sorted.replayed = active.replayed,
+            _ => {}
+        }
+        match into_stored(effect, &partition.context.schema) {
+            Ok(effect) => sorted.proposed.push(effect),
+            Err(NotStored::Failure(failed)) => sorted.failure = Some(failed),
+            Err(NotStored::Idle(idle)) => sorted.is_idle = Some(idle),
+            Err(NotStored::Held) => active.is_held = true,
+            Err(NotStored::Released) => sorted.is_released = true,
+            Err(NotStored::Read(read)) => sorted.reads.push(read),
+            Err(NotStored::OutageWaiter(outage_waiter)) => active.outage_waiter = Some(outage_waiter),
+            Err(NotStored::Awaiting(tree)) => sorted.proposed.extend(note_wait(active, tree, partition.version)),
+        }
+    }
+    if sorted.stored {
+        // The invocation has made progress, so the next failure counts as the first.
+        active.retry_count = 0;
+        active.streak = 0;
+        active.last_entry = abide_clock::now();
+    }
+    sorted
+}
+
 /// Proposes the effects of an attempt, answers its reads of state, and handles its end or failure. Ignores the effects
 /// of an attempt that is no longer the invocation's running one.
 pub(crate) fn on_effects(
@@ -58,42 +106,8 @@ pub(crate) fn on_effects(
     active.usage.sent.add(effects.sent);
     active.has_answered = true;
     let (start, handler) = (active.start, active.handler);
-    let mut proposed = Vec::with_capacity(effects.effects.len());
-    let mut stored = false;
-    let mut ended = false;
-    let mut replayed = 0;
-    let mut failure = None;
-    let mut is_idle = None;
-    let mut is_released = false;
-    let mut reads = Vec::new();
-    for effect in effects.effects {
-        ended |= effect.is_terminal();
-        stored |= matches!(effect, Effect::Command { .. } | Effect::RunProposal { .. });
-        match &effect {
-            Effect::Command { entry, .. } => {
-                active.awaiting = Bytes::new();
-                active.usage.journal_bytes += entry.payload.len() as u64;
-            }
-            Effect::Suspended { .. } => replayed = active.replayed,
-            _ => {}
-        }
-        match into_stored(effect, &partition.context.schema) {
-            Ok(effect) => proposed.push(effect),
-            Err(NotStored::Failure(failed)) => failure = Some(failed),
-            Err(NotStored::Idle(idle)) => is_idle = Some(idle),
-            Err(NotStored::Held) => active.is_held = true,
-            Err(NotStored::Released) => is_released = true,
-            Err(NotStored::Read(read)) => reads.push(read),
-            Err(NotStored::OutageWaiter(outage_waiter)) => active.outage_waiter = Some(outage_waiter),
-            Err(NotStored::Awaiting(tree)) => proposed.extend(note_wait(active, tree, partition.version)),
-        }
-    }
-    if stored {
-        // The invocation has made progress, so the next failure counts as the first.
-        active.retry_count = 0;
-        active.streak = 0;
-        active.last_entry = abide_clock::now();
-    }
+    let Sorted { proposed, stored, ended, replayed, failure, is_idle, is_released, reads } =
+        sort(partition, active, effects.effects);
     if !proposed.is_empty() {
         let command = state::AttemptEffects {
             id: Bytes::from(id),
