@@ -116,6 +116,10 @@ features! {
     Http1Streams = Version(10),
     /// An attempt outlives its leader, and the next leader takes its results.
     Orphans = Version(10),
+    /// A restarted invocation names its successor.
+    Successors = Version(10),
+    /// An operator or a cancellation can dismiss a failure from its incident.
+    Dismissals = Version(10),
     /// Metadata servers store their values with bincode.
     MetadataBincode = Announced("metadata-format-2"),
     /// The write-ahead logs of log servers have salted checksums.

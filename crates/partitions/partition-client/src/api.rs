@@ -198,6 +198,8 @@ pub enum Operation {
     Purge,
     /// Delete the journal of a completed invocation.
     PurgeJournal,
+    /// Take a failed invocation out of its incident.
+    Dismiss,
 }
 
 /// How to restart a completed invocation.
@@ -289,6 +291,8 @@ impl InvocationStatus {
 pub struct InvocationInfo {
     /// The id of the invocation.
     pub id: InvocationId,
+    /// Its last restart, if that has another id.
+    pub restarted_as: Option<InvocationId>,
     /// The partition that owns the invocation.
     pub partition: PartitionId,
     /// The handler.

@@ -330,6 +330,7 @@ impl PartitionClient {
         let partition = self.partition_of(&id);
         let is_bulk = operation == Operation::CancelInBulk;
         let operation = match operation {
+            Operation::Dismiss => state::Operation::Dismiss,
             Operation::Cancel | Operation::CancelInBulk => state::Operation::Cancel,
             Operation::Kill => state::Operation::Kill,
             Operation::Resume => state::Operation::Resume,

@@ -340,6 +340,7 @@ fn info_to_wire(info: InvocationInfo) -> wire::Info {
         invoked_by: info.invoked_by.map_or_else(Bytes::new, Bytes::from),
         pinned: info.deployment.map(|deployment| state::Pinned { deployment: deployment.into(), protocol: 0 }),
         journal_length: info.journal_length,
+        restarted_as: info.restarted_as.map_or_else(Bytes::new, Bytes::from),
         outcome: info.outcome.map(abide_state_machine::outcome_to_stored),
         ..Default::default()
     };
@@ -390,6 +391,7 @@ pub fn describe(
         execute_at: some_time(invocation.execute_at),
         deployment: invocation.pinned.as_ref().and_then(deployment_of),
         journal_length: invocation.journal_length,
+        restarted_as: InvocationId::from_bytes(&invocation.restarted_as),
         retry_count: 0,
         next_retry_at: None,
         last_failure: None,

@@ -427,6 +427,7 @@ fn completed(partition: PartitionId, id: InvocationId, finished: &Finished) -> I
         journal_length: 0,
         retry_count: 0,
         next_retry_at: None,
+        restarted_as: None,
         last_failure: None,
         outcome: Some(finished.outcome.clone()),
     }

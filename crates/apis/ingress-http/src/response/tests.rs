@@ -222,6 +222,7 @@ fn status_of(status: InvocationStatus, outcome: Option<Outcome>) -> Response {
         journal_length: 0,
         retry_count: 0,
         next_retry_at: None,
+        restarted_as: None,
         last_failure: None,
         outcome,
     })

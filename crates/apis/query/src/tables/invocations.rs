@@ -550,6 +550,7 @@ fn sys_invocation() -> Vec<Column<Row>> {
         let blocked = row.attempt.as_ref().and_then(|attempt| attempt.blocked);
         blocked.map(Blocked::name).into()
     }));
+    columns.push(Column::new("restarted_as", Ty::Text, |row| id_of(&row.invocation.restarted_as).into()));
     columns
 }
 

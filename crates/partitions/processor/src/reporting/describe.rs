@@ -266,6 +266,7 @@ const fn operation(operation: proto::Operation) -> &'static str {
         proto::Operation::Kill => "kill",
         proto::Operation::Resume => "resume",
         proto::Operation::Pause => "pause",
+        proto::Operation::Dismiss => "dismiss",
         proto::Operation::Purge => "purge",
         proto::Operation::PurgeJournal => "purge-journal",
         proto::Operation::EndCancelled => "end-cancelled",

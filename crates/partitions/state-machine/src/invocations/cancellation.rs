@@ -93,7 +93,11 @@ impl Transaction<'_> {
         if is_forgotten(&invocation, self.expiry_cutoff()) {
             return Ok(OperateOutcome::NotFound);
         }
+        let is_named = matches!(canceller, Canceller::Operator | Canceller::Handler);
         if is_completed {
+            if is_named && self.has(Feature::Dismissals) {
+                self.dismiss_cancelled(*id)?;
+            }
             return Ok(OperateOutcome::AlreadyCompleted);
         }
         if !was_cancelled && self.has(Feature::Compensations) && canceller.spares(&invocation) {
@@ -102,7 +106,6 @@ impl Transaction<'_> {
         if self.has(Feature::Terms) {
             remember_request(&mut invocation, request);
         }
-        let is_named = matches!(canceller, Canceller::Operator | Canceller::Handler);
         let is_delivered = !was_cancelled || is_named && invocation.cancelled_directly;
         if is_delivered && self.has(Feature::Compensations) {
             invocation.set_interruption(canceller.interruption());

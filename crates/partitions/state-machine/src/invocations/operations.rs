@@ -23,6 +23,7 @@ impl Transaction<'_> {
             Operation::EndCancelled => self.cancel(&id, origin, operate.waits, Bytes::new())?,
             Operation::Kill => self.kill(&id, operate.waits, &operate.caller)?,
             Operation::Resume => self.resume(&id, operate.deployment, operate.waits)?,
+            Operation::Dismiss => self.dismiss(&id)?,
             Operation::Pause => self.pause(&id, operate)?,
             Operation::Purge | Operation::PurgeJournal => return self.purge(&id, operate),
         };

@@ -93,6 +93,10 @@ impl Transaction<'_> {
             self.count(id, &old)?;
             self.save_unmodified(id, &old);
         }
+        if !is_run(&old) && self.has(Feature::Successors) {
+            old.restarted_as = Bytes::from(new_id);
+            self.save_unmodified(id, &old);
+        }
         self.index_creation(&new_id);
         match owner {
             Some(_) if is_run(&old) => new.run = old.run,
@@ -209,8 +213,11 @@ fn continue_compensation(old: &Invocation, new: &mut Invocation, copied: &[Store
 fn refusal(old: &Invocation, restart: &proto::RestartAsNew) -> Option<RestartOutcome> {
     let is_workflow = old.target.as_ref().is_some_and(|target| target.service_kind() == proto::ServiceKind::Workflow);
     let plan = restart.continuation.as_ref();
-    // Another restart came first.
-    let is_outdated = plan.is_some_and(|it| it.incarnation != old.incarnation || it.is_repair && old.is_restarted);
+    // Another restart or a dismissal came first.
+    let is_outdated = plan.is_some_and(|it| {
+        it.incarnation != old.incarnation
+            || it.is_repair && (old.is_restarted || old.is_dismissed && !it.accepts_dismissal)
+    });
     let has_failed =
         matches!(old.outcome.as_ref().and_then(|it| it.outcome.as_ref()), Some(proto::outcome::Outcome::Failure(_)));
     match old.status() {

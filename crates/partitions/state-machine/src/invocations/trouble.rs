@@ -3,13 +3,14 @@
 //! A [`Trouble`] is derived from a row. A transaction remembers it when it loads the row, and reports the
 //! difference when it saves or deletes the row. Start at [`Trouble::of`].
 
-use abide_types::{DeploymentId, InvocationId, Timestamp};
+use abide_types::{DeploymentId, Feature, InvocationId, Timestamp};
 
-use crate::action::{Action, Trouble, TroubleKind};
+use crate::action::{Action, OperateOutcome, Trouble, TroubleKind};
 use crate::apply::Transaction;
 use crate::invocations::lifecycle::listed_status;
 use crate::invocations::retention::counted_until;
 use crate::proto::{AttemptFailure, Failure, Invocation, Status, Tally, outcome::Outcome};
+use crate::store::StoreError;
 
 /// The most bytes of a failure's message that a [`Trouble`] contains.
 const MESSAGE_BYTES_MAX: usize = 1000;
@@ -37,7 +38,7 @@ impl Trouble {
                     ..trouble
                 })
             }
-            Status::Completed if row.is_restarted => None,
+            Status::Completed if row.is_restarted || row.is_dismissed => None,
             Status::Completed => match row.outcome.as_ref()?.outcome.as_ref()? {
                 Outcome::Failure(failure) if !is_interruption(row, failure) => Some(Self {
                     since: Timestamp(row.completed_at),
@@ -92,6 +93,36 @@ impl Trouble {
 }
 
 impl Transaction<'_> {
+    /// Takes a failed invocation out of its incident, so that no repair restarts it. Its result stays.
+    pub(crate) fn dismiss(&mut self, id: &InvocationId) -> Result<OperateOutcome, StoreError> {
+        let Some(mut row) = self.load_retained(id)? else {
+            return Ok(OperateOutcome::NotFound);
+        };
+        if row.status() != Status::Completed {
+            return Ok(OperateOutcome::NotCompleted);
+        }
+        if row.is_dismissed {
+            return Ok(OperateOutcome::Done);
+        }
+        if Trouble::of(&row).is_none() || !self.has(Feature::Dismissals) {
+            return Ok(OperateOutcome::WrongState);
+        }
+        self.uncount(id, &row)?;
+        row.is_dismissed = true;
+        self.count(id, &row)?;
+        self.save_unmodified(id, &row);
+        Ok(OperateOutcome::Done)
+    }
+
+    /// Dismisses a completed invocation that was cancelled too late. The application knows only the first id, so that
+    /// applies to its last restart.
+    pub(crate) fn dismiss_cancelled(&mut self, mut id: InvocationId) -> Result<(), StoreError> {
+        while let Some(next) = self.load(&id)?.and_then(|row| InvocationId::from_bytes(&row.restarted_as)) {
+            id = next;
+        }
+        self.dismiss(&id).map(drop)
+    }
+
     /// Remembers the trouble of a loaded row.
     pub(crate) fn note_trouble(&self, id: &InvocationId, row: &Invocation) {
         if let Some(trouble) = Trouble::of(row) {

@@ -153,7 +153,7 @@ fn continuation(
             incarnation,
             reopened,
             is_repair: true,
-            caller: Bytes::new(),
+            ..Default::default()
         })),
         ..Default::default()
     }
@@ -205,4 +205,28 @@ fn version_8_ignores_a_continuation() {
     world.effects(&id, vec![pin(6), failure(), end()]);
     let restart = continuation(&world, &id, 0, &[]);
     expect(&mut world, &id, &restart, RestartOutcome::Unsupported);
+}
+
+#[test]
+fn a_late_cancellation_dismisses_the_last_restart_and_stops_a_repair_that_was_planned_before() {
+    for version in [9, 10] {
+        let mut world = World::at_version(1, version);
+        let id = world.invoke("Svc", None, "pay");
+        world.effects(&id, vec![pin(6), failure(), end()]);
+        let first = continuation(&world, &id, 0, &[]);
+        expect(&mut world, &id, &first, RestartOutcome::Done);
+        let new = world.id_beside(&id, 1);
+        assert_eq!(world.invocation(&id).unwrap().restarted_as == Bytes::from(new), version == 10);
+        world.effects(&new, vec![pin(6), failure(), end()]);
+        let mut second = continuation(&world, &new, 0, &[]);
+        second.new_id = world.id_beside(&id, 2).into();
+
+        world.operate(&id, Operation::Cancel);
+        assert_eq!(world.invocation(&new).unwrap().is_dismissed, version == 10);
+        if version == 10 {
+            expect(&mut world, &new, &second, RestartOutcome::StillRunning);
+            second.continuation.as_mut().unwrap().accepts_dismissal = true;
+        }
+        expect(&mut world, &new, &second, RestartOutcome::Done);
+    }
 }
