@@ -2,6 +2,7 @@
 //!
 //! [`side_effects`] is for changes of deployments, and [`caveats`] for changes of a service's settings.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use abide_input::duration;
@@ -47,6 +48,9 @@ pub fn caveats(schema: &Schema, name: &str, changes: &ServiceChanges) -> Vec<Str
     if retention.is_some() {
         lines.push("The retention applies only to new invocations. Existing ones keep theirs.".to_owned());
     }
+    if let Some(service) = schema.service(name).ok().filter(|_| changes.journal_retention.is_some()) {
+        lines.extend(limits_of_journals(service));
+    }
     let timeout = changes.inactivity_timeout.or(changes.abort_timeout);
     if timeout.is_some() {
         lines.push("The timeout applies only to new attempts at the current deployment.".to_owned());
@@ -72,6 +76,18 @@ pub fn caveats(schema: &Schema, name: &str, changes: &ServiceChanges) -> Vec<Str
         }
     }
     lines
+}
+
+/// A journal expires with the result of its invocation at the latest, and another setting can apply to that.
+fn limits_of_journals(service: &ServiceView) -> BTreeSet<String> {
+    let limits = service.handlers().filter_map(|handler| {
+        let kept = handler.retention(true).completion;
+        let is_run = handler.handler_kind == HandlerKind::Workflow;
+        let setting = if is_run { "workflow_completion_retention" } else { "idempotency_retention" };
+        (kept < handler.settings.journal_retention)
+            .then(|| format!("'{setting}' still ends journals after {}. Raise it too.", duration::format(kept)))
+    });
+    limits.collect()
 }
 
 fn differences(before: &Schema, old: &ServiceView, new: &ServiceView) -> Vec<String> {
