@@ -3,6 +3,7 @@
 
 mod trees;
 
+use abide_admin_types::Time;
 use abide_admin_types::incidents::{Advice, Incident, Incidents, Kind};
 use abide_input::text::shell_word;
 use abide_terminal::{count, json_lines, note, or_dash};
@@ -56,11 +57,19 @@ pub(crate) async fn run(server: &Server, options: &Options, cli: &Cli) -> Result
         return Ok(json_lines(lines.map(|(mut line, trees)| {
             line["command"] = (trees.command(command) + &target).into();
             line["linked"] = trees.linked.iter().map(|it| it.id.clone()).collect();
+            line["expires_at"] = trees.expires_at.map(|at| at.0.to_string()).into();
             with_short_times(line, &["/since"])
         })));
     }
     let blocks = incidents.iter().zip(&trees).map(|(it, trees)| {
-        format!("{}\n  {}\n  {}: {}{target}\n", headline(it), cause(it), trees.advice(advice), trees.command(command))
+        let expiry = trees.expires_at.map(|at| expiry(it, at)).unwrap_or_default();
+        format!(
+            "{}\n  {}\n{expiry}  {}: {}{target}\n",
+            headline(it),
+            cause(it),
+            trees.advice(advice),
+            trees.command(command)
+        )
     });
     Ok(blocks.collect::<Vec<_>>().join("\n"))
 }
@@ -138,6 +147,14 @@ fn cause(incident: &Incident) -> &str {
     }
 }
 
+fn expiry(incident: &Incident, at: Time) -> String {
+    format!(
+        "  they begin to expire at {}; to keep later failures longer, raise `journal_retention` with `PATCH /services/{}`\n",
+        at.0.strftime("%F %R UTC"),
+        incident.service
+    )
+}
+
 fn advice(incident: &Incident) -> &'static str {
     match &incident.advice {
         Some(Advice::Resume) => "to continue them, run",
@@ -180,6 +197,7 @@ fn command(incident: &Incident) -> String {
     };
     let action = incident.action.as_ref();
     let (verb, option) = match action.map(|it| (&*it.operation, &*it.deployment)) {
+        Some(("resume", "latest")) if action.is_some_and(|it| it.check) => ("resume", " --deployment latest --check"),
         Some(("resume", "latest")) => ("resume", " --deployment latest"),
         Some(("resume", _)) => ("resume", ""),
         Some(("repair", _)) => ("restart", " --repair"),

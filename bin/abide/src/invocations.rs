@@ -6,6 +6,7 @@
 mod change;
 mod conditions;
 mod details;
+mod from_step;
 mod journal;
 mod latest;
 mod list;
@@ -62,9 +63,11 @@ pub(crate) async fn run(server: &Server, options: &Invocations, cli: &Cli) -> Re
         Command::Kill(selection) => (selection, Action::Kill),
         Command::Pause(selection) => (selection, Action::Pause),
         Command::Purge(selection) => (selection, Action::Purge),
-        Command::Resume { selection, deployment } => {
+        Command::Dismiss(selection) => (selection, Action::Dismiss),
+        Command::Resume { selection, deployment, check } => {
             let chosen = chosen(server, deployment.deployment.as_deref()).await?;
-            return change(server, selection, Action::Resume(chosen.as_deref()), cli).await;
+            let action = if *check { Action::ResumeChecked } else { Action::Resume };
+            return change(server, selection, action(chosen.as_deref()), cli).await;
         }
     };
     change(server, selection, action, cli).await

@@ -85,7 +85,7 @@ pub(super) const INCIDENTS: &str = "\
 Examples:
   abide incidents
   abide invocations list --incident inc_3fa2c19b07de
-  abide invocations resume --incident inc_3fa2c19b07de --deployment latest";
+  abide invocations resume --incident inc_3fa2c19b07de --deployment latest --check";
 
 pub(super) const SCHEDULES: &str = "\
 Examples:

@@ -46,9 +46,14 @@ pub(crate) enum InvocationsCommand {
         selection: Selection,
         #[command(flatten)]
         deployment: Deployment,
+        /// Replay each journal on that deployment first, and leave those that do not fit where they are
+        #[arg(long, requires = "deployment")]
+        check: bool,
     },
     /// Start completed invocations again, from the beginning or from a step
     Restart(Restart),
+    /// Take failed invocations out of their incidents, so that no repair restarts them
+    Dismiss(Selection),
     /// Delete completed invocations
     Purge(Selection),
     /// End the next sleep of an invocation, or start a scheduled one now
@@ -149,8 +154,9 @@ pub(crate) struct Restart {
     pub(crate) id: Option<String>,
     #[command(flatten)]
     pub(crate) filter: Filter,
-    /// Repeat this step and the following ones: its number or name in `abide invocations show` [default: all steps]
-    #[arg(long, value_name = "STEP", conflicts_with_all = CONDITIONS)]
+    /// Repeat this step and the following ones: its number or name in `abide invocations show`; needs an id or
+    /// `--incident` [default: all steps]
+    #[arg(long, value_name = "STEP")]
     pub(crate) from: Option<String>,
     /// Restart even if this discards the result of an awakeable that a kept step may have requested; the new invocation
     /// waits for a new result
@@ -159,6 +165,10 @@ pub(crate) struct Restart {
     /// Continue from the failed steps, together with the failed callers and callees, and repeat no finished step
     #[arg(long, conflicts_with = "from")]
     pub(crate) repair: bool,
+    /// Restart in spite of the doubts with this reason, as the plan names it; `cancelled` includes cancelled and killed
+    /// invocations
+    #[arg(long, value_name = "REASON", value_delimiter = ',')]
+    pub(crate) accept: Vec<String>,
     /// Only show which steps would run again, and what would be left out
     #[arg(long)]
     pub(crate) dry_run: bool,

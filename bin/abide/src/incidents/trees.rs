@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use abide_admin_types::Time;
 use abide_admin_types::incidents::{Advice, Incident};
 use abide_admin_types::plans::Plan;
 use tokio::time::{Instant, timeout_at};
@@ -21,6 +22,8 @@ pub(super) struct Trees<'a> {
     pub(super) linked: Vec<&'a Incident>,
     /// Whether none of the invocations can be repaired.
     needs_person: bool,
+    /// When the first journal expires. No repair is possible afterwards.
+    pub(super) expires_at: Option<Time>,
 }
 
 /// Returns one result for each incident.
@@ -29,7 +32,7 @@ pub(super) async fn examine<'a>(server: &Server, incidents: &'a [Incident]) -> V
     for incident in incidents {
         let filter =
             Filter { service: Some(incident.service.clone()), incident: incident.id.clone(), ..Filter::default() };
-        let plan = timeout_at(deadline, page(server, "repair", &filter, None));
+        let plan = timeout_at(deadline, page(server, "repair", &filter, &[("replay", Some("false"))]));
         plans.push(if incident.advice == Some(Advice::Restart) { plan.await.ok().and_then(Result::ok) } else { None });
     }
     let reached = |plan: &Option<Plan>, other: &Incident| plan.as_ref()?.incidents.get(other.id.as_ref()?).copied();
@@ -37,6 +40,7 @@ pub(super) async fn examine<'a>(server: &Server, incidents: &'a [Incident]) -> V
     let trees = all().map(|(incident, plan)| Trees {
         repaired_by: all().find(|it| reached(it.1, incident) == Some(incident.count)).map_or(incident, |it| it.0),
         linked: incidents.iter().filter(|it| it.id != incident.id && reached(plan, it).is_some()).collect(),
+        expires_at: plan.as_ref().and_then(|it| it.expires_at),
         needs_person: plan.as_ref().is_some_and(|it| it.selected.is_empty() && it.next.is_none()),
     });
     trees.collect()
@@ -46,7 +50,7 @@ impl Trees<'_> {
     /// `usual` gives the advice for an incident by itself.
     pub(super) fn advice(&self, usual: fn(&Incident) -> &'static str) -> String {
         if self.needs_person {
-            return "a person has to decide, because a repair leaves all of them out; to see why, run".to_owned();
+            return "a person has to decide, because a repair leaves all of them out; to see why and what you can do, run".to_owned();
         }
         let advice = usual(self.repaired_by);
         match Vec::from_iter(self.linked.iter().map(|it| format!("{}/{}", it.service, it.handler))).join(", ") {

@@ -26,11 +26,22 @@ pub(super) enum Action<'a> {
     Pause,
     /// Continues on the deployment `keep`, `latest` or an id.
     Resume(Option<&'a str>),
-    /// From the beginning, on such a deployment. Only for [`change_matches`].
-    Restart(Option<&'a str>),
+    /// The same, unless the journal does not fit that deployment.
+    ResumeChecked(Option<&'a str>),
+    /// From the beginning. Only for [`change_matches`].
+    Restart(Terms<'a>),
     /// From the failed steps of whole trees. Only for [`change_matches`].
-    Repair(Option<&'a str>),
+    Repair(Terms<'a>),
+    Dismiss,
     Purge,
+}
+
+/// What the user has chosen for a restart.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Terms<'a> {
+    pub(super) deployment: Option<&'a str>,
+    /// The reasons of the accepted doubts, separated by commas.
+    pub(super) accept: Option<&'a str>,
 }
 
 impl Action<'_> {
@@ -43,6 +54,8 @@ impl Action<'_> {
             Self::Resume(_) => "resume",
             Self::Restart(_) => "restart-as-new",
             Self::Repair(_) => "repair",
+            Self::ResumeChecked(_) => "resume-checked",
+            Self::Dismiss => "dismiss",
             Self::Purge => "purge",
         }
     }
@@ -55,7 +68,8 @@ impl Action<'_> {
             (Self::Kill, _) => "killed",
             (Self::Pause, true) => "paused",
             (Self::Pause, false) => "pauses; a step that runs now is repeated when it resumes",
-            (Self::Resume(_), _) => "resumed",
+            (Self::Resume(_) | Self::ResumeChecked(_), _) => "resumed",
+            (Self::Dismiss, _) => "dismissed",
             (Self::Restart(_) | Self::Repair(_), _) => "restarted",
             (Self::Purge, _) => "deleted",
         }
@@ -66,8 +80,9 @@ impl Action<'_> {
         match self {
             Self::Cancel => Some("will be cancelled"),
             Self::Kill => Some("will end at once with all invocations that it has called"),
+            Self::Dismiss => Some("will leave its incident, and no repair will restart it"),
             Self::Purge => Some("will be deleted with its result and journal"),
-            Self::Pause | Self::Resume(_) | Self::Restart(_) | Self::Repair(_) => None,
+            Self::Pause | Self::Resume(_) | Self::ResumeChecked(_) | Self::Restart(_) | Self::Repair(_) => None,
         }
     }
 
@@ -78,10 +93,10 @@ impl Action<'_> {
             Self::Restart(_) => Some(
                 "all steps run again; callers do not get the new results; `--repair` repeats only the failed steps",
             ),
-            Self::Repair(_) => Some(
-                "no finished step or call runs again; a tree that does not replay on the fixed code is left to a person",
-            ),
-            Self::Cancel | Self::Pause | Self::Resume(_) | Self::Purge => None,
+            Self::Repair(Terms { accept: None, .. }) => Some("no finished step or call runs again"),
+            Self::Repair(_) => Some("the accepted doubts are recorded in the audit log"),
+            Self::Dismiss => Some("their results stay, and no repair will restart them"),
+            Self::Cancel | Self::Pause | Self::Resume(_) | Self::ResumeChecked(_) | Self::Purge => None,
         }
     }
 
@@ -90,10 +105,10 @@ impl Action<'_> {
             Self::Purge => {
                 failure.advise(409, format!("run `abide invocations cancel {id}` first, and wait until it has ended"))
             }
-            Self::Pause | Self::Resume(_) | Self::Restart(_) | Self::Repair(_) => {
+            Self::Pause | Self::Resume(_) | Self::ResumeChecked(_) | Self::Restart(_) | Self::Repair(_) => {
                 failure.advise(409, format!("run `abide invocations why {id}` to see what it does"))
             }
-            Self::Cancel | Self::Kill => {
+            Self::Cancel | Self::Kill | Self::Dismiss => {
                 failure.advise(409, format!("run `abide invocations show {id}` to see how it has ended"))
             }
         };
@@ -136,7 +151,7 @@ pub(super) async fn change_matches(
     cli: &Cli,
 ) -> Result<String, Failure> {
     let mut filter = with_ids(server, filter).await?;
-    let plan = Summary::read(server, action.name(), &filter).await?;
+    let plan = Summary::read(server, action, &filter, cli).await?;
     filter.status = Some(plan.status.clone());
     if plan.matches == 0 {
         check_spelling(server, &filter).await?;
@@ -206,10 +221,17 @@ pub(super) async fn send_batch(
 ) -> Result<BatchOperationResult, Failure> {
     let path = route(&["internal", "invocations_batch_operations", action.name()]);
     let mut body = json!({ "invocation_ids": ids });
-    if let Action::Resume(deployment) | Action::Restart(deployment) | Action::Repair(deployment) = action {
-        body["deployment"] = deployment.into();
+    match action {
+        Action::Resume(deployment) | Action::ResumeChecked(deployment) => body["deployment"] = deployment.into(),
+        Action::Restart(terms) | Action::Repair(terms) => {
+            body["deployment"] = terms.deployment.into();
+            body["accept"] = terms.accept.into();
+        }
+        _ => {}
     }
-    decode(server.admin(Method::POST, &path, Some(&body)).await?).await
+    let response = server.admin(Method::POST, &path, Some(&body)).await;
+    decode(response.map_err(|failure| failure.advise(404, "upgrade the server, or use the `abide` of its version"))?)
+        .await
 }
 
 fn how_to_interrupt(id: &str) -> String {
@@ -269,6 +291,7 @@ async fn change_each(
     for id in &ids {
         let changed = match action {
             Action::Cancel if !names.iter().any(|name| is_same_id(name, id)) => cancel_by_name(server, id).await,
+            Action::ResumeChecked(_) | Action::Dismiss => batch_of_one(server, id, action).await.map(|_| true),
             _ => one(server, id, action).await,
         };
         match changed {
@@ -291,7 +314,7 @@ async fn change_each(
     outcome(done, failed, ids.len())
 }
 
-fn outcome(done: String, failed: usize, total: usize) -> Result<String, Failure> {
+pub(super) fn outcome(done: String, failed: usize, total: usize) -> Result<String, Failure> {
     match failed {
         0 => Ok(done),
         _ => Err(Failure::Partial { done, what: "invocations", failed, total }),
@@ -302,16 +325,21 @@ fn is_same_id(name: &str, id: &str) -> bool {
     name.parse::<InvocationId>().is_ok_and(|name| name.to_string() == id)
 }
 
-/// Cancels like a filter, because a repeated command can find the compensation that the first one has caused. Returns
-/// whether the invocation has ended.
-async fn cancel_by_name(server: &Server, id: &str) -> Result<bool, Failure> {
-    let batch = send_batch(server, &[id.to_owned()], Action::Cancel).await?;
-    if let Some(failed) = batch.failed.into_iter().next() {
+async fn batch_of_one(server: &Server, id: &str, action: Action<'_>) -> Result<BatchOperationResult, Failure> {
+    let mut batch = send_batch(server, &[id.to_owned()], action).await?;
+    if let Some(failed) = batch.failed.pop() {
         return Err(Failure::Negative {
             message: failed.error,
             hint: Some(format!("run `abide invocations show {id}` to see its status")),
         });
     }
+    Ok(batch)
+}
+
+/// Cancels like a filter, because a repeated command can find the compensation that the first one has caused. Returns
+/// whether the invocation has ended.
+async fn cancel_by_name(server: &Server, id: &str) -> Result<bool, Failure> {
+    let batch = batch_of_one(server, id, Action::Cancel).await?;
     if !batch.spared.is_empty() {
         return Err(Failure::Negative {
             message: format!("cannot cancel {id} by a name: it is part of a compensation"),

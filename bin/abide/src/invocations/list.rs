@@ -94,6 +94,9 @@ fn status(row: &SummarizedInvocation) -> &str {
 }
 
 fn details(row: &SummarizedInvocation) -> String {
+    if let Some(successor) = &row.restarted_as {
+        return format!("restarted as {successor}");
+    }
     let failure = match row.status.as_str() {
         "completed" => &row.completion_failure,
         _ => &row.last_failure,

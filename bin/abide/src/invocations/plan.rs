@@ -7,9 +7,11 @@ use abide_terminal::{count, inline, one_line};
 use reqwest::Method;
 use serde_json::{Value, json};
 
+use super::change::Action;
 use super::search::query;
-use crate::cli::Filter;
+use crate::cli::{Cli, Filter};
 use crate::failure::Failure;
+use crate::incidents::target_options;
 use crate::progress::Progress;
 use crate::server::Server;
 
@@ -19,8 +21,8 @@ const STEPS_MAX: usize = 40;
 const LISTED_MAX: usize = 1000;
 /// The most scopes that are named.
 const SCOPES_MAX: usize = 5;
-/// A reason contains a key, which can be long.
-const REASON_CHARS_MAX: usize = 400;
+/// A reason contains keys and names, which can be long.
+const REASON_CHARS_MAX: usize = 2000;
 
 /// All pages of a plan. Only the ids and the scopes grow with the number of invocations.
 #[derive(Default)]
@@ -33,10 +35,13 @@ pub(super) struct Summary {
     /// By whether they had not finished, and by their names.
     steps: BTreeMap<(bool, String), u64>,
     keeps_state: bool,
+    without_key: usize,
     scopes: BTreeSet<String>,
     /// How many matches are left out, by the end of the sentence that says why.
     skipped: BTreeMap<&'static str, usize>,
     pub(super) for_a_person: Vec<LeftOut>,
+    /// One of the matches that were cancelled, killed or dismissed.
+    pub(super) cancelled: Option<LeftOut>,
 }
 
 /// Reads one page of a plan.
@@ -44,9 +49,9 @@ pub(crate) async fn page(
     server: &Server,
     operation: &str,
     filter: &Filter,
-    after: Option<&str>,
+    options: &[(&str, Option<&str>)],
 ) -> Result<Plan, Failure> {
-    let path = format!("/api/v1/plans/{operation}{}", query(filter, &[("after", after)]));
+    let path = format!("/api/v1/plans/{operation}{}", query(filter, options));
     let plan = server.persistently(Method::GET, &path, None).await;
     plan.map_err(|failure| failure.advise(404, "upgrade the server, or use the `abide` of its version"))
 }
@@ -57,11 +62,19 @@ pub(super) fn for_a_person(id: &str, reason: &str) -> String {
 }
 
 impl Summary {
-    pub(super) async fn read(server: &Server, operation: &str, filter: &Filter) -> Result<Self, Failure> {
+    pub(super) async fn read(server: &Server, action: Action<'_>, filter: &Filter, cli: &Cli) -> Result<Self, Failure> {
         let (mut summary, mut ranks, mut progress) = (Self::default(), BTreeMap::new(), Progress::of(None));
+        let target = target_options(&cli.target);
         let mut after = None;
         loop {
-            let mut page = page(server, operation, filter, after.as_deref()).await?;
+            let mut options = vec![("after", after.as_deref())];
+            if let Action::Restart(terms) | Action::Repair(terms) = action {
+                options.extend([("continue_on", terms.deployment), ("accept", terms.accept)]);
+            }
+            let mut page = page(server, action.name(), filter, &options).await?;
+            for command in page.left_out.iter_mut().flat_map(|it| &mut it.commands) {
+                command.push_str(&target);
+            }
             for it in page.selected.drain(..) {
                 ranks.entry(it.id).and_modify(|rank: &mut u64| *rank = it.rank.min(*rank)).or_insert(it.rank);
             }
@@ -80,6 +93,7 @@ impl Summary {
         self.status = page.status;
         self.matches += page.matches as usize;
         self.restarts += page.restarts as usize;
+        self.without_key += page.without_key as usize;
         self.scopes.extend(page.scopes);
         self.keeps_state |= page.keeps_state;
         for step in page.steps {
@@ -91,7 +105,10 @@ impl Summary {
         }
         for it in page.left_out {
             let why = match it.reason {
-                Reason::Cancelled => "that had been cancelled or killed",
+                Reason::Cancelled => {
+                    self.cancelled = Some(it);
+                    "that had been cancelled or killed, or were dismissed"
+                }
                 Reason::Restarted => {
                     "that had been restarted before; a restart by its id would repeat the steps that have run since"
                 }
@@ -119,7 +136,16 @@ impl Summary {
         lines.extend(self.keeps_state.then(|| "state and resolved promises stay as they are".to_owned()));
         lines
             .extend(self.skipped.iter().map(|(why, number)| format!("skipped {} {why}", count(*number, "invocation"))));
-        lines.extend(self.for_a_person.iter().map(|it| for_a_person(&it.id, &it.message)));
+        if 0 < self.without_key {
+            let calls = count(self.without_key, "call");
+            lines.push(format!(
+                "{calls} came without an idempotency key: if a client has tried again, each try has its effect"
+            ));
+        }
+        for doubt in &self.for_a_person {
+            lines.push(format!("{} [{}]", for_a_person(&doubt.id, &doubt.message), doubt.reason.as_str()));
+            lines.extend(doubt.commands.iter().map(|command| format!("  option: {command}")));
+        }
         lines
     }
 
@@ -131,6 +157,7 @@ impl Summary {
             "restarts": self.restarts,
             "steps": Vec::from_iter(steps),
             "keeps_state": self.keeps_state,
+            "without_key": self.without_key,
             "left_out": self.skipped.values().sum::<usize>(),
             "for_a_person": self.for_a_person,
         })

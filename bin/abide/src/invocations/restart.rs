@@ -1,31 +1,33 @@
 //! `abide invocations restart`: runs completed invocations again, from the beginning, from a step, or as a repair.
 
 use abide_admin_types::invocations::{RestartAsNewInvocationResponse, Succeeded};
-use abide_terminal::{inline, json_lines, note};
+use abide_terminal::{json_lines, note, report};
+use futures::TryFutureExt as _;
 use reqwest::Method;
-use serde_json::json;
 
-use super::change::{Action, announce, change_matches, send_batch};
+use super::change::{Action, Terms, announce, change_matches, outcome, send_batch};
 use super::conditions::with_ids;
 use super::details::Invocation;
-use super::journal::{self, Outcome, Step};
 use super::names::{Purpose, resolve};
 use super::plan::Summary;
+use super::{explain, from_step};
 use crate::cli::{Cli, Filter, Restart};
 use crate::deployments::names::chosen;
-use crate::failure::Failure;
+use crate::failure::{Failure, confirm};
 use crate::server::{Server, decode, parameters, route};
 
 /// Starts the new invocation and returns its id. With conditions, it restarts all matches.
 pub(super) async fn restart(server: &Server, options: &Restart, cli: &Cli) -> Result<String, Failure> {
     let deployment = chosen(server, options.deployment.deployment.as_deref()).await?;
-    let action = if options.repair { Action::Repair } else { Action::Restart }(deployment.as_deref());
+    let accept = (!options.accept.is_empty()).then(|| options.accept.join(","));
+    let terms = Terms { deployment: deployment.as_deref(), accept: accept.as_deref() };
+    let action = if options.repair { Action::Repair(terms) } else { Action::Restart(terms) };
     let Some(name) = &options.id else {
         let filter = options.filter.clone();
-        return if options.dry_run {
-            show_plan(server, filter, action, cli).await
-        } else {
-            change_matches(server, filter, action, cli).await
+        return match &options.from {
+            Some(step) => restart_incident(server, step, options, terms, cli).await,
+            None if options.dry_run => show_plan(server, filter, action, cli).await,
+            None => change_matches(server, filter, action, cli).await,
         };
     };
     let id = &resolve(server, name, options.filter.scope.as_deref(), Purpose::Change).await?;
@@ -34,27 +36,75 @@ pub(super) async fn restart(server: &Server, options: &Restart, cli: &Cli) -> Re
     if options.dry_run && options.from.is_none() {
         return show_plan(server, only, action, cli).await;
     } else if options.repair {
-        return repair(server, id, &only, action, cli).await;
+        return repair(server, id, &only, terms, cli).await;
     }
-    let from = match &options.from {
-        Some(wanted) => {
-            let steps = journal::load(server, id).await?.steps;
-            let kept = last_kept(id, &steps, wanted)?;
-            let lines = Vec::from_iter(steps.iter().filter(|step| kept < step.index).filter_map(repetition));
-            if options.dry_run {
-                let text =
-                    if lines.is_empty() { "no finished step or call runs again".to_owned() } else { lines.join("\n") };
-                return Ok(if cli.json { json_lines([json!({ "repeated": lines })]) } else { text + "\n" });
-            }
-            lines.iter().for_each(|line| note!("{line}"));
-            Some(kept.to_string())
+    if !options.accept.iter().any(|reason| reason == "restarted") {
+        check_successor(server, id).await?;
+    }
+    let mut from = None;
+    if let Some(step) = &options.from {
+        let (kept, lines) = from_step::plan(server, id, step).await?;
+        if options.dry_run {
+            return Ok(from_step::dry_run(&lines, cli.json));
         }
-        None => None,
+        lines.iter().for_each(|line| note!("{line}"));
+        from = Some(kept);
+    }
+    let new_invocation_id = send(server, id, from, options.force, terms).await?;
+    if new_invocation_id == *id {
+        note!("the workflow continues under its key; its state and resolved promises stay as they are");
+    }
+    Ok(started(new_invocation_id, cli))
+}
+
+/// Fails if the invocation only looks failed, because a restart has taken over its work.
+async fn check_successor(server: &Server, id: &str) -> Result<(), Failure> {
+    let link = explain(server, id).await?.links.into_iter().next();
+    let Some(successor) = link.filter(|it| it.superseded == Some(true)).and_then(|it| it.restarted_as) else {
+        return Ok(());
     };
+    Err(Failure::Negative {
+        message: format!("{id} was restarted before, as {successor}, which runs or has succeeded"),
+        hint: Some(format!("run `abide invocations show {successor}`; to do its work twice, add `--accept restarted`")),
+    })
+}
+
+/// Restarts all invocations of an incident from a step, one by one in the order in which they have failed.
+async fn restart_incident(
+    server: &Server,
+    step: &str,
+    options: &Restart,
+    terms: Terms<'_>,
+    cli: &Cli,
+) -> Result<String, Failure> {
+    let (restarts, lines) = from_step::plan_incident(server, &options.filter, step).await?;
+    if options.dry_run {
+        return Ok(from_step::dry_run(&lines, cli.json));
+    }
+    confirm(&lines, cli.yes || restarts.is_empty())?;
+    let mut done = String::new();
+    let mut failed = 0;
+    for (id, kept) in &restarts {
+        // Another operator may have been faster while this one was asked.
+        let restarted = check_successor(server, id).and_then(|()| send(server, id, Some(*kept), options.force, terms));
+        match restarted.await {
+            Ok(new) => done.push_str(&started(new, cli)),
+            Err(failure) => {
+                report(&failure, failure.hint().as_deref());
+                failed += 1;
+            }
+        }
+    }
+    outcome(done, failed, restarts.len())
+}
+
+/// Restarts one invocation, which keeps its entries up to `from`. Returns the id under which it continues.
+async fn send(server: &Server, id: &str, from: Option<u32>, force: bool, terms: Terms<'_>) -> Result<String, Failure> {
     let query = parameters(&[
-        ("from", from.as_deref()),
-        ("deployment", deployment.as_deref()),
-        ("force", options.force.then_some("true")),
+        ("from", from.map(|it| it.to_string()).as_deref()),
+        ("deployment", terms.deployment),
+        ("force", force.then_some("true")),
+        ("accept", terms.accept),
     ]);
     let path = route(&["invocations", id, "restart-as-new"]) + &query;
     let response = server.admin(Method::PATCH, &path, None).await;
@@ -69,19 +119,7 @@ pub(super) async fn restart(server: &Server, options: &Restart, cli: &Cli) -> Re
             )
     })?;
     let RestartAsNewInvocationResponse { new_invocation_id } = decode(response).await?;
-    if new_invocation_id == *id {
-        note!("the workflow continues under its key; its state and resolved promises stay as they are");
-    }
-    Ok(started(new_invocation_id, cli))
-}
-
-/// The warning for a step whose effect happens twice if it is repeated.
-fn repetition(step: &Step) -> Option<String> {
-    match (&*step.kind, &step.outcome) {
-        ("Run", Outcome::Succeeded(_)) => Some(format!("FINISHED, runs again: '{}'", inline(&step.name))),
-        ("Call" | "OneWayCall", _) => Some(format!("'{}' is called again, with all its steps", inline(&step.name))),
-        _ => None,
-    }
+    Ok(new_invocation_id)
 }
 
 fn started(new_invocation_id: String, cli: &Cli) -> String {
@@ -93,15 +131,21 @@ fn started(new_invocation_id: String, cli: &Cli) -> String {
 }
 
 async fn show_plan(server: &Server, filter: Filter, action: Action<'_>, cli: &Cli) -> Result<String, Failure> {
-    let plan = Summary::read(server, action.name(), &with_ids(server, filter).await?).await?;
+    let plan = Summary::read(server, action, &with_ids(server, filter).await?, cli).await?;
     Ok(if cli.json { json_lines([plan.json()]) } else { announce(&plan, action).join("\n") + "\n" })
 }
 
 /// Repairs the tree of one invocation. Returns the new id of its outermost caller.
-async fn repair(server: &Server, id: &str, only: &Filter, action: Action<'_>, cli: &Cli) -> Result<String, Failure> {
-    let plan = Summary::read(server, action.name(), only).await?;
+async fn repair(server: &Server, id: &str, only: &Filter, terms: Terms<'_>, cli: &Cli) -> Result<String, Failure> {
+    let action = Action::Repair(terms);
+    let mut plan = Summary::read(server, action, only, cli).await?;
+    if let Some(doubt) = plan.for_a_person.pop().or(plan.cancelled.take()) {
+        let options: String = doubt.commands.iter().flat_map(|command| ["\n  option: ", command]).collect();
+        let hint = format!("run `abide invocations show {id}` to see what it has done{options}");
+        return Err(Failure::Negative { message: doubt.message, hint: Some(hint) });
+    }
     if !plan.ids.is_empty() {
-        announce(&plan, action).iter().for_each(|line| note!("{line}"));
+        confirm(&announce(&plan, action), cli.yes || terms.accept.is_none())?;
     }
     let mut batch = send_batch(server, &[id.to_owned()], action).await?;
     match (batch.succeeded.pop(), batch.failed.pop()) {
@@ -114,56 +158,5 @@ async fn repair(server: &Server, id: &str, only: &Filter, action: Action<'_>, cl
             note!("{id} was restarted before, so nothing has changed");
             Ok(String::new())
         }
-    }
-}
-
-/// The index of the last entry that the new invocation keeps, so that it repeats the wanted step.
-fn last_kept(id: &str, steps: &[Step], wanted: &str) -> Result<u32, Failure> {
-    let number = wanted.parse::<u32>().ok();
-    let found: Vec<&Step> = steps.iter().filter(|step| step.name == wanted || Some(step.index) == number).collect();
-    match found[..] {
-        // The first entry is the input, which every invocation needs.
-        [step] => Ok(step.index.saturating_sub(1)),
-        [] => Err(Failure::NotFound {
-            what: format!("step '{wanted}'"),
-            hint: format!("run `abide invocations show {id}` to see the steps"),
-        }),
-        _ => {
-            let numbers: Vec<String> = found.iter().map(|step| step.index.to_string()).collect();
-            Err(Failure::Usage {
-                message: format!("several steps have the name '{wanted}'"),
-                hint: format!("use the number of one of them: {}", numbers.join(", ")),
-            })
-        }
-    }
-}
-
-#[cfg(test)]
-#[allow(clippy::unwrap_used, reason = "tests")]
-mod tests {
-    use super::*;
-
-    fn step(index: u32, name: &str) -> Step {
-        Step {
-            index,
-            kind: "Run".to_owned(),
-            name: name.to_owned(),
-            begin: None,
-            outcome: Outcome::Succeeded(None),
-            completion: None,
-            payload: None,
-        }
-    }
-
-    #[test]
-    fn a_step_is_selected_by_its_number_or_by_a_unique_name() {
-        let steps = [step(0, ""), step(1, "a"), step(3, "b"), step(5, "b")];
-        let kept = |wanted| last_kept("inv_1", &steps, wanted);
-        assert_eq!(kept("a").unwrap(), 0);
-        assert_eq!(kept("3").unwrap(), 2);
-        assert_eq!(kept("0").unwrap(), 0);
-        let unclear = kept("b").unwrap_err();
-        assert!(unclear.hint().unwrap().contains("3, 5"));
-        assert!(matches!(kept("c"), Err(Failure::NotFound { .. })));
     }
 }

@@ -21,6 +21,11 @@ pub(crate) fn sentence(chain: &Chain, now: Timestamp) -> String {
         if link.next.is_none() && link.held == Some(true) {
             text.push_str(", and is held until the attempt from before a move or restart has finished its step");
         }
+        if let Some(successor) = &link.restarted_as {
+            text.push_str(&format!(", and was restarted as {successor}"));
+        } else if link.dismissed == Some(true) {
+            text.push_str(", and its failure was dismissed");
+        }
         if link.cancelling == Some(true) {
             text.push_str("; its cancellation waits for the end of the step");
         }
@@ -120,12 +125,12 @@ fn when(until: Option<Timestamp>, now: Timestamp) -> String {
 pub(crate) fn advice(chain: &Chain) -> Option<String> {
     let link = chain.links.last()?;
     let run = |command: &str| format!("run `abide invocations {command} {}`", link.id);
-    let on_latest = format!("run `abide invocations resume {} --deployment latest`", link.id);
+    let on_latest = format!("run `abide invocations resume {} --deployment latest --check`", link.id);
     Some(match &chain.advice {
         Some(end @ (Advice::Cancel | Advice::Kill)) => format!("{} to end it", run(end.as_str())),
         Some(Advice::Resume) => format!("{} to continue it", run("resume")),
         Some(Advice::ResumeOnLatest) => format!(
-            "it is pinned to an old deployment; run `abide deployments move {} --to {} --resume` to move all compatible invocations, or {on_latest} to skip the check",
+            "it is pinned to an old deployment; run `abide deployments move {} --to {} --resume` to move all compatible invocations, or {on_latest} for this one",
             link.deployment.as_ref()?,
             link.latest_deployment.as_ref()?,
         ),
@@ -137,7 +142,7 @@ pub(crate) fn advice(chain: &Chain) -> Option<String> {
             format!("check that its deployment runs, then {} to try again now", run("resume"))
         }
         Some(Advice::RaiseTimeout) => {
-            format!("{TIMEOUT_ADVICE} `abide invocations resume {} --deployment latest`", link.id)
+            format!("{TIMEOUT_ADVICE} `abide invocations resume {} --deployment latest --check`", link.id)
         }
         Some(Advice::RaiseKeepAlive) => format!("{KEEP_ALIVE_ADVICE} `abide invocations resume {}`", link.id),
         Some(Advice::Restart) => format!(

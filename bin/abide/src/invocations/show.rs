@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use abide_admin_types::waiting::Link;
 use abide_terminal::{inline, json_lines, or_dash, short_duration, size, table};
 use jiff::Timestamp;
 use serde_json::{Value, json};
@@ -25,7 +26,8 @@ const RESTART_PREFIX: &str = "before the restart: ";
 pub(super) async fn show(server: &Server, id: &str, json: bool) -> Result<String, Failure> {
     let invocation = Invocation::load(server, id).await?;
     let journal = journal::load(server, id).await?;
-    let awaited = awaited(server, &invocation).await?;
+    let link = link_of(server, id).await?;
+    let awaited = &link.awakeables;
     let earlier = earlier_failures(server, &invocation).await?;
     if json {
         let all = |steps: &[Step]| steps.iter().map(to_json).collect::<Vec<_>>();
@@ -39,6 +41,8 @@ pub(super) async fn show(server: &Server, id: &str, json: bool) -> Result<String
             "deployment": invocation.deployment(),
             "attempts": invocation.retry_count,
             "failure": failure(&invocation),
+            "restarted_as": link.restarted_as,
+            "dismissed": link.dismissed.is_some(),
             "earlier_failures": earlier,
             "labels": labels(&invocation),
             "input": payload_of(&journal, "Input").and_then(Payload::text),
@@ -49,7 +53,7 @@ pub(super) async fn show(server: &Server, id: &str, json: bool) -> Result<String
         });
         return Ok(json_lines([shown]));
     }
-    let mut text = summary(&invocation, &journal);
+    let mut text = summary(&invocation, &journal, &link);
     text.extend(earlier.into_iter().map(|failure| field_lines(&[("earlier failure", Some(failure))])));
     let mut steps: Vec<&Step> = journal.steps.iter().chain(&journal.signals).collect();
     steps.sort_by_key(|step| step.index);
@@ -64,15 +68,12 @@ pub(super) async fn show(server: &Server, id: &str, json: bool) -> Result<String
     Ok(text)
 }
 
-/// The ids of the awakeables that it waits for. A journal has only those that are completed.
-async fn awaited(server: &Server, invocation: &Invocation) -> Result<Vec<String>, Failure> {
-    if invocation.status == "completed" {
-        return Ok(Vec::new());
-    }
-    match explain(server, &invocation.id).await {
-        Ok(chain) => Ok(chain.links.into_iter().take(1).flat_map(|it| it.awakeables).collect()),
-        // It has ended, or the server is too old.
-        Err(Failure::NotFound { .. }) => Ok(Vec::new()),
+/// What its journal does not show: the awakeables that it waits for, and what has become of its failure.
+async fn link_of(server: &Server, id: &str) -> Result<Link, Failure> {
+    match explain(server, id).await {
+        Ok(chain) => Ok(chain.links.into_iter().next().unwrap_or_default()),
+        // It has expired, or the server is too old.
+        Err(Failure::NotFound { .. }) => Ok(Link::default()),
         Err(failure) => Err(failure),
     }
 }
@@ -101,7 +102,7 @@ fn payload_of<'a>(journal: &'a Journal, kind: &str) -> Option<&'a Payload> {
     step.payload.as_ref()
 }
 
-fn summary(invocation: &Invocation, journal: &Journal) -> String {
+fn summary(invocation: &Invocation, journal: &Journal, link: &Link) -> String {
     let value = |kind| payload_of(journal, kind).map(|payload| payload.line(LINE_MAX));
     field_lines(&[
         ("id", Some(invocation.id.clone())),
@@ -119,6 +120,8 @@ fn summary(invocation: &Invocation, journal: &Journal) -> String {
         ),
         ("called by", invocation.invoked_by_id.clone()),
         ("restarted from", invocation.restarted_from.clone()),
+        ("restarted as", link.restarted_as.clone()),
+        ("dismissed", link.dismissed.map(|_| "yes".to_owned())),
         ("attempts", invocation.retry_count.map(|count| count.to_string())),
         ("journal", (0 < journal.bytes).then(|| size(journal.bytes))),
         ("input", value("Input")),

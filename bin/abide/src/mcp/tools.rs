@@ -65,7 +65,13 @@ const ID: Parameter = required("id", "Id of the invocation, which starts with in
 const SCOPE: Parameter =
     optional("scope", "Scope, such as a tenant; each has its own objects", Kind::Option("--scope"));
 
-const TOOLS: [Tool; 17] = [
+const ACCEPT: Parameter = optional(
+    "accept",
+    "Reasons of doubts, separated by commas. Use it only after the user has seen their facts and has accepted them",
+    Kind::Option("--accept"),
+);
+
+const TOOLS: [Tool; 18] = [
     Tool {
         name: "list_services",
         description: "Lists the registered services with their handlers and settings.",
@@ -184,10 +190,10 @@ const TOOLS: [Tool; 17] = [
     },
     Tool {
         name: "plan_repair",
-        description: "Says which steps repair_invocation would run again, or why a person has to decide.",
+        description: "Says which steps repair_invocation would run again, or why a person has to decide and what they can do.",
         command: &["invocations", "restart", "--repair", "--dry-run"],
         effect: Effect::Read,
-        parameters: &[ID],
+        parameters: &[ID, ACCEPT],
     },
     Tool {
         name: "repair_invocation",
@@ -195,6 +201,13 @@ const TOOLS: [Tool; 17] = [
             steps. Repeats no finished step. Use it after the cause is fixed.",
         command: &["invocations", "restart", "--repair"],
         effect: Effect::Change,
+        parameters: &[ID, ACCEPT],
+    },
+    Tool {
+        name: "dismiss_invocation",
+        description: "Takes a failed invocation out of its incident, so that no repair restarts it. Its result stays.",
+        command: &["invocations", "dismiss"],
+        effect: Effect::Destroy,
         parameters: &[ID],
     },
     Tool {
@@ -203,7 +216,11 @@ const TOOLS: [Tool; 17] = [
             payments, happen twice. After a failure, use repair_invocation instead.",
         command: &["invocations", "restart"],
         effect: Effect::Change,
-        parameters: &[ID, optional("from", "Number or name of the first step to repeat", Kind::Option("--from"))],
+        parameters: &[
+            ID,
+            optional("from", "Number or name of the first step to repeat", Kind::Option("--from")),
+            ACCEPT,
+        ],
     },
     Tool {
         name: "cancel_invocation",

@@ -75,6 +75,9 @@ pub struct Action {
     pub operation: String,
     /// `keep` or `latest`.
     pub deployment: String,
+    /// True if the journals may not fit that deployment. The operation `resume-checked` then replays them first.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub check: bool,
 }
 
 names! {

@@ -59,6 +59,9 @@ pub struct SummarizedInvocation {
     pub completion_result: Option<CompletionResult>,
     #[schema(required = true)]
     pub completion_failure: Option<String>,
+    /// The id of its last restart. Absent without one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restarted_as: Option<String>,
 }
 
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]

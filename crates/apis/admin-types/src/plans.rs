@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::names::names;
+use crate::time::Time;
 
 /// One page of a plan. The counts of all pages add up.
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
@@ -26,6 +27,13 @@ pub struct Plan {
     /// Whether an object or a workflow would be restarted. Its state and promises stay as they are.
     pub keeps_state: bool,
     pub left_out: Vec<LeftOut>,
+    /// How many of the selected invocations a client has started without an idempotency key. It may have tried again.
+    #[serde(default)]
+    pub without_key: u64,
+    /// For a repair: when the next journal of these matches expires.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>, format = DateTime)]
+    pub expires_at: Option<Time>,
     /// The ids of the incidents that a repair would reach, each with the number of its restarted invocations.
     pub incidents: BTreeMap<String, u64>,
     /// The parameter `after` for the next page. Null on the last one.
@@ -46,7 +54,7 @@ pub struct RepeatedStep {
     pub handler: String,
     /// The name of the step, or the handler that it calls.
     pub name: String,
-    /// Whether it had succeeded, so that its effect would happen twice. Never true in a repair.
+    /// Whether it had succeeded, so that its effect would happen twice. In a repair, only after an accepted doubt.
     pub finished: bool,
     pub count: u64,
 }
@@ -58,12 +66,18 @@ pub struct LeftOut {
     pub target: String,
     #[schema(inline)]
     pub reason: Reason,
-    /// The reason in English, with the invocation in the tree to which it applies.
+    /// The facts in English, with the invocations in the tree to which they apply.
     pub message: String,
+    /// The reasons that a person has to accept so that it is restarted. Empty if that is impossible.
+    #[serde(default)]
+    pub accept: Vec<String>,
+    /// The commands between which a person can choose.
+    #[serde(default)]
+    pub commands: Vec<String>,
 }
 
 names! {
-    /// `cancelled` also covers kills. It needs no decision, and nor do `restarted` and `caller-restarts`. With
+    /// `cancelled` also covers kills and dismissals. It needs no decision, and nor do `restarted` and `caller-restarts`. With
     /// all other reasons, a person has to decide.
     Reason {
         Cancelled = "cancelled",
@@ -80,5 +94,8 @@ names! {
         NotPermitted = "not-permitted",
         TooLarge = "too-large",
         NotFinalized = "not-finalized",
+        NotChecked = "not-checked",
+        OtherSteps = "other-steps",
+        Workflow = "workflow",
     }
 }

@@ -91,6 +91,15 @@ pub struct Link {
     #[serde(default)]
     #[schema(inline, required = true)]
     pub actions: Vec<Action>,
+    /// The invocation in which it continues after its restarts.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restarted_as: Option<String>,
+    /// True if it has failed, and that restart has not. Another restart would do the work twice.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub superseded: Option<bool>,
+    /// True if its failure was dismissed, or it was cancelled after its failure.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub dismissed: Option<bool>,
 }
 
 names! {

@@ -207,6 +207,11 @@ impl AccessControl {
         }
     }
 
+    /// Records what a person has decided in a request, such as the dismissal of a failure.
+    pub fn record_decision(&self, sender: &Sender, decision: String) {
+        self.audit.record(Kind::Change, sender.event(decision));
+    }
+
     /// Records a request that changes something, and its result.
     pub fn record_change(&self, sender: &Sender, result: StatusCode) {
         let event = sender.event(result.as_str().to_owned());

@@ -15,7 +15,7 @@ function endpoint(isFixed) {
       const key = ctx.rand.uuidv4();
       await ctx.run(step.name ?? "work", () => {
         console.log(`note key ${step.run} ${key}`);
-        if (step.bug && !isFixed) throw new restate.TerminalError("a bug in a step");
+        if (step.bug && !isFixed) throw new (step.stuck ? Error : restate.TerminalError)("a bug in a step");
         console.log(`note done ${step.run}`);
       });
     } else if (step.calls) await restate.RestatePromise.all(step.calls.map((task) => ctx.genericCall(request(task))));
@@ -28,7 +28,13 @@ function endpoint(isFixed) {
   }
   async function run(ctx, task) {
     try {
-      for (const step of task.steps) await take(ctx, step);
+      for (const step of task.steps) {
+        if (step.unless) {
+          if (await ctx.promise(step.unless).peek()) break;
+        } else if (step.added) {
+          if (isFixed) await take(ctx, { run: step.added, name: "added" });
+        } else await take(ctx, step);
+      }
     } catch (error) {
       if (task.refund && error instanceof restate.TerminalError) await take(ctx, { run: task.refund, name: "refund" });
       throw error;
@@ -36,7 +42,9 @@ function endpoint(isFixed) {
     return "done";
   }
   const kinds = { Service: restate.service, Object: restate.object, Workflow: restate.workflow };
-  const services = Object.entries(kinds).map(([name, define]) => define({ name, handlers: { run } }));
+  const resolve = (ctx, name) => ctx.promise(name).resolve(true);
+  const services = Object.entries(kinds).map(([name, define]) => define({ name, handlers: name === "Workflow" ? { run, resolve } : { run } }));
+  services.push(restate.service({ name: "Pausing", handlers: { run }, options: { retryPolicy: { maxAttempts: 1, onMaxAttempts: "pause" } } }));
   return restate.createEndpointHandler({ services, logger() {} });
 }
 

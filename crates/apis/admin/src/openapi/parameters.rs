@@ -20,8 +20,13 @@ macro_rules! names {
 }
 
 names! {
-    BatchOperation = ["cancel", "kill", "pause", "resume", "purge", "purge-journal", "restart-as-new", "repair"];
-    PlannedOperation = ["cancel", "kill", "pause", "resume", "purge", "restart-as-new", "repair"];
+    BatchOperation = [
+        "cancel", "kill", "pause", "resume", "purge", "purge-journal", "restart-as-new", "repair", "dismiss",
+        "resume-checked",
+    ];
+    PlannedOperation = [
+        "cancel", "kill", "pause", "resume", "purge", "restart-as-new", "repair", "dismiss", "resume-checked",
+    ];
     DeleteModeName = ["Cancel", "Kill", "Purge", "cancel", "kill", "purge"], default "Cancel";
     PayloadName = ["input", "output"];
     SerdesDirection = ["decode", "encode"];

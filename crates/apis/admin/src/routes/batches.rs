@@ -3,11 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
-use std::time::Duration;
 
 use abide_access::{Action, Sender};
 use abide_admin_types::invocations::{BatchOperationResult, FailedInvocationOperation, Succeeded};
-use abide_inspection::plan::{NoPlan, Planner, Reason, Restart};
+use abide_inspection::plan::{Planner, Repaired, Replay};
 use abide_partition_client::Stored;
 use abide_partition_client::api::{DeploymentChoice, InvocationInfo, OperateOutcome, Operation, RestartOptions};
 use abide_types::InvocationId;
@@ -15,15 +14,18 @@ use axum::Extension;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
-use futures::lock::Mutex;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use http::StatusCode;
 use serde::de::{Error, Visitor};
 use serde::{Deserialize, Deserializer};
 use utoipa::{OpenApi, ToSchema};
 
-use super::invocations::{in_body, operation_status, planner, restart_one, resume_one, warn_of_other_code};
-use super::replays::difference;
+use super::doubts::{Asked, audit, parse_accepted};
+use super::invocations::{
+    dismiss_one, in_body, operation_status, restart_one, restart_result, resume_one, warn_of_other_code,
+};
+use super::plans::{planner, planner_for};
+use super::replays::PlannedReplays;
 use super::table::RouteTable;
 use crate::authorize::allow_invocation;
 use crate::context::Context;
@@ -34,8 +36,6 @@ use crate::request::{Json, Warnings};
 
 /// Concurrent operations of one batch.
 const BATCH_CONCURRENCY: usize = 32;
-/// As long as a request waits for a leader.
-const DESCRIBED_WITHIN: Duration = Duration::from_secs(30);
 
 #[derive(OpenApi)]
 #[openapi(paths(batch))]
@@ -72,8 +72,10 @@ impl<'de> Deserialize<'de> for IdText {
 struct BatchBody {
     #[schema(value_type = Vec<String>, max_items = 1000)]
     invocation_ids: Vec<IdText>,
-    /// For resume, restart-as-new and repair: `keep`, `latest` or an id.
+    /// For resume, resume-checked, restart-as-new and repair: `keep`, `latest` or an id.
     deployment: Option<String>,
+    /// For repair and restart-as-new: the doubts that a person has accepted, separated by commas.
+    accept: Option<String>,
 }
 
 async fn check(context: &Context, sender: &Sender, id: InvocationId) -> Result<(), AdminError> {
@@ -106,42 +108,62 @@ async fn batch(
         return Err(AdminError::BatchTooLarge(ids.len()));
     }
     let (context, sender) = (&*context, &sender);
-    let operation = match name.as_str() {
-        "cancel" => Operation::CancelInBulk,
-        "kill" => Operation::Kill,
-        "pause" => Operation::Pause,
-        "purge" => Operation::Purge,
-        "purge-journal" => Operation::PurgeJournal,
-        "resume" => {
-            let deployment = in_body(deployment, DeploymentChoice::Keep)?;
-            warn_of_other_code(&warnings, deployment);
-            let resumed = each(vec![ids], |id| async move {
+    let accepted = &parse_accepted(body.accept.as_deref())?;
+    let asked = |default| {
+        let deployment = in_body(deployment, default)?;
+        Ok::<_, AdminError>(Asked { is_repair: name == "repair", deployment, accepted: accepted.clone() })
+    };
+    let result = match name.as_str() {
+        "cancel" => operate(context, sender, ids, Operation::CancelInBulk).await,
+        "kill" => operate(context, sender, ids, Operation::Kill).await,
+        "pause" => operate(context, sender, ids, Operation::Pause).await,
+        "purge" => operate(context, sender, ids, Operation::Purge).await,
+        "purge-journal" => operate(context, sender, ids, Operation::PurgeJournal).await,
+        "dismiss" => {
+            let dismissed = each(vec![ids], |id| async move {
                 check(context, sender, id).await?;
-                resume_one(context, id, deployment).await?;
+                dismiss_one(context, sender, id).await?;
                 Ok(Some(Succeeded::Id(id.to_string())))
             });
-            return Ok(resumed.await);
+            dismissed.await
         }
         "restart-as-new" => {
             let deployment = in_body(deployment, DeploymentChoice::Latest)?;
             let restarted = each(vec![ids], |id| async move {
                 check(context, sender, id).await?;
                 let new = restart_one(context, id, RestartOptions::on(deployment)).await?;
-                Ok(Some(Succeeded::Restarted { old_invocation_id: id.to_string(), new_invocation_id: new.to_string() }))
+                audit(context, sender, id, accepted);
+                Ok(Some(restarted(id, new)))
             });
-            return Ok(restarted.await);
+            restarted.await
         }
-        "repair" => {
-            let deployment = in_body(deployment, DeploymentChoice::Latest)?;
-            warn_of_other_code(&warnings, deployment);
-            return Ok(repair(context, sender, ids, deployment).await);
+        "resume" | "resume-checked" | "repair" => {
+            let asked = asked(if name == "resume" { DeploymentChoice::Keep } else { DeploymentChoice::Latest })?;
+            let result = if asked.is_repair {
+                repair(context, sender, ids, &asked).await
+            } else {
+                resume(context, sender, ids, &asked, name == "resume-checked").await
+            };
+            if !result.succeeded.is_empty() {
+                warn_of_other_code(&warnings, asked.deployment);
+            }
+            result
         }
         _ => return Ok(StatusCode::NOT_FOUND.into_response()),
     };
-    Ok(operate(context, sender, ids, operation).await)
+    Ok(Json(result).into_response())
 }
 
-async fn operate(context: &Context, sender: &Sender, ids: Vec<InvocationId>, operation: Operation) -> Response {
+fn restarted(old: InvocationId, new: InvocationId) -> Succeeded {
+    Succeeded::Restarted { old_invocation_id: old.to_string(), new_invocation_id: new.to_string() }
+}
+
+async fn operate(
+    context: &Context,
+    sender: &Sender,
+    ids: Vec<InvocationId>,
+    operation: Operation,
+) -> BatchOperationResult {
     let planner = &planner(context, &|_| true);
     let ranks = &match operation {
         // If a partition cannot be read, the invocations of the others can still be ended.
@@ -167,7 +189,7 @@ async fn operate(context: &Context, sender: &Sender, ids: Vec<InvocationId>, ope
 
 /// Applies `operate` to each invocation, one wave after the other, and reports which succeeded. `None` means that it
 /// has spared the invocation.
-async fn each<F>(waves: Vec<Vec<InvocationId>>, operate: impl Fn(InvocationId) -> F) -> Response
+async fn each<F>(waves: Vec<Vec<InvocationId>>, operate: impl Fn(InvocationId) -> F) -> BatchOperationResult
 where
     F: Future<Output = Result<Option<Succeeded>, AdminError>>,
 {
@@ -179,6 +201,10 @@ where
         });
         results.extend(wave.buffered(BATCH_CONCURRENCY).collect::<Vec<_>>().await);
     }
+    report(results)
+}
+
+fn report(results: Vec<(InvocationId, Result<Option<Succeeded>, AdminError>)>) -> BatchOperationResult {
     let mut all = BatchOperationResult::default();
     for (id, result) in results {
         match result {
@@ -189,7 +215,7 @@ where
             }
         }
     }
-    Json(all).into_response()
+    all
 }
 
 /// The order in which invocations have to end.
@@ -200,82 +226,83 @@ async fn rank(planner: &Planner<'_>, ids: &[InvocationId]) -> Result<BTreeMap<In
     Ok(planner.order(found, &|stored: &Stored| named.contains(&stored.info.id)).await?)
 }
 
-/// Repairs the trees to which the invocations belong, each once. They are planned again, because they may have changed
-/// since the client has read its plan.
-async fn repair(context: &Context, sender: &Sender, ids: Vec<InvocationId>, deployment: DeploymentChoice) -> Response {
+async fn repair(context: &Context, sender: &Sender, ids: Vec<InvocationId>, asked: &Asked) -> BatchOperationResult {
+    let mut results = Vec::new();
+    let mut allowed = Vec::new();
+    for id in ids {
+        match check(context, sender, id).await {
+            Ok(()) => allowed.push(id),
+            Err(denied) => results.push((id, Err(denied))),
+        }
+    }
     let may_change = |info: &InvocationInfo| {
         !sender.is_limited(Action::Operate)
             || sender.may_in(Action::Operate, info.id, &info.target, info.scope.as_deref())
     };
-    let (planner, roots) = (&planner(context, &may_change), &Mutex::new(BTreeSet::new()));
-    let repaired = each(by_key(context, ids).await, |id| async move {
-        check(context, sender, id).await?;
-        let root = match planner.root(&planner.read(id).await?.ok_or(AdminError::InvocationNotFound(id))?).await {
-            Err(NoPlan::Obstacle(obstacle)) if obstacle.reason == Reason::Restarted => return Ok(None),
-            root => root?,
+    let planner = planner_for(context, &may_change, asked.clone());
+    let repaired = planner.repair(allowed.clone(), &PlannedReplays::new(context, sender)).await;
+    for (id, repaired) in allowed.into_iter().zip(repaired) {
+        let result = match repaired {
+            Repaired::Done { root, successor, accepted } => {
+                audit(context, sender, root, &accepted);
+                Ok(Some(restarted(root, successor)))
+            }
+            Repaired::Before => Ok(None),
+            Repaired::NotFound => Err(AdminError::InvocationNotFound(id)),
+            Repaired::LeftOut(obstacles) => {
+                Err(AdminError::Obstacle(asked.left_out(id, String::new(), &obstacles).message))
+            }
+            Repaired::Unreadable(error) => Err(error.into()),
+            Repaired::Interrupted(at, outcome) => restart_result(at, outcome.map(|it| (None, it))),
         };
-        if !roots.lock().await.insert(root.info.id) {
-            return Ok(None);
-        }
-        repair_tree(context, planner, root, deployment).await.map(Some)
-    });
-    repaired.await
+        results.push((id, result));
+    }
+    report(results)
 }
 
-async fn repair_tree(
+async fn resume(
+    context: &Context,
+    sender: &Sender,
+    ids: Vec<InvocationId>,
+    asked: &Asked,
+    is_checked: bool,
+) -> BatchOperationResult {
+    let planner = &planner_for(context, &|_| true, asked.clone());
+    let replays = &PlannedReplays::new(context, sender);
+    let resumed = each(vec![ids], |id| async move {
+        check(context, sender, id).await?;
+        if is_checked {
+            check_journal(context, planner, replays, id).await?;
+        }
+        resume_one(context, id, asked.deployment).await?;
+        Ok(Some(Succeeded::Id(id.to_string())))
+    });
+    resumed.await
+}
+
+/// Fails unless the deployment on which an invocation would resume takes its steps. It would get stuck there.
+async fn check_journal(
     context: &Context,
     planner: &Planner<'_>,
-    root: Stored,
-    deployment: DeploymentChoice,
-) -> Result<Succeeded, AdminError> {
-    let old = root.info.id;
-    let (tree, mut levels) = (planner.tree(root).await?, BTreeMap::<_, Vec<_>>::new());
-    let done =
-        Succeeded::Restarted { old_invocation_id: old.to_string(), new_invocation_id: tree[&old].new_id.to_string() };
-    for (id, restart) in tree {
-        check_kept_steps(context, &restart, deployment).await?;
-        levels.entry(restart.level).or_default().push((id, RestartOptions { deployment, ..restart.options }));
-    }
-    for level in levels.into_values() {
-        let restarts = stream::iter(level).map(|(id, options)| restart_one(context, id, options));
-        restarts.buffered(BATCH_CONCURRENCY).try_collect::<Vec<_>>().await?;
-    }
-    Ok(done)
-}
-
-/// Groups invocations so that those of one key keep their order, although each group is changed concurrently.
-async fn by_key(context: &Context, ids: Vec<InvocationId>) -> Vec<Vec<InvocationId>> {
-    let mut known = context.engine.partitions().describe(&ids, DESCRIBED_WITHIN).await;
-    let (mut earlier, mut waves) = (BTreeMap::<_, usize>::new(), BTreeMap::<_, Vec<_>>::new());
-    for id in ids {
-        let key = known.remove(&id).flatten().and_then(|it| Some((it.scope, it.target.service, it.target.key?)));
-        let wave = key.map_or(0, |key| *earlier.entry(key).and_modify(|count| *count += 1).or_default());
-        waves.entry(wave).or_default().push(id);
-    }
-    waves.into_values().collect()
-}
-
-/// Refuses a restart whose kept steps the fixed code no longer takes. It would get stuck there.
-async fn check_kept_steps(
-    context: &Context,
-    restart: &Restart,
-    deployment: DeploymentChoice,
+    replays: &PlannedReplays<'_>,
+    id: InvocationId,
 ) -> Result<(), AdminError> {
-    let InvocationInfo { id, target, deployment: own, .. } = &restart.original().info;
-    let at = match deployment {
-        DeploymentChoice::Keep => *own,
-        DeploymentChoice::Latest => {
-            context.schema().resolve_retained(&target.service, &target.handler).ok().map(|it| it.deployment)
-        }
-        DeploymentChoice::Deployment(id) => Some(id),
-    };
-    if let Some(at) = at.filter(|_| 0 < restart.options.from)
-        && let Some(found) = difference(context, *id, at).await?.filter(|it| it.step <= restart.options.from)
-    {
-        let step = found.recorded;
-        return Err(AdminError::Obstacle(format!(
-            "{target} ({id}) has taken a step that the fixed code does not: {step}. If that was no compensation, choose a step with `abide invocations restart {id} --from STEP --dry-run`"
-        )));
+    let stored = planner.read(id).await?.ok_or(AdminError::InvocationNotFound(id))?;
+    let InvocationInfo { target, deployment, outcome, .. } = &stored.info;
+    let destination = planner.destination(&stored);
+    let changes_code = outcome.is_none() && deployment.is_some() && *deployment != destination;
+    if !changes_code || !context.schema().can_replay(destination, &target.service, &target.handler) {
+        return Ok(());
     }
-    Ok(())
+    let unchecked = |reason: &str| format!("{reason}. To resume it unchecked, leave out `--check`");
+    let text = match planner.replay(replays, &stored).await {
+        Replay::Same | Replay::Skipped => return Ok(()),
+        Replay::Differs(difference) => format!(
+            "{difference}. To continue it on the new code, run `abide invocations kill {id}`, which also ends its callees and fails its caller, and then `abide invocations restart {id} --repair --accept cancelled`"
+        ),
+        Replay::Impossible(reason) => unchecked(&format!("the replay could not run: {reason}")),
+        Replay::Untested => unchecked("replays are not tested with this SDK"),
+        Replay::Escaped => unchecked("the handler does not replay its journal"),
+    };
+    Err(AdminError::Obstacle(format!("{target} ({id}) stays on its deployment: {text}")))
 }

@@ -232,5 +232,6 @@ fn action(advice: &Advice) -> Option<Action> {
         // A move has its own route, which checks each journal.
         Advice::Move => return None,
     };
-    Some(Action { operation: operation.to_owned(), deployment: deployment.to_owned() })
+    let check = operation == "resume" && deployment == "latest";
+    Some(Action { operation: operation.to_owned(), deployment: deployment.to_owned(), check })
 }

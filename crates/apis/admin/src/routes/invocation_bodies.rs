@@ -41,6 +41,9 @@ pub(super) struct InvocationBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pinned_deployment_id: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    restarted_as: Option<String>,
     journal_size: u32,
     retry_count: u32,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -84,6 +87,7 @@ impl From<InvocationInfo> for InvocationBody {
             modified_at: time(info.modified_at),
             scheduled_start_at: info.execute_at.map(time),
             pinned_deployment_id: info.deployment.map(|id| id.to_string()),
+            restarted_as: info.restarted_as.map(|id| id.to_string()),
             journal_size: info.journal_length,
             retry_count: info.retry_count,
             last_failure,

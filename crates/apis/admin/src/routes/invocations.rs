@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use abide_access::Sender;
 use abide_admin_types::invocations::RestartAsNewInvocationResponse;
-use abide_inspection::plan::Planner;
 use abide_partition_client::api::{
-    DeploymentChoice, InvocationFilter, InvocationInfo, InvocationStatus, MayRead, OperateOutcome, Operation,
-    RestartOptions, RestartOutcome, ResumeError, Unsuitable,
+    DeploymentChoice, InvocationFilter, InvocationInfo, InvocationStatus, OperateOutcome, Operation, RestartOptions,
+    RestartOutcome, ResumeError, Unsuitable,
 };
 use abide_types::{Feature, HandlerKind, IdError, InvocationId};
 use axum::Extension;
@@ -17,8 +17,10 @@ use http::{StatusCode, header};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, OpenApi, ToSchema};
 
+use super::doubts::{audit, parse_accepted};
 use super::invocation_bodies::InvocationBody;
 use super::large_failures::LargeFailures;
+use super::plans::planner;
 use super::table::RouteTable;
 use crate::authorize::Readable;
 use crate::context::Context;
@@ -38,7 +40,7 @@ pub(super) const RANDOM_VALUES_UNCHECKED: &str = "values of `ctx.rand` cannot be
     such as that of a payment, a repeated step uses another key";
 
 #[derive(OpenApi)]
-#[openapi(paths(list, get_one, delete, cancel, kill, pause, resume, purge, purge_journal, restart_as_new))]
+#[openapi(paths(list, get_one, delete, cancel, kill, pause, resume, purge, purge_journal, dismiss, restart_as_new))]
 pub(super) struct Api;
 
 #[expect(deprecated, reason = "deprecated routes keep working")]
@@ -52,6 +54,7 @@ pub(crate) fn router() -> RouteTable {
         .route("/invocations/{invocation_id}/resume", patch(resume))
         .route("/invocations/{invocation_id}/purge", patch(purge))
         .route("/invocations/{invocation_id}/purge-journal", patch(purge_journal))
+        .route("/invocations/{invocation_id}/dismiss", patch(dismiss))
         .route("/invocations/{invocation_id}/restart-as-new", patch(restart_as_new))
 }
 
@@ -169,6 +172,9 @@ pub(super) fn operation_status(
         }
         (OperateOutcome::AlreadyCompleted, Operation::Resume) => Err(AdminError::CompletedCannotResume(id)),
         (OperateOutcome::WrongState, Operation::Resume) => Err(AdminError::NotStarted(id)),
+        (OperateOutcome::WrongState, Operation::Dismiss) => Err(AdminError::Obstacle(format!(
+            "{id} has no failure to dismiss: it has succeeded, or was cancelled, killed or restarted"
+        ))),
         (OperateOutcome::NotCompleted, _)
         | (OperateOutcome::WrongState, Operation::Purge | Operation::PurgeJournal) => Err(AdminError::NotCompleted(id)),
         (OperateOutcome::AlreadyCompleted, _)
@@ -248,6 +254,37 @@ async fn purge(State(context): State<Arc<Context>>, Path(id): Path<String>) -> R
     operate(&context, parse_id(&id)?, Operation::Purge).await
 }
 
+/// Dismiss a failure
+///
+/// Takes a failed invocation out of its incident, so that no repair restarts it. Its result stays.
+#[utoipa::path(
+    patch, path = "/invocations/{invocation_id}/dismiss", operation_id = "dismiss_invocation", tag = "invocation",
+    params(
+        ("invocation_id" = String, Path, description = "Id of the invocation.", example = "inv_1gdJBtdVEcM942bjcDmb1c1khoaJe11Hbz"),
+    ),
+    responses(
+        (status = 200, description = "The operation is complete."),
+        BadRequest, NotFound, Conflict, ServiceUnavailable,
+    ),
+)]
+async fn dismiss(
+    State(context): State<Arc<Context>>,
+    Extension(sender): Extension<Sender>,
+    Path(id): Path<String>,
+) -> Result<(), AdminError> {
+    dismiss_one(&context, &sender, parse_id(&id)?).await
+}
+
+pub(super) async fn dismiss_one(context: &Context, sender: &Sender, id: InvocationId) -> Result<(), AdminError> {
+    if !context.engine.has(Feature::Dismissals) {
+        let text = "can be dismissed only when all nodes are upgraded and you have run `abidectl upgrade finalize`";
+        return Err(AdminError::Obstacle(format!("{id} {text}")));
+    }
+    operate(context, id, Operation::Dismiss).await?;
+    context.access.record_decision(sender, format!("dismissed {id}"));
+    Ok(())
+}
+
 /// Purge the journal of a completed invocation
 #[utoipa::path(
     patch, path = "/invocations/{invocation_id}/purge-journal", operation_id = "purge_journal", tag = "invocation",
@@ -324,6 +361,8 @@ struct RestartQuery {
     /// answer then.
     #[serde(default)]
     force: bool,
+    /// The doubts that a person has accepted, separated by commas. This route only records them in the audit log.
+    accept: Option<String>,
 }
 
 /// Restart a completed invocation as a new one
@@ -343,14 +382,12 @@ async fn restart_as_new(
     State(context): State<Arc<Context>>,
     Path(id): Path<String>,
     Extension(warnings): Extension<Warnings>,
+    Extension(sender): Extension<Sender>,
     Query(query): Query<RestartQuery>,
 ) -> Result<Response, AdminError> {
     let id = parse_id(&id)?;
     let deployment = in_query(query.deployment.as_deref(), DeploymentChoice::Latest)?;
-    // Only a restart that copies steps keeps the random seed.
-    if Some(0) < query.from {
-        warn_of_other_code(&warnings, deployment);
-    }
+    let accepted = parse_accepted(query.accept.as_deref())?;
     let mut options =
         RestartOptions { from: query.from.unwrap_or(0), force: query.force, ..RestartOptions::on(deployment) };
     let (planner, mut keeps_id) = (planner(&context, &|_| true), false);
@@ -361,6 +398,11 @@ async fn restart_as_new(
         options.continuation = planner.continuation(stored, options.from).await?;
     }
     let new = restart_one(&context, id, options).await?;
+    audit(&context, &sender, id, &accepted);
+    // Only a restart that copies steps keeps the random seed.
+    if Some(0) < query.from {
+        warn_of_other_code(&warnings, deployment);
+    }
     let new_invocation_id = if keeps_id { id } else { new }.to_string();
     Ok(Json(RestartAsNewInvocationResponse { new_invocation_id }).into_response())
 }
@@ -370,7 +412,14 @@ pub(super) async fn restart_one(
     id: InvocationId,
     options: RestartOptions,
 ) -> Result<InvocationId, AdminError> {
-    let (new, restarted) = match context.engine.restart(id, options).await {
+    restart_result(id, context.engine.restart(id, options).await)
+}
+
+pub(super) fn restart_result<T>(
+    id: InvocationId,
+    result: Result<(T, RestartOutcome), ResumeError>,
+) -> Result<T, AdminError> {
+    let (new, restarted) = match result {
         Ok(restarted) => restarted,
         Err(ResumeError::Unsuitable(Unsuitable::Unknown)) => {
             return Err(AdminError::NoDeploymentToRestart(id));
@@ -466,9 +515,4 @@ async fn delete(
     };
     context.engine.operate(parse_id(&id)?, operation).await?;
     Ok(StatusCode::ACCEPTED)
-}
-
-pub(super) fn planner<'a>(context: &'a Context, may_read: MayRead<'a>) -> Planner<'a> {
-    Planner::new(context.engine.partitions(), may_read, context.engine.has(Feature::Repairs))
-        .with_schema(context.schema())
 }

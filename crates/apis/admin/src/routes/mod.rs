@@ -10,6 +10,7 @@ mod deployment_batches;
 mod deployment_removal;
 mod deployment_warnings;
 pub(crate) mod deployments;
+mod doubts;
 pub(crate) mod figures;
 pub(crate) mod incidents;
 mod invocation_bodies;

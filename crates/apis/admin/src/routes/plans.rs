@@ -2,16 +2,23 @@
 
 use std::sync::Arc;
 
-use abide_admin_types::plans::{LeftOut, Plan, Reason, RepeatedStep, Selected};
-use abide_inspection::plan::{self, Page};
+use abide_access::Sender;
+use abide_admin_types::plans::{Plan, RepeatedStep, Selected};
+use abide_inspection::incidents::incident_of;
+use abide_inspection::plan::{Page, Planner, Replayer, Terms};
 use abide_inspection::search::search_page;
 use abide_partition_client::Stored;
-use abide_partition_client::api::InvocationInfo;
-use axum::extract::{Path, State};
+use abide_partition_client::api::{DeploymentChoice, InvocationInfo, MayRead};
+use abide_types::Feature;
+use axum::extract::{Extension, Path, State};
 use axum::routing::get;
-use utoipa::OpenApi;
+use serde::Deserialize;
+use utoipa::{IntoParams, OpenApi};
 
-use super::invocations::planner;
+use super::bodies::time_of;
+use super::doubts::{Asked, parse_accepted};
+use super::invocations::in_body;
+use super::replays::PlannedReplays;
 use super::search::SearchQuery;
 use super::table::RouteTable;
 use crate::authorize::Readable;
@@ -29,26 +36,40 @@ pub(crate) fn router() -> RouteTable {
     RouteTable::default().route("/api/v1/plans/{operation}", get(plan_operation))
 }
 
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct PlanQuery {
+    /// For a restart or a repair: the doubts that a person has accepted, separated by commas.
+    accept: Option<String>,
+    /// For a repair: the deployment on which it continues. `keep`, `latest` or an id. The default is `latest`.
+    continue_on: Option<String>,
+    /// With `false`, the plan of a repair calls no service, and lacks the doubts that only a replay finds.
+    replay: Option<bool>,
+}
+
 /// Plan a batch operation
 ///
 /// Selects and orders the invocations, and changes nothing. Without a status, the usual one for the operation applies.
-/// Pages always have the order `id`, and examine 1000 matches by default.
+/// Pages always have the order `id`, and examine 1000 matches by default. The plan of a repair replays journals, if the
+/// client may restart them.
 #[utoipa::path(
     get, path = "/api/v1/plans/{operation}", operation_id = "plan_operation", tag = "invocation",
-    params(("operation" = inline(PlannedOperation), Path, description = "The operation."), SearchQuery),
+    params(("operation" = inline(PlannedOperation), Path, description = "The operation."), SearchQuery, PlanQuery),
     responses((status = 200, description = "One page of the plan.", body = Plan), BadRequest, ServerError),
 )]
 async fn plan_operation(
     State(context): State<Arc<Context>>,
     Readable(visible): Readable,
     Path(operation): Path<String>,
+    Extension(sender): Extension<Sender>,
     Query(mut query): Query<SearchQuery>,
+    Query(options): Query<PlanQuery>,
 ) -> Result<Json<Plan>, AdminError> {
     let usual = match &*operation {
         // An incident includes those that retry.
-        "resume" if query.incident.is_none() => "paused",
-        "cancel" | "kill" | "pause" | "resume" => "unfinished",
-        "restart-as-new" | "repair" => "failed",
+        "resume" | "resume-checked" if query.incident.is_none() => "paused",
+        "cancel" | "kill" | "pause" | "resume" | "resume-checked" => "unfinished",
+        "restart-as-new" | "repair" | "dismiss" => "failed",
         "purge" => "completed",
         _ => return Err(AdminError::Field { field: "operation", reason: format!("'{operation}' has no plan") }),
     };
@@ -58,24 +79,31 @@ async fn plan_operation(
     let found = search_page(context.engine.partitions(), &search, &may_read, after, limit).await?;
     let (matches, next) = (found.len() as u64, found.get(limit - 1).map(|last| last.info.id.to_string()));
     let scopes = found.iter().filter_map(|it| it.info.scope.clone()).collect();
-    let (planner, is_match) = (planner(&context, &may_read), |stored: &Stored| search.matches(stored));
+    let asked = Asked {
+        is_repair: operation == "repair",
+        deployment: in_body(options.continue_on.as_deref(), DeploymentChoice::Latest)?,
+        accepted: parse_accepted(options.accept.as_deref())?,
+    };
+    let planner = planner_for(&context, &may_read, asked.clone());
+    let is_match = |stored: &Stored| search.matches(stored);
+    let replays = PlannedReplays::new(&context, &sender);
+    let replayer = options.replay.unwrap_or(true).then_some(&replays as &dyn Replayer);
     let page = match &*operation {
-        "repair" => planner.repairs(found, &is_match).await?,
+        "repair" => planner.repairs(found, &is_match, replayer).await?,
+        "dismiss" => {
+            let open = found.iter().filter(|it| incident_of(it).is_some());
+            Page { selected: open.map(|it| (it.info.id, 0)).collect(), ..Page::default() }
+        }
         "restart-as-new" => planner.restarts(found, &is_match).await?,
         "cancel" | "kill" => Page { selected: planner.order(found, &is_match).await?, ..Page::default() },
         _ => Page { selected: found.iter().map(|it| (it.info.id, 0)).collect(), ..Page::default() },
     };
-    Ok(Json(Plan { status, matches, scopes, next, ..body(page) }))
+    Ok(Json(Plan { status, matches, scopes, next, ..body(page, &asked) }))
 }
 
-fn body(page: Page) -> Plan {
+fn body(page: Page, asked: &Asked) -> Plan {
     let steps = page.steps.into_iter();
-    let left_out = page.left_out.into_iter().map(|(id, target, obstacle)| LeftOut {
-        id: id.to_string(),
-        target,
-        reason: reason(obstacle.reason),
-        message: obstacle.message,
-    });
+    let left_out = page.left_out.into_iter().map(|(id, target, obstacles)| asked.left_out(id, target, &obstacles));
     Plan {
         selected: page.selected.into_iter().map(|(id, rank)| Selected { id: id.to_string(), rank }).collect(),
         restarts: page.restarts,
@@ -84,26 +112,22 @@ fn body(page: Page) -> Plan {
             .collect(),
         keeps_state: page.keeps_state,
         left_out: left_out.collect(),
+        expires_at: page.expires_at.map(time_of),
+        without_key: page.without_key,
         incidents: page.incidents,
         ..Plan::default()
     }
 }
 
-fn reason(reason: plan::Reason) -> Reason {
-    match reason {
-        plan::Reason::Cancelled => Reason::Cancelled,
-        plan::Reason::Restarted => Reason::Restarted,
-        plan::Reason::CallerRestarts => Reason::CallerRestarts,
-        plan::Reason::PartCancelled => Reason::PartCancelled,
-        plan::Reason::PartRestarted => Reason::PartRestarted,
-        plan::Reason::WentOn => Reason::WentOn,
-        plan::Reason::ReadState => Reason::ReadState,
-        plan::Reason::NoReplay => Reason::NoReplay,
-        plan::Reason::RetainedFailure => Reason::RetainedFailure,
-        plan::Reason::Gone => Reason::Gone,
-        plan::Reason::NotFailed => Reason::NotFailed,
-        plan::Reason::NotPermitted => Reason::NotPermitted,
-        plan::Reason::TooLarge => Reason::TooLarge,
-        plan::Reason::NotFinalized => Reason::NotFinalized,
-    }
+fn terms<'a>(context: &Context, may_read: MayRead<'a>) -> Terms<'a> {
+    Terms::new(may_read, context.engine.has(Feature::Repairs), context.schema())
+}
+
+pub(super) fn planner<'a>(context: &'a Context, may_read: MayRead<'a>) -> Planner<'a> {
+    Planner::new(context.engine.partitions(), terms(context, may_read))
+}
+
+pub(super) fn planner_for<'a>(context: &'a Context, may_read: MayRead<'a>, asked: Asked) -> Planner<'a> {
+    let terms = Terms { deployment: asked.deployment, accepted: asked.accepted, ..terms(context, may_read) };
+    Planner::new(context.engine.partitions(), terms)
 }

@@ -2,11 +2,14 @@
 //!
 //! A request has few invocations, and clients page through the others, so that the server stores no job.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use abide_access::{Action, Sender};
 use abide_admin_types::replays::{ReplayResult, ReplayResults, VerdictName};
 use abide_inspection::inspect::{Detail, Inspected, inspect};
+use abide_inspection::plan::{Replayer, UnreadRecording};
 use abide_partition_client::api::{DeploymentChoice, InvocationStatus, OperateOutcome, Operation, ResumeError};
 use abide_partition_client::{Stored, cause_of};
 use abide_schema::{Deployment, Schema};
@@ -15,6 +18,8 @@ use abide_types::{DeploymentId, Feature, InvocationId};
 use axum::extract::{Extension, Path, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
+use futures::future::BoxFuture;
+use futures::lock::Mutex;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use http::header;
 use serde::Deserialize;
@@ -33,6 +38,7 @@ use crate::request::{Json, Warnings};
 const IDS_MAX: usize = 100;
 /// The time for one replay, and that after which a request starts no more of them.
 const TIMEOUT: Duration = Duration::from_secs(30);
+const TIMED_OUT: &str = "the replay timed out after 30 seconds";
 const COMPLETED: &str = "it has completed";
 const RUNNING: &str = "an attempt is running; try again when it has suspended, or let the move interrupt it";
 
@@ -176,24 +182,59 @@ async fn run(
     Ok(Json(ReplayResults { results }))
 }
 
-/// The first step of an invocation that a deployment does not repeat. `None` if a replay finds none, or is impossible.
-pub(super) async fn difference(
-    context: &Context,
-    id: InvocationId,
-    at: DeploymentId,
-) -> Result<Option<Difference>, AdminError> {
-    let (schema, _permit) = (context.schema(), context.replays.running.acquire().await);
-    let deployment = schema.deployment(at).filter(|it| it.sdk_version.as_deref().is_some_and(is_tested));
-    let Some((deployment, inspected)) =
-        deployment.zip(inspect(context.engine.partitions(), id, Detail::Entries).await?)
-    else {
-        return Ok(None);
-    };
-    match (Check { context, schema: &schema, deployment, moves: None, begun: Instant::now() }).verdict(&inspected).await
-    {
-        Verdict::Incompatible(difference) => Ok(Some(difference)),
-        Verdict::Escaped(message) => Err(ReleaseError::Escaped(id, message).into()),
-        _ => Ok(None),
+/// The replays that the planner asks for in one request.
+pub(super) struct PlannedReplays<'a> {
+    context: &'a Context,
+    sender: &'a Sender,
+    /// The deployments at which a replay has timed out. The request would otherwise wait for each of their journals.
+    silent: Mutex<BTreeSet<DeploymentId>>,
+}
+
+impl<'a> PlannedReplays<'a> {
+    pub(super) fn new(context: &'a Context, sender: &'a Sender) -> Self {
+        Self { context, sender, silent: Mutex::default() }
+    }
+
+    async fn run(&self, stored: &Stored, at: DeploymentId, recording: UnreadRecording<'_>) -> Option<Verdict> {
+        let unknown = |reason: &str| Some(Verdict::Unknown(reason.to_owned()));
+        let context = self.context;
+        let schema = &context.schema();
+        let Some(deployment) = schema.deployment(at) else {
+            return unknown("the deployment does not exist");
+        };
+        if !deployment.sdk_version.as_deref().is_some_and(is_tested) {
+            return None;
+        }
+        let info = &stored.info;
+        if context.access.is_on() && !self.sender.may_in(Action::Operate, info.id, &info.target, info.scope.as_deref())
+        {
+            return unknown("a replay calls the service, so it needs the right to restart");
+        }
+        let _permit = context.replays.running.acquire().await;
+        if self.silent.lock().await.contains(&at) {
+            return unknown(TIMED_OUT);
+        }
+        let recording = match recording.await {
+            Ok(recording) => recording,
+            Err(reason) => return unknown(&reason),
+        };
+        let check = Check { context, schema, deployment, moves: None, begun: Instant::now() };
+        let verdict = timeout(TIMEOUT, check.verdict_on(stored, recording)).await;
+        if TIMEOUT <= check.begun.elapsed() {
+            self.silent.lock().await.insert(at);
+        }
+        verdict.ok().or_else(|| unknown(TIMED_OUT))
+    }
+}
+
+impl Replayer for PlannedReplays<'_> {
+    fn replay<'a>(
+        &'a self,
+        stored: &'a Stored,
+        at: DeploymentId,
+        recording: UnreadRecording<'a>,
+    ) -> BoxFuture<'a, Option<Verdict>> {
+        Box::pin(self.run(stored, at, recording))
     }
 }
 
@@ -276,11 +317,14 @@ impl Check<'_> {
         if self.moves.is_some() && inspected.stored.info.status == InvocationStatus::Completed {
             return Verdict::Unknown(COMPLETED.to_owned());
         }
-        let recording = match inspected.recording() {
-            Ok(recording) => recording,
-            Err(reason) => return Verdict::Unknown(reason.to_string()),
-        };
-        if let Some(reason) = self.unsuitable(&inspected.stored, &recording) {
+        match inspected.recording() {
+            Ok(recording) => self.verdict_on(&inspected.stored, recording).await,
+            Err(reason) => Verdict::Unknown(reason.to_string()),
+        }
+    }
+
+    async fn verdict_on(&self, stored: &Stored, recording: Recording) -> Verdict {
+        if let Some(reason) = self.unsuitable(stored, &recording) {
             return Verdict::Incompatible(Difference {
                 step: 0,
                 recorded: "Input".to_owned(),
@@ -289,7 +333,7 @@ impl Check<'_> {
             });
         }
         let can_replay = |at| self.schema.can_replay(at, &recording.service, &recording.handler);
-        if !can_replay(Some(self.deployment.id)) || !can_replay(inspected.stored.info.deployment) {
+        if !can_replay(Some(self.deployment.id)) || !can_replay(stored.info.deployment) {
             return Verdict::Unknown(NO_REPLAY.to_owned());
         }
         // Without a recorded step, there is nothing to compare.
@@ -311,7 +355,7 @@ impl Check<'_> {
             return Verdict::Unknown("earlier replays took too long".to_owned());
         }
         let replayed = timeout(TIMEOUT, self.context.engine.replay(deployment, recording)).await;
-        replayed.unwrap_or_else(|_| Verdict::Unknown("the replay timed out after 30 seconds".to_owned()))
+        replayed.unwrap_or_else(|_| Verdict::Unknown(TIMED_OUT.to_owned()))
     }
 
     /// Whether an error after the last command can be due to the other code, which may be unable to read the last

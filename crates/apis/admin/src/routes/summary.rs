@@ -151,6 +151,7 @@ pub(super) fn summarized(info: InvocationInfo) -> SummarizedInvocation {
         None => (None, None),
     };
     SummarizedInvocation {
+        restarted_as: info.restarted_as.map(|id| id.to_string()),
         completion_result,
         completion_failure,
         id: info.id.to_string(),

@@ -6,7 +6,7 @@ use abide_admin_types::waiting::{Action, Advice, Chain, Link};
 use abide_inspection::explain::{Cause, ChainEnd, explain};
 use abide_inspection::inspect::Inspected;
 use abide_partition_client::Blocked;
-use abide_partition_client::api::{InvocationInfo, InvocationStatus};
+use abide_partition_client::api::{InvocationInfo, InvocationStatus, Outcome};
 use abide_partition_client::troubles::{Trouble, TroubleKind};
 use abide_schema::Schema;
 use abide_service_protocol::codes::{is_abort_timeout, is_missed_ping};
@@ -17,6 +17,7 @@ use utoipa::OpenApi;
 
 use super::bodies::time_of;
 use super::invocations::parse_id;
+use super::plans::planner;
 use super::runners;
 use super::table::RouteTable;
 use crate::authorize::Readable;
@@ -65,6 +66,9 @@ async fn why(
         link.runners = Some(runners::awaited(&context.engine.runners().await, name));
         advice = Some(Advice::StartRunner);
     }
+    if let Some(link) = links.last_mut().filter(|_| last.stored.row.is_restarted) {
+        add_successor(&context, &last.stored.info, link).await?;
+    }
     Ok(Json(Chain { links, end: end.to_owned(), complete: Some(chain.is_complete), advice }))
 }
 
@@ -73,6 +77,20 @@ fn awaited_runners<'a>(schema: &'a Schema, inspected: &Inspected, cause: &Cause)
     let (info, blocked) = (&inspected.stored.info, inspected.stored.attempt.blocked);
     let deployment = info.deployment.or_else(|| schema.deployment_for(&info.id, &info.target))?;
     schema.runners().get(&deployment).filter(|_| matches!(cause, Cause::Limit(_)) && blocked == Some(Blocked::Runner))
+}
+
+async fn add_successor(context: &Context, original: &InvocationInfo, link: &mut Link) -> Result<(), AdminError> {
+    let has_failed = |info: &InvocationInfo| matches!(info.outcome, Some(Outcome::Failure(_)));
+    if let Some(last) = planner(context, &|_| true).latest(original.id).await? {
+        // The last restart can have been purged.
+        let successor = last.info.restarted_as.unwrap_or(last.info.id);
+        if successor != original.id {
+            link.restarted_as = Some(successor.to_string());
+            link.superseded =
+                (has_failed(original) && (last.row.is_restarted || !has_failed(&last.info))).then_some(true);
+        }
+    }
+    Ok(())
 }
 
 fn link(schema: &Schema, inspected: &Inspected, cause: &Cause) -> Link {
@@ -88,6 +106,7 @@ fn link(schema: &Schema, inspected: &Inspected, cause: &Cause) -> Link {
         awakeables: inspected.awakeables().iter().map(ToString::to_string).collect(),
         failure: open_failure(inspected),
         actions: actions(schema, inspected),
+        dismissed: inspected.stored.row.is_dismissed.then_some(true),
         held: inspected.stored.attempt.is_held.then_some(true),
         cancelling: (matches!(cause, Cause::Working(_) | Cause::Running) && inspected.has_unanswered_cancellation())
             .then_some(true),

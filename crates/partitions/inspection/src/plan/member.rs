@@ -6,7 +6,7 @@ use abide_state_machine::proto::{Failure, Status, outcome::Outcome};
 use abide_types::{HandlerKind, InvocationId};
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
-use super::steps::{Kind, Steps};
+use super::steps::{Call, Kind, Steps};
 
 /// An invocation with the summary of its journal.
 #[derive(Debug)]
@@ -26,15 +26,20 @@ impl Member {
     /// Whether the handler has failed in its own code. The journal then does not show when: its last steps may be a
     /// compensation.
     pub(super) fn has_failed_itself(&self) -> bool {
-        failure(&self.stored).is_some() && self.steps.output.is_some() && self.steps.first_failure.is_none()
+        failure(&self.stored).is_some() && self.steps.output.is_some() && self.steps.last_failure.is_none()
     }
 
     /// Whether this invocation has received the failure of `callee` or waits for it. Without its journal, only a
     /// one-way call is known to have no receiver.
     pub(super) fn awaits(&self, callee: &Stored) -> bool {
-        let is_it = |id: InvocationId| id == callee.info.id || id.to_bytes() == callee.row.restarted_from[..];
-        let mut steps = self.steps.unfinished.values();
-        steps.any(|step| matches!(step.kind, Kind::Call(id) if is_it(id))) || !self.has_journal && !callee.row.is_sent
+        let completion = self.call_of(callee).and_then(|call| call.completion);
+        completion.is_some_and(|it| self.steps.unfinished.contains_key(&it)) || !self.has_journal && !callee.row.is_sent
+    }
+
+    /// The step that has called or sent `callee`, or its original.
+    pub(super) fn call_of(&self, callee: &Stored) -> Option<Call> {
+        let original = InvocationId::from_bytes(&callee.row.restarted_from);
+        self.steps.callees.get(&callee.info.id).or_else(|| self.steps.callees.get(&original?)).copied()
     }
 }
 

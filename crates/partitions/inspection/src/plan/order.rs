@@ -13,7 +13,8 @@ use abide_partition_client::scan::ScanError;
 use abide_types::{HandlerKind, InvocationId};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
-use super::planner::{CONCURRENCY, DEPTH_MAX, IsMatch, Planner};
+use super::obstacle::DEPTH_MAX;
+use super::planner::{CONCURRENCY, IsMatch, Planner};
 use super::steps::Kind;
 
 /// The ranks of one wave.
@@ -91,7 +92,7 @@ impl Planner<'_> {
             };
             callee = caller.stored.clone();
             keys += keys_of(&callee);
-            if is_match(&callee) && (self.may_read)(&callee.info) {
+            if is_match(&callee) && (self.terms.may_read)(&callee.info) {
                 chain.push(callee.info.id);
             }
         }

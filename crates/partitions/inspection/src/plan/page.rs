@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use abide_partition_client::Stored;
-use abide_partition_client::scan::ScanError;
-use abide_types::InvocationId;
+use abide_types::{InvocationId, ServiceKind, Timestamp};
+
+use super::obstacle::Obstacle;
 
 /// What an operation does to one page of matches.
 #[derive(Debug, Default)]
@@ -17,79 +18,27 @@ pub struct Page {
     pub steps: BTreeMap<(String, String, bool), u64>,
     /// Whether an object or a workflow is restarted.
     pub keeps_state: bool,
-    /// The matches that are not changed, with their targets.
-    pub left_out: Vec<(InvocationId, String, Obstacle)>,
+    /// The matches that are not changed, with their targets and at least one obstacle.
+    pub left_out: Vec<(InvocationId, String, Vec<Obstacle>)>,
+    /// How many selected invocations a client has started without an idempotency key. It may have tried again.
+    pub without_key: u64,
+    /// For a repair: when the next journal of a failed match expires.
+    pub expires_at: Option<Timestamp>,
     /// The number of restarted invocations by the id of their incident.
     pub incidents: BTreeMap<String, u64>,
 }
 
-/// Why an invocation is not restarted.
-#[derive(Debug, Clone)]
-pub struct Obstacle {
-    /// The kind.
-    pub reason: Reason,
-    /// Names the invocation in the tree to which it applies.
-    pub message: String,
-}
-
-/// The kinds of obstacles.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Reason {
-    /// The invocation was cancelled or killed.
-    Cancelled,
-    /// It was restarted before.
-    Restarted,
-    /// Its caller restarts from the beginning, and calls it again.
-    CallerRestarts,
-    /// A caller or a callee was cancelled or killed.
-    PartCancelled,
-    /// A caller or a callee was restarted by itself.
-    PartRestarted,
-    /// A handler has done more work after a failure, or without a result.
-    WentOn,
-    /// A kept step has read the state of an object.
-    ReadState,
-    /// A handler begins at its first line in each attempt.
-    NoReplay,
-    /// A step would get its failure again.
-    RetainedFailure,
-    /// A row or a journal is no longer stored.
-    Gone,
-    /// The invocation or its caller has succeeded, or still runs.
-    NotFailed,
-    /// The client may not see all of the tree.
-    NotPermitted,
-    /// The tree exceeds the limits of the planner.
-    TooLarge,
-    /// The restart needs a feature that waits for the finalization of an upgrade.
-    NotFinalized,
-}
-
-/// Why there is no plan for an invocation.
-#[derive(Debug)]
-pub enum NoPlan {
-    /// Its tree forbids the restart.
-    Obstacle(Obstacle),
-    /// Its tree cannot be read now.
-    Scan(ScanError),
-}
-
-impl From<ScanError> for NoPlan {
-    fn from(error: ScanError) -> Self {
-        Self::Scan(error)
-    }
-}
-
 impl Page {
-    pub(super) fn leave_out(&mut self, matches: &[Stored], no_plan: NoPlan) -> Result<(), ScanError> {
-        match no_plan {
-            NoPlan::Obstacle(obstacle) => {
-                self.left_out
-                    .extend(matches.iter().map(|it| (it.info.id, it.info.target.to_string(), obstacle.clone())));
-                Ok(())
-            }
-            NoPlan::Scan(error) => Err(error),
-        }
+    pub(super) fn select(&mut self, Stored { info, row, .. }: &Stored, rank: u64) {
+        self.selected.insert(info.id, rank);
+        let has_key = info.idempotency_key.is_some() || info.target.service_kind == ServiceKind::Workflow;
+        let is_from_client = info.invoked_by.is_none() && row.restarted_from.is_empty();
+        self.without_key += u64::from(is_from_client && !has_key);
+    }
+
+    pub(super) fn leave_out(&mut self, stored: &Stored, obstacles: Vec<Obstacle>) {
+        debug_assert!(!obstacles.is_empty());
+        self.left_out.push((stored.info.id, stored.info.target.to_string(), obstacles));
     }
 
     pub(super) fn add_step(&mut self, stored: &Stored, name: &str, is_finished: bool, count: u64) {

@@ -4,26 +4,20 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use abide_partition_client::api::MayRead;
 use abide_partition_client::rows::{decode_entry, described_page_of, only_key, page_of};
 use abide_partition_client::scan::{ScanError, ScanRequest};
 use abide_partition_client::{PartitionClient, Stored};
-use abide_schema::Schema;
 use abide_state_machine::proto::Status;
 use abide_state_machine::{journal_expires_at, keys};
 use abide_types::{InvocationId, Timestamp};
 use futures::lock::Mutex;
 
 use super::member::{Member, repair_id};
-use super::page::{NoPlan, Obstacle, Reason};
+use super::obstacle::Terms;
 use super::steps::Steps;
 
 /// The most invocations or trees that are read at a time.
 pub(super) const CONCURRENCY: usize = 16;
-/// The most levels of callers that are followed.
-pub(super) const DEPTH_MAX: usize = 100;
-/// The most failed invocations in one tree.
-pub(super) const TREE_MAX: usize = 10_000;
 
 /// Whether an invocation is among those that the user has selected.
 pub type IsMatch<'a> = &'a (dyn Fn(&Stored) -> bool + Sync);
@@ -33,12 +27,8 @@ type Shared = Arc<Mutex<Option<Arc<Member>>>>;
 
 /// Plans for one request.
 pub struct Planner<'a> {
-    client: &'a PartitionClient,
-    pub(super) may_read: MayRead<'a>,
-    /// Whether `Feature::Repairs` is in force.
-    pub(super) can_continue: bool,
-    /// Without one, all handlers count as replaying.
-    schema: Option<Arc<Schema>>,
+    pub(super) client: &'a PartitionClient,
+    pub(super) terms: Terms<'a>,
     /// The callers that were read. Thousands of matches can have the same one.
     callers: Mutex<BTreeMap<InvocationId, Shared>>,
     /// The waiting callees that [`Self::order`] has found, by wave.
@@ -46,41 +36,9 @@ pub struct Planner<'a> {
 }
 
 impl<'a> Planner<'a> {
-    /// `can_continue` tells whether `Feature::Repairs` is in force.
-    pub fn new(client: &'a PartitionClient, may_read: MayRead<'a>, can_continue: bool) -> Self {
-        Self { client, may_read, can_continue, schema: None, callers: Mutex::default(), waiting: Mutex::default() }
-    }
-
-    /// Lets the planner find the handlers that do not replay.
-    #[must_use]
-    pub fn with_schema(self, schema: Arc<Schema>) -> Self {
-        Self { schema: Some(schema), ..self }
-    }
-
-    /// Fails if a restart cannot keep steps, because the handler does not replay in its own or its current revision.
-    pub(super) fn check_replay(&self, stored: &Stored) -> Result<(), NoPlan> {
-        let target = &stored.info.target;
-        let can_replay = |at| self.schema.as_ref().is_none_or(|it| it.can_replay(at, &target.service, &target.handler));
-        if can_replay(stored.info.deployment) && can_replay(None) {
-            return Ok(());
-        }
-        Err(self.obstacle(Reason::NoReplay, stored, "does not replay its journal, so it would do all its work again"))
-    }
-
-    /// An obstacle at `stored`, which it names only if the client may see it.
-    pub(super) fn obstacle(&self, reason: Reason, stored: &Stored, text: &str) -> NoPlan {
-        let info = &stored.info;
-        NoPlan::Obstacle(if (self.may_read)(info) {
-            Obstacle { reason, message: format!("{} ({}) {text}", info.target, info.id) }
-        } else {
-            let message = "the token does not cover one of its callers or callees".to_owned();
-            Obstacle { reason: Reason::NotPermitted, message }
-        })
-    }
-
-    pub(super) fn not_finalized(&self, stored: &Stored) -> NoPlan {
-        let text = "can continue only when all nodes are upgraded and you have run `abidectl upgrade finalize`";
-        self.obstacle(Reason::NotFinalized, stored, text)
+    /// A planner that reads through `client`.
+    pub fn new(client: &'a PartitionClient, terms: Terms<'a>) -> Self {
+        Self { client, terms, callers: Mutex::default(), waiting: Mutex::default() }
     }
 
     /// Reads the row of an invocation. `None` if it does not exist.
@@ -91,11 +49,15 @@ impl<'a> Planner<'a> {
         row.map_or(Ok(None), |row| Stored::read(partition, row, now()))
     }
 
-    /// Reads an invocation, or its last repair if it has any.
-    pub(super) async fn latest(&self, id: InvocationId) -> Result<Option<Stored>, ScanError> {
+    /// Reads an invocation, or its last restart if it has any. Before version 10, only repairs can be found.
+    pub async fn latest(&self, id: InvocationId) -> Result<Option<Stored>, ScanError> {
+        self.follow(id, |old| InvocationId::from_bytes(&old.row.restarted_as).unwrap_or_else(|| repair_id(old))).await
+    }
+
+    async fn follow(&self, id: InvocationId, next: fn(&Stored) -> InvocationId) -> Result<Option<Stored>, ScanError> {
         let mut found = self.read(id).await?;
         while let Some(old) = found.as_ref().filter(|it| it.row.is_restarted)
-            && let Some(repair) = self.read(repair_id(old)).await?
+            && let Some(repair) = self.read(next(old)).await?
         {
             found = Some(repair);
         }
@@ -127,7 +89,7 @@ impl<'a> Planner<'a> {
         let shared = Arc::clone(self.callers.lock().await.entry(id).or_default());
         let mut caller = shared.lock().await;
         if caller.is_none()
-            && let Some(stored) = self.latest(id).await?
+            && let Some(stored) = self.follow(id, repair_id).await?
         {
             *caller = Some(self.member(stored).await?);
         }

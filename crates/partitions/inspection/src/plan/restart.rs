@@ -10,8 +10,9 @@ use bytes::Bytes;
 use futures::{StreamExt as _, stream};
 
 use super::member::{Member, failure, is_cancelled};
-use super::page::{NoPlan, Page, Reason};
-use super::planner::{CONCURRENCY, DEPTH_MAX, IsMatch, Planner, TREE_MAX};
+use super::obstacle::{DEPTH_MAX, NoPlan, Obstacle, Reason, TREE_MAX};
+use super::page::Page;
+use super::planner::{CONCURRENCY, IsMatch, Planner};
 use super::steps::Kind;
 
 impl Planner<'_> {
@@ -22,16 +23,17 @@ impl Planner<'_> {
         while let Some((repeated, found)) = planned.next().await {
             let members = match repeated {
                 Ok(members) => members,
-                Err(no_plan) => {
-                    page.leave_out(&[found], no_plan)?;
+                Err(NoPlan::Scan(error)) => return Err(error),
+                Err(NoPlan::Obstacle(obstacle)) => {
+                    page.leave_out(&found, vec![obstacle]);
                     continue;
                 }
             };
-            page.selected.insert(found.info.id, found.row.completed_at);
+            page.select(&found, found.row.completed_at);
             page.restarts += 1;
             page.keeps_state |= found.info.target.service_kind != ServiceKind::Service;
             for Member { stored, steps, .. } in
-                members.iter().map(Arc::as_ref).filter(|it| (self.may_read)(&it.stored.info))
+                members.iter().map(Arc::as_ref).filter(|it| (self.terms.may_read)(&it.stored.info))
             {
                 steps.finished.iter().for_each(|(name, count)| page.add_step(stored, name, true, *count));
                 let unfinished = steps.unfinished.values().filter(|step| step.has_effect());
@@ -45,21 +47,31 @@ impl Planner<'_> {
     async fn repeated(&self, found: &Stored, is_match: IsMatch<'_>) -> Result<Vec<Arc<Member>>, NoPlan> {
         self.check_wanted(found, [Reason::Cancelled, Reason::Restarted])?;
         self.check_callers(found, is_match).await?;
+        if found.info.target.service_kind == ServiceKind::Workflow {
+            let text = "belongs to a workflow, which continues only after a failure, in a repair or from a step";
+            return Err(self.terms.obstacle(Reason::Workflow, found, text).into());
+        }
         let (mut members, mut open) = (Vec::new(), vec![found.clone()]);
         while let Some(stored) = open.pop() {
-            self.check_wanted(&stored, [Reason::PartCancelled, Reason::PartRestarted])?;
+            if stored.info.id != found.info.id {
+                self.check_wanted(&stored, [Reason::PartCancelled, Reason::PartRestarted])?;
+            }
             let member = self.member(stored).await?;
             for step in member.steps.unfinished.values() {
                 if let Kind::Call(id) = step.kind {
                     open.extend(self.read(id).await?);
                 }
                 if TREE_MAX < members.len() + open.len() {
-                    return Err(self.too_large(found));
+                    return Err(self.terms.too_large(found).into());
                 }
             }
             members.push(member);
         }
         Ok(members)
+    }
+
+    pub(super) fn check_wanted(&self, stored: &Stored, reasons: [Reason; 2]) -> Result<(), Obstacle> {
+        self.terms.unwanted(stored, reasons).filter(|it| !self.terms.accepts(it)).map_or(Ok(()), Err)
     }
 
     async fn check_callers(&self, found: &Stored, is_match: IsMatch<'_>) -> Result<(), NoPlan> {
@@ -75,7 +87,10 @@ impl Planner<'_> {
             self.check_wanted(&callee, [Reason::PartCancelled, Reason::PartRestarted])?;
             let can_restart = caller.has_journal && callee.info.target.service_kind != ServiceKind::Workflow;
             if can_restart && is_match(&callee) {
-                return Err(self.obstacle(Reason::CallerRestarts, &callee, "is restarted, and calls it again"));
+                return Err(self
+                    .terms
+                    .obstacle(Reason::CallerRestarts, &callee, "is restarted, and calls it again")
+                    .into());
             }
         }
         Ok(())
@@ -89,14 +104,14 @@ impl Planner<'_> {
             return Ok(None);
         }
         if 0 < from {
-            self.check_replay(&stored)?;
+            self.terms.check_replay(&stored)?;
         }
         let (member, mut reopened) = (self.member(stored).await?, Vec::new());
         for (completion, step) in &member.steps.unfinished {
             let callee = match step.kind {
                 _ if from < step.index || step.failure.is_some() => continue,
                 Kind::Call(id) => {
-                    self.latest(id).await?.ok_or_else(|| self.callee_gone(&member.stored, step))?.info.id.into()
+                    self.latest(id).await?.ok_or_else(|| self.terms.callee_gone(&member.stored, step))?.info.id.into()
                 }
                 _ if is_workflow => Bytes::new(),
                 // Restate refuses this restart, and its clients expect that.
@@ -109,6 +124,10 @@ impl Planner<'_> {
         }
         let continuation =
             Continuation { incarnation: member.stored.row.incarnation, reopened, ..Continuation::default() };
-        if self.can_continue { Ok(Some(Box::new(continuation))) } else { Err(self.not_finalized(&member.stored)) }
+        if self.terms.can_continue {
+            Ok(Some(Box::new(continuation)))
+        } else {
+            Err(self.terms.not_finalized(&member.stored).into())
+        }
     }
 }

@@ -8,7 +8,7 @@ use abide_types::{InvocationId, ServiceKeys};
 
 /// The most names of finished steps in one journal. Further ones are counted together.
 const NAMES_MAX: usize = 20;
-/// Names and failures are cut to this length.
+/// Names are cut to this length.
 const CHARS_MAX: usize = 200;
 
 /// The summary of a journal. It keeps no payloads, and of finished steps only their number.
@@ -16,20 +16,24 @@ const CHARS_MAX: usize = 200;
 pub(super) struct Steps {
     /// The steps that have failed or have no result, by their completion ids.
     pub(super) unfinished: BTreeMap<u32, Step>,
-    /// The ids of all callees, each with the index of its call.
-    pub(super) callees: BTreeMap<InvocationId, u32>,
+    pub(super) callees: BTreeMap<InvocationId, Call>,
     /// The last command before the output.
     pub(super) last_command: u32,
     /// How many runs and calls of each name have succeeded.
     pub(super) finished: BTreeMap<String, u64>,
-    /// The name of the first step or signal that has failed.
-    pub(super) first_failure: Option<String>,
-    /// Whether a command other than the output follows a failure.
-    pub(super) went_on: bool,
+    /// The name of the last step or signal that has failed, and the index of that failure.
+    pub(super) last_failure: Option<(String, u32)>,
+    /// The last time that a command other than the output has followed a failure.
+    pub(super) reaction: Option<Reaction>,
     pub(super) has_rejected_signal: bool,
-    pub(super) reads_state: bool,
-    /// Whether a sleep has ended between a failure and the output. Without that failure, it could win as a timeout.
+    /// The first command that reads state.
+    pub(super) first_state_read: Option<u32>,
+    /// Whether the handler has asked for a promise or an output without waiting for it.
+    pub(super) has_peeked: bool,
+    /// Whether a sleep has ended after a failure. Without that failure, it could win as a timeout.
     pub(super) has_late_timer: bool,
+    /// The last end of a sleep before the output.
+    pub(super) last_wake: u32,
     /// Whether the last command is a run without a name, which a replay cannot tell from any other.
     pub(super) ends_unnamed: bool,
     /// The last timer, promise or signal, and the last result that a command follows. At either, the handler may have
@@ -37,12 +41,34 @@ pub(super) struct Steps {
     last_event: u32,
     last_turn: u32,
     last_result: u32,
+    /// The last result of a step that began after `last_turn`.
+    last_result_of_turn: u32,
     /// The last command that is not an unfinished run.
     last_kept: u32,
     pub(super) output: Option<u32>,
     length: u32,
-    /// From the completion with the id of a callee to that with its result.
-    unnamed_calls: BTreeMap<u32, u32>,
+    /// The calls whose callees are not known yet, by the completions that bring their ids.
+    unnamed_calls: BTreeMap<u32, Call>,
+}
+
+/// A call, a one-way call or an attachment.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Call {
+    pub(super) index: u32,
+    /// The completion with the result. A one-way call has none.
+    pub(super) completion: Option<u32>,
+}
+
+/// The commands that follow a failure.
+#[derive(Debug)]
+pub(super) struct Reaction {
+    /// The name of the step that has failed.
+    pub(super) cause: String,
+    /// The last command before the failure, and the first one after it.
+    pub(super) previous: u32,
+    pub(super) index: u32,
+    /// The names of the first commands.
+    pub(super) names: Vec<String>,
 }
 
 #[derive(Debug)]
@@ -50,9 +76,14 @@ pub(super) struct Step {
     pub(super) index: u32,
     pub(super) name: String,
     pub(super) kind: Kind,
-    /// The beginning of its failure's message.
-    pub(super) failure: Option<String>,
-    failed_at: Option<u32>,
+    pub(super) failure: Option<Failed>,
+}
+
+/// The failure of a step. Its message is left out, so that no decision can depend on it.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Failed {
+    pub(super) index: u32,
+    pub(super) code: u32,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -71,7 +102,7 @@ impl Step {
     }
 }
 
-/// The part of a name or a message that is kept.
+/// The part of a name that is kept.
 pub(super) fn beginning(text: &str) -> String {
     text.chars().take(CHARS_MAX).collect()
 }
@@ -93,37 +124,57 @@ impl Steps {
         dropped.min().or(self.output).unwrap_or(self.length).saturating_sub(1)
     }
 
-    /// Whether the handler may have stopped waiting for a step, as after a timeout. `failure` is that of the handler.
-    pub(super) fn may_have_given_up(&self, step: &Step, failure: &str) -> bool {
-        let has_passed_it_on = step.failure.as_ref().is_some_and(|it| !it.is_empty() && failure.contains(it));
-        let has_ended_with_it = step.failed_at == Some(self.last_result);
-        !has_passed_it_on && (step.index < self.last_event || step.index < self.last_turn && !has_ended_with_it)
+    /// The step from which a person would usually restart: the first without a value, or else the last one.
+    pub(super) fn first_unfinished(&self) -> u32 {
+        self.unfinished.values().map(|step| step.index).min().unwrap_or(self.last_command)
+    }
+
+    /// Whether the handler may have stopped waiting for a step, as after a timeout.
+    pub(super) fn may_have_given_up(&self, step: &Step) -> bool {
+        let end = self.last_result_of_turn..self.output.unwrap_or(self.length);
+        let has_ended_with_it = step.failure.is_some_and(|failure| end.contains(&failure.index));
+        step.index < self.last_event || step.index < self.last_turn && !has_ended_with_it
     }
 
     fn add_command(&mut self, entry: &RawEntry, keys: ServiceKeys) {
-        let (index, mut name, mut kind) = (self.length, beginning(&entry.command_name()), Kind::Other);
+        let index = self.length;
+        let mut name = beginning(&entry.command_name());
+        let mut kind = Kind::Other;
         let mut completion = entry.result_completion();
         match Command::decode(entry) {
-            Ok(Command::Output(_)) => return self.output = self.output.or(Some(index)),
+            Ok(Command::Output(_)) => {
+                self.output.get_or_insert(index);
+                return;
+            }
             Ok(Command::Run { .. }) => kind = Kind::Run,
-            Ok(Command::Sleep { completion: id, .. }) => (kind, completion) = (Kind::Sleep, Some(id)),
+            Ok(Command::Sleep { completion: id, .. }) => {
+                kind = Kind::Sleep;
+                completion = Some(id);
+            }
             Ok(Command::Call(call)) => {
-                self.unnamed_calls.insert(call.invocation_id_completion, call.completion);
                 name = format!("{}/{}", call.service, call.handler);
+                self.unnamed_calls.insert(call.invocation_id_completion, Call { index, completion });
             }
             Ok(Command::OneWayCall(call)) => {
-                self.finish(format!("{}/{}", call.service, call.handler));
+                name = format!("{}/{}", call.service, call.handler);
                 completion = None;
+                self.unnamed_calls.insert(call.invocation_id_completion, Call { index, completion });
+                self.finish(name.clone());
             }
-            Ok(Command::AttachInvocation { target, .. }) => kind = Kind::Call(attach_target_id(&target, VERSION, keys)),
+            Ok(Command::AttachInvocation { target, .. }) => {
+                let id = attach_target_id(&target, VERSION, keys);
+                kind = Kind::Call(id);
+                self.callees.insert(id, Call { index, completion });
+            }
             Ok(Command::GetPromise { key, .. }) => name = beginning(&key),
+            Ok(Command::PeekPromise { .. } | Command::GetInvocationOutput { .. }) => self.has_peeked = true,
             Ok(
                 Command::GetEagerState
                 | Command::GetEagerStateKeys
                 | Command::GetLazyState { .. }
                 | Command::GetLazyStateKeys { .. },
             ) => {
-                self.reads_state = true;
+                self.first_state_read.get_or_insert(index);
             }
             _ => {}
         }
@@ -134,45 +185,80 @@ impl Steps {
         if kind != Kind::Run {
             self.last_kept = index;
         }
-        self.went_on |= self.first_failure.is_some();
-        (self.last_turn, self.last_command) = (self.last_result, index);
-        self.unfinished.extend(completion.map(|id| (id, Step { index, name, kind, failure: None, failed_at: None })));
+        self.note_reaction(&name);
+        self.last_turn = self.last_result;
+        self.last_command = index;
+        if let Some(completion) = completion {
+            self.unfinished.insert(completion, Step { index, name, kind, failure: None });
+        }
+    }
+
+    fn note_reaction(&mut self, name: &str) {
+        let previous = self.last_command;
+        if let Some((cause, _)) = self.last_failure.as_ref().filter(|(_, index)| previous < *index) {
+            self.reaction = Some(Reaction { cause: cause.clone(), previous, index: self.length, names: Vec::new() });
+        }
+        if let Some(reaction) = self.reaction.as_mut().filter(|it| it.names.len() < NAMES_MAX) {
+            reaction.names.push(name.to_owned());
+        }
+    }
+
+    fn add_signal(&mut self, signal: &Notification) {
+        if self.output.is_some() {
+            return;
+        }
+        self.last_result = self.length;
+        self.last_event = self.length;
+        if signal.is_failure() {
+            self.has_rejected_signal = true;
+            self.last_failure = Some(("a signal".to_owned(), self.length));
+        }
+    }
+
+    fn add_callee(&mut self, call: Call, id: InvocationId) {
+        self.callees.insert(id, call);
+        if let Some(step) = call.completion.and_then(|it| self.unfinished.get_mut(&it)) {
+            step.kind = Kind::Call(id);
+        }
     }
 
     fn add_result(&mut self, notification: Notification) {
         let NotificationId::Completion(completion) = notification.id else {
-            if self.output.is_none() {
-                (self.last_result, self.last_event) = (self.length, self.length);
-                self.has_rejected_signal |= notification.is_failure();
-                self.first_failure =
-                    self.first_failure.take().or(self.has_rejected_signal.then(|| "a signal".to_owned()));
-            }
-            return;
+            return self.add_signal(&notification);
         };
         if let NotificationResult::InvocationId(id) = &notification.result {
-            self.callees.extend(id.parse().ok().map(|id| (id, self.last_command)));
+            if let Some((call, id)) = self.unnamed_calls.remove(&completion).zip(id.parse().ok()) {
+                self.add_callee(call, id);
+            }
+            return;
         }
-        let step = self.unnamed_calls.remove(&completion).unwrap_or(completion);
-        let Some(step) = self.unfinished.get_mut(&step) else {
+        let Some(mut step) = self.unfinished.remove(&completion) else {
             return;
         };
-        match notification.result {
-            NotificationResult::InvocationId(id) => return step.kind = id.parse().map_or(Kind::Other, Kind::Call),
-            NotificationResult::Failure(failure) => {
-                step.failure = Some(beginning(&failure.message));
-                step.failed_at = self.output.is_none().then_some(self.length);
-                self.first_failure.get_or_insert_with(|| step.name.clone());
-            }
-            _ => {
-                self.last_kept = self.last_kept.max(step.index);
-                self.has_late_timer |= step.kind == Kind::Sleep && self.first_failure.is_some();
-                match self.unfinished.remove(&completion).filter(Step::has_effect) {
-                    Some(step) => self.finish(step.name),
-                    None => self.last_event = self.length,
-                }
+        let index = self.length;
+        let is_received = self.output.is_none();
+        self.last_result = index;
+        if is_received && self.last_turn < step.index {
+            self.last_result_of_turn = index;
+        }
+        if let NotificationResult::Failure(failure) = notification.result {
+            step.failure = Some(Failed { index, code: failure.code.into() });
+            self.last_failure = Some((step.name.clone(), index));
+            self.unfinished.insert(completion, step);
+            return;
+        }
+        self.last_kept = self.last_kept.max(step.index);
+        if step.kind == Kind::Sleep {
+            self.has_late_timer |= self.last_failure.is_some();
+            if is_received {
+                self.last_wake = index;
             }
         }
-        self.last_result = self.length;
+        if step.has_effect() {
+            self.finish(step.name);
+        } else {
+            self.last_event = index;
+        }
     }
 
     fn finish(&mut self, name: String) {

@@ -5,10 +5,12 @@
 //!
 //! | step | the handler |
 //! | --- | --- |
-//! | `run` | has the effect with this name, unless the step has a `bug` |
+//! | `run` | has the effect with this name, unless the step has a `bug`. With `stuck`, that pauses the invocation |
 //! | `calls`, `begin`, `send` | calls tasks and awaits them, calls one without awaiting it, or sends one |
 //! | `timed` | calls a task with the timeout `within` |
 //! | `count`, `sleep` | reads and changes its state, or sleeps |
+//! | `unless` | returns if a peek finds this promise, which the handler `resolve` resolves |
+//! | `added` | has this effect, but only in the fixed code |
 //! | only `bug` | fails in its own code |
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -68,13 +70,13 @@ impl Order {
 }
 
 impl Node {
-    async fn place(&self, task: &Value) -> String {
+    pub(super) async fn place(&self, task: &Value) -> String {
         let path = [task["service"].as_str(), task["key"].as_str(), Some("run")];
         self.send(&Vec::from_iter(path.into_iter().flatten()).join("/"), task.clone()).await
     }
 
     /// Waits until all but `waiting` invocations have ended, and no call is on its way between partitions.
-    async fn settle(&self, waiting: usize) {
+    pub(super) async fn settle(&self, waiting: usize) {
         let mut before = Vec::new();
         loop {
             wait_for(
@@ -93,7 +95,7 @@ impl Node {
     }
 
     /// The effects so far. None may have happened twice, or have been tried with two payment keys.
-    async fn ledger(&self) -> BTreeSet<String> {
+    pub(super) async fn ledger(&self) -> BTreeSet<String> {
         let (mut keys, mut done) = (BTreeMap::new(), BTreeSet::new());
         for note in self.notes("key").await {
             let (effect, key) = note.split_once(' ').unwrap();
@@ -103,7 +105,7 @@ impl Node {
         done
     }
 
-    fn fix(&self) {
+    pub(super) fn fix(&self) {
         self.abide.prints(&["services", "register", &self.url("changed")]);
     }
 
@@ -114,10 +116,7 @@ impl Node {
         commands.shuffle(random);
         let run = |command: &&str| {
             let output = self.abide.run(&Vec::from_iter(command.split(' ').skip(1).chain(["--yes"])));
-            assert!(
-                output.is_success() || output.stderr.contains("a step that the fixed code does not"),
-                "{command}: {output:?}"
-            );
+            assert!(output.is_success(), "{command}: {output:?}");
             output.stdout + &output.stderr
         };
         commands.iter().map(run).collect()

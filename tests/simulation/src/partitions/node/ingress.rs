@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use abide_invoker::Invoker;
 use abide_log::BoxFuture;
 use abide_partition_client::PartitionClient;
 use abide_partition_client::streams::Tails;
@@ -28,6 +29,8 @@ type Request = Box<dyn FnOnce(PartitionClient) -> BoxFuture<'static, ()> + Send>
 tokio::task_local! {
     /// The cache that all readers of streams on one node share. It is set while a request runs.
     pub(crate) static TAILS: Tails;
+    /// The invoker of the node, for replays. It is set at the same times.
+    pub(crate) static INVOKER: Arc<Invoker>;
 }
 
 impl Ingress {
@@ -58,13 +61,14 @@ impl Ingress {
     }
 
     /// Runs requests until the process ends.
-    pub(super) async fn serve(&self, host: HostId, client: PartitionClient) {
+    pub(super) async fn serve(&self, host: HostId, client: PartitionClient, invoker: &Arc<Invoker>) {
         let (requests, mut received) = mpsc::unbounded_channel::<Request>();
         let ended = Arc::default();
         self.0.lock().insert(host, Server { requests, ended });
         let tails = Tails::new(client.clone());
         while let Some(request) = received.recv().await {
-            tokio::spawn(TAILS.scope(tails.clone(), request(client.clone())));
+            let request = INVOKER.scope(Arc::clone(invoker), request(client.clone()));
+            tokio::spawn(TAILS.scope(tails.clone(), request));
         }
     }
 

@@ -121,7 +121,7 @@ impl Composition {
         let holder = router.map(|router| router.holder());
         let ports = futures::future::join3(
             self.node.program.accept(member),
-            surroundings.ingress.serve(host, engine.processors.router()),
+            surroundings.ingress.serve(host, engine.processors.router(), &engine.invoker),
             OptionFuture::from(holder.map(|holder| tunnels::serve(holder, host, surroundings))),
         );
         let signal = Arc::clone(&self.machine.running.lock().stop);

@@ -1,12 +1,18 @@
-//! The job that repairs a failed workflow with the real planner. Impatient clients and faults interrupt and repeat the
-//! repair. The ledger finds any finished step that runs again.
+//! The job that repairs a failed workflow with the real planner and executor. Impatient clients and faults interrupt
+//! and repeat the repair. The ledger finds any finished step that runs again.
 
-use abide_inspection::plan::{Planner, Restart};
-use abide_partition_client::PartitionClient;
-use abide_partition_client::api::{Outcome, RestartOutcome};
-use abide_types::InvocationId;
+use std::sync::Arc;
+
+use abide_inspection::plan::{Planner, Reason, Replayer, Terms, UnreadRecording};
+use abide_partition_client::api::Outcome;
+use abide_partition_client::{PartitionClient, Stored};
+use abide_schema::Schema;
+use abide_service_protocol::replay::Verdict;
+use abide_types::{DeploymentId, InvocationId};
+use futures::future::BoxFuture;
 
 use super::jobs::{Tools, returns};
+use crate::partitions::node::ingress::INVOKER;
 use crate::partitions::program::{Item, Token};
 
 impl Tools {
@@ -17,8 +23,7 @@ impl Tools {
         loop {
             match self.result(run.id).await? {
                 Outcome::Failure(failure) if failure.message == "a bug" => {
-                    let repair = |client, id| async move { Some(repair(client, id).await) };
-                    self.api.request(&run.id, repair).await;
+                    self.api.request(&(run.id, Arc::clone(&self.api.schema)), repair).await;
                     abide_clock::sleep(self.api.random.millis(1..100)).await;
                 }
                 outcome => return returns(outcome, token),
@@ -27,13 +32,29 @@ impl Tools {
     }
 }
 
-/// Tries once. `None` if there is no plan, or a restart was refused.
-async fn repair(client: PartitionClient, id: InvocationId) -> Option<()> {
-    let planner = Planner::new(&client, &|_| true, true);
-    let mut restarts = Vec::from_iter(planner.tree(planner.read(id).await.ok()??).await.ok()?);
-    restarts.sort_by_key(|(_, restart)| restart.level);
-    for (id, Restart { options, .. }) in restarts {
-        client.restart_as_new(id, options).await.ok().filter(|(_, outcome)| *outcome == RestartOutcome::Done)?;
-    }
+/// Tries once. The workflow's result shows whether that has worked.
+async fn repair(client: PartitionClient, (id, schema): (InvocationId, Arc<Schema>)) -> Option<()> {
+    // The payment always fails under its first id, and so also in a replay.
+    let terms = Terms { accepted: vec![Reason::RetainedFailure], ..Terms::new(&|_| true, true, schema) };
+    Planner::new(&client, terms).repair(vec![id], &NodeReplays).await;
     Some(())
+}
+
+/// Replays through the invoker of the node that has the request.
+struct NodeReplays;
+
+impl Replayer for NodeReplays {
+    fn replay<'a>(
+        &'a self,
+        _: &'a Stored,
+        at: DeploymentId,
+        recording: UnreadRecording<'a>,
+    ) -> BoxFuture<'a, Option<Verdict>> {
+        Box::pin(async move {
+            Some(match recording.await {
+                Ok(recording) => INVOKER.get().replay(at, recording).await,
+                Err(reason) => Verdict::Unknown(reason),
+            })
+        })
+    }
 }

@@ -1,0 +1,88 @@
+//! Asks whether the code on which an invocation would continue takes its steps. Start at [`Planner::replay`].
+
+use abide_partition_client::Stored;
+use abide_partition_client::api::DeploymentChoice;
+use abide_service_protocol::replay::{Difference, Recording, Verdict};
+use abide_service_protocol::{MessageType, Notification, RawEntry};
+use abide_types::DeploymentId;
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+
+use super::planner::Planner;
+use crate::inspect::{Detail, inspect};
+
+/// Reads a journal when it is awaited, or says why it cannot. A [`Replayer`] can thus limit the journals in memory.
+pub type UnreadRecording<'a> = BoxFuture<'a, Result<Recording, String>>;
+
+/// Sends journals to deployments.
+pub trait Replayer: Sync {
+    /// `None` if the deployment has an SDK with which replays are not tested.
+    fn replay<'a>(
+        &'a self,
+        stored: &'a Stored,
+        at: DeploymentId,
+        recording: UnreadRecording<'a>,
+    ) -> BoxFuture<'a, Option<Verdict>>;
+}
+
+/// What a replay has shown.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub enum Replay {
+    /// There was nothing to check, or the plan is only for a list.
+    #[default]
+    Skipped,
+    /// Replays are not tested with the deployment's SDK.
+    Untested,
+    /// The replay could not run, for this reason.
+    Impossible(String),
+    /// The handler has begun to execute steps.
+    Escaped,
+    /// The handler has repeated all commands, including its output if it has one.
+    Same,
+    /// The handler has repeated the commands before this one.
+    Differs(Difference),
+}
+
+impl Planner<'_> {
+    /// The deployment on which an invocation would continue.
+    pub fn destination(&self, Stored { info, .. }: &Stored) -> Option<DeploymentId> {
+        match (self.terms.deployment, info.deployment) {
+            (DeploymentChoice::Deployment(id), _) | (DeploymentChoice::Keep, Some(id)) => Some(id),
+            _ => Some(self.terms.schema.resolve_retained(&info.target.service, &info.target.handler).ok()?.deployment),
+        }
+    }
+
+    /// Replays a whole journal at its [destination](Self::destination).
+    pub async fn replay(&self, replayer: &dyn Replayer, stored: &Stored) -> Replay {
+        self.replay_part(replayer, stored, |_| true).await
+    }
+
+    /// Whether the handler takes all its steps even if the failed ones have no result yet.
+    pub(super) async fn ignores_failures(&self, replayer: &dyn Replayer, stored: &Stored) -> bool {
+        let is_kept = |entry: &RawEntry| {
+            let is_failure = entry.is_notification() && Notification::decode(entry).is_ok_and(|it| it.is_failure());
+            !is_failure && entry.ty != MessageType::Output.code()
+        };
+        self.replay_part(replayer, stored, is_kept).await == Replay::Same
+    }
+
+    async fn replay_part(&self, replayer: &dyn Replayer, stored: &Stored, is_kept: fn(&RawEntry) -> bool) -> Replay {
+        let Some(at) = self.destination(stored) else {
+            return Replay::Impossible("no deployment has the handler".to_owned());
+        };
+        let recording = async {
+            let inspected = inspect(self.client, stored.info.id, Detail::Entries).await;
+            let inspected = inspected.map_err(|error| error.to_string())?.ok_or("it is no longer stored")?;
+            let mut recording = inspected.recording().map_err(|error| error.to_string())?;
+            recording.journal.retain(is_kept);
+            Ok(recording)
+        };
+        match replayer.replay(stored, at, recording.boxed()).await {
+            None => Replay::Untested,
+            Some(Verdict::Compatible | Verdict::FailsAfterwards(..)) => Replay::Same,
+            Some(Verdict::Incompatible(difference) | Verdict::OtherResult(difference)) => Replay::Differs(difference),
+            Some(Verdict::Unknown(reason)) => Replay::Impossible(reason),
+            Some(Verdict::Escaped(_)) => Replay::Escaped,
+        }
+    }
+}

@@ -1,0 +1,410 @@
+//! Plans how a tree of calls continues from its failed steps. Start at [`plan`], which is a pure function.
+//!
+//! Each failed invocation keeps its finished steps. A failed run is executed again, and a failed call waits for the
+//! restart of its callee. That needs no question if:
+//!
+//! 1. no handler has reacted to the failure,
+//! 2. nothing that a handler has read has changed since, and
+//! 3. the fixed code takes the kept steps.
+//!
+//! Anything else is a *doubt*, on which a person decides. Doubts come from the structure of journals and from stored
+//! facts, never from the wording of an error.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use abide_partition_client::Stored;
+use abide_partition_client::api::RestartOptions;
+use abide_state_machine::is_interruption;
+use abide_state_machine::proto::{Continuation, ReopenedStep};
+use abide_types::{HandlerKind, InvocationId, ServiceKind};
+use bytes::Bytes;
+
+use super::member::{Member, failure, repair_id, successor};
+use super::obstacle::{DEPTH_MAX, Obstacle, Reason, TREE_MAX, Terms};
+use super::reads::Change;
+use super::replay::Replay;
+use super::steps::{Kind, Reaction, Step};
+
+/// The reasons for an invocation that somebody has ended or restarted.
+const PART: [Reason; 2] = [Reason::PartCancelled, Reason::PartRestarted];
+/// The most doubts of one reason that a plan names.
+const NAMED_MAX: usize = 3;
+/// The code with which the call of a workflow fails if its key is in use.
+const KEY_IN_USE: u32 = 409;
+
+/// All that is known about a tree.
+pub(super) struct Facts {
+    pub(super) root: Arc<Member>,
+    /// The invocation that has called or sent the root, then its caller, and so on. None of them is restarted.
+    pub(super) callers: Vec<Arc<Member>>,
+    /// The callees that have not returned a value, or their last restarts, by the ids in their callers' journals.
+    pub(super) callees: BTreeMap<InvocationId, Arc<Member>>,
+    pub(super) checks: BTreeMap<InvocationId, Checks>,
+}
+
+/// How a failed invocation compares with the present.
+#[derive(Default)]
+pub(super) struct Checks {
+    pub(super) changes: Vec<Change>,
+    pub(super) replay: Replay,
+    /// Whether the handler takes the steps that follow a failure also without it.
+    pub(super) ignores_failures: bool,
+}
+
+/// The repair of a tree. It may be carried out only if it has no obstacles.
+#[derive(Default)]
+pub(super) struct Plan {
+    /// By the ids of their originals.
+    pub(super) restarts: BTreeMap<InvocationId, Restart>,
+    pub(super) obstacles: Vec<Obstacle>,
+    /// The doubts that apply, and that a person has accepted.
+    pub(super) accepted: Vec<Reason>,
+}
+
+/// The restart of one invocation.
+pub(super) struct Restart {
+    pub(super) member: Arc<Member>,
+    pub(super) options: RestartOptions,
+    /// The originals of the restarts to which this one attaches.
+    pub(super) callees: Vec<InvocationId>,
+    /// The time of its failure, and its height in the tree. Always above that of its callees.
+    pub(super) rank: (u64, usize),
+    /// The names of the steps that can run again, each with whether it had finished.
+    pub(super) repeated: Vec<(String, bool)>,
+}
+
+/// The part of a journal that a restart keeps.
+struct Kept<'a> {
+    last_entry: u32,
+    /// The failures before this entry stay, because the handler has dealt with them.
+    failures_before: u32,
+    forgotten: Option<&'a Reaction>,
+}
+
+impl Facts {
+    pub(super) fn members(&self) -> impl Iterator<Item = &Arc<Member>> {
+        [&self.root].into_iter().chain(self.callees.values())
+    }
+
+    pub(super) fn is_too_large(&self) -> bool {
+        TREE_MAX < self.members().filter(|it| failure(&it.stored).is_some()).count()
+    }
+}
+
+/// Plans the repair of a tree.
+pub(super) fn plan(facts: &Facts, terms: &Terms<'_>) -> Plan {
+    let mut planning = Planning { facts, terms, plan: Plan::default() };
+    match planning.add_tree() {
+        Ok(()) => planning.plan,
+        Err(obstacle) => Plan { obstacles: vec![obstacle.without_doubt()], ..Plan::default() },
+    }
+}
+
+/// Fails if no repair can restart the invocation, whatever a person accepts.
+pub(super) fn can_restart(member: &Member, terms: &Terms<'_>) -> Result<(), Obstacle> {
+    let stored = &member.stored;
+    let (reason, text) = if !(terms.may_read)(&stored.info) {
+        (Reason::NotPermitted, "")
+    } else if failure(stored).is_none() {
+        (Reason::NotFailed, "has succeeded or still runs")
+    } else if stored.row.is_restarted {
+        (Reason::PartRestarted, "was restarted before, and that restart cannot be found")
+    } else if !member.has_journal {
+        (Reason::Gone, "no longer has its journal")
+    } else {
+        return terms.check_replay(stored);
+    };
+    Err(terms.obstacle(reason, stored, text))
+}
+
+struct Planning<'a> {
+    facts: &'a Facts,
+    terms: &'a Terms<'a>,
+    plan: Plan,
+}
+
+impl<'a> Planning<'a> {
+    fn add_tree(&mut self) -> Result<(), Obstacle> {
+        let facts = self.facts;
+        let mut callee = &facts.root.stored;
+        if facts.is_too_large() {
+            return Err(self.terms.too_large(callee));
+        }
+        if facts.callers.is_empty() && callee.info.invoked_by.is_some() && !callee.row.is_sent {
+            let gone = self.terms.obstacle(Reason::Gone, callee, "has a caller that is no longer stored");
+            return Err(gone.with_restart(callee, facts.root.steps.first_unfinished()));
+        }
+        for caller in &facts.callers {
+            if let Some(doubt) = self.doubt_of_caller(caller, callee) {
+                self.raise(doubt);
+            }
+            callee = &caller.stored;
+        }
+        self.add(&facts.root, Bytes::new(), 0)
+    }
+
+    /// Adds the restart of a failed invocation after those of its callees.
+    fn add(&mut self, member: &Arc<Member>, caller: Bytes, depth: usize) -> Result<(), Obstacle> {
+        let Member { stored, steps, .. } = &**member;
+        if self.plan.restarts.contains_key(&stored.info.id) {
+            return Ok(());
+        }
+        if DEPTH_MAX < depth {
+            return Err(self.terms.too_large(stored));
+        }
+        can_restart(member, self.terms)?;
+        let checks = &self.facts.checks[&stored.info.id];
+        let kept = kept_part(member, checks);
+        self.find_reactions(member, &kept);
+        self.find_changes(member, &checks.changes);
+        self.judge_replay(member, &checks.replay, &kept)?;
+
+        let from = kept.last_entry;
+        let forgotten = kept.forgotten.iter().flat_map(|reaction| &reaction.names);
+        let mut restart = Restart {
+            member: Arc::clone(member),
+            options: RestartOptions {
+                from,
+                new_id: Some(repair_id(stored)),
+                ..RestartOptions::on(self.terms.deployment)
+            },
+            callees: Vec::new(),
+            rank: (stored.row.completed_at, 0),
+            repeated: forgotten.map(|name| (name.clone(), true)).collect(),
+        };
+        let mut reopened = Vec::new();
+        for (completion, step) in steps.unfinished.iter().filter(|(_, step)| kept.retries(step)) {
+            let callee = self.retry(member, step, &mut restart, depth)?;
+            if step.index <= from {
+                reopened.push(ReopenedStep {
+                    completion: *completion,
+                    callee: callee.map(Bytes::from).unwrap_or_default(),
+                });
+            }
+        }
+        let is_plain = reopened.is_empty() && stored.info.target.service_kind != ServiceKind::Workflow;
+        // An earlier version gives a restart without kept steps other random values, and so another payment key.
+        if !(self.terms.can_continue || is_plain && (0 < from || steps.unfinished.is_empty())) {
+            return Err(self.terms.not_finalized(stored));
+        }
+        let continuation = Continuation {
+            incarnation: stored.row.incarnation,
+            reopened,
+            is_repair: true,
+            caller,
+            accepts_dismissal: stored.row.is_dismissed,
+        };
+        restart.options.continuation = self.terms.can_continue.then(|| Box::new(continuation));
+        self.plan.restarts.insert(stored.info.id, restart);
+        Ok(())
+    }
+
+    /// Plans how an unfinished step gets a new result. Returns the invocation that provides it, if any.
+    fn retry(
+        &mut self,
+        member: &Member,
+        step: &Step,
+        restart: &mut Restart,
+        depth: usize,
+    ) -> Result<Option<InvocationId>, Obstacle> {
+        let callee = match step.kind {
+            Kind::Call(id) => Some(self.callee(id).ok_or_else(|| self.terms.callee_gone(&member.stored, step))?),
+            Kind::Run | Kind::Sleep | Kind::Other => None,
+        };
+        if let Some((reason, text)) = doubt_of_step(member, step, callee.map(|it| &it.stored)) {
+            self.doubt(reason, member, step.index, &text);
+        }
+        if step.kind == Kind::Run {
+            restart.repeated.push((step.name.clone(), false));
+        }
+        let Some(callee) = callee else {
+            return Ok(None);
+        };
+        let Stored { info, row, .. } = &callee.stored;
+        // The repair of a failed compensation must not revive the calls that were cancelled with their caller.
+        let stays_cancelled = |failure| member.stored.row.cancelled && row.cancelled && is_interruption(row, failure);
+        if failure(&callee.stored).is_none_or(stays_cancelled) {
+            return Ok(Some(info.id));
+        }
+        self.add(callee, successor(&member.stored).into(), depth + 1)?;
+        let (failed_at, height) = self.plan.restarts[&info.id].rank;
+        restart.rank = restart.rank.max((failed_at, height + 1));
+        restart.callees.push(info.id);
+        Ok(Some(successor(&callee.stored)))
+    }
+
+    fn callee(&self, id: InvocationId) -> Option<&'a Arc<Member>> {
+        self.facts.callees.get(&id)
+    }
+
+    /// Rule 1 for a caller outside of the tree, which may no longer want the work of `callee`.
+    fn doubt_of_caller(&self, caller: &Member, callee: &Stored) -> Option<Obstacle> {
+        let Member { stored, steps, .. } = caller;
+        if let Some(unwanted) = self.terms.unwanted(stored, PART) {
+            return Some(unwanted);
+        }
+        if let Some(reaction) = &steps.reaction {
+            return Some(self.terms.obstacle(Reason::WentOn, stored, &describe(reaction)));
+        }
+        let called_at = caller.call_of(callee).map(|call| call.index);
+        let (reason, text) = if callee.info.id == self.facts.root.stored.info.id && caller.awaits(callee) {
+            (Reason::NotFailed, "has succeeded or still runs, and would not get the new result")
+        } else if caller.has_journal && called_at.is_none() && callee.row.restarted_from.is_empty() {
+            (Reason::PartRestarted, "has started again without this call")
+        } else if caller.has_failed_itself() && called_at != Some(steps.last_command) {
+            (Reason::WentOn, "has failed in its own code after this call, and may have compensated; repair it first")
+        } else if called_at.unwrap_or(0) < steps.last_wake {
+            (Reason::WentOn, "went on when a sleep ended after this call, and may have stopped waiting for it")
+        } else {
+            return None;
+        };
+        Some(self.terms.obstacle(reason, stored, text))
+    }
+
+    /// Rule 1 for an invocation in the tree.
+    fn find_reactions(&mut self, member: &Member, kept: &Kept<'_>) {
+        let steps = &member.steps;
+        let retried = steps.unfinished.values().find(|step| kept.retries(step));
+        let step = retried.map_or(steps.last_command, |step| step.index);
+        if let Some(unwanted) = self.terms.unwanted(&member.stored, PART) {
+            self.raise(unwanted.with_restart(&member.stored, step));
+        }
+        if let Some(reaction) = &steps.reaction {
+            let fate = match kept.forgotten {
+                Some(_) => "forgets that work, which runs again if the handler comes to it",
+                None => "keeps that work",
+            };
+            self.doubt(Reason::WentOn, member, step, &format!("{}; an accepted repair {fate}", describe(reaction)));
+        } else if steps.has_late_timer {
+            let text = "has a sleep that ended after the failure, and could time out during the repair";
+            self.doubt(Reason::WentOn, member, step, text);
+        } else if steps.ends_unnamed && member.has_failed_itself() {
+            let text = "has failed in its own code after a step without a name, which may have compensated";
+            self.doubt(Reason::WentOn, member, step, text);
+        }
+        if steps.has_rejected_signal {
+            self.doubt(
+                Reason::RetainedFailure,
+                member,
+                step,
+                "would get the rejection of an awakeable or a signal again",
+            );
+        }
+    }
+
+    /// Rule 2. Another call can write to an object between the plan and the restart, so each read of one is a doubt.
+    fn find_changes(&mut self, member: &Member, changes: &[Change]) {
+        for Change { step, what } in changes {
+            self.doubt(Reason::ReadState, member, *step, &format!("has read {what} in step {step}, which differs now"));
+        }
+        let is_object = member.stored.info.target.service_kind == ServiceKind::VirtualObject;
+        if let Some(step) = member.steps.first_state_read.filter(|_| is_object && changes.is_empty()) {
+            let text =
+                "has read the state of its object; the values are unchanged, but a write can come before the restart";
+            self.doubt(Reason::ReadState, member, step, text);
+        }
+    }
+
+    /// Rule 3.
+    fn judge_replay(&mut self, member: &Member, replay: &Replay, kept: &Kept<'_>) -> Result<(), Obstacle> {
+        let step = member.steps.first_unfinished();
+        match replay {
+            Replay::Escaped => return Err(self.terms.no_replay(&member.stored)),
+            Replay::Impossible(reason) => {
+                self.doubt(Reason::NotChecked, member, step, &format!("could not be replayed: {reason}"));
+            }
+            Replay::Untested if member.has_failed_itself() => {
+                let text = "has failed in its own code, and replays are not tested with its SDK";
+                self.doubt(Reason::NotChecked, member, step, text);
+            }
+            Replay::Differs(difference) if difference.step <= kept.last_entry => {
+                let text = format!("has taken a step that the fixed code does not: {difference}");
+                self.doubt(Reason::OtherSteps, member, difference.step, &text);
+            }
+            Replay::Same if member.has_failed_itself() => {
+                let text = "has no failed step, and fails in the same way when the code replays its steps";
+                self.doubt(Reason::RetainedFailure, member, step, text);
+            }
+            Replay::Skipped | Replay::Untested | Replay::Differs(_) | Replay::Same => {}
+        }
+        Ok(())
+    }
+
+    /// Raises a doubt that a restart from `step` would get around.
+    fn doubt(&mut self, reason: Reason, member: &Member, step: u32, text: &str) {
+        self.raise(self.terms.obstacle(reason, &member.stored, text).with_restart(&member.stored, step));
+    }
+
+    fn raise(&mut self, doubt: Obstacle) {
+        let Plan { obstacles, accepted, .. } = &mut self.plan;
+        if self.terms.accepts(&doubt) {
+            if !accepted.contains(&doubt.reason) {
+                accepted.push(doubt.reason);
+            }
+        } else if obstacles.iter().filter(|it| it.reason == doubt.reason).count() < NAMED_MAX {
+            obstacles.push(doubt);
+        }
+    }
+}
+
+/// A restart keeps all finished steps, with one exception that a person has to accept. A handler that has only passed
+/// a failure on, for example after an alert, can continue only if it forgets that reaction.
+fn kept_part<'a>(member: &'a Member, checks: &Checks) -> Kept<'a> {
+    let steps = &member.steps;
+    let all = Kept { last_entry: steps.last_copied(), failures_before: 0, forgotten: None };
+    let Some(reaction) = steps.reaction.as_ref().filter(|_| !checks.ignores_failures) else {
+        return all;
+    };
+    let has_failed_again = steps.unfinished.values().any(|step| reaction.index <= step.index && step.failure.is_some());
+    let is_fixed_later = matches!(&checks.replay, Replay::Differs(it) if all.last_entry < it.step);
+    if has_failed_again || is_fixed_later || steps.output.is_none() {
+        Kept { last_entry: all.last_entry.max(reaction.index - 1), failures_before: reaction.index, forgotten: None }
+    } else {
+        Kept { last_entry: reaction.index - 1, failures_before: reaction.previous, forgotten: Some(reaction) }
+    }
+}
+
+impl Kept<'_> {
+    /// Whether an unfinished step gets a new result.
+    fn retries(&self, step: &Step) -> bool {
+        let is_forgotten = self.forgotten.is_some_and(|reaction| reaction.index <= step.index);
+        !is_forgotten && step.failure.is_none_or(|failure| self.failures_before < failure.index)
+    }
+}
+
+/// Rule 1 for an unfinished step, and whether it can get another result at all.
+fn doubt_of_step(member: &Member, step: &Step, callee: Option<&Stored>) -> Option<(Reason, String)> {
+    let name = &step.name;
+    let is_retained = step.failure.is_some_and(|failed| match callee {
+        Some(callee) => !is_failure_of(callee, failed.code, &member.stored),
+        None => step.kind == Kind::Other,
+    });
+    // Without an output, the only open run is the step whose attempts were used up.
+    let is_open_run = step.kind == Kind::Run && step.failure.is_none();
+    let runs_again = step.has_effect() && callee.is_none_or(|it| failure(it).is_some());
+    if is_retained {
+        Some((Reason::RetainedFailure, format!("would get the failure of '{name}' again")))
+    } else if is_open_run && (member.steps.output.is_some() || 1 < member.open_runs()) {
+        Some((Reason::WentOn, format!("has ended while '{name}' was running, which may have had its effect")))
+    } else if runs_again && member.steps.reaction.is_none() && member.steps.may_have_given_up(step) {
+        Some((Reason::WentOn, format!("may have gone on without the result of '{name}'")))
+    } else {
+        None
+    }
+}
+
+/// Whether a call has failed because its callee has, and not because the key of a workflow was in use.
+fn is_failure_of(callee: &Stored, code: u32, caller: &Stored) -> bool {
+    let is_caller = |id: InvocationId| {
+        id == successor(caller) || id == caller.info.id || id.to_bytes() == caller.row.restarted_from[..]
+    };
+    let is_foreign_run =
+        callee.info.target.handler_kind == HandlerKind::Workflow && !callee.info.invoked_by.is_some_and(is_caller);
+    let has_failed = !callee.row.restarted_from.is_empty() || failure(callee).is_some();
+    has_failed && !(is_foreign_run && code == KEY_IN_USE)
+}
+
+fn describe(Reaction { cause, names, .. }: &Reaction) -> String {
+    format!("did more work after the failure of '{cause}', and may have compensated: '{}'", names.join("', '"))
+}
