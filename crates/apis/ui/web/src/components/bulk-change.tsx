@@ -14,7 +14,10 @@ import { describeError } from "./loaded";
 import { PlanView, explainEmpty } from "./plan";
 
 /** Resolves to null if the user declines. */
-export type Ask = (count: number, details: ComponentChildren) => Promise<{ deployment: Deployment } | null>;
+export type Ask = (
+    count: number,
+    details: ComponentChildren,
+) => Promise<{ deployment: Deployment; check?: boolean } | null>;
 
 /** The matches that the server has examined, while a plan loads. */
 const examined = signal<number | null>(null);
@@ -37,7 +40,7 @@ export function useBulkChange(subject: string) {
         if (plan.ids.length === 0) return explainEmpty(plan);
         const answer = await ask(plan.ids.length, <PlanView plan={plan} incident={criteria.incident} />);
         if (!answer) return;
-        await startChange(plan.ids, action, answer.deployment);
+        await startChange(plan.ids, action, answer.deployment, { check: answer.check });
         for (const key of ["invocations:", "incidents", "counts"]) invalidate(key);
     };
     return { counting, isBlocked: examined.value !== null || isActive(lastChange.value), perform };

@@ -1,7 +1,8 @@
 /** Asks before an action on one invocation or on many, and says what it does. */
 import { signal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
-import { type Action, type Deployment } from "../data/invocations";
+import { type Action, type Decision, type Deployment } from "../data/invocations";
+import { explain } from "../data/waiting";
 import { messages } from "../i18n";
 import { Option, confirm } from "./dialog";
 import type { IconName } from "./icon";
@@ -13,6 +14,7 @@ export const actionIcons: Record<Action, IconName> = {
     resume: "play",
     restart: "restart",
     repair: "restart",
+    dismiss: "check",
     purge: "trash",
 };
 
@@ -51,4 +53,13 @@ export async function askBefore(
         typed,
     });
     return yes ? { deployment: latest.value || action === "repair" ? "latest" : "keep" } : null;
+}
+
+/** Asks again if a failed invocation has a restart that runs or has succeeded. Resolves to null if the user declines. */
+export async function askIfSuperseded(id: string): Promise<Decision | null> {
+    const [link] = (await explain(id, new AbortController().signal)).links;
+    if (!link?.superseded) return {};
+    const t = messages.value.plans;
+    const text = t.superseded(link.restarted_as ?? "");
+    return (await confirm({ title: t.doubt, text, action: t.accept, danger: true })) ? { accept: "restarted" } : null;
 }

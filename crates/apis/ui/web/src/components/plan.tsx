@@ -2,10 +2,10 @@
 import { useIncidents } from "../data/incidents";
 import type { Plan } from "../data/plans";
 import { messages } from "../i18n";
-import { formatNumber } from "../lib/format";
+import { formatDateTime, formatNumber } from "../lib/format";
 import { Link } from "../lib/router";
 import { shorten } from "../lib/text";
-import { Badge, Note } from "./basics";
+import { Badge, CopyButton, Note } from "./basics";
 import { confirm } from "./dialog";
 import "./job.css";
 
@@ -40,6 +40,8 @@ export function PlanView({ plan, incident }: { plan: Plan; incident?: string }) 
                 </section>
             )}
             {keepsState && <p>{t.keepsState}</p>}
+            {plan.withoutKey > 0 && <p>{t.withoutKey(plan.withoutKey)}</p>}
+            {leftOut.size > 0 && plan.expiresAt < Infinity && <p>{t.expires(formatDateTime(plan.expiresAt))}</p>}
             {others.length > 0 && <OtherIncidents counts={others} />}
             {leftOut.size > 0 && (
                 <section class="plan" aria-label={t.leftOut}>
@@ -50,12 +52,18 @@ export function PlanView({ plan, incident }: { plan: Plan; incident?: string }) 
                                 {t.reasons[reason] ?? reason}{" "}
                                 <Badge tone={harmless.includes(reason) ? "grey" : "amber"}>{formatNumber(count)}</Badge>
                             </summary>
-                            {examples.map(({ id, target, message }) => (
+                            {examples.map(({ id, target, message, commands = [] }) => (
                                 <p key={id}>
                                     <Link class="link" to={["invocations", id]} title={id}>
                                         {shorten(target)}
                                     </Link>
                                     <small class="muted">{message}</small>
+                                    {!harmless.includes(reason) &&
+                                        commands.map((command) => (
+                                            <small key={command}>
+                                                <code>{command}</code> <CopyButton text={command} />
+                                            </small>
+                                        ))}
                                 </p>
                             ))}
                             {count > examples.length && <p class="muted">{t.more(count - examples.length)}</p>}
@@ -92,5 +100,10 @@ function OtherIncidents({ counts }: { counts: [string, number][] }) {
 /** Says why a plan selects nothing. */
 export async function explainEmpty(plan: Plan) {
     const { plans, jobs } = messages.value;
-    await confirm({ title: plans.nothing, text: jobs.noneMatches, details: <PlanView plan={plan} />, action: null });
+    await confirm({
+        title: plans.nothing,
+        text: [...plan.leftOut.keys()].every((reason) => harmless.includes(reason)) ? jobs.noneMatches : plans.decide,
+        details: <PlanView plan={plan} />,
+        action: null,
+    });
 }

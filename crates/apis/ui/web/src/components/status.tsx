@@ -49,6 +49,7 @@ export function Target({ target, scope }: { target: string; scope?: string }) {
 /** The failure of an invocation in one line: its result, or that of the last attempt. */
 export function failureOf(invocation: Summary): string {
     if (invocation.completion_result === "success") return "";
+    if (invocation.restarted_as) return messages.value.plans.restartedAs(invocation.restarted_as);
     const text = invocation.completion_failure ?? invocation.last_failure ?? "";
     return text && splitFailure(text).message;
 }

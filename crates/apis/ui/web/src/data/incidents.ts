@@ -7,7 +7,7 @@ import type { Deployment } from "./invocations";
 
 export type Incident = Narrow<
     api.Incident,
-    { action: { operation: "resume" | "repair"; deployment: Deployment } | null }
+    { action: { operation: "resume" | "repair"; deployment: Deployment; check?: boolean } | null }
 >;
 export type Incidents = Narrow<api.Incidents, { incidents: Incident[] }>;
 

@@ -25,6 +25,7 @@ export interface Summary {
     last_failure?: string | null;
     completion_result?: "success" | "failure" | null;
     completion_failure?: string | null;
+    restarted_as?: string | null;
 }
 
 /** An invocation with everything that is known about it except its journal. */
@@ -122,6 +123,16 @@ export function refreshInvocations() {
 /** The journal as a file for `abide invocations replay`. */
 export async function getExport(id: string): Promise<string> {
     return (await send(route("api", "v1", "invocations", id, "export"), { timeout: 60_000 })).text();
+}
+
+/** Those of the invocations that have failed and were restarted. */
+export async function getSuccessorsOfFailures(ids: string[]) {
+    const found: { id: string; restarted_as: string }[] = [];
+    for (let at = 0; at < ids.length; at += maxBatch) {
+        const query = sql`select id, restarted_as from sys_invocation where id in (${ids.slice(at, at + maxBatch)}) and completion_result = 'failure' and restarted_as is not null`;
+        found.push(...(await rows<(typeof found)[number]>(query)));
+    }
+    return found;
 }
 
 /** The invocations that were started from steps of a completed one, the newest first. They share its partition key. */
@@ -241,7 +252,7 @@ export function createdAt(row: Created): number {
 
 export const newestFirst = (a: Created, b: Created) => createdAt(b) - createdAt(a);
 
-export type Action = "cancel" | "kill" | "pause" | "resume" | "purge" | "restart" | "repair";
+export type Action = "cancel" | "kill" | "pause" | "resume" | "purge" | "restart" | "repair" | "dismiss";
 
 export const operationOf = (action: Action) => (action === "restart" ? "restart-as-new" : action);
 
@@ -265,6 +276,14 @@ export function actionsFor(status: Status): Action[] {
 /** Where an invocation continues: on the deployment that it started on, or on the latest one. */
 export type Deployment = "keep" | "latest";
 
+/** What the user has decided besides the deployment. */
+export interface Decision {
+    /** The reasons of accepted doubts, separated by commas. */
+    accept?: string;
+    /** A resume replays each journal first, and leaves those that do not fit. */
+    check?: boolean;
+}
+
 export async function act(id: string, action: Exclude<Action, "restart" | "repair">, deployment: Deployment) {
     const search = action === "resume" ? `?deployment=${deployment}` : "";
     const response = await patch(id, action, search);
@@ -272,8 +291,8 @@ export async function act(id: string, action: Exclude<Action, "restart" | "repai
 }
 
 /** Starts a new invocation that keeps the journal up to and including the entry `from`. A workflow keeps its ID. */
-export async function restart(id: string, from = 0): Promise<string> {
-    const response = await patch(id, "restart-as-new", `?from=${from}`);
+export async function restart(id: string, from = 0, { accept }: Decision = {}): Promise<string> {
+    const response = await patch(id, "restart-as-new", `?from=${from}${accept ? `&accept=${accept}` : ""}`);
     const { new_invocation_id: started } = (await response.json()) as api.RestartAsNewInvocationResponse;
     return started;
 }
@@ -288,16 +307,22 @@ export interface BatchResult {
 const maxBatch = 1000;
 
 /** Performs an action on many invocations, a thousand at a time. */
-export async function actOnAll(ids: string[], action: Action, deployment: Deployment): Promise<BatchResult> {
+export async function actOnAll(
+    ids: string[],
+    action: Action,
+    deployment: Deployment,
+    { accept, check }: Decision = {},
+): Promise<BatchResult> {
     const result: BatchResult = { succeeded: 0, started: [], failed: [] };
     const error = action === "repair" ? messages.value.plans.alreadyRepaired : messages.value.jobs.spared;
     for (let at = 0; at < ids.length; at += maxBatch) {
         const part = await getJson<api.BatchOperationResult>(
-            route("internal", "invocations_batch_operations", operationOf(action)),
+            route("internal", "invocations_batch_operations", check ? "resume-checked" : operationOf(action)),
             {
                 method: "POST",
                 body: {
                     invocation_ids: ids.slice(at, at + maxBatch),
+                    accept,
                     ...((action === "resume" || deployment === "latest") && { deployment }),
                 },
                 timeout: 60_000,

@@ -8,7 +8,7 @@ import { type Signal, signal } from "@preact/signals";
 import type * as api from "../../../api";
 import { getJson, route } from "../lib/api";
 import { persistently } from "../lib/resource";
-import { type Action, type Deployment, actOnAll } from "./invocations";
+import { type Action, type Decision, type Deployment, actOnAll } from "./invocations";
 import { type Counted, type Criteria, type Match, type SearchStatus, countMatches, pagesOf } from "./search";
 
 /**
@@ -209,13 +209,13 @@ export function startMove(from: string, to: string, { dryRun, force, resume }: M
 }
 
 /** Performs an action on the invocations of a plan that the user has confirmed, in their order. */
-export function startChange(ids: string[], action: Action, deployment: Deployment): Promise<void> {
+export function startChange(ids: string[], action: Action, deployment: Deployment, decision?: Decision): Promise<void> {
     return run(lastChange, {
         kind: action,
         find: async () => ({ total: ids.length, pages: [ids] }),
         batchSize: changeBatch,
         perform: async (batch) => {
-            const { failed } = await actOnAll(batch, action, deployment);
+            const { failed } = await actOnAll(batch, action, deployment, decision);
             const refusals = new Map(failed.map((refusal) => [refusal.invocation_id, refusal]));
             return batch.map((id) => {
                 const refusal = refusals.get(id);

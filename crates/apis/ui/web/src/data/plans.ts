@@ -2,10 +2,11 @@
 import type * as api from "../../../api";
 import { getJson, route } from "../lib/api";
 import { persistently } from "../lib/resource";
-import { type Action, operationOf } from "./invocations";
+import { type Action, type Decision, operationOf } from "./invocations";
 import { type Criteria, countMatches, pagesOf } from "./search";
 
 type Page = api.Plan;
+type Planned = Criteria & Pick<Decision, "accept">;
 
 /** The sum of all pages. */
 export interface Plan {
@@ -15,6 +16,9 @@ export interface Plan {
     /** The finished ones first, then the most frequent. */
     steps: Page["steps"];
     keepsState: boolean;
+    withoutKey: number;
+    /** When the first journal expires, in milliseconds since 1970. */
+    expiresAt: number;
     scopes: Set<string>;
     /** By reason, with the first [`maxLeftOut`] of each. */
     leftOut: Map<string, { count: number; examples: Page["left_out"] }>;
@@ -26,7 +30,7 @@ export const maxLeftOut = 20;
 /** `onProgress` receives the number of matches that have been examined. */
 export async function loadPlan(
     action: Action,
-    criteria: Criteria,
+    criteria: Planned,
     signal: AbortSignal,
     onProgress?: (matches: number) => void,
 ): Promise<Plan> {
@@ -35,6 +39,8 @@ export async function loadPlan(
         restarts: 0,
         steps: [],
         keepsState: false,
+        withoutKey: 0,
+        expiresAt: Infinity,
         scopes: new Set(),
         leftOut: new Map(),
         incidents: new Map(),
@@ -60,6 +66,8 @@ export async function loadPlan(
         for (const scope of page.scopes ?? []) plan.scopes.add(scope);
         plan.restarts += page.restarts;
         plan.keepsState ||= page.keeps_state;
+        plan.withoutKey += page.without_key ?? 0;
+        if (page.expires_at) plan.expiresAt = Math.min(plan.expiresAt, Date.parse(page.expires_at));
         matches += page.matches;
         onProgress?.(matches);
         after = page.next;
@@ -72,11 +80,21 @@ export async function loadPlan(
     };
 }
 
-function getPage(action: Action, criteria: Criteria, after: string | null, signal: AbortSignal) {
-    const { name: q, service, key, scope, deployment, incident, statuses = [] } = criteria;
+function getPage(action: Action, criteria: Planned, after: string | null, signal: AbortSignal) {
+    const { name: q, service, key, scope, deployment, incident, accept, statuses = [] } = criteria;
     const status = statuses.length > 1 ? "unfinished" : statuses[0];
     const search = new URLSearchParams();
-    for (const [name, value] of Object.entries({ q, service, key, scope, deployment, incident, status, after })) {
+    for (const [name, value] of Object.entries({
+        q,
+        service,
+        key,
+        scope,
+        deployment,
+        incident,
+        status,
+        after,
+        accept,
+    })) {
         if (value) search.set(name, value);
     }
     const url = `${route("api", "v1", "plans", operationOf(action))}?${search}`;

@@ -605,6 +605,7 @@ export const en = {
             resume: "Resume",
             repair: "Repair",
             restart: "Restart",
+            dismiss: "Dismiss",
             purge: "Delete",
         },
         explain: {
@@ -614,6 +615,7 @@ export const en = {
             resume: "Handlers continue after the last completed step.",
             repair: "Failed callers and callees continue from their failed steps on the latest deployment. Finished steps do not run again.",
             restart: "The handler starts again as a new invocation with the same input. The original stays unchanged.",
+            dismiss: "The failure leaves its incident, and no repair restarts it. Its result stays.",
             purge: "The result and the journal are deleted. This cannot be undone.",
         },
         ask: (action: string, target: string) => `${action} ${target}?`,
@@ -624,6 +626,7 @@ export const en = {
             resume: "Invocation resumed",
             repair: "Repair started",
             restart: "New invocation started",
+            dismiss: "Failure dismissed",
             purge: "Invocation deleted",
         },
         openNew: "Open it",

@@ -30,7 +30,7 @@ export const enIncidents = {
         move: "This command checks their journals and moves them to the current deployment:",
     },
     moveText: (address: string) =>
-        `They continue on ${address} without a check. Their earlier steps must be the same in that code.`,
+        `They continue on ${address} if that code takes their earlier steps. The others stay where they are.`,
 };
 
 export const zhIncidents: typeof enIncidents = {
@@ -58,5 +58,5 @@ export const zhIncidents: typeof enIncidents = {
         "resume-on-latest": "它们所在的部署已不是当前部署。",
         move: "此命令会检查它们的执行记录，并将它们迁移到当前部署：",
     },
-    moveText: (address) => `这些调用不经检查直接在 ${address} 上继续。新代码中此前的步骤必须与原来一致。`,
+    moveText: (address) => `如果新代码执行的先前步骤一致，这些调用将在 ${address} 上继续，其余调用保持不变。`,
 };

@@ -126,6 +126,7 @@ export const enJobs = {
         pause: "Pause",
         repair: "Repair",
         restart: "Restart",
+        dismiss: "Dismissal",
         purge: "Deletion",
     },
     states: {
@@ -184,6 +185,7 @@ export const zhJobs: typeof enJobs = {
         pause: "暂停",
         repair: "修复",
         restart: "重新运行",
+        dismiss: "忽略",
         purge: "删除",
     },
     states: {
@@ -289,8 +291,7 @@ export const enRepair = {
         "complete-awakeable": "Complete awakeable",
     },
     explain: {
-        "resume-on-latest":
-            "The handler continues on the current deployment without a check. Its earlier steps must be the same in that code.",
+        "resume-on-latest": "The handler continues on the current deployment if that code takes its earlier steps.",
         wake: "The awaited sleep that is due first ends now, and the handler continues.",
         start: "The invocation starts now instead of at its scheduled time.",
     },
@@ -344,7 +345,7 @@ export const zhRepair: typeof enRepair = {
         "complete-awakeable": "完成 Awakeable",
     },
     explain: {
-        "resume-on-latest": "处理器不经检查直接在当前部署上继续。新代码中此前的步骤必须与原来一致。",
+        "resume-on-latest": "如果新代码执行的先前步骤一致，处理器将在当前部署上继续。",
         wake: "正在等待的休眠中最早到期的一个立即结束，处理器继续运行。",
         start: "调用立即开始，不再等到计划时间。",
     },

@@ -588,6 +588,7 @@ export const zh: Messages = {
             resume: "恢复",
             repair: "修复",
             restart: "重新运行",
+            dismiss: "忽略",
             purge: "删除",
         },
         explain: {
@@ -597,6 +598,7 @@ export const zh: Messages = {
             resume: "调用从最后完成的步骤继续。",
             repair: "失败的调用方和被调用方会在最新部署上从失败的步骤继续，已完成的步骤不会再次执行。",
             restart: "以相同的输入启动一个新调用，原调用保持不变。",
+            dismiss: "该失败将从故障中移除，修复操作不会再重新运行它。其结果保持不变。",
             purge: "结果和执行记录将被删除，且无法撤销。",
         },
         ask: (action, target) => `${action} ${target}？`,
@@ -607,6 +609,7 @@ export const zh: Messages = {
             resume: "调用已恢复",
             repair: "已开始修复",
             restart: "已启动新调用",
+            dismiss: "已忽略该失败",
             purge: "调用已删除",
         },
         openNew: "打开",

@@ -3,7 +3,7 @@ import { useEffect, useMemo, useState } from "preact/hooks";
 import { Button } from "../../components/basics";
 import { confirm, toast, toastError, useAttempt } from "../../components/dialog";
 import type { IconName } from "../../components/icon";
-import { actionIcons, askBefore, isDangerous } from "../../components/invocation-actions";
+import { actionIcons, askBefore, askIfSuperseded, isDangerous } from "../../components/invocation-actions";
 import { Menu, type MenuItem } from "../../components/menu";
 import { PlanView, explainEmpty } from "../../components/plan";
 import {
@@ -66,6 +66,7 @@ export function Actions({ invocation, chain }: { invocation: Invocation; chain: 
     return (
         <div class="row wrap">
             {hasFailed && <RepairTree invocation={invocation} />}
+            {hasFailed && link?.failure && <Dismiss invocation={invocation} />}
             {first && (
                 <Button icon={icons[first]} busy={busy} onClick={() => perform(first)}>
                     {labelOf(first, link)}
@@ -87,15 +88,25 @@ function RepairTree({ invocation: { id, target, target_service_name: service } }
     const [busy, attempt] = useAttempt();
     const leaving = useMemo(() => new AbortController(), [id]);
     useEffect(() => () => leaving.abort(), [leaving]);
-    const repair = async () => {
-        const plan = await loadPlan("repair", { name: id, service }, leaving.signal).catch((error) => {
+    const load = (accept?: string) =>
+        loadPlan("repair", { name: id, service, accept }, leaving.signal).catch((error) => {
             if (!leaving.signal.aborted) throw error;
         });
+    const repair = async () => {
+        let plan = await load();
         if (!plan) return;
+        const accept = [...plan.leftOut.values()][0]?.examples[0]?.accept?.join(",") || undefined;
+        if (accept) {
+            const t = messages.value.plans;
+            const details = <PlanView plan={plan} />;
+            if (!(await confirm({ title: t.doubt, text: t.decide, details, action: t.accept, danger: true }))) return;
+            plan = await load(accept);
+            if (!plan) return;
+        }
         if (plan.ids.length === 0) return explainEmpty(plan);
         const answer = await askBefore("repair", target, { details: <PlanView plan={plan} /> });
         if (!answer) return;
-        const { started, failed } = await actOnAll([id], "repair", answer.deployment);
+        const { started, failed } = await actOnAll([id], "repair", answer.deployment, { accept });
         for (const next of started) announceNew(next, id, "repair");
         for (const { error, isSpared } of failed) toast(error, isSpared ? "green" : "red");
         refreshInvocations();
@@ -103,6 +114,22 @@ function RepairTree({ invocation: { id, target, target_service_name: service } }
     return (
         <Button look="primary" icon={actionIcons.repair} busy={busy} onClick={() => attempt(repair)}>
             {messages.value.invocation.actions.repair}
+        </Button>
+    );
+}
+
+function Dismiss({ invocation: { id, target } }: { invocation: Invocation }) {
+    const t = messages.value.invocation;
+    const [busy, attempt] = useAttempt();
+    const dismiss = async () => {
+        if (!(await askBefore("dismiss", target))) return;
+        await act(id, "dismiss", "keep");
+        toast(t.done.dismiss);
+        refreshInvocations();
+    };
+    return (
+        <Button icon={actionIcons.dismiss} busy={busy} onClick={() => attempt(dismiss)}>
+            {t.actions.dismiss}
         </Button>
     );
 }
@@ -154,7 +181,12 @@ async function askForRepair(action: "wake" | "resume-on-latest", link: WaitingLi
     const title = `${t.actions[name]}: ${link.target}`;
     if (!(await confirm({ title, text: t.explain[name], action: t.actions[name] }))) return null;
     return async () => {
-        await (action === "wake" ? wake(link.id) : act(link.id, "resume", "latest"));
+        if (action === "wake") {
+            await wake(link.id);
+        } else {
+            const [refusal] = (await actOnAll([link.id], "resume", "latest", { check: true })).failed;
+            if (refusal) throw new Error(refusal.error);
+        }
         toast(t.done[name]);
     };
 }
@@ -166,7 +198,11 @@ const maxDropped = 20;
 async function askForAction(action: Exclude<Action, "repair">, { id, target, waits_for: cause }: WaitingLink) {
     if (!(await askBefore(action, target, { offersLatest: false }))) return null;
     return async () => {
-        if (action === "restart") return announceNew(await restart(id), id);
+        if (action === "restart") {
+            const decision = await askIfSuperseded(id);
+            if (decision) announceNew(await restart(id, 0, decision), id);
+            return;
+        }
         await act(id, action, "keep");
         if ((action === "cancel" || action === "kill") && beforeStart.includes(cause))
             dropped.value = [{ id, target, action }, ...dropped.value].slice(0, maxDropped);

@@ -1,6 +1,7 @@
 /** What happened in one step: times, payloads, failures, and a restart from here. */
 import { Button, CopyButton, Time } from "../../components/basics";
 import { confirm, useAttempt } from "../../components/dialog";
+import { askIfSuperseded } from "../../components/invocation-actions";
 import { PayloadView } from "../../components/payload";
 import { type Invocation, isFinal, refreshInvocations, restart } from "../../data/invocations";
 import { type Step, calleeOf, loadPayload, partsOf } from "../../data/journal";
@@ -118,7 +119,10 @@ function StepActions({ owner, step }: { owner: Invocation; step: Step }) {
         const text =
             owner.target_service_ty === "workflow" ? `${continueText(name)} ${keepsState}` : t.restartHereText(name);
         if (!(await confirm({ title: t.ask(t.restartHere, name), text, action: t.restartHere }))) return;
-        await attempt(async () => announceNew(await restart(owner.id, from), owner.id));
+        await attempt(async () => {
+            const decision = await askIfSuperseded(owner.id);
+            if (decision) announceNew(await restart(owner.id, from, decision), owner.id);
+        });
         refreshInvocations();
     };
     const open = async () => {

@@ -3,7 +3,14 @@ import { useState } from "preact/hooks";
 import { Button } from "../../components/basics";
 import { Dialog, toast, toastError } from "../../components/dialog";
 import { actionIcons, askBefore, isDangerous } from "../../components/invocation-actions";
-import { type Action, type BatchResult, type Summary, actOnAll, actionsFor } from "../../data/invocations";
+import {
+    type Action,
+    type BatchResult,
+    type Summary,
+    actOnAll,
+    actionsFor,
+    getSuccessorsOfFailures,
+} from "../../data/invocations";
 import { useServices } from "../../data/services";
 import { messages } from "../../i18n";
 import { Link } from "../../lib/router";
@@ -29,8 +36,16 @@ export function SelectionBar({ selected, onClear, onSelectAll, onChange, onRefus
         if (!answer) return;
         setBusy(action);
         try {
-            const ids = rows.map(({ id }) => id);
-            const result = await actOnAll(ids, action, answer.deployment);
+            const all = rows.map(({ id }) => id);
+            // Only the page of an invocation offers to do the work of its restart again.
+            const successors = action === "restart" ? await getSuccessorsOfFailures(all) : [];
+            const doubts = new Map(successors.map(({ id, restarted_as: next }) => [id, t.plans.restartedAs(next)]));
+            const result = await actOnAll(
+                all.filter((id) => !doubts.has(id)),
+                action,
+                answer.deployment,
+            );
+            for (const [id, error] of doubts) result.failed.push({ invocation_id: id, error });
             toast(t.invocations.done(result.succeeded), result.succeeded === 0 ? "red" : "green");
             onRefusal(result.failed);
             onClear();

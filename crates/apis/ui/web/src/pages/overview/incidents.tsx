@@ -5,8 +5,10 @@ import { type Ask, useBulkChange } from "../../components/bulk-change";
 import { DeploymentLink, useDeploymentNames } from "../../components/deployment-name";
 import { confirm } from "../../components/dialog";
 import { Icon } from "../../components/icon";
+import { actionIcons } from "../../components/invocation-actions";
 import { Loaded } from "../../components/loaded";
 import { type Incident, type Incidents, useIncidents } from "../../data/incidents";
+import type { Action, Deployment } from "../../data/invocations";
 import { useServices } from "../../data/services";
 import { messages } from "../../i18n";
 import { parseTime } from "../../lib/format";
@@ -116,6 +118,9 @@ function Group({ incident }: { incident: Incident }) {
                 )}
             </div>
             {id && incident.action && <RepairButton id={id} incident={incident} action={incident.action} />}
+            {id && kind === "failed" && (
+                <RepairButton id={id} incident={incident} action={{ operation: "dismiss", deployment: "keep" }} />
+            )}
         </li>
     );
 }
@@ -123,10 +128,10 @@ function Group({ incident }: { incident: Incident }) {
 interface RepairProps {
     id: string;
     incident: Incident;
-    action: NonNullable<Incident["action"]>;
+    action: { operation: Action; deployment: Deployment; check?: boolean };
 }
 
-function RepairButton({ id, incident, action: { operation: action, deployment } }: RepairProps) {
+function RepairButton({ id, incident, action: { operation: action, deployment, check } }: RepairProps) {
     const { incidents: t, invocation, invocations, repair } = messages.value;
     const { counting, isBlocked, perform } = useBulkChange(id);
     const { service, kind } = incident;
@@ -139,17 +144,12 @@ function RepairButton({ id, incident, action: { operation: action, deployment } 
     const text = isMoving ? t.moveText(address) : invocation.explain[action];
     const ask: Ask = async (count, details) => {
         const title = invocation.ask(invocation.actions[action], t.of(invocations.shown(count), nameOf(incident)));
-        return (await confirm({ title, text, details, action: label })) ? { deployment } : null;
+        return (await confirm({ title, text, details, action: label })) ? { deployment, check } : null;
     };
     const onClick = () =>
         perform(action, { service, incident: id, statuses: [kind === "stuck" ? "unfinished" : "failed"] }, ask);
     return (
-        <Button
-            icon={action === "resume" ? "play" : "restart"}
-            busy={counting !== null}
-            disabled={isBlocked}
-            onClick={onClick}
-        >
+        <Button icon={actionIcons[action]} busy={counting !== null} disabled={isBlocked} onClick={onClick}>
             {label}
         </Button>
     );
