@@ -38,6 +38,13 @@ const tasks = restate.service({
       }
       return right;
     },
+
+    /** Fails, after `count` calls of itself have failed. @param {restate.Context} ctx @param {number} count */
+    fail: async (ctx, count) => {
+      await ctx.run("charge", () => 1);
+      if (count === 0) return ctx.run("pay", () => Promise.reject(new restate.TerminalError("declined")));
+      await restate.RestatePromise.all(Array.from({ length: count }, () => ctx.serviceClient(tasks).fail(0)));
+    },
   },
 });
 
