@@ -2,13 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use abide_admin_types::plans::Reason;
 use abide_terminal::{count, inline, json_lines, note};
 use serde_json::json;
 
 use super::conditions::with_ids;
 use super::journal::{self, Outcome, Step};
+use super::plan::page;
 use super::search::Pages;
-use crate::cli::Filter;
+use crate::cli::{Filter, Restart};
 use crate::failure::Failure;
 use crate::server::Server;
 
@@ -22,7 +24,7 @@ pub(super) async fn plan(server: &Server, id: &str, wanted: &str) -> Result<(u32
 /// The same for each invocation of an incident, in the order in which they have failed.
 pub(super) async fn plan_incident(
     server: &Server,
-    filter: &Filter,
+    Restart { filter, accept, .. }: &Restart,
     wanted: &str,
 ) -> Result<(Vec<(String, u32)>, Vec<String>), Failure> {
     if filter.incident.is_none() {
@@ -32,6 +34,7 @@ pub(super) async fn plan_incident(
         });
     }
     let filter = Filter { status: Some("failed".to_owned()), ..with_ids(server, filter.clone()).await? };
+    let unwanted = unwanted(server, &filter, accept).await?;
     let mut pages = Pages::all(filter);
     let mut failed = Vec::new();
     while let Some(page) = pages.next(server).await? {
@@ -42,6 +45,12 @@ pub(super) async fn plan_incident(
     let mut restarts = Vec::new();
     let mut warnings = BTreeMap::<_, usize>::new();
     for (_, _, id) in failed {
+        if let Some(reason) = unwanted.get(&id) {
+            let line =
+                format!("skipped without `--accept {reason}`: a caller or callee was ended, dismissed or restarted");
+            *warnings.entry(line).or_default() += 1;
+            continue;
+        }
         let lines = match plan(server, &id, wanted).await {
             Ok((kept, lines)) => {
                 restarts.push((id, kept));
@@ -59,6 +68,26 @@ pub(super) async fn plan_incident(
     Ok((restarts, [headline].into_iter().chain(warnings).collect()))
 }
 
+/// The matches about whose trees a person has already decided, each with the reason.
+async fn unwanted(server: &Server, filter: &Filter, accepted: &[String]) -> Result<BTreeMap<String, String>, Failure> {
+    let is_decided =
+        |reason: &String| [Reason::PartCancelled, Reason::PartRestarted].iter().any(|it| it.as_str() == reason);
+    let mut unwanted = BTreeMap::new();
+    let mut after = None;
+    loop {
+        let plan = page(server, "repair", filter, &[("replay", Some("false")), ("after", after.as_deref())]).await?;
+        for doubt in plan.left_out {
+            if let Some(reason) = doubt.accept.into_iter().find(|it| is_decided(it) && !accepted.contains(it)) {
+                unwanted.insert(doubt.id, reason);
+            }
+        }
+        after = plan.next;
+        if after.is_none() {
+            return Ok(unwanted);
+        }
+    }
+}
+
 /// The output of `--dry-run`.
 pub(super) fn dry_run(lines: &[String], json: bool) -> String {
     if json {
@@ -72,6 +101,7 @@ pub(super) fn dry_run(lines: &[String], json: bool) -> String {
 fn repetition(step: &Step) -> Option<String> {
     match (&*step.kind, &step.outcome) {
         ("Run", Outcome::Succeeded(_)) => Some(format!("FINISHED, runs again: '{}'", inline(&step.name))),
+        ("SetState", _) => Some(format!("FINISHED, runs again: the write of the state '{}'", inline(&step.name))),
         ("Call" | "OneWayCall", _) => Some(format!("'{}' is called again, with all its steps", inline(&step.name))),
         _ => None,
     }

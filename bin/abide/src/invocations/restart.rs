@@ -1,5 +1,7 @@
 //! `abide invocations restart`: runs completed invocations again, from the beginning, from a step, or as a repair.
 
+use std::io::IsTerminal as _;
+
 use abide_admin_types::invocations::{RestartAsNewInvocationResponse, Succeeded};
 use abide_terminal::{json_lines, note, report};
 use futures::TryFutureExt as _;
@@ -60,6 +62,9 @@ pub(super) async fn restart(server: &Server, options: &Restart, cli: &Cli) -> Re
 /// Fails if the invocation only looks failed, because a restart has taken over its work.
 async fn check_successor(server: &Server, id: &str) -> Result<(), Failure> {
     let link = explain(server, id).await?.links.into_iter().next();
+    if link.as_ref().is_some_and(|it| it.dismissed.is_some()) {
+        note!("warning: {id} was dismissed or cancelled after its failure");
+    }
     let Some(successor) = link.filter(|it| it.superseded == Some(true)).and_then(|it| it.restarted_as) else {
         return Ok(());
     };
@@ -77,7 +82,7 @@ async fn restart_incident(
     terms: Terms<'_>,
     cli: &Cli,
 ) -> Result<String, Failure> {
-    let (restarts, lines) = from_step::plan_incident(server, &options.filter, step).await?;
+    let (restarts, lines) = from_step::plan_incident(server, options, step).await?;
     if options.dry_run {
         return Ok(from_step::dry_run(&lines, cli.json));
     }
@@ -145,7 +150,9 @@ async fn repair(server: &Server, id: &str, only: &Filter, terms: Terms<'_>, cli:
         return Err(Failure::Negative { message: doubt.message, hint: Some(hint) });
     }
     if !plan.ids.is_empty() {
-        confirm(&announce(&plan, action), cli.yes || terms.accept.is_none())?;
+        // Scripts repair one tree without `--yes`.
+        let asks = terms.accept.is_some() || std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
+        confirm(&announce(&plan, action), cli.yes || !asks)?;
     }
     let mut batch = send_batch(server, &[id.to_owned()], action).await?;
     match (batch.succeeded.pop(), batch.failed.pop()) {

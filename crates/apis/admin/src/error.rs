@@ -118,6 +118,9 @@ pub(crate) enum AdminError {
     IncompletePrefix(InvocationId),
     #[error("cannot restart: {0}")]
     Obstacle(String),
+    /// Why an invocation was not dismissed, or not resumed after a check.
+    #[error("{0}")]
+    Unchanged(String),
     #[error(
         "cannot restart invocation {0} from this step: the awakeable {1} was answered later, and the journal does not show whether a copied step has asked for that answer. Restart from a step after the answer to keep it, or use `force` to wait for a new one"
     )]
@@ -337,6 +340,7 @@ impl AdminError {
             Self::NotStarted(_) | Self::RestartTooEarly(_) => StatusCode::TOO_EARLY,
             Self::NoInput(_) => StatusCode::GONE,
             Self::CannotRestart(_) => StatusCode::UNPROCESSABLE_ENTITY,
+            Self::Unchanged(_) => StatusCode::CONFLICT,
             Self::TooManyRequests => StatusCode::TOO_MANY_REQUESTS,
             Self::Register(error) | Self::UpdateDeployment(UpdateDeploymentError::Register(error)) => match error {
                 RegisterError::KindChanged(_) | RegisterError::HasTraffic(_) => StatusCode::CONFLICT,

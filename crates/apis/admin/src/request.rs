@@ -257,13 +257,35 @@ impl<T: DeserializeOwned, S: Sync> FromRequestParts<S> for Query<T> {
     type Rejection = Rejection;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Rejection> {
+        Self::beside(parts, &[])
+    }
+}
+
+/// A query with the parameters of two types.
+pub(crate) struct Queries<A, B>(pub(crate) A, pub(crate) B);
+
+impl<A: DeserializeOwned, B: DeserializeOwned, S: Sync> FromRequestParts<S> for Queries<A, B> {
+    type Rejection = Rejection;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Rejection> {
+        let [first, second] = [shape::at::<A>(&[]), shape::at::<B>(&[])].map(|shape| match shape {
+            Shape::Fields(names) => names,
+            _ => &[],
+        });
+        Ok(Self(Query::beside(parts, second)?.0, Query::beside(parts, first)?.0))
+    }
+}
+
+impl<T: DeserializeOwned> Query<T> {
+    /// `others` are parameters that the route knows although `T` lacks them.
+    fn beside(parts: &mut Parts, others: &'static [&'static str]) -> Result<Self, Rejection> {
         let mut uri = parts.uri.clone();
         if let (Some(query), Shape::Fields(known)) = (uri.query(), shape::at::<T>(&[])) {
             let mut pairs = Vec::new();
             for pair in query.split('&').filter(|pair| !pair.is_empty()) {
                 let (written, value) = pair.split_at(pair.find('=').unwrap_or(pair.len()));
                 let name = respell(written, known);
-                if name.is_none() {
+                if name.is_none() && respell(written, others).is_none() {
                     if let Some(text) = lost_safeguard("parameter", written, value.trim_start_matches('='), known) {
                         return Err(Rejection { status: StatusCode::BAD_REQUEST, text });
                     }

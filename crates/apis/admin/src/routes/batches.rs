@@ -253,7 +253,11 @@ async fn repair(context: &Context, sender: &Sender, ids: Vec<InvocationId>, aske
                 Err(AdminError::Obstacle(asked.left_out(id, String::new(), &obstacles).message))
             }
             Repaired::Unreadable(error) => Err(error.into()),
-            Repaired::Interrupted(at, outcome) => restart_result(at, outcome.map(|it| (None, it))),
+            Repaired::Interrupted(at, outcome) => {
+                // Its callees may have been restarted.
+                audit(context, sender, id, &asked.accepted);
+                restart_result(at, outcome.map(|it| (None, it)))
+            }
         };
         results.push((id, result));
     }
@@ -304,5 +308,5 @@ async fn check_journal(
         Replay::Untested => unchecked("replays are not tested with this SDK"),
         Replay::Escaped => unchecked("the handler does not replay its journal"),
     };
-    Err(AdminError::Obstacle(format!("{target} ({id}) stays on its deployment: {text}")))
+    Err(AdminError::Unchanged(format!("{target} ({id}) stays on its deployment: {text}")))
 }

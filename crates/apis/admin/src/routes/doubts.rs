@@ -81,7 +81,9 @@ impl Asked {
         if matches!(reason, Reason::NotChecked | Reason::NotFinalized | Reason::Workflow) {
             commands.push(restart(id, "--repair"));
         }
-        if let Some((id, step)) = obstacles.iter().find_map(|it| it.restart_from) {
+        // Only the earliest step of an invocation gets around all its doubts.
+        let steps = obstacles.iter().filter_map(|it| it.restart_from);
+        if let Some((id, step)) = steps.reduce(|first, next| if next.0 == first.0 { first.min(next) } else { first }) {
             commands.push(restart(id, &format!("--from {step} --dry-run")));
         }
         // With these two, the restart would get stuck or fail again.

@@ -172,7 +172,7 @@ pub(super) fn operation_status(
         }
         (OperateOutcome::AlreadyCompleted, Operation::Resume) => Err(AdminError::CompletedCannotResume(id)),
         (OperateOutcome::WrongState, Operation::Resume) => Err(AdminError::NotStarted(id)),
-        (OperateOutcome::WrongState, Operation::Dismiss) => Err(AdminError::Obstacle(format!(
+        (OperateOutcome::WrongState, Operation::Dismiss) => Err(AdminError::Unchanged(format!(
             "{id} has no failure to dismiss: it has succeeded, or was cancelled, killed or restarted"
         ))),
         (OperateOutcome::NotCompleted, _)
@@ -278,7 +278,7 @@ async fn dismiss(
 pub(super) async fn dismiss_one(context: &Context, sender: &Sender, id: InvocationId) -> Result<(), AdminError> {
     if !context.engine.has(Feature::Dismissals) {
         let text = "can be dismissed only when all nodes are upgraded and you have run `abidectl upgrade finalize`";
-        return Err(AdminError::Obstacle(format!("{id} {text}")));
+        return Err(AdminError::Unchanged(format!("{id} {text}")));
     }
     operate(context, id, Operation::Dismiss).await?;
     context.access.record_decision(sender, format!("dismissed {id}"));

@@ -26,7 +26,7 @@ use crate::context::Context;
 use crate::error::{AdminError, BATCH_MAX};
 use crate::openapi::parameters::PlannedOperation;
 use crate::openapi::responses::{BadRequest, ServerError};
-use crate::request::{Json, Query};
+use crate::request::{Json, Queries};
 
 #[derive(OpenApi)]
 #[openapi(paths(plan_operation))]
@@ -62,8 +62,7 @@ async fn plan_operation(
     Readable(visible): Readable,
     Path(operation): Path<String>,
     Extension(sender): Extension<Sender>,
-    Query(mut query): Query<SearchQuery>,
-    Query(options): Query<PlanQuery>,
+    Queries(mut query, options): Queries<SearchQuery, PlanQuery>,
 ) -> Result<Json<Plan>, AdminError> {
     let usual = match &*operation {
         // An incident includes those that retry.

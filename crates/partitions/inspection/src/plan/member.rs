@@ -36,8 +36,19 @@ impl Member {
         completion.is_some_and(|it| self.steps.unfinished.contains_key(&it)) || !self.has_journal && !callee.row.is_sent
     }
 
+    /// The index of the step that has called or sent `callee`. After several restarts, only its partition key is left
+    /// of its first id, so this is the first call with that key.
+    pub(super) fn called_at(&self, callee: &Stored) -> Option<u32> {
+        let exact = self.call_of(callee).map(|call| call.index);
+        if exact.is_some() || callee.row.restarted_from.is_empty() {
+            return exact;
+        }
+        let [first, last] = [0, u8::MAX].map(|byte| InvocationId::new(callee.info.id.partition_key(), [byte; 16]));
+        self.steps.callees.range(first..=last).map(|(_, call)| call.index).min()
+    }
+
     /// The step that has called or sent `callee`, or its original.
-    pub(super) fn call_of(&self, callee: &Stored) -> Option<Call> {
+    fn call_of(&self, callee: &Stored) -> Option<Call> {
         let original = InvocationId::from_bytes(&callee.row.restarted_from);
         self.steps.callees.get(&callee.info.id).or_else(|| self.steps.callees.get(&original?)).copied()
     }

@@ -134,7 +134,7 @@ impl<'a> Terms<'a> {
         obstacle.is_doubt && (is_covered || self.accepted.contains(&obstacle.reason))
     }
 
-    /// An obstacle with one of the two reasons, if somebody has already ended or restarted the invocation.
+    /// An obstacle with one of the two reasons, if the invocation was already ended or restarted.
     pub(super) fn unwanted(&self, stored: &Stored, [cancelled, restarted]: [Reason; 2]) -> Option<Obstacle> {
         if let Some(successor) = InvocationId::from_bytes(&stored.row.restarted_as) {
             Some(self.obstacle(restarted, stored, &format!("was restarted before, as {successor}")))

@@ -48,7 +48,7 @@ enum Value {
 
 #[derive(Default)]
 struct Reads {
-    /// The step that has last read a subject, and its value as the handler has left it.
+    /// The step that has first read a subject, and its value as the handler has left it.
     known: BTreeMap<Subject, (u32, Value)>,
     /// The reads without a result, by their completion ids.
     open: BTreeMap<u32, (u32, Subject)>,
@@ -141,7 +141,7 @@ impl Reads {
                 (Subject::State(_), NotificationResult::Value(value)) => Value::of(&value),
                 _ => Value::Completed,
             };
-            self.known.insert(subject, (step, value));
+            self.known.entry(subject).or_insert((step, Value::Absent)).1 = value;
         }
         self.length += 1;
     }
@@ -183,7 +183,7 @@ impl Reads {
     }
 
     fn saw(&mut self, subject: Subject, value: Value) {
-        self.known.insert(subject, (self.length, value));
+        self.known.entry(subject).or_insert((self.length, Value::Absent)).1 = value;
     }
 
     fn write(&mut self, name: &[u8], value: Value) {

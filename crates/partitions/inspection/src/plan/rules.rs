@@ -26,7 +26,7 @@ use super::reads::Change;
 use super::replay::Replay;
 use super::steps::{Kind, Reaction, Step};
 
-/// The reasons for an invocation that somebody has ended or restarted.
+/// The reasons for an invocation that was ended or restarted.
 const PART: [Reason; 2] = [Reason::PartCancelled, Reason::PartRestarted];
 /// The most doubts of one reason that a plan names.
 const NAMED_MAX: usize = 3;
@@ -80,6 +80,8 @@ struct Kept<'a> {
     /// The failures before this entry stay, because the handler has dealt with them.
     failures_before: u32,
     forgotten: Option<&'a Reaction>,
+    /// Whether the failure that has ended the handler is among those that stay.
+    fails_again: bool,
 }
 
 impl Facts {
@@ -247,7 +249,7 @@ impl<'a> Planning<'a> {
         if let Some(reaction) = &steps.reaction {
             return Some(self.terms.obstacle(Reason::WentOn, stored, &describe(reaction)));
         }
-        let called_at = caller.call_of(callee).map(|call| call.index);
+        let called_at = caller.called_at(callee);
         let (reason, text) = if callee.info.id == self.facts.root.stored.info.id && caller.awaits(callee) {
             (Reason::NotFailed, "has succeeded or still runs, and would not get the new result")
         } else if caller.has_journal && called_at.is_none() && callee.row.restarted_from.is_empty() {
@@ -268,9 +270,13 @@ impl<'a> Planning<'a> {
         let retried = steps.unfinished.values().find(|step| kept.retries(step));
         let step = retried.map_or(steps.last_command, |step| step.index);
         if let Some(unwanted) = self.terms.unwanted(&member.stored, PART) {
-            self.raise(unwanted.with_restart(&member.stored, step));
+            self.raise(unwanted);
         }
         if let Some(reaction) = &steps.reaction {
+            if kept.fails_again {
+                self.raise(self.doubt_of_loop(member, &reaction.cause));
+                return;
+            }
             let fate = match kept.forgotten {
                 Some(_) => "forgets that work, which runs again if the handler comes to it",
                 None => "keeps that work",
@@ -300,9 +306,9 @@ impl<'a> Planning<'a> {
         }
         let is_object = member.stored.info.target.service_kind == ServiceKind::VirtualObject;
         if let Some(step) = member.steps.first_state_read.filter(|_| is_object && changes.is_empty()) {
-            let text =
-                "has read the state of its object; the values are unchanged, but a write can come before the restart";
-            self.doubt(Reason::ReadState, member, step, text);
+            let text = "has read the state of its object; the values are unchanged, but it would overwrite what another \
+                call or repair of this key writes first";
+            self.doubt_without_repetition(Reason::ReadState, member, step, text);
         }
     }
 
@@ -323,8 +329,9 @@ impl<'a> Planning<'a> {
                 self.doubt(Reason::OtherSteps, member, difference.step, &text);
             }
             Replay::Same if member.has_failed_itself() => {
-                let text = "has no failed step, and fails in the same way when the code replays its steps";
-                self.doubt(Reason::RetainedFailure, member, step, text);
+                let text = "has no failed step, and fails in the same way when the code replays its steps; fix the code, or \
+                    repeat the step whose result is wrong with `--from`";
+                self.doubt_without_repetition(Reason::RetainedFailure, member, step, text);
             }
             Replay::Skipped | Replay::Untested | Replay::Differs(_) | Replay::Same => {}
         }
@@ -334,6 +341,31 @@ impl<'a> Planning<'a> {
     /// Raises a doubt that a restart from `step` would get around.
     fn doubt(&mut self, reason: Reason, member: &Member, step: u32, text: &str) {
         self.raise(self.terms.obstacle(reason, &member.stored, text).with_restart(&member.stored, step));
+    }
+
+    /// The same, but suggests that restart only if it repeats no effect.
+    fn doubt_without_repetition(&mut self, reason: Reason, member: &Member, step: u32, text: &str) {
+        if member.steps.last_effect < step {
+            self.doubt(reason, member, step, text);
+        } else {
+            self.raise(self.terms.obstacle(reason, &member.stored, text));
+        }
+    }
+
+    /// A handler that has passed over a failure cannot get another result for it. Its callee can continue alone.
+    fn doubt_of_loop(&self, member: &Member, cause: &str) -> Obstacle {
+        let text = format!(
+            "went on with further steps '{cause}', so its failure stays; finish that work alone, and dismiss this"
+        );
+        let doubt = self.terms.obstacle(Reason::RetainedFailure, &member.stored, &text);
+        let mut callees = member.steps.unfinished.values().filter_map(|step| match step.kind {
+            Kind::Call(id) => self.callee(id),
+            _ => None,
+        });
+        match callees.find(|it| can_restart(it, self.terms).is_ok() && !it.stored.row.is_dismissed) {
+            Some(callee) => doubt.with_restart(&callee.stored, callee.steps.first_unfinished()),
+            None => doubt,
+        }
     }
 
     fn raise(&mut self, doubt: Obstacle) {
@@ -352,16 +384,21 @@ impl<'a> Planning<'a> {
 /// a failure on, for example after an alert, can continue only if it forgets that reaction.
 fn kept_part<'a>(member: &'a Member, checks: &Checks) -> Kept<'a> {
     let steps = &member.steps;
-    let all = Kept { last_entry: steps.last_copied(), failures_before: 0, forgotten: None };
+    let all = Kept { last_entry: steps.last_copied(), failures_before: 0, forgotten: None, fails_again: false };
     let Some(reaction) = steps.reaction.as_ref().filter(|_| !checks.ignores_failures) else {
         return all;
     };
     let has_failed_again = steps.unfinished.values().any(|step| reaction.index <= step.index && step.failure.is_some());
     let is_fixed_later = matches!(&checks.replay, Replay::Differs(it) if all.last_entry < it.step);
+    let with_reaction =
+        Kept { last_entry: all.last_entry.max(reaction.index - 1), failures_before: reaction.index, ..all };
     if has_failed_again || is_fixed_later || steps.output.is_none() {
-        Kept { last_entry: all.last_entry.max(reaction.index - 1), failures_before: reaction.index, forgotten: None }
+        with_reaction
+    } else if reaction.names.contains(&reaction.cause) {
+        // The rest of a loop is ordinary work, which would run twice.
+        Kept { fails_again: true, ..with_reaction }
     } else {
-        Kept { last_entry: reaction.index - 1, failures_before: reaction.previous, forgotten: Some(reaction) }
+        Kept { last_entry: reaction.index - 1, failures_before: reaction.previous, forgotten: Some(reaction), ..all }
     }
 }
 

@@ -28,6 +28,8 @@ pub(super) struct Steps {
     pub(super) has_rejected_signal: bool,
     /// The first command that reads state.
     pub(super) first_state_read: Option<u32>,
+    /// The last run or call that has succeeded, or write of state. A restart from there would repeat it.
+    pub(super) last_effect: u32,
     /// Whether the handler has asked for a promise or an output without waiting for it.
     pub(super) has_peeked: bool,
     /// Whether a sleep has ended after a failure. Without that failure, it could win as a timeout.
@@ -159,13 +161,14 @@ impl Steps {
                 name = format!("{}/{}", call.service, call.handler);
                 completion = None;
                 self.unnamed_calls.insert(call.invocation_id_completion, Call { index, completion });
-                self.finish(name.clone());
+                self.finish(index, name.clone());
             }
             Ok(Command::AttachInvocation { target, .. }) => {
                 let id = attach_target_id(&target, VERSION, keys);
                 kind = Kind::Call(id);
                 self.callees.insert(id, Call { index, completion });
             }
+            Ok(Command::SetState { .. }) => self.last_effect = index,
             Ok(Command::GetPromise { key, .. }) => name = beginning(&key),
             Ok(Command::PeekPromise { .. } | Command::GetInvocationOutput { .. }) => self.has_peeked = true,
             Ok(
@@ -255,13 +258,14 @@ impl Steps {
             }
         }
         if step.has_effect() {
-            self.finish(step.name);
+            self.finish(step.index, step.name);
         } else {
             self.last_event = index;
         }
     }
 
-    fn finish(&mut self, name: String) {
+    fn finish(&mut self, index: u32, name: String) {
+        self.last_effect = self.last_effect.max(index);
         let has_room = self.finished.len() < NAMES_MAX || self.finished.contains_key(&name);
         *self.finished.entry(if has_room { name } else { "further steps".to_owned() }).or_default() += 1;
     }

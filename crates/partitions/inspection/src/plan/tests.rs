@@ -200,6 +200,7 @@ fn a_doubt_stops_a_repair_until_it_is_accepted() {
         ("a = run:x ok:x throw UNTESTED", NotChecked, "a..2"),
         ("a = run:x ok:x run:r ok:r throw DIFFERS:3", OtherSteps, "a..4"),
         ("a = promise:p sleep:t ok:t throw WORKFLOW", RetainedFailure, "a..3"),
+        ("a = call:b fail:b call:c ok:c throw; b = run:x fail:x throw", RetainedFailure, "a..6"),
         ("a = promise:p fail:p throw WORKFLOW", RetainedFailure, "a..2"),
         ("a = call:b fail:b throw; b = return WORKFLOW", RetainedFailure, "a..3"),
     ] {

@@ -96,7 +96,7 @@ impl Transaction<'_> {
         let is_named = matches!(canceller, Canceller::Operator | Canceller::Handler);
         if is_completed {
             if is_named && self.has(Feature::Dismissals) {
-                self.dismiss_cancelled(*id)?;
+                self.cancel_late(*id, invocation, canceller)?;
             }
             return Ok(OperateOutcome::AlreadyCompleted);
         }
@@ -128,6 +128,29 @@ impl Transaction<'_> {
         }
         self.save(id, &mut invocation);
         Ok(OperateOutcome::Appended)
+    }
+
+    /// Dismisses a failed invocation that is cancelled too late. An application knows only the first id, so that
+    /// applies to the last restart. If that still runs, a handler cancels it, while an operator is told that it is late.
+    fn cancel_late(
+        &mut self,
+        mut id: InvocationId,
+        mut row: Invocation,
+        canceller: Canceller<'_>,
+    ) -> Result<(), StoreError> {
+        while let Some(proto::outcome::Outcome::Failure(_)) = row.outcome.as_ref().and_then(|it| it.outcome.as_ref())
+            && let Some(next) = InvocationId::from_bytes(&row.restarted_as)
+            && let Some(successor) = self.load(&next)?
+        {
+            id = next;
+            row = successor;
+        }
+        if row.status() == Status::Completed {
+            self.dismiss(&id)?;
+        } else if canceller == Canceller::Handler {
+            self.cancel(&id, canceller, false, Bytes::new())?;
+        }
+        Ok(())
     }
 
     /// Completes a cancelled invocation that waits for its first attempt.

@@ -114,15 +114,6 @@ impl Transaction<'_> {
         Ok(OperateOutcome::Done)
     }
 
-    /// Dismisses a completed invocation that was cancelled too late. The application knows only the first id, so that
-    /// applies to its last restart.
-    pub(crate) fn dismiss_cancelled(&mut self, mut id: InvocationId) -> Result<(), StoreError> {
-        while let Some(next) = self.load(&id)?.and_then(|row| InvocationId::from_bytes(&row.restarted_as)) {
-            id = next;
-        }
-        self.dismiss(&id).map(drop)
-    }
-
     /// Remembers the trouble of a loaded row.
     pub(crate) fn note_trouble(&self, id: &InvocationId, row: &Invocation) {
         if let Some(trouble) = Trouble::of(row) {

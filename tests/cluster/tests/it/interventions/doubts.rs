@@ -30,7 +30,8 @@ impl Node {
 
     fn follow(&self, command: &str) {
         let words = command.split(' ').skip(1).filter(|word| *word != "--dry-run");
-        self.abide.prints(&words.chain(["--yes"]).collect::<Vec<_>>());
+        let output = self.abide.run(&words.chain(["--yes"]).collect::<Vec<_>>());
+        assert!(output.is_success() && !output.stderr.contains("unknown"), "{output:?}");
     }
 
     async fn ends_with(&self, effects: &str) {
