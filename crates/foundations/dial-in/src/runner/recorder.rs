@@ -32,6 +32,8 @@ struct State {
     results: VecDeque<(u64, u32)>,
     /// The number of commands since the last result.
     commands: u32,
+    /// The number of steps that have begun and have no result.
+    open_steps: u32,
     active_at: Instant,
 }
 
@@ -42,6 +44,7 @@ impl<'a> Recorder<'a> {
             response: Frames::default(),
             results: VecDeque::new(),
             commands: 0,
+            open_steps: 0,
             active_at: now(),
         };
         Self { tail, memory, stopping, state: Mutex::new(state) }
@@ -59,14 +62,20 @@ impl<'a> Recorder<'a> {
 
 impl Observer for Recorder<'_> {
     fn on_request(&self, data: &[u8]) -> bool {
-        let State { request, response, results, active_at, .. } = &mut *self.state.lock();
+        let State { request, response, results, open_steps, active_at, .. } = &mut *self.state.lock();
         *active_at = now();
         let Some(tail) = &self.tail else { return true };
         // A handler that has answered has read its journal. Without further input, it suspends before its next step.
-        if response.offset > 0 && request.is_between_frames() && self.stopping.is_cancelled() {
+        let has_answered = response.offset > 0;
+        let may_end = has_answered && request.is_between_frames() && self.stopping.is_cancelled();
+        if may_end && !(*open_steps > 0 && can_interrupt_step(data)) {
             return false;
         }
         request.advance(data, |ty, _| {
+            *open_steps += u32::from(ty == MessageType::Run.code());
+            if !has_answered && ty == MessageType::RunCompletion.code() {
+                *open_steps = open_steps.saturating_sub(1);
+            }
             let confirms =
                 [MessageType::RunCompletion, MessageType::ProposeRunCompletionAck].map(MessageType::code).contains(&ty);
             let class = MessageClass::of(ty);
@@ -82,17 +91,24 @@ impl Observer for Recorder<'_> {
     }
 
     fn on_response(&self, data: &[u8]) {
-        let State { response, results, commands, active_at, .. } = &mut *self.state.lock();
+        let State { response, results, commands, open_steps, active_at, .. } = &mut *self.state.lock();
         *active_at = now();
         let Some(tail) = &self.tail else { return };
         tail.push(data, self.memory);
         response.advance(data, |ty, end| {
             *commands += u32::from(MessageClass::of(ty) == MessageClass::Command);
+            *open_steps += u32::from(ty == MessageType::Run.code());
             if ty == MessageType::ProposeRunCompletion.code() {
+                *open_steps = open_steps.saturating_sub(1);
                 results.push_back((end, std::mem::take(commands)));
             }
         });
     }
+}
+
+/// Whether `data` begins with a frame that may be a cancellation or a timeout.
+fn can_interrupt_step(data: &[u8]) -> bool {
+    [MessageType::Signal, MessageType::SleepCompletion].iter().any(|ty| data.starts_with(&ty.code().to_be_bytes()))
 }
 
 /// Finds the frames in a stream, without keeping their payloads.
@@ -177,5 +193,20 @@ mod tests {
         assert!(recorder.on_request(&frames(&[Start, Input])));
         recorder.on_response(&frames(&[Run, ProposeRunCompletion]));
         assert!(!recorder.on_request(&frames(&[RunCompletion])));
+    }
+
+    #[test]
+    fn a_stopping_runner_passes_cancellations_and_timeouts_only_during_a_step() {
+        let memory = MemoryPool::new("tails", 1000);
+        let stopping = CancellationToken::new();
+        stopping.cancel();
+        for interruption in [MessageType::Signal, MessageType::SleepCompletion] {
+            let recorder = Recorder::new(Some(Arc::default()), &memory, &stopping);
+            assert!(recorder.on_request(&frames(&[Start, Input, Run, RunCompletion])));
+            recorder.on_response(&frames(&[Run]));
+            assert!(recorder.on_request(&frames(&[interruption])));
+            recorder.on_response(&frames(&[ProposeRunCompletion]));
+            assert!(!recorder.on_request(&frames(&[interruption])));
+        }
     }
 }

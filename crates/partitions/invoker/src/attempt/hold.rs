@@ -9,7 +9,8 @@ use std::time::Duration;
 use abide_clock::{Instant, now, sleep};
 use abide_orphans::{Assignment, Origin, Verb, Wanted};
 use abide_probe::{self as probe, Probe};
-use abide_service_protocol::{Frame, FrameDecoder, MessageType, Notification, NotificationId, RawEntry};
+use abide_service_protocol::codes::ABORT_MESSAGE;
+use abide_service_protocol::{ErrorCode, Frame, FrameDecoder, MessageType, Notification, NotificationId, RawEntry};
 use abide_types::InvocationId;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -178,6 +179,11 @@ impl<'a> Hold<'a> {
         }
     }
 
+    fn timed_out(&self) -> Effect {
+        let error = AttemptError::coded(ErrorCode::Rt0001, format!("{ABORT_MESSAGE} {:?}", self.plan.abort_timeout));
+        self.shared.failed(error, Some(self.plan.deployment))
+    }
+
     fn is_at_runners(&self) -> bool {
         self.shared.schema.borrow().runners().contains_key(&self.plan.deployment)
     }
@@ -220,7 +226,7 @@ impl<'a> Hold<'a> {
             let is_overdue = now() > self.active_at + self.plan.inactivity_timeout + self.plan.abort_timeout;
             match ended {
                 Some(ended) => return ended,
-                None if is_overdue => return Read::Last(Effect::Released, Verb::Abort),
+                None if is_overdue => return Read::Last(self.timed_out(), Verb::Abort),
                 None if chunk.has_more => {}
                 None if !chunk.is_running || self.overlap.is_behind() => return Read::Exhausted,
                 None if chunk.notifications < self.notifications_min => {

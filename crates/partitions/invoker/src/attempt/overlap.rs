@@ -1,6 +1,6 @@
 //! Compares the tail of an orphan with the journal. Start at [`Overlap::judge`].
 //!
-//! Nobody knows how much of a tail was committed, and another attempt may have run meanwhile. The state machine appends
+//! No node knows how much of a tail was committed, and another attempt may have run meanwhile. The state machine appends
 //! without a check. This is therefore the one check that keeps a result from entering a journal twice, or as that of
 //! another step: a tail counts only as far as its commands equal those of the journal, or continue them.
 

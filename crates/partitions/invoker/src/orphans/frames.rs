@@ -19,8 +19,10 @@ pub(super) fn put_effect(effect: Effect, out: &mut BytesMut) {
         }
         Effect::Suspended { .. } => put_entry(&empty(MessageType::Suspension), out),
         Effect::End => put_entry(&empty(MessageType::End), out),
-        // Other failures say nothing about the next leader's attempt.
-        Effect::Failed(failure) if failure.code == Some(ErrorCode::Rt0007.as_str()) => {
+        // An error of the handler, or its abort timeout. Other failures can be due to this node.
+        Effect::Failed(failure)
+            if [ErrorCode::Rt0007, ErrorCode::Rt0001].iter().any(|code| failure.code == Some(code.as_str())) =>
+        {
             put_message(MessageType::Error, &error_of(failure), out);
         }
         Effect::Failed(_)
