@@ -14,6 +14,7 @@ use http::Method;
 
 use crate::attempt::unavailable::{PROBE_TIMEOUT, health_request};
 use crate::transport::exchange::Exchange;
+use crate::transport::http1::BeyondLimit;
 use crate::transport::outgoing::Outgoing;
 use crate::transport::pool::Remote;
 
@@ -42,6 +43,7 @@ pub(super) async fn until_detected(remote: Arc<Remote>) {
 async fn probe(remote: &Arc<Remote>) -> bool {
     let mut request = health_request(remote);
     *request.method_mut() = Method::POST;
+    request.extensions_mut().insert(BeyondLimit);
     let Ok(mut exchange) = Exchange::start(remote, HttpVersion::Http11, request).await else {
         return false;
     };

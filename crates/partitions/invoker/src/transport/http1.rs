@@ -37,9 +37,14 @@ pub(crate) struct Http1 {
     _permit: Option<OwnedSemaphorePermit>,
 }
 
+/// Marks a request that must not wait for the limit on connections, because it examines why they hang.
+#[derive(Clone)]
+pub(crate) struct BeyondLimit;
+
 impl Http1 {
     pub(crate) async fn start(remote: &Arc<Remote>, request: Request<()>) -> Result<Self, ExchangeError> {
-        let permit = remote.own_connection().await;
+        let is_limited = request.extensions().get::<BeyondLimit>().is_none();
+        let permit = if is_limited { remote.own_connection().await } else { None };
         let idle = remote.idle_http1.take();
         let is_reused = idle.is_some();
         let connection = match idle {

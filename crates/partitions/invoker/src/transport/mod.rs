@@ -4,7 +4,7 @@ pub(crate) mod exchange;
 pub(crate) mod function;
 pub(crate) mod health;
 pub(crate) mod http1;
-mod http1_pool;
+pub(crate) mod http1_pool;
 mod http2_pool;
 pub(crate) mod outgoing;
 pub(crate) mod pool;
