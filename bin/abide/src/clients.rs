@@ -1,5 +1,7 @@
 //! Creates the HTTP clients of all commands. Start at [`client`].
 
+use std::net::IpAddr;
+
 use reqwest::{Client, ClientBuilder, Url};
 
 /// A client for `urls`, with the settings of `configure`.
@@ -24,5 +26,6 @@ pub(crate) fn client<'a>(
 
 /// Whether a URL names this machine.
 pub(crate) fn is_local(url: &Url) -> bool {
-    matches!(url.host_str(), Some("localhost" | "127.0.0.1" | "[::1]"))
+    let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
+    host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
 }

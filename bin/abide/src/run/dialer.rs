@@ -88,7 +88,10 @@ fn proxy_for(address: &str, environment: impl Fn(&str) -> Option<String>) -> Opt
     // A tunnel without TLS needs `CONNECT` too, which the proxy for HTTPS allows.
     let mut names = ["HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY"].into_iter().skip(usize::from(url.scheme() == "https"));
     let (name, uri) = names.find_map(|name| Some((name, variable(name)?)))?;
-    let proxy = Proxy::new(&uri, variable("NO_PROXY").as_slice());
+    // Other programs read this variable too, and ignore the entries that they do not understand.
+    let mut exceptions: Vec<_> = variable("NO_PROXY").unwrap_or_default().split(',').map(str::to_owned).collect();
+    exceptions.retain(|entry| Proxy::new(&uri, std::slice::from_ref(entry)).is_ok());
+    let proxy = Proxy::new(&uri, &exceptions);
     let proxy = proxy.inspect_err(|error| note!("warning: connecting to {address} without {name}: {error}")).ok()?;
     proxy.is_for(url.host_str()?.trim_matches(['[', ']']), url.port_or_known_default()?).then_some(proxy)
 }
@@ -99,8 +102,11 @@ mod tests {
 
     #[test]
     fn the_environment_names_the_proxy_except_for_loopback() {
-        let variables =
-            BTreeMap::from([("HTTPS_PROXY", "secure:3128"), ("http_proxy", "plain:80"), ("NO_PROXY", ".svc")]);
+        let variables = BTreeMap::from([
+            ("HTTPS_PROXY", "secure:3128"),
+            ("http_proxy", "plain:80"),
+            ("NO_PROXY", "http://odd,.svc"),
+        ]);
         for (address, expected) in [
             ("https://abide.example:9090", "Some(Proxy(secure:3128))"),
             ("http://abide.example:9090", "Some(Proxy(plain:80))"),
