@@ -70,7 +70,7 @@ async fn run(cli: &Cli) -> Result<u8, Failure> {
         Command::Test(options) => return test::run(options).await,
         Command::Run(options) => return run::run(options, &cli.target, &server).await,
         Command::Mcp { allow_changes } => {
-            return mcp::run(&server, *allow_changes).await.map(|()| 0);
+            return mcp::run(&server, &cli.target, *allow_changes).await.map(|()| 0);
         }
         _ => {}
     }

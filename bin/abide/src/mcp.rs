@@ -16,6 +16,7 @@ use tokio::task::{AbortHandle, JoinSet};
 
 use self::protocol::{Message, Reply, Request};
 use self::tools::Toolbox;
+use crate::cli::Target;
 use crate::failure::Failure;
 use crate::server::Server;
 
@@ -23,8 +24,8 @@ use crate::server::Server;
 const FINISH_WITHIN: Duration = Duration::from_secs(5);
 
 /// Serves a client until it closes stdin.
-pub(crate) async fn run(server: &Server, allow_changes: bool) -> Result<(), Failure> {
-    let toolbox = Toolbox { server: server.clone(), allow_changes };
+pub(crate) async fn run(server: &Server, target: &Target, allow_changes: bool) -> Result<(), Failure> {
+    let toolbox = Toolbox { server: server.clone(), target: target.clone(), allow_changes };
     let mut session = Session { toolbox, running: JoinSet::new(), requests: HashMap::new() };
     let mut lines = BufReader::new(tokio::io::stdin()).lines();
     loop {

@@ -198,7 +198,7 @@ mod tests {
         let _ = rustls::crypto::ring::default_provider().install_default();
         let url = "http://127.0.0.1:1".to_owned();
         let target = Target { admin: url.clone(), ingress: url, token: None, cacert: None };
-        let toolbox = Toolbox { server: Server::new(&target).unwrap(), allow_changes: false };
+        let toolbox = Toolbox { server: Server::new(&target).unwrap(), target, allow_changes: false };
         let line = json!({ "id": 1, "method": method, "params": params }).to_string();
         let Message::Request(request) = parse(&line).unwrap() else {
             panic!("not a request: {line}");

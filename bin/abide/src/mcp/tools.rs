@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 use clap::FromArgMatches as _;
 use serde_json::{Map, Value, json};
 
-use crate::cli::{self, Cli};
+use crate::cli::{self, Cli, Target};
 use crate::commands;
 use crate::server::Server;
 
@@ -243,6 +243,8 @@ const TOOLS: [Tool; 18] = [
 #[derive(Clone)]
 pub(super) struct Toolbox {
     pub(super) server: Server,
+    /// For the commands that results advise.
+    pub(super) target: Target,
     /// Whether tools can change something.
     pub(super) allow_changes: bool,
 }
@@ -268,10 +270,11 @@ impl Toolbox {
             ));
         }
         let line = tool.command_line(arguments)?;
-        let cli = cli::command()
+        let mut cli = cli::command()
             .try_get_matches_from(line)
             .and_then(|matches| Cli::from_arg_matches(&matches))
             .map_err(|error| error.to_string())?;
+        cli.target = self.target.clone();
         match commands::output(&self.server, &cli).await {
             Ok(text) if text.is_empty() => Ok("done, without a result".to_owned()),
             Ok(text) => Ok(cut(text)),

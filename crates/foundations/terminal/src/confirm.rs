@@ -20,6 +20,10 @@ pub enum Answer {
 pub fn confirm(plan: &[String], answer: &Answer, yes: bool) -> bool {
     let stdin = io::stdin();
     let stderr = io::stderr();
+    if yes {
+        // Another thread can hold the lock of stdin for good, as that of an MCP server does.
+        return ask(plan, answer, yes, &mut io::empty(), &mut stderr.lock());
+    }
     ask(plan, answer, yes, &mut stdin.lock(), &mut stderr.lock())
 }
 

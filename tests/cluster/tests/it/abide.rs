@@ -294,6 +294,11 @@ fn tools(abide: &Abide) {
         let text = reply["results"][0]["text"].as_str().unwrap();
         assert!(text.contains(r#""result":"hi""#), "{mode}: {text}");
     }
+
+    // A command that would ask in a terminal must not wait for stdin, which the protocol uses.
+    let id = abide.prints(&["call", "RustBasics/echo", "\"later\"", "--send", "--delay", "1h"]);
+    let reply = client("legacy", &json!([["cancel_invocation", {"id": id}]]), &["--allow-changes"]);
+    assert_eq!(reply["results"][0]["isError"], false, "{reply}");
 }
 
 fn errors(abide: &Abide) {
