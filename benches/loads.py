@@ -3,7 +3,17 @@
 import time
 from typing import NamedTuple
 
-from bench import IN_FLIGHT, LOW_RATE, WARMUP, Bench, Line, Round, rate_of, result_of, without_errors
+from bench import (
+    IN_FLIGHT,
+    LOW_RATE,
+    WARMUP,
+    Bench,
+    Line,
+    Round,
+    rate_of,
+    result_of,
+    without_errors,
+)
 from figures import quotient
 from usage import processor_seconds, resident_mib, written_until_quiet
 

@@ -10,6 +10,7 @@ export type BackfillRequest = {
     until?: string | null;
 };
 export type BatchOperationRequest = {
+    accept?: string | null;
     deployment?: string | null;
     invocation_ids: Array<string>;
 };
@@ -196,6 +197,7 @@ export type DeploymentResponse = {
     protocol_type?: "BidiStream" | "RequestResponse";
     sdk_version?: string;
     services: Array<ServiceNameRevPair>;
+    stream_http_11?: boolean;
     type: "http" | "lambda";
     uri?: string;
 };
@@ -221,6 +223,7 @@ export type DetailedDeploymentResponse = {
     protocol_type?: "BidiStream" | "RequestResponse";
     sdk_version?: string;
     services: Array<ServiceMetadata>;
+    stream_http_11?: boolean;
     type: "http" | "lambda";
     uri?: string;
 };
@@ -255,6 +258,7 @@ export type FoundInvocation = {
     modified_at: string;
     next_retry_at: string | null;
     restarted?: boolean;
+    restarted_as?: string | null;
     retry_count: number;
     scope?: string;
     service: string;
@@ -304,10 +308,11 @@ export type HandlerRetryPolicyMetadata = {
 };
 export type Incident = {
     action: {
+        check?: boolean;
         deployment: string;
         operation: string;
     } | null;
-    advice: "resume" | "resume-on-latest" | "release" | "start-service" | "restart" | "move" | "raise-timeout" | "start-runner" | null;
+    advice: "resume" | "resume-on-latest" | "release" | "start-service" | "restart" | "move" | "raise-timeout" | "raise-keep-alive" | "start-runner" | null;
     cause: string | null;
     count: number;
     deployments: Array<IncidentDeployment>;
@@ -353,6 +358,7 @@ export type InvocationResponse = {
     modified_at: string;
     partition: number;
     pinned_deployment_id?: string;
+    restarted_as?: string;
     retry_count: number;
     scheduled_start_at?: string;
     scope?: string;
@@ -386,9 +392,11 @@ export type LeaderRequest = {
     to: string;
 };
 export type LeftOut = {
+    accept?: Array<string>;
+    commands?: Array<string>;
     id: string;
     message: string;
-    reason: "cancelled" | "restarted" | "caller-restarts" | "part-cancelled" | "part-restarted" | "went-on" | "read-state" | "no-replay" | "retained-failure" | "gone" | "not-failed" | "not-permitted" | "too-large" | "not-finalized";
+    reason: "cancelled" | "restarted" | "caller-restarts" | "part-cancelled" | "part-restarted" | "went-on" | "read-state" | "no-replay" | "retained-failure" | "gone" | "not-failed" | "not-permitted" | "too-large" | "not-finalized" | "not-checked" | "other-steps" | "workflow";
     target: string;
 };
 export type ListDeploymentsResponse = {
@@ -470,6 +478,7 @@ export type PeriodFigures = {
     succeeded: number;
 };
 export type Plan = {
+    expires_at?: string | null;
     incidents: Record<string, number>;
     keeps_state: boolean;
     left_out: Array<LeftOut>;
@@ -480,6 +489,7 @@ export type Plan = {
     selected: Array<Selected>;
     status: string;
     steps: Array<RepeatedStep>;
+    without_key?: number;
 };
 export type Precondition = {
     type: "none";
@@ -786,6 +796,7 @@ export type SummarizedInvocation = {
     last_failure_error_code: string | null;
     modified_at: string;
     next_retry_at: string | null;
+    restarted_as?: string | null;
     retry_count: number;
     scope?: string;
     service: string;
@@ -805,6 +816,7 @@ export type UpdateDeploymentRequest = {
     assume_role_arn?: string | null;
     dry_run?: boolean;
     overwrite?: boolean;
+    stream_http_11?: boolean | null;
     uri?: string | null;
     use_http_11?: boolean | null;
 };
@@ -835,7 +847,7 @@ export type VersionInformation = {
     version: string;
 };
 export type WaitingChain = {
-    advice: "resume" | "resume-on-latest" | "release" | "start-service" | "wake" | "complete-awakeable" | "cancel" | "kill" | "change-rule" | "raise-timeout" | "restart" | "start-runner" | null;
+    advice: "resume" | "resume-on-latest" | "release" | "start-service" | "wake" | "complete-awakeable" | "cancel" | "kill" | "change-rule" | "raise-timeout" | "raise-keep-alive" | "restart" | "start-runner" | null;
     complete: boolean;
     end: string;
     links: Array<WaitingInvocation>;
@@ -845,18 +857,23 @@ export type WaitingInvocation = {
     ahead?: number | null;
     awakeables: Array<string>;
     blocked_by?: string | null;
+    cancelling?: boolean | null;
     deployment?: string | null;
+    dismissed?: boolean | null;
     failed_attempts?: number | null;
     failure?: string | null;
+    held?: boolean | null;
     id: string;
     key?: string | null;
     latest_deployment?: string | null;
     name?: string | null;
     next?: string | null;
+    restarted_as?: string | null;
     result_lost?: boolean | null;
     retries_limited?: boolean | null;
     rule?: string | null;
     runners?: AwaitedRunners | null;
+    superseded?: boolean | null;
     target: string;
     timeout_at?: string | null;
     until?: string | null;

@@ -53,6 +53,14 @@ pub(crate) async fn page(
 ) -> Result<Plan, Failure> {
     let path = format!("/api/v1/plans/{operation}{}", query(filter, options));
     let plan = server.persistently(Method::GET, &path, None).await;
+    let has_accepted = options.iter().any(|(name, value)| *name == "accept" && value.is_some());
+    let plan = plan.map_err(|failure| {
+        if has_accepted {
+            failure.advise(400, "use `--dry-run` without `--accept` to see the reasons")
+        } else {
+            failure
+        }
+    });
     plan.map_err(|failure| failure.advise(404, "upgrade the server, or use the `abide` of its version"))
 }
 
@@ -133,7 +141,9 @@ impl Summary {
             let names = Vec::from_iter(self.scopes.iter().map(String::as_str).take(SCOPES_MAX).chain(more));
             lines.push(format!("this affects {}: {}", count(self.scopes.len(), "scope"), names.join(", ")));
         }
-        lines.extend(self.keeps_state.then(|| "state and resolved promises stay as they are".to_owned()));
+        lines.extend(self.keeps_state.then(|| {
+            "state and resolved promises stay as they are; a restart runs after the newer calls of its key".to_owned()
+        }));
         lines
             .extend(self.skipped.iter().map(|(why, number)| format!("skipped {} {why}", count(*number, "invocation"))));
         if 0 < self.without_key {

@@ -251,7 +251,7 @@ mod tests {
             "raise-timeout",
             expect![[r#"
                 Service0/run runs the step 'export' again after 2 failed attempts. Last failure: [500] inactive
-                the abort timeout ends each attempt, so the running step loses its work and starts again; if the step needs more time, raise `abortTimeout` (Python: `abort_timeout`) in the options of the handler and register it, or send `{"abort_timeout": "1h"}` to `PATCH /services/NAME`; then run `abide invocations resume inv_0 --deployment latest`
+                the abort timeout ends each attempt, so the running step loses its work and starts again; if the step needs more time, raise `abortTimeout` (Python: `abort_timeout`) in the options of the handler and register it, or send `{"abort_timeout": "1h"}` to `PATCH /services/NAME`; then run `abide invocations resume inv_0 --deployment latest --check`
             "#]],
         );
     }

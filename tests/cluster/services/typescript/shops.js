@@ -32,7 +32,7 @@ function endpoint(isFixed) {
         if (step.unless) {
           if (await ctx.promise(step.unless).peek()) break;
         } else if (step.added) {
-          if (isFixed) await take(ctx, { run: step.added, name: "added" });
+          if (isFixed) await ctx.run("added", () => console.log(`note done ${step.added}`));
         } else await take(ctx, step);
       }
     } catch (error) {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use abide_partition_client::Stored;
-use abide_types::{InvocationId, ServiceKind, Timestamp};
+use abide_types::{InvocationId, Timestamp, parse_generated_key};
 
 use super::obstacle::Obstacle;
 
@@ -29,11 +29,11 @@ pub struct Page {
 }
 
 impl Page {
-    pub(super) fn select(&mut self, Stored { info, row, .. }: &Stored, rank: u64) {
+    pub(super) fn select(&mut self, Stored { info, .. }: &Stored, rank: u64) {
         self.selected.insert(info.id, rank);
-        let has_key = info.idempotency_key.is_some() || info.target.service_kind == ServiceKind::Workflow;
-        let is_from_client = info.invoked_by.is_none() && row.restarted_from.is_empty();
-        self.without_key += u64::from(is_from_client && !has_key);
+        // The ingress generates a key for each call that has none.
+        let is_generated = info.idempotency_key.as_deref().and_then(parse_generated_key).is_some();
+        self.without_key += u64::from(is_generated);
     }
 
     pub(super) fn leave_out(&mut self, stored: &Stored, obstacles: Vec<Obstacle>) {

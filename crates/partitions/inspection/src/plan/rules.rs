@@ -330,7 +330,7 @@ impl<'a> Planning<'a> {
             }
             Replay::Same if member.has_failed_itself() => {
                 let text = "has no failed step, and fails in the same way when the code replays its steps; fix the code, or \
-                    repeat the step whose result is wrong with `--from`";
+                    repeat the step whose result is wrong with `--from`, as `abide invocations show` names it";
                 self.doubt_without_repetition(Reason::RetainedFailure, member, step, text);
             }
             Replay::Skipped | Replay::Untested | Replay::Differs(_) | Replay::Same => {}
@@ -394,7 +394,7 @@ fn kept_part<'a>(member: &'a Member, checks: &Checks) -> Kept<'a> {
         Kept { last_entry: all.last_entry.max(reaction.index - 1), failures_before: reaction.index, ..all };
     if has_failed_again || is_fixed_later || steps.output.is_none() {
         with_reaction
-    } else if reaction.names.contains(&reaction.cause) {
+    } else if reaction.repeats_cause() {
         // The rest of a loop is ordinary work, which would run twice.
         Kept { fails_again: true, ..with_reaction }
     } else {

@@ -98,6 +98,14 @@ pub(super) enum Kind {
     Other,
 }
 
+impl Reaction {
+    /// Whether it has another step like the one that has failed, such as `mail 3` after `mail 2`.
+    pub(super) fn repeats_cause(&self) -> bool {
+        let without_numbers = |name: &str| name.replace(|it: char| it.is_ascii_digit(), "");
+        self.names.iter().any(|name| without_numbers(name) == without_numbers(&self.cause))
+    }
+}
+
 impl Step {
     pub(super) fn has_effect(&self) -> bool {
         matches!(self.kind, Kind::Run | Kind::Call(_))

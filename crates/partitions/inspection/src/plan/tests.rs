@@ -58,7 +58,10 @@ fn entries(word: &str) -> Vec<RawEntry> {
             let send = sdk::OneWayCallCommand { invocation_id_notification_idx, ..Default::default() };
             vec![command(MessageType::OneWayCall, &send), callee]
         }
-        "get" => vec![command(MessageType::GetEagerStateKeys, &sdk::GetEagerStateKeysCommand::default())],
+        "get" => vec![command(
+            MessageType::GetEagerStateKeys,
+            &sdk::GetEagerStateKeysCommand { name, value: Some(Default::default()) },
+        )],
         "ok" => vec![Notification::run(result_completion_id, Outcome::Value("".into())).into_entry()],
         "fail" => vec![Notification::run(result_completion_id, failed()).into_entry()],
         "throw" | "return" => {
@@ -201,6 +204,7 @@ fn a_doubt_stops_a_repair_until_it_is_accepted() {
         ("a = run:x ok:x run:r ok:r throw DIFFERS:3", OtherSteps, "a..4"),
         ("a = promise:p sleep:t ok:t throw WORKFLOW", RetainedFailure, "a..3"),
         ("a = call:b fail:b call:c ok:c throw; b = run:x fail:x throw", RetainedFailure, "a..6"),
+        ("a = run:1 fail:1 run:2 ok:2 throw", RetainedFailure, "a..4"),
         ("a = promise:p fail:p throw WORKFLOW", RetainedFailure, "a..2"),
         ("a = call:b fail:b throw; b = return WORKFLOW", RetainedFailure, "a..3"),
     ] {

@@ -47,7 +47,10 @@ export function PlanView({ plan, incident }: { plan: Plan; incident?: string }) 
                 <section class="plan" aria-label={t.leftOut}>
                     <h3>{t.leftOut}</h3>
                     {[...leftOut].map(([reason, { count, examples }]) => (
-                        <details key={reason} open={count <= 3 && !harmless.includes(reason)}>
+                        <details
+                            key={reason}
+                            open={count <= 3 && (plan.ids.length === 0 || !harmless.includes(reason))}
+                        >
                             <summary>
                                 {t.reasons[reason] ?? reason}{" "}
                                 <Badge tone={harmless.includes(reason) ? "grey" : "amber"}>{formatNumber(count)}</Badge>

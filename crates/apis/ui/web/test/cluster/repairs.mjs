@@ -65,5 +65,23 @@ scenario(
         await button(page, "Restart from here").click();
         await confirm(page, "Restart from here");
         await hasContinued();
+
+        // A dismissed failure is repaired only if a person accepts that doubt.
+        keys.push("R-4");
+        ledger.broken.add("R-4");
+        const dismissed = await cluster.send("rental/R-4/run");
+        await cluster.send("rental/R-4/sign");
+        await cluster.reaches(dismissed, "completed");
+        ledger.broken.clear();
+        await go(page, `invocations/${dismissed}`);
+        await button(page, "Dismiss").click();
+        await confirm(page, "Dismiss");
+        await page.getByText("Failure dismissed").waitFor();
+        await button(page, "Repair").click();
+        await page.getByText("was dismissed or cancelled after its failure").waitFor();
+        await button(page, "Accept the doubt").click();
+        await repeated.getByText("hand over").waitFor();
+        await confirm(page, "Repair");
+        await hasContinued();
     },
 );
