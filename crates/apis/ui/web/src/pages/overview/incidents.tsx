@@ -117,10 +117,12 @@ function Group({ incident }: { incident: Incident }) {
                     </p>
                 )}
             </div>
-            {id && incident.action && <RepairButton id={id} incident={incident} action={incident.action} />}
-            {id && kind === "failed" && (
-                <RepairButton id={id} incident={incident} action={{ operation: "dismiss", deployment: "keep" }} />
-            )}
+            <div class="row">
+                {id && incident.action && <RepairButton id={id} incident={incident} action={incident.action} />}
+                {id && kind === "failed" && (
+                    <RepairButton id={id} incident={incident} action={{ operation: "dismiss", deployment: "keep" }} />
+                )}
+            </div>
         </li>
     );
 }
