@@ -1,21 +1,14 @@
 //! Registers the services at a URL. Start at [`Endpoint`].
 
-use std::time::Duration;
-
 use abide_admin_types::deployments::RegisterDeploymentResponse;
 use abide_admin_types::services::ServiceMetadata;
-use abide_terminal::note;
 use reqwest::{Client, ClientBuilder, Method, Url};
 use serde_json::json;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 use crate::clients::{client, is_local};
 use crate::failure::Failure;
 use crate::server::{Server, decode};
-
-/// The time for a program to answer a request whose body has not ended.
-const ANSWERED_WITHIN: Duration = Duration::from_secs(3);
 
 /// The advice for a discovery that has reached a server, but not its handlers.
 pub(crate) const PATH_HINT: &str =
@@ -99,29 +92,11 @@ impl Endpoint {
         self.post(server, false).await.map(drop)
     }
 
-    /// Whether the program answers a request before its end. Middleware that reads the whole body would hold a stream back.
-    async fn answers_open_request(&self) -> bool {
-        let authority = self.url.authority();
-        let path = self.url.path().trim_end_matches('/');
-        let head = format!("POST {path}/health HTTP/1.1\r\nhost: {authority}\r\ntransfer-encoding: chunked\r\n\r\n");
-        let answer = async {
-            let mut stream = TcpStream::connect(authority).await?;
-            stream.write_all(head.as_bytes()).await?;
-            stream.read_u8().await
-        };
-        let answers = matches!(tokio::time::timeout(ANSWERED_WITHIN, answer).await, Ok(Ok(_)));
-        if !answers {
-            note!("each step will be a request of its own: the program reads a whole request before it answers");
-        }
-        answers
-    }
-
     async fn post(&self, server: &Server, dry_run: bool) -> Result<RegisterDeploymentResponse, Failure> {
-        let streams = self.uses_http_11 && self.may_stream && !dry_run && self.answers_open_request().await;
         let mut body = json!({
             "uri": self.url.as_str(),
             "use_http_11": self.uses_http_11,
-            "stream_http_11": streams,
+            "stream_http_11": self.uses_http_11 && self.may_stream,
             "force": true,
             "dry_run": dry_run,
         });

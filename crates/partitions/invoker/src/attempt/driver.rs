@@ -87,6 +87,8 @@ pub(super) struct Driver<'a> {
     more_messages: bool,
     phase: Phase,
     has_head: bool,
+    /// For a stream over HTTP/1.1: a copy of the request's head, for the probe that looks for buffering.
+    probe: Option<Box<http::Request<()>>>,
     /// See [`Attempt::unanswered`].
     unanswered: Option<Guard>,
     /// Set when a stream over HTTP/1.1 gets no response. Completes if a proxy that buffers is the cause.
@@ -146,6 +148,7 @@ impl<'a> Driver<'a> {
         let large_values = std::mem::take(&mut attempt.large_values);
         // Without a bidirectional stream, the response begins when the handler ends.
         let unanswered = attempt.unanswered.take().filter(|_| !plan.request_response);
+        let probe = plan.streams_over_http1().then(|| Box::new(super::plan::request(shared, &remote, &plan, &attempt)));
         let start = start_message(attempt, journal.len(), plan.version);
         outgoing.put_message(MessageType::Start, &start);
         let idle_limit = shared.idle_limits.get(plan.deployment, now()).filter(|_| plan.can_replay);
@@ -182,6 +185,7 @@ impl<'a> Driver<'a> {
             more_messages: false,
             phase: Phase::Replaying,
             has_head: false,
+            probe,
             unanswered,
             buffering: None,
             has_frame: false,
@@ -319,8 +323,8 @@ impl<'a> Driver<'a> {
                 self.unanswered = None;
                 let outages = &self.shared.outages;
                 self.outage_waiter = Some(outages.suspect(self.plan.deployment, begun));
-                if self.plan.streams_over_http1() {
-                    self.buffering = Some(Box::pin(buffering::until_detected(self.remote.clone())));
+                if let Some(probe) = self.probe.take() {
+                    self.buffering = Some(Box::pin(buffering::until_detected(self.remote.clone(), *probe)));
                 }
             } else if self.phase == Phase::Open && self.long_running.is_none() {
                 self.long_running = Some(self.shared.slots.add_long_running());
