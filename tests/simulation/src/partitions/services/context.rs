@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use abide_clock::{sleep, time_of_day, timeout};
+use abide_service_protocol::replay;
 use bytes::Bytes;
 use h2::server::SendResponse;
 use h2::{RecvStream, SendStream};
@@ -54,6 +55,8 @@ pub(super) struct Context {
     pub(super) ledger: Ledger,
     /// A side effect takes one of these numbers of milliseconds. `None`: no time.
     pub(super) step_millis: Option<[u64; 4]>,
+    /// Whether the request only checks a journal. Such a replay always ends with an error at its barrier.
+    is_replay: bool,
     random: Arc<Random>,
     request: RecvStream,
     response: SendStream<Bytes>,
@@ -80,7 +83,8 @@ impl Context {
             read(&mut request, &mut vm).await.ok()?;
         }
         let input = vm.sys_input().expect("a journal begins with the input");
-        Some(Self { vm, input, ledger, step_millis: Some([0, 2, 20, 150]), random, request, response })
+        let is_replay = head.headers.contains_key(replay::HEADER);
+        Some(Self { vm, input, ledger, is_replay, step_millis: Some([0, 2, 20, 150]), random, request, response })
     }
 
     /// Ends the attempt with what the handler has returned.
@@ -95,7 +99,7 @@ impl Context {
             }
         };
         // The handlers are deterministic, so the SDK finds errors only in what the node has sent.
-        if let Some(error) = ended.err().filter(|error| !error.is_suspended_error()) {
+        if let Some(error) = ended.err().filter(|error| !error.is_suspended_error() && !self.is_replay) {
             let id = &self.input.invocation_id;
             self.ledger.fail(format!("the SDK rejects {id}: {error}"));
         }
