@@ -49,7 +49,8 @@ async fn each_doubt_shows_its_facts_and_ends_with_a_command() {
         node.place(&keyed("Workflow", loan, json!([{ "unless": "stop" }, broken(loan)]))).await;
     }
     for key in ["same", "changed"] {
-        node.place(&keyed("Object", key, json!([{ "count": true }, broken(key)]))).await;
+        // Only a restart that keeps a step keeps the payment keys, which the ledger checks.
+        node.place(&keyed("Object", key, json!([{ "sleep": 1 }, { "count": true }, broken(key)]))).await;
     }
     let claim = node.place(&service(json!([broken("claim")]))).await;
     let payment = service(json!([{ "run": "charge" }, broken("invoice")]));
@@ -67,7 +68,7 @@ async fn each_doubt_shows_its_facts_and_ends_with_a_command() {
     node.decide("hotel", "went-on", "may have stopped waiting", "dismiss");
     node.decide("Workflow/withdrawn", "read-state", "the promise 'stop'", "--from");
     node.decide("same", "read-state", "the values are unchanged", "--accept");
-    node.decide("changed", "read-state", "the state 'count' in step 1, which differs now", "--from");
+    node.decide("changed", "read-state", "the state 'count' in step 3, which differs now", "--from");
     node.abide.rejects(&["invocations", "restart", &order, "--repair", "--accept", "gone"], 1, "cannot accept 'gone'");
     node.decide(&order, "went-on", "may have compensated: 'refund'", "--accept");
     node.ends_with("alert changed charge invoice same wanted").await;
