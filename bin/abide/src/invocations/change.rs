@@ -15,6 +15,7 @@ use super::plan::{Summary, for_a_person};
 use super::search::Pages;
 use crate::cli::{Cli, Filter, Selection};
 use crate::failure::{Failure, confirm};
+use crate::incidents::target_options;
 use crate::progress::Progress;
 use crate::server::{Server, decode, parameters, route};
 
@@ -151,7 +152,7 @@ pub(super) async fn change_matches(
     cli: &Cli,
 ) -> Result<String, Failure> {
     let mut filter = with_ids(server, filter).await?;
-    let plan = Summary::read(server, action, &filter, cli).await?;
+    let plan = read_plan(server, action, &filter, cli).await?;
     filter.status = Some(plan.status.clone());
     if plan.matches == 0 {
         check_spelling(server, &filter).await?;
@@ -192,6 +193,19 @@ pub(super) async fn change_matches(
     };
     let done = if cli.json { String::new() } else { format!("{what} {}\n", action.done(true)) };
     outcome(done, failed, changed + failed)
+}
+
+pub(super) async fn read_plan(
+    server: &Server,
+    action: Action<'_>,
+    filter: &Filter,
+    cli: &Cli,
+) -> Result<Summary, Failure> {
+    let mut options = Vec::new();
+    if let Action::Restart(terms) | Action::Repair(terms) = action {
+        options.extend([("continue_on", terms.deployment), ("accept", terms.accept)]);
+    }
+    Summary::read(server, action.name(), filter, &options, &target_options(&cli.target)).await
 }
 
 /// What the user has to know before the plan is carried out.

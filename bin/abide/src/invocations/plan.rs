@@ -7,11 +7,9 @@ use abide_terminal::{count, inline, one_line};
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use super::change::Action;
 use super::search::query;
-use crate::cli::{Cli, Filter};
+use crate::cli::Filter;
 use crate::failure::Failure;
-use crate::incidents::target_options;
 use crate::progress::Progress;
 use crate::server::Server;
 
@@ -70,18 +68,21 @@ pub(super) fn for_a_person(id: &str, reason: &str) -> String {
 }
 
 impl Summary {
-    pub(super) async fn read(server: &Server, action: Action<'_>, filter: &Filter, cli: &Cli) -> Result<Self, Failure> {
+    /// `target` has the options with which an advised command reaches the same server.
+    pub(super) async fn read(
+        server: &Server,
+        operation: &str,
+        filter: &Filter,
+        options: &[(&str, Option<&str>)],
+        target: &str,
+    ) -> Result<Self, Failure> {
         let (mut summary, mut ranks, mut progress) = (Self::default(), BTreeMap::new(), Progress::of(None));
-        let target = target_options(&cli.target);
         let mut after = None;
         loop {
-            let mut options = vec![("after", after.as_deref())];
-            if let Action::Restart(terms) | Action::Repair(terms) = action {
-                options.extend([("continue_on", terms.deployment), ("accept", terms.accept)]);
-            }
-            let mut page = page(server, action.name(), filter, &options).await?;
+            let options = [options, &[("after", after.as_deref())]].concat();
+            let mut page = page(server, operation, filter, &options).await?;
             for command in page.left_out.iter_mut().flat_map(|it| &mut it.commands) {
-                command.push_str(&target);
+                command.push_str(target);
             }
             for it in page.selected.drain(..) {
                 ranks.entry(it.id).and_modify(|rank: &mut u64| *rank = it.rank.min(*rank)).or_insert(it.rank);

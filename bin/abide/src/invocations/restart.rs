@@ -7,11 +7,10 @@ use abide_terminal::{json_lines, note, report};
 use futures::TryFutureExt as _;
 use reqwest::Method;
 
-use super::change::{Action, Terms, announce, change_matches, outcome, send_batch};
+use super::change::{Action, Terms, announce, change_matches, outcome, read_plan, send_batch};
 use super::conditions::with_ids;
 use super::details::Invocation;
 use super::names::{Purpose, resolve};
-use super::plan::Summary;
 use super::{explain, from_step};
 use crate::cli::{Cli, Filter, Restart};
 use crate::deployments::names::chosen;
@@ -136,14 +135,14 @@ fn started(new_invocation_id: String, cli: &Cli) -> String {
 }
 
 async fn show_plan(server: &Server, filter: Filter, action: Action<'_>, cli: &Cli) -> Result<String, Failure> {
-    let plan = Summary::read(server, action, &with_ids(server, filter).await?, cli).await?;
+    let plan = read_plan(server, action, &with_ids(server, filter).await?, cli).await?;
     Ok(if cli.json { json_lines([plan.json()]) } else { announce(&plan, action).join("\n") + "\n" })
 }
 
 /// Repairs the tree of one invocation. Returns the new id of its outermost caller.
 async fn repair(server: &Server, id: &str, only: &Filter, terms: Terms<'_>, cli: &Cli) -> Result<String, Failure> {
     let action = Action::Repair(terms);
-    let mut plan = Summary::read(server, action, only, cli).await?;
+    let mut plan = read_plan(server, action, only, cli).await?;
     if let Some(doubt) = plan.for_a_person.pop().or(plan.cancelled.take()) {
         let options: String = doubt.commands.iter().flat_map(|command| ["\n  option: ", command]).collect();
         let hint = format!("run `abide invocations show {id}` to see what it has done{options}");

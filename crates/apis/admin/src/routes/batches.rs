@@ -24,7 +24,7 @@ use super::doubts::{Asked, audit, parse_accepted};
 use super::invocations::{
     dismiss_one, in_body, operation_status, restart_one, restart_result, resume_one, warn_of_other_code,
 };
-use super::plans::{planner, planner_for};
+use super::planner::{planner, planner_for};
 use super::replays::PlannedReplays;
 use super::table::RouteTable;
 use crate::authorize::allow_invocation;

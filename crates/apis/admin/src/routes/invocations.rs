@@ -20,7 +20,7 @@ use utoipa::{IntoParams, OpenApi, ToSchema};
 use super::doubts::{audit, parse_accepted};
 use super::invocation_bodies::InvocationBody;
 use super::large_failures::LargeFailures;
-use super::plans::planner;
+use super::planner::planner;
 use super::table::RouteTable;
 use crate::authorize::Readable;
 use crate::context::Context;

@@ -24,6 +24,7 @@ pub(crate) mod object_state;
 pub(crate) mod openapi;
 pub(crate) mod payloads;
 pub(crate) mod placement;
+mod planner;
 pub(crate) mod plans;
 pub(crate) mod query;
 pub(crate) mod repairs;

@@ -5,11 +5,10 @@ use std::sync::Arc;
 use abide_access::Sender;
 use abide_admin_types::plans::{Plan, RepeatedStep, Selected};
 use abide_inspection::incidents::incident_of;
-use abide_inspection::plan::{Page, Planner, Replayer, Terms};
+use abide_inspection::plan::{Page, Replayer};
 use abide_inspection::search::search_page;
 use abide_partition_client::Stored;
-use abide_partition_client::api::{DeploymentChoice, InvocationInfo, MayRead};
-use abide_types::Feature;
+use abide_partition_client::api::{DeploymentChoice, InvocationInfo};
 use axum::extract::{Extension, Path, State};
 use axum::routing::get;
 use serde::Deserialize;
@@ -18,6 +17,7 @@ use utoipa::{IntoParams, OpenApi};
 use super::bodies::time_of;
 use super::doubts::{Asked, parse_accepted};
 use super::invocations::in_body;
+use super::planner::planner_for;
 use super::replays::PlannedReplays;
 use super::search::SearchQuery;
 use super::table::RouteTable;
@@ -116,17 +116,4 @@ fn body(page: Page, asked: &Asked) -> Plan {
         incidents: page.incidents,
         ..Plan::default()
     }
-}
-
-fn terms<'a>(context: &Context, may_read: MayRead<'a>) -> Terms<'a> {
-    Terms::new(may_read, context.engine.has(Feature::Repairs), context.schema())
-}
-
-pub(super) fn planner<'a>(context: &'a Context, may_read: MayRead<'a>) -> Planner<'a> {
-    Planner::new(context.engine.partitions(), terms(context, may_read))
-}
-
-pub(super) fn planner_for<'a>(context: &'a Context, may_read: MayRead<'a>, asked: Asked) -> Planner<'a> {
-    let terms = Terms { deployment: asked.deployment, accepted: asked.accepted, ..terms(context, may_read) };
-    Planner::new(context.engine.partitions(), terms)
 }

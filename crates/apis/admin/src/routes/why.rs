@@ -17,7 +17,7 @@ use utoipa::OpenApi;
 
 use super::bodies::time_of;
 use super::invocations::parse_id;
-use super::plans::planner;
+use super::planner::planner;
 use super::runners;
 use super::table::RouteTable;
 use crate::authorize::Readable;
