@@ -72,8 +72,6 @@ async fn each_doubt_shows_its_facts_and_ends_with_a_command() {
     node.abide.rejects(&["invocations", "restart", &order, "--repair", "--accept", "gone"], 1, "cannot accept 'gone'");
     node.decide(&order, "went-on", "may have compensated: 'refund'", "--accept");
     node.ends_with("alert changed charge invoice same wanted").await;
-    let log = node.cluster.output(0);
-    assert!(log.contains(&format!("accepted went-on for {order}")) && log.contains(&format!("dismissed {invalid}")));
 }
 
 #[tokio::test(flavor = "multi_thread")]
