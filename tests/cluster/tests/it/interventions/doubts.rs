@@ -72,6 +72,10 @@ async fn each_doubt_shows_its_facts_and_ends_with_a_command() {
     node.abide.rejects(&["invocations", "restart", &order, "--repair", "--accept", "gone"], 1, "cannot accept 'gone'");
     node.decide(&order, "went-on", "may have compensated: 'refund'", "--accept");
     node.ends_with("alert changed charge invoice same wanted").await;
+    let audit = node.cluster.operator(&["sql", "select result from sys_audit"]).await;
+    for decision in [format!("accepted went-on for {order}"), format!("dismissed {invalid}")] {
+        assert!(audit.iter().any(|row| row["result"] == decision), "{decision}: {audit:?}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
