@@ -120,6 +120,8 @@ features! {
     Successors = Version(10),
     /// An operator or a cancellation can dismiss a failure from its incident.
     Dismissals = Version(10),
+    /// While the leader exports spans, an invocation that arrives without a trace begins its own.
+    OwnTraces = Version(10),
     /// Metadata servers store their values with bincode.
     MetadataBincode = Announced("metadata-format-2"),
     /// The write-ahead logs of log servers have salted checksums.

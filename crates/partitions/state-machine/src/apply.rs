@@ -239,6 +239,7 @@ impl StateMachine {
             expiry: batch.expiry.map(Timestamp),
             latest: batch.latest.map(Timestamp),
             next_index: 0,
+            is_traced: batch.is_traced,
             span: 0,
             state_limits: proto::StateLimits::default(),
             state_excess: None,
@@ -278,6 +279,8 @@ pub(crate) struct Transaction<'a> {
     expiry: Option<Timestamp>,
     latest: Option<Timestamp>,
     next_index: u32,
+    /// Whether the leader that proposed the record exports spans.
+    pub(crate) is_traced: bool,
     /// The span of the attempt whose effects are being applied, or 0 without tracing.
     pub(crate) span: u64,
     /// The limits for the state that the attempt can change.

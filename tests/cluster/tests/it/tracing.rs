@@ -10,8 +10,9 @@ use abide_test_cluster::observe::{eventually, require};
 use abide_test_cluster::{Cluster, Options};
 use axum::routing::post;
 use axum::{Json, Router};
+use http::Method;
 use restate_sdk::prelude::*;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
 const TRACE: &str = "0af7651916cd43dd8448eb211c80319c";
@@ -47,6 +48,16 @@ impl Caller {
             return Err(std::io::Error::other("the first time").into());
         }
         Ok(answer)
+    }
+}
+
+struct Nightly;
+
+#[service]
+impl Nightly {
+    #[handler]
+    async fn bill(&self, ctx: Context<'_>) -> HandlerResult<String> {
+        Ok(ctx.service_client::<CalleeClient>().echo("invoice".to_owned()).call().await?)
     }
 }
 
@@ -171,4 +182,28 @@ async fn a_trace_connects_a_request_with_the_calls_of_its_handler() {
     assert_eq!(end["traceId"], sent["traceId"]);
     assert_eq!(attribute(end, "restate.invocation.result"), Some("failure"));
     assert_eq!(attribute(end, "restate.invocation.error.code"), Some("409 Aborted"));
+}
+
+#[tokio::test]
+async fn scheduled_runs_and_restarts_begin_traces_that_include_their_calls() {
+    let (receiver, spans) = receiver().await;
+    let options = Options::small().with_config(format!("tracing-endpoint = \"{receiver}\"\n"));
+    let cluster = Cluster::start(1, options).await;
+    cluster.register_endpoint(Endpoint::builder().bind(Callee).bind(Nightly).build()).await;
+    let has_traces = async |count: usize| {
+        let spans = spans.lock().unwrap().clone();
+        let traces = |name| BTreeSet::from_iter(named(&spans, name).iter().map(|span| span["traceId"].to_string()));
+        let of_runs = traces("invocation-end Nightly/bill");
+        let is_complete = of_runs == traces("invocation-start Nightly/bill");
+        require(of_runs.len() == count && is_complete && of_runs == traces("invocation-end Callee/echo"), &spans)
+    };
+    let schedule = json!({"service": "Nightly", "handler": "bill", "interval": "1s", "max_runs": 2});
+    cluster.configure(Method::PUT, "/schedules/nightly", &schedule).await;
+    eventually("each run has a trace", async || has_traces(2).await).await;
+
+    let triggered = cluster.api().post_empty(&format!("{}/schedules/nightly/trigger", cluster.admin(0))).await;
+    let triggered = triggered.expect_success();
+    eventually("a triggered run has a trace", async || has_traces(3).await).await;
+    cluster.operate(0, triggered["invocation_id"].as_str().unwrap(), "restart-as-new").await.expect_success();
+    eventually("a restart has a trace", async || has_traces(4).await).await;
 }

@@ -285,6 +285,7 @@ impl<'a> Proposals<'a> {
                 at: Timestamp::from_system(times.current).0,
                 latest: latest.map(|latest| Timestamp::from_system(latest).0),
                 expiry: expiry.map(|expiry| Timestamp::from_system(expiry).0),
+                is_traced: self.options.tracer.is_on(),
                 commands,
             };
             let payload = encode_record(&batch, version);

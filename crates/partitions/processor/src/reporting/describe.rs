@@ -311,6 +311,7 @@ mod tests {
             at: 5,
             expiry: None,
             latest: None,
+            is_traced: false,
             commands: [Kind::Invoke(invoke), Kind::AttemptEffects(effects)]
                 .map(|kind| Command { kind: Some(kind) })
                 .to_vec(),

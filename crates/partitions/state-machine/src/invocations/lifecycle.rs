@@ -131,7 +131,7 @@ impl Transaction<'_> {
         self.index_creation(&id);
         self.append_input(&id, &mut invocation, invoke.input, shared)?;
         invocation.command_count = 1;
-        self.trace_start(&id, &invocation);
+        self.trace_start(&id, &mut invocation);
         let mut execute_at = None;
         if invoke.execute_at > self.at.0 {
             execute_at = Some(Timestamp(invoke.execute_at));

@@ -108,6 +108,7 @@ impl Transaction<'_> {
         }
         self.copy_entries(&new_id, &mut new, old.clone(), copied)?;
         self.keep_failure_of_run(id, old, &mut new)?;
+        self.trace_start(&new_id, &mut new);
         self.wait_again(&new_id, &mut new, waits)?;
         self.start_or_queue(&new_id, &mut new)?;
         self.save(&new_id, &mut new);

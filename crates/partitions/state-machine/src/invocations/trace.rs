@@ -1,6 +1,6 @@
-//! Derives the trace context of a callee from that of its caller.
+//! Decides to which trace a new invocation belongs: that of its request, that of its caller, or one of its own.
 
-use abide_types::{InvocationId, TraceContext};
+use abide_types::{Feature, InvocationId, TraceContext};
 
 use crate::action::Action;
 use crate::apply::Transaction;
@@ -34,8 +34,16 @@ impl Transaction<'_> {
         Some(Box::new(proto::TraceContext { linked, ..(&own).into() }))
     }
 
-    /// Reports the creation of an invocation that is traced.
-    pub(crate) fn trace_start(&mut self, id: &InvocationId, invocation: &Invocation) {
+    /// Gives a new invocation a trace if it needs one, and reports its creation if it is traced. For example, the run of
+    /// a schedule and a restart have no request that could bring a trace.
+    pub(crate) fn trace_start(&mut self, id: &InvocationId, invocation: &mut Invocation) {
+        let needs_trace = self.is_traced && self.has(Feature::OwnTraces);
+        if needs_trace && invocation.trace.as_deref().and_then(context_of).is_none() {
+            // The time separates the runs of a workflow, which have the same id.
+            let trace_id = u128::from_be_bytes(id.uuid()) ^ u128::from(self.at.0);
+            let own = TraceContext { trace_id: trace_id.max(1), span_id: 0, sampled: true, state: String::new() };
+            invocation.trace = Some(Box::new((&own).into()));
+        }
         if let Some(trace) = &invocation.trace
             && let Some(target) = &invocation.target
         {

@@ -164,6 +164,7 @@ impl World {
             at: self.now,
             expiry: self.expiry,
             latest: self.latest,
+            is_traced: false,
             commands: vec![state::Command { kind: Some(kind) }],
         };
         // Encode and decode the batch, as the log does.

@@ -63,6 +63,7 @@ fn batch(proposer: &Proposer, commands: Vec<Kind>) -> state::Batch {
         at: proposer.now,
         expiry: is_in_doubt.then_some(proposer.now - 300),
         latest: is_in_doubt.then_some(proposer.now + 300),
+        is_traced: proposer.now.is_multiple_of(3),
         commands: commands.into_iter().map(command).collect(),
     }
 }
