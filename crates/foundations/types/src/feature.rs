@@ -122,6 +122,8 @@ features! {
     Dismissals = Version(10),
     /// While the leader exports spans, an invocation that arrives without a trace begins its own.
     OwnTraces = Version(10),
+    /// The row of an invocation counts its retries, and keeps the count after its end.
+    CountedRetries = Version(10),
     /// Metadata servers store their values with bincode.
     MetadataBincode = Announced("metadata-format-2"),
     /// The write-ahead logs of log servers have salted checksums.

@@ -551,6 +551,7 @@ fn sys_invocation() -> Vec<Column<Row>> {
         blocked.map(Blocked::name).into()
     }));
     columns.push(Column::new("restarted_as", Ty::Text, |row| id_of(&row.invocation.restarted_as).into()));
+    columns.push(Column::new("retries", Ty::U32, |row| Some(row.invocation.retries).filter(|count| *count > 0).into()));
     columns
 }
 

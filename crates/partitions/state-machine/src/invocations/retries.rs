@@ -2,7 +2,7 @@
 //!
 //! They are in [`Invocation::retry`], or in [`Invocation::deferred`] while the invocation is in the backlog.
 
-use abide_types::InvocationId;
+use abide_types::{Feature, InvocationId};
 
 use crate::apply::Transaction;
 use crate::proto::{Invocation, Retry};
@@ -20,6 +20,9 @@ impl Transaction<'_> {
         self.undefer(id, invocation)?;
         retry.at = self.at.0;
         invocation.retry = Some(retry);
+        if self.has(Feature::CountedRetries) {
+            invocation.retries = invocation.retries.saturating_add(1);
+        }
         Ok(())
     }
 
