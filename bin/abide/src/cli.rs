@@ -25,7 +25,7 @@ pub(crate) use self::dev::{Dev, Init, Language};
 pub(crate) use self::invocations::{
     Complete, Filter, Incidents, Invocations, InvocationsCommand, List, Replay, Restart, Selection,
 };
-pub(crate) use self::limits::{Limits, LimitsCommand, SetLimit};
+pub(crate) use self::limits::{Limits, LimitsCommand, SetLimit, Subject};
 pub(crate) use self::path::mount_path;
 pub(crate) use self::run::Run;
 pub(crate) use self::schedules::{Apply, Schedules, SchedulesCommand, SetSchedule};

@@ -8,7 +8,7 @@ use reqwest::Method;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::cli::{Cli, Limits, LimitsCommand as Command, SetLimit};
+use crate::cli::{Cli, Limits, LimitsCommand as Command, SetLimit, Subject};
 use crate::failure::{Failure, confirm};
 use crate::format::ago;
 use crate::server::{Server, decode};
@@ -24,10 +24,11 @@ pub(crate) async fn run(server: &Server, options: &Limits, cli: &Cli) -> Result<
         Command::Set(options) => {
             let changed = change(server, &settings(options)?).await?;
             let stored = limits(&Rule::of(&changed), Timestamp::now());
-            let text = format!("{} changed: {stored}", named(&options.subject));
+            let text = format!("{} changed: {stored}", named(&pattern(&options.subject)?));
             Ok(done(changed, text, cli))
         }
         Command::Pause { subject, until, note } => {
+            let subject = &pattern(subject)?;
             let mut rule = match until {
                 Some(until) => json!({ "pattern": subject, "closed_until": until }),
                 None => json!({ "pattern": subject, "paused": true }),
@@ -43,11 +44,26 @@ pub(crate) async fn run(server: &Server, options: &Limits, cli: &Cli) -> Result<
             Ok(done(paused, text, cli))
         }
         Command::Resume { subject } => {
+            let subject = &pattern(subject)?;
             let rule = json!({ "pattern": subject, "paused": false, "closed_until": null });
             let resumed = change(server, &rule).await?;
             Ok(done(resumed, format!("{} resumed", named(subject)), cli))
         }
-        Command::Delete { subject } => delete(server, subject, cli).await,
+        Command::Delete { subject } => delete(server, &pattern(subject)?, cli).await,
+    }
+}
+
+/// The subject as the server names it: `key:Cart/1` in the scope `acme` is `key:Cart@acme/1`.
+fn pattern(Subject { subject, scope }: &Subject) -> Result<String, Failure> {
+    let Some(scope) = scope else {
+        return Ok(subject.clone());
+    };
+    match subject.strip_prefix("key:").and_then(|name| name.split_once('/')) {
+        Some((service, key)) if !service.contains('@') => Ok(format!("key:{service}@{scope}/{key}")),
+        _ => Err(Failure::Usage {
+            message: format!("cannot use `--scope` with the subject '{}'", inline(subject)),
+            hint: format!("use `key:SERVICE/KEY` or `key:SERVICE/*`, or the subject `{scope}` for the whole scope"),
+        }),
     }
 }
 
@@ -68,6 +84,10 @@ fn moment(at: Timestamp) -> String {
 
 /// Creates or changes a rule. Returns it.
 async fn change(server: &Server, rule: &Value) -> Result<Value, Failure> {
+    let service = rule["pattern"].as_str().and_then(|pattern| pattern.strip_prefix("key:")?.split('/').next());
+    if service.is_some_and(|service| service.contains('@')) {
+        server.require_feature("scoped_key_rules", "limit the key of one scope").await?;
+    }
     let body = json!([rule]);
     let changed = server.admin(Method::PATCH, "/limits/rules", Some(&body));
     let mut rules: Vec<Value> = decode(changed.await.map_err(advise)?).await?;
@@ -103,7 +123,7 @@ fn done(response: Value, text: String, cli: &Cli) -> String {
 
 /// The request for `abide limits set`.
 fn settings(options: &SetLimit) -> Result<Value, Failure> {
-    let mut rule = json!({ "pattern": options.subject, "limits": {} });
+    let mut rule = json!({ "pattern": pattern(&options.subject)?, "limits": {} });
     let limits = &mut rule["limits"];
     for (name, count) in [("concurrency", &options.concurrency), ("burst", &options.burst)] {
         if let Some(count) = count {
@@ -215,7 +235,7 @@ mod tests {
 
     fn set(concurrency: Option<&str>, rate: Option<&str>) -> Result<Value, Failure> {
         settings(&SetLimit {
-            subject: "s".to_owned(),
+            subject: Subject { subject: "s".to_owned(), scope: None },
             concurrency: concurrency.map(str::to_owned),
             rate: rate.map(str::to_owned),
             burst: None,

@@ -143,6 +143,18 @@ impl Server {
         }
     }
 
+    /// Fails unless the cluster has a feature. An older node would accept the request, and ignore a part of it.
+    pub(crate) async fn require_feature(&self, feature: &str, action: &str) -> Result<(), Failure> {
+        let version: Value = self.persistently(Method::GET, "/version", None).await?;
+        if version["features"][feature] == true {
+            return Ok(());
+        }
+        Err(Failure::Negative {
+            message: format!("cannot {action}: the cluster runs an older version"),
+            hint: Some("upgrade all nodes, then run `abidectl upgrade finalize`".to_owned()),
+        })
+    }
+
     /// Gets JSON from the admin API.
     pub(crate) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
         let response = self.admin(Method::GET, path, None).await?;

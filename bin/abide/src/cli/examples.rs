@@ -99,6 +99,7 @@ Examples:
   abide limits
   abide limits set tenant-1 --concurrency 10 --rate 100/second
   abide limits pause service:Shop --note 'the database is down'
+  abide limits pause key:Cart/1 --scope tenant-1
   abide limits resume service:Shop";
 
 pub(super) const STATE: &str = "\

@@ -21,8 +21,8 @@ pub(crate) enum LimitsCommand {
     Set(SetLimit),
     /// Start no more attempts of a service, handler, key, deployment, client or scope
     Pause {
-        /// Subject, such as `service:Shop` or `key:Shop/ada`
-        subject: String,
+        #[command(flatten)]
+        subject: Subject,
         /// Resume at this time, such as `1h`, `2027-01-31T09:00:00Z`, or the local times `14:30` and `tomorrow`
         #[arg(long, value_name = "TIME", value_parser = |text: &str| time::on_this_machine(text, Direction::Future))]
         until: Option<jiff::Timestamp>,
@@ -32,22 +32,32 @@ pub(crate) enum LimitsCommand {
     },
     /// End a pause, so that attempts start again
     Resume {
-        /// Subject, such as `service:Shop`
-        subject: String,
+        #[command(flatten)]
+        subject: Subject,
     },
     /// Delete a rule
     Delete {
-        /// Subject, such as `service:Shop`
-        subject: String,
+        #[command(flatten)]
+        subject: Subject,
     },
+}
+
+/// What a rule applies to.
+#[derive(Debug, Args)]
+pub(crate) struct Subject {
+    /// Subject: a scope, `key:Service/key`, `service:Service`, `service:Service/handler`, `deployment:ID` or
+    /// `client:Name`
+    pub(crate) subject: String,
+    /// Select the key only in this scope [default: the key in all scopes]
+    #[arg(long, value_parser = super::scope::parse)]
+    pub(crate) scope: Option<String>,
 }
 
 /// The settings of a rule.
 #[derive(Debug, Args)]
 pub(crate) struct SetLimit {
-    /// Subject: a scope, `key:Service/key`, `service:Service`, `service:Service/handler`, `deployment:ID` or
-    /// `client:Name`
-    pub(crate) subject: String,
+    #[command(flatten)]
+    pub(crate) subject: Subject,
     /// Limit how many attempts run at the same time; `none` removes the limit
     #[arg(long, value_name = "COUNT")]
     pub(crate) concurrency: Option<String>,

@@ -124,6 +124,8 @@ features! {
     OwnTraces = Version(10),
     /// The row of an invocation counts its retries, and keeps the count after its end.
     CountedRetries = Version(10),
+    /// A rule can name a key within one scope. Older leaders would not apply it.
+    ScopedKeyRules = Version(10),
     /// Metadata servers store their values with bincode.
     MetadataBincode = Announced("metadata-format-2"),
     /// The write-ahead logs of log servers have salted checksums.

@@ -201,7 +201,10 @@ impl RuleBook {
             let has_period = rule.limits.rate.is_some_and(|rate| !rate.has_usual_period());
             let extended = is_extended.then_some(Feature::ExtendedRules);
             let callbacks = rule.limits.count_callbacks.then_some(Feature::CountedCallbacks);
-            extended.into_iter().chain(has_period.then_some(Feature::RatePeriods)).chain(callbacks)
+            let periods = has_period.then_some(Feature::RatePeriods);
+            let is_scoped_key = pattern.kind() == SubjectKind::Key && pattern.scope().is_some();
+            let scoped_keys = is_scoped_key.then_some(Feature::ScopedKeyRules);
+            [extended, periods, callbacks, scoped_keys].into_iter().flatten()
         })
     }
 

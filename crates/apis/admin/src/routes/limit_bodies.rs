@@ -152,7 +152,8 @@ impl RuleRequest {
     fn mismatch(&self, schema: &Schema) -> Option<String> {
         let pattern = self.pattern.as_str();
         let (kind, subject) = pattern.split_once(':').unwrap_or(("", pattern));
-        let (name, rest) = subject.split_at(subject.find('/').unwrap_or(subject.len()));
+        let ends: &[char] = if kind == "key" { &['@', '/'] } else { &['/'] };
+        let (name, rest) = subject.split_at(subject.find(ends).unwrap_or(subject.len()));
         let similar = closest(name, schema.services().map(|service| &*service.name));
         let hint = |kind: &str, name: &str, rest: &str| format!("; did you mean `{kind}:{name}{rest}`?");
         match (kind, schema.service(name).ok()) {
@@ -168,6 +169,10 @@ impl RuleRequest {
                 let handler = rest.strip_prefix('/')?;
                 schema.resolve(name, handler).err()?;
                 Some(format!("the service `{name}` has no handler `{handler}`"))
+            }
+            ("key", Some(_)) => {
+                let error = abide_service_protocol::scope::check(self.pattern.scope(), None).err()?;
+                Some(format!("`{pattern}` matches no invocation: {error}"))
             }
             _ => None,
         }

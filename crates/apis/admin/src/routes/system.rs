@@ -35,6 +35,10 @@ const FEATURES: [(&str, bool); 16] = [
     ("vqueues_migration_skip_completed", false),
 ];
 
+/// The features that a client must check first, because an older node would ignore them in a request.
+const CLUSTER_FEATURES: [(&str, Feature); 2] =
+    [("scoped_key_rules", Feature::ScopedKeyRules), ("scoped_virtual_objects", Feature::ScopedObjects)];
+
 #[derive(OpenApi)]
 #[openapi(paths(version, health, metrics))]
 pub(super) struct Api;
@@ -73,7 +77,7 @@ async fn version(State(context): State<Arc<Context>>) -> Response {
         ingress_endpoint: context.options.ingress_endpoint.as_deref(),
         features: FEATURES
             .into_iter()
-            .chain([("scoped_virtual_objects", context.engine.has(Feature::ScopedObjects))])
+            .chain(CLUSTER_FEATURES.map(|(name, feature)| (name, context.engine.has(feature))))
             .collect(),
     };
     Json(body).into_response()

@@ -2,6 +2,7 @@
 //!
 //! A *subject* is one thing with its own counters. Its name is a scope with up to two levels of a limit key
 //! (`tenant/a`), or a kind and a name: `service:S`, `service:S/handler`, `key:S/k`, `deployment:D`, `client:C`.
+//! `key:S/k` is that key in all scopes, and `key:S@tenant/k` in only one.
 
 use std::fmt;
 use std::str::FromStr;
@@ -85,6 +86,27 @@ impl Pattern {
     /// The kind of the subjects that the pattern matches.
     pub fn kind(&self) -> SubjectKind {
         SubjectKind::of(&self.0)
+    }
+
+    /// The service of a pattern for a service, a handler or a key.
+    pub fn service(&self) -> Option<&str> {
+        let name = self.0.strip_prefix("service:").or(self.0.strip_prefix("key:"))?;
+        name.split(['@', '/']).next()
+    }
+
+    /// The handler of a pattern for a handler.
+    pub fn handler(&self) -> Option<&str> {
+        self.0.strip_prefix("service:")?.split('/').nth(1)
+    }
+
+    /// The scope that the pattern names, which can be `*`.
+    pub fn scope(&self) -> Option<&str> {
+        let first = self.0.split('/').next()?;
+        match self.kind() {
+            SubjectKind::Scope => Some(first),
+            SubjectKind::Key => first.split_once('@').map(|(_, scope)| scope),
+            SubjectKind::Service | SubjectKind::Deployment | SubjectKind::Client => None,
+        }
     }
 
     /// The patterns that match a subject, the most specific one first.
@@ -189,6 +211,20 @@ mod tests {
         }
         for invalid in ["service:", "service:a/b/c", "service:*", "key:Shop", "deployment:1", "client:", "x:y"] {
             assert_eq!(kind(invalid), None, "{invalid}");
+        }
+    }
+
+    #[test]
+    fn a_pattern_names_its_service_handler_and_scope() {
+        for (text, expected) in [
+            ("acme/a", [None, None, Some("acme")]),
+            ("service:Shop/order", [Some("Shop"), Some("order"), None]),
+            ("key:Shop/ada@example.org", [Some("Shop"), None, None]),
+            ("key:Shop@acme/ada@example.org", [Some("Shop"), None, Some("acme")]),
+            ("client:ada@example.org", [None, None, None]),
+        ] {
+            let pattern: Pattern = text.parse().unwrap();
+            assert_eq!([pattern.service(), pattern.handler(), pattern.scope()], expected, "{text}");
         }
     }
 }

@@ -169,3 +169,25 @@ async fn no_token_reaches_the_state_of_another_scope() {
         }
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_pause_of_a_key_in_one_scope_spares_the_others() {
+    let (_services, _cluster, abide) = start(1).await;
+    abide.rejects("limits pause service:TsStore --scope acme", 2, "the whole scope");
+    for subject in ["key:TsStore/*", "key:TsStore/k"] {
+        let paused = abide.run(&["limits", "pause", subject, "--scope", "acme"]);
+        assert!(paused.is_success() && paused.stderr.is_empty(), "{paused:?}");
+        // Leaders learn of a rule shortly after its change.
+        let held = eventually("a call waits for the rule", async || {
+            let id = abide.prints("call TsStore/k/add 0 --send --scope acme");
+            let rules = abide.json("limits");
+            require(rules.iter().any(|rule| rule["num_waiting"] == 1), rules).map(|()| id)
+        })
+        .await;
+        assert_eq!(abide.prints("call TsStore/k/add 0 --scope bolt"), "2");
+        assert_eq!(abide.prints("call TsStore/k/add 0"), "3");
+        assert_ne!(abide.json(&["invocations", "show", &held])[0]["status"], "completed");
+        abide.prints(&["limits", "resume", subject, "--scope", "acme"]);
+        assert_eq!(counts(&abide), ["1", "2", "3"]);
+    }
+}

@@ -78,7 +78,7 @@ fn hold(
         return Ok(());
     }
     let target = InvocationTarget::from(&row.target.clone().unwrap_or_default());
-    let subjects = subjects(attempts.scheduler.book(), &target, Some(deployment), &row.client);
+    let subjects = subjects(attempts.scheduler.book(), &target, Some(deployment), &row);
     let number = attempts.next_attempt();
     let (Some(inputs), Some(active)) = (read_inputs(partition, &id, &row, &target)?, attempts.get_mut(&id)) else {
         return Ok(());

@@ -112,7 +112,7 @@ fn start(
     let (deployment, runners) = destination(partition, &id, &target, pinned.map(|pinned| pinned.deployment));
     let scheduler = &mut attempts.scheduler;
     if scheduler.has_subjects() || runners.is_some() {
-        let mut subjects = subjects(scheduler.book(), &target, deployment, &row.client);
+        let mut subjects = subjects(scheduler.book(), &target, deployment, &row);
         subjects.extend(runners.clone());
         if !scheduler.confirm(&id, subjects) {
             return Ok(());
@@ -291,27 +291,30 @@ pub(crate) fn count_running(partition: &Partition<'_>, attempts: &mut Attempts) 
         let (Some(row), Some(active)) = (row, attempts.get(&id)) else {
             continue;
         };
-        let target = InvocationTarget::from(&row.target.unwrap_or_default());
+        let target = InvocationTarget::from(&row.target.clone().unwrap_or_default());
         let book = attempts.scheduler.book();
-        let subjects = subjects(book, &target, active.deployment, &row.client);
+        let subjects = subjects(book, &target, active.deployment, &row);
         attempts.scheduler.count_toward(&id, subjects);
     }
     Ok(())
 }
 
 /// Returns the subjects with a rule that an invocation belongs to, among its service, handler, key, deployment and
-/// client. The scope is not included. `client` is empty if it is unknown.
+/// client. The scope is not included.
 pub(super) fn subjects(
     book: &RuleBook,
     target: &InvocationTarget,
     deployment: Option<DeploymentId>,
-    client: &str,
+    row: &state::Invocation,
 ) -> Vec<String> {
+    let client = &row.client;
+    let scope = row.concurrency_scope.as_ref().map(|concurrency| &concurrency.scope);
     let InvocationTarget { service, handler, .. } = target;
     let subjects = [
         Some(format!("service:{service}")),
         Some(format!("service:{service}/{handler}")),
         target.key.as_ref().map(|key| format!("key:{service}/{key}")),
+        target.key.as_ref().zip(scope).map(|(key, scope)| format!("key:{service}@{scope}/{key}")),
         deployment.map(|deployment| format!("deployment:{deployment}")),
         (!client.is_empty()).then(|| format!("client:{client}")),
     ];
