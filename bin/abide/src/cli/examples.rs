@@ -76,6 +76,7 @@ In place of an id, use a key, an idempotency key, the value of a label, `label=v
 
 Examples:
   abide invocations list --status backing-off
+  abide invocations list --status failed --since yesterday --until '2h ago'
   abide invocations A-1042
   abide invocations resume --service Order --status paused --deployment latest
   abide invocations why inv_1gdJBtdVEcM942bjcDmb1c1khoaJe11Hbz

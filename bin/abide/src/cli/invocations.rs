@@ -3,7 +3,9 @@
 use std::path::PathBuf;
 
 use abide_input::number;
+use abide_input::time::{self, Direction, TimeError};
 use clap::{Args, Subcommand};
+use jiff::Timestamp;
 
 use super::scope::{self, Scope};
 
@@ -111,6 +113,16 @@ pub(crate) struct Filter {
     /// Select invocations in this scope, and look up names there
     #[arg(long, value_parser = scope::parse)]
     pub(crate) scope: Option<String>,
+    /// Select invocations created at this time or later, such as `2h`, `yesterday` or `2027-01-31 09:00`
+    #[arg(long, value_name = "TIME", value_parser = past_time)]
+    pub(crate) since: Option<Timestamp>,
+    /// Select invocations created before this time
+    #[arg(long, value_name = "TIME", value_parser = past_time)]
+    pub(crate) until: Option<Timestamp>,
+}
+
+fn past_time(text: &str) -> Result<Timestamp, TimeError> {
+    time::on_this_machine(text, Direction::Past)
 }
 
 /// Invocations by their ids, or by conditions.
@@ -123,7 +135,7 @@ pub(crate) struct Selection {
     pub(crate) filter: Filter,
 }
 
-const CONDITIONS: [&str; 6] = ["service", "handler", "status", "on", "search", "incident"];
+const CONDITIONS: [&str; 8] = ["service", "handler", "status", "on", "search", "incident", "since", "until"];
 
 #[derive(Debug, Args)]
 pub(crate) struct Complete {

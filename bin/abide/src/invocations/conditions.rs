@@ -7,9 +7,20 @@ use crate::scope;
 use crate::server::Server;
 use crate::services::check_names;
 
-/// The filter with the id of its deployment. Fails if the server would ignore its scope.
+/// The filter with the id of its deployment. Fails if the server would ignore its scope or its times.
 pub(super) async fn with_ids(server: &Server, mut filter: Filter) -> Result<Filter, Failure> {
     scope::checked(server, filter.scope.as_deref()).await?;
+    if let Some((since, until)) = filter.since.zip(filter.until)
+        && since >= until
+    {
+        return Err(Failure::Usage {
+            message: format!("invalid period from {since:.0} until {until:.0}"),
+            hint: "set `--since` to an earlier time than `--until`".to_owned(),
+        });
+    }
+    if filter.since.or(filter.until).is_some() {
+        server.require_feature("time_filters", "select a period").await?;
+    }
     if let Some(name) = &filter.on {
         filter.on = Some(id_of(server, name).await?);
     }

@@ -79,8 +79,8 @@ async fn remembered(
     limit: usize,
 ) -> Result<Option<(Vec<SummarizedInvocation>, Option<u64>)>, Failure> {
     let (service, status) = (filter.service.as_deref(), filter.status.as_deref());
-    let conditions = [&filter.search, &filter.handler, &filter.on, &filter.incident, &filter.scope];
-    if conditions.iter().any(|it| it.is_some()) || status.is_some_and(|it| !COUNTED.contains(&it)) {
+    let other_conditions = cli::Filter { service: None, status: None, ..filter.clone() };
+    if other_conditions != cli::Filter::default() || status.is_some_and(|status| !COUNTED.contains(&status)) {
         return Ok(None);
     }
     let (found, count) = latest(server, &Filter { service, status }, limit).await?;

@@ -15,6 +15,8 @@ const PAGE: usize = 1000;
 
 /// The query of a request for the matches of a filter.
 pub(super) fn query(filter: &Filter, more: &[(&str, Option<&str>)]) -> String {
+    let since = filter.since.map(|at| at.to_string());
+    let until = filter.until.map(|at| at.to_string());
     let conditions = [
         ("q", filter.search.as_deref()),
         ("service", filter.service.as_deref()),
@@ -23,6 +25,8 @@ pub(super) fn query(filter: &Filter, more: &[(&str, Option<&str>)]) -> String {
         ("status", filter.status.as_deref()),
         ("deployment", filter.on.as_deref()),
         ("incident", filter.incident.as_deref()),
+        ("since", since.as_deref()),
+        ("until", until.as_deref()),
         // Servers of version 0.2 read only some invocations of a name without it.
         ("exact", Some("true")),
     ];

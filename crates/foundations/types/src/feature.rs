@@ -126,6 +126,8 @@ features! {
     CountedRetries = Version(10),
     /// A rule can name a key within one scope. Older leaders would not apply it.
     ScopedKeyRules = Version(10),
+    /// Searches and plans can select invocations by the time of their creation.
+    TimeFilters = Version(10),
     /// Metadata servers store their values with bincode.
     MetadataBincode = Announced("metadata-format-2"),
     /// The write-ahead logs of log servers have salted checksums.

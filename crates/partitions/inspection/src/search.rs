@@ -47,6 +47,10 @@ pub struct Search {
     pub deployment: Option<DeploymentId>,
     /// See [`incident_of`].
     pub incident: Option<IncidentId>,
+    /// Only invocations that were created at this time or later.
+    pub since: Option<Timestamp>,
+    /// Only invocations that were created before this time.
+    pub until: Option<Timestamp>,
 }
 
 /// A status, or a group of them.
@@ -245,6 +249,8 @@ impl Search {
             && (self.scope.is_none() || self.scope == info.scope)
             && self.handler.as_ref().is_none_or(|handler| *handler == target.handler)
             && self.status.is_none_or(|status| status.matches(info))
+            && self.since.is_none_or(|since| info.created_at >= since)
+            && self.until.is_none_or(|until| info.created_at < until)
             && self.deployment.is_none_or(|it| stored.deployment() == Some(it))
             && self.name.as_deref().is_none_or(|name| has_name(stored, name))
             && self.incident.is_none_or(|it| incident_of(stored) == Some(it))

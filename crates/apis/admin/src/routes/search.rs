@@ -5,14 +5,16 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use abide_admin_types::invocations::{FoundInvocation, InvocationSearch};
+use abide_input::time::Direction;
 use abide_inspection::incidents::incident_of;
 use abide_inspection::search::{Search, StatusFilter, search_newest, search_page};
 use abide_partition_client::Stored;
 use abide_partition_client::api::InvocationInfo;
-use abide_types::InvocationId;
+use abide_types::{InvocationId, Timestamp};
 use axum::extract::State;
 use axum::response::Response;
 use axum::routing::get;
+use jiff::tz::TimeZone;
 use serde::Deserialize;
 use utoipa::{IntoParams, OpenApi, ToSchema};
 
@@ -20,6 +22,7 @@ use super::invocations::parse_status;
 use super::large_failures::LargeFailures;
 use super::summary::summarized;
 use super::table::RouteTable;
+use super::values::Moment;
 use crate::authorize::Readable;
 use crate::context::Context;
 use crate::error::AdminError;
@@ -56,6 +59,12 @@ pub(super) struct SearchQuery {
     deployment: Option<String>,
     /// Only those that belong to the incident with this id.
     pub(super) incident: Option<String>,
+    /// Only those created at this time or later, such as `2027-01-31T09:00:00Z` or `2h ago`.
+    #[param(value_type = Option<String>)]
+    since: Option<Moment>,
+    /// Only those created before this time.
+    #[param(value_type = Option<String>)]
+    until: Option<Moment>,
     /// `newest` also counts all matches. `id` returns pages.
     #[serde(default)]
     #[param(inline)]
@@ -83,6 +92,8 @@ impl SearchQuery {
             status: self.status.as_deref().map(status).transpose()?,
             deployment: id("deployment", self.deployment.as_deref())?,
             incident: id("incident", self.incident.as_deref())?,
+            since: time("since", self.since.as_ref())?,
+            until: time("until", self.until.as_ref())?,
         };
         Ok((search, id("after", self.after.as_deref())?))
     }
@@ -147,6 +158,11 @@ fn status(text: &str) -> Result<StatusFilter, AdminError> {
 fn id<T: FromStr<Err: Display>>(parameter: &'static str, text: Option<&str>) -> Result<Option<T>, AdminError> {
     let parsed = text.map(|text| text.trim().parse::<T>()).transpose();
     parsed.map_err(|error| AdminError::Parameter { parameter, reason: error.to_string() })
+}
+
+fn time(parameter: &'static str, moment: Option<&Moment>) -> Result<Option<Timestamp>, AdminError> {
+    let parsed = moment.map(|moment| moment.in_zone(TimeZone::UTC, Direction::Past)).transpose();
+    parsed.map_err(|reason| AdminError::Parameter { parameter, reason })
 }
 
 fn found(stored: Stored) -> FoundInvocation {

@@ -36,8 +36,11 @@ const FEATURES: [(&str, bool); 16] = [
 ];
 
 /// The features that a client must check first, because an older node would ignore them in a request.
-const CLUSTER_FEATURES: [(&str, Feature); 2] =
-    [("scoped_key_rules", Feature::ScopedKeyRules), ("scoped_virtual_objects", Feature::ScopedObjects)];
+const CLUSTER_FEATURES: [(&str, Feature); 3] = [
+    ("scoped_key_rules", Feature::ScopedKeyRules),
+    ("scoped_virtual_objects", Feature::ScopedObjects),
+    ("time_filters", Feature::TimeFilters),
+];
 
 #[derive(OpenApi)]
 #[openapi(paths(version, health, metrics))]

@@ -191,3 +191,17 @@ async fn the_pause_of_a_key_in_one_scope_spares_the_others() {
         assert_eq!(counts(&abide), ["1", "2", "3"]);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lists_and_changes_select_a_period() {
+    let (_services, _cluster, abide) = start(1).await;
+    let [early, middle, late] = [(); 3].map(|()| abide.prints("call TsStore/k/add 1 --delay 1h --scope acme"));
+    let created = |id: &str| abide.json(&["invocations", "list", id])[0]["created_at"].as_str().unwrap().to_owned();
+    let ids = |command: &str| Value::from_iter(abide.json(command).iter().map(|row| row["id"].clone()));
+    let period = format!("--since {} --until {}", created(&middle), created(&late));
+    assert_eq!(ids(&format!("invocations {period}")), json!([middle]));
+    assert_eq!(ids("invocations --until 1h"), json!([]));
+    abide.rejects("invocations --since 1h --until 2h", 2, "invalid period");
+    abide.prints(&format!("invocations kill {period} --yes"));
+    assert_eq!(ids("invocations --since 1h --status scheduled"), json!([late, early]));
+}
