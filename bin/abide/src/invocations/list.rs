@@ -61,9 +61,7 @@ async fn find(server: &Server, filter: &cli::Filter, limit: usize) -> Result<Vec
     };
     let shown = found.len();
     match count {
-        None => note!(
-            "the list is incomplete: the server has just started, a partition is down, or the token covers only a part of a service"
-        ),
+        None => note!("the list is incomplete: the server has just started, or a partition is down"),
         Some(count) if (shown as u64) < count => {
             note!("showing {shown} of {count} invocations; use `--limit` or more conditions")
         }

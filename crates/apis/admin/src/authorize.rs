@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use abide_access::{Action, Denied, Handler, Sender, Target, Visible};
+use abide_access::{Action, Denied, Grant, Handler, Sender, Target, Visible};
+use abide_inspection::search::Search;
 use abide_listener::ClientInfo;
 use abide_partition_client::ObjectId;
 use abide_types::InvocationId;
@@ -32,6 +33,8 @@ pub(crate) enum Resource<'a> {
     /// The state of this service. The scope is in the query or the body, so the route checks limited grants: see
     /// [`allow_object`].
     State(&'a str),
+    /// The handlers and settings of this service, which a grant in any scope may read.
+    Definition(&'a str),
     /// The invocation with this ID.
     Invocation(&'a str),
     /// Several things. The route checks each of them, or returns only those that the sender may read: see
@@ -67,6 +70,7 @@ fn subject_of<'a>(action: Action, first: &str, rest: [Option<&'a str>; 3]) -> Re
     match (first, rest) {
         // Static documents.
         ("" | "ui" | "openapi", _) => Resource::Known(Target::Anything),
+        ("services", [Some(name), None, _]) if action == Action::View => Resource::Definition(name),
         ("services", [Some(name), Some("handlers"), handler]) => service(name, handler),
         ("services", [Some(name), Some("state"), _])
         | ("api", [Some("v1"), Some("state" | "state-entries"), Some(name)]) => Resource::State(name),
@@ -79,6 +83,7 @@ fn subject_of<'a>(action: Action, first: &str, rest: [Option<&'a str>; 3]) -> Re
         | ("api", [Some("v1"), Some("invocations"), None | Some("summary")]) => Resource::Each,
         ("api", [Some("v1"), Some("invocations"), Some(id)]) => Resource::Invocation(id),
         ("services" | "deployments" | "invocations" | "schedules", _)
+        | ("subscriptions", [None, ..])
         | ("api", [Some("v1"), Some("watch" | "traffic" | "incidents" | "runners" | "plans" | "stream-messages"), _])
             if action == Action::View =>
         {
@@ -99,6 +104,16 @@ impl FromRequestParts<Arc<Context>> for Readable {
         let sender = parts.extensions.get::<Sender>();
         let sender = sender.ok_or(AdminError::Denied(Denied::NoToken))?;
         Ok(Self(context.access.visible_to(sender)))
+    }
+}
+
+/// The search for the invocations that a limited grant covers.
+pub(crate) fn covered_by(grant: &Grant) -> Search {
+    Search {
+        service: grant.service().map(str::to_owned),
+        handler: grant.handler().map(str::to_owned),
+        scope: grant.scope().map(str::to_owned),
+        ..Search::default()
     }
 }
 
@@ -124,7 +139,14 @@ pub(crate) async fn authorize(State(context): State<Arc<Context>>, request: Requ
     let allowed = match subject {
         Resource::Known(target) => access.allow(&sender, action, &target),
         Resource::State(service) if sender.is_limited(action) && sender.has_grant_for(service) => Ok(()),
-        Resource::State(service) => access.allow(&sender, action, &state_of(service, None)),
+        Resource::Definition(service)
+            if sender.is_limited(action) && access.visible_to(&sender).covers_definition(service) =>
+        {
+            Ok(())
+        }
+        Resource::State(service) | Resource::Definition(service) => {
+            access.allow(&sender, action, &state_of(service, None))
+        }
         Resource::Invocation(id) => {
             let id = id.parse().ok();
             allow_invocation(&context, &sender, action, id).await

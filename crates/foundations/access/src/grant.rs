@@ -54,12 +54,17 @@ impl Grant {
     }
 
     /// The service that it is limited to.
-    pub(crate) fn service(&self) -> Option<&str> {
+    pub fn service(&self) -> Option<&str> {
         self.service.as_deref()
     }
 
+    /// The handler that it is limited to.
+    pub fn handler(&self) -> Option<&str> {
+        self.handler.as_deref()
+    }
+
     /// The scope that it is limited to.
-    pub(crate) fn scope(&self) -> Option<&str> {
+    pub fn scope(&self) -> Option<&str> {
         self.scope.as_deref()
     }
 }

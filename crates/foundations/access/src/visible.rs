@@ -6,6 +6,7 @@ use std::sync::Arc;
 use abide_types::{InvocationId, InvocationTarget};
 
 use crate::denied::Denied;
+use crate::grant::Grant;
 use crate::identity::{Identity, Owner, Sender};
 use crate::role::Action;
 use crate::target::{Handler, Target};
@@ -89,6 +90,18 @@ impl Visible {
         self.covers(Handler { service, handler: None, scope: None })
     }
 
+    /// Whether the handlers and settings of a service are visible. All scopes share them, so any scope is sufficient.
+    pub fn covers_definition(&self, service: &str) -> bool {
+        let covers = |grant: &Grant| self.covers(Handler { service, handler: None, scope: grant.scope() });
+        !self.is_limited() || self.limited_grants().any(covers)
+    }
+
+    /// Whether a scope with all its services is visible.
+    pub fn covers_scope(&self, scope: &str) -> bool {
+        let covers = |grant: &Grant| grant.service().is_none() && grant.scope() == Some(scope);
+        !self.is_limited() || self.limited_grants().any(covers)
+    }
+
     /// Whether an invocation is visible. If its leader has reported no `scope`, the id decides.
     pub fn covers_invocation(&self, id: InvocationId, target: &InvocationTarget, scope: Option<&str>) -> bool {
         match &self.limited_to {
@@ -102,8 +115,13 @@ impl Visible {
 
     /// The services to which all visible things belong. `None` if these can be any.
     pub fn services(&self) -> Option<BTreeSet<&str>> {
-        let grants = self.limited_to.as_ref()?.grants.iter();
-        let grants = grants.filter(|grant| grant.allows(Action::View, &Target::Anything));
-        grants.map(|grant| grant.service()).collect()
+        self.limited_to.as_ref()?;
+        self.limited_grants().map(Grant::service).collect()
+    }
+
+    /// The grants that make things visible. There are none if nothing is hidden.
+    pub fn limited_grants(&self) -> impl Iterator<Item = &Grant> {
+        let grants = self.limited_to.iter().flat_map(|owner| &owner.grants);
+        grants.filter(|grant| grant.allows(Action::View, &Target::Anything))
     }
 }

@@ -58,6 +58,13 @@ pub async fn incidents(client: &PartitionClient) -> Result<Incidents, RouteError
 }
 
 impl Incidents {
+    /// Counts an invocation if it is stuck or has failed.
+    pub fn count(&mut self, stored: &Stored) {
+        if let Some(trouble) = trouble_of(stored) {
+            self.add(Part::of(&trouble), &TroubleSum::of(&trouble));
+        }
+    }
+
     fn add(&mut self, part: Part, trouble_sum: &TroubleSum) {
         let known = self.found.entry(part.signature);
         let incident = known.and_modify(|incident| incident.trouble_sum.add(trouble_sum)).or_insert_with(|| Incident {
@@ -74,10 +81,12 @@ impl Incidents {
 
 /// The incident to which an invocation belongs now.
 pub fn incident_of(stored: &Stored) -> Option<IncidentId> {
-    let (row, attempt) = (&stored.row, &stored.attempt);
-    let trouble = match attempt.failure.as_ref().filter(|_| attempt.is_retried) {
-        Some(failure) => Trouble::retrying(row, failure, attempt.deployment),
-        None => Trouble::of(row)?,
-    };
-    Part::of(&trouble).signature.id()
+    Part::of(&trouble_of(stored)?).signature.id()
+}
+
+fn trouble_of(Stored { row, attempt, .. }: &Stored) -> Option<Trouble> {
+    match attempt.failure.as_ref().filter(|_| attempt.is_retried) {
+        Some(failure) => Some(Trouble::retrying(row, failure, attempt.deployment)),
+        None => Trouble::of(row),
+    }
 }

@@ -127,6 +127,26 @@ pub async fn search_page(
     Ok(page)
 }
 
+/// Visits each invocation that matches one of the searches, once.
+pub async fn visit_all(
+    client: &PartitionClient,
+    searches: &[Search],
+    mut visit: impl FnMut(Stored) + Send,
+) -> Result<(), ScanError> {
+    for (index, search) in searches.iter().enumerate() {
+        let mut visit_new = |stored: Stored| {
+            if !searches[..index].iter().any(|earlier| earlier.matches(&stored)) {
+                visit(stored);
+            }
+            ControlFlow::Continue(())
+        };
+        for partition in (0..client.partition_count()).map(PartitionId) {
+            visit_matches(client, search, partition, None, &mut visit_new).await?;
+        }
+    }
+    Ok(())
+}
+
 /// Visits the matches of a partition in the order of their ids.
 async fn visit_matches(
     client: &PartitionClient,

@@ -8,6 +8,8 @@ use abide_access::{Handler, Visible};
 use abide_admin_types::incidents::{Action, Advice, Incident, IncidentDeployment, Incidents, Kind};
 use abide_dial_in::Report;
 use abide_inspection::incidents::Incident as Group;
+use abide_inspection::search::visit_all;
+use abide_partition_client::Stored;
 use abide_partition_client::troubles::{Signature, TroubleKind, TroubleSum};
 use abide_schema::Schema;
 use abide_service_protocol::ErrorCode;
@@ -21,7 +23,7 @@ use utoipa::{IntoParams, OpenApi};
 use super::bodies::time_of;
 use super::runners;
 use super::table::RouteTable;
-use crate::authorize::Readable;
+use crate::authorize::{Readable, covered_by};
 use crate::context::Context;
 use crate::error::AdminError;
 use crate::openapi::responses::{BadRequest, ServerError};
@@ -67,13 +69,18 @@ async fn incidents(
     let (client, schema) = (context.engine.partitions(), context.schema());
     let (incidents, stranded) =
         futures::join!(abide_inspection::incidents::incidents(client), context.stranded.get(client, &schema));
-    let incidents = incidents?;
-    let mut found = incidents.found;
-    found.retain(|signature, _| is_listed(&signature.service, &signature.handler));
-    // Invocations are not counted by scope.
-    let sees_all = visible.services().map_or(!visible.is_limited(), |services| {
-        services.into_iter().all(|it| !is_wanted(it) || visible.covers_service(it))
-    });
+    let mut incidents = incidents?;
+    incidents.found.retain(|signature, _| is_listed(&signature.service, &signature.handler));
+    // Leaders do not count by scope, so a grant for a scope needs the rows.
+    let scopes: Vec<_> = visible.limited_grants().filter(|grant| grant.scope().is_some()).map(covered_by).collect();
+    let count = |stored: Stored| {
+        let target = &stored.info.target;
+        if is_wanted(&target.service) && !is_listed(&target.service, &target.handler) {
+            incidents.count(&stored);
+        }
+    };
+    visit_all(client, &scopes, count).await?;
+    let found = incidents.found;
     let has_all_causes = found.keys().all(|it| it.cause.is_some());
     let (waiting, found): (Vec<_>, Vec<_>) = found.into_iter().partition(|(it, _)| it.waits_for_runner());
     let mut all: Vec<_> =
@@ -90,11 +97,7 @@ async fn incidents(
     all.sort_by_key(|it| (it.kind == Kind::Failed, it.kind == Kind::Stranded, Reverse(it.count)));
     let more = all.len().saturating_sub(INCIDENTS_MAX);
     all.truncate(INCIDENTS_MAX);
-    Ok(Json(Incidents {
-        more,
-        complete: incidents.complete && stranded.is_some() && sees_all && has_all_causes,
-        incidents: all,
-    }))
+    Ok(Json(Incidents { more, complete: incidents.complete && stranded.is_some() && has_all_causes, incidents: all }))
 }
 
 /// The invocations of a handler that remain on the deployment `id` after its rollback.

@@ -52,7 +52,7 @@ pub(crate) fn router() -> RouteTable {
 async fn list(State(context): State<Arc<Context>>, Readable(visible): Readable) -> Response {
     let schema = context.schema();
     let services = schema.services();
-    let services = services.filter(|service| visible.covers_service(&service.name));
+    let services = services.filter(|service| visible.covers_definition(&service.name));
     let services: Vec<_> = services.filter_map(|view| bodies::service(&schema, view)).collect();
     Json(ListServicesResponse { services }).into_response()
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use abide_access::Handler;
 use abide_admin_types::services::SchemaInfo;
 use abide_schema::{KafkaProperties, Subscription, SubscriptionError};
 use abide_types::{SubscriptionId, Timestamp};
@@ -15,6 +16,7 @@ use utoipa::{IntoParams, OpenApi, ToSchema};
 
 use super::bodies::{Parsed, id_in_path, parsed, without_secrets};
 use super::table::RouteTable;
+use crate::authorize::Readable;
 use crate::context::Context;
 use crate::error::AdminError;
 use crate::openapi::responses::{BadRequest, Conflict, InvalidJson, NotFound, ServerError};
@@ -145,9 +147,16 @@ struct ListSubscriptionsResponse<'a> {
     params(ListQuery),
     responses((status = 200, description = "Subscriptions.", body = ListSubscriptionsResponse), BadRequest),
 )]
-async fn list(State(context): State<Arc<Context>>, Query(query): Query<ListQuery>) -> Response {
+async fn list(
+    State(context): State<Arc<Context>>,
+    Readable(visible): Readable,
+    Query(query): Query<ListQuery>,
+) -> Response {
     let schema = context.schema();
-    let bodies = schema.subscriptions().map(SubscriptionBody::from);
+    let is_visible = |subscription: &&Subscription| {
+        visible.covers(Handler { service: &subscription.service, handler: Some(&subscription.handler), scope: None })
+    };
+    let bodies = schema.subscriptions().filter(is_visible).map(SubscriptionBody::from);
     let wanted: Vec<_> = bodies
         .filter(|body| query.source.as_ref().is_none_or(|source| *source == body.source))
         .filter(|body| query.sink.as_ref().is_none_or(|sink| *sink == body.sink))

@@ -1,11 +1,14 @@
 //! The number of invocations by service and status, and the latest or the oldest of them.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use abide_access::Visible;
+use abide_access::{Grant, Visible};
 use abide_admin_types::invocations::{CompletionResult, InvocationCount, InvocationSummary, SummarizedInvocation};
-use abide_partition_client::api::{InvocationInfo, Outcome};
-use abide_partition_client::summary::{Listed, Summary, SummaryFilter};
+use abide_inspection::search::visit_all;
+use abide_partition_client::Stored;
+use abide_partition_client::api::{InvocationInfo, InvocationStatus, Outcome};
+use abide_partition_client::summary::{Listed, StatusCount, Summary, SummaryFilter};
 use abide_types::{InvocationId, Timestamp};
 use axum::extract::State;
 use axum::response::Response;
@@ -17,7 +20,7 @@ use super::bodies::time_of;
 use super::invocations::parse_status;
 use super::large_failures::LargeFailures;
 use super::table::RouteTable;
-use crate::authorize::Readable;
+use crate::authorize::{Readable, covered_by};
 use crate::context::Context;
 use crate::error::AdminError;
 use crate::openapi::parameters::StatusName;
@@ -68,7 +71,7 @@ enum Order {
 /// Count invocations and list the latest
 ///
 /// Answers from the memory of the leaders, however many invocations there are. Invocations that wait for a free slot
-/// are counted as running.
+/// are counted as running. For a token that is limited to a scope or a handler, it reads the invocations instead.
 #[utoipa::path(
     get, path = "/api/v1/invocations/summary", operation_id = "summarize_invocations", tag = "invocation",
     params(SummaryQuery),
@@ -111,30 +114,25 @@ async fn summary(
     Ok(large.respond(context, body, "latest"))
 }
 
-/// Summarizes only the services that the sender may read. Invocations are not counted by handler or scope.
+/// Summarizes only the invocations that the sender may read.
 async fn summarize_visible(
     context: &Context,
     filter: &SummaryFilter,
     visible: &Visible,
 ) -> Result<Summary, AdminError> {
-    let services = visible.services().unwrap_or_default().into_iter();
-    let (services, in_part): (Vec<_>, Vec<_>) = services.partition(|it| visible.covers_service(it));
-    if services.is_empty() {
-        visible.needs_everything().map_err(AdminError::Denied)?;
-    }
-    let mut merged = Summary { counts: Vec::new(), latest: Vec::new(), next: None, complete: true };
-    let is_wanted = |service: &&str| filter.service.as_deref().is_none_or(|it| it == *service);
-    merged.complete = !in_part.iter().any(is_wanted);
+    let services = visible.limited_grants().filter_map(Grant::service);
+    let services: BTreeSet<_> = services.filter(|service| visible.covers_service(service)).collect();
+    let mut merged = summarize_parts(context, filter, visible).await?;
+    let is_wanted = |service: &&str| filter.service.as_deref().is_none_or(|wanted| wanted == *service);
     for service in services.into_iter().filter(is_wanted) {
         let service = Some(service.to_owned());
         let filter = SummaryFilter { service, ..filter.clone() };
         let summary = context.engine.summary(filter).await?;
-        merged.counts.extend(summary.counts);
+        merged.counts.extend(summary.counts.into_iter().filter(|count| visible.covers_service(&count.service)));
         merged.latest.extend(summary.latest);
         merged.next = merged.next.or(summary.next);
         merged.complete &= summary.complete;
     }
-    merged.counts.retain(|count| visible.covers_service(&count.service));
     merged.latest.retain(|info| visible.covers_invocation(info.id, &info.target, info.scope.as_deref()));
     merged.latest.sort_unstable_by(|one, other| filter.compare(&Listed::from(one), &Listed::from(other)));
     let has_more = merged.next.is_some() || merged.latest.len() > filter.limit;
@@ -142,6 +140,36 @@ async fn summarize_visible(
     let last = merged.latest.last().map(Listed::from);
     merged.next = last.filter(|_| has_more);
     Ok(merged)
+}
+
+/// Summarizes the services of which the sender may read only a handler or a scope. Leaders do not count by those, so
+/// this reads the rows. The result lists one more invocation than the limit if there are more.
+async fn summarize_parts(context: &Context, filter: &SummaryFilter, visible: &Visible) -> Result<Summary, AdminError> {
+    let parts = visible.limited_grants().filter(|grant| grant.handler().or(grant.scope()).is_some());
+    let parts: Vec<_> = parts.map(covered_by).collect();
+    let mut summary = Summary { counts: Vec::new(), latest: Vec::new(), next: None, complete: true };
+    let visit = |Stored { info, .. }| {
+        let service = &info.target.service;
+        if filter.service.as_ref().is_none_or(|wanted| wanted == service) && !visible.covers_service(service) {
+            add(&mut summary, filter, info);
+        }
+    };
+    visit_all(context.engine.partitions(), &parts, visit).await?;
+    Ok(summary)
+}
+
+fn add(summary: &mut Summary, filter: &SummaryFilter, info: InvocationInfo) {
+    let status = if info.status == InvocationStatus::Ready { InvocationStatus::Running } else { info.status };
+    match summary.counts.iter_mut().find(|count| count.status == status && count.service == info.target.service) {
+        Some(known) => known.count += 1,
+        None => summary.counts.push(StatusCount { service: info.target.service.clone(), status, count: 1 }),
+    }
+    let follows = |other: Listed| filter.compare(&other, &Listed::from(&info)).is_lt();
+    if filter.status.is_none_or(|wanted| wanted == status) && filter.before.is_none_or(follows) {
+        let index = summary.latest.partition_point(|other| follows(Listed::from(other)));
+        summary.latest.insert(index, info);
+        summary.latest.truncate(filter.limit + 1);
+    }
 }
 
 pub(super) fn summarized(info: InvocationInfo) -> SummarizedInvocation {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use abide_partition_client::concurrency::{FullLevel, QueueState};
 
 use crate::column::{Column, Ty};
+use crate::guard::Guard;
 use crate::json;
 use crate::provider::{LocalTable, Tables};
 use crate::source::{Sources, UserLimit};
@@ -16,10 +17,12 @@ pub(super) fn add(tables: &mut Tables, sources: &Sources) {
         limit_columns(),
         Box::new(|sources| Box::pin(async move { sources.limits.user_limits().await })),
         sources.clone(),
-    );
+    )
+    .guarded_by(Guard::Row(|limit, visible| visible.covers_scope(&limit.scope)));
     tables.insert("sys_user_limits", Arc::new(limits));
     let scheduler =
-        LocalTable::new(scheduler_columns(), Box::new(|sources| Box::pin(scheduled(sources))), sources.clone());
+        LocalTable::new(scheduler_columns(), Box::new(|sources| Box::pin(scheduled(sources))), sources.clone())
+            .guarded_by(Guard::Row(|queue, visible| visible.covers_scope(&queue.concurrency_scope.scope)));
     tables.insert("sys_scheduler", Arc::new(scheduler));
 }
 

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use abide_schema::Deployment;
+use abide_access::{Handler, Visible};
+use abide_schema::{Deployment, Pattern};
 use abide_types::{DeploymentId, ServiceKind};
 
 use crate::column::{Column, Ty};
@@ -41,14 +42,26 @@ pub(super) fn add(tables: &mut Tables, sources: &Sources) {
         Box::new(|sources| Box::pin(async move { Ok(services(&sources)) })),
         sources.clone(),
     )
-    .guarded_by(Guard::Row(|service, visible| visible.covers_service(&service.name)));
+    .guarded_by(Guard::Row(|service, visible| visible.covers_definition(&service.name)));
     tables.insert("sys_service", Arc::new(services));
     let rules = LocalTable::new(
         rule_columns(),
         Box::new(|sources| Box::pin(async move { sources.limits.rules().await })),
         sources.clone(),
-    );
+    )
+    .guarded_by(Guard::Row(is_visible));
     tables.insert("sys_rules", Arc::new(rules));
+}
+
+/// A rule is visible if all invocations that it counts are.
+fn is_visible(rule: &mut Rule, visible: &Visible) -> bool {
+    let Ok(pattern) = rule.pattern.parse::<Pattern>() else {
+        return false;
+    };
+    match pattern.service() {
+        Some(service) => visible.covers(Handler { service, handler: pattern.handler(), scope: pattern.scope() }),
+        None => pattern.scope().is_some_and(|scope| visible.covers_scope(scope)),
+    }
 }
 
 fn services(sources: &Sources) -> Vec<Service> {

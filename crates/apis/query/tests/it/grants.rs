@@ -85,18 +85,7 @@ async fn no_table_shows_anything_to_a_client_without_a_suitable_grant() {
     refused.sort_unstable();
     assert_eq!(
         refused,
-        [
-            "config",
-            "log_replicas",
-            "log_segments",
-            "nodes",
-            "partition_state",
-            "partitions",
-            "sys_audit",
-            "sys_rules",
-            "sys_scheduler",
-            "sys_user_limits"
-        ]
+        ["config", "log_replicas", "log_segments", "nodes", "partition_state", "partitions", "sys_audit"]
     );
 }
 

@@ -56,7 +56,9 @@ async fn every_route_has_a_permission_for_each_grant_and_mode() {
                 continue;
             }
             Permission::For(action, Resource::Known(target)) => (action, target),
-            Permission::For(action, Resource::State(service)) => (action, state_of(service, None)),
+            Permission::For(action, Resource::State(service) | Resource::Definition(service)) => {
+                (action, state_of(service, None))
+            }
             // Depends on the target of the invocation.
             Permission::For(action, Resource::Invocation(_)) => (action, Target::Cluster),
             Permission::For(action, Resource::Each) => {
@@ -173,7 +175,7 @@ async fn lists_contain_only_what_the_grant_covers() {
         counter/x /deployments: 200 0
         counter/x /deployments/ID: 404 The requested deployment 'ID' does not exist
         counter/x /invocations: 200 0
-        counter/x /api/v1/invocations/summary: 403 the token 'operator on counter/x' needs the grant 'viewer'
+        counter/x /api/v1/invocations/summary: 200 0
         counter/x /internal/invocations_batch_operations/cancel: 200 0
     "#]]
     .assert_eq(&table);
