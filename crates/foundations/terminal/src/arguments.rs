@@ -1,12 +1,40 @@
 //! Parses a command line, and helps with a command that lacks its group. Start at [`arguments`].
 
-use clap::error::{ContextKind, ContextValue};
-use clap::{ArgMatches, Command, Error};
+use clap::error::{ContextKind, ContextValue, ErrorKind};
+use clap::{Arg, ArgMatches, Command, Error};
 
 /// Parses the arguments of this process, or exits with a message.
-pub fn arguments(mut program: Command) -> ArgMatches {
-    let parsed = program.try_get_matches_from_mut(std::env::args_os());
+pub fn arguments(program: Command) -> ArgMatches {
+    let parse = |program: Command| program.try_get_matches_from(std::env::args_os());
+    let parsed = parse(program.clone()).or_else(|error| match error.kind() {
+        ErrorKind::DisplayHelp | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
+            parse(with_short_help(program.clone()))
+        }
+        _ => Err(error),
+    });
     parsed.unwrap_or_else(|error| with_groups(error, &program).exit())
+}
+
+/// Lets the help of each command only name the global options. Their descriptions would be most of its text.
+fn with_short_help(mut program: Command) -> Command {
+    // Copies the global options into all commands.
+    program.build();
+    let globals = program.get_arguments().filter(|option| option.is_global_set() && !option.is_hide_set());
+    let names: Vec<String> = globals.filter_map(Arg::get_long).map(str::to_owned).collect();
+    let note = format!("Global options (see `{} --help`):\n  --{}", program.get_name(), names.join(", --"));
+    program.mut_subcommands(|command| hide_options(command, &names, &note))
+}
+
+fn hide_options(command: Command, names: &[String], note: &str) -> Command {
+    let is_named = |option: &Arg| option.is_global_set() && names.iter().any(|name| option.get_long() == Some(name));
+    let end = match command.get_after_help() {
+        Some(examples) => format!("{note}\n\n{examples}"),
+        None => note.to_owned(),
+    };
+    command
+        .after_help(end)
+        .mut_args(|option| if is_named(&option) { option.hide(true) } else { option })
+        .mut_subcommands(|command| hide_options(command, names, note))
 }
 
 /// Suggests `invocations why` for `why`. Clap compares only the commands of one level.
@@ -41,5 +69,20 @@ mod tests {
         };
         assert!(message("why").contains("exists: 'abide invocations why'"));
         assert!(message("stat").contains("exists: 'state'"));
+    }
+
+    #[test]
+    fn only_the_help_of_the_program_describes_global_options() {
+        let get = Command::new("get").after_help("Examples").arg(Arg::new("limit").long("limit").help("Show few"));
+        let admin = Arg::new("admin").long("admin").help("Connect there").global(true);
+        let program =
+            with_short_help(Command::new("abide").arg(admin).subcommand(Command::new("state").subcommand(get)));
+        let help = |line: &str| program.clone().try_get_matches_from(line.split(' ')).unwrap_err().to_string();
+        assert!(help("abide --help").contains("Connect there"));
+        for line in ["abide state get --admin x --help", "abide help state get"] {
+            let help = help(line);
+            assert!(help.contains("Show few") && !help.contains("Connect there"), "{help}");
+            assert!(help.ends_with("(see `abide --help`):\n  --admin\n\nExamples\n"), "{help}");
+        }
     }
 }

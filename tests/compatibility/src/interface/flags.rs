@@ -1,12 +1,14 @@
 //! Lists the commands and flags of the programs from their help. Each command is a section.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::process::Output;
 
 use super::list::List;
 use crate::release::Programs;
 
 const PROGRAMS: [&str; 4] = ["abide-server", "abidectl", "abide", "abide-example"];
+/// Begins the heading above the names of the global options.
+const GLOBAL_NAMES: &str = "Global options (see";
 
 /// All commands that the help shows, also under their aliases.
 pub(super) async fn list(programs: &Programs) -> List {
@@ -26,11 +28,15 @@ pub(super) async fn list(programs: &Programs) -> List {
 /// The commands of `released`. A former name of a command or flag counts although the help no longer shows it.
 pub(super) async fn list_like(programs: &Programs, released: &List) -> List {
     let mut list = List::default();
+    let mut helps_of_programs = BTreeMap::new();
     for (command, expected) in released.sections() {
         let Some(text) = help(programs, command).await else {
             continue;
         };
-        let mut shown = entries(&text);
+        // A program comes before its commands.
+        let program = command.split(' ').next().unwrap_or_default();
+        let of_program = helps_of_programs.entry(program).or_insert_with(|| text.clone());
+        let mut shown = entries(&with_global_options(&text, of_program));
         let hidden: Vec<String> = expected.difference(&shown).cloned().collect();
         for entry in hidden.into_iter().filter(|entry| entry.starts_with('-')) {
             if knows_flag(programs, command, &entry).await {
@@ -42,6 +48,25 @@ pub(super) async fn list_like(programs: &Programs, released: &List) -> List {
         }
     }
     list
+}
+
+/// The help of a command only names the global options. Adds their descriptions from the help of the program.
+fn with_global_options(help: &str, of_program: &str) -> String {
+    let Some((own, rest)) = help.split_once(GLOBAL_NAMES) else {
+        return help.to_owned();
+    };
+    let names: Vec<_> = rest.lines().nth(1).unwrap_or_default().trim().split(", ").collect();
+    let mut lines = vec![own];
+    let mut is_named = false;
+    for line in of_program.lines() {
+        if line.starts_with("  -") || line.starts_with("      --") {
+            is_named = line.split_whitespace().take(2).any(|word| names.contains(&word));
+        }
+        if is_named {
+            lines.push(line);
+        }
+    }
+    lines.join("\n")
 }
 
 /// The parser reports an unknown flag or value before it reaches `--help`.
@@ -64,7 +89,7 @@ async fn run_with_help(programs: &Programs, command: &str) -> Output {
 fn entries(help: &str) -> BTreeSet<String> {
     let mut entries = BTreeSet::new();
     let mut flag = None;
-    for line in help.lines() {
+    for line in help.lines().take_while(|line| !line.starts_with(GLOBAL_NAMES)) {
         let text = line.trim_start();
         let indent = line.len() - text.len();
         if (1..=6).contains(&indent) && text.starts_with('-') {
