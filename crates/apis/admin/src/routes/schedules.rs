@@ -11,7 +11,7 @@ use abide_encryption::is_hidden;
 use abide_partition_client::api::{NewInvocation, ScheduleOutcome};
 use abide_partition_client::schedules::{Backfill, Change, Empty, Run, Schedule, ScheduleDefinition, handler_of};
 use abide_types::{Feature, Timestamp, check_name};
-use axum::extract::{Path, State};
+use axum::extract::{Extension, Path, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use http::StatusCode;
@@ -25,7 +25,7 @@ use crate::authorize::Readable;
 use crate::context::Context;
 use crate::error::{AdminError, ScheduleError};
 use crate::openapi::responses::{BadRequest, Conflict, InvalidJson, NotFound, NotImplemented, ServerError};
-use crate::request::{Json, Query};
+use crate::request::{Json, Query, Warnings};
 
 /// Times of one response.
 const TIMES_DEFAULT: usize = 10;
@@ -175,6 +175,7 @@ async fn show(
 async fn write(
     State(context): State<Arc<Context>>,
     Path(name): Path<String>,
+    Extension(warnings): Extension<Warnings>,
     Json(wanted): Json<DefinitionBody>,
 ) -> Result<Json<ScheduleBody>, AdminError> {
     check_name(&name).map_err(|error| AdminError::Field { field: "name", reason: error.to_string() })?;
@@ -194,7 +195,25 @@ async fn write(
     }
     let change = Change::Put(definition);
     context.change_schedule(&name, expected_version, change).await?;
-    Ok(Json(body(context.schedule(&name).await?)))
+    let schedule = context.schedule(&name).await?;
+    warn_if_ended(&warnings, &schedule);
+    Ok(Json(body(schedule)))
+}
+
+/// A schedule that has ended can be replaced or resumed, but nothing runs then.
+fn warn_if_ended(warnings: &Warnings, schedule: &Schedule) {
+    let Schedule { name, runs, definition: Some(definition), .. } = schedule else {
+        return;
+    };
+    let calendar = Calendar::new(name, &definition.times.clone().unwrap_or_default());
+    let remedy = if (1..=*runs).contains(&definition.runs_max) {
+        format!("earlier runs count, so set `max_runs` (`--max-runs`) to {} for one more", runs + 1)
+    } else if calendar.is_ok_and(|calendar| calendar.next(now()).is_none()) {
+        "its last time has passed, so set later times".to_owned()
+    } else {
+        return;
+    };
+    warnings.add(&format!("no run is left: {remedy}, or start one now with `abide schedules trigger {name}`"));
 }
 
 /// Checks what a run would fail at. The error is the reason.
@@ -302,11 +321,14 @@ async fn pause(
 )]
 async fn resume(
     State(context): State<Arc<Context>>,
+    Extension(warnings): Extension<Warnings>,
     Path(name): Path<String>,
 ) -> Result<Json<ScheduleBody>, AdminError> {
     let change = Change::Resume(Empty {});
     context.change_schedule(&name, None, change).await?;
-    Ok(Json(body(context.schedule(&name).await?)))
+    let schedule = context.schedule(&name).await?;
+    warn_if_ended(&warnings, &schedule);
+    Ok(Json(body(schedule)))
 }
 
 /// Start an additional run now
