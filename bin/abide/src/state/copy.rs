@@ -42,6 +42,12 @@ pub(super) async fn run(options: &CopyState, cli: &Cli) -> Result<String, Failur
     if source.deployment == target.deployment {
         note!("warning: both addresses seem to belong to the same cluster; check `--from` and `--admin`");
     }
+    if target.is_workflow {
+        note!(
+            "warning: the copied state of a workflow never expires, and a new run with the same key would read it; \
+             delete it with `abide state clear {service} KEY` when it is no longer needed"
+        );
+    }
     let plan = [
         options.overwrite.then(|| format!("state of {service} that differs from the source will be replaced")),
         options.delete.then(|| format!("objects of {service} that have no state in the source will be cleared")),
@@ -107,7 +113,7 @@ impl Transfer<'_> {
                 let method = match found.get(id) {
                     None => side::Write::Create,
                     Some(Some(found)) if found == entries => continue,
-                    Some(Some(found)) if side::is_interrupted(found, entries) => side::Write::Complete(found),
+                    Some(Some(found)) if side::is_interrupted(found, entries) => side::Write::Replace,
                     Some(_) if overwrite => side::Write::Replace,
                     Some(_) => continue,
                 };

@@ -103,9 +103,13 @@ async fn scopes_keys_and_bytes_arrive_unchanged() {
     assert!(entries(abide).await == entries(restate).await);
     assert_eq!(counts(&copy(&pair, &[]).await), [13, 0, 0]);
 
-    // An interruption between two values of one object leaves this state.
+    // A missing value is copied again only if the object has the mark of an interruption.
     let url = format!("{}/api/v1/state/Store/large/700000?scope=a", abide.admin);
     abide.api.request(Method::DELETE, &url, &[], "").await.unwrap().expect_status(200);
+    assert!(copy(&pair, &[]).await.stderr.contains("Store/large in a has different state"));
+    abide.api.get(&url).await.expect_status(404);
+    let mark = url.replace("700000", "abide-incomplete-copy");
+    abide.api.request(Method::PUT, &mark, &[], "").await.unwrap().expect_status(200);
     assert_eq!(counts(&copy(&pair, &[]).await), [13, 1, 0]);
     assert!(abide.api.get(&url).await.body == pattern(700_000));
 
@@ -151,4 +155,21 @@ async fn different_state_changes_only_on_request() {
     assert!(replaced.stderr.contains("differ in 1 object; copied 3 of 4"), "{replaced:?}");
     assert_eq!(counts(&copy(&pair, &["--delete", "--yes"]).await), [4, 0, 1]);
     assert_eq!(entries(abide).await, entries(restate).await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_server_without_scopes_is_a_source_and_gets_no_object_of_a_scope() {
+    let pair = Pair::with_peer("differential/peer-1.6", None).await;
+    let Pair { restate, abide, .. } = &pair;
+    restate.set_state(None, "o'neil", json!({ "item": [1] })).await.expect_status(202);
+    restate.set_state(None, "", json!({ "large": vec![7; 600_000] })).await.expect_status(202);
+    restate.wait_for(COUNT, json!([{ "n": 2 }])).await;
+    assert_eq!(counts(&copy(&pair, &[]).await), [2, 2, 0]);
+    let sizes = abide.rows("select service_key as key, value_length as n from state order by service_key").await;
+    assert_eq!(sizes, json!([{ "key": "", "n": 600_000 }, { "key": "o'neil", "n": 1 }]));
+
+    fill(abide, Some("a"), "scoped", 1).await;
+    let back = ToolOutput::from(command(abide, restate, &[]).output().await.unwrap());
+    assert!(back.code == Some(1) && back.stderr.contains("the target has no scopes"), "{back:?}");
+    assert_eq!(restate.rows(COUNT).await[0]["n"], 2);
 }

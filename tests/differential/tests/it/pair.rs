@@ -68,7 +68,12 @@ pub(crate) struct Pair {
 
 impl Pair {
     pub(crate) async fn start() -> Self {
-        let peer = Peer::start(&installed_program("differential/peer", "restate-server")).await;
+        Self::with_peer("differential/peer", Some("a")).await
+    }
+
+    /// Uses the Restate server that is installed in `folder`. With a `scope`, waits until its objects can be called.
+    pub(crate) async fn with_peer(folder: &str, scope: Option<&str>) -> Self {
+        let peer = Peer::start(&installed_program(folder, "restate-server")).await;
         let cluster = Cluster::start(1, Options::small()).await;
         let uri = serve(Endpoint::builder().bind(Store).build(), "127.0.0.1").await;
         let restate = Server { api: Api::default(), ingress: peer.ingress(), admin: peer.admin() };
@@ -78,7 +83,10 @@ impl Pair {
             let what = "all partitions, and objects with a scope";
             eventually(what, async || {
                 server.api.query(&server.admin, "select count(*) from state").await?;
-                server.api.post_empty(&server.url(Some("a"), "call", "k/count")).await.success()
+                if scope.is_some() {
+                    server.api.post_empty(&server.url(scope, "call", "k/count")).await.success()?;
+                }
+                Ok(())
             })
             .await;
         }

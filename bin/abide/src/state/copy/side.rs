@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use super::listing::{Batch, Id, Listing, Size};
 use crate::cli::Target;
 use crate::failure::Failure;
-use crate::server::{Server, quote, route};
+use crate::server::{Server, parameters, quote, route};
 use crate::state::values::{ABSENT, Object};
 
 /// The version of a state without entries: the SHA-256 hash of no bytes.
@@ -28,16 +28,20 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(600);
 /// How often a request is repeated while the server is overloaded or lacks a leader, a second apart.
 const RETRIES_MAX: u32 = 15;
 
+/// An empty entry that marks an object while its entries arrive in several requests. Without it, an interrupted copy
+/// would look like an object from which a handler has deleted entries.
+const INCOMPLETE: &str = "abide-incomplete-copy";
+/// What each entry adds to the size of an object, so that empty values also fill a batch.
+const ENTRY_BYTES: u64 = 64;
+
 /// The state of an object.
 pub(super) type Entries = BTreeMap<String, Bytes>;
 
 /// How to treat the state that an object has.
 #[derive(Clone, Copy)]
-pub(super) enum Write<'a> {
+pub(super) enum Write {
     /// The server drops the change unless the object is still empty.
     Create,
-    /// The object has these entries from an interrupted copy.
-    Complete(&'a Entries),
     Replace,
 }
 
@@ -47,6 +51,9 @@ pub(super) struct Side<'a> {
     service: &'a str,
     /// The id of the service's deployment, which differs between clusters.
     pub(super) deployment: Value,
+    pub(super) is_workflow: bool,
+    /// Restate 1.6 has no scopes.
+    has_scopes: bool,
 }
 
 impl<'a> Side<'a> {
@@ -55,7 +62,11 @@ impl<'a> Side<'a> {
         // Transfers need their own bodies and timeouts, which `Server` offers only at its ingress address.
         let server = Server::new(&Target { ingress: target.admin.clone(), ..target.clone() })?;
         let described: Value = server.get(&route(&["services", service])).await?;
-        Ok(Self { server, service, deployment: described["deployment_id"].clone() })
+        let query =
+            "select column_name from information_schema.columns where table_name = 'state' and column_name = 'scope'";
+        let has_scopes = !retry(|| server.rows::<Value>(query)).await?.is_empty();
+        let is_workflow = described["ty"] == "Workflow";
+        Ok(Self { server, service, deployment: described["deployment_id"].clone(), is_workflow, has_scopes })
     }
 
     pub(super) fn object<'b>(&'b self, id: &'b Id) -> Object<'b> {
@@ -94,7 +105,9 @@ impl<'a> Side<'a> {
     /// Like [`Self::read`], but does not load a state that is larger than the batch says. Such a state is `None`.
     pub(super) async fn read_at_most(&self, batch: &Batch) -> Result<BTreeMap<Id, Option<Entries>>, Failure> {
         let sizes = self.sizes(batch).await?.into_iter();
-        let (small, large): (Batch, Batch) = sizes.partition(|(id, size)| Some(size) <= batch.get(id));
+        let mark = INCOMPLETE.len() as u64 + ENTRY_BYTES;
+        let is_small = |(id, size): &(Id, u64)| batch.get(id).is_some_and(|wanted| *size <= wanted + mark);
+        let (small, large): (Batch, Batch) = sizes.partition(is_small);
         let small = self.read(&small).await?.into_iter().map(|(id, entries)| (id, Some(entries)));
         Ok(small.chain(large.into_keys().map(|id| (id, None))).collect())
     }
@@ -113,8 +126,9 @@ impl<'a> Side<'a> {
             return Ok(states);
         }
         let (service, objects) = (quote(self.service), condition(batch));
+        let table = self.table();
         let query =
-            format!("select scope, service_key, key, value from state where service_name = {service} and {objects}");
+            format!("select scope, service_key, key, value from {table} where service_name = {service} and {objects}");
         for row in retry(|| self.server.rows::<Row>(&query)).await? {
             states.entry(Id { scope: row.scope, key: row.service_key }).or_default().insert(row.key, row.value);
         }
@@ -122,7 +136,7 @@ impl<'a> Side<'a> {
     }
 
     /// Writes the [`first_part`] in one request, and each other entry in its own.
-    pub(super) async fn write(&self, id: &Id, entries: &Entries, method: Write<'_>) -> Result<(), Failure> {
+    pub(super) async fn write(&self, id: &Id, entries: &Entries, method: Write) -> Result<(), Failure> {
         #[derive(Serialize)]
         struct Change<'a> {
             scope: Option<&'a str>,
@@ -130,31 +144,42 @@ impl<'a> Side<'a> {
             version: Option<&'a str>,
             new_state: &'a BTreeMap<&'a str, &'a [u8]>,
         }
-        let (object, first) = (self.object(id), first_part(entries));
-        let mut rest: Vec<_> = entries.iter().filter(|(name, _)| !first.contains_key(name.as_str())).collect();
+        let object = self.object(id);
+        let mut first = first_part(entries);
+        let rest: Vec<_> = entries.iter().filter(|(name, _)| !first.contains_key(name.as_str())).collect();
         let failed = |failure: Failure| Failure::Negative {
             message: format!("cannot write {object}: {failure}"),
             hint: failure.hint(),
         };
+        if object.scope.is_some() && !self.has_scopes {
+            return Err(Failure::Negative {
+                message: format!("cannot write {object}: the target has no scopes"),
+                hint: Some("upgrade the target".to_owned()),
+            });
+        }
         for (name, _) in &rest {
             object.path(name, None)?;
         }
         if !rest.is_empty() {
             // Restate has no routes for entries. It must not lose a state that it cannot receive in full.
-            let path = route(&["api", "v1", "state-entries", self.service, object.key]) + "?limit=1&value_bytes=0";
+            let query = parameters(&[("scope", object.scope), ("limit", Some("1")), ("value_bytes", Some("0"))]);
+            let path = route(&["api", "v1", "state-entries", self.service, "any"]) + &query;
             let probe = retry(|| self.server.admin(Method::GET, &path, None)).await;
             probe.map_err(|failure| failed(failure.advise(404, "copy objects of more than 500 kB only to Abide")))?;
+            first.insert(INCOMPLETE, &[]);
         }
-        if let Write::Complete(found) = method {
-            rest.retain(|(name, _)| !found.contains_key(*name));
-        } else {
-            let version = matches!(method, Write::Create).then_some(EMPTY_VERSION);
-            let change = Change { scope: object.scope, object_key: object.key, version, new_state: &first };
-            let path = route(&["services", self.service, "state"]);
-            retry(|| self.server.admin_with(Method::POST, &path, Some(&change))).await.map_err(failed)?;
+        let version = matches!(method, Write::Create).then_some(EMPTY_VERSION);
+        let change = Change { scope: object.scope, object_key: object.key, version, new_state: &first };
+        let path = route(&["services", self.service, "state"]);
+        retry(|| self.server.admin_with(Method::POST, &path, Some(&change))).await.map_err(failed)?;
+        if rest.is_empty() {
+            return Ok(());
         }
         let uploads: Vec<_> = rest.into_iter().map(|(name, value)| self.upload(object, name, value)).collect();
-        stream::iter(uploads).buffer_unordered(UPLOADS_MAX).try_collect::<()>().await.map_err(failed)
+        stream::iter(uploads).buffer_unordered(UPLOADS_MAX).try_collect::<()>().await.map_err(failed)?;
+        let mark = object.path(INCOMPLETE, None)?;
+        retry(|| self.server.admin(Method::DELETE, &mark, None)).await.map_err(failed)?;
+        Ok(())
     }
 
     async fn upload(&self, object: Object<'_>, name: &str, value: &Bytes) -> Result<(), Failure> {
@@ -175,20 +200,24 @@ impl<'a> Side<'a> {
         Ok(rows.into_iter().map(|row| (Id { scope: row.scope, key: row.service_key }, row.bytes)).collect())
     }
 
-    /// A size includes 64 bytes for each entry, so that empty values also fill a batch.
+    fn table(&self) -> &'static str {
+        if self.has_scopes { "state" } else { "(select *, cast(null as varchar) as scope from state)" }
+    }
+
     fn sizes_query(&self, condition: &str) -> String {
         format!(
-            "select scope, service_key, sum(cast(value_length + key_length as bigint) + 64) as bytes from state \
+            "select scope, service_key, sum(cast(value_length + key_length as bigint) + {ENTRY_BYTES}) as bytes from {} \
              where service_name = {} and {condition} group by scope, service_key",
+            self.table(),
             quote(self.service)
         )
     }
 }
 
-/// Whether `found` is what [`Side::write`] leaves if it stops between two requests.
+/// Whether [`Side::write`] has stopped between two requests, and writing `wanted` again would lose nothing.
 pub(super) fn is_interrupted(found: &Entries, wanted: &Entries) -> bool {
-    first_part(wanted).keys().all(|name| found.contains_key(*name))
-        && found.iter().all(|(name, value)| wanted.get(name) == Some(value))
+    found.contains_key(INCOMPLETE)
+        && found.iter().all(|(name, value)| name == INCOMPLETE || wanted.get(name) == Some(value))
 }
 
 /// The entries that fit into one request. A byte takes up to four characters in a value, and six in a name.
