@@ -5,6 +5,8 @@ mod input;
 mod large_state;
 mod lists;
 mod scoped_objects;
+mod tokens;
+mod warnings;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -96,19 +96,8 @@ async fn a_queued_change_keeps_its_scope_after_a_failover() {
 
 /// Restarts the only node with access control. Returns a client for each grant.
 async fn require_tokens(cluster: &mut Cluster, certificates: &Certificates, grants: &[&str]) -> Vec<Api> {
-    let mut clients = Vec::new();
-    for grant in grants {
-        let name = format!("t{}", clients.len());
-        let output = cluster.tool(0, &["access", "token", "create", &name, "--grant", *grant]).await;
-        assert!(output.is_success(), "{}", output.stderr);
-        clients.push(Api::with_token(WITHIN, &certificates.authority(), output.stdout.trim()));
-    }
-    let mut variables = certificates.variables(cluster.name(0), "required");
-    variables.push(("ABIDE_ACCESS__MODE".to_owned(), "required".to_owned()));
-    cluster.set_environment(0, variables);
-    cluster.terminate(0).await;
-    cluster.start_node(0);
-    clients
+    let tokens = super::tokens::require_tokens(cluster, certificates, grants).await;
+    tokens.iter().map(|token| Api::with_token(WITHIN, &certificates.authority(), token)).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
