@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::error::ErrorCode;
 use crate::names::names;
 use crate::time::Time;
 
@@ -127,6 +128,8 @@ pub enum Succeeded {
 pub struct FailedInvocationOperation {
     pub invocation_id: String,
     pub error: String,
+    #[serde(default)]
+    pub code: ErrorCode,
 }
 
 names! {

@@ -1,10 +1,10 @@
-//! All errors of the API, and the status and body that a client gets for each.
+//! All errors of the API, and the code and body that a client gets for each.
 //!
 //! Clients compare many of these texts, so they are part of the interface: see `docs/reference/admin-api.md`,
 //! "Errors".
 
 use abide_access::Denied;
-use abide_admin_types::error::ErrorDescriptionResponse;
+use abide_admin_types::error::{ErrorCode as Code, ErrorDescriptionResponse};
 use abide_input::ByteCount;
 use abide_inspection::inspect::NoRecording;
 use abide_inspection::plan::NoPlan;
@@ -21,9 +21,10 @@ use abide_service_protocol::replay::DECLARE_IT;
 use abide_types::{AwakeableId, DeploymentId, IdError, InvocationId, SubscriptionId};
 use axum::Json;
 use axum::response::{IntoResponse, Response};
-use http::{StatusCode, header};
+use http::StatusCode;
 
 use crate::engine::StoreError;
+use crate::error_codes::{respond, status_of};
 use abide_admin_ports::OperatorError;
 
 /// Why a request failed.
@@ -248,130 +249,112 @@ pub(crate) enum ReleaseError {
     AwakeableCompleted(AwakeableId),
 }
 
-impl ReleaseError {
-    fn status(&self) -> StatusCode {
-        match self {
-            Self::Unsupported => StatusCode::NOT_IMPLEMENTED,
-            Self::Busy => StatusCode::SERVICE_UNAVAILABLE,
-            Self::NoRecording(_, NoRecording::Purged) => StatusCode::GONE,
-            _ => StatusCode::CONFLICT,
-        }
-    }
-}
-
 /// Maximum number of invocations or deployments in one batch.
 pub(crate) const BATCH_MAX: usize = 1000;
 
 impl AdminError {
+    /// The stable code of the error, which decides its status.
     #[expect(clippy::too_many_lines, reason = "a flat match")]
-    fn status(&self) -> StatusCode {
+    pub(crate) fn code(&self) -> Code {
         match self {
+            Self::Discover(error) => code_of_discovery(error),
+            Self::Register(error) | Self::UpdateDeployment(UpdateDeploymentError::Register(error)) => match error {
+                RegisterError::KindChanged(_) => Code::ServiceTypeChanged,
+                RegisterError::HasTraffic(_) => Code::DeploymentHasTraffic,
+                RegisterError::ContentType { .. } | RegisterError::JsonSchema { .. } => Code::InvalidService,
+            },
+            Self::Release(error) => error.code(),
+            Self::Body(_) | Self::Path { .. } => Code::MalformedRequest,
             Self::Field { .. }
             | Self::Parameter { .. }
-            | Self::Body(_)
-            | Self::Path { .. }
             | Self::BatchTooLarge(_)
             | Self::NotSupported(_)
-            | Self::Schedule(ScheduleError::Invalid { .. })
-            | Self::NoDeploymentToResume(_)
-            | Self::NoDeploymentToRestart(_)
-            | Self::ProtocolOutside { .. }
-            | Self::IncompletePrefix(_)
-            | Self::Obstacle(_)
-            | Self::UnclearAnswer(..)
             | Self::NoState(_)
-            | Self::SubscriptionScheme { .. }
             | Self::InvalidLogFilter(_)
             | Self::Operator(OperatorError::Invalid(_))
             | Self::KafkaCluster(KafkaClusterError::NoBrokers(_) | KafkaClusterError::Unsupported { .. })
+            | Self::UpdateService(UpdateServiceError::NotAWorkflow(_) | UpdateServiceError::NotAnObject(_))
+            | Self::Traffic(TrafficError::Steps) => Code::InvalidArgument,
+            Self::Schedule(ScheduleError::Invalid { .. }) => Code::InvalidSchedule,
+            Self::SubscriptionScheme { .. }
             | Self::Subscription(
                 SubscriptionError::ClusterNotFound { .. }
                 | SubscriptionError::HandlerNotFound(_)
                 | SubscriptionError::NotPublic(_)
                 | SubscriptionError::Unsupported(_),
-            )
-            | Self::UpdateService(UpdateServiceError::NotAWorkflow(_) | UpdateServiceError::NotAnObject(_)) => {
-                StatusCode::BAD_REQUEST
-            }
+            ) => Code::InvalidSubscription,
+            Self::NoDeploymentToResume(_)
+            | Self::NoDeploymentToRestart(_)
+            | Self::ProtocolOutside { .. }
+            | Self::UpdateDeployment(UpdateDeploymentError::ProtocolRange { .. }) => Code::UnsuitableDeployment,
+            Self::IncompletePrefix(_) => Code::IncompleteSteps,
+            Self::Obstacle(_) => Code::RestartRefused,
+            Self::UnclearAnswer(..) => Code::UnclearAnswer,
+            Self::Denied(Denied::MissingGrant { .. }) => Code::MissingGrant,
+            Self::NoCertificate | Self::Denied(_) => Code::Unauthenticated,
+            Self::CrossSite => Code::CrossSite,
+            Self::UnknownHost(_) => Code::UnknownHost,
+            Self::UnknownRoute(_) => Code::UnknownRoute,
             Self::DeploymentNotFound(_)
             | Self::NoDeploymentToDelete(_)
-            | Self::ServiceNotFound(_)
-            | Self::HandlerNotFound { .. }
-            | Self::InvocationNotFound(_)
-            | Self::PayloadNotFound(_)
-            | Self::StreamNotFound(_)
-            | Self::Schedule(ScheduleError::NotFound(_))
-            | Self::Operator(OperatorError::NotFound(_))
-            | Self::KafkaClusterNotFound(_)
-            | Self::SubscriptionNotFound(_)
-            | Self::KafkaCluster(KafkaClusterError::NotFound(_) | KafkaClusterError::NothingToRemove(_))
-            | Self::Subscription(SubscriptionError::NothingToRemove(_))
             | Self::UpdateDeployment(UpdateDeploymentError::NotFound(_))
-            | Self::UnknownRoute(_)
-            | Self::UpdateService(UpdateServiceError::NotFound(_)) => StatusCode::NOT_FOUND,
-            Self::Release(error) => error.status(),
-            Self::Traffic(TrafficError::NotFound(_)) => StatusCode::NOT_FOUND,
-            Self::Traffic(TrafficError::Steps) => StatusCode::BAD_REQUEST,
-            Self::Traffic(_) => StatusCode::CONFLICT,
-            Self::BodyTooLong(_) => StatusCode::PAYLOAD_TOO_LARGE,
-            Self::BodyStalled => StatusCode::REQUEST_TIMEOUT,
-            Self::Denied(Denied::MissingGrant { .. }) => StatusCode::FORBIDDEN,
-            Self::NoCertificate | Self::Denied(_) => StatusCode::UNAUTHORIZED,
-            Self::CrossSite | Self::UnknownHost(_) => StatusCode::FORBIDDEN,
-            Self::PutIsGone => StatusCode::METHOD_NOT_ALLOWED,
+            | Self::Traffic(TrafficError::NotFound(_)) => Code::DeploymentNotFound,
+            Self::ServiceNotFound(_) | Self::UpdateService(UpdateServiceError::NotFound(_)) => Code::ServiceNotFound,
+            Self::HandlerNotFound { .. } => Code::HandlerNotFound,
+            Self::InvocationNotFound(_) => Code::InvocationNotFound,
+            Self::PayloadNotFound(_) => Code::PayloadNotFound,
+            Self::StreamNotFound(_) => Code::StreamNotFound,
+            Self::Schedule(ScheduleError::NotFound(_)) => Code::ScheduleNotFound,
+            Self::KafkaClusterNotFound(_)
+            | Self::KafkaCluster(KafkaClusterError::NotFound(_) | KafkaClusterError::NothingToRemove(_)) => {
+                Code::KafkaClusterNotFound
+            }
+            Self::SubscriptionNotFound(_) | Self::Subscription(SubscriptionError::NothingToRemove(_)) => {
+                Code::SubscriptionNotFound
+            }
+            Self::Operator(OperatorError::NotFound(_)) => Code::NotFound,
+            Self::PutIsGone => Code::MethodNotAllowed,
+            Self::BodyStalled => Code::BodyTimedOut,
             Self::DeploymentExists(_)
-            | Self::KafkaCluster(
-                KafkaClusterError::Exists(_)
-                | KafkaClusterError::Hidden(_)
-                | KafkaClusterError::Configured(_)
-                | KafkaClusterError::InUse { .. },
+            | Self::KafkaCluster(KafkaClusterError::Exists(_))
+            | Self::Subscription(SubscriptionError::Exists(_)) => Code::AlreadyExists,
+            Self::Rules(_) | Self::EntryChanged(_) | Self::Schedule(ScheduleError::Conflict { .. }) => {
+                Code::VersionConflict
+            }
+            Self::AlreadyCompleted(_) | Self::CompletedCannotResume(_) => Code::AlreadyCompleted,
+            Self::NotCompleted(_) | Self::StillRunning(_) => Code::NotCompleted,
+            Self::NotRunning(_) | Self::CannotMove(_) => Code::WrongStatus,
+            Self::KafkaCluster(
+                KafkaClusterError::Hidden(_) | KafkaClusterError::Configured(_) | KafkaClusterError::InUse { .. },
             )
-            | Self::Subscription(SubscriptionError::Exists(_))
-            | Self::AlreadyCompleted(_)
-            | Self::NotCompleted(_)
-            | Self::NotRunning(_)
-            | Self::CannotMove(_)
-            | Self::StillRunning(_)
-            | Self::Rules(_)
-            | Self::EntryChanged(_)
-            | Self::Schedule(ScheduleError::Conflict { .. } | ScheduleError::Busy(_))
+            | Self::Schedule(ScheduleError::Busy(_))
             | Self::Operator(OperatorError::Conflict(_))
-            | Self::CompletedCannotResume(_) => StatusCode::CONFLICT,
-            Self::NotStarted(_) | Self::RestartTooEarly(_) => StatusCode::TOO_EARLY,
-            Self::NoInput(_) => StatusCode::GONE,
-            Self::CannotRestart(_) => StatusCode::UNPROCESSABLE_ENTITY,
-            Self::Unchanged(_) => StatusCode::CONFLICT,
-            Self::TooManyRequests => StatusCode::TOO_MANY_REQUESTS,
-            Self::Register(error) | Self::UpdateDeployment(UpdateDeploymentError::Register(error)) => match error {
-                RegisterError::KindChanged(_) | RegisterError::HasTraffic(_) => StatusCode::CONFLICT,
-                RegisterError::ContentType { .. } | RegisterError::JsonSchema { .. } => StatusCode::BAD_REQUEST,
-            },
-            Self::UpdateDeployment(UpdateDeploymentError::ProtocolRange { .. }) => StatusCode::BAD_REQUEST,
-            // The endpoint answered, but its services must not be registered.
-            Self::Discover(
-                DiscoverError::Address(_)
-                | DiscoverError::Manifest(ManifestError::ReservedName(_) | ManifestError::Setting { .. }),
-            ) => StatusCode::BAD_REQUEST,
-            Self::Discover(_) | Self::Serdes(_) => StatusCode::INTERNAL_SERVER_ERROR,
-            Self::Store(StoreError::Broken(_)) | Self::UnreadableRows(_) => StatusCode::INTERNAL_SERVER_ERROR,
-            Self::Store(StoreError::Unavailable(_) | StoreError::TooManyConflicts(_))
-            | Self::Routing(_)
-            | Self::Operator(OperatorError::Unavailable(_))
-            | Self::UnknownStatus(_) => StatusCode::SERVICE_UNAVAILABLE,
-            Self::Unavailable(_)
-            | Self::NeedsForce
-            | Self::RulesUnsupported
+            | Self::Traffic(_)
+            | Self::Unchanged(_) => Code::Conflict,
+            Self::NoInput(_) => Code::JournalDeleted,
+            Self::BodyTooLong(_) => Code::BodyTooLarge,
+            Self::CannotRestart(_) => Code::RestartUnsupported,
+            Self::NotStarted(_) | Self::RestartTooEarly(_) => Code::NotStarted,
+            Self::TooManyRequests => Code::Overloaded,
+            Self::Serdes(_) => Code::EndpointFailed,
+            Self::Store(StoreError::Broken(_)) | Self::UnreadableRows(_) => Code::Internal,
+            Self::RulesUnsupported
             | Self::StateLimitsUnsupported
             | Self::StreamsUnsupported
             | Self::ScopedObjectsUnsupported
             | Self::RunnersUnsupported
             | Self::Http1StreamsUnsupported
-            | Self::Schedule(ScheduleError::Unsupported) => StatusCode::NOT_IMPLEMENTED,
+            | Self::Schedule(ScheduleError::Unsupported) => Code::UpgradeNeeded,
+            Self::Unavailable(_) | Self::NeedsForce => Code::NotImplemented,
+            Self::Store(StoreError::Unavailable(_) | StoreError::TooManyConflicts(_))
+            | Self::Routing(_)
+            | Self::Operator(OperatorError::Unavailable(_))
+            | Self::UnknownStatus(_) => Code::Unavailable,
         }
     }
 
-    /// The documented code of the error, if it has one.
-    fn code(&self) -> Option<&'static str> {
+    /// The code that Restate documents for the error, if it has one.
+    fn restate_code(&self) -> Option<&'static str> {
         let code = match self {
             Self::Discover(error) => error.code(),
             Self::Register(error) => error.code(),
@@ -411,7 +394,7 @@ impl AdminError {
 
     /// The message with the documented code in front. A failed discovery repeats the code, except for a reserved name.
     fn message(&self) -> String {
-        match (self, self.code()) {
+        match (self, self.restate_code()) {
             (Self::Discover(DiscoverError::Manifest(ManifestError::ReservedName(_))), Some(code)) => {
                 format!("[{code}] {self}")
             }
@@ -419,6 +402,38 @@ impl AdminError {
             (_, Some(code)) => format!("[{code}] {self}"),
             (_, None) => self.to_string(),
         }
+    }
+}
+
+impl ReleaseError {
+    fn code(&self) -> Code {
+        match self {
+            Self::Unsupported => Code::UpgradeNeeded,
+            Self::IsCandidate(_) => Code::DeploymentInRamp,
+            Self::HasTraffic(..) => Code::DeploymentHasTraffic,
+            Self::HasInvocations(..) => Code::DeploymentHasInvocations,
+            Self::HasHandler(..) => Code::DeploymentHasHandler,
+            Self::UntestedSdk(..) | Self::Escaped(..) => Code::UnsafeReplay,
+            Self::Busy => Code::Unavailable,
+            Self::NoRecording(_, NoRecording::Purged) => Code::JournalDeleted,
+            Self::NoRecording(..) | Self::Unanswered(..) => Code::Conflict,
+            Self::NotSleeping(_) => Code::WrongStatus,
+            Self::AwakeableCompleted(_) => Code::AlreadyCompleted,
+        }
+    }
+}
+
+fn code_of_discovery(error: &DiscoverError) -> Code {
+    match error {
+        DiscoverError::Address(_) => Code::InvalidArgument,
+        DiscoverError::Manifest(ManifestError::ReservedName(_) | ManifestError::Setting { .. }) => Code::InvalidService,
+        DiscoverError::Unreachable { .. } | DiscoverError::NoInstance(_) => Code::EndpointUnreachable,
+        DiscoverError::Http11Only { .. } => Code::EndpointHttp1Only,
+        DiscoverError::Status { status: StatusCode::NOT_FOUND, .. } => Code::EndpointPathUnknown,
+        DiscoverError::Status { .. }
+        | DiscoverError::Redirected { .. }
+        | DiscoverError::TooLong { .. }
+        | DiscoverError::Manifest(_) => Code::EndpointFailed,
     }
 }
 
@@ -442,20 +457,14 @@ impl From<ScanError> for AdminError {
 
 impl IntoResponse for AdminError {
     fn into_response(self) -> Response {
-        let status = self.status();
-        if status.is_server_error() {
+        let code = self.code();
+        if status_of(&code).is_server_error() {
             tracing::warn!(error = %self, "admin request failed");
         }
         if let Self::Path { .. } = self {
-            return (status, self.to_string()).into_response();
+            return respond(&code, self.to_string());
         }
-        let body =
-            Json(ErrorDescriptionResponse { message: self.message(), restate_code: self.code().map(str::to_owned) });
-        match status {
-            StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS => {
-                (status, [(header::RETRY_AFTER, "1")], body).into_response()
-            }
-            _ => (status, body).into_response(),
-        }
+        let restate_code = self.restate_code().map(str::to_owned);
+        respond(&code, Json(ErrorDescriptionResponse { message: self.message(), restate_code, code: code.clone() }))
     }
 }

@@ -13,6 +13,7 @@ mod context;
 mod document_change;
 mod engine;
 mod error;
+mod error_codes;
 mod first_replays;
 mod openapi;
 mod request;

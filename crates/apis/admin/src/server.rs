@@ -16,7 +16,7 @@ use abide_tls::Tls;
 use axum::Router;
 use axum::body::{Body, HttpBody as _};
 use axum::extract::{Request, State};
-use axum::middleware::{Next, from_fn, from_fn_with_state};
+use axum::middleware::{Next, from_fn, from_fn_with_state, map_response};
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
 use http::StatusCode;
@@ -28,6 +28,7 @@ use tower_http::compression::predicate::{DefaultPredicate, NotForContentType, Pr
 use crate::context::{AdminOptions, Context};
 use crate::engine::ClusterEngine;
 use crate::error::AdminError;
+use crate::error_codes::add_missing_code;
 use crate::routes::table::{ApiVersion, RouteTable};
 use crate::routes::{
     batches, cluster, deployments, figures, incidents, invocation_events, invocations, kafka_clusters, limits,
@@ -126,6 +127,7 @@ impl Admin {
             .layer(from_fn_with_state(context.clone(), reject_other_websites))
             .layer(from_fn_with_state(context.clone(), require_certificate))
             .layer(from_fn_with_state(context.clone(), authorize::authorize))
+            .layer(map_response(add_missing_code))
             .layer(CompressionLayer::new().compress_when(compressed))
             .with_state(context)
     }

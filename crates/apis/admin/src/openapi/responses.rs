@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use abide_admin_types::error::ErrorDescriptionResponse as Body;
+use abide_admin_types::error::{CODE_HEADER, ErrorCode, ErrorDescriptionResponse as Body};
 use utoipa::openapi::{Content, Header, OpenApi, Ref, RefOr, Response, ResponseBuilder};
 use utoipa::{IntoResponses, PartialSchema as _, ToSchema as _};
 
@@ -63,8 +63,10 @@ fn references(statuses: &[u16]) -> BTreeMap<String, RefOr<Response>> {
 pub(crate) fn add_to(api: &mut OpenApi) {
     let components = api.components.get_or_insert_default();
     components.schemas.insert(Body::name().into_owned(), Body::schema());
+    components.schemas.insert(ErrorCode::name().into_owned(), ErrorCode::schema());
     for (status, name, content_types, description) in ERRORS {
-        let mut response = ResponseBuilder::new().description(description);
+        let code = Header::new(Ref::from_schema_name(ErrorCode::name()));
+        let mut response = ResponseBuilder::new().description(description).header(CODE_HEADER, code);
         for &content_type in content_types {
             let schema = match content_type {
                 JSON => Ref::from_schema_name(Body::name()).into(),

@@ -210,9 +210,11 @@ fn report(results: Vec<(InvocationId, Result<Option<Succeeded>, AdminError>)>) -
         match result {
             Ok(Some(done)) => all.succeeded.push(done),
             Ok(None) => all.spared.push(id.to_string()),
-            Err(error) => {
-                all.failed.push(FailedInvocationOperation { invocation_id: id.to_string(), error: error.in_batch() })
-            }
+            Err(error) => all.failed.push(FailedInvocationOperation {
+                invocation_id: id.to_string(),
+                error: error.in_batch(),
+                code: error.code(),
+            }),
         }
     }
     all

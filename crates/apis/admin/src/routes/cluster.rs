@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use abide_admin_types::error::ErrorCode;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
@@ -14,6 +15,7 @@ use super::bodies::time;
 use super::table::RouteTable;
 use crate::context::Context;
 use crate::error::AdminError;
+use crate::error_codes::respond;
 use crate::openapi::responses::{BadRequest, InvalidJson, NotImplemented, ServiceUnavailable};
 use crate::request::{Json, Query};
 use abide_admin_ports::ClusterStats;
@@ -64,7 +66,7 @@ async fn health(State(context): State<Arc<Context>>) -> Response {
             metadata_cluster_health: MetadataHealth { members: membership.metadata_servers },
         })
         .into_response(),
-        None => StatusCode::SERVICE_UNAVAILABLE.into_response(),
+        None => respond(&ErrorCode::NotProvisioned, ()),
     }
 }
 

@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::sync::Arc;
 
+use abide_admin_types::error::ErrorCode;
 use axum::body::Body;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
@@ -18,6 +19,7 @@ use super::table::RouteTable;
 use crate::authorize::Readable;
 use crate::context::Context;
 use crate::error::AdminError;
+use crate::error_codes::respond;
 use crate::openapi::responses::{BadRequest, InvalidJson, ServerError};
 use crate::request::Json;
 use abide_admin_ports::{SqlError, SqlFormat};
@@ -103,18 +105,12 @@ fn close_after_error(piece: Result<Bytes, SqlError>) -> Result<Bytes, Infallible
 
 /// The response to a failed query. Unlike other errors of the API, it has no `restate_code`.
 fn failure(error: &SqlError) -> Response {
-    let status = match error {
-        SqlError::Refused(_) => StatusCode::BAD_REQUEST,
-        SqlError::Denied(_) => StatusCode::FORBIDDEN,
-        SqlError::Failed(_) => StatusCode::INTERNAL_SERVER_ERROR,
-        SqlError::Overloaded(_) => StatusCode::TOO_MANY_REQUESTS,
-        SqlError::Unavailable(_) => StatusCode::SERVICE_UNAVAILABLE,
+    let code = match error {
+        SqlError::Refused(_) => ErrorCode::InvalidQuery,
+        SqlError::Denied(_) => ErrorCode::MissingGrant,
+        SqlError::Failed(_) => ErrorCode::QueryFailed,
+        SqlError::Overloaded(_) => ErrorCode::Overloaded,
+        SqlError::Unavailable(_) => ErrorCode::Unavailable,
     };
-    let body = Json(json!({ "message": error.to_string() }));
-    match error {
-        SqlError::Overloaded(_) | SqlError::Unavailable(_) => {
-            (status, [(header::RETRY_AFTER, "1")], body).into_response()
-        }
-        SqlError::Refused(_) | SqlError::Denied(_) | SqlError::Failed(_) => (status, body).into_response(),
-    }
+    respond(&code, Json(json!({ "message": error.to_string(), "code": code })))
 }

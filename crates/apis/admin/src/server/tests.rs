@@ -41,6 +41,7 @@ mod access;
 mod cluster;
 mod compression;
 mod deployments;
+mod errors;
 mod incidents;
 mod invocation_events;
 mod invocations;
