@@ -14,6 +14,7 @@ use self::progress::Identity;
 use crate::arguments::{check_json, name_and_value, parts, text_or_stdin};
 use crate::cli::Call;
 use crate::failure::Failure;
+use crate::legacy;
 use crate::server::{Server, bytes, decode, parameters, route};
 
 const IDEMPOTENCY_KEY: &str = "idempotency-key";
@@ -90,7 +91,7 @@ async fn wait_for_result(
     match send(keyed, Identity::IdempotencyKey(key)).await {
         // Nothing has started. The run of a workflow needs no further key.
         Err(Failure::Rejected(rejection))
-            if !rejection.from_handler && rejection.message.contains("idempotency key with workflow") =>
+            if !rejection.from_handler && legacy::rejects_key_of_workflow(&rejection.message) =>
         {
             send(request()?, Identity::Workflow).await
         }

@@ -8,6 +8,7 @@ mod traffic;
 
 use std::time::{Duration, Instant};
 
+use abide_admin_types::error::ErrorCode;
 use abide_admin_types::traffic::{DeploymentTraffic, TrafficState};
 use abide_terminal::{json_lines, note};
 use reqwest::Method;
@@ -103,7 +104,7 @@ async fn remove(server: &Server, share: &DeploymentTraffic, force: bool, cli: &C
     }
     let path = route(&["deployments", id]) + &parameters(&[("force", force.then_some("true"))]);
     server.admin(Method::DELETE, &path, None).await.map_err(|failure| {
-        let lacks_handler = failure.to_string().contains("lacks the handler");
+        let lacks_handler = failure.has_code(ErrorCode::DeploymentHasHandler);
         failure.advise(409, match share.services.iter().any(|it| 0 < it.percent) {
             true => "run `abide deployments` to see which deployments get new invocations".to_owned(),
             false if lacks_handler => "keep the deployment running for this work, or register a version that has the handler".to_owned(),

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::io;
 
-use abide_service_protocol::ErrorCode;
+use abide_admin_types::error::ErrorCode;
 use abide_terminal::Answer;
 
 use crate::cli::{ADMIN_VARIABLE, AUTHORITY_VARIABLE, INGRESS_VARIABLE, TOKEN_VARIABLE};
@@ -66,6 +66,8 @@ impl fmt::Display for Api {
 #[derive(Debug, Default)]
 pub(crate) struct Rejection {
     pub(crate) status: u16,
+    /// The ingress, proxies and older servers send none.
+    pub(crate) code: Option<ErrorCode>,
     pub(crate) message: String,
     /// Whether the handler ended with this error.
     pub(crate) from_handler: bool,
@@ -106,9 +108,14 @@ impl Failure {
         matches!(self, Self::Rejected(rejection) if rejection.status == status)
     }
 
+    /// Whether the admin API responded with this code.
+    pub(crate) fn has_code(&self, code: ErrorCode) -> bool {
+        matches!(self, Self::Rejected(rejection) if rejection.code == Some(code))
+    }
+
     /// Whether a discovery has failed because the service speaks only HTTP/1.1.
     pub(crate) fn lacks_http_2(&self) -> bool {
-        self.to_string().contains(ErrorCode::Meta0014.as_str())
+        self.has_code(ErrorCode::EndpointHttp1Only)
     }
 
     /// How to solve the problem.

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use crate::cli::{Cli, Limits, LimitsCommand as Command, SetLimit, Subject};
 use crate::failure::{Failure, confirm};
 use crate::format::ago;
+use crate::legacy;
 use crate::server::{Server, decode};
 
 /// Older servers lack some columns.
@@ -111,7 +112,7 @@ async fn delete(server: &Server, subject: &str, cli: &Cli) -> Result<String, Fai
 }
 
 fn advise(failure: Failure) -> Failure {
-    if !failure.to_string().contains("pattern`") {
+    if legacy::field_in(&failure.to_string(), &[]) != Some("pattern") {
         return failure;
     }
     failure.advise(422, "use a subject such as `service:Shop`, `service:Shop/order`, `key:Shop/ada`, `client:shop` or the name of a scope")

@@ -19,6 +19,7 @@ mod incidents;
 mod init;
 mod invocations;
 mod json;
+mod legacy;
 mod limits;
 mod local;
 mod mcp;

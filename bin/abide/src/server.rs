@@ -9,7 +9,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use abide_admin_types::error::ErrorDescriptionResponse;
+use abide_admin_types::error::CODE_HEADER;
 use abide_input::text;
 use abide_terminal::{note, root_cause};
 use bytes::Bytes;
@@ -25,6 +25,7 @@ pub(crate) use self::urls::base;
 use crate::cli::{TOKEN_VARIABLE, Target};
 use crate::clients::client;
 use crate::failure::{Api, Failure, Rejection};
+use crate::legacy;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout of requests to the admin API. A handler can take any time.
@@ -263,6 +264,11 @@ fn authorities(path: &Path) -> Result<Vec<Certificate>, Failure> {
 }
 
 async fn rejection(response: Response) -> Rejection {
+    /// What the errors of the ingress and of the admin API have in common.
+    #[derive(Deserialize)]
+    struct Body {
+        message: String,
+    }
     let status = response.status();
     let header = |name: &str| {
         let value = response.headers().get(name)?;
@@ -270,23 +276,16 @@ async fn rejection(response: Response) -> Rejection {
     };
     let from_handler = header("x-restate-error-source").as_deref() == Some("invocation");
     let invocation = header("x-restate-id");
+    let code = header(CODE_HEADER).and_then(|code| serde_json::from_value(code.into()).ok());
     // The status is an error already. A second one in its body adds nothing.
     let text = response.text().await.unwrap_or_default();
-    let message = match serde_json::from_str::<ErrorDescriptionResponse>(&text) {
-        Ok(body) => plain(&body.message).to_owned(),
+    let message = match serde_json::from_str::<Body>(&text) {
+        Ok(body) => legacy::plain(&body.message).to_owned(),
         Err(_) if text.trim().is_empty() => format!("the server responded with {status}"),
         Err(_) => text.trim().to_owned(),
     };
-    Rejection { status: status.as_u16(), message, from_handler, invocation, hint: None }
-}
-
-/// Removes the repetition from messages such as `[META0003] [META0003] …`.
-fn plain(message: &str) -> &str {
-    let code = message.split_inclusive("] ").next().unwrap_or_default();
-    match message.strip_prefix(code) {
-        Some(rest) if code.starts_with('[') && rest.starts_with(code) => rest,
-        _ => message,
-    }
+    let code = code.or_else(|| legacy::code_of(status.as_u16(), &message));
+    Rejection { status: status.as_u16(), code, message, from_handler, invocation, hint: None }
 }
 
 #[cfg(test)]
@@ -299,14 +298,6 @@ mod tests {
         assert_eq!(route(&["state", "My_Service", "a/b ü"]), "/state/My_Service/a%2Fb%20%C3%BC");
         assert_eq!(parameters(&[("a", None), ("b", Some("x&y"))]), "?b=x%26y");
         assert_eq!(quote("it's"), "'it''s'");
-    }
-
-    #[test]
-    fn repeated_codes_are_removed() {
-        assert_eq!(plain("[META0003] [META0003] x"), "[META0003] x");
-        assert_eq!(plain("[META0003] x"), "[META0003] x");
-        assert_eq!(plain("x"), "x");
-        assert_eq!(plain(""), "");
     }
 
     #[test]

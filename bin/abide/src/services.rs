@@ -1,6 +1,7 @@
 //! `abide services`: lists, shows and registers services.
 
 use abide_admin_types::deployments::{DetailedDeploymentResponse, RegisterDeploymentResponse};
+use abide_admin_types::error::ErrorCode;
 use abide_admin_types::figures::{HandlerFigures, ServiceFigures};
 use abide_admin_types::services::{ListServicesResponse, ServiceMetadata, ServiceType};
 use abide_input::names::closest;
@@ -193,11 +194,9 @@ fn advise(failure: Failure, url: &str) -> Failure {
         (_, Some(name)) => {
             format!("check `abide runners`, or start a runner with `abide run --connect {name} -- node app.js`")
         }
-        _ if failure.to_string().contains("cannot be reached") => {
-            "check that the service runs and that the server can \
+        _ if failure.has_code(ErrorCode::EndpointUnreachable) => "check that the service runs and that the server can \
             reach this URL; in a container, `localhost` is the container itself"
-                .to_owned()
-        }
+            .to_owned(),
         _ => return failure,
     };
     failure.advise(500, hint)

@@ -15,6 +15,7 @@ use crate::cli::{Check, Cli, Filter, Move};
 use crate::failure::{Failure, confirm};
 use crate::incidents::{move_command, target_options};
 use crate::invocations::{Pages, first_line};
+use crate::legacy;
 use crate::progress::Progress;
 use crate::server::{Server, route};
 
@@ -224,8 +225,7 @@ impl Counts {
                 return None;
             }
             ("compatible", Some(false)) => {
-                let reason = result.reason.as_deref().unwrap_or_default();
-                self.awaiting += usize::from(reason.contains("awakeable"));
+                self.awaiting += usize::from(legacy::awaits_signal(result));
                 "not moved"
             }
             _ if result.unchecked => {

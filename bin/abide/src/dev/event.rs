@@ -3,11 +3,11 @@
 use std::fmt;
 use std::path::PathBuf;
 
-use abide_service_protocol::invocation_code::JOURNAL_MISMATCH;
 use abide_terminal::{duration, inline, short_duration};
 use jiff::{Timestamp, tz::TimeZone};
 use serde::Serialize;
 
+use crate::legacy::is_mismatch;
 use crate::local::endpoint::PATH_HINT;
 use crate::local::project;
 
@@ -38,7 +38,12 @@ pub(crate) enum Event {
     /// The services at a URL are new or have changed.
     Registered { url: String, services: Vec<Registered> },
     /// The server did not accept the services at a URL.
-    NotRegistered { url: String, error: String },
+    NotRegistered {
+        url: String,
+        error: String,
+        #[serde(skip)]
+        has_wrong_path: bool,
+    },
     /// The command of the user has exited, and is started again after this time.
     CommandExited { command: String, code: u8, restart_ms: Option<u64> },
     /// The command of the user is started again, because this file has changed or, without one, because its service has
@@ -183,11 +188,6 @@ pub(crate) fn retry_hint(id: &str) -> String {
     format!("only terminal errors end a call; fix the cause and await a retry, or run `abide invocations kill {id}`")
 }
 
-/// Whether a failure such as `[570] …` is a journal mismatch.
-pub(crate) fn is_mismatch(failure: &str) -> bool {
-    failure.starts_with(&format!("[{JOURNAL_MISMATCH}]"))
-}
-
 /// Whether a failure is the one with which the TypeScript SDK rejects a second wait.
 pub(crate) fn is_concurrent_use(failure: &str) -> bool {
     failure.contains("awaitNext already pending")
@@ -213,9 +213,9 @@ impl fmt::Display for Event {
                     .iter()
                     .try_for_each(|service| write!(f, "\n            {}: {}", service.name, service.handlers))
             }
-            Self::NotRegistered { url, error } => {
+            Self::NotRegistered { url, error, has_wrong_path } => {
                 write!(f, "cannot register the services at {url}: {error}")?;
-                if error.contains("404 Not Found") { write!(f, "\n            hint: {PATH_HINT}") } else { Ok(()) }
+                if *has_wrong_path { write!(f, "\n            hint: {PATH_HINT}") } else { Ok(()) }
             }
             Self::CommandExited { command, code, restart_ms } => {
                 write!(f, "`{command}` exited with code {code}")?;

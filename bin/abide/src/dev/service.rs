@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use abide_admin_types::error::ErrorCode;
 use abide_admin_types::services::ServiceMetadata;
 use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpStream;
@@ -49,7 +50,13 @@ impl Service {
         };
         loop {
             if let Err(failure) = self.register().await? {
-                self.problem(Event::NotRegistered { url: self.shown_url(), error: failure.to_string() }).await?;
+                let has_wrong_path = failure.has_code(ErrorCode::EndpointPathUnknown);
+                self.problem(Event::NotRegistered {
+                    url: self.shown_url(),
+                    error: failure.to_string(),
+                    has_wrong_path,
+                })
+                .await?;
                 tokio::time::sleep(RETRY).await;
                 return Ok(());
             }

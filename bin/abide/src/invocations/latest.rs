@@ -3,6 +3,7 @@
 use abide_admin_types::invocations::{InvocationSummary, SummarizedInvocation};
 
 use crate::failure::Failure;
+use crate::legacy;
 use crate::server::{Server, parameters, quote};
 
 /// The most invocations in one response.
@@ -62,15 +63,7 @@ pub(crate) async fn by_ids(server: &Server, ids: &[&str]) -> Result<Vec<Summariz
 pub(super) fn shown_status<'a>(status: &'a str, result: Option<&str>, failure: Option<&str>) -> &'a str {
     match (status, result, failure.unwrap_or_default()) {
         ("completed", Some("success"), _) => "succeeded",
-        ("completed", Some(_), failure) => {
-            // A handler can choose the same status, but hardly with the same message.
-            let message = failure.split_once("] ").map_or(failure, |(_, message)| message);
-            match message.to_lowercase().as_str() {
-                "killed" => "killed",
-                "cancelled" | "canceled" => "cancelled",
-                _ => "failed",
-            }
-        }
+        ("completed", Some(_), failure) => legacy::ending_of(failure),
         _ => status,
     }
 }

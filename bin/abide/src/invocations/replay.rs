@@ -40,7 +40,7 @@ pub(super) async fn replay(options: &Replay, json: bool) -> Result<String, Failu
 async fn send(base: &str, recording: &Recording, mut probe: Probe<'_>) -> reqwest::Result<Verdict> {
     let client = connect(base).await?;
     if replays_at(&client, base, recording).await == Some(false) {
-        return Ok(Verdict::Unknown(NO_REPLAY.to_owned()));
+        return Ok(Verdict::Unchecked);
     }
     let request = request(&client, base, recording).body(probe.body());
     let mut response = request.send().await.and_then(Response::error_for_status)?;
@@ -94,6 +94,7 @@ fn report(recording: &Recording, verdict: Verdict, json: bool) -> Result<String,
         Verdict::Incompatible(it) => {
             ("incompatible", Some(it.step), it.to_string(), Some(it.message).filter(|it| !it.is_empty()))
         }
+        Verdict::Unchecked => ("unknown", None, NO_REPLAY.to_owned(), None),
         Verdict::Unknown(reason) => ("unknown", None, reason, None),
         Verdict::Escaped(message) => {
             ("unknown", None, format!("the SDK sent {message}, so it may have executed a step; {DECLARE_IT}"), None)

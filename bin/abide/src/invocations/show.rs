@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use abide_admin_types::waiting::Link;
+use abide_service_protocol::legacy::failure_before_restart;
 use abide_terminal::{inline, json_lines, or_dash, short_duration, size, table};
 use jiff::Timestamp;
 use serde_json::{Value, json};
@@ -19,8 +20,6 @@ use crate::server::{Server, quote};
 /// The characters of a value in the summary, and in the table.
 const LINE_MAX: usize = 500;
 const CELL_MAX: usize = 80;
-/// Marks the event that keeps the failure of a workflow after its restart.
-const RESTART_PREFIX: &str = "before the restart: ";
 
 /// The invocation as text, or as one line of JSON.
 pub(super) async fn show(server: &Server, id: &str, json: bool) -> Result<String, Failure> {
@@ -93,7 +92,7 @@ async fn earlier_failures(server: &Server, invocation: &Invocation) -> Result<Ve
 
 fn earlier_failure(event: &str) -> Option<String> {
     let event: Value = serde_json::from_str(event).ok()?;
-    let message = event["error_message"].as_str()?.strip_prefix(RESTART_PREFIX)?;
+    let message = failure_before_restart(event["error_message"].as_str()?)?;
     Some(format!("[{}] {message}", event["error_code"]))
 }
 

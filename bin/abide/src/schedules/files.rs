@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use crate::arguments::text_or_stdin;
 use crate::failure::Failure;
+use crate::legacy;
 
 /// The fields that a file can set.
 pub(super) const FIELDS: [&str; 15] = [
@@ -79,11 +80,7 @@ impl Declared {
             && [400, 422].contains(&rejection.status)
         {
             let message = &*rejection.message;
-            let is_named = |field: &&str| message.contains(&field.replace('_', " "));
-            let field = match message.split_once("field `") {
-                Some((_, rest)) => rest.split(['`', '.', '[']).next(),
-                None => FIELDS.into_iter().find(is_named),
-            };
+            let field = legacy::field_in(message, &FIELDS);
             let line = line_of(&self.text, [name].into_iter().chain(field)).unwrap_or(1);
             rejection.message = format!("{}:{line}: {message}", self.file);
         }

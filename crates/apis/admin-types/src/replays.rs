@@ -42,9 +42,20 @@ pub struct ReplayResult {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub moved: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(inline, nullable = false)]
+    pub obstacle: Option<MoveObstacle>,
 }
 
 names! {
     /// `unknown` if the journal was not replayed, or the replay failed.
     VerdictName { Compatible = "compatible", Incompatible = "incompatible", Unknown = "unknown" }
+    /// Why a compatible invocation was not moved.
+    MoveObstacle {
+        NoStep = "no-step",
+        Running = "running",
+        AwaitsSignal = "awaits-signal",
+        Completed = "completed",
+        Changed = "changed",
+    }
 }

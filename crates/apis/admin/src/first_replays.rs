@@ -55,7 +55,7 @@ impl FirstReplays {
                 let verdict = replay.await;
                 *shown = match verdict {
                     Verdict::Escaped(message) => Shown::Escapes(message),
-                    Verdict::Unknown(_) | Verdict::FailsAfterwards(..) => Shown::Nothing,
+                    Verdict::Unchecked | Verdict::Unknown(_) | Verdict::FailsAfterwards(..) => Shown::Nothing,
                     Verdict::Compatible | Verdict::OtherResult(_) | Verdict::Incompatible(_) => Shown::Replays,
                 };
                 verdict

@@ -89,23 +89,6 @@ impl std::fmt::Display for ErrorCode {
     }
 }
 
-/// The beginning of the message of an attempt that the abort timeout has ended. Stored failures contain it.
-pub const ABORT_MESSAGE: &str = "the endpoint was inactive for";
-
-/// Whether the abort timeout has caused a failure. A lack of memory has the same documented code.
-pub fn is_abort_timeout(documented_code: &str, message: &str) -> bool {
-    documented_code == ErrorCode::Rt0001.as_str() && message.contains(ABORT_MESSAGE)
-}
-
-/// The message of an attempt whose connection was closed, because the service answered no ping.
-pub const MISSED_PING_MESSAGE: &str = "the service has answered no ping: it is unreachable, or a step blocks its event loop; \
-    for such steps, raise `worker.invoker.http2-keep-alive-timeout`, or use a runner (`abide run --connect`)";
-
-/// Whether a stored failure is that of [`MISSED_PING_MESSAGE`].
-pub fn is_missed_ping(documented_code: &str, message: &str) -> bool {
-    documented_code == ErrorCode::Rt0010.as_str() && message.contains("the service has answered no ping")
-}
-
 /// Codes of failures and errors in addition to the HTTP status codes.
 pub mod invocation_code {
     /// Unknown.

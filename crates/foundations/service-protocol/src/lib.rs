@@ -16,6 +16,7 @@ pub mod failure;
 pub mod frame;
 mod headers;
 pub mod labels;
+pub mod legacy;
 pub mod manifest;
 pub mod message_type;
 pub mod notification;

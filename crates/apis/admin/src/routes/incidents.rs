@@ -13,7 +13,7 @@ use abide_partition_client::Stored;
 use abide_partition_client::troubles::{Signature, TroubleKind, TroubleSum};
 use abide_schema::Schema;
 use abide_service_protocol::ErrorCode;
-use abide_service_protocol::codes::{is_abort_timeout, is_missed_ping};
+use abide_service_protocol::legacy::{is_abort_timeout, is_missed_ping};
 use abide_types::DeploymentId;
 use axum::extract::State;
 use axum::routing::get;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_access::{Action, Sender};
-use abide_admin_types::replays::{ReplayResult, ReplayResults, VerdictName};
+use abide_admin_types::replays::{MoveObstacle, ReplayResult, ReplayResults, VerdictName};
 use abide_inspection::inspect::{Detail, Inspected, inspect};
 use abide_inspection::plan::{Replayer, UnreadRecording};
 use abide_partition_client::api::{DeploymentChoice, InvocationStatus, OperateOutcome, Operation, ResumeError};
@@ -40,7 +40,6 @@ const IDS_MAX: usize = 100;
 const TIMEOUT: Duration = Duration::from_secs(30);
 const TIMED_OUT: &str = "the replay timed out after 30 seconds";
 const COMPLETED: &str = "it has completed";
-const RUNNING: &str = "an attempt is running; try again when it has suspended, or let the move interrupt it";
 
 #[derive(OpenApi)]
 #[openapi(paths(replay, move_to, export))]
@@ -251,7 +250,7 @@ impl Check<'_> {
     async fn run(&self, id: InvocationId) -> Result<ReplayResult, AdminError> {
         let result = self.check_and_move(id).await?;
         let may_interrupt = self.moves.is_some_and(|options| options.interrupt);
-        if !may_interrupt || result.reason.as_deref() != Some(RUNNING) {
+        if !may_interrupt || result.obstacle != Some(MoveObstacle::Running) {
             return Ok(result);
         }
         let engine = &self.context.engine;
@@ -302,13 +301,18 @@ impl Check<'_> {
                     result.verdict = VerdictName::Compatible
                 }
             }
-            Verdict::Unknown(reason) => (result.unchecked, result.reason) = (reason == NO_REPLAY, Some(reason)),
+            Verdict::Unchecked => {
+                result.unchecked = true;
+                result.reason = Some(NO_REPLAY.to_owned());
+            }
+            Verdict::Unknown(reason) => result.reason = Some(reason),
             Verdict::Escaped(message) => return Err(ReleaseError::Escaped(id, message).into()),
         }
         drop(permit);
         if let Some(options) = self.moves.filter(|_| result.verdict == VerdictName::Compatible) {
-            let obstacle = self.move_one(inspected, options).await?;
-            (result.moved, result.reason) = (Some(obstacle.is_none()), obstacle.map(str::to_owned));
+            result.obstacle = self.move_one(inspected, options).await?;
+            result.moved = Some(result.obstacle.is_none());
+            result.reason = result.obstacle.as_ref().map(|obstacle| describe(obstacle).to_owned());
         }
         Ok(result)
     }
@@ -334,7 +338,7 @@ impl Check<'_> {
         }
         let can_replay = |at| self.schema.can_replay(at, &recording.service, &recording.handler);
         if !can_replay(Some(self.deployment.id)) || !can_replay(stored.info.deployment) {
-            return Verdict::Unknown(NO_REPLAY.to_owned());
+            return Verdict::Unchecked;
         }
         // Without a recorded step, there is nothing to compare.
         if recording.probes().is_empty() {
@@ -396,20 +400,14 @@ impl Check<'_> {
     }
 
     /// Returns why a compatible invocation has not moved.
-    async fn move_one(&self, inspected: Inspected, options: &MoveBody) -> Result<Option<&'static str>, AdminError> {
+    async fn move_one(&self, inspected: Inspected, options: &MoveBody) -> Result<Option<MoveObstacle>, AdminError> {
         let (engine, needs_signal) = (&self.context.engine, inspected.may_await_signal());
         let (stored, to) = (inspected.into_stored(), self.deployment.id);
         let outcome = match (stored.info.deployment, stored.info.status) {
-            (None, _) => {
-                return Ok(Some("it has no step yet, so its next attempt uses the current deployment"));
-            }
+            (None, _) => return Ok(Some(MoveObstacle::NoStep)),
             (Some(from), _) if from == to => OperateOutcome::Done,
             (_, InvocationStatus::Running) if !(options.interrupt && options.dry_run) => OperateOutcome::CannotMove,
-            _ if needs_signal && !options.force => {
-                return Ok(Some(
-                    "it may wait for an awakeable or a signal; force the move if the new code uses the same signal names and creates the same awakeables in the same order",
-                ));
-            }
+            _ if needs_signal && !options.force => return Ok(Some(MoveObstacle::AwaitsSignal)),
             _ if options.dry_run => OperateOutcome::Done,
             _ => engine.partitions().move_to(&stored, to).await?,
         };
@@ -419,10 +417,24 @@ impl Check<'_> {
         }
         Ok(match outcome {
             OperateOutcome::Done => None,
-            OperateOutcome::CannotMove => Some(RUNNING),
-            OperateOutcome::AlreadyCompleted | OperateOutcome::NotFound => Some(COMPLETED),
-            _ => Some("its journal has changed since the check; try again"),
+            OperateOutcome::CannotMove => Some(MoveObstacle::Running),
+            OperateOutcome::AlreadyCompleted | OperateOutcome::NotFound => Some(MoveObstacle::Completed),
+            _ => Some(MoveObstacle::Changed),
         })
+    }
+}
+
+fn describe(obstacle: &MoveObstacle) -> &str {
+    match obstacle {
+        MoveObstacle::NoStep => "it has no step yet, so its next attempt uses the current deployment",
+        MoveObstacle::Running => "an attempt is running; try again when it has suspended, or let the move interrupt it",
+        MoveObstacle::AwaitsSignal => {
+            "it may wait for an awakeable or a signal; force the move if the new code uses the same signal names and \
+             creates the same awakeables in the same order"
+        }
+        MoveObstacle::Completed => COMPLETED,
+        MoveObstacle::Changed => "its journal has changed since the check; try again",
+        MoveObstacle::Other(name) => name,
     }
 }
 

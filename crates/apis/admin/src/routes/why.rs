@@ -9,7 +9,7 @@ use abide_partition_client::Blocked;
 use abide_partition_client::api::{InvocationInfo, InvocationStatus, Outcome};
 use abide_partition_client::troubles::{Trouble, TroubleKind};
 use abide_schema::Schema;
-use abide_service_protocol::codes::{is_abort_timeout, is_missed_ping};
+use abide_service_protocol::legacy::{is_abort_timeout, is_missed_ping};
 use abide_types::{DeploymentId, HandlerKind, ServiceKind};
 use axum::extract::{Path, State};
 use axum::routing::get;

@@ -24,6 +24,8 @@ pub enum Verdict {
     FailsAfterwards(u32, String),
     /// The handler has done something else.
     Incompatible(Difference),
+    /// The journal was not sent, because the handler does not replay.
+    Unchecked,
     /// The replay has failed for this reason.
     Unknown(String),
     /// The SDK has passed the barrier and sent this message, so it may have executed a step. Stop all replays.

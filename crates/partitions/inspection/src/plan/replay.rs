@@ -2,7 +2,7 @@
 
 use abide_partition_client::Stored;
 use abide_partition_client::api::DeploymentChoice;
-use abide_service_protocol::replay::{Difference, Recording, Verdict};
+use abide_service_protocol::replay::{Difference, NO_REPLAY, Recording, Verdict};
 use abide_service_protocol::{MessageType, Notification, RawEntry};
 use abide_types::DeploymentId;
 use futures::FutureExt as _;
@@ -81,6 +81,7 @@ impl Planner<'_> {
             None => Replay::Untested,
             Some(Verdict::Compatible | Verdict::FailsAfterwards(..)) => Replay::Same,
             Some(Verdict::Incompatible(difference) | Verdict::OtherResult(difference)) => Replay::Differs(difference),
+            Some(Verdict::Unchecked) => Replay::Impossible(NO_REPLAY.to_owned()),
             Some(Verdict::Unknown(reason)) => Replay::Impossible(reason),
             Some(Verdict::Escaped(_)) => Replay::Escaped,
         }

@@ -18,7 +18,7 @@ use abide_clock::{Instant, Sleep, now, time_of_day};
 use abide_memory::Reservation;
 use abide_orphans::Origin;
 use abide_pacing::LimitedPlace;
-use abide_service_protocol::codes::{ABORT_MESSAGE, MISSED_PING_MESSAGE};
+use abide_service_protocol::legacy::{ABORT_MESSAGE, MISSED_PING_MESSAGE};
 use abide_service_protocol::{ErrorCode, Frame, FrameDecoder, FrameError, MessageType, RawEntry};
 use futures::future::BoxFuture;
 use http::{Response, StatusCode};

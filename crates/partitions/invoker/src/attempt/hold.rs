@@ -9,7 +9,7 @@ use std::time::Duration;
 use abide_clock::{Instant, now, sleep};
 use abide_orphans::{Assignment, Origin, Verb, Wanted};
 use abide_probe::{self as probe, Probe};
-use abide_service_protocol::codes::ABORT_MESSAGE;
+use abide_service_protocol::legacy::ABORT_MESSAGE;
 use abide_service_protocol::{ErrorCode, Frame, FrameDecoder, MessageType, Notification, NotificationId, RawEntry};
 use abide_types::InvocationId;
 use tokio::sync::mpsc;

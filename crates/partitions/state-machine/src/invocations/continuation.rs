@@ -9,6 +9,7 @@
 
 use std::collections::BTreeMap;
 
+use abide_service_protocol::legacy::RESTART_PREFIX;
 use abide_service_protocol::proto::SleepCommand;
 use abide_service_protocol::{AttachTarget, Command, MessageType, Notification, NotificationId};
 use abide_types::InvocationId;
@@ -144,7 +145,7 @@ impl Transaction<'_> {
         let (true, Some(Outcome::Failure(mut failure))) = (is_run(&old), old.outcome.and_then(|it| it.outcome)) else {
             return Ok(());
         };
-        failure.message.insert_str(0, "before the restart: ");
+        failure.message.insert_str(0, RESTART_PREFIX);
         let failure = AttemptFailure { failure: Some(failure), ..AttemptFailure::default() };
         self.append_event(id, new, journal_event::Kind::TransientError(failure))
     }
