@@ -30,7 +30,7 @@ use crate::legacy;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout of requests to the admin API. A handler can take any time.
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(90);
-/// How often long work repeats a request while a leader is missing, a second apart.
+/// How often [`retry`] repeats a request, a second apart.
 const RETRIES_MAX: u32 = 15;
 /// Characters of a path that need no encoding.
 const PLAIN: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
@@ -134,14 +134,7 @@ impl Server {
         path: &str,
         body: Option<&Value>,
     ) -> Result<T, Failure> {
-        let mut retries = 0;
-        loop {
-            match self.admin(method.clone(), path, body).await {
-                Err(failure) if failure.has_status(503) && retries < RETRIES_MAX => retries += 1,
-                response => return decode(response?).await,
-            }
-            tokio::time::sleep(Duration::from_secs(1)).await;
-        }
+        decode(retry(|| self.admin(method.clone(), path, body)).await?).await
     }
 
     /// Fails unless the cluster has a feature. An older node would accept the request, and ignore a part of it.
@@ -234,6 +227,18 @@ impl Server {
             Err(Failure::Rejected(Box::new(rejection(response).await)))
         }
     }
+}
+
+/// Repeats a request while the server is overloaded or lacks a leader. The request must be safe to repeat.
+pub(crate) async fn retry<T, F: Future<Output = Result<T, Failure>>>(request: impl Fn() -> F) -> Result<T, Failure> {
+    for _ in 0..RETRIES_MAX {
+        match request().await {
+            Err(failure) if failure.has_status(429) || failure.has_status(503) => {}
+            result => return result,
+        }
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+    request().await
 }
 
 /// Reads the JSON in a response.

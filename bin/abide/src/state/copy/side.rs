@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use super::listing::{Batch, Id, Listing, Size};
 use crate::cli::Target;
 use crate::failure::Failure;
-use crate::server::{Server, parameters, quote, route};
+use crate::server::{Server, parameters, quote, retry, route};
 use crate::state::values::{ABSENT, Object};
 
 /// The version of a state without entries: the SHA-256 hash of no bytes.
@@ -25,8 +25,6 @@ const JSON_BYTES_MAX: usize = 2_000_000;
 const UPLOADS_MAX: usize = 16;
 /// The timeout for the list of all objects, and for a large value.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(600);
-/// How often a request is repeated while the server is overloaded or lacks a leader, a second apart.
-const RETRIES_MAX: u32 = 15;
 
 /// An empty entry that marks an object while its entries arrive in several requests. Without it, an interrupted copy
 /// would look like an object from which a handler has deleted entries.
@@ -255,15 +253,4 @@ fn hexadecimal<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Bytes, D::E
         digits = rest;
     }
     if digits.is_empty() { Ok(bytes.into()) } else { Err(D::Error::custom("invalid hexadecimal value")) }
-}
-
-async fn retry<T, F: Future<Output = Result<T, Failure>>>(request: impl Fn() -> F) -> Result<T, Failure> {
-    for _ in 0..RETRIES_MAX {
-        match request().await {
-            Err(failure) if failure.has_status(429) || failure.has_status(503) => {}
-            result => return result,
-        }
-        tokio::time::sleep(Duration::from_secs(1)).await;
-    }
-    request().await
 }
