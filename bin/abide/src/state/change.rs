@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use abide_admin_types::state::StateEntryChange;
+use abide_pacing::Backoff;
 use abide_terminal::note;
 use reqwest::Method;
 use serde::Deserialize;
@@ -15,8 +16,8 @@ use super::values::{self, Object};
 use crate::failure::Failure;
 use crate::server::{Server, decode, quote, route};
 
-/// The first and the longest pause between two looks at the version.
-const PAUSES: [Duration; 2] = [Duration::from_millis(20), Duration::from_secs(1)];
+/// The pauses between two looks at the version.
+const PAUSES: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
 /// After this time, the user is told which invocation holds the key.
 const NOTICE_AFTER: Duration = Duration::from_secs(1);
 
@@ -74,7 +75,7 @@ async fn next_version(
     name: Option<&str>,
     version: &str,
 ) -> Result<String, Failure> {
-    let [mut pause, longest] = PAUSES;
+    let mut backoff = PAUSES;
     let (mut waited, mut noticed, mut is_free) = (Duration::ZERO, false, false);
     loop {
         let current = values::version(server, object, name).await?;
@@ -82,9 +83,9 @@ async fn next_version(
         if current != version || is_free {
             return Ok(current);
         }
+        let pause = backoff.next_pause();
         tokio::time::sleep(pause).await;
         waited += pause;
-        pause = longest.min(pause * 2);
         if waited < NOTICE_AFTER {
             continue;
         }

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use abide_pacing::Backoff;
 use rdkafka::consumer::Consumer as _;
 use rdkafka::error::KafkaError;
 use tokio::sync::{mpsc, oneshot};
@@ -39,7 +40,7 @@ impl Reader {
     /// Runs sessions until `stop`.
     pub(crate) async fn run(mut self, stop: CancellationToken) {
         let id = self.subscription.id;
-        let mut pause = RETRY_AFTER.0;
+        let mut backoff = Backoff::new(RETRY_AFTER.0, RETRY_AFTER.1);
         while !stop.is_cancelled() {
             let failure = match abide_supervisor::catch(self.session(&stop)).await {
                 Ok(Ok(())) => return,
@@ -47,14 +48,15 @@ impl Reader {
                 Err(panic) => format!("panicked {}", panic.description).into(),
             };
             if failure.progress {
-                pause = RETRY_AFTER.0;
+                backoff.reset();
             }
+            let pause = backoff.next_pause();
             tracing::warn!(subscription = %id, topic = self.subscription.topic, error = failure.reason,
                 retry_in = ?pause, "Kafka session failed");
             self.reporter.set(Cause::Client, failure.reason);
             tokio::select! {
                 () = stop.cancelled() => return,
-                () = tokio::time::sleep(pause) => pause = (pause * 2).min(RETRY_AFTER.1),
+                () = tokio::time::sleep(pause) => {}
             }
         }
     }

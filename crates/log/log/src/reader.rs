@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_clock::{Instant, now, sleep};
+use abide_pacing::Backoff;
 use abide_probe::{self as probe, Probe};
 use abide_types::{Lsn, NodeId, PartitionId};
 use tokio::sync::watch;
@@ -135,7 +136,7 @@ impl LogReader {
     /// Reads committed records from `from` on: at least one, and about `bytes_max` in total. Waits
     /// until there is one. Cancel-safe.
     pub async fn read(&mut self, from: Lsn, bytes_max: usize) -> Result<Found, ReadError> {
-        let mut retry = RETRY_MIN;
+        let mut backoff = Backoff::new(RETRY_MIN, RETRY_MAX);
         let mut silent = false;
         loop {
             let chain = self.chains.borrow_and_update().clone();
@@ -187,8 +188,7 @@ impl LogReader {
                 }
                 Fetched::Nothing | Fetched::Failed => {
                     tracing::warn!(partition = %self.partition, lsn = %from, "cannot read a record from any replica; retrying");
-                    self.wait(Some(retry)).await?;
-                    retry = (retry * 2).min(RETRY_MAX);
+                    self.wait(Some(backoff.next_pause())).await?;
                     silent = follows;
                 }
             }

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use abide_pacing::Backoff;
 use abide_rpc::proto::metadata as pb;
 use abide_rpc::proto::metadata::marks::Memory;
 use abide_types::{Generation, NodeId};
@@ -31,7 +32,7 @@ const ROUND_MAX: Duration = Duration::from_secs(1);
 pub(crate) async fn run(core: Arc<Core>) {
     let mut leader = core.leader.subscribe();
     let mut registered = core.registered.subscribe();
-    let mut pause = core.options.retry_pause_min;
+    let mut backoff = Backoff::new(core.options.retry_pause_min, MARK_INTERVAL);
     loop {
         // After a restart, raft remembers the leader that it voted for, but that leader may not
         // know this server's address.
@@ -40,10 +41,10 @@ pub(crate) async fn run(core: Arc<Core>) {
         core.progress.send_modify(Progress::asked_all);
         core.end_if_outdated().await;
         if !needed {
-            pause = core.options.retry_pause_min;
+            backoff.reset();
         }
         tokio::select! {
-            () = abide_clock::sleep(pause), if needed => pause = (pause * 2).min(MARK_INTERVAL),
+            () = backoff.wait(), if needed => {}
             () = abide_clock::sleep(MARK_INTERVAL), if !needed => {}
             ended = leader.changed() => if ended.is_err() { return },
             ended = registered.changed() => if ended.is_err() { return },
