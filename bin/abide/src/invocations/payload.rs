@@ -29,11 +29,10 @@ impl Payload {
             ("Notification", _) => MessageType::RunCompletion,
             _ => return None,
         };
-        let Some(hex) = raw else {
+        let Some(digits) = raw else {
             return Some(Self::Large(length));
         };
-        let byte = |at| u8::from_str_radix(hex.get(at..at + 2)?, 16).ok();
-        let bytes: Vec<u8> = (0..hex.len()).step_by(2).map(byte).collect::<Option<_>>()?;
+        let bytes = hex::decode(digits).ok()?;
         let entry = RawEntry { ty: ty.code(), payload: bytes.into() };
         let result = Notification::decode(&entry).map(|it| it.result);
         if let (Ok(NotificationResult::Failure(failure)), _) | (_, Ok(Command::Output(Outcome::Failure(failure)))) =
@@ -80,8 +79,7 @@ mod tests {
     use super::*;
 
     fn line(entry_type: &str, entry: &RawEntry) -> Option<String> {
-        let hex: Vec<_> = entry.payload.iter().map(|it| format!("{it:02x}")).collect();
-        Payload::read(entry_type, Some(&hex.concat()), 0).map(|payload| payload.line(12))
+        Payload::read(entry_type, Some(&hex::encode(&entry.payload)), 0).map(|payload| payload.line(12))
     }
 
     #[test]

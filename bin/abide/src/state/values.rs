@@ -133,8 +133,7 @@ pub(super) fn shown(value: &[u8]) -> String {
 }
 
 fn hexadecimal(value: &[u8]) -> String {
-    let digits: String = value.iter().map(|byte| format!("{byte:02x}")).collect();
-    format!("0x{digits}")
+    format!("0x{}", hex::encode(value))
 }
 
 #[cfg(test)]

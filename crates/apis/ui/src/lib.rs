@@ -3,7 +3,6 @@
 //! `web/` has the sources and `dist/` the bundled document, which is committed so that `cargo build` needs no Node.
 //! Serve [`document`] for every path below `/ui/`: the document finds its view in the address.
 
-use std::fmt::Write as _;
 use std::sync::LazyLock;
 
 use bytes::Bytes;
@@ -23,12 +22,7 @@ pub fn document() -> Bytes {
 /// The document's `ETag`, a strong one.
 pub fn etag() -> HeaderValue {
     static ETAG: LazyLock<HeaderValue> = LazyLock::new(|| {
-        let mut tag = String::from("\"");
-        for byte in &Sha256::digest(DOCUMENT)[..16] {
-            // Writing to a string does not fail.
-            let _ = write!(tag, "{byte:02x}");
-        }
-        tag.push('"');
+        let tag = format!("\"{}\"", hex::encode(&Sha256::digest(DOCUMENT)[..16]));
         HeaderValue::try_from(tag).unwrap_or(HeaderValue::from_static("\"0\""))
     });
     ETAG.clone()

@@ -90,7 +90,7 @@ impl Tokens {
         self.tokens.push(Token {
             name: name.to_owned(),
             roles: grants.into_iter().map(|it| it.into().to_string()).collect(),
-            sha256: hex(&hash(&secret)),
+            sha256: hex::encode(hash(&secret)),
             created_at_ms,
             expires_at_ms,
         });
@@ -118,19 +118,9 @@ pub(crate) fn hash(secret: &str) -> Hash {
     hash
 }
 
-fn hex(hash: &Hash) -> String {
-    hash.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-pub(crate) fn parse_hash(hex: &str) -> Option<Hash> {
+pub(crate) fn parse_hash(digits: &str) -> Option<Hash> {
     let mut hash = Hash::default();
-    if hex.len() != 2 * hash.len() {
-        return None;
-    }
-    for (index, byte) in hash.iter_mut().enumerate() {
-        let digits = hex.get(2 * index..2 * index + 2)?;
-        *byte = u8::from_str_radix(digits, 16).ok()?;
-    }
+    hex::decode_to_slice(digits, &mut hash).ok()?;
     Some(hash)
 }
 

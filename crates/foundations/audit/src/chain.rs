@@ -148,9 +148,7 @@ fn lines(content: &[u8]) -> impl Iterator<Item = &[u8]> {
 }
 
 fn hash(line: &[u8]) -> String {
-    let digest = digest(&SHA256, line);
-    let bytes = digest.as_ref().iter();
-    bytes.map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(digest(&SHA256, line))
 }
 
 #[cfg(test)]

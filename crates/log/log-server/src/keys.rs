@@ -203,10 +203,6 @@ mod tests {
     use super::*;
     use expect_test::expect;
 
-    fn hex(bytes: impl AsRef<[u8]>) -> String {
-        bytes.as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
-    }
-
     #[test]
     fn the_disk_format_is_stable() {
         let (partition, epoch, lsn) = (PartitionId(0x0102), Epoch(0x0304), Lsn(0x0506));
@@ -224,9 +220,9 @@ mod tests {
             Key::Sealed(0x0708),
             Key::Run(partition, epoch, lsn),
         ];
-        let mut lines: Vec<String> = keys.iter().map(|key| hex(key.encode())).collect();
-        lines.push(hex(storage_value(StorageId(0x0708), FORMAT_PLAIN)));
-        lines.push(hex(&value));
+        let mut lines: Vec<String> = keys.iter().map(|key| hex::encode(key.encode())).collect();
+        lines.push(hex::encode(storage_value(StorageId(0x0708), FORMAT_PLAIN)));
+        lines.push(hex::encode(&value));
         expect![[r#"
             01
             02
@@ -243,7 +239,7 @@ mod tests {
         assert_eq!(lines[10], "66efddb90505000000000000706179");
         let published = PublishedChain { version: 0x0708, chain: LogChain::default() };
         let chain = chain_value(&published);
-        assert_eq!(hex(&chain[..8]), "0807000000000000");
+        assert_eq!(hex::encode(&chain[..8]), "0807000000000000");
         assert_eq!(read_chain(&chain), Some(published));
         for key in keys {
             assert_eq!(Key::decode(key.encode().as_ref()), Some(key));

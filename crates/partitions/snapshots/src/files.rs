@@ -15,7 +15,7 @@ use ring::digest::{Context, SHA256};
 
 use crate::blocking;
 use crate::destination::Destination;
-use crate::documents::{compare_checksum, hex};
+use crate::documents::compare_checksum;
 use crate::error::RepositoryError;
 
 /// The maximum number of cached checksums. When it is reached, the cache is cleared.
@@ -98,7 +98,7 @@ fn hash(file: &mut File) -> io::Result<String> {
     let mut buffer = vec![0; 1 << 20];
     loop {
         match file.read(&mut buffer)? {
-            0 => return Ok(hex(hasher.finish().as_ref())),
+            0 => return Ok(hex::encode(hasher.finish().as_ref())),
             read => hasher.update(&buffer[..read]),
         }
     }
@@ -126,7 +126,7 @@ pub(crate) async fn download(
     }
     file.map_err(io_error)?;
     compare_size(from, bytes, got)?;
-    compare_checksum(from, sha256, &hex(hasher.finish().as_ref()))
+    compare_checksum(from, sha256, &hex::encode(hasher.finish().as_ref()))
 }
 
 /// Downloads an object only to compute its SHA-256.
@@ -136,7 +136,7 @@ pub(crate) async fn stored_checksum(destination: &Destination, object: &str) -> 
     while let Some(piece) = content.next().await {
         hasher.update(&piece?);
     }
-    Ok(hex(hasher.finish().as_ref()))
+    Ok(hex::encode(hasher.finish().as_ref()))
 }
 
 pub(crate) fn compare_size(path: &str, expected: u64, found: u64) -> Result<(), RepositoryError> {

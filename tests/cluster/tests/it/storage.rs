@@ -63,7 +63,7 @@ async fn check(cluster: &Cluster, history: &[String]) -> Vec<Value> {
     let entries = format!("select id, index, raw from sys_journal where id in ({turns}) order by id, index");
     let entries = cluster.query(0, &entries).await;
     // SQL shows bytes in hexadecimal.
-    let last: String = expected.bytes().map(|byte| format!("{byte:02x}")).collect();
+    let last = hex::encode(&expected);
     let has_last = |entry: &&Value| entry["raw"].as_str().unwrap().contains(&last);
     assert_eq!(entries.iter().filter(has_last).count(), CHATS.len());
     entries

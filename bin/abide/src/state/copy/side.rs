@@ -245,12 +245,6 @@ fn condition(batch: &Batch) -> String {
 }
 
 fn hexadecimal<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Bytes, D::Error> {
-    let mut digits = <&str>::deserialize(deserializer)?.as_bytes();
-    let mut bytes = Vec::with_capacity(digits.len() / 2);
-    let value = |digit: u8| if digit <= b'9' { digit - b'0' } else { digit - b'a' + 10 };
-    while let [high @ (b'0'..=b'9' | b'a'..=b'f'), low @ (b'0'..=b'9' | b'a'..=b'f'), rest @ ..] = digits {
-        bytes.push(value(*high) * 16 + value(*low));
-        digits = rest;
-    }
-    if digits.is_empty() { Ok(bytes.into()) } else { Err(D::Error::custom("invalid hexadecimal value")) }
+    let digits = <&str>::deserialize(deserializer)?;
+    hex::decode(digits).map(Bytes::from).map_err(D::Error::custom)
 }

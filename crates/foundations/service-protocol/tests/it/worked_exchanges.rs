@@ -13,11 +13,7 @@ use prost::Message;
 
 fn bytes(hex: &str) -> Bytes {
     let digits: Vec<u8> = hex.bytes().filter(u8::is_ascii_hexdigit).collect();
-    digits
-        .chunks(2)
-        .map(|pair| u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).unwrap())
-        .collect::<Vec<u8>>()
-        .into()
+    hex::decode(digits).unwrap().into()
 }
 
 fn decode(hex: &str) -> Frame {

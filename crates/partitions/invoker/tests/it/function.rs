@@ -133,7 +133,7 @@ fn check_signature(head: &Parts, body: &[u8], key_id: &str, secret: &str) {
     let headers: String = signed.split(';').map(|name| format!("{name}:{}\n", header(name))).collect();
     // All services except S3 encode the path twice.
     let path = head.uri.path().replace('%', "%25");
-    let hash = |data: &[u8]| hex(digest::digest(&digest::SHA256, data).as_ref());
+    let hash = |data: &[u8]| hex::encode(digest::digest(&digest::SHA256, data).as_ref());
     let canonical = format!("{}\n{path}\n\n{headers}\n{signed}\n{}", head.method, hash(body));
     let text = format!("AWS4-HMAC-SHA256\n{}\n{scope}\n{}", header("x-amz-date"), hash(canonical.as_bytes()));
     let mut key = format!("AWS4{secret}").into_bytes();
@@ -141,11 +141,7 @@ fn check_signature(head: &Parts, body: &[u8], key_id: &str, secret: &str) {
         let signer = hmac::Key::new(hmac::HMAC_SHA256, &key);
         key = hmac::sign(&signer, part.as_bytes()).as_ref().to_vec();
     }
-    assert_eq!(hex(&key), field("Signature="));
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    assert_eq!(hex::encode(&key), field("Signature="));
 }
 
 fn leader(url: &str) -> Leader {
