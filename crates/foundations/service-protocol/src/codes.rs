@@ -93,10 +93,6 @@ impl std::fmt::Display for ErrorCode {
 pub mod invocation_code {
     /// Unknown.
     pub const NOT_FOUND: u16 = 404;
-    /// Canceled, killed, or already completed.
-    pub const CONFLICT: u16 = 409;
-    /// It existed, but was deleted.
-    pub const GONE: u16 = 410;
     /// The protocol version was rejected.
     pub const UNSUPPORTED_MEDIA_TYPE: u16 = 415;
     /// The output is not available yet.
@@ -107,10 +103,6 @@ pub mod invocation_code {
     pub const JOURNAL_MISMATCH: u16 = 570;
     /// A message was unexpected.
     pub const PROTOCOL_VIOLATION: u16 = 571;
-    /// A handler awaits two results in a way that its SDK does not support.
-    pub const AWAITING_TWO_ASYNC_RESULTS: u16 = 572;
-    /// A feature requires a newer protocol version.
-    pub const UNSUPPORTED_FEATURE: u16 = 573;
     /// The SDK's state machine is closed.
     pub const CLOSED: u16 = 598;
     /// The SDK is suspended.

@@ -194,11 +194,6 @@ pub fn put_entry_header(ty: u16, length: usize, out: &mut BytesMut) {
     put_header(ty, length, 0, out);
 }
 
-/// The number of bytes that [`put_entry`] appends.
-pub fn entry_length(entry: &RawEntry) -> usize {
-    HEADER_LENGTH + entry.payload.len()
-}
-
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {

@@ -55,11 +55,6 @@ impl ProtocolVersion {
         }
     }
 
-    /// Whether failures can have metadata.
-    pub const fn has_failure_metadata(self) -> bool {
-        !matches!(self, Self::V5)
-    }
-
     /// Whether suspensions contain await trees and runs are acknowledged.
     pub const fn has_await_trees(self) -> bool {
         !matches!(self, Self::V5 | Self::V6)

@@ -137,15 +137,6 @@ impl MetadataServer {
         self.core.conflicts()
     }
 
-    /// Creates a snapshot and then purges old log entries.
-    pub async fn make_snapshot(&self) {
-        if let Some(raft) = self.core.raft()
-            && let Err(error) = raft.trigger().snapshot().await
-        {
-            tracing::warn!(%error, "cannot create a snapshot");
-        }
-    }
-
     /// Returns the status of this server.
     pub fn status(&self) -> ServerStatus {
         self.core.status()

@@ -518,11 +518,6 @@ pub fn promise(service: &str, workflow_key: &str, name: &str) -> Bytes {
     key.into()
 }
 
-/// Prefix of a workflow's rows in [`Table::Promise`].
-pub fn promises_of(service: &str, workflow_key: &str) -> Bytes {
-    with_object(Table::Promise, service, workflow_key, 0).into()
-}
-
 /// Key of [`Table::Sink`].
 pub fn sink(id: &InvocationId, lsn: Lsn, index: u32) -> Bytes {
     let mut key = with_id(Table::Sink, id, 12);
