@@ -3,7 +3,8 @@ import { test } from "node:test";
 import { JournalBuilder } from "./journal-builder";
 import { type Part, extend, merge } from "../src/data/invocation-list";
 import { type Invocation, type Summary, shownStatus, splitFailure } from "../src/data/invocations";
-import { bytesIn, earlierFailures, loadJournal, partsOf, toSteps } from "../src/data/journal";
+import { bytesIn, countAttempts, earlierFailures, loadJournal, partsOf, toSteps } from "../src/data/journal";
+import { subjectOf } from "../src/data/limits";
 import { criticalPath } from "../src/pages/invocation/critical-path";
 import { toRows } from "../src/pages/invocation/rows";
 
@@ -183,4 +184,24 @@ test("the journal of a restarted workflow is read again, and keeps the earlier f
     }
     assert.deepEqual(earlierFailures(journal), [{ at: 21, message: "no carrier" }]);
     assert.ok(toSteps(journal).every((step) => step.failures.length === 0));
+});
+
+test("a pattern names its service, key and scope", () => {
+    const named = (pattern: string) => JSON.parse(JSON.stringify(subjectOf(pattern)));
+    assert.deepEqual(named("key:Cart@acme/1"), { service: "Cart", scope: "acme", key: "1" });
+    assert.deepEqual(named("key:Cart@acme/*"), { service: "Cart", scope: "acme" });
+    assert.deepEqual(named("key:Cart/a@example.com/b:c"), { service: "Cart", key: "a@example.com/b:c" });
+    assert.deepEqual(named("service:Shop/charge"), { service: "Shop" });
+    assert.deepEqual(named("acme/exports"), { scope: "acme" });
+    assert.deepEqual([named("*/exports"), named("client:web")], [{}, {}]);
+});
+
+test("the attempt that ends or pauses an invocation counts", () => {
+    const retry = { event_type: "TransientError", event_json: "{}" };
+    const pause = { event_type: "Paused", event_json: `{"last_failure":{}}` };
+    const failed = { status: "completed", completion_result: "failure" };
+    assert.deepEqual(countAttempts(failed, [retry, retry]), { count: 3, isExact: false });
+    assert.deepEqual(countAttempts({ status: "paused" }, [retry, pause]), { count: 2, isExact: false });
+    assert.deepEqual(countAttempts({ status: "paused" }, [pause]), { count: 1, isExact: true });
+    assert.deepEqual(countAttempts(failed, [retry], 2), { count: 3, isExact: true });
 });

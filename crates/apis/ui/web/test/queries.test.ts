@@ -5,7 +5,14 @@
 import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
 import { test } from "node:test";
-import { countInvocations, getInvocations, getRestarts, getSummary, searchInvocations } from "../src/data/invocations";
+import {
+    countInvocations,
+    getInvocations,
+    getRestarts,
+    getRetries,
+    getSummary,
+    searchInvocations,
+} from "../src/data/invocations";
 import { calleeOf, getJournalBytes, loadJournal, loadPayload, toSteps } from "../src/data/journal";
 import { findObjects, findRuns } from "../src/data/by-key";
 import { countRemaining } from "../src/data/deployments";
@@ -46,7 +53,10 @@ test("the queries of the UI are recorded", async () => {
         if (String(url).includes("/summary")) {
             return Response.json({
                 counts: [],
-                latest: [{ id, status: "completed", created_at: "" }],
+                latest: [
+                    { id, status: "completed", created_at: "" },
+                    { id, status: "ready", created_at: "" },
+                ],
                 complete: true,
                 next: null,
             });
@@ -62,6 +72,7 @@ test("the queries of the UI are recorded", async () => {
     await getSummary({});
     await getStarts([id]);
     await getRestarts(id, signal);
+    await getRetries(id, signal);
     await countInvocations();
     await listStreams("Counter");
     await searchInvocations({}, 200, 3);
@@ -79,7 +90,7 @@ test("the queries of the UI are recorded", async () => {
     await findKeys("Counter", { start: "", scope: "" });
     await findKeys("Counter", { start: "k", scope: "acme" });
     await findObjects("Counter", { start: "k", scope: "acme" });
-    await findRuns("Signup", "run", { start: "", scope: "" }, "all");
+    await findRuns("Signup", "run", { start: "", scope: "" }, "all", { since: 1, until: 2 });
     await partitionOf(id, signal);
     await loadLog(3, signal);
     await loadLimits(signal);

@@ -115,6 +115,8 @@ test("a compatible invocation that stays is not counted as moved", async () => {
 test("a time limits the count and the list, although the server does not know it", async () => {
     serve(1250);
     assert.equal((await countMatches({ since: 1_200_000 }, signal)).count, 50);
+    assert.equal((await countMatches({ since: 10_000, until: 30_000 }, signal)).count, 20);
+    assert.equal((await findNewest({ until: 30_000 }, 100, {})).isPartial, true);
     assert.equal((await findNewest({ since: 1_200_000 }, 100, {})).isPartial, false);
     assert.equal((await findNewest({ since: 1_000_000 }, 100, {})).isPartial, true);
 });

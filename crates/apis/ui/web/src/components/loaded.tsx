@@ -1,7 +1,7 @@
 /** Shows a resource: its data, greyed when old, or why there is none. */
 import type { ComponentChildren } from "preact";
 import { messages } from "../i18n";
-import { ApiError, NoResponse, TimedOut } from "../lib/api";
+import { ApiError, NoResponse, TimedOut, isDenied } from "../lib/api";
 import { silentSince } from "../lib/connection";
 import { formatTime } from "../lib/format";
 import type { Resource } from "../lib/resource";
@@ -17,11 +17,6 @@ export function describeError(error: Error): string {
     if (error instanceof ApiError && error.status === 503) return t.unavailable(error.message);
     // The causes of an error can be on lines of their own.
     return error.message.replaceAll("\n", " ");
-}
-
-/** The token of the user lacks a grant. */
-export function isDenied(error: Error | null): error is ApiError {
-    return error instanceof ApiError && error.status === 403;
 }
 
 interface LoadedProps<T> {

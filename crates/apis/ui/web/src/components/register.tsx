@@ -1,5 +1,6 @@
 /** Registers a deployment: shows what would change before anything is stored. */
 import { useState } from "preact/hooks";
+import { useIsLimited } from "../data/cluster";
 import { type Registration, addressOf, canUseHttp1, register, useDeployments } from "../data/deployments";
 import { registeredName } from "../data/instances";
 import { runnerName } from "../data/runners";
@@ -8,7 +9,7 @@ import { getTraffic, hasAllTraffic, hasTraffic, shareOf, useTraffic } from "../d
 import { messages } from "../i18n";
 import { Link, prefix } from "../lib/router";
 import { quoted } from "../lib/shell";
-import { Badge, Button, Command, Note } from "./basics";
+import { Badge, Button, Command, Empty, Note } from "./basics";
 import { toast } from "./dialog";
 import { Checkbox, Input } from "./fields";
 import { describeError } from "./loaded";
@@ -17,6 +18,17 @@ import "./register.css";
 /** What a page shows as long as there is no service. */
 export function FirstService() {
     const t = messages.value.overview;
+    if (useIsLimited()) {
+        return (
+            <section class="card">
+                <Empty icon="services" title={t.noneCovered} text={t.hidden}>
+                    <Link class="button" to={["invocations"]}>
+                        {messages.value.invocations.title}
+                    </Link>
+                </Empty>
+            </section>
+        );
+    }
     return (
         <section class="card register">
             <h2>{t.firstTitle}</h2>

@@ -1,6 +1,7 @@
 /** How many invocations of a service are in which state, as links to them. */
 import type { Filter } from "../data/invocation-list";
 import type { Count, Status } from "../data/invocations";
+import { type PausesOf, usePauses } from "../data/pauses";
 import { messages } from "../i18n";
 import { formatCount, formatNumber } from "../lib/format";
 import { Link } from "../lib/router";
@@ -25,9 +26,30 @@ const groups: Group[] = [
     { filter: "all", statuses: ["completed"], title: () => messages.value.overview.completedCount },
 ];
 
-function CountLink({ group, service, counts }: { group: Group; service: string; counts: Count[] | null }) {
+interface CountProps {
+    group: Group;
+    service: string;
+    counts: Count[] | null;
+    pausesOf: PausesOf;
+}
+
+function CountLink({ group, service, counts, pausesOf }: CountProps) {
     const matching = counts?.filter((row) => row.service === service && group.statuses.includes(row.status));
     const count = matching?.reduce((sum, row) => sum + row.count, 0);
+    const [pause] = group.filter === "paused" ? pausesOf(service) : [];
+    if (pause) {
+        const t = messages.value;
+        return (
+            <Link
+                class="count amber"
+                to={["invocations"]}
+                query={{ service, status: count ? "paused" : "active" }}
+                title={t.limits.held.text}
+            >
+                {count ? `${formatCount(count)}+` : pause.waits_for_rule ? t.limits.held.count : t.status.held}
+            </Link>
+        );
+    }
     if (!count) return <span class="muted">{count ?? "–"}</span>;
     return (
         <Link
@@ -42,18 +64,19 @@ function CountLink({ group, service, counts }: { group: Group; service: string; 
 }
 
 /** Columns of a table of services. Without counts they show dashes. */
-export function countColumns(counts: Count[] | null): Column<{ name: string }>[] {
+export function countColumns(counts: Count[] | null, pausesOf: PausesOf): Column<{ name: string }>[] {
     return groups.map((group) => ({
         title: group.title(),
         width: "88px",
         narrow: group.filter === "all" || group.filter === "scheduled" ? undefined : "56px",
         align: "end",
-        cell: ({ name }) => <CountLink group={group} service={name} counts={counts} />,
+        cell: ({ name }) => <CountLink group={group} service={name} counts={counts} pausesOf={pausesOf} />,
     }));
 }
 
 /** The unfinished ones of one service, as entries of a `dl.facts`. */
 export function CountFacts({ service, counts }: { service: string; counts: Count[] | null }) {
+    const pausesOf = usePauses(service);
     return (
         <>
             {groups
@@ -62,7 +85,7 @@ export function CountFacts({ service, counts }: { service: string; counts: Count
                     <div key={group.filter}>
                         <dt>{group.title()}</dt>
                         <dd class="count-fact">
-                            <CountLink group={group} service={service} counts={counts} />
+                            <CountLink group={group} service={service} counts={counts} pausesOf={pausesOf} />
                         </dd>
                     </div>
                 ))}

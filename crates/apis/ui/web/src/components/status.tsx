@@ -1,6 +1,14 @@
 /** The status of an invocation as a badge, and a list of invocations. */
 import type { ComponentChildren } from "preact";
-import { type ShownStatus, type Summary, createdAt, isFinal, shownStatus, splitFailure } from "../data/invocations";
+import {
+    type ShownStatus,
+    type Summary,
+    createdAt,
+    isFinal,
+    isHeld,
+    shownStatus,
+    splitFailure,
+} from "../data/invocations";
 import { useStart } from "../data/starts";
 import { messages } from "../i18n";
 import { now } from "../lib/clock";
@@ -8,12 +16,14 @@ import { formatDateTime, formatDuration, formatRelative, parseTime } from "../li
 import { isNarrow } from "../lib/preferences";
 import { shorten } from "../lib/text";
 import { Badge, Time, type Tone } from "./basics";
+import { HeldBy } from "./pauses";
 import type { Column } from "./table";
 
 const tones: Record<ShownStatus, Tone> = {
     pending: "grey",
     scheduled: "grey",
     ready: "grey",
+    held: "amber",
     running: "accent",
     "backing-off": "amber",
     suspended: "accent",
@@ -63,9 +73,15 @@ export function ScopeTag({ scope }: { scope?: string }) {
     ) : null;
 }
 
-/** What is worth knowing beside the status: the failure, or when it starts. */
+/** What is worth knowing beside the status: the failure, what holds it, or when it starts. */
 function detailOf(invocation: Summary): ComponentChildren {
     if (invocation.status === "scheduled") return <Start invocation={invocation} />;
+    if (isHeld(invocation))
+        return (
+            <span class="muted">
+                <HeldBy blocker={invocation} />
+            </span>
+        );
     const failure = failureOf(invocation);
     return failure ? (
         <span class="muted" title={failure}>

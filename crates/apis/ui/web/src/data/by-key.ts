@@ -1,5 +1,6 @@
 /** Workflows and objects with one row for each key. These queries read all invocations: never call them on a timer. */
 import { rows, sql } from "../lib/api";
+import { type Period, toParameters } from "../lib/period";
 import type { Summary } from "./invocations";
 import { type KeyFilter, type ScopedKey, andInScope, findKeys, idOf } from "./state";
 
@@ -23,6 +24,13 @@ const matching = (service: string, keys: KeyFilter) =>
     sql`from sys_invocation where target_service_name = ${service} and starts_with(target_service_key, ${keys.start})` +
     andInScope(keys);
 
+function andCreatedIn(period: Partial<Period>): string {
+    const { since, until } = toParameters(period);
+    const start = since ? sql` and created_at >= cast(${since} as timestamp)` : "";
+    const end = until ? sql` and created_at < cast(${until} as timestamp)` : "";
+    return start + end;
+}
+
 export type Run = Summary & { key: string };
 
 /** The newest runs with matching keys, and the count for each filter. `handler` is the one that runs once. */
@@ -31,13 +39,14 @@ export async function findRuns(
     handler: string,
     keys: KeyFilter,
     filter: RunFilter,
+    period: Partial<Period>,
     signal?: AbortSignal,
 ) {
-    const from = `${matching(service, keys)} and ${sql`target_handler_name = ${handler}`}`;
+    const from = `${matching(service, keys)} and ${sql`target_handler_name = ${handler}`}${andCreatedIn(period)}`;
     const [found, [totals]] = await Promise.all([
         rows<Run>(
             `select target_service_key as key, scope, id, target, status, created_at, modified_at, scheduled_start_at, last_failure,
- completion_result, completion_failure ${from} and ${conditions[filter]} order by created_at desc limit ${maxRows + 1}`,
+ completion_result, completion_failure, blocked_by, waits_for_rule ${from} and ${conditions[filter]} order by created_at desc limit ${maxRows + 1}`,
             { signal, timeout },
         ),
         rows<Record<RunFilter, number>>(`select ${counts} ${from}`, { signal, timeout }),

@@ -1,7 +1,7 @@
 /** The cluster as its nodes report it. */
 import { effect } from "@preact/signals";
 import type * as api from "../../../api";
-import { getJson, route } from "../lib/api";
+import { getJson, isDenied, route } from "../lib/api";
 import { knownNodes } from "../lib/preferences";
 import { useResource } from "../lib/resource";
 
@@ -20,6 +20,9 @@ export function useCluster() {
     const load = (signal: AbortSignal) => loadCluster(signal);
     return useResource("cluster", load, { every: 5000 });
 }
+
+/** Whether the token of the user covers only some services or scopes. */
+export const useIsLimited = (): boolean => isDenied(useCluster().error);
 
 export async function loadCluster(signal: AbortSignal, { withLoad = false } = {}): Promise<ClusterStats> {
     const url = route("api", "v1", "cluster", "stats") + (withLoad ? "?load=true" : "");

@@ -7,6 +7,7 @@
  */
 import { useEffect, useMemo, useState } from "preact/hooks";
 import { TimedOut } from "../lib/api";
+import { type Period, isBounded } from "../lib/period";
 import { type Resource, beforeNextTry, pause, useResource } from "../lib/resource";
 import {
     type Action,
@@ -32,7 +33,7 @@ const statuses: Record<Exclude<Filter, "all" | "succeeded" | "failed">, Status[]
     scheduled: ["scheduled"],
 };
 
-export interface Selection {
+export interface Selection extends Period {
     filter: Filter;
     /** A key, an idempotency key, the value of a label, or `name=value`. */
     name: string;
@@ -41,16 +42,14 @@ export interface Selection {
     service: string;
     key: string;
     scope: string;
-    /** Only invocations that were created since then. 0 for all. */
-    since: number;
 }
 
 export const isByResult = (filter: Filter) => filter === "succeeded" || filter === "failed";
 
 /** The part of a selection to which an action applies. Null if there is none. */
 export function criteriaFor({ filter, ...rest }: Selection, action: Action): Criteria | null {
-    // The server cannot plan a repair for a range of time.
-    if (action === "repair") return filter === "failed" && !rest.since ? { ...rest, statuses: [filter] } : null;
+    // A repair also restarts callers, so its plan cannot be narrowed to the listed range of time.
+    if (action === "repair") return filter === "failed" && !isBounded(rest) ? { ...rest, statuses: [filter] } : null;
     if (isByResult(filter)) return null;
     const all = [...statuses.active, ...statuses.paused, ...statuses.scheduled];
     const wanted = (filter === "all" ? all : statuses[filter]).filter((status) => actionsFor(status).includes(action));
@@ -88,9 +87,9 @@ const maxLoaded = 10_000;
 const searchLimit = 500;
 
 async function load({ filter, ...rest }: Selection, seconds: number, signal: AbortSignal): Promise<Found> {
-    const { name, deployment, incident, service, key, scope, since } = rest;
+    const { name, deployment, incident, service, key, scope, since, until } = rest;
     const listed = filter === "all" || isByResult(filter) ? undefined : statuses[filter];
-    if (isByResult(filter) || name || key || scope || deployment || incident) {
+    if (isByResult(filter) || name || key || scope || deployment || incident || until) {
         const criteria = { ...rest, statuses: isByResult(filter) ? [filter] : listed };
         const { rows, count, isPartial } = await findNewest(criteria, searchLimit, { signal, timeout: seconds * 1000 });
         const parts = [{ status: undefined, rows, next: null }];

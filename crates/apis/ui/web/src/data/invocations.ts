@@ -11,8 +11,19 @@ import { useWatch } from "../lib/watch";
 export type Status =
     "pending" | "scheduled" | "ready" | "running" | "backing-off" | "suspended" | "paused" | "completed";
 
+/** Why the next attempt of an invocation does not start. */
+export interface Blocker {
+    blocked_by?: string | null;
+    /** The pattern of the rule. */
+    waits_for_rule?: string | null;
+}
+
+/** Whether it waits for something that an operator has set: a rule, or a pause of its queue or of the cluster. */
+export const isHeld = ({ blocked_by: reason }: Blocker): boolean =>
+    reason === "rule" || reason === "queue-paused" || reason === "cluster-paused";
+
 /** An invocation in a list. */
-export interface Summary {
+export interface Summary extends Blocker {
     id: string;
     target: string;
     scope?: string;
@@ -64,10 +75,12 @@ export const labelsOf = ({ labels }: Invocation) =>
 
 export const isFinal = (invocation: Summary) => invocation.status === "completed";
 
-/** A completed invocation is shown by its result. */
-export type ShownStatus = Status | "succeeded" | "failed" | "cancelled" | "killed";
+/** A completed invocation is shown by its result, and one that must not start as held. */
+export type ShownStatus = Status | "held" | "succeeded" | "failed" | "cancelled" | "killed";
 
-export function shownStatus({ status, completion_result: result, completion_failure: failure }: Summary): ShownStatus {
+export function shownStatus(invocation: Summary): ShownStatus {
+    const { status, completion_result: result, completion_failure: failure } = invocation;
+    if (isHeld(invocation)) return "held";
     if (status !== "completed" || !result) return status;
     if (result === "success") return "succeeded";
     if (/^\[409[^\]]*\] killed/i.test(failure ?? "")) return "killed";
@@ -90,7 +103,7 @@ export async function getInvocations(ids: string[], signal?: AbortSignal): Promi
  completion_result, completion_failure, created_at, scheduled_start_at, running_at, completed_at, modified_at, retry_count,
  last_start_at, next_retry_at, last_failure, last_failure_error_code, pinned_deployment_id,
  last_attempt_deployment_id, invoked_by, invoked_by_id, invoked_by_target, invoked_by_subscription_id, restarted_from,
- idempotency_key, trace_id, scope, journal_size, client, labels, last_attempt_server,
+ idempotency_key, trace_id, scope, journal_size, client, labels, last_attempt_server, blocked_by, waits_for_rule,
  cast(completion_retention as bigint) as completion_retention_ms, cast(journal_retention as bigint) as journal_retention_ms
  from sys_invocation where id in (${ids})`,
         { signal },
@@ -118,6 +131,15 @@ export function useInvocation(id: string, { watch = false } = {}) {
 export function refreshInvocations() {
     invalidate("invocation:");
     invalidate("why:");
+}
+
+/** How many failed attempts the server has retried. Null if none, or if an older server has not counted them. */
+export async function getRetries(id: string, signal: AbortSignal): Promise<number | null> {
+    // Not part of `getInvocations`, which would fail on a server without this column.
+    const [row] = await rows<{ retries?: number }>(sql`select retries from sys_invocation where id = ${id}`, {
+        signal,
+    });
+    return row?.retries ?? null;
 }
 
 /** The journal as a file for `abide invocations replay`. */
@@ -169,7 +191,23 @@ export async function getSummary(query: SummaryQuery, signal?: AbortSignal): Pro
     }
     const url = `${route("api", "v1", "invocations", "summary")}?${search}`;
     const page = await getJson<SummaryPage>(url, { signal }).catch(nullOn(404, 501));
-    return page && { ...page, latest: await withResults(page.latest, signal) };
+    if (!page) return null;
+    const latest = await withResults(page.latest, signal);
+    return { ...page, latest: await withBlockers(latest, signal) };
+}
+
+/** The statuses in which an invocation waits for its next attempt. */
+export const startable: Status[] = ["pending", "ready", "backing-off"];
+
+/** Adds why invocations do not start, which the summary and the search do not tell. */
+export async function withBlockers<Row extends Summary>(listed: Row[], signal?: AbortSignal): Promise<Row[]> {
+    const ids = listed.filter(({ status }) => startable.includes(status)).map(({ id }) => id);
+    if (ids.length === 0) return listed;
+    const query = sql`select id, blocked_by, waits_for_rule from sys_invocation where id in (${ids})`;
+    // Without them, a list is still useful.
+    const found = await rows<Blocker & { id: string }>(query, { signal, timeout: 2000 }).catch(() => []);
+    const blockers = new Map(found.map((row) => [row.id, row]));
+    return listed.map((row) => ({ ...row, ...blockers.get(row.id) }));
 }
 
 type Result = Pick<Summary, "completion_result" | "completion_failure">;

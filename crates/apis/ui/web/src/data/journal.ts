@@ -8,6 +8,7 @@ import { nullOn, route, rows, send, sql } from "../lib/api";
 import { parseTime } from "../lib/format";
 import { useResource } from "../lib/resource";
 import { type Payload, fromBytes, readHead } from "../components/payload-data";
+import { type Summary, shownStatus } from "./invocations";
 
 export interface Entry {
     index: number;
@@ -221,10 +222,25 @@ export function earlierFailures(journal: Journal | undefined): Pick<Failure, "at
     return failures.sort((a, b) => a.at - b.at);
 }
 
-/** A lower bound for the failed attempts, since repeated failures are recorded once. */
-export function countFailures({ events }: Journal): number {
-    const retried = events.filter((event) => event.event_type === "TransientError").length;
-    return retried || Number(events.some((event) => parse<Body>(event.event_json)?.last_failure));
+/**
+ * The attempts of an invocation, or 0 if nothing shows a failed one. Where the server has no count, the events give a
+ * lower bound, because a failure that repeats is recorded once.
+ */
+export function countAttempts(
+    invocation: Summary,
+    events: JournalEvent[],
+    retries = 0,
+): { count: number; isExact: boolean } {
+    const recorded = events.filter((event) => event.event_type === "TransientError").length;
+    // The failure that pauses an invocation is part of the event of the pause.
+    const pausing = events.filter((event) => parse<Body>(event.event_json)?.last_failure).length;
+    const failed = Math.max(recorded, retries) + pausing;
+    const hasAnother = ["running", "suspended", "succeeded", "failed"].includes(shownStatus(invocation));
+    const count = failed > 0 ? failed + Number(hasAnother) : 0;
+    // The leader counts only since the invocation was last resumed.
+    const started = invocation.retry_count ?? 0;
+    if (started > 0 && started >= count) return { count: started, isExact: true };
+    return { count, isExact: count > 0 && retries >= recorded };
 }
 
 /** Adds a recorded failure to the step in which it happened, or to the last one before it. */

@@ -18,6 +18,29 @@ export interface Rule {
     last_modified: string;
 }
 
+/** What a pattern names. A part is missing if the pattern has `*` for it, or does not mention it. */
+export type Subject = Partial<Record<"service" | "key" | "scope" | "deployment", string>>;
+
+export function subjectOf(pattern: string): Subject {
+    const named = (part: string | undefined) => (part === "*" ? undefined : part);
+    // A key can contain any character, also `/` and `@`.
+    const [, kind, first = "", rest] = /^(?:(\w+):)?([^/]*)(?:\/(.*))?$/s.exec(pattern) ?? [];
+    switch (kind) {
+        case undefined:
+            return { scope: named(first) };
+        case "service":
+            return { service: named(first) };
+        case "deployment":
+            return { deployment: named(first) };
+        case "key": {
+            const [service, scope] = first.split("@");
+            return { service, scope, key: named(rest) };
+        }
+        default:
+            return {};
+    }
+}
+
 /** How much of a limit one scope uses. */
 export interface Usage {
     scope: string;
@@ -38,13 +61,17 @@ export interface Limits {
 /** How many of the busiest scopes are loaded. */
 export const maxScopes = 200;
 
+export function loadRules(signal: AbortSignal): Promise<Rule[]> {
+    return rows<Rule>(
+        "select pattern, concurrency, rate, paused, closed_until, num_waiting, description, disabled, version, last_modified from sys_rules order by pattern",
+        { signal },
+    );
+}
+
 /** Both tables are in the memory of the leaders. */
 export async function loadLimits(signal: AbortSignal): Promise<Limits> {
     const [rules, usage] = await Promise.all([
-        rows<Rule>(
-            "select pattern, concurrency, rate, paused, closed_until, num_waiting, description, disabled, version, last_modified from sys_rules order by pattern",
-            { signal },
-        ),
+        loadRules(signal),
         rows<Usage>(
             `select scope, l1, l2, usage, concurrency_limit, rule_pattern, num_waiters from sys_user_limits order by num_waiters desc, usage desc limit ${maxScopes}`,
             { signal },

@@ -1,6 +1,7 @@
 /** What an action would do to the invocations of a filter, as the server plans it. Start at [`loadPlan`]. */
 import type * as api from "../../../api";
 import { getJson, route } from "../lib/api";
+import { isBounded, toParameters } from "../lib/period";
 import { persistently } from "../lib/resource";
 import { type Action, type Decision, operationOf } from "./invocations";
 import { type Criteria, countMatches, pagesOf } from "./search";
@@ -94,6 +95,7 @@ function getPage(action: Action, criteria: Planned, after: string | null, signal
         status,
         after,
         accept,
+        ...toParameters(criteria),
     })) {
         if (value) search.set(name, value);
     }
@@ -101,9 +103,9 @@ function getPage(action: Action, criteria: Planned, after: string | null, signal
     return persistently(() => getJson<Page>(url, { signal, timeout: 60_000 }), signal);
 }
 
-/** The server has no filter for a time or for several statuses, and an action must not reach beyond the list. */
+/** An action must not reach beyond the list, but a plan has only one status, and older servers ignore its period. */
 async function narrowed(ids: string[], criteria: Criteria, signal: AbortSignal): Promise<string[]> {
-    if (!criteria.since && (criteria.statuses?.length ?? 0) <= 1) return ids;
+    if (!isBounded(criteria) && (criteria.statuses?.length ?? 0) <= 1) return ids;
     const listed = new Set<string>();
     for await (const page of pagesOf(await countMatches(criteria, signal), signal))
         for (const { id } of page) listed.add(id);

@@ -17,6 +17,9 @@ export interface ScheduleDetails {
 
 export const targetOf = ({ service, key, handler }: Schedule) => [service, key, handler].filter(Boolean).join("/");
 
+/** The count of runs continues when a schedule is set again. */
+export const hasNoRunLeft = ({ runs, max_runs: most }: Schedule): boolean => runs >= (most ?? Infinity);
+
 export function useSchedules() {
     const load = async (signal: AbortSignal) =>
         (await getJson<api.ListSchedulesResponse>(route("schedules"), { signal })).schedules;

@@ -2,13 +2,14 @@
 import type * as api from "../../../api";
 import type { Narrow } from "../lib/narrow";
 import { type RequestOptions, getJson, route } from "../lib/api";
+import { type Period, isBounded, isWithin, toParameters } from "../lib/period";
 import { persistently } from "../lib/resource";
-import { type Status, createdAt, newestFirst } from "./invocations";
+import { type Status, createdAt, newestFirst, withBlockers } from "./invocations";
 
 export type SearchStatus = Status | "unfinished" | "succeeded" | "failed";
 
-/** All fields must match. Empty ones match everything. */
-export interface Criteria {
+/** All fields must match. Empty ones match everything. The period is that of the creation. */
+export interface Criteria extends Partial<Period> {
     /** An ID, a key, an idempotency key, the value of a label, or `name=value`. */
     name?: string;
     service?: string;
@@ -18,8 +19,6 @@ export interface Criteria {
     incident?: string;
     /** One of them. Several must all be statuses of unfinished invocations. */
     statuses?: SearchStatus[];
-    /** Created since then, in milliseconds since 1970. */
-    since?: number;
 }
 
 export type Match = Narrow<api.FoundInvocation, { status: Status }>;
@@ -32,18 +31,19 @@ function ask(criteria: Criteria, more: Record<string, string | null | undefined>
     // Older servers find a key only as a name. A long one does not fit into the address twice.
     const q = name || (key && key.length <= maxRepeatedKey ? key : undefined);
     const search = new URLSearchParams();
-    for (const [parameter, value] of Object.entries({ q, key, scope, service, deployment, incident, ...more })) {
+    const parameters = { q, key, scope, service, deployment, incident, ...toParameters(criteria), ...more };
+    for (const [parameter, value] of Object.entries(parameters)) {
         if (value) search.set(parameter, value);
     }
     return getJson<Answer>(`${route("api", "v1", "invocations")}?${search}`, options);
 }
 
-/** The server has no parameter for the time, and older ones ignore those for the key, scope and incident. */
-const fits = ({ key, scope, incident, since = 0 }: Criteria, row: Match) =>
+/** Older servers ignore the parameters for the time, key, scope and incident. */
+const fits = ({ key, scope, incident, since, until }: Criteria, row: Match) =>
     (!key || row.key === key) &&
     (!scope || row.scope === scope) &&
     (!incident || row.incident === incident) &&
-    createdAt(row) >= since;
+    isWithin({ since, until }, createdAt(row));
 
 export interface Newest {
     rows: Match[];
@@ -66,9 +66,9 @@ export async function findNewest(criteria: Criteria, limit: number, options: Req
         invocations.length < (count ?? 0) && invocations.every((row) => createdAt(row) >= (criteria.since ?? 0));
     const complete = answers.every((answer) => answer.complete);
     return {
-        rows: rows.slice(0, limit),
+        rows: await withBlockers(rows.slice(0, limit), options.signal),
         isPartial: !complete || rows.length > limit || answers.some(hasOlder),
-        count: complete && !criteria.key && !criteria.since ? total(answers) : null,
+        count: complete && !criteria.key && !isBounded(criteria) ? total(answers) : null,
     };
 }
 
@@ -91,7 +91,7 @@ export async function countMatches(criteria: Criteria, signal: AbortSignal): Pro
     const answers = await Promise.all((criteria.statuses ?? [undefined]).map(count));
     const newest = Math.max(0, ...answers.flatMap((answer) => answer.invocations).map(createdAt));
     const counted = { criteria, count: total(answers), newest };
-    if (!criteria.key && !criteria.since) return counted;
+    if (!criteria.key && !isBounded(criteria)) return counted;
     let fitting = 0;
     for await (const page of pagesOf(counted, signal)) fitting += page.length;
     return { ...counted, count: fitting };

@@ -1,8 +1,8 @@
 /** The state of the cluster as a word with a colour. Links to the page that explains it. */
 import { Badge, type Tone } from "../components/basics";
-import { isDenied } from "../components/loaded";
 import { type ClusterStats, useCluster } from "../data/cluster";
 import { messages } from "../i18n";
+import { isDenied } from "../lib/api";
 import { silentSince } from "../lib/connection";
 import { Link } from "../lib/router";
 

@@ -28,6 +28,9 @@ export const enSchedules = {
     blocked: "Needs attention",
     ended: "Ended",
     endedText: "No more runs follow.",
+    noRunLeft: "No run left",
+    noRunLeftText: (runs: number) =>
+        `No run is left: the schedule has reached its maximum, and runs from before a change still count. For another run, set it again with \`--max-runs ${runs + 1}\`, or choose Run now.`,
     problem: "Needs attention:",
     offset: "Offset",
     jitter: "Longest random delay",
@@ -102,6 +105,9 @@ export const zhSchedules: typeof enSchedules = {
     blocked: "需要关注",
     ended: "已结束",
     endedText: "没有后续运行。",
+    noRunLeft: "次数已用完",
+    noRunLeftText: (runs) =>
+        `运行次数已达上限，修改之前的运行也计算在内。如需再运行一次，请用 \`--max-runs ${runs + 1}\` 重新设置，或选择“立即运行”。`,
     problem: "需要关注：",
     offset: "偏移",
     jitter: "最长随机延迟",

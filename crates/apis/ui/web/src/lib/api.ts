@@ -124,6 +124,17 @@ export const nullOn =
         throw error;
     };
 
+/** The token of the user lacks a grant. */
+export function isDenied(error: unknown): error is ApiError {
+    return error instanceof ApiError && error.status === 403;
+}
+
+/** For `catch`: turns the lack of a grant into null. */
+export function nullIfDenied(error: unknown): null {
+    if (isDenied(error)) return null;
+    throw error;
+}
+
 /** Runs a query that was built with [`sql`]. Aborting it ends it in the server. */
 export async function rows<T>(query: string, options?: RequestOptions): Promise<T[]> {
     const { rows, error } = await runQuery<T>(query, options);

@@ -119,3 +119,18 @@ scenario("a paused rule says so on a phone", async (t) => {
     await row(page, "S-2").waitFor();
     assert.equal(await row(page, "S-2").getByRole("cell").nth(1).innerText(), "Paused");
 });
+
+scenario("a schedule that has used all its runs says how to get another", async (t) => {
+    const set = (fields) =>
+        cluster.admin("PUT", "schedules/once", { service: "payments", handler: "charge", interval: "1s", ...fields });
+    await set({ payload: "first", max_runs: 1 });
+    t.after(() => cluster.admin("DELETE", "schedules/once"));
+    const page = await open(t, "schedules");
+    await row(page, "once").getByText("No run left").waitFor();
+    await set({ payload: "second", max_runs: 1 });
+    await row(page, "once").click();
+    await page.getByText("--max-runs 2").waitFor();
+    await checkView(page);
+    await set({ payload: "second", max_runs: 2 });
+    await page.getByText("2 of 2").waitFor();
+});

@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { checkView } from "../visit.mjs";
 import { eventually } from "./cluster.mjs";
-import { billing } from "./shop.mjs";
-import { button, cluster, confirm, go, open, row, scenario, serve } from "./site.mjs";
+import { billing, mailer } from "./shop.mjs";
+import { amend, button, cluster, confirm, fact, go, open, row, scenario, serve } from "./site.mjs";
 
 async function count(handler, condition) {
     const query = `select count(*) as n from sys_invocation where target = 'billing/${handler}' and ${condition}`;
@@ -63,3 +63,37 @@ scenario("the overview groups an incident by its cause, and one button repairs e
     await row(sent, "bill").getByText(/kB/).waitFor();
     await row(sent, "bill").getByText("30", { exact: true }).waitFor();
 });
+
+scenario(
+    "the overview links to the list of each kind of incident, and an invocation counts its attempts",
+    async (t) => {
+        const { uri } = await serve(t, [mailer()]);
+        await cluster.admin("POST", "deployments", { uri });
+        const failed = await cluster.send("mailer/kill");
+        await cluster.reaches(failed, "completed");
+        const page = await open(t, "services");
+        // Other scenarios leave incidents behind.
+        await amend(page, "**/api/v1/incidents", (answer) => {
+            answer.incidents = answer.incidents.filter(({ service }) => service === "mailer");
+        });
+        const openFromOverview = async (name, target) => {
+            await go(page, "overview");
+            await page.locator(".incident", { hasText: target }).waitFor();
+            await page.getByRole("region", { name: "Needs attention" }).getByRole("link", { name }).click();
+            await page.getByRole("heading", { name: "Invocations", exact: true }).waitFor();
+            await row(page, target).click();
+            await fact(page, "Attempts").getByText("3", { exact: true }).waitFor();
+        };
+        await openFromOverview("View all", "mailer/kill");
+
+        const paused = await cluster.send("mailer/pause");
+        await cluster.reaches(paused, "paused");
+        await openFromOverview("View stuck", "mailer/pause");
+        await openFromOverview("View failed", "mailer/kill");
+        await go(page, "overview");
+        await page.getByRole("link", { name: "View stuck" }).waitFor();
+        await checkView(page);
+        await cluster.admin("PATCH", `invocations/${paused}/kill`);
+        await cluster.admin("PATCH", `invocations/${failed}/purge`);
+    },
+);

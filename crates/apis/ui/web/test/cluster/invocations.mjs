@@ -185,7 +185,10 @@ scenario("failures since a deployment continue together on the next one", async 
 
     const page = await open(t, "overview");
     await page.locator(".incident", { hasText: "no tax rate for 2027" }).getByText("3 retrying").waitFor();
-    await page.getByRole("region", { name: "Needs attention" }).getByRole("link", { name: "View all" }).click();
+    await page
+        .getByRole("region", { name: "Needs attention" })
+        .getByRole("link", { name: /View (all|stuck)/ })
+        .click();
     const since = page.locator("option", { hasText: shop.uri });
     await page.getByLabel("Created").selectOption(await since.getAttribute("value"));
     await row(page, "checkout/invoice").waitFor();

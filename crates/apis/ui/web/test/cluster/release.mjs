@@ -194,7 +194,7 @@ scenario("a bad release is seen, undone and repaired", async (t) => {
         return links[0].rule && id;
     });
     await go(page, `invocations/${held}`);
-    await page.getByText("Held by the rule service:parcel").waitFor();
+    await page.getByText("Paused by the rule service:parcel").waitFor();
     await why(page).getByRole("link", { name: "Open limits" }).waitFor();
     await cluster.admin("POST", "limits/rules/bulk-delete", [{ pattern: "service:parcel" }]);
     await status(page, "Succeeded").waitFor();

@@ -2,10 +2,9 @@
 import assert from "node:assert/strict";
 import { checkView, settled } from "../visit.mjs";
 import { Cluster } from "./cluster.mjs";
+import { Shop, rentals } from "./shop.mjs";
 import { button, go, open, row, scenario, shop } from "./site.mjs";
 
-/** The token does not cover these pages. */
-const hidden = ["cluster", "limits", "kafka"];
 /** Browsers report each refused request. */
 const expected = /40[0134]/;
 
@@ -34,10 +33,8 @@ scenario("a token that covers one service shows this service on all pages", asyn
 
     await go(page, "instances/nobody");
     await page.getByText('needs the grant "viewer on nobody"').waitFor();
-    for (const path of hidden) {
-        await go(page, path);
-        await page.getByText("the token 'support' needs the grant 'viewer'").first().waitFor();
-    }
+    await go(page, "cluster");
+    await page.getByText("the token 'support' needs the grant 'viewer'").first().waitFor();
     for (const path of ["overview", "services/inventory", "deployments", "schedules", "sql"]) {
         await go(page, path);
         await settled(page);
@@ -58,4 +55,53 @@ scenario("a token that covers one service shows this service on all pages", asyn
         await button(admin, "Call handler").click();
         await admin.getByRole("region", { name: "Response" }).getByText("receipt").waitFor();
     });
+});
+
+scenario("each list shows a limited token its own part", async (t) => {
+    const secure = await Cluster.start(1, { isSecure: true });
+    t.after(() => secure.stop());
+    const endpoint = await Shop.start(rentals({ charges: [], broken: new Set() }));
+    t.after(() => endpoint.close());
+    for (const { uri } of [shop, endpoint]) await secure.admin("POST", "deployments", { uri });
+    // Both grants cover the keys `mine`, and neither covers `theirs`.
+    await secure.reaches(await secure.send("inventory/mine/take", 1, { scope: "acme" }), "completed");
+    await secure.reaches(await secure.send("inventory/mine/recount", 1, { scope: "acme" }), "suspended");
+    await secure.reaches(await secure.send("station/theirs/take", 1, { scope: "globex" }), "completed");
+    const rules = ["acme/mine", "key:inventory/mine", "globex/theirs", "key:station/theirs"];
+    await secure.admin(
+        "PUT",
+        "limits/rules",
+        rules.map((pattern) => ({ pattern, limits: { concurrency: 5 } })),
+    );
+    await secure.admin("PUT", "schedules/theirs", { service: "payments", handler: "charge", interval: "1d" });
+
+    /** The text of a row that each page must have, or null. */
+    const lists = {
+        overview: "mine",
+        invocations: "mine",
+        "invocations?status=active": "mine/recount",
+        "invocations?status=succeeded": "mine/take",
+        services: "inventory",
+        "services/inventory/keys": "mine",
+        "state/inventory": "mine",
+        limits: "mine",
+        "streams/inventory": null,
+        deployments: null,
+        instances: null,
+        schedules: null,
+        kafka: null,
+    };
+    for (const [name, grant] of Object.entries({ tenant: "viewer in acme", team: "viewer on inventory" })) {
+        const token = await secure.createToken(name, grant);
+        const page = await open(t, "overview", { origin: secure.urlOf(secure.nodes[0].admin), token, expected });
+        for (const [path, text] of Object.entries(lists)) {
+            await t.test(`${grant}: ${path}`, async () => {
+                await go(page, path);
+                await settled(page);
+                if (text) await row(page, text).waitFor();
+                await page.getByText("Register your first service").waitFor({ state: "detached" });
+                assert.doesNotMatch(await page.locator("main").innerText(), /theirs|globex|does not allow/);
+            });
+        }
+    }
 });

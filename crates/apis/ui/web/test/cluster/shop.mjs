@@ -170,6 +170,15 @@ export function rentals(ledger) {
     ];
 }
 
+/** Each handler makes three attempts that fail in the same way. */
+export function mailer() {
+    const failing = (onMaxAttempts) =>
+        handlers.handler({ retryPolicy: { initialInterval: 10, maxAttempts: 3, onMaxAttempts } }, async () => {
+            throw new Error("the mail server is down");
+        });
+    return service({ name: "mailer", handlers: { pause: failing("pause"), kill: failing("kill") } });
+}
+
 /** A version of the shop with another handler, and without one. */
 export const nextShop = [
     service({ ...payments, handlers: { charge: payments.handlers.charge, cancel: async () => {} } }),

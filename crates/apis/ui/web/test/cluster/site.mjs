@@ -41,6 +41,8 @@ export function open(t, path, { node = cluster.nodes[0], origin, ...options } = 
 export const step = (page, text) => page.locator(".step", { hasText: text }).first();
 export const row = (page, text) => page.locator(".tbody .tr", { hasText: text }).first();
 export const button = (page, name) => page.getByRole("button", { name, exact: true });
+export const fact = (page, name) =>
+    page.locator(".facts > div", { has: page.locator("dt").getByText(name, { exact: true }) }).locator("dd");
 export const status = (page, text) => page.locator(".status-line .badge", { hasText: text });
 
 export const go = (page, view) => page.goto(page.url().replace(/\/ui\/.*/, `/ui/${view}`));

@@ -99,7 +99,7 @@ scenario("the same key is a different object in each scope", async (t) => {
     await page.getByLabel("Scope", { exact: true }).fill("acme");
     await page.locator(".call [type=submit]").click();
     await page.locator(".answer .link").click();
-    await page.getByRole("link", { name: "S-1", exact: true }).click();
+    await page.getByRole("link", { name: "View state" }).click();
     await row(page, "stock").click();
     await page.getByRole("region", { name: "Value" }).getByText("7", { exact: true }).waitFor();
     await page.locator(".queue .row.muted").waitFor();

@@ -1,10 +1,11 @@
 /** The instances that are registered under one name, with their last heartbeats. */
 import { Badge, Empty, Note, Time } from "../../components/basics";
-import { Loaded, isDenied } from "../../components/loaded";
+import { Loaded } from "../../components/loaded";
 import { type Column, Table } from "../../components/table";
 import { useCluster } from "../../data/cluster";
 import { type Instance, arePreserved, isSilent, useInstances } from "../../data/instances";
 import { messages } from "../../i18n";
+import { isDenied } from "../../lib/api";
 import { formatAge, formatDuration, formatNumber, parseTime } from "../../lib/format";
 import { isNarrow } from "../../lib/preferences";
 import { quoted } from "../../lib/shell";

@@ -1,11 +1,12 @@
 /** All names under which instances are registered. */
 import { Badge, Button, Empty, Time } from "../../components/basics";
-import { Loaded, isDenied } from "../../components/loaded";
+import { Loaded } from "../../components/loaded";
 import { type Column, Table } from "../../components/table";
 import { useCluster } from "../../data/cluster";
 import { useDeployments } from "../../data/deployments";
 import { type Name, useNames, withDeployments } from "../../data/instances";
 import { messages } from "../../i18n";
+import { isDenied } from "../../lib/api";
 import { formatNumber, formatTime, parseTime } from "../../lib/format";
 import { Tabs } from "../deployments/tabs";
 

@@ -3,21 +3,23 @@ import { useEffect, useMemo, useRef } from "preact/hooks";
 import { Badge, CopyButton, Empty, Note, Time } from "../../components/basics";
 import { DeploymentLink } from "../../components/deployment-name";
 import { Loaded } from "../../components/loaded";
+import { HeldBy } from "../../components/pauses";
 import { StatusBadge, Target } from "../../components/status";
 import { useDeployments } from "../../data/deployments";
 import {
     type Invocation,
     getRestarts,
+    getRetries,
     isFinal,
+    isHeld,
     labelsOf,
-    shownStatus,
     splitFailure,
     useInvocation,
 } from "../../data/invocations";
 import {
     type Journal,
     type Step,
-    countFailures,
+    countAttempts,
     earlierFailures,
     toSteps,
     useJournal,
@@ -31,6 +33,7 @@ import { dropped, recent } from "../../lib/preferences";
 import { useResource } from "../../lib/resource";
 import { Link } from "../../lib/router";
 import { shorten, useTitle } from "../../lib/text";
+import { SharedCallButton, SharedCallCard } from "../service/shared-call";
 import { Actions } from "./actions";
 import { InputAndResult } from "./input-and-result";
 import { Timeline } from "./timeline";
@@ -113,6 +116,8 @@ function Details({ invocation }: { invocation: Invocation }) {
     const steps = useMemo(() => (journal.data ? toSteps(journal.data) : []), [journal.data]);
     const earlier = useMemo(() => earlierFailures(journal.data), [journal.data]);
     const run = `${invocation.id} ${earlier.at(-1)?.at}`;
+    const { target_service_name: service, target_service_key: key, scope } = invocation;
+    const place = key ? { service, key, scope } : null;
     const awakeables = (!isFinal(invocation) && chain.data?.links[0]?.awakeables) || [];
     return (
         <div class="stack invocation">
@@ -123,11 +128,21 @@ function Details({ invocation }: { invocation: Invocation }) {
                     </h1>
                     <div class="row wrap status-line">
                         <StatusBadge invocation={invocation} />
-                        <span>{shorten(sentence(invocation, chain.data, steps))}</span>
+                        <span>
+                            {isHeld(invocation) ? (
+                                <HeldBy blocker={invocation} />
+                            ) : (
+                                shorten(sentence(invocation, chain.data, steps))
+                            )}
+                        </span>
                     </div>
                 </div>
-                <Actions invocation={invocation} chain={chain.data} />
+                <div class="row wrap">
+                    {place && <SharedCallButton place={place} />}
+                    <Actions invocation={invocation} chain={chain.data} />
+                </div>
             </header>
+            {place && <SharedCallCard place={place} />}
             {!hasRecovered(invocation, journal.data) && <FailureNote invocation={invocation} />}
             {!isFinal(invocation) && (chain.error || isWaiting(invocation, chain.data)) && <Why chain={chain} />}
             {earlier.map(({ at, message }) => (
@@ -252,7 +267,7 @@ function Facts({ invocation, journal }: { invocation: Invocation; journal: Journ
     const deployment = invocation.pinned_deployment_id ?? invocation.last_attempt_deployment_id;
     const registered = useDeployments().data?.find(({ id }) => id === deployment);
     const sdk = invocation.last_attempt_server ?? registered?.sdk_version;
-    const attempts = attemptsOf(invocation, journal);
+    const attempts = useAttempts(invocation, journal);
     const facts: [string, preact.ComponentChildren][] = [
         [
             messages.value.invocations.id,
@@ -278,9 +293,15 @@ function Facts({ invocation, journal }: { invocation: Invocation; journal: Journ
     }
     if (key) {
         facts.push([
-            messages.value.frame.pages.state,
-            <Link class="link truncate" to={["state", service, key]} query={{ scope }} title={key}>
+            messages.value.invocations.key,
+            <Link class="link truncate" to={["invocations"]} query={{ service, key, scope }} title={key}>
                 {key}
+            </Link>,
+        ]);
+        facts.push([
+            messages.value.frame.pages.state,
+            <Link class="link" to={["state", service, key]} query={{ scope }}>
+                {t.viewState}
             </Link>,
         ]);
     }
@@ -360,15 +381,17 @@ function Facts({ invocation, journal }: { invocation: Invocation; journal: Journ
     );
 }
 
-/** The server counts attempts only while it runs or retries an invocation. Afterwards, the journal gives a lower bound. */
-function attemptsOf(invocation: Invocation, journal: Journal | undefined): string | null {
+function useAttempts(invocation: Invocation, journal: Journal | undefined): string | null {
     const t = messages.value.invocation;
-    const failures = journal ? countFailures(journal) : 0;
-    const counted = invocation.retry_count ?? 0;
-    if (counted > 0 && counted >= failures) return formatNumber(counted);
-    if (failures === 0) return journal && journal.entries.length > 1 ? t.noRetries : null;
-    const hasAnother = ["running", "suspended", "succeeded"].includes(shownStatus(invocation));
-    return t.atLeast(formatNumber(failures + Number(hasAnother)));
+    const { id, status, retry_count: started } = invocation;
+    const events = journal?.events ?? [];
+    const wasRetried = events.some((event) => event.event_type === "TransientError");
+    const retries = useResource(wasRetried ? `retries:${id}` : null, (signal) => getRetries(id, signal));
+    useEffect(retries.reload, [status, started]);
+    const { count, isExact } = countAttempts(invocation, events, retries.data ?? 0);
+    if (isExact) return formatNumber(count);
+    if (count > 0) return t.atLeast(formatNumber(count));
+    return journal && journal.entries.length > 1 ? t.noRetries : null;
 }
 
 function Expiry({ invocation, retention }: { invocation: Invocation; retention: number }) {

@@ -5,6 +5,8 @@ import { ChangeProgress } from "../../components/bulk-change";
 import { useDeploymentNames } from "../../components/deployment-name";
 import { Input, Select } from "../../components/fields";
 import { Loaded } from "../../components/loaded";
+import { PauseNotes } from "../../components/pauses";
+import { PeriodFilter } from "../../components/period-filter";
 import { invocationColumns } from "../../components/status";
 import { Table } from "../../components/table";
 import { useIncidents } from "../../data/incidents";
@@ -16,11 +18,11 @@ import {
     useFilterCounts,
     useInvocationList,
 } from "../../data/invocation-list";
-import { useDeployments } from "../../data/deployments";
 import type { BatchResult } from "../../data/invocations";
 import { useServices } from "../../data/services";
 import { messages } from "../../i18n";
-import { formatNumber, formatRelative, formatTime, parseTime } from "../../lib/format";
+import { formatNumber } from "../../lib/format";
+import { periodOf } from "../../lib/period";
 import { Link, query, setQuery } from "../../lib/router";
 import { AllMatching } from "./all-matching";
 import { Refusals, SelectionBar } from "./selection-bar";
@@ -39,7 +41,7 @@ function selectionOf(parameters: URLSearchParams): Selection {
         service: parameters.get("service") ?? "",
         key: parameters.get("key") ?? "",
         scope: parameters.get("scope") ?? "",
-        since: parseTime(parameters.get("since")) || 0,
+        ...periodOf(parameters),
     };
 }
 
@@ -74,7 +76,7 @@ export function InvocationsPage() {
                     <AllMatching selection={selection} />
                 </div>
             </header>
-            {start !== null && <StartCard target={start} service={selection.service} />}
+            {start !== null && <StartCard target={start} place={selection} />}
             <div class="filters">
                 <Chips
                     label={t.filter}
@@ -92,10 +94,11 @@ export function InvocationsPage() {
                             parameter="scope"
                         />
                     )}
-                    <SinceFilter since={selection.since} />
+                    <PeriodFilter />
                     <ServiceFilter selection={selection} />
                 </div>
             </div>
+            {(selection.service || selection.filter === "paused") && <PauseNotes service={selection.service} />}
             <ChangeProgress />
             <List selection={selection} list={list} />
         </>
@@ -167,43 +170,6 @@ function ServiceFilter({ selection: { service, key } }: { selection: Selection }
                 onValue={(service) => setQuery({ service, key: null })}
             />
         </>
-    );
-}
-
-const hour = 3_600_000;
-/** Older deployments are rarely the cause of what happens now. */
-const offeredDeployments = 3;
-
-/** Since when: recently, or since a deployment was registered. The address has the time itself. */
-function SinceFilter({ since }: { since: number }) {
-    const t = messages.value.invocations;
-    const { data: deployments = [] } = useDeployments();
-    const [opened] = useState(Date.now);
-    const choices = new Map([
-        [opened - hour, t.lastHour],
-        [opened - 24 * hour, t.lastDay],
-    ]);
-    for (const { uri, created_at } of deployments.slice(0, offeredDeployments)) {
-        const at = parseTime(created_at) ?? 0;
-        choices.set(at, t.sinceDeployment(uri, formatRelative(at, opened)));
-    }
-    if (since > 0 && !choices.has(since)) choices.set(since, t.since(formatTime(since)));
-    return (
-        <select
-            class="field"
-            aria-label={t.created}
-            value={since}
-            onChange={({ currentTarget: { value } }) =>
-                setQuery({ since: value === "0" ? null : new Date(Number(value)).toISOString() })
-            }
-        >
-            <option value={0}>{t.anyTime}</option>
-            {[...choices].map(([at, label]) => (
-                <option key={at} value={at}>
-                    {label}
-                </option>
-            ))}
-        </select>
     );
 }
 
@@ -300,6 +266,11 @@ function NothingFound({ selection: { filter, ...others } }: { selection: Selecti
                 title={isFiltered ? t.emptyFiltered : t.empty[filter]}
                 text={!isFiltered && filter === "all" ? t.emptyText : undefined}
             >
+                {filter === "attention" && (
+                    <Button onClick={() => setQuery({ status: "failed" })}>
+                        {messages.value.incidents.view.failed}
+                    </Button>
+                )}
                 {isFiltered || filter !== "all" ? (
                     <Button
                         onClick={() =>
@@ -312,6 +283,7 @@ function NothingFound({ selection: { filter, ...others } }: { selection: Selecti
                                 key: null,
                                 scope: null,
                                 since: null,
+                                until: null,
                             })
                         }
                     >

@@ -5,6 +5,7 @@ import { confirm, toast, toastError } from "../../components/dialog";
 import { Loaded } from "../../components/loaded";
 import { Target } from "../../components/status";
 import { type Column, Table } from "../../components/table";
+import { useIsLimited } from "../../data/cluster";
 import {
     type Kafka,
     type KafkaCluster,
@@ -57,7 +58,9 @@ interface ContentProps {
 function Content({ kafka, onOpen, onChange }: ContentProps) {
     const t = messages.value.kafka;
     const { clusters, subscriptions } = kafka;
-    if (clusters.length === 0 && subscriptions.length === 0) {
+    // Kafka clusters belong to no service.
+    const isLimited = useIsLimited();
+    if (!isLimited && clusters.length === 0 && subscriptions.length === 0) {
         const example = JSON.stringify({ name: "main", properties: { "bootstrap.servers": "localhost:9092" } });
         return (
             <section class="card">
@@ -95,21 +98,23 @@ function Content({ kafka, onOpen, onChange }: ContentProps) {
                     <Empty icon="input" title={t.noSubscriptions} text={t.noSubscriptionsText} />
                 )}
             </section>
-            <section class="card">
-                <header>
-                    <h2>{t.clusters}</h2>
-                    <span class="push" />
-                    <Button look="small" onClick={() => onOpen("cluster")}>
-                        {t.addCluster}
-                    </Button>
-                </header>
-                <Table
-                    label={t.clusters}
-                    columns={clusterColumns(subscriptions, onChange)}
-                    rows={clusters}
-                    keyOf={({ name }) => name}
-                />
-            </section>
+            {!isLimited && (
+                <section class="card">
+                    <header>
+                        <h2>{t.clusters}</h2>
+                        <span class="push" />
+                        <Button look="small" onClick={() => onOpen("cluster")}>
+                            {t.addCluster}
+                        </Button>
+                    </header>
+                    <Table
+                        label={t.clusters}
+                        columns={clusterColumns(subscriptions, onChange)}
+                        rows={clusters}
+                        keyOf={({ name }) => name}
+                    />
+                </section>
+            )}
         </div>
     );
 }

@@ -4,11 +4,20 @@ import { Badge, Button, Empty } from "../../components/basics";
 import { confirm, toast, toastError } from "../../components/dialog";
 import { Loaded } from "../../components/loaded";
 import { type Column, Table } from "../../components/table";
-import { type Limits, type Rule, type Usage, deleteRule, isPaused, maxScopes, useLimits } from "../../data/limits";
+import {
+    type Limits,
+    type Rule,
+    type Usage,
+    deleteRule,
+    isPaused,
+    maxScopes,
+    subjectOf,
+    useLimits,
+} from "../../data/limits";
 import { messages } from "../../i18n";
 import { formatNumber } from "../../lib/format";
 import { isNarrow } from "../../lib/preferences";
-import { prefix } from "../../lib/router";
+import { Link, prefix } from "../../lib/router";
 import { Tabs } from "../cluster/tabs";
 import { RuleDialog } from "./rule-dialog";
 import "./limits.css";
@@ -165,7 +174,7 @@ function ruleColumns(usage: Usage[], onEdit: (rule: Rule) => void, onChange: () 
             title: t.pattern,
             width: "minmax(120px, 1fr)",
             narrow: "minmax(0, 1fr)",
-            cell: ({ pattern }) => <code title={pattern}>{pattern}</code>,
+            cell: ({ pattern }) => <Pattern pattern={pattern} />,
         },
         {
             title: t.limit,
@@ -211,6 +220,18 @@ function ruleColumns(usage: Usage[], onEdit: (rule: Rule) => void, onChange: () 
             cell: (rule) => <RuleActions rule={rule} onEdit={onEdit} onChange={onChange} />,
         },
     ];
+}
+
+/** Links to the deployment of a rule, or to the invocations of its service, key and scope. */
+function Pattern({ pattern }: { pattern: string }) {
+    const { deployment, ...filters } = subjectOf(pattern);
+    const text = <code title={pattern}>{pattern}</code>;
+    if (!deployment && !filters.service && !filters.scope) return text;
+    return (
+        <Link class="link" to={deployment ? ["deployments", deployment] : ["invocations"]} query={filters}>
+            {text}
+        </Link>
+    );
 }
 
 /** What a rule does at present. Its numbers come last, because they do not apply while it is disabled or paused. */

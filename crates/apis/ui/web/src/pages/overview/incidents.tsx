@@ -23,17 +23,35 @@ export function IncidentsCard() {
     const incidents = useIncidents();
     return (
         <section class="card" aria-label={t.attention}>
-            <header>
+            <header class="wrap">
                 <h2>{t.attention}</h2>
                 {incidents.data?.complete === false && <span class="muted">{messages.value.incidents.incomplete}</span>}
-                <Link class="link push" to={["invocations"]} query={{ status: "attention" }}>
-                    {t.viewAll}
-                </Link>
+                {incidents.data && <ListLinks {...incidents.data} />}
             </header>
             <Loaded resource={incidents} placeholder={<div class="calm" aria-busy="true" />}>
                 {(data) => data && <List {...data} />}
             </Loaded>
         </section>
+    );
+}
+
+/** The filter of the list that has the invocations of each kind of incident. */
+const filters = { stuck: "attention", failed: "failed", waiting: "active", stranded: "active" } as const;
+
+/** No list has all kinds, so each kind that occurs gets its link. */
+function ListLinks({ incidents, complete }: Incidents) {
+    const t = messages.value;
+    const statuses = new Set(incidents.map(({ kind }) => filters[kind]));
+    // The lists also have invocations that are not counted here.
+    if (!complete) statuses.add("attention").add("failed");
+    return (
+        <div class="row wrap push list-links">
+            {[...statuses].map((status) => (
+                <Link key={status} class="link" to={["invocations"]} query={{ status }}>
+                    {statuses.size === 1 ? t.overview.viewAll : t.incidents.view[status]}
+                </Link>
+            ))}
+        </div>
     );
 }
 
@@ -75,7 +93,7 @@ export function queryOf({ id, kind, service, deployments }: Incident): Query {
     if (kind === "stranded") return { service, deployment: deployments[0]?.id };
     // Before its first attempt, an invocation has no deployment by which a search could find it.
     if (kind === "waiting") return { service, status: "active" };
-    return { service, incident: id, status: kind === "stuck" ? "attention" : "failed" };
+    return { service, incident: id, status: filters[kind] };
 }
 
 function Group({ incident }: { incident: Incident }) {

@@ -2,13 +2,13 @@
 import { Empty, Note, Prose } from "../../components/basics";
 import { ChangeProgress } from "../../components/bulk-change";
 import { Icon } from "../../components/icon";
-import { Loaded, isDenied } from "../../components/loaded";
+import { Loaded } from "../../components/loaded";
 import { RootCause } from "../../components/reason";
 import { FirstService } from "../../components/register";
 import { countColumns } from "../../components/service-counts";
 import { invocationColumns } from "../../components/status";
 import { type Column, Table } from "../../components/table";
-import { type ClusterStats, useCluster } from "../../data/cluster";
+import { type ClusterStats, useCluster, useIsLimited } from "../../data/cluster";
 import {
     type Count,
     type Summary,
@@ -18,11 +18,12 @@ import {
     newestFirst,
     searchInvocations,
 } from "../../data/invocations";
+import { usePauses } from "../../data/pauses";
 import { describeProblem } from "../../data/problems";
 import { type Service, useServices } from "../../data/services";
 import { healthOf, healthTones } from "../../frame/cluster-state";
 import { messages } from "../../i18n";
-import { ApiError } from "../../lib/api";
+import { ApiError, isDenied } from "../../lib/api";
 import { formatNumber, parseTime } from "../../lib/format";
 import { useResource } from "../../lib/resource";
 import { Link } from "../../lib/router";
@@ -31,7 +32,8 @@ import "./overview.css";
 
 export function OverviewPage() {
     const services = useServices();
-    const isEmpty = services.data?.length === 0;
+    const isLimited = useIsLimited();
+    const isEmpty = services.data?.length === 0 && !isLimited;
     return (
         <>
             <h1 class="hidden-visually">{messages.value.frame.pages.overview}</h1>
@@ -185,17 +187,19 @@ function Activity({ services }: { services: Service[] | undefined }) {
                             {table(t.waiting, waiting, invocationColumns({ detail: cause }))}
                         </section>
                     )}
-                    <section class="card">
-                        <header>
-                            <h2>{t.services}</h2>
-                            {services && services.length > shownServices && (
-                                <span class="muted">{formatNumber(services.length)}</span>
-                            )}
-                            {!complete && <span class="muted">{t.counting}</span>}
-                            <ViewAll page="services" />
-                        </header>
-                        <ServiceTable services={services} counts={counts} />
-                    </section>
+                    {services?.length !== 0 && (
+                        <section class="card">
+                            <header>
+                                <h2>{t.services}</h2>
+                                {services && services.length > shownServices && (
+                                    <span class="muted">{formatNumber(services.length)}</span>
+                                )}
+                                {!complete && <span class="muted">{t.counting}</span>}
+                                <ViewAll page="services" />
+                            </header>
+                            <ServiceTable services={services} counts={counts} />
+                        </section>
+                    )}
                     <section class="card">
                         <header>
                             <h2>{t.recent}</h2>
@@ -240,6 +244,7 @@ function busiest(services: Service[], counts: Count[] | null): Service[] {
 
 function ServiceTable({ services, counts }: { services: Service[] | undefined; counts: Count[] | null }) {
     const t = messages.value.overview;
+    const pausesOf = usePauses();
     const columns: Column<Service>[] = [
         {
             title: t.service,
@@ -247,7 +252,7 @@ function ServiceTable({ services, counts }: { services: Service[] | undefined; c
             narrow: "minmax(0, 1fr)",
             cell: (service) => <strong>{service.name}</strong>,
         },
-        ...countColumns(counts),
+        ...countColumns(counts, pausesOf),
     ];
     return (
         <Table

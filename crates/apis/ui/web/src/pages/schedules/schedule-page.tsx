@@ -1,9 +1,16 @@
 /** One schedule: its next times, its latest runs, and what can be done with it. */
-import { Badge, CopyButton, Note, Time } from "../../components/basics";
+import { Badge, CopyButton, Note, Prose, Time } from "../../components/basics";
 import { Loaded } from "../../components/loaded";
 import { type Column, Table } from "../../components/table";
 import { Unknown } from "../../components/unknown";
-import { type Run, type Schedule, type ScheduleDetails, targetOf, useSchedule } from "../../data/schedules";
+import {
+    type Run,
+    type Schedule,
+    type ScheduleDetails,
+    hasNoRunLeft,
+    targetOf,
+    useSchedule,
+} from "../../data/schedules";
 import { messages } from "../../i18n";
 import { formatDateTime, formatInZone, formatNumber, parseTime, translateDuration } from "../../lib/format";
 import { Link } from "../../lib/router";
@@ -37,6 +44,11 @@ function Details({ schedule, times }: ScheduleDetails) {
                 </div>
                 <Actions schedule={schedule} />
             </header>
+            {hasNoRunLeft(schedule) && (
+                <Note>
+                    <Prose text={t.noRunLeftText(schedule.runs)} />
+                </Note>
+            )}
             {schedule.problem && (
                 <Note tone="amber">
                     {t.problem} {schedule.problem}

@@ -4,7 +4,7 @@ import { Badge, Button, Empty, Time } from "../../components/basics";
 import { Loaded } from "../../components/loaded";
 import { Target } from "../../components/status";
 import { type Column, Table } from "../../components/table";
-import { type Schedule, targetOf, useSchedules } from "../../data/schedules";
+import { type Schedule, hasNoRunLeft, targetOf, useSchedules } from "../../data/schedules";
 import { useServices } from "../../data/services";
 import { messages } from "../../i18n";
 import { parseTime } from "../../lib/format";
@@ -90,8 +90,10 @@ function columns(): Column<Schedule>[] {
     ];
 }
 
-function NextRun({ schedule: { paused, note, problem, next_run_at } }: { schedule: Schedule }) {
+function NextRun({ schedule }: { schedule: Schedule }) {
     const t = messages.value.schedules;
+    const { paused, note, problem, next_run_at } = schedule;
+    if (hasNoRunLeft(schedule)) return <Badge>{t.noRunLeft}</Badge>;
     if (paused)
         return (
             <span title={note}>

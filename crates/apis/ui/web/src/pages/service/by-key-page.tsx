@@ -2,6 +2,7 @@
 import { Chips, Empty, Note, Time } from "../../components/basics";
 import { KeySearch, keyFilter } from "../../components/key-search";
 import { Loaded } from "../../components/loaded";
+import { PeriodFilter } from "../../components/period-filter";
 import { ScopeTag, invocationColumns } from "../../components/status";
 import { type Column, Table } from "../../components/table";
 import { Unknown } from "../../components/unknown";
@@ -10,6 +11,7 @@ import { runHandlerOf, useService } from "../../data/services";
 import { type KeyFilter, type ScopedKey, linkToState } from "../../data/state";
 import { messages } from "../../i18n";
 import { formatBytes, formatCount, parseTime } from "../../lib/format";
+import { periodOf } from "../../lib/period";
 import { type Resource, invalidate, useResource } from "../../lib/resource";
 import { Link, type Query, query, setQuery } from "../../lib/router";
 import { useTitle } from "../../lib/text";
@@ -49,8 +51,9 @@ export function ByKeyPage({ service }: { service: string }) {
 function Runs({ service, handler, keys }: { service: string; handler: string; keys: KeyFilter }) {
     const t = messages.value;
     const filter = runFilters.find((name) => name === query.value.get("status")) ?? "all";
-    const runs = useResource(`by-key:${JSON.stringify([service, keys, filter])}`, (signal) =>
-        findRuns(service, handler, keys, filter, signal),
+    const period = periodOf(query.value);
+    const runs = useResource(`by-key:${JSON.stringify([service, keys, filter, period])}`, (signal) =>
+        findRuns(service, handler, keys, filter, period, signal),
     );
     const labels = { ...t.invocations.filters, unfinished: t.byKey.unfinished };
     return (
@@ -66,6 +69,9 @@ function Runs({ service, handler, keys }: { service: string; handler: string; ke
                     }))}
                     onChange={(status) => setQuery({ status: status === "all" ? null : status })}
                 />
+                <div class="row push">
+                    <PeriodFilter />
+                </div>
             </div>
             <List<Run>
                 label={t.byKey.runs}

@@ -17,6 +17,7 @@ import {
 } from "../../data/call";
 import { useInvocation } from "../../data/invocations";
 import type { Handler, Service } from "../../data/services";
+import { type ScopedKey } from "../../data/state";
 import { messages } from "../../i18n";
 import { ApiError } from "../../lib/api";
 import { useResource } from "../../lib/resource";
@@ -55,13 +56,25 @@ function describe(error: Error): string {
 
 const isTokenMissing = (error: Error | null) => error instanceof ApiError && error.status === 401;
 
-export function CallForm({ service, handler }: { service: Service; handler: Handler }) {
+interface CallFormProps {
+    service: Service;
+    handler: Handler;
+    /** The key and the scope with which the form opens. */
+    preset?: ScopedKey;
+}
+
+export function CallForm({ service, handler, preset }: CallFormProps) {
     const t = messages.value.service;
     const schema = handler.input_json_schema;
     const [input, setInput] = useState<Body>(() =>
         hasForm(schema) ? { mode: "form", draft: read(schema, schema) } : { mode: "text", text: "" },
     );
-    const [options, setOptions] = useState({ key: "", scope: "", idempotencyKey: "", delay: "" });
+    const [options, setOptions] = useState({
+        key: preset?.key ?? "",
+        scope: preset?.scope ?? "",
+        idempotencyKey: "",
+        delay: "",
+    });
     const [started, setStarted] = useState<string | null>(null);
     const [error, setError] = useState<Error | null>(null);
     const [busy, setBusy] = useState(false);
@@ -208,8 +221,10 @@ interface OptionsProps {
 
 function Options({ handler, options, onChange }: OptionsProps) {
     const t = messages.value.service;
+    // A scope that the user has not typed must be visible.
+    const [beginsOpen] = useState(options.scope !== "");
     return (
-        <details>
+        <details open={beginsOpen}>
             <summary>{t.options}</summary>
             <div class="call-options">
                 <label class="label">

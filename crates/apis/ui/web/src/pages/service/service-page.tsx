@@ -2,6 +2,7 @@
 import { Badge } from "../../components/basics";
 import { DeploymentLink } from "../../components/deployment-name";
 import { Loaded } from "../../components/loaded";
+import { PauseNotes } from "../../components/pauses";
 import { CountFacts } from "../../components/service-counts";
 import { Unknown } from "../../components/unknown";
 import { useFigures } from "../../data/figures";
@@ -64,6 +65,7 @@ function Details({ service }: { service: Service }) {
                     </Link>
                 </div>
             </header>
+            <PauseNotes service={service.name} />
             <Activity service={service.name} run={runHandlerOf(service)} />
             <TrafficCard service={service.name} />
             <FiguresCard service={service} />

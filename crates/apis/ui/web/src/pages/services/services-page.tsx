@@ -5,6 +5,7 @@ import { Loaded } from "../../components/loaded";
 import { FirstService } from "../../components/register";
 import { countColumns } from "../../components/service-counts";
 import { type Column, Table } from "../../components/table";
+import { usePauses } from "../../data/pauses";
 import { type Service, useCounts, useServices } from "../../data/services";
 import { messages } from "../../i18n";
 import { formatNumber } from "../../lib/format";
@@ -17,6 +18,7 @@ export function ServicesPage() {
     const t = messages.value;
     const services = useServices();
     const counts = useCounts();
+    const pausesOf = usePauses();
     const [filter, setFilter] = useState("");
     const columns: Column<Service>[] = [
         {
@@ -32,7 +34,7 @@ export function ServicesPage() {
             align: "end",
             cell: (service) => formatNumber(service.handlers.length),
         },
-        ...countColumns(counts.data?.counts ?? null),
+        ...countColumns(counts.data?.counts ?? null, pausesOf),
     ];
     const matching = (rows: Service[]) =>
         rows.length > manyServices

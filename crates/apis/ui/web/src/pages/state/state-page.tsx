@@ -10,6 +10,7 @@ import { messages } from "../../i18n";
 import { invalidate } from "../../lib/resource";
 import { Link, query } from "../../lib/router";
 import { shorten, toLine, useTitle } from "../../lib/text";
+import { SharedCallButton, SharedCallCard } from "../service/shared-call";
 import { Entries } from "./entries";
 import "./state.css";
 
@@ -35,7 +36,8 @@ export function StatePage({ service, object: key }: { service: string; object: s
                         </Link>
                     </div>
                 </div>
-                <div class="row">
+                <div class="row wrap">
+                    <SharedCallButton place={place} />
                     <Link class="button" to={["state", service]} query={{ scope }}>
                         {t.state.allKeys}
                     </Link>
@@ -45,6 +47,7 @@ export function StatePage({ service, object: key }: { service: string; object: s
                     {!!page.data?.entries.length && <Clear place={place} onChange={reload} />}
                 </div>
             </header>
+            <SharedCallCard place={place} />
             <QueueCard place={place} />
             <Entries key={scope} place={place} page={page} onChange={reload} />
         </>
