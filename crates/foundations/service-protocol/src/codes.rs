@@ -103,8 +103,4 @@ pub mod invocation_code {
     pub const JOURNAL_MISMATCH: u16 = 570;
     /// A message was unexpected.
     pub const PROTOCOL_VIOLATION: u16 = 571;
-    /// The SDK's state machine is closed.
-    pub const CLOSED: u16 = 598;
-    /// The SDK is suspended.
-    pub const SUSPENDED: u16 = 599;
 }
