@@ -93,8 +93,12 @@ async fn a_rule_decides_whether_a_wait_for_a_callback_counts() {
     assert!(node.abide.prints("limits").contains("2 at once, counts callbacks"));
     node.call_many(8, "Mail/order/send").await;
     until("two orders are open", async || 2 <= node.count("order")).await;
-    // Without the setting, this is long enough for several suspensions.
-    node.call("Mail/deliver", json!({"name": "wait", "seconds": 3})).await;
+    until("the others wait for the rule", async || node.abide.json("limits")[0]["num_waiting"] == 6).await;
+    // A node without the setting begins later, and suspends its handlers three times meanwhile.
+    let control = Node::start(1000).await;
+    control.abide.prints("limits set service:Mail/order --concurrency 2");
+    control.call_many(8, "Mail/order/send").await;
+    until("all orders are open without the setting", async || control.count("order") == 8).await;
     assert_eq!(node.count("order"), 2);
     node.abide.prints("limits set service:Mail/order --count-callbacks=false");
     until("all orders are open", async || node.count("order") == 8).await;

@@ -9,6 +9,15 @@ use tokio::io::AsyncReadExt as _;
 
 use super::*;
 
+/// Waits until the ingress has this many requests that it has not answered.
+async fn until_in_progress(world: &World, count: usize) {
+    eventually(&format!("{count} requests in progress"), async || {
+        let open = metric(&world.cluster, 0, "abide_ingress_requests_in_progress").await;
+        require(open as usize == count, open)
+    })
+    .await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn only_new_calls_of_a_limited_tenant_are_refused() {
     let world = World::start(1024, LITTLE_ROOM).await;
@@ -60,11 +69,7 @@ async fn calls_whose_clients_have_left_take_no_room() {
         world.settle(&flood, 100 * round, 100).await;
         assert_eq!(flood.statuses(), [0; 0]);
         drop(flood);
-        eventually("the clients have left", async || {
-            let open = metric(&world.cluster, 0, "abide_ingress_requests_in_progress").await;
-            require(open == 0.0, open)
-        })
-        .await;
+        until_in_progress(&world, 0).await;
     }
     let report = async |number| {
         tokio::time::sleep(number * Duration::from_millis(600)).await;
@@ -117,7 +122,7 @@ async fn large_sends_continue_when_memory_is_free_beside_slow_ones() {
     let input = json!({"padding": "x".repeat(LENGTH)});
     let later = join_all((0..20).map(|_| world.send(&target, "", &input)));
     let end_burst = async {
-        tokio::time::sleep(Duration::from_secs(1)).await;
+        until_in_progress(&world, 6 + 1 + 20).await;
         join_all(burst.into_iter().map(finish)).await;
     };
     tokio::join!(later, end_burst);
@@ -159,7 +164,7 @@ async fn bodies_that_wait_for_memory_do_not_block_their_http2_connection() {
         tokio::spawn(async { answer.await.unwrap().status() })
     };
     let waiting = Vec::from_iter((0..40).map(|_| post(noisy.path("send"), 1 << 20)));
-    tokio::time::sleep(Duration::from_secs(1)).await;
+    until_in_progress(&world, slow.len() + waiting.len()).await;
     let quiet = post(Target::scoped("quiet", "Job/h0").path("call"), 200_000);
     assert_eq!(quiet.await.unwrap(), 200);
     assert!(!waiting.iter().any(|send| send.is_finished()));
