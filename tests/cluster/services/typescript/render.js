@@ -25,8 +25,9 @@ const render = (ctx, { name, until, ms = 0, blocks = 0, bytes = 0 }) =>
   });
 
 const handlers = {
-  /** Its `twin` is a parallel step, and `further` steps follow. */
-  job: async (ctx, { name, sleeps, twin, further = 0, timeout, ...options }) => {
+  /** It is silent until the file `begins` exists. Its `twin` is a parallel step, and `further` steps follow. */
+  job: async (ctx, { name, begins, sleeps, twin, further = 0, timeout, ...options }) => {
+    while (begins && !existsSync(begins)) await sleep(20);
     const names = twin ? [name, `${name}-twin`] : [name];
     const first = restate.RestatePromise.all(names.map((name) => render(ctx, { ...options, name })));
     const [result] = await (timeout ? first.orTimeout(timeout) : first);

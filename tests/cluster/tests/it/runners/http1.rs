@@ -56,3 +56,17 @@ async fn behind_nginx_a_stream_fails_with_its_cause_and_the_advice_works() {
     farm.expect_results(&jobs, "v1").await;
     assert_each_ran_once(&jobs, &[service]);
 }
+
+/// The SDK's handler for Node.js answers the first probe as late as a proxy that buffers.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_handler_that_is_slow_to_begin_is_not_taken_for_a_buffer() {
+    let farm = Farm::start(1, ONE_ATTEMPT).await;
+    let (service, port) = farm.listening("duplex").await;
+    farm.abide.prints(&["services", "register", &format!("http://127.0.0.1:{port}/api/restate"), "--stream"]);
+    let hold = farm.hold();
+    let jobs = farm.send(1, &json!({ "begins": hold.0 })).await;
+    eventually("the second probe has arrived", async || require(attempts(&service).len() == 2, service.output())).await;
+    hold.release();
+    farm.expect_results(&jobs, "v1").await;
+    assert_each_ran_once(&jobs, &[service]);
+}
