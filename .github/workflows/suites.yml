@@ -54,7 +54,7 @@ jobs:
         run: |
           case $SUITE in
             # These create namespaces or mount disks. Git rejects a repository of another user unless it is marked as safe.
-            faults | surroundings | runners | peer | fuzz | kubernetes)
+            faults | surroundings | runners | peer | python-sdk | fuzz | kubernetes)
               git config --global --add safe.directory '*'
               sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" scripts/test "$SUITE"
               ;;
