@@ -14,6 +14,7 @@ mod partitioning;
 mod position;
 mod replication;
 mod role;
+mod sent;
 mod target;
 mod time;
 mod trace;
@@ -29,6 +30,7 @@ pub use partitioning::{PartitionId, PartitionKey, ServiceKeys, partition_of, par
 pub use position::{Epoch, Generation, Lsn, NodeId, NodeIncarnation};
 pub use replication::{ReplicationParseError, ReplicationSpec};
 pub use role::{Role, RoleError};
+pub use sent::Sent;
 pub use target::{HandlerKind, InvocationTarget, STREAMS_SERVICE, ServiceKind};
 pub use time::Timestamp;
 pub use trace::TraceContext;

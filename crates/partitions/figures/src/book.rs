@@ -6,11 +6,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use abide_invoker::api::Sent;
 use abide_partition_client::millis;
 use abide_rpc::{Handler, Reply};
 use abide_schema::{Evidence, RampCounts, Schema};
-use abide_types::{DeploymentId, NodeId, Timestamp};
+use abide_types::{DeploymentId, NodeId, Sent, Timestamp};
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 use prost::Message as _;

@@ -13,7 +13,7 @@ use abide_pacing::LimitedPlace;
 use abide_schema::Retention;
 use abide_service_protocol::{Await, Failure, RawEntry};
 use abide_types::{
-    DeploymentId, HandlerKind, InvocationId, InvocationTarget, RunTag, STREAMS_SERVICE, ServiceKind, TraceContext,
+    DeploymentId, HandlerKind, InvocationId, InvocationTarget, RunTag, STREAMS_SERVICE, Sent, ServiceKind, TraceContext,
 };
 use bytes::Bytes;
 use tokio::sync::mpsc;
@@ -183,21 +183,6 @@ pub struct Effects {
     pub has_request_ended: bool,
 }
 
-/// What attempts have sent to their endpoints.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Sent {
-    /// The number of requests.
-    pub attempts: u32,
-    /// The number of replays, which are requests whose journal had more than the input.
-    pub replays: u32,
-    /// The total size of the request bodies.
-    pub bytes: u64,
-    /// The size of the state that was sent in Start messages.
-    pub state_bytes: u64,
-    /// The size of the journals that were sent in replays.
-    pub replayed_bytes: u64,
-}
-
 impl Attempt {
     /// The size of the attempt's journal in bytes, including its large values.
     pub fn journal_bytes(&self) -> u64 {
@@ -205,29 +190,18 @@ impl Attempt {
         let values = self.large_values.values().map(LargeValue::added_bytes);
         entries.chain(values).map(|bytes| bytes as u64).sum()
     }
-}
 
-impl Sent {
     /// The counts for a request that begins. `bytes` starts at 0, and grows as the endpoint reads the body.
-    pub(crate) fn starting(attempt: &Attempt) -> Self {
-        let is_replay = 1 < attempt.journal.len();
-        let state = attempt.state.iter();
-        Self {
+    pub(crate) fn sent_at_start(&self) -> Sent {
+        let is_replay = 1 < self.journal.len();
+        let state = self.state.iter();
+        Sent {
             attempts: 1,
             replays: is_replay.into(),
             bytes: 0,
             state_bytes: state.map(|(name, value)| (name.len() + value.len()) as u64).sum(),
-            replayed_bytes: if is_replay { attempt.journal_bytes() } else { 0 },
+            replayed_bytes: if is_replay { self.journal_bytes() } else { 0 },
         }
-    }
-
-    /// Adds what was sent later.
-    pub fn add(&mut self, later: Self) {
-        self.attempts += later.attempts;
-        self.replays += later.replays;
-        self.bytes += later.bytes;
-        self.state_bytes += later.state_bytes;
-        self.replayed_bytes += later.replayed_bytes;
     }
 }
 

@@ -20,12 +20,13 @@ use abide_orphans::Origin;
 use abide_pacing::LimitedPlace;
 use abide_service_protocol::legacy::{ABORT_MESSAGE, MISSED_PING_MESSAGE};
 use abide_service_protocol::{ErrorCode, Frame, FrameDecoder, FrameError, MessageType, RawEntry};
+use abide_types::Sent;
 use futures::future::BoxFuture;
 use http::{Response, StatusCode};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio_util::sync::CancellationToken;
 
-use crate::api::{Attempt, Effect, Effects, Guard, LargeValue, OutageWaiter, Sent, ToAttempt};
+use crate::api::{Attempt, Effect, Effects, Guard, LargeValue, OutageWaiter, ToAttempt};
 use crate::attempt::buffering;
 use crate::attempt::handover::{Reporter, Started, StreamEnd};
 use crate::attempt::head;
@@ -143,7 +144,7 @@ impl<'a> Driver<'a> {
         let Started { exchange, plan, remote, origin } = started;
         let session = Session::new(shared, &plan, &attempt);
         let mut outgoing = Outgoing::default();
-        let (sent, reducible_bytes) = (Sent::starting(&attempt), reducible_bytes(&attempt));
+        let (sent, reducible_bytes) = (attempt.sent_at_start(), reducible_bytes(&attempt));
         let journal = std::mem::take(&mut attempt.journal);
         let large_values = std::mem::take(&mut attempt.large_values);
         // Without a bidirectional stream, the response begins when the handler ends.

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use abide_memory::Reservation;
+use abide_types::Sent;
 use tokio::sync::mpsc;
 
-use crate::api::{Effect, Effects, Sent};
+use crate::api::{Effect, Effects};
 use crate::attempt::plan::Plan;
 use crate::transport::exchange::Exchange;
 use crate::transport::pool::Remote;
