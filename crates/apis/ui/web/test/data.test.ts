@@ -1,8 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { splitFailure } from "../src/lib/legacy";
 import { JournalBuilder } from "./journal-builder";
 import { type Part, extend, merge } from "../src/data/invocation-list";
-import { type Invocation, type Summary, shownStatus, splitFailure } from "../src/data/invocations";
+import { type Invocation, type Summary, shownStatus } from "../src/data/invocations";
 import { bytesIn, countAttempts, earlierFailures, loadJournal, partsOf, toSteps } from "../src/data/journal";
 import { subjectOf } from "../src/data/limits";
 import { criticalPath } from "../src/pages/invocation/critical-path";

@@ -7,7 +7,7 @@ import type { Load, Problem, Replica } from "../src/data/cluster";
 import { describeProblem, withNames } from "../src/data/problems";
 import { ratesBetween } from "../src/data/rates";
 import { type Result, columnsOf, locate } from "../src/data/sql";
-import { ApiError } from "../src/lib/api";
+import { ApiError, hasCode, send } from "../src/lib/api";
 import { en } from "../src/i18n/en";
 import { zh } from "../src/i18n/zh";
 import { language } from "../src/lib/preferences";
@@ -192,4 +192,16 @@ test("every error code of an attempt is explained", () => {
         [...found].filter((code) => !(code in en.invocation.codes && code in zh.invocation.codes)),
         [],
     );
+});
+
+test("the code of an error decides, and its status only if the server sends no code", async () => {
+    const lacksGrant = (body: string | null, headers = {}) => {
+        globalThis.fetch = async () => new Response(body, { status: 403, headers });
+        return send("/services").catch((error) => hasCode(error, "missing-grant"));
+    };
+    assert.equal(await lacksGrant(`{"code":"missing-grant"}`), true);
+    assert.equal(await lacksGrant(`{"code":"cross-site"}`), false);
+    assert.equal(await lacksGrant(null, { "abide-error-code": "unknown-host" }), false);
+    assert.equal(await lacksGrant(`{"message":"no","restate_code":"META0003"}`), true);
+    assert.equal(hasCode(new ApiError(404, "no"), "missing-grant"), false);
 });

@@ -1,9 +1,9 @@
 /** What an invocation waits for, in words. */
-import { splitFailure } from "../data/invocations";
 import { type Link as WaitingLink, explain } from "../data/waiting";
 import { messages } from "../i18n";
 import { now } from "../lib/clock";
 import { formatRelative, parseTime } from "../lib/format";
+import { splitFailure } from "../lib/legacy";
 import { useResource } from "../lib/resource";
 import { shorten } from "../lib/text";
 import { DeploymentLink } from "./deployment-name";

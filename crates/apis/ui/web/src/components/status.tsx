@@ -1,18 +1,11 @@
 /** The status of an invocation as a badge, and a list of invocations. */
 import type { ComponentChildren } from "preact";
-import {
-    type ShownStatus,
-    type Summary,
-    createdAt,
-    isFinal,
-    isHeld,
-    shownStatus,
-    splitFailure,
-} from "../data/invocations";
+import { type ShownStatus, type Summary, createdAt, isFinal, isHeld, shownStatus } from "../data/invocations";
 import { useStart } from "../data/starts";
 import { messages } from "../i18n";
 import { now } from "../lib/clock";
 import { formatDateTime, formatDuration, formatRelative, parseTime } from "../lib/format";
+import { splitFailure } from "../lib/legacy";
 import { isNarrow } from "../lib/preferences";
 import { shorten } from "../lib/text";
 import { Badge, Time, type Tone } from "./basics";

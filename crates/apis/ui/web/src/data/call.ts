@@ -29,6 +29,9 @@ export const callToken = signal("");
 /** The ingress did not answer, or the browser did not allow the request. */
 export class IngressUnreachable extends Error {}
 
+/** The handler has ended with a failure. */
+class HandlerFailure extends ApiError {}
+
 export interface Call {
     service: Service;
     handler: Handler;
@@ -82,7 +85,7 @@ export async function awaitAnswer(ingress: string, id: string, signal: AbortSign
     if (response.ok) return { payload: fromBytes(new Uint8Array(await response.arrayBuffer())) };
     const error = await toError(response);
     // What the handler decided is an answer. The ingress may do better the next time.
-    if (error.code === "invocation") return { failure: error.message };
+    if (error instanceof HandlerFailure) return { failure: error.message };
     throw error;
 }
 
@@ -101,7 +104,8 @@ async function toError(response: Response): Promise<ApiError> {
     const text = await response.text();
     try {
         const { message, source } = JSON.parse(text) as { message?: string; source?: string };
-        return new ApiError(response.status, message ?? text, null, source ?? null);
+        if (source === "invocation") return new HandlerFailure(response.status, message ?? text);
+        return new ApiError(response.status, message ?? text);
     } catch {
         return new ApiError(response.status, text || `status ${response.status}`);
     }

@@ -36,7 +36,10 @@ export function useDeployments() {
 /** A deployment, or null if there is none with this id. */
 export function useDeployment(id: string) {
     const load = (signal: AbortSignal) =>
-        getJson<api.DeploymentResponse>(route("deployments", id), { signal }).then(toDeployment, nullOn(400, 404));
+        getJson<api.DeploymentResponse>(route("deployments", id), { signal }).then(
+            toDeployment,
+            nullOn("malformed-request", "invalid-argument", "deployment-not-found"),
+        );
     return useResource(`deployment:${id}`, load, { every: 10_000 });
 }
 

@@ -41,7 +41,8 @@ export function fittingRange({ to, period_ms: period, deployments, releases }: F
 export function useFigures(service: string, last: Range, handler = "") {
     const search = new URLSearchParams({ last, ...(handler && { handler }) });
     const url = `${route("api", "v1", "services", service, "figures")}?${search}`;
-    const load = (signal: AbortSignal) => getJson<Figures>(url, { signal }).catch(nullOn(404));
+    const load = (signal: AbortSignal) =>
+        getJson<Figures>(url, { signal }).catch(nullOn("unknown-route", "service-not-found"));
     return useResource(`figures:${url}`, load, { every: 10_000 });
 }
 

@@ -18,7 +18,7 @@ let next = "0";
 /** All events since the server started. Null for a server that does not record them. */
 async function loadEvents(signal: AbortSignal): Promise<ClusterEvent[] | null> {
     const url = `${route("api", "v1", "cluster", "events")}?after=${encodeURIComponent(next)}`;
-    const found = await getJson<api.ClusterEvents>(url, { signal }).catch(nullOn(404, 501));
+    const found = await getJson<api.ClusterEvents>(url, { signal }).catch(nullOn("unknown-route", "not-implemented"));
     if (!found) return null;
     if (found.events.length > 0) known = [...known, ...found.events].slice(-maxEvents);
     next = found.next;

@@ -14,6 +14,6 @@ export type Incidents = Narrow<api.Incidents, { incidents: Incident[] }>;
 /** From the memory of the server. Null if it is too old to have them. */
 export function useIncidents() {
     const load = (signal: AbortSignal) =>
-        getJson<Incidents>(route("api", "v1", "incidents"), { signal }).catch(nullOn(404));
+        getJson<Incidents>(route("api", "v1", "incidents"), { signal }).catch(nullOn("unknown-route"));
     return useResource("incidents", load, { every: (data) => (data === null ? 0 : 3000) });
 }

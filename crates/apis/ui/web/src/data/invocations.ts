@@ -2,6 +2,7 @@
 import { useRef } from "preact/hooks";
 import type * as api from "../../../api";
 import { messages } from "../i18n";
+import { endingOf } from "../lib/legacy";
 import type { Narrow } from "../lib/narrow";
 import { getJson, nullOn, route, rows, send, sql } from "../lib/api";
 import { parseTime } from "../lib/format";
@@ -83,17 +84,7 @@ export function shownStatus(invocation: Summary): ShownStatus {
     if (isHeld(invocation)) return "held";
     if (status !== "completed" || !result) return status;
     if (result === "success") return "succeeded";
-    if (/^\[409[^\]]*\] killed/i.test(failure ?? "")) return "killed";
-    return /^\[409[^\]]*\] cancel+ed/i.test(failure ?? "") ? "cancelled" : "failed";
-}
-
-/** Splits `[500 Internal] message\nstack trace`. */
-export function splitFailure(text: string): { code: string | null; message: string; stack: string | null } {
-    const [, code = null, rest = text] = /^\[([^\]]*)\] ([\s\S]*)$/.exec(text) ?? [];
-    const end = rest.indexOf("\n");
-    return end < 0
-        ? { code, message: rest, stack: null }
-        : { code, message: rest.slice(0, end), stack: rest.slice(end + 1) };
+    return endingOf(failure ?? "");
 }
 
 export async function getInvocations(ids: string[], signal?: AbortSignal): Promise<Invocation[]> {
@@ -117,7 +108,8 @@ export async function getInvocations(ids: string[], signal?: AbortSignal): Promi
  */
 export function useInvocation(id: string, { watch = false } = {}) {
     // The server rejects an invalid id.
-    const load = (signal: AbortSignal) => getInvocations([id], signal).then(([found]) => found ?? null, nullOn(400));
+    const load = (signal: AbortSignal) =>
+        getInvocations([id], signal).then(([found]) => found ?? null, nullOn("invalid-query"));
     const isReported = useRef(false);
     const resource = useResource<Invocation | null>(`invocation:${id}`, load, {
         every: (invocation) => (!invocation || isFinal(invocation) ? 0 : isReported.current ? 10_000 : 1000),
@@ -190,7 +182,7 @@ export async function getSummary(query: SummaryQuery, signal?: AbortSignal): Pro
         if (value) search.set(name, String(value));
     }
     const url = `${route("api", "v1", "invocations", "summary")}?${search}`;
-    const page = await getJson<SummaryPage>(url, { signal }).catch(nullOn(404, 501));
+    const page = await getJson<SummaryPage>(url, { signal }).catch(nullOn("unknown-route", "not-implemented"));
     if (!page) return null;
     const latest = await withResults(page.latest, signal);
     return { ...page, latest: await withBlockers(latest, signal) };

@@ -6,6 +6,7 @@
  */
 import { nullOn, route, rows, send, sql } from "../lib/api";
 import { parseTime } from "../lib/format";
+import { failureBeforeRestart } from "../lib/legacy";
 import { useResource } from "../lib/resource";
 import { type Payload, fromBytes, readHead } from "../components/payload-data";
 import { type Summary, shownStatus } from "./invocations";
@@ -210,14 +211,12 @@ export function toSteps({ entries, events }: Pick<Journal, "entries" | "events">
     return steps;
 }
 
-const beforeRestart = "before the restart: ";
-
 /** The failures with which a workflow had ended before it was restarted, the oldest first. */
 export function earlierFailures(journal: Journal | undefined): Pick<Failure, "at" | "message">[] {
     const failures = (journal?.events ?? []).flatMap((event) => {
-        const message = text(parse<Body>(event.event_json)?.error_message);
-        if (event.event_type !== "TransientError" || !message.startsWith(beforeRestart)) return [];
-        return { at: parseTime(event.appended_at) ?? 0, message: message.slice(beforeRestart.length) };
+        const message = failureBeforeRestart(text(parse<Body>(event.event_json)?.error_message));
+        if (event.event_type !== "TransientError" || message === null) return [];
+        return { at: parseTime(event.appended_at) ?? 0, message };
     });
     return failures.sort((a, b) => a.at - b.at);
 }
@@ -246,7 +245,8 @@ export function countAttempts(
 /** Adds a recorded failure to the step in which it happened, or to the last one before it. */
 function attach(event: JournalEvent, commands: Step[]) {
     const body = parse<Body>(event.event_json);
-    if (event.event_type !== "TransientError" || !body || text(body.error_message).startsWith(beforeRestart)) return;
+    if (event.event_type !== "TransientError" || !body) return;
+    if (failureBeforeRestart(text(body.error_message)) !== null) return;
     const related = number(body.related_command_index);
     const before = commands.findLast((command) => command.index <= (event.after_journal_entry_index ?? 0));
     const step = (related === null ? undefined : commands[related]) ?? before;
@@ -293,7 +293,12 @@ export async function loadPayload(
 ): Promise<Payload> {
     const href = route("api", "v1", "invocations", id, "journal", step.index, part);
     // A failure has no bytes.
-    const response = step.failed && part === "output" ? null : await send(href, { signal }).catch(nullOn(404, 501));
+    const response =
+        step.failed && part === "output"
+            ? null
+            : await send(href, { signal }).catch(
+                  nullOn("unknown-route", "not-implemented", "invocation-not-found", "payload-not-found"),
+              );
     if (response) return readHead(response, href);
     const index = part === "output" ? (step.resultIndex ?? step.index) : step.index;
     const [row] = await rows<{ entry_json: string }>(

@@ -1,6 +1,6 @@
 /** Kafka clusters, and subscriptions that send the records of a topic to a handler. */
 import type * as api from "../../../api";
-import { getJson, nullIfDenied, route, send } from "../lib/api";
+import { getJson, nullOn, route, send } from "../lib/api";
 import { useResource } from "../lib/resource";
 
 export type KafkaCluster = api.SimpleKafkaClusterResponse;
@@ -13,7 +13,7 @@ export interface Kafka {
 
 async function loadKafka(signal: AbortSignal): Promise<Kafka> {
     const [listed, { subscriptions }] = await Promise.all([
-        getJson<api.ListKafkaClustersResponse>(route("kafka-clusters"), { signal }).catch(nullIfDenied),
+        getJson<api.ListKafkaClustersResponse>(route("kafka-clusters"), { signal }).catch(nullOn("missing-grant")),
         getJson<api.ListSubscriptionsResponse>(route("subscriptions"), { signal }),
     ]);
     return { clusters: listed?.clusters ?? [], subscriptions };

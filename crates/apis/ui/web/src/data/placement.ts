@@ -56,7 +56,9 @@ export async function changeNode(node: string, change: NodeChange, confirmed?: s
 
 /** The node that leads a partition whenever it can, or null. Older servers do not tell. */
 export async function getPinned(partition: number, signal: AbortSignal): Promise<string | null> {
-    const pin = await getJson<api.PreferredLeader>(pinRoute(partition), { signal }).catch(nullOn(404, 501));
+    const pin = await getJson<api.PreferredLeader>(pinRoute(partition), { signal }).catch(
+        nullOn("unknown-route", "not-implemented", "not-found"),
+    );
     return pin?.node ?? null;
 }
 

@@ -32,7 +32,7 @@ export function useSchedule(name: string) {
         Promise.all([
             getJson<Schedule>(route("schedules", name), { signal }),
             getJson<api.ScheduleTimesResponse>(route("schedules", name, "times"), { signal }),
-        ]).then(([schedule, { times }]) => ({ schedule, times }), nullOn(404));
+        ]).then(([schedule, { times }]) => ({ schedule, times }), nullOn("schedule-not-found"));
     return useResource(`schedule:${name}`, load, { every: 3000 });
 }
 

@@ -34,7 +34,8 @@ export function useServices() {
 
 /** A service, or null if there is none with this name. */
 export function useService(name: string) {
-    const load = (signal: AbortSignal) => getJson<Service>(route("services", name), { signal }).catch(nullOn(404));
+    const load = (signal: AbortSignal) =>
+        getJson<Service>(route("services", name), { signal }).catch(nullOn("service-not-found"));
     return useResource(`service:${name}`, load, { every: 10_000 });
 }
 

@@ -1,5 +1,6 @@
 /** Queries that users write. Start at [`runSql`]. */
 import { ApiError, TimedOut, route, rows, send } from "../lib/api";
+import { parseQueryError } from "../lib/legacy";
 import { RowSplitter } from "../lib/row-splitter";
 
 export type Value = string | number | boolean | null | object | undefined;
@@ -110,12 +111,8 @@ export interface SqlError {
 /** Finds the place that an error is about: as the parser says it, or where the unknown name is. */
 export function locate(error: Error, query: string): SqlError {
     if (!(error instanceof ApiError)) return { message: error.message, line: null, column: null };
-    const parser = /ParserError\("(.*)"\)/s.exec(error.message)?.[1]?.replaceAll('\\"', '"');
-    const message = (parser ?? error.message).replace(/^Datafusion error: /, "");
-    const place = / at Line: (\d+), Column: (\d+)/.exec(message);
-    if (place) return { message: message.replace(place[0], ""), line: Number(place[1]), column: Number(place[2]) };
-    const name = /No field named "?([\w.]+\w)|table '(?:\w+\.)*(\w+)' not found|function '(\w+)'/i.exec(message);
-    const unknown = name?.[1] ?? name?.[2] ?? name?.[3];
+    const { message, place, unknown } = parseQueryError(error.message);
+    if (place) return { message, ...place };
     const at = unknown ? query.toLowerCase().indexOf(unknown.toLowerCase()) : -1;
     if (at < 0) return { message, line: null, column: null };
     const before = query.slice(0, at).split("\n");

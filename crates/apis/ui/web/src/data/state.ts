@@ -7,7 +7,7 @@
 import type * as api from "../../../api";
 import type { Narrow } from "../lib/narrow";
 import { type Payload, readHead } from "../components/payload-data";
-import { ApiError, getJson, nullOn, route, rows, send, sql } from "../lib/api";
+import { getJson, hasCode, nullOn, route, rows, send, sql } from "../lib/api";
 import { pause, useResource } from "../lib/resource";
 import type { Query } from "../lib/router";
 import { type Invocation, getInvocations } from "./invocations";
@@ -214,7 +214,7 @@ export const absent: Stored = { bytes: null, version: "none" };
 
 /** With `HEAD`, the bytes are empty. */
 export async function getValue(place: Place, name: string, method: "GET" | "HEAD" = "GET"): Promise<Stored> {
-    const response = await send(valueUrl(place, name), { method, timeout }).catch(nullOn(404));
+    const response = await send(valueUrl(place, name), { method, timeout }).catch(nullOn("payload-not-found"));
     if (!response) return absent;
     // A proxy that compresses the response marks the tag as weak.
     const version = response.headers.get("etag")?.replace(/^W\/|"/g, "") ?? "";
@@ -245,7 +245,7 @@ export async function change(
     try {
         answer = await getJson(url, bytes ? { method: "PUT", text: bytes, timeout } : { method: "DELETE", timeout });
     } catch (error) {
-        if (error instanceof ApiError && error.status === 409) return false;
+        if (hasCode(error, "version-conflict")) return false;
         throw error;
     }
     if (answer.status === "applied" || answer.version === version) return true;

@@ -17,7 +17,7 @@ export type Traffic = Narrow<api.Traffic, { releases: Release[] }>;
 
 /** Null if the server is too old to have it. */
 export function getTraffic(signal?: AbortSignal): Promise<Traffic | null> {
-    return getJson<Traffic>(route("api", "v1", "traffic"), { signal }).catch(nullOn(404));
+    return getJson<Traffic>(route("api", "v1", "traffic"), { signal }).catch(nullOn("unknown-route"));
 }
 
 export function useTraffic() {

@@ -303,6 +303,7 @@ export const en = {
         wellText: (nodes: string, partitions: string) => `${nodes} nodes and ${partitions} partitions are active.`,
         of: (some: number, all: number) => `${some} of ${all}`,
         problems: (count: number) => plural(count, "more problem"),
+        noStatus: "The status of the cluster is not available",
         notProvisioned: "This node is not part of a cluster yet",
         hidden: "Your token covers a part of the cluster.",
         noneCovered: "Nothing here is visible with your token",

@@ -296,6 +296,7 @@ export const zh: Messages = {
         wellText: (nodes, partitions) => `节点 ${nodes}，分区 ${partitions}，全部在线。`,
         of: (some, all) => `${some}/${all}`,
         problems: (count) => `另有 ${number(count)} 个问题`,
+        noStatus: "无法获取集群状态",
         notProvisioned: "此节点尚未加入集群",
         hidden: "您的令牌只涵盖集群的一部分。",
         noneCovered: "此处没有您的令牌可见的内容",

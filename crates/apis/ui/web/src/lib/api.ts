@@ -6,6 +6,7 @@
  */
 import { signal } from "@preact/signals";
 import { responded, unresponsive } from "./connection";
+import { type ErrorCode, canMean } from "./legacy";
 import { prefix } from "./router";
 
 /** The server responded with an error. */
@@ -15,6 +16,7 @@ export class ApiError extends Error {
         message: string,
         /** Milliseconds to wait before the next try. */
         readonly retryAfter: number | null = null,
+        /** Such as `version-conflict`. Older servers, proxies and the ingress send none. Test it with [`hasCode`]. */
         readonly code: string | null = null,
     ) {
         super(message);
@@ -103,11 +105,18 @@ async function toError(response: Response): Promise<ApiError> {
     const text = await response.text().catch(() => "");
     const seconds = Number(response.headers.get("retry-after") ?? Number.NaN);
     const retryAfter = Number.isFinite(seconds) ? seconds * 1000 : null;
+    // The header is also on errors whose body is plain text or empty.
+    const code = response.headers.get("abide-error-code");
     try {
-        const body = JSON.parse(text) as { message?: string; restate_code?: string | null };
-        return new ApiError(response.status, body.message ?? text, retryAfter, body.restate_code ?? null);
+        const body = JSON.parse(text) as { message?: string; code?: unknown };
+        return new ApiError(
+            response.status,
+            body.message ?? text,
+            retryAfter,
+            typeof body.code === "string" ? body.code : code,
+        );
     } catch {
-        return new ApiError(response.status, text.slice(0, 500) || `status ${response.status}`, retryAfter);
+        return new ApiError(response.status, text.slice(0, 500) || `status ${response.status}`, retryAfter, code);
     }
 }
 
@@ -116,29 +125,34 @@ export async function getJson<T>(url: string, options?: RequestOptions): Promise
     return (await response.json()) as T;
 }
 
-/** For `catch`: turns an answer with one of these statuses into null. */
+/** Whether an error has one of these causes. If it has no code, its status decides. */
+export function hasCode(error: unknown, ...codes: ErrorCode[]): boolean {
+    if (!(error instanceof ApiError)) return false;
+    return codes.some((code) => (error.code === null ? canMean(error.status, code) : error.code === code));
+}
+
+/** For `catch`: turns an error with one of these codes into null. */
 export const nullOn =
-    (...statuses: number[]) =>
+    (...codes: ErrorCode[]) =>
     (error: unknown): null => {
-        if (error instanceof ApiError && statuses.includes(error.status)) return null;
+        if (hasCode(error, ...codes)) return null;
         throw error;
     };
 
 /** The token of the user lacks a grant. */
 export function isDenied(error: unknown): error is ApiError {
-    return error instanceof ApiError && error.status === 403;
+    return hasCode(error, "missing-grant");
 }
 
-/** For `catch`: turns the lack of a grant into null. */
-export function nullIfDenied(error: unknown): null {
-    if (isDenied(error)) return null;
-    throw error;
+/** The same request can succeed later. */
+export function isTemporary(error: unknown): boolean {
+    return hasCode(error, "overloaded", "unavailable", "not-provisioned");
 }
 
 /** Runs a query that was built with [`sql`]. Aborting it ends it in the server. */
 export async function rows<T>(query: string, options?: RequestOptions): Promise<T[]> {
     const { rows, error } = await runQuery<T>(query, options);
-    if (error !== undefined) throw new ApiError(500, error);
+    if (error !== undefined) throw new ApiError(500, error, null, "query-failed");
     return rows;
 }
 

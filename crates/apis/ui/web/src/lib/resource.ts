@@ -6,7 +6,7 @@
  */
 import { type Signal, signal } from "@preact/signals";
 import { useCallback, useEffect, useMemo } from "preact/hooks";
-import { ApiError, NoResponse, TimedOut } from "./api";
+import { ApiError, NoResponse, TimedOut, isTemporary } from "./api";
 
 export interface State<T> {
     data: T | undefined;
@@ -51,7 +51,7 @@ function entryOf<T>(key: string, load: Entry<T>["load"]): Entry<T> {
 function retryAfter(error: Error): number | null {
     if (error instanceof TimedOut) return error.isChosen ? null : 3000;
     if (!(error instanceof ApiError)) return null;
-    return error.retryAfter ?? (error.status === 429 || error.status === 503 ? 3000 : null);
+    return error.retryAfter ?? (isTemporary(error) ? 3000 : null);
 }
 
 /** Waits until a failed request can succeed. Throws its error if it never will, or if `signal` is aborted. */
@@ -70,7 +70,7 @@ export async function persistently<T>(request: () => Promise<T>, signal: AbortSi
         try {
             return await request();
         } catch (error) {
-            const isBusy = error instanceof ApiError && (error.status === 429 || error.status === 503);
+            const isBusy = error instanceof ApiError && isTemporary(error);
             if (!isBusy || tries === maxTries) throw error;
             await pause(error.retryAfter ?? 1000);
             signal.throwIfAborted();

@@ -21,7 +21,7 @@ import {
     useTraffic,
 } from "../../data/traffic";
 import { messages } from "../../i18n";
-import { ApiError } from "../../lib/api";
+import { ApiError, hasCode } from "../../lib/api";
 import { formatNumber, parseTime } from "../../lib/format";
 import { navigate, to } from "../../lib/router";
 import { useTitle } from "../../lib/text";
@@ -119,7 +119,14 @@ async function askAndRemove({ id, uri }: Deployment): Promise<boolean> {
     try {
         await remove(id, { force: false });
     } catch (error) {
-        if (!(error instanceof ApiError && error.status === 409)) throw error;
+        // Force does not help during a ramp.
+        const isInUse = hasCode(
+            error,
+            "deployment-has-traffic",
+            "deployment-has-invocations",
+            "deployment-has-handler",
+        );
+        if (!(error instanceof ApiError && isInUse)) throw error;
         const text = (
             <>
                 <span class="refusal">

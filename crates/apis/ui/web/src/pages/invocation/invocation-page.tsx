@@ -13,7 +13,6 @@ import {
     isFinal,
     isHeld,
     labelsOf,
-    splitFailure,
     useInvocation,
 } from "../../data/invocations";
 import {
@@ -29,6 +28,7 @@ import { type Chain, useChain } from "../../data/waiting";
 import { messages } from "../../i18n";
 import { now } from "../../lib/clock";
 import { formatBytes, formatDuration, formatNumber, formatRelative, parseTime } from "../../lib/format";
+import { splitFailure } from "../../lib/legacy";
 import { dropped, recent } from "../../lib/preferences";
 import { useResource } from "../../lib/resource";
 import { Link } from "../../lib/router";

@@ -5,7 +5,7 @@ import { Checkbox, Input } from "../../components/fields";
 import { Field, FormDialog } from "../../components/form-dialog";
 import { type Rule, isPaused, saveRule } from "../../data/limits";
 import { messages } from "../../i18n";
-import { ApiError } from "../../lib/api";
+import { hasCode } from "../../lib/api";
 
 interface RuleDialogProps {
     /** Null adds a rule. */
@@ -26,7 +26,7 @@ export function RuleDialog({ rule, onClose, onChange }: RuleDialogProps) {
         const concurrency = limit === "" ? null : Number(limit);
         const draft = { pattern, concurrency, rate: rate || null, paused, description, disabled: !enabled };
         await saveRule(draft, rule).catch((error: Error) => {
-            throw !rule && error instanceof ApiError && error.status === 409 ? new Error(t.exists(pattern)) : error;
+            throw !rule && hasCode(error, "version-conflict") ? new Error(t.exists(pattern)) : error;
         });
         toast(t.saved(pattern));
         onChange();

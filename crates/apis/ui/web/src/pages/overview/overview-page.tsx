@@ -23,7 +23,7 @@ import { describeProblem } from "../../data/problems";
 import { type Service, useServices } from "../../data/services";
 import { healthOf, healthTones } from "../../frame/cluster-state";
 import { messages } from "../../i18n";
-import { ApiError, isDenied } from "../../lib/api";
+import { hasCode, isDenied } from "../../lib/api";
 import { formatNumber, parseTime } from "../../lib/format";
 import { useResource } from "../../lib/resource";
 import { Link } from "../../lib/router";
@@ -55,8 +55,9 @@ export function OverviewPage() {
 function Health() {
     const { data, error } = useCluster();
     const t = messages.value.overview;
-    if (!data && error instanceof ApiError && error.status === 503) {
-        return <Sentence health="critical" title={t.notProvisioned} text={error.message} />;
+    if (!data && error && hasCode(error, "not-provisioned", "unavailable")) {
+        const title = hasCode(error, "not-provisioned") ? t.notProvisioned : t.noStatus;
+        return <Sentence health="critical" title={title} text={error.message} />;
     }
     if (isDenied(error)) {
         return (

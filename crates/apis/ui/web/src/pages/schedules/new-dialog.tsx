@@ -7,7 +7,7 @@ import { HandlerSelect, handlerChoices } from "../../components/handler-select";
 import { create } from "../../data/schedules";
 import { useServices } from "../../data/services";
 import { messages } from "../../i18n";
-import { ApiError } from "../../lib/api";
+import { hasCode } from "../../lib/api";
 import { navigate, to } from "../../lib/router";
 
 const kinds = ["cron", "interval"] as const;
@@ -43,7 +43,7 @@ export function NewDialog({ onClose }: { onClose: () => void }) {
         const key = (hasKey && fields.key) || undefined;
         const draft = { service: chosen.service.name, handler: chosen.handler.name, key, ...times };
         await create(name, draft, checked(fields.payload.trim())).catch((error: Error) => {
-            throw error instanceof ApiError && error.status === 409 ? new Error(t.exists(name)) : error;
+            throw hasCode(error, "version-conflict") ? new Error(t.exists(name)) : error;
         });
         toast(t.created(name));
         navigate(to(["schedules", name]));

@@ -19,7 +19,7 @@ import { useInvocation } from "../../data/invocations";
 import type { Handler, Service } from "../../data/services";
 import { type ScopedKey } from "../../data/state";
 import { messages } from "../../i18n";
-import { ApiError } from "../../lib/api";
+import { hasCode } from "../../lib/api";
 import { useResource } from "../../lib/resource";
 import { Link } from "../../lib/router";
 import { type Draft, InvalidField, hasForm, parse, print, read, write } from "./schema";
@@ -54,7 +54,7 @@ function describe(error: Error): string {
     return describeError(error);
 }
 
-const isTokenMissing = (error: Error | null) => error instanceof ApiError && error.status === 401;
+const isTokenMissing = (error: Error | null) => hasCode(error, "unauthenticated");
 
 interface CallFormProps {
     service: Service;

@@ -5,7 +5,7 @@ import { Button, CopyButton, Empty, Note } from "../../components/basics";
 import { describeError } from "../../components/loaded";
 import { type Result, type SqlError, locate, maxRows, runSql } from "../../data/sql";
 import { messages } from "../../i18n";
-import { ApiError } from "../../lib/api";
+import { ApiError, isTemporary } from "../../lib/api";
 import { now } from "../../lib/clock";
 import { download } from "../../lib/download";
 import { formatDuration, formatNumber } from "../../lib/format";
@@ -45,7 +45,7 @@ async function run(query: string) {
         if (!controller.signal.aborted) result.value = found;
     } catch (error) {
         if (!controller.signal.aborted) {
-            const isMessage = error instanceof ApiError && error.status !== 429 && error.status !== 503;
+            const isMessage = error instanceof ApiError && !isTemporary(error);
             const message = isMessage ? (error as Error) : new Error(describeError(error as Error));
             failure.value = locate(message, query);
             result.value = null;

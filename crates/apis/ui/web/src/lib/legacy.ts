@@ -1,0 +1,72 @@
+/**
+ * What has no code, and must be inferred: the errors of older servers, stored failures, and the messages of the SQL
+ * engine. No other module decides by the wording of a message, or guesses a cause from a status.
+ */
+
+/** The error codes that the UI acts on, each with the status that a server without codes sends for it. */
+const statuses = {
+    "malformed-request": 400,
+    "invalid-argument": 400,
+    "invalid-query": 400,
+    unauthenticated: 401,
+    "missing-grant": 403,
+    "unknown-route": 404,
+    "not-found": 404,
+    "deployment-not-found": 404,
+    "invocation-not-found": 404,
+    "payload-not-found": 404,
+    "schedule-not-found": 404,
+    "service-not-found": 404,
+    "version-conflict": 409,
+    "deployment-has-handler": 409,
+    "deployment-has-invocations": 409,
+    "deployment-has-traffic": 409,
+    overloaded: 429,
+    "not-implemented": 501,
+    "not-provisioned": 503,
+    unavailable: 503,
+};
+
+export type ErrorCode = keyof typeof statuses;
+
+/** Whether an error with this status and without a code can have the cause `code`. */
+export const canMean = (status: number, code: ErrorCode): boolean => statuses[code] === status;
+
+/** Splits `[500 Internal] message\nstack trace`. */
+export function splitFailure(text: string): { code: string | null; message: string; stack: string | null } {
+    const [, code = null, rest = text] = /^\[([^\]]*)\] ([\s\S]*)$/.exec(text) ?? [];
+    const end = rest.indexOf("\n");
+    return end < 0
+        ? { code, message: rest, stack: null }
+        : { code, message: rest.slice(0, end), stack: rest.slice(end + 1) };
+}
+
+/** How an invocation with this stored failure has ended. */
+export function endingOf(failure: string): "killed" | "cancelled" | "failed" {
+    if (/^\[409[^\]]*\] killed/i.test(failure)) return "killed";
+    return /^\[409[^\]]*\] cancel+ed/i.test(failure) ? "cancelled" : "failed";
+}
+
+const beforeRestart = "before the restart: ";
+
+/** The failure with which a workflow had ended before its restart. Null if the event is about a failed attempt. */
+export function failureBeforeRestart(eventMessage: string): string | null {
+    return eventMessage.startsWith(beforeRestart) ? eventMessage.slice(beforeRestart.length) : null;
+}
+
+interface QueryError {
+    message: string;
+    /** Where the parser has stopped, from 1. */
+    place?: { line: number; column: number };
+    /** The column, table or function that does not exist. */
+    unknown?: string;
+}
+
+export function parseQueryError(text: string): QueryError {
+    const parser = /ParserError\("(.*)"\)/s.exec(text)?.[1]?.replaceAll('\\"', '"');
+    const message = (parser ?? text).replace(/^Datafusion error: /, "");
+    const at = / at Line: (\d+), Column: (\d+)/.exec(message);
+    if (at) return { message: message.replace(at[0], ""), place: { line: Number(at[1]), column: Number(at[2]) } };
+    const name = /No field named "?([\w.]+\w)|table '(?:\w+\.)*(\w+)' not found|function '(\w+)'/i.exec(message);
+    return { message, unknown: name?.[1] ?? name?.[2] ?? name?.[3] };
+}
