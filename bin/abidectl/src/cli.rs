@@ -27,7 +27,7 @@ pub(crate) use self::cluster::{
 };
 pub(crate) use self::logs::{Dump, Logs};
 pub(crate) use self::metadata::{Document, Metadata};
-pub(crate) use self::partitions::{Leadership, Partitions, Placement, Sort};
+pub(crate) use self::partitions::{LeadershipCommand, Partitions, Placement, Sort};
 pub(crate) use self::snapshots::{Backup, BackupSchedule, Snapshots};
 pub(crate) use self::storage::{Compact, Recover, RecoverStep, Salvage, Storage};
 

@@ -49,14 +49,14 @@ pub(crate) enum Partitions {
     },
     /// Show, pin and freeze leaders
     #[command(subcommand)]
-    Leadership(Leadership),
+    Leadership(LeadershipCommand),
     /// Show, set and freeze the nodes that store replicas
     #[command(subcommand)]
     Placement(Placement),
 }
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum Leadership {
+pub(crate) enum LeadershipCommand {
     /// Show leaders, pins and freezes
     Show {
         #[command(flatten)]

@@ -13,8 +13,8 @@ use crate::failure::Failure;
 use crate::output::{json_lines, known_node, node_names, nodes, or_dash, table, unless_empty};
 use crate::select::selects;
 
-pub(crate) async fn leadership(asked: &Node, command: &cli::Leadership, cli: &Cli) -> Result<String, Failure> {
-    use cli::Leadership as L;
+pub(crate) async fn leadership(asked: &Node, command: &cli::LeadershipCommand, cli: &Cli) -> Result<String, Failure> {
+    use cli::LeadershipCommand as L;
     let (which, change) = match command {
         L::Show { which } => {
             let rows = rows(asked, &which.numbers()).await?;

@@ -8,7 +8,7 @@ use abide_clock::{Instant, now};
 use abide_types::{Lsn, PartitionId};
 use parking_lot::Mutex;
 
-use crate::index::{SegmentId, Stretch};
+use crate::index::{RecordRange, SegmentId};
 
 /// The maximum number of failed reads that are remembered. A few suffice, because each one makes the scrubber check the
 /// whole file.
@@ -43,11 +43,11 @@ impl Damage {
         std::mem::take(&mut self.0.lock().suspects)
     }
 
-    /// Replaces the number of damaged records of each log with the number in `stretches`.
-    pub(crate) fn set_damaged(&self, stretches: &[Stretch]) {
+    /// Replaces the number of damaged records of each log with the number in `ranges`.
+    pub(crate) fn set_damaged(&self, ranges: &[RecordRange]) {
         let mut damaged = BTreeMap::new();
-        for stretch in stretches {
-            *damaged.entry(stretch.segment.0).or_default() += stretch.len();
+        for range in ranges {
+            *damaged.entry(range.segment.0).or_default() += range.len();
         }
         self.0.lock().damaged = damaged;
     }

@@ -44,7 +44,7 @@ pub(crate) struct Location {
 
 /// Consecutive records of one segment, wherever they are stored.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Stretch {
+pub(crate) struct RecordRange {
     pub segment: SegmentId,
     pub records: Range<Lsn>,
 }
@@ -152,8 +152,8 @@ impl Location {
     }
 }
 
-impl Stretch {
-    /// The stretch that consists of one record.
+impl RecordRange {
+    /// The range that consists of one record.
     pub(crate) fn of(segment: SegmentId, lsn: Lsn) -> Self {
         let records = lsn..lsn.next();
         Self { segment, records }
@@ -163,7 +163,7 @@ impl Stretch {
         self.records.end.0.saturating_sub(self.records.start.0)
     }
 
-    /// Returns the parts of this stretch that lie outside all `covered` ranges. The ranges must be sorted by their
+    /// Returns the parts of this range that lie outside all `covered` ranges. The ranges must be sorted by their
     /// start.
     pub(crate) fn without(&self, covered: impl IntoIterator<Item = Range<Lsn>>) -> Vec<Self> {
         let (segment, Range { mut start, end }) = (self.segment, self.records.clone());
@@ -178,10 +178,10 @@ impl Stretch {
         parts
     }
 
-    /// Sorts stretches, and joins those that touch or overlap.
-    pub(crate) fn merge(stretches: &mut Vec<Self>) {
-        stretches.sort_unstable_by_key(|it| (it.segment, it.records.start));
-        stretches.dedup_by(|next, last| {
+    /// Sorts ranges, and joins those that touch or overlap.
+    pub(crate) fn merge(ranges: &mut Vec<Self>) {
+        ranges.sort_unstable_by_key(|it| (it.segment, it.records.start));
+        ranges.dedup_by(|next, last| {
             let joins = next.segment == last.segment && next.records.start <= last.records.end;
             if joins {
                 last.records.end = last.records.end.max(next.records.end);

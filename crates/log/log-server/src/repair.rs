@@ -12,7 +12,7 @@ use abide_clock::sleep;
 use abide_log::{LocalLog as _, LogChain, LogClient, ReadOutcome, ReadRequest, Record, Segment};
 use abide_types::{Lsn, NodeId, PartitionId};
 
-use crate::index::{SegmentId, Stretch};
+use crate::index::{RecordRange, SegmentId};
 use crate::reader::DiskRead;
 use crate::server::LogServer;
 
@@ -24,9 +24,9 @@ pub(crate) const READ_BYTES: usize = 1 << 20;
 /// The pause after each MiB that a repair reads, which limits it to 32 MiB a second.
 const PAUSE_PER_READ: Duration = Duration::from_millis(31);
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
-/// The maximum number of damaged stretches that are remembered. A later check finds the others again.
-const STRETCHES_MAX: usize = 4096;
-/// After this many records that no replica can return, the rest of a stretch waits for the next attempt.
+/// The maximum number of damaged ranges that are remembered. A later check finds the others again.
+const RANGES_MAX: usize = 4096;
+/// After this many records that no replica can return, the rest of a range waits for the next attempt.
 const LOST_RECORDS_MAX: usize = 64;
 
 /// Remembers the damaged records of a log server, and fetches intact copies of them.
@@ -34,12 +34,12 @@ pub(crate) struct Repair {
     server: Arc<LogServer>,
     client: Arc<LogClient>,
     chain_of: ChainOf,
-    damaged: Vec<Stretch>,
+    damaged: Vec<RecordRange>,
     /// The nodes that have not answered in this attempt.
     silent: BTreeSet<NodeId>,
 }
 
-/// The result of asking the replicas for the first records of a damaged stretch.
+/// The result of asking the replicas for the first records of a damaged range.
 enum Fetched {
     /// Intact records, and the commit position of their segment.
     Records(Vec<Record>, Lsn),
@@ -68,13 +68,13 @@ impl Repair {
 
     /// Verifies the suspected damage in `found`, and remembers the records that are still needed and really cannot be
     /// read. Returns true if there are any such records.
-    pub(crate) async fn add(&mut self, mut found: Vec<Stretch>) -> bool {
-        Stretch::merge(&mut found);
+    pub(crate) async fn add(&mut self, mut found: Vec<RecordRange>) -> bool {
+        RecordRange::merge(&mut found);
         let confirmed = self.confirm(found).await;
         let has_any = !confirmed.is_empty();
         self.damaged.extend(confirmed);
-        Stretch::merge(&mut self.damaged);
-        self.damaged.truncate(STRETCHES_MAX);
+        RecordRange::merge(&mut self.damaged);
+        self.damaged.truncate(RANGES_MAX);
         self.server.damage.set_damaged(&self.damaged);
         has_any
     }
@@ -84,30 +84,30 @@ impl Repair {
         self.silent.clear();
         let damaged = std::mem::take(&mut self.damaged);
         let mut has_restored = false;
-        for stretch in self.confirm(damaged).await {
-            has_restored |= self.restore_stretch(stretch).await;
+        for range in self.confirm(damaged).await {
+            has_restored |= self.restore_range(range).await;
         }
-        Stretch::merge(&mut self.damaged);
+        RecordRange::merge(&mut self.damaged);
         if has_restored {
             self.server.replace_damaged_files();
         }
         self.server.damage.set_damaged(&self.damaged);
     }
 
-    /// Returns the part of a stretch that a reader can still ask for; `None` if there is none. This excludes trimmed
+    /// Returns the part of a range that a reader can still ask for; `None` if there is none. This excludes trimmed
     /// records, and records outside the segment's range in the chain, which were never committed.
-    pub(crate) fn needed(&self, stretch: &Stretch) -> Option<Stretch> {
-        let (segment, records) = (self.segment(stretch.segment)?, &stretch.records);
-        let (trimmed, _) = self.server.views.get(stretch.segment.0)?.lock().stored_from();
+    pub(crate) fn needed(&self, range: &RecordRange) -> Option<RecordRange> {
+        let (segment, records) = (self.segment(range.segment)?, &range.records);
+        let (trimmed, _) = self.server.views.get(range.segment.0)?.lock().stored_from();
         let start = records.start.max(trimmed).max(segment.base());
         let end = records.end.min(segment.end().unwrap_or(records.end));
-        (start < end).then_some(Stretch { segment: stretch.segment, records: start..end })
+        (start < end).then_some(RecordRange { segment: range.segment, records: start..end })
     }
 
-    /// Reads the first records of a stretch from the local disk. Returns their number and size, which are 0 if the
+    /// Reads the first records of a range from the local disk. Returns their number and size, which are 0 if the
     /// first one is damaged, or `None` if the process is shutting down.
-    pub(crate) async fn read_locally(&self, stretch: &Stretch) -> Option<(u64, usize)> {
-        let Stretch { segment, records } = stretch.clone();
+    pub(crate) async fn read_locally(&self, range: &RecordRange) -> Option<(u64, usize)> {
+        let RecordRange { segment, records } = range.clone();
         let read = move |server: &LogServer| match server.reader.read(segment, records, READ_BYTES) {
             DiskRead::Records(records) => (records.len() as u64, weight(&records)),
             DiskRead::Corrupt(_) => (0, 0),
@@ -115,12 +115,12 @@ impl Repair {
         self.server.blocking(read).await
     }
 
-    /// Reads each stretch again, and returns the needed part from its first unreadable record on. A record may have
+    /// Reads each range again, and returns the needed part from its first unreadable record on. A record may have
     /// become readable: it was moved to the database during the check, or restored earlier, or its file has returned.
-    async fn confirm(&self, stretches: Vec<Stretch>) -> Vec<Stretch> {
+    async fn confirm(&self, ranges: Vec<RecordRange>) -> Vec<RecordRange> {
         let mut confirmed = Vec::new();
-        for mut stretch in stretches {
-            while let Some(needed) = self.needed(&stretch)
+        for mut range in ranges {
+            while let Some(needed) = self.needed(&range)
                 && let Some((count, bytes)) = self.read_locally(&needed).await
             {
                 if count == 0 {
@@ -128,21 +128,21 @@ impl Repair {
                     confirmed.extend(self.needed(&needed));
                     break;
                 }
-                stretch.records.start = needed.records.start.advance(count);
+                range.records.start = needed.records.start.advance(count);
                 pause(bytes).await;
             }
         }
         confirmed
     }
 
-    /// Restores the records of `stretch` from intact copies, and adds those that it cannot restore to `damaged`.
+    /// Restores the records of `range` from intact copies, and adds those that it cannot restore to `damaged`.
     /// Returns true if any record was restored.
-    async fn restore_stretch(&mut self, mut stretch: Stretch) -> bool {
-        let (segment, first) = (stretch.segment, stretch.records.start);
+    async fn restore_range(&mut self, mut range: RecordRange) -> bool {
+        let (segment, first) = (range.segment, range.records.start);
         let (mut restored, mut lost) = (0, 0);
-        while 0 < stretch.len() && lost < LOST_RECORDS_MAX && self.server.has_room_to_apply() {
-            let from = stretch.records.start;
-            stretch.records.start = match self.fetch(&stretch).await {
+        while 0 < range.len() && lost < LOST_RECORDS_MAX && self.server.has_room_to_apply() {
+            let from = range.records.start;
+            range.records.start = match self.fetch(&range).await {
                 Fetched::Records(records, committed) => {
                     let count = records.len() as u64;
                     if !self.store(segment, records, committed).await {
@@ -154,14 +154,14 @@ impl Repair {
                 Fetched::Trimmed(first) => first,
                 Fetched::Damaged => {
                     lost += 1;
-                    self.damaged.push(Stretch::of(segment, from));
+                    self.damaged.push(RecordRange::of(segment, from));
                     from.next()
                 }
                 Fetched::Nothing => break,
             };
         }
-        if 0 < stretch.len() {
-            self.damaged.push(stretch);
+        if 0 < range.len() {
+            self.damaged.push(range);
         }
         if 0 < restored {
             let (partition, epoch) = segment;
@@ -172,17 +172,17 @@ impl Repair {
         0 < restored
     }
 
-    /// Looks for intact copies of the first records of `stretch`. Asks the memory of this log server first, which can
+    /// Looks for intact copies of the first records of `range`. Asks the memory of this log server first, which can
     /// still have recent records, and then the other replicas.
-    async fn fetch(&mut self, stretch: &Stretch) -> Fetched {
+    async fn fetch(&mut self, range: &RecordRange) -> Fetched {
         let request = ReadRequest {
-            partition: stretch.segment.0,
-            epoch: stretch.segment.1,
-            from: stretch.records.start,
-            end: Some(stretch.records.end),
+            partition: range.segment.0,
+            epoch: range.segment.1,
+            from: range.records.start,
+            end: Some(range.records.end),
             bytes_max: READ_BYTES,
         };
-        let segment = self.segment(stretch.segment);
+        let segment = self.segment(range.segment);
         let others = segment.iter().flat_map(Segment::nodes);
         let others = others.filter(|it| *it != self.client.node() && !self.silent.contains(it));
         let mut sources: Vec<Option<NodeId>> = others.map(Some).collect();
@@ -192,7 +192,7 @@ impl Repair {
             match self.ask(source, request).await {
                 Some(ReadOutcome::Records { mut records, committed, .. }) if !records.is_empty() => {
                     // The client has verified that they continue from the requested position.
-                    records.retain(|record| stretch.records.contains(&record.lsn()));
+                    records.retain(|record| range.records.contains(&record.lsn()));
                     return Fetched::Records(records, committed);
                 }
                 Some(ReadOutcome::Trimmed { trimmed }) if request.from < trimmed => {

@@ -22,7 +22,7 @@ use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use rocksdb::WriteBatch;
 
 use crate::changes::{self, Change};
-use crate::index::{Extent, Location, Run, SegmentId, Stretch};
+use crate::index::{Extent, Location, RecordRange, Run, SegmentId};
 use crate::keys::{
     FORMAT_SEALED, Key, put_record, read_committed, read_number, read_record, read_storage, storage_value,
 };
@@ -98,7 +98,7 @@ pub(crate) struct FileContent {
     /// The positions of the records, in the order in which they lie in the file.
     pub records: Vec<Location>,
     /// The records whose positions are lost, because the index is damaged.
-    pub unindexed: Vec<Stretch>,
+    pub unindexed: Vec<RecordRange>,
     /// The keys of the file's index in the database.
     index: Vec<Key>,
 }
@@ -202,17 +202,17 @@ impl Retained {
     }
 
     /// Reads records from the disk, not from a cache, and returns the damaged ones.
-    pub(crate) fn verify(&self, span: Span<'_>) -> Vec<Stretch> {
+    pub(crate) fn verify(&self, span: Span<'_>) -> Vec<RecordRange> {
         let _pinned = self.pin();
         let path = self.sealed.lock().path(span.file());
         let mut damaged = Vec::new();
         let _ = self.visit(&path, span, &mut |location, value| {
             if value.and_then(|value| location.record(value)).is_none() {
-                damaged.push(Stretch::of(location.segment, location.lsn));
+                damaged.push(RecordRange::of(location.segment, location.lsn));
             }
             ControlFlow::Continue(())
         });
-        Stretch::merge(&mut damaged);
+        RecordRange::merge(&mut damaged);
         damaged
     }
 
@@ -286,7 +286,7 @@ impl Retained {
     pub(crate) fn empty(&self, file: u32) -> Result<Retired, DatabaseError> {
         let _retiring = self.retiring.lock();
         let content = self.content_of(file);
-        for Stretch { segment, records } in content.unindexed {
+        for RecordRange { segment, records } in content.unindexed {
             let mut records = (records.start.0..records.end.0).map(Lsn);
             if records.any(|lsn| self.row(segment, lsn).is_none()) {
                 return Err("its index is damaged".into());
@@ -315,10 +315,10 @@ impl Retained {
         let mut runs: Vec<Run> = self.unsealed.lock().of_file(file).cloned().collect();
         let extents = self.sealed.lock().extents(file);
         for Extent { segment, records, .. } in extents {
-            let stretch = Stretch { segment, records };
-            let indexed = self.runs_of(file, &stretch, &mut content.index);
+            let range = RecordRange { segment, records };
+            let indexed = self.runs_of(file, &range, &mut content.index);
             let ranges = indexed.iter().map(|run| run.first..run.end());
-            content.unindexed.extend(stretch.without(ranges));
+            content.unindexed.extend(range.without(ranges));
             runs.extend(indexed);
         }
         // Read last, because a trim deletes rows of the index.
@@ -354,7 +354,7 @@ impl Retained {
     }
 
     /// Reads the intact part of the index for one extent of a sealed file. Adds the keys of all its rows to `keys`.
-    fn runs_of(&self, file: u32, extent: &Stretch, keys: &mut Vec<Key>) -> Vec<Run> {
+    fn runs_of(&self, file: u32, extent: &RecordRange, keys: &mut Vec<Key>) -> Vec<Run> {
         let key = |lsn| Key::Record(extent.segment.0, extent.segment.1, lsn).encode();
         let (first, end) = (key(extent.records.start), key(extent.records.end));
         let mut runs = Vec::new();

@@ -13,7 +13,7 @@ use std::time::Duration;
 use abide_clock::{Instant, now, sleep, sleep_until};
 use abide_log::{LocalLog as _, LogClient};
 
-use crate::index::{SegmentId, Stretch};
+use crate::index::{RecordRange, SegmentId};
 use crate::repair::{ChainOf, Repair};
 use crate::server::LogServer;
 use crate::span::Span;
@@ -69,9 +69,9 @@ impl Scrubber {
         let stored = if suspects.is_empty() { Vec::new() } else { self.in_files() };
         for (segment, lsn) in suspects {
             if !self.repair.knows(segment, lsn) {
-                let has = |it: &&(u32, Stretch)| it.1.segment == segment && it.1.records.contains(&lsn);
+                let has = |it: &&(u32, RecordRange)| it.1.segment == segment && it.1.records.contains(&lsn);
                 files.extend(stored.iter().find(has).map(|(file, _)| *file));
-                others.push(Stretch::of(segment, lsn));
+                others.push(RecordRange::of(segment, lsn));
             }
         }
         self.repair.add(others).await;
@@ -92,8 +92,8 @@ impl Scrubber {
             self.check_file(file, ReadSpeed::Slow).await;
             self.look_if_due().await;
         }
-        for stretch in self.in_database() {
-            self.check_rows(stretch).await;
+        for range in self.in_database() {
+            self.check_rows(range).await;
         }
         self.look().await;
     }
@@ -138,7 +138,7 @@ impl Scrubber {
         let mut found = content.unindexed;
         for span in Span::split(&content.records) {
             let records = span.locations().to_vec();
-            let verify = move |server: &LogServer| -> Vec<Stretch> {
+            let verify = move |server: &LogServer| -> Vec<RecordRange> {
                 let spans = Span::split(&records);
                 spans.flat_map(|it| server.reader.retained.verify(it)).collect()
             };
@@ -184,15 +184,15 @@ impl Scrubber {
     }
 
     /// Checks records that are in the database.
-    async fn check_rows(&mut self, mut stretch: Stretch) {
-        while let Some(needed) = self.repair.needed(&stretch)
+    async fn check_rows(&mut self, mut range: RecordRange) {
+        while let Some(needed) = self.repair.needed(&range)
             && let Some((count, bytes)) = self.repair.read_locally(&needed).await
         {
             let from = needed.records.start;
             if count == 0 {
-                self.repair.add(vec![Stretch::of(needed.segment, from)]).await;
+                self.repair.add(vec![RecordRange::of(needed.segment, from)]).await;
             }
-            stretch.records.start = from.advance(count.max(1));
+            range.records.start = from.advance(count.max(1));
             self.throttle(bytes as u64, ReadSpeed::Slow).await;
             self.look_if_due().await;
         }
@@ -208,22 +208,22 @@ impl Scrubber {
     }
 
     /// The records in files of the write-ahead log, with the number of their file.
-    fn in_files(&self) -> Vec<(u32, Stretch)> {
+    fn in_files(&self) -> Vec<(u32, RecordRange)> {
         let retained = &self.server.reader.retained;
-        let stretch = |segment: SegmentId, records| Stretch { segment, records };
+        let range = |segment: SegmentId, records| RecordRange { segment, records };
         let unsealed = retained.unsealed.lock();
-        let runs = unsealed.runs().map(|run| (run.file, stretch(run.segment, run.first..run.end())));
+        let runs = unsealed.runs().map(|run| (run.file, range(run.segment, run.first..run.end())));
         let mut found: Vec<_> = runs.collect();
         drop(unsealed);
         for (file, extents) in retained.sealed.lock().iter() {
             let extents = extents.iter();
-            found.extend(extents.map(|it| (file, stretch(it.segment, it.records.clone()))));
+            found.extend(extents.map(|it| (file, range(it.segment, it.records.clone()))));
         }
         found
     }
 
     /// The stored records that are in no file of the write-ahead log, and must therefore be in the database.
-    fn in_database(&self) -> Vec<Stretch> {
+    fn in_database(&self) -> Vec<RecordRange> {
         let mut stored = Vec::new();
         for log in self.server.partitions() {
             stored.extend(
@@ -231,14 +231,14 @@ impl Scrubber {
                     .tail(log)
                     .segments
                     .iter()
-                    .map(|it| Stretch { segment: (log, it.epoch), records: it.base..it.tail }),
+                    .map(|it| RecordRange { segment: (log, it.epoch), records: it.base..it.tail }),
             );
         }
-        let mut in_files: Vec<Stretch> = self.in_files().into_iter().map(|it| it.1).collect();
-        Stretch::merge(&mut in_files);
-        let rest = |stretch: &Stretch| {
-            let covered = in_files.iter().filter(|it| it.segment == stretch.segment);
-            stretch.without(covered.map(|it| it.records.clone()))
+        let mut in_files: Vec<RecordRange> = self.in_files().into_iter().map(|it| it.1).collect();
+        RecordRange::merge(&mut in_files);
+        let rest = |range: &RecordRange| {
+            let covered = in_files.iter().filter(|it| it.segment == range.segment);
+            range.without(covered.map(|it| it.records.clone()))
         };
         stored.iter().flat_map(rest).collect()
     }

@@ -2,7 +2,7 @@
 //!
 //! The chain is stored in the metadata plane and changes only by compare-and-set: a takeover adds a
 //! segment ([`LogChain::extended`]), a leader promotes a replica of its own segment to a voter
-//! ([`LogChain::enrolled`]), and trimming removes old segments ([`LogChain::trimmed`]). After the
+//! ([`LogChain::promoted`]), and trimming removes old segments ([`LogChain::trimmed`]). After the
 //! permanent loss of a quorum, an operator cuts the chain to the remaining records, which leaves a
 //! [`RecoveryMark`] ([`LogChain::continued`]). Start at [`LogChain`].
 
@@ -33,7 +33,7 @@ impl fmt::Debug for StorageId {
 
 /// A replica of a segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub struct Member {
+pub struct SegmentReplica {
     /// The node that stores the replica.
     pub node: NodeId,
     /// The storage ID of the replica's log server. `None` if the replica has never answered: it receives records but
@@ -50,7 +50,7 @@ pub struct Segment {
     epoch: Epoch,
     base: Lsn,
     end: Option<Lsn>,
-    members: Vec<Member>,
+    members: Vec<SegmentReplica>,
     write_quorum: usize,
 }
 
@@ -107,7 +107,12 @@ pub enum ChainError {
 
 impl Segment {
     /// A new open segment.
-    pub fn open(epoch: Epoch, base: Lsn, members: Vec<Member>, write_quorum: usize) -> Result<Self, ChainError> {
+    pub fn open(
+        epoch: Epoch,
+        base: Lsn,
+        members: Vec<SegmentReplica>,
+        write_quorum: usize,
+    ) -> Result<Self, ChainError> {
         let segment = Self { epoch, base, end: None, members, write_quorum };
         segment.check()?;
         Ok(segment)
@@ -149,7 +154,7 @@ impl Segment {
     }
 
     /// The replicas of the segment, including those without a vote.
-    pub fn members(&self) -> &[Member] {
+    pub fn members(&self) -> &[SegmentReplica] {
         &self.members
     }
 
@@ -181,7 +186,7 @@ impl Segment {
 
     /// The number of replicas that count toward quorums.
     pub fn voters(&self) -> usize {
-        let voting = |member: &&Member| member.storage.is_some();
+        let voting = |member: &&SegmentReplica| member.storage.is_some();
         self.members.iter().filter(voting).count()
     }
 }
@@ -340,7 +345,7 @@ impl LogChain {
     /// Returns a copy of the chain whose open segment records the storage IDs of `voters`, which gives them a vote.
     /// Returns `None` if `epoch` does not own that segment, or if a node is not one of its replicas.
     #[must_use]
-    pub fn enrolled(&self, epoch: Epoch, voters: &[(NodeId, StorageId)]) -> Option<Self> {
+    pub fn promoted(&self, epoch: Epoch, voters: &[(NodeId, StorageId)]) -> Option<Self> {
         let mut chain = self.clone();
         let last = chain.segments.last_mut()?;
         if last.epoch != epoch {
@@ -455,20 +460,20 @@ struct MemberDocument {
     storage: Option<String>,
 }
 
-impl From<&Member> for MemberDocument {
-    fn from(member: &Member) -> Self {
+impl From<&SegmentReplica> for MemberDocument {
+    fn from(member: &SegmentReplica) -> Self {
         Self { node: member.node.0, storage: member.storage.map(|storage| storage.to_string()) }
     }
 }
 
 impl MemberDocument {
-    fn member(self, epoch: Epoch) -> Result<Member, ChainError> {
+    fn member(self, epoch: Epoch) -> Result<SegmentReplica, ChainError> {
         let hexadecimal = |text: String| {
             u64::from_str_radix(&text, 16)
                 .map_err(|_| ChainError::Broken { epoch, rule: "storage IDs must be hexadecimal" })
         };
         let storage = self.storage.map(hexadecimal).transpose()?;
-        Ok(Member { node: NodeId(self.node), storage: storage.map(StorageId) })
+        Ok(SegmentReplica { node: NodeId(self.node), storage: storage.map(StorageId) })
     }
 }
 
@@ -535,7 +540,7 @@ impl TryFrom<SegmentDocument> for Segment {
 
     fn try_from(document: SegmentDocument) -> Result<Self, ChainError> {
         let epoch = Epoch(document.epoch);
-        let members: Result<Vec<Member>, ChainError> =
+        let members: Result<Vec<SegmentReplica>, ChainError> =
             document.replicas.into_iter().map(|found| found.member(epoch)).collect();
         Ok(Self {
             epoch,
@@ -552,8 +557,8 @@ impl TryFrom<SegmentDocument> for Segment {
 mod tests {
     use super::*;
 
-    fn member(node: u32) -> Member {
-        Member { node: NodeId(node), storage: (node != 3).then_some(StorageId(u64::from(node) << 60)) }
+    fn member(node: u32) -> SegmentReplica {
+        SegmentReplica { node: NodeId(node), storage: (node != 3).then_some(StorageId(u64::from(node) << 60)) }
     }
 
     fn segment(epoch: u64, base: u64) -> Segment {
@@ -563,7 +568,7 @@ mod tests {
     #[test]
     fn a_published_chain_can_be_lost() {
         let before = LogChain::default().extended(segment(1, 1));
-        let chain = before.enrolled(Epoch(1), &[(NodeId(3), StorageId(5))]).unwrap();
+        let chain = before.promoted(Epoch(1), &[(NodeId(3), StorageId(5))]).unwrap();
         let published = PublishedChain { version: 2, chain };
         assert!(published.is_lost(1, &before), "a voter is missing");
         assert!(published.is_lost(7, &LogChain::default()));
@@ -626,9 +631,9 @@ mod tests {
         assert_eq!(chain.known_storage(NodeId(2)), Some(StorageId(0x2000_0000_0000_0000)));
         assert_eq!(chain.known_storage(NodeId(3)), None);
         let voters = [(NodeId(3), StorageId(9))];
-        assert!(chain.enrolled(Epoch(1), &voters).is_none());
-        let enrolled = chain.enrolled(Epoch(5), &voters).unwrap();
-        assert_eq!(enrolled.last().unwrap().voters(), 3);
+        assert!(chain.promoted(Epoch(1), &voters).is_none());
+        let promoted = chain.promoted(Epoch(5), &voters).unwrap();
+        assert_eq!(promoted.last().unwrap().voters(), 3);
     }
 
     #[test]

@@ -513,15 +513,15 @@ fn has_unrecorded_replicas(sequencer: &Sequencer) -> bool {
 /// The result of promoting replicas to voters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Promotion {
-    /// The chain records the storage IDs of the new voters: call [`Sequencer::on_enrolled`].
-    Enrolled,
+    /// The chain records the storage IDs of the new voters: call [`Sequencer::on_promoted`].
+    Promoted,
     /// The segment is no longer the last of the chain: step down.
     Deposed,
     /// The chain changed or the metadata plane is unavailable: retry later.
     Later,
 }
 
-/// Makes the replicas that [`Sequencer::enrollable`] returned voters, by recording their storage IDs in the chain. From
+/// Makes the replicas that [`Sequencer::promotable`] returned voters, by recording their storage IDs in the chain. From
 /// then on, they count toward write and fence quorums.
 ///
 /// All replicas are promoted in one change, because a write quorum of voters must store the new chain. If several disks
@@ -539,21 +539,21 @@ pub async fn promote_voters(
     if chain.epoch() != epoch {
         return Promotion::Deposed;
     }
-    let Some(enrolled) = chain.enrolled(epoch, voters) else {
+    let Some(promoted) = chain.promoted(epoch, voters) else {
         return Promotion::Later;
     };
-    let version = if enrolled == chain {
+    let version = if promoted == chain {
         version
     } else {
-        match store.publish(partition, version, &enrolled).await {
+        match store.publish(partition, version, &promoted).await {
             Ok(version) => version,
             Err(_) => return Promotion::Later,
         }
     };
-    let chain = enrolled;
+    let chain = promoted;
     let copy = Arc::new(PublishedChain { version, chain });
     if published::store(client, partition, &copy, STORE_CHAIN_TIMEOUT).await {
-        Promotion::Enrolled
+        Promotion::Promoted
     } else {
         Promotion::Later
     }

@@ -36,7 +36,9 @@ mod sequencer;
 mod takeover;
 mod wire;
 
-pub use chain::{ChainError, LogChain, Member, PublishedChain, RecoveryMark, RecoveryOrder, Segment, StorageId};
+pub use chain::{
+    ChainError, LogChain, PublishedChain, RecoveryMark, RecoveryOrder, Segment, SegmentReplica, StorageId,
+};
 pub use client::{Answer, BoxFuture, CallError, LocalLog, LogClient, LogTransport, Mailbox, ReplyCallback};
 pub use driver::{
     ChainStore, ChainStoreError, Promotion, TakeOverError, TakeOverRequest, Taken, promote_voters, take_over,

@@ -262,7 +262,7 @@ impl SegmentWriter {
         if self.promoting {
             return;
         }
-        let voters = self.sequencer.enrollable();
+        let voters = self.sequencer.promotable();
         if voters.is_empty() {
             return;
         }
@@ -271,7 +271,7 @@ impl SegmentWriter {
         let (client, chains) = (self.client.clone(), self.chains.clone());
         self.tasks.spawn(async move {
             let promotion = promote_voters(&client, &*chains, partition, epoch, &voters).await;
-            if promotion != Promotion::Enrolled {
+            if promotion != Promotion::Promoted {
                 // Pause here, because the next attempt begins as soon as this task ends.
                 sleep(TICK).await;
             }
@@ -292,8 +292,8 @@ impl SegmentWriter {
             }
             Outcome::Promoted(voters, promotion) => {
                 self.promoting = false;
-                if promotion == Promotion::Enrolled {
-                    self.sequencer.on_enrolled(&voters);
+                if promotion == Promotion::Promoted {
+                    self.sequencer.on_promoted(&voters);
                 }
             }
         }

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::*;
-use crate::chain::{LogChain, Member, Segment};
+use crate::chain::{LogChain, Segment, SegmentReplica};
 use crate::client::{BoxFuture, LogTransport};
 use crate::driver::ChainStoreError;
 use crate::message::AppendOutcome;
@@ -75,7 +75,7 @@ impl Leader {
     /// Nodes 1 and 2 have committed the last record, and node 3 has just received its batch.
     fn new() -> Self {
         let clock = Simulated::begin();
-        let member = |node: u32| Member { node: NodeId(node), storage: Some(StorageId(node.into())) };
+        let member = |node: u32| SegmentReplica { node: NodeId(node), storage: Some(StorageId(node.into())) };
         let segment = Segment::open(EPOCH, Lsn(1), (1..=3).map(member).collect(), 2).unwrap();
         let mut sequencer = Sequencer::new(LOG, &segment, Vec::new(), SequencerLimits::default());
         for node in 1..=3 {

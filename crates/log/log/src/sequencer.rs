@@ -18,7 +18,7 @@ use abide_probe::{self as probe, Probe};
 use abide_types::{Epoch, Lsn, NodeId, PartitionId};
 use bytes::Bytes;
 
-use crate::chain::{Member, RecoveryMark, Segment, StorageId};
+use crate::chain::{RecoveryMark, Segment, SegmentReplica, StorageId};
 use crate::message::{AppendOutcome, AppendReply, AppendRequest, Refusal};
 use crate::quorum::quorum_tail;
 use crate::record::Record;
@@ -148,7 +148,7 @@ impl Sequencer {
     /// If the suffix is not contiguous from the base.
     pub fn new(partition: PartitionId, segment: &Segment, suffix: Vec<Record>, limits: SequencerLimits) -> Self {
         let base = segment.base();
-        let replica = |member: &Member| Replica {
+        let replica = |member: &SegmentReplica| Replica {
             node: member.node,
             voter: member.storage,
             last_storage: None,
@@ -562,8 +562,8 @@ impl Sequencer {
 
     /// Returns the replicas that can become voters, with their storage IDs. Such a replica has all committed records,
     /// but the chain does not record its current storage ID. Call [`crate::promote_voters`], then
-    /// [`Self::on_enrolled`].
-    pub fn enrollable(&self) -> Vec<(NodeId, StorageId)> {
+    /// [`Self::on_promoted`].
+    pub fn promotable(&self) -> Vec<(NodeId, StorageId)> {
         let ready = |replica: &&Replica| {
             self.published && replica.last_storage != replica.voter && self.committed <= replica.acked
         };
@@ -573,7 +573,7 @@ impl Sequencer {
 
     /// Reports that the chain records these storages, so that their acknowledgements count. Returns
     /// whether the commit position advanced.
-    pub fn on_enrolled(&mut self, voters: &[(NodeId, StorageId)]) -> bool {
+    pub fn on_promoted(&mut self, voters: &[(NodeId, StorageId)]) -> bool {
         for (node, storage) in voters {
             if let Some(replica) = self.replica(*node) {
                 probe::reached(Probe::VoterPromoted);
@@ -589,8 +589,8 @@ impl Sequencer {
     }
 
     /// The replicas to record in the chain.
-    pub fn members(&self) -> Vec<Member> {
-        let member = |replica: &Replica| Member { node: replica.node, storage: replica.voter };
+    pub fn members(&self) -> Vec<SegmentReplica> {
+        let member = |replica: &Replica| SegmentReplica { node: replica.node, storage: replica.voter };
         self.replicas.iter().map(member).collect()
     }
 

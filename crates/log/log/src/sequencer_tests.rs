@@ -15,7 +15,7 @@ fn storage(node: NodeId) -> StorageId {
 }
 
 fn segment(nodes: u32, write_quorum: usize) -> Segment {
-    let member = |node| Member { node: NodeId(node), storage: Some(storage(NodeId(node))) };
+    let member = |node| SegmentReplica { node: NodeId(node), storage: Some(storage(NodeId(node))) };
     Segment::open(EPOCH, Lsn(5), (1..=nodes).map(member).collect(), write_quorum).unwrap()
 }
 
@@ -244,8 +244,8 @@ fn a_new_disk_does_not_count_until_it_is_promoted() {
     assert!(!sequencer.on_ack(node, other).unwrap());
     ack(&mut sequencer, stored(1, 6));
     assert_eq!(sequencer.committed(), lsn, "a replica without a vote does not complete a quorum");
-    assert_eq!(sequencer.enrollable(), [(node, StorageId(999))]);
-    assert!(sequencer.on_enrolled(&[(node, StorageId(999))]));
+    assert_eq!(sequencer.promotable(), [(node, StorageId(999))]);
+    assert!(sequencer.on_promoted(&[(node, StorageId(999))]));
     assert_eq!(sequencer.committed(), lsn.next());
 }
 

@@ -23,7 +23,7 @@ use std::collections::BTreeMap;
 
 use abide_types::{Epoch, Lsn, NodeId, PartitionId};
 
-use crate::chain::{ChainError, LogChain, Member, RecoveryMark, RecoveryOrder, Segment};
+use crate::chain::{ChainError, LogChain, RecoveryMark, RecoveryOrder, Segment, SegmentReplica};
 use crate::message::{AppendReply, FenceOutcome, FenceReply, FenceRequest};
 use crate::quorum::quorum_tail;
 use crate::record::Record;
@@ -182,7 +182,7 @@ impl Takeover {
         write_quorum: usize,
         limits: SequencerLimits,
     ) -> Result<Self, Refused> {
-        let members = nodes.iter().map(|node| Member { node: *node, storage: None });
+        let members = nodes.iter().map(|node| SegmentReplica { node: *node, storage: None });
         Segment::open(epoch, Lsn::FIRST, members.collect(), write_quorum).map_err(Refused::Impossible)?;
         let mut takeover = Self {
             partition,
@@ -222,7 +222,7 @@ impl Takeover {
     pub fn wants(&self) -> Wants {
         match &self.phase {
             Phase::Fencing { answers, .. } => match self.chain.last() {
-                Some(last) if self.stretch(last, answers).is_none() => {
+                Some(last) if self.suffix_range(last, answers).is_none() => {
                     Wants::Fence { segment: last.epoch(), nodes: self.silent(answers) }
                 }
                 _ => Wants::Reload,
@@ -457,7 +457,7 @@ impl Takeover {
     /// while replies are missing. Also `None` if the replies mention a commit that none of their
     /// senders holds, which happens only if a disk lost acknowledged records. The takeover then
     /// waits for the other voters.
-    fn stretch(&self, last: &Segment, answers: &BTreeMap<NodeId, Answer>) -> Option<SuffixRange> {
+    fn suffix_range(&self, last: &Segment, answers: &BTreeMap<NodeId, Answer>) -> Option<SuffixRange> {
         let committed = answers.values().map(|answer| answer.committed).max();
         let tail = answers.values().map(|answer| answer.tail).max();
         if answers.len() >= last.fence_quorum(self.epoch)
@@ -468,7 +468,7 @@ impl Takeover {
             return Some(SuffixRange { base, tail, loss });
         }
         let order = self.chain.order()?;
-        let lost = |member: &&Member| is_lost(order, member);
+        let lost = |member: &&SegmentReplica| is_lost(order, member);
         let voters = last.members().iter().filter(|found| found.storage.is_some());
         let mut left = voters.filter(|member| !lost(member));
         if !left.all(|member| answers.contains_key(&member.node)) {
@@ -484,11 +484,11 @@ impl Takeover {
     /// Enters the next phase when the current one is complete.
     fn progress(&mut self) -> Result<(), Refused> {
         if let Phase::Fencing { answers, confirmed } = &self.phase {
-            let stretch = match self.chain.last() {
+            let range = match self.chain.last() {
                 None => Some(SuffixRange { base: self.origin, tail: self.origin, loss: Loss::Nothing }),
-                Some(last) => self.stretch(last, answers),
+                Some(last) => self.suffix_range(last, answers),
             };
-            let Some(SuffixRange { base, tail, loss }) = stretch else {
+            let Some(SuffixRange { base, tail, loss }) = range else {
                 return Ok(());
             };
             // The fenced log server knows a segment that the loaded chain does not contain: it was
@@ -527,11 +527,13 @@ impl Takeover {
     /// The new segment. Replicas that have not replied are recorded with their last known storage.
     /// If that storage no longer exists, their acknowledgements do not count. A replica declared
     /// lost starts without a vote.
-    fn segment(&self, base: Lsn, loss: Loss, members: Option<Vec<Member>>) -> Result<Segment, Refused> {
+    fn segment(&self, base: Lsn, loss: Loss, members: Option<Vec<SegmentReplica>>) -> Result<Segment, Refused> {
         let known = |node: &NodeId| {
-            let known = Member { node: *node, storage: self.chain.known_storage(*node) };
+            let known = SegmentReplica { node: *node, storage: self.chain.known_storage(*node) };
             match self.chain.order() {
-                Some(order) if loss != Loss::Nothing && is_lost(order, &known) => Member { storage: None, ..known },
+                Some(order) if loss != Loss::Nothing && is_lost(order, &known) => {
+                    SegmentReplica { storage: None, ..known }
+                }
                 _ => known,
             }
         };
@@ -566,7 +568,7 @@ fn committed_end(last: &Segment, answers: &BTreeMap<NodeId, Answer>) -> Lsn {
 }
 
 /// Whether an operator has declared this disk lost.
-fn is_lost(order: &RecoveryOrder, member: &Member) -> bool {
+fn is_lost(order: &RecoveryOrder, member: &SegmentReplica) -> bool {
     let lost = order.lost.iter();
     lost.copied().any(|(node, storage)| node == member.node && Some(storage) == member.storage)
 }

@@ -24,9 +24,9 @@ fn lsn(word: &str) -> Option<Lsn> {
 fn segment(words: &[&str]) -> Segment {
     let member = |word: &str| {
         let (node, storage) = replica(word.trim_end_matches('?'));
-        Member { node, storage: (!word.ends_with('?')).then_some(storage) }
+        SegmentReplica { node, storage: (!word.ends_with('?')).then_some(storage) }
     };
-    let members: Vec<Member> = words[2].split(',').map(member).collect();
+    let members: Vec<SegmentReplica> = words[2].split(',').map(member).collect();
     let write_quorum = members.len() / 2 + 1;
     let (epoch, base) = (words[0].parse().unwrap(), words[1].parse().unwrap());
     Segment::open(Epoch(epoch), Lsn(base), members, write_quorum).unwrap()

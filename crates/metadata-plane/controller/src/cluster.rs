@@ -25,7 +25,7 @@ pub struct Cluster {
     /// The number of partitions.
     pub partitions: u16,
     /// All members, including dead ones.
-    pub nodes: BTreeMap<NodeId, Member>,
+    pub nodes: BTreeMap<NodeId, ClusterNode>,
     /// The partition table. Partitions without an entry have not been placed yet.
     pub table: BTreeMap<PartitionId, Placement>,
     /// The replicas that have reported that they have not caught up. Such a replica leads only if no other replica can.
@@ -105,7 +105,7 @@ pub struct Rule {
 
 /// One node of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Member {
+pub struct ClusterNode {
     /// The node's current generation. A partition whose leader is an earlier generation of the node needs a new leader.
     pub generation: Generation,
     /// `region.zone`, or empty.
@@ -318,7 +318,7 @@ impl Cluster {
     /// them, because nothing else tells it from a node that never had these roles.
     pub(crate) fn quorum_floor_with(&self, partition: PartitionId, current: &Placement, voters: &[NodeId]) -> usize {
         let is_home =
-            |(node, member): &(&NodeId, &Member)| member.eligible || member.lacks_roles && voters.contains(node);
+            |(node, member): &(&NodeId, &ClusterNode)| member.eligible || member.lacks_roles && voters.contains(node);
         let is_shrunk_by_hand = self.rule(partition).placement_frozen && current.goal().len() < current.replicas.len();
         let intended = if is_shrunk_by_hand {
             current.goal().len()

@@ -2,7 +2,7 @@
 //!
 //! A node that an operator has pinned leads if it is ready. Otherwise the current leader stays if it can. A partition
 //! without a leader goes to the replica that can lead soonest, and among equals to the least loaded one. Finally, some
-//! leaders may move for balance. Start at [`Leadership::settle`].
+//! leaders may move for balance. Start at [`LeaderSelection::settle`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +12,7 @@ use crate::cluster::{Cluster, Health, Unfit};
 use crate::step::Step;
 
 /// The leaders selected so far.
-pub(crate) struct Leadership<'a> {
+pub(crate) struct LeaderSelection<'a> {
     cluster: &'a Cluster,
     /// The replicas that each partition will have after this plan. Only voters can lead.
     steps: &'a BTreeMap<PartitionId, Step>,
@@ -23,7 +23,7 @@ pub(crate) struct Leadership<'a> {
     takeovers: BTreeMap<NodeId, usize>,
 }
 
-impl<'a> Leadership<'a> {
+impl<'a> LeaderSelection<'a> {
     pub(crate) fn of(cluster: &'a Cluster, steps: &'a BTreeMap<PartitionId, Step>) -> Self {
         Self {
             cluster,
@@ -171,7 +171,7 @@ impl<'a> Leadership<'a> {
 
     /// Moves leaders from the most loaded to the least loaded nodes.
     ///
-    /// Leadership can move only to a replica, so two nodes without a common partition need a chain of moves. For
+    /// LeaderSelection can move only to a replica, so two nodes without a common partition need a chain of moves. For
     /// example, N1 gives a partition to N2, and N2 gives another one to N3. Each partition moves at most once in a
     /// plan.
     fn balance(&mut self) {

@@ -25,7 +25,7 @@ mod space;
 mod step;
 mod takeovers;
 
-pub use cluster::{Cluster, Fence, Health, Member, MoveLimits, Placement, Rule, Spread};
+pub use cluster::{Cluster, ClusterNode, Fence, Health, MoveLimits, Placement, Rule, Spread};
 pub use controller::Controller;
 pub use links::Link;
 pub use liveness::{Contact, Detector, LivenessOptions};

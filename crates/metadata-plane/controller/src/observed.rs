@@ -11,7 +11,7 @@ use abide_rpc::Fabric;
 use abide_rpc::proto::cluster::Heard;
 use abide_types::{Feature, NodeId, NodeIncarnation, PartitionId, Role};
 
-use crate::cluster::{Cluster, Health, Member, Placement, Rule, Spread};
+use crate::cluster::{Cluster, ClusterNode, Health, Placement, Rule, Spread};
 use crate::liveness::Contact;
 use crate::space::ReplicaReport;
 
@@ -85,7 +85,7 @@ pub(crate) fn cluster(view: &View, health: &BTreeMap<NodeId, Health>, reports: &
         let hosts = [Role::Worker, Role::LogServer].iter().all(|role| entry.roles.contains(role));
         nodes.insert(
             node,
-            Member {
+            ClusterNode {
                 generation: entry.generation,
                 location: entry.location.clone(),
                 eligible: hosts && entry.state == NodeState::Active,
@@ -129,14 +129,14 @@ pub(crate) fn cluster(view: &View, health: &BTreeMap<NodeId, Health>, reports: &
 
 /// The removed nodes whose replacements are about to join. They count as lost members while they have replicas, so that
 /// the replacement of a volume does not lower a write quorum.
-fn being_replaced(view: &View) -> impl Iterator<Item = (NodeId, Member)> {
+fn being_replaced(view: &View) -> impl Iterator<Item = (NodeId, ClusterNode)> {
     let waiting = view.nodes.nodes.iter().filter(|(node, entry)| {
         entry.is_replaced
             && view.partition_table.partitions.values().any(|placed| placed.holds(**node))
             && view.nodes.members().all(|(_, member)| member.name != entry.name)
     });
     waiting.map(|(node, entry)| {
-        let member = Member {
+        let member = ClusterNode {
             generation: entry.generation,
             location: entry.location.clone(),
             eligible: true,

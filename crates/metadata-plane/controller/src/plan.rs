@@ -1,7 +1,7 @@
 //! The planner: a pure function from the state of the cluster to the changes of the partition table.
 //!
 //! A plan has three phases. [`Replicas`] selects the nodes that should finally store each partition. [`Steps`]
-//! determines the next safe step toward that goal. [`Leadership`] then selects a leader among the voters of that step.
+//! determines the next safe step toward that goal. [`LeaderSelection`] then selects a leader among the voters of that step.
 //! Start at [`plan`].
 
 use std::collections::BTreeMap;
@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use abide_types::{NodeIncarnation, PartitionId};
 
 use crate::cluster::{Cluster, Placement};
-use crate::leadership::Leadership;
+use crate::leadership::LeaderSelection;
 use crate::replicas::Replicas;
 use crate::step::{Step, Steps};
 
@@ -24,7 +24,7 @@ pub fn plan(cluster: &Cluster) -> BTreeMap<PartitionId, Placement> {
         .into_iter()
         .map(|(partition, goal)| (partition, steps.toward(partition, goal)))
         .collect();
-    let leaders = Leadership::of(cluster, &steps).settle();
+    let leaders = LeaderSelection::of(cluster, &steps).settle();
     let mut changes = BTreeMap::new();
     for (partition, step) in steps {
         // An epoch needs a leader: wait until a node can lead.

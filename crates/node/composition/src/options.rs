@@ -21,7 +21,7 @@ use abide_node_status::files;
 use abide_node_status::machine::sizing;
 use abide_node_status::ports::{BoundPort, Port};
 use abide_partition_store::{Parallelism, StoreOptions};
-use abide_processor::{ArchiveOptions, DurabilityMode, ProcessorOptions, SchedulerLimits};
+use abide_processor::{DurabilityMode, ProcessorOptions, SchedulerLimits, SnapshotOptions};
 use abide_query::QueryOptions;
 use abide_rpc::{FabricOptions, Tcp};
 use abide_schema::{Defaults, KafkaCluster, OnMaxAttempts, RetryPolicy};
@@ -124,7 +124,7 @@ fn scheduler(config: &Config) -> SchedulerLimits {
 const SNAPSHOT_INTERVAL: Duration = Duration::from_secs(10 * 60);
 
 /// Snapshots are assembled in `<node>/exports`, which is on the same disk as the partition stores.
-pub(crate) fn snapshots(config: &Config) -> ArchiveOptions {
+pub(crate) fn snapshots(config: &Config) -> SnapshotOptions {
     let (worker, snapshots) = (&config.worker, &config.worker.snapshots);
     let retry = &snapshots.object_store_retry_policy;
     let default = match snapshots.destination {
@@ -134,8 +134,8 @@ pub(crate) fn snapshots(config: &Config) -> ArchiveOptions {
     // Trimming waits for snapshots, so a destination needs a schedule.
     let needs_interval = snapshots.destination.is_some() && snapshots.snapshot_interval_num_records.is_none();
     let default_interval = needs_interval.then_some(SNAPSHOT_INTERVAL);
-    let defaults = ArchiveOptions::default();
-    ArchiveOptions {
+    let defaults = SnapshotOptions::default();
+    SnapshotOptions {
         destination: snapshots.destination.clone(),
         store: StoreSettings {
             aws_region: snapshots.aws_region.clone(),

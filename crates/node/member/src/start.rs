@@ -178,7 +178,7 @@ impl Parts {
             log: Arc::clone(&member.log),
             schema: schema.clone(),
             options: self.options.processor.clone(),
-            archive: Arc::clone(&self.storage.snapshots),
+            snapshots: Arc::clone(&self.storage.snapshots),
             fatal: Arc::clone(&self.storage.on_failed_stores),
         }
     }

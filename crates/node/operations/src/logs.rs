@@ -7,7 +7,7 @@ use std::time::Duration;
 use abide_partition_client::PartitionClient;
 use abide_rpc::proto::operations::{Plan, TrimPartition, TrimReply};
 use abide_rpc::proto::partition::{
-    ArchiveRequest, ReplicaDisk, TrimLog, TrimState, archive_reply::Kind as Answer, archive_request::Kind as Ask,
+    ReplicaDisk, SnapshotRequest, TrimLog, TrimState, snapshot_reply::Kind as Answer, snapshot_request::Kind as Ask,
 };
 use abide_types::{NodeId, PartitionId};
 
@@ -45,8 +45,8 @@ async fn ask(
     dry_run: bool,
 ) -> Result<TrimState, OperationError> {
     let trim = Ask::Trim(TrimLog { to: request.to, force: request.force, dry_run });
-    let asked = ArchiveRequest { kind: Some(trim) };
-    match router.archive(partition, asked, ANSWER_TIMEOUT).await {
+    let asked = SnapshotRequest { kind: Some(trim) };
+    match router.ask_about_snapshots(partition, asked, ANSWER_TIMEOUT).await {
         Ok(Answer::Trim(state)) => Ok(state),
         Ok(Answer::Refused(reason)) => Err(OperationError::Leader { partition, reason }),
         Ok(other) => Err(OperationError::Leader { partition, reason: format!("unexpected answer {other:?}") }),

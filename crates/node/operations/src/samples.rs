@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use abide_controller::Health;
-use abide_log::{LogChain, Member, Segment, StorageId};
+use abide_log::{LogChain, Segment, SegmentReplica, StorageId};
 use abide_metadata::{ClusterDocument, NodeEntry, NodeState, PartitionEntry, Replication, Supports};
 use abide_rpc::proto::cluster::{LogStatus, MetadataServerStatus, NodeStatus, ReplicaStatus, SegmentStatus};
 use abide_types::{Epoch, Generation, Lsn, NodeId, NodeIncarnation, PartitionId, Role};
@@ -59,7 +59,7 @@ pub(crate) fn place(cluster: &mut ClusterSnapshot, replicas: &[u32], segments: &
     let replication = cluster.document.replication;
     let mut chain = LogChain::default();
     for (epoch, nodes) in segments {
-        let member = |node: &u32| Member { node: NodeId(*node), storage: Some(StorageId(STORAGE)) };
+        let member = |node: &u32| SegmentReplica { node: NodeId(*node), storage: Some(StorageId(STORAGE)) };
         let (members, quorum) = (nodes.iter().map(member), replication.quorum_of(nodes.len()));
         let segment = Segment::open(Epoch(*epoch), Lsn(*epoch * 10), members.collect(), quorum);
         chain = chain.extended(segment.unwrap());

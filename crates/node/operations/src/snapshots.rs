@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use abide_partition_client::PartitionClient;
 use abide_rpc::proto::partition::{
-    ArchiveRequest, Empty, TakeSnapshot, archive_reply::Kind as Answer, archive_request::Kind as Ask,
+    Empty, SnapshotRequest, TakeSnapshot, snapshot_reply::Kind as Answer, snapshot_request::Kind as Ask,
 };
 use abide_rpc::proto::snapshots::{PartitionSnapshots, Snapshot};
 use abide_snapshots::SnapshotRef;
@@ -71,8 +71,8 @@ pub(crate) fn to_wire(snapshot: &SnapshotRef) -> Snapshot {
 }
 
 async fn call(router: &PartitionClient, partition: PartitionId, ask: Ask, timeout: Duration) -> Result<Answer, String> {
-    let request = ArchiveRequest { kind: Some(ask) };
-    let answer = router.archive(partition, request, timeout).await;
+    let request = SnapshotRequest { kind: Some(ask) };
+    let answer = router.ask_about_snapshots(partition, request, timeout).await;
     answer.map_err(|error| error.to_string())
 }
 

@@ -5,7 +5,9 @@
 
 use std::collections::BTreeSet;
 
-use abide_controller::{Cluster, Health, Member, MoveLimits, Placement, ReplicaReport, Rule, Spread, plan, shortfalls};
+use abide_controller::{
+    Cluster, ClusterNode, Health, MoveLimits, Placement, ReplicaReport, Rule, Spread, plan, shortfalls,
+};
 use abide_metadata::{PartitionRule, PartitionRules};
 use abide_rpc::proto::cluster::clock_status::Fault;
 use abide_rpc::proto::cluster::{ClusterStatus, Moves, NodeEntry, NodeStatus, PartitionEntry};
@@ -97,13 +99,13 @@ fn space(status: &NodeStatus) -> ReplicaReport {
     }
 }
 
-fn member(status: &ClusterStatus, node: &NodeEntry) -> Member {
+fn member(status: &ClusterStatus, node: &NodeEntry) -> ClusterNode {
     let own = node.status.as_ref();
     let clock = own.and_then(|own| own.clock.as_ref());
     let mut links = status.broken_links.iter();
     let is_unreliable = clock.is_some_and(|clock| clock.fault() == Fault::Wrong)
         || links.any(|link| link.one == node.node || link.other == node.node);
-    Member {
+    ClusterNode {
         generation: Generation(node.generation),
         location: node.location.clone(),
         eligible: can_hold_replicas(node),

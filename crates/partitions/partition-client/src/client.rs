@@ -13,7 +13,7 @@ use std::time::Duration;
 use abide_clock::{Instant, random, sleep, time_of_day};
 use abide_pacing::Backoff;
 use abide_rpc::Fabric;
-use abide_rpc::proto::partition::{ArchiveReply, ArchiveRequest, archive_reply};
+use abide_rpc::proto::partition::{SnapshotReply, SnapshotRequest, snapshot_reply};
 use abide_service_protocol::{Failure, RawEntry};
 use abide_state_machine::proto::{self as state, command::Kind};
 use abide_types::{
@@ -311,16 +311,16 @@ impl PartitionClient {
     ///
     /// # Errors
     /// No leader answers within `within`, or it does not support this request.
-    pub async fn archive(
+    pub async fn ask_about_snapshots(
         &self,
         partition: PartitionId,
-        request: ArchiveRequest,
+        request: SnapshotRequest,
         within: Duration,
-    ) -> Result<archive_reply::Kind, RouteError> {
+    ) -> Result<snapshot_reply::Kind, RouteError> {
         let request = Request::SnapshotRepository(request);
         let client = self.clone().with_leader_timeout(within);
         match client.ask(partition, request).await? {
-            Response::SnapshotRepository(ArchiveReply { kind: Some(kind) }) => Ok(kind),
+            Response::SnapshotRepository(SnapshotReply { kind: Some(kind) }) => Ok(kind),
             other => Err(unexpected(partition, &other)),
         }
     }

@@ -67,7 +67,7 @@ pub enum Request {
     /// Count the invocations by service and status, and list the latest ones.
     Summarize(SummaryFilter),
     /// A request about snapshots or a backup. It is not queued behind other requests.
-    SnapshotRepository(wire::ArchiveRequest),
+    SnapshotRepository(wire::SnapshotRequest),
     /// Describe one invocation.
     Get(InvocationId),
     /// Read a page of rows.
@@ -141,7 +141,7 @@ pub enum Response {
     /// The counts of invocations, and the latest ones.
     Summary(PartitionSummary),
     /// The result of [`Request::SnapshotRepository`].
-    SnapshotRepository(wire::ArchiveReply),
+    SnapshotRepository(wire::SnapshotReply),
 }
 
 /// A message that cannot be decoded.

@@ -45,6 +45,6 @@ pub use error::{OpenError, is_corruption, needs_reopening};
 pub use export::{Export, ExportError, Exported};
 pub use health::Health;
 pub use partition::PartitionStore;
-pub use reader::{PartitionReader, Stretch, View};
+pub use reader::{PartitionReader, RowRange, View};
 pub use salvage::{LoadedRows, Unreadable};
 pub use stores::{PartitionStores, Simulation, StoreOptions};

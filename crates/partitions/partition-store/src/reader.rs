@@ -83,7 +83,7 @@ impl PartitionReader {
     }
 
     /// Returns the rows in `[from, to)` as of the last applied record, or a prefix of that range. The changed rows in
-    /// the range are copied from the overlays, and the stretch ends where an overlay has more than `changed_max` of
+    /// the range are copied from the overlays, and the result ends where an overlay has more than `changed_max` of
     /// them. Rows outside of the range cannot be read.
     ///
     /// The processor only waits while these rows are copied, which makes this suitable for frequent
@@ -91,13 +91,13 @@ impl PartitionReader {
     ///
     /// # Errors
     /// See [`PartitionReader::view`].
-    pub fn stretch(&self, from: &[u8], to: &[u8], changed_max: usize) -> Result<Stretch<'_>, StoreError> {
+    pub fn range(&self, from: &[u8], to: &[u8], changed_max: usize) -> Result<RowRange<'_>, StoreError> {
         let current = self.settled()?;
-        let (active, mut end) = current.active.stretch(from, to, changed_max);
+        let (active, mut end) = current.active.range(from, to, changed_max);
         let mut overlays = vec![Arc::new(active)];
         if let Some(frozen) = &current.frozen {
             let to = end.as_deref().unwrap_or(to);
-            let (frozen, nearer) = frozen.overlay.stretch(from, to, changed_max);
+            let (frozen, nearer) = frozen.overlay.range(from, to, changed_max);
             overlays.push(Arc::new(frozen));
             end = nearer.or(end);
         }
@@ -110,7 +110,7 @@ impl PartitionReader {
             // Still under the lock, see `view`.
             snapshot: self.shared.stores.db().snapshot(),
         };
-        Ok(Stretch {
+        Ok(RowRange {
             view,
             from: Bytes::copy_from_slice(from),
             to: end.clone().unwrap_or_else(|| Bytes::copy_from_slice(to)),
@@ -144,15 +144,15 @@ impl Lookup for PartitionReader {
 }
 
 /// A range of rows of a partition after one record.
-pub struct Stretch<'a> {
+pub struct RowRange<'a> {
     view: View<'a>,
     from: Bytes,
     to: Bytes,
     end: Option<Bytes>,
 }
 
-impl Stretch<'_> {
-    /// The key at which to continue, or `None` if the stretch covers the whole requested range.
+impl RowRange<'_> {
+    /// The key at which to continue, or `None` if the result covers the whole requested range.
     pub fn end(&self) -> Option<&Bytes> {
         self.end.as_ref()
     }

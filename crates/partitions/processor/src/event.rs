@@ -11,7 +11,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::limits::ProcessorOptions;
 
-/// The capacity of a partition's queue of [`SnapshotRequest`]s.
+/// The capacity of a partition's queue of [`PendingSnapshotRequest`]s.
 const SNAPSHOT_REQUESTS_MAX: usize = 16;
 /// The capacity of a partition's queue of [`Notice`]s.
 const NOTICES_MAX: usize = 4096;
@@ -61,21 +61,21 @@ pub(crate) struct Question<Of, Known> {
 
 /// A request about snapshots and backups. These requests have their own queue, because a backup pauses the partition.
 /// The request that ends the pause must not wait behind the requests that the pause delays.
-pub(crate) type SnapshotRequest = (wire::ArchiveRequest, Responder);
+pub(crate) type PendingSnapshotRequest = (wire::SnapshotRequest, Responder);
 
 /// The sending ends of a partition's queues.
 #[derive(Clone)]
 pub(crate) struct Senders {
     pub(crate) events: mpsc::Sender<Event>,
     pub(crate) notices: mpsc::Sender<Notice>,
-    pub(crate) snapshot_requests: mpsc::Sender<SnapshotRequest>,
+    pub(crate) snapshot_requests: mpsc::Sender<PendingSnapshotRequest>,
 }
 
 /// The receiving ends of a partition's queues.
 pub(crate) struct Incoming {
     pub(crate) events: mpsc::Receiver<Event>,
     pub(crate) notices: mpsc::Receiver<Notice>,
-    pub(crate) snapshot_requests: mpsc::Receiver<SnapshotRequest>,
+    pub(crate) snapshot_requests: mpsc::Receiver<PendingSnapshotRequest>,
 }
 
 /// Creates the queues of one partition.

@@ -39,4 +39,4 @@ pub use reporting::describe;
 pub use reporting::status::{
     HotSpot, LogCopies, LogCopy, PartitionLoad, PartitionRole, PartitionStatus, SnapshotHealth, Throughput,
 };
-pub use snapshots::{ArchiveOptions, RestoreSource, SnapshotRepository, own_snapshots};
+pub use snapshots::{RestoreSource, SnapshotOptions, SnapshotRepository, own_snapshots};

@@ -158,7 +158,7 @@ fn abandoned(chain: &LogChain, replicas: &[NodeId]) -> Option<Lsn> {
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
-    use abide_log::{Member, Segment};
+    use abide_log::{Segment, SegmentReplica};
     use abide_types::Epoch;
 
     use super::*;
@@ -239,7 +239,7 @@ mod tests {
         assert!(waiting.reached.len() <= WAITING_MAX as usize + 1);
     }
     fn segment(epoch: u64, base: u64, nodes: &[u32]) -> Segment {
-        let member = |node: &u32| Member { node: NodeId(*node), storage: None };
+        let member = |node: &u32| SegmentReplica { node: NodeId(*node), storage: None };
         let members = nodes.iter().map(member).collect();
         Segment::open(Epoch(epoch), Lsn(base), members, 1).unwrap()
     }

@@ -10,7 +10,7 @@ use abide_metadata::{Joined, Metadata, MetadataOptions, MetadataServer, ServerFa
 use abide_node_operations::services::grpc;
 use abide_node_status::joining;
 use abide_node_status::state::{Member, NodeState};
-use abide_processor::{ArchiveOptions, SnapshotRepository};
+use abide_processor::{SnapshotOptions, SnapshotRepository};
 use abide_rpc::{FabricOptions, PREFACE};
 use abide_types::Role;
 use futures::future::BoxFuture;
@@ -37,7 +37,7 @@ pub(super) const REGISTER: &str = "register";
 /// The part of a node that serves requests.
 pub trait DataPlane: Send + Sync {
     /// Where the node stores snapshots.
-    fn archive(&self) -> ArchiveOptions;
+    fn snapshot_options(&self) -> SnapshotOptions;
 
     /// Works as a member of the cluster. Returns only a reason to restart.
     fn run(&self, process: JoinedProcess) -> BoxFuture<'static, String>;
@@ -168,7 +168,7 @@ impl Program {
     /// Returns why the node must restart.
     async fn serve(&self, state: &Arc<NodeState>) -> String {
         *self.running.lock() = Some(Arc::clone(state));
-        let snapshots = SnapshotRepository::open(self.data_plane.archive());
+        let snapshots = SnapshotRepository::open(self.data_plane.snapshot_options());
         let snapshots = snapshots.expect("the destination is a directory");
         let restart = Arc::new(Notify::new());
         let ordered = Arc::clone(&restart);

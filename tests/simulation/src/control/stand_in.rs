@@ -14,7 +14,7 @@ use abide_node_member::controller_options;
 use abide_node_operations::services::peer::PeerService;
 use abide_node_status::peer_calls;
 use abide_node_status::state::{Member, Phase};
-use abide_processor::ArchiveOptions;
+use abide_processor::SnapshotOptions;
 use abide_rpc::{Fabric, Identity, Peer, Service};
 use abide_types::Role;
 use futures::future::BoxFuture;
@@ -33,9 +33,9 @@ const REGISTER_INTERVAL: Duration = Duration::from_millis(500);
 pub(super) struct StandIn;
 
 impl DataPlane for StandIn {
-    fn archive(&self) -> ArchiveOptions {
+    fn snapshot_options(&self) -> SnapshotOptions {
         // The default folder belongs to other programs on this machine.
-        ArchiveOptions { staging: PathBuf::new(), ..ArchiveOptions::default() }
+        SnapshotOptions { staging: PathBuf::new(), ..SnapshotOptions::default() }
     }
 
     fn run(&self, process: JoinedProcess) -> BoxFuture<'static, String> {

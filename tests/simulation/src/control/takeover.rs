@@ -6,7 +6,7 @@ use std::num::NonZeroU16;
 use std::time::Duration;
 
 use abide_clock::sleep;
-use abide_log::{LogChain, Member, Segment, StorageId};
+use abide_log::{LogChain, Segment, SegmentReplica, StorageId};
 use abide_metadata::{CommitError, Document as _, Metadata, PartitionEntry, PartitionTable, Txn, View, keys};
 use abide_types::{Epoch, Lsn, NodeId, NodeIncarnation, PartitionId};
 
@@ -52,8 +52,11 @@ impl Takeover {
         if epoch <= chain.epoch() {
             return true;
         }
-        let members =
-            self.entry.replicas.iter().map(|node| Member { node: *node, storage: Some(StorageId(node.0.into())) });
+        let members = self
+            .entry
+            .replicas
+            .iter()
+            .map(|node| SegmentReplica { node: *node, storage: Some(StorageId(node.0.into())) });
         let quorum = usize::from(self.entry.write_quorum).max(1);
         let base = chain.last().map_or(Lsn::FIRST, |last| last.base().next());
         let Ok(segment) = Segment::open(epoch, base, members.collect(), quorum) else {

@@ -158,7 +158,7 @@ impl Durability {
         }
         self.read_chains(partition, log);
         let former = log.retained();
-        let (count, wanted) = (retained.len(), self.settings.archive.num_retained);
+        let (count, wanted) = (retained.len(), self.settings.snapshot_options.num_retained);
         // Recovered metadata can lack its record of the last snapshots, which the next one then replaces.
         let is_recovered = former.last().map(|it| &it.cluster) != retained.last().map(|it| &it.cluster);
         let discarded: Vec<_> = former.iter().filter(|old| !log.continues(old) && !retained.contains(old)).collect();

@@ -7,7 +7,7 @@ use std::time::Duration;
 use abide_invoker::InvokerOptions;
 use abide_log::SequencerLimits;
 use abide_partition_store::{Simulation, StoreOptions};
-use abide_processor::{ArchiveOptions, DurabilityMode, ProcessorOptions, SchedulerLimits};
+use abide_processor::{DurabilityMode, ProcessorOptions, SchedulerLimits, SnapshotOptions};
 use abide_types::{Feature, PartitionId, Role};
 
 use crate::random::Random;
@@ -57,7 +57,7 @@ pub struct Settings {
     /// How long a dead node keeps its replicas, unless that is the default.
     pub(super) replacement_delay: Option<Duration>,
     pub(super) processor: ProcessorOptions,
-    pub(super) archive: ArchiveOptions,
+    pub(super) snapshot_options: SnapshotOptions,
     pub(super) stores: StoreOptions,
     pub(super) invoker: InvokerOptions,
 }
@@ -93,7 +93,7 @@ impl Settings {
             roles: Vec::new(),
             replacement_delay: None,
             processor: with_copies(processor(&random), &Random::new(seed, "copies")),
-            archive: archive(&random, has_snapshots),
+            snapshot_options: snapshot_options(&random, has_snapshots),
             stores: stores(&random),
             invoker: InvokerOptions {
                 concurrency_max: random.one_of([4, 16, 1000]),
@@ -133,7 +133,7 @@ impl Settings {
             settings = settings.with_snapshots();
         }
         // Each run ends with a trim, under little traffic.
-        settings.archive.trim_records_min = 1;
+        settings.snapshot_options.trim_records_min = 1;
         settings.with_usual_queues()
     }
 
@@ -184,7 +184,7 @@ impl Settings {
             roles: Vec::new(),
             replacement_delay: None,
             processor: ProcessorOptions::default(),
-            archive: ArchiveOptions::default(),
+            snapshot_options: SnapshotOptions::default(),
             stores,
             invoker,
         }
@@ -209,9 +209,11 @@ impl Settings {
     /// Lets the partitions take snapshots often.
     #[must_use]
     pub fn with_snapshots(self) -> Self {
-        let archive =
-            ArchiveOptions { interval: Some(millis(1500)), ..archive(&Random::new(self.seed, "snapshots"), true) };
-        Self { has_snapshots: true, archive, ..self }
+        let snapshot_options = SnapshotOptions {
+            interval: Some(millis(1500)),
+            ..snapshot_options(&Random::new(self.seed, "snapshots"), true)
+        };
+        Self { has_snapshots: true, snapshot_options, ..self }
     }
 
     pub(super) fn partition_ids(&self) -> impl Iterator<Item = PartitionId> + use<> {
@@ -230,7 +232,7 @@ impl Settings {
 
     /// How long records are kept after a snapshot. The delay is only for replicas that are left behind.
     pub(super) fn trim_delay(&self) -> Duration {
-        if self.trims_behind_all_replicas() { Duration::ZERO } else { self.archive.trim_delay }
+        if self.trims_behind_all_replicas() { Duration::ZERO } else { self.snapshot_options.trim_delay }
     }
 
     /// Whether each node has a replica of each partition from the beginning to the end, and loses no disk.
@@ -258,7 +260,10 @@ impl Settings {
 
     /// Whether logs are trimmed only where all replicas have the effects on their disks.
     pub(super) fn trims_behind_all_replicas(&self) -> bool {
-        matches!(self.archive.durability, DurabilityMode::ReplicaSetOnly | DurabilityMode::SnapshotAndReplicaSet)
+        matches!(
+            self.snapshot_options.durability,
+            DurabilityMode::ReplicaSetOnly | DurabilityMode::SnapshotAndReplicaSet
+        )
     }
 }
 
@@ -321,17 +326,17 @@ fn with_copies(options: ProcessorOptions, random: &Random) -> ProcessorOptions {
     }
 }
 
-fn archive(random: &Random, has_snapshots: bool) -> ArchiveOptions {
+fn snapshot_options(random: &Random, has_snapshots: bool) -> SnapshotOptions {
     let with_snapshots =
         [DurabilityMode::Balanced, DurabilityMode::SnapshotOnly, DurabilityMode::SnapshotAndReplicaSet];
-    ArchiveOptions {
+    SnapshotOptions {
         interval: has_snapshots.then(|| random.millis(2000..6000)),
         num_retained: random.one_of([1, 2]),
         durability: if has_snapshots { random.one_of(with_snapshots) } else { DurabilityMode::ReplicaSetOnly },
         check_interval: millis(random.one_of([200, 1000])),
         trim_records_min: random.one_of([1, 20]),
         trim_delay: millis(random.one_of([0, 0, 1500, 3000])),
-        ..ArchiveOptions::default()
+        ..SnapshotOptions::default()
     }
 }
 

@@ -64,12 +64,12 @@ Variables and command-line options still override the file. A node in a terminal
 struct Type {
     docs: String,
     is_enum: bool,
-    members: Vec<Member>,
+    members: Vec<FieldOrVariant>,
 }
 
 /// A field or a variant.
 #[derive(Debug)]
-struct Member {
+struct FieldOrVariant {
     name: String,
     docs: String,
     /// The type of a field. Empty for a variant.
@@ -139,7 +139,7 @@ fn write_section(
     }
     page.push_str("| key | type | default | description |\n| --- | --- | --- | --- |\n");
     let mut below = Vec::new();
-    for Member { name, docs, kind } in members {
+    for FieldOrVariant { name, docs, kind } in members {
         let dot = if section.is_empty() { "" } else { "." };
         let key = format!("{section}{dot}{name}");
         let default = defaults.and_then(|table| table.get(name));
@@ -221,7 +221,7 @@ fn description(types: &BTreeMap<String, Type>, docs: &str, kind: &str) -> String
     let Some(found) = types.get(inner) else {
         return escaped(&text);
     };
-    for Member { name, docs, .. } in &found.members {
+    for FieldOrVariant { name, docs, .. } in &found.members {
         let name = if found.is_enum { format!("\"{name}\"") } else { name.clone() };
         write!(text, " <br> `{name}`: {docs}").unwrap();
     }
@@ -300,14 +300,14 @@ fn header(line: &str) -> Option<String> {
     Some(name.to_owned())
 }
 
-fn member(text: &str, is_variant: bool, docs: String) -> Option<Member> {
+fn member(text: &str, is_variant: bool, docs: String) -> Option<FieldOrVariant> {
     let text = text.strip_suffix(',')?;
     if is_variant {
         let name = kebab(text);
-        return Some(Member { name, docs, kind: String::new() });
+        return Some(FieldOrVariant { name, docs, kind: String::new() });
     }
     let (name, kind) = text.strip_prefix("pub ")?.split_once(": ")?;
-    Some(Member { name: name.replace('_', "-"), docs, kind: kind.to_owned() })
+    Some(FieldOrVariant { name: name.replace('_', "-"), docs, kind: kind.to_owned() })
 }
 
 /// Converts `OnMax` to `on-max`.

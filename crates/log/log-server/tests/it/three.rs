@@ -279,7 +279,7 @@ impl Leader {
 /// Reads `[1, end)` and checks that it is contiguous. Returns the writer of each range.
 async fn read_all(reader: &mut LogReader, end: u64) -> Vec<(String, u64)> {
     let mut next = Lsn(1);
-    let mut stretches: Vec<(String, u64)> = Vec::new();
+    let mut ranges: Vec<(String, u64)> = Vec::new();
     while next < Lsn(end) {
         let read = reader.read(next, 3000);
         let found = tokio::time::timeout(Duration::from_secs(10), read).await.unwrap().unwrap();
@@ -289,14 +289,14 @@ async fn read_all(reader: &mut LogReader, end: u64) -> Vec<(String, u64)> {
             let payload = String::from_utf8(record.into_payload().to_vec()).unwrap();
             let (writer, rest) = payload.split_once('/').unwrap();
             assert!(rest.starts_with(&next.previous().to_string()));
-            match stretches.last_mut() {
+            match ranges.last_mut() {
                 Some((last, count)) if last == writer => *count += 1,
-                _ => stretches.push((writer.to_owned(), 1)),
+                _ => ranges.push((writer.to_owned(), 1)),
             }
         }
     }
     assert_eq!(next, Lsn(end));
-    stretches
+    ranges
 }
 
 fn tail(cluster: &Cluster, node: u32) -> Vec<(u64, u64)> {
@@ -452,14 +452,14 @@ async fn a_wiped_replica_votes_again_after_its_promotion() {
     leader.sequencer.on_connected(NodeId(3));
     leader.append(1);
     leader.settle().await;
-    let voters = leader.sequencer.enrollable();
+    let voters = leader.sequencer.promotable();
     assert_eq!(voters.len(), 1);
     assert_eq!(voters[0].0, NodeId(3));
     let client = cluster.client(1);
     let promoted = promote_voters(client, &cluster.chains, LOG, Epoch(3), &voters).await;
-    assert_eq!(promoted, Promotion::Enrolled);
-    leader.sequencer.on_enrolled(&voters);
-    assert_eq!(leader.sequencer.enrollable(), []);
+    assert_eq!(promoted, Promotion::Promoted);
+    leader.sequencer.on_promoted(&voters);
+    assert_eq!(leader.sequencer.promotable(), []);
     cluster.kill(2).await;
     leader.append(1);
     leader.commit().await;
@@ -485,10 +485,10 @@ async fn two_wiped_replicas_vote_again_although_every_replica_must_store_each_re
     leader.append(1);
     leader.settle().await;
     assert_eq!(leader.sequencer.committed(), Lsn(11));
-    let voters = leader.sequencer.enrollable();
+    let voters = leader.sequencer.promotable();
     let promoted = promote_voters(&client, &cluster.chains, LOG, Epoch(1), &voters).await;
-    assert_eq!(promoted, Promotion::Enrolled);
-    leader.sequencer.on_enrolled(&voters);
+    assert_eq!(promoted, Promotion::Promoted);
+    leader.sequencer.on_promoted(&voters);
     assert_eq!(leader.sequencer.committed(), Lsn(12));
 }
 

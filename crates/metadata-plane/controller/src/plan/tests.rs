@@ -14,7 +14,7 @@ use abide_types::{Generation, NodeId};
 use expect_test::{Expect, expect};
 
 use super::*;
-use crate::cluster::{Health, Member, Rule, Unfit};
+use crate::cluster::{ClusterNode, Health, Rule, Unfit};
 
 /// A simulated cluster that applies its plans.
 #[derive(Debug)]
@@ -44,8 +44,8 @@ impl TestCluster {
         test
     }
 
-    fn member(&mut self, node: u32) -> &mut Member {
-        self.cluster.nodes.entry(id(node)).or_insert(Member {
+    fn member(&mut self, node: u32) -> &mut ClusterNode {
+        self.cluster.nodes.entry(id(node)).or_insert(ClusterNode {
             generation: Generation(0),
             location: String::new(),
             eligible: true,

@@ -4,7 +4,7 @@
 //! the new replicas, and grants the next epoch. All that follows is ordinary: a leader takes that segment over, and
 //! replicas that are behind load a copy. An interruption therefore leaves each partition either as it was, or recovered.
 
-use abide_log::{FenceRequest, LogChain, Member as LogMember, Segment, StorageId};
+use abide_log::{FenceRequest, LogChain, Segment, SegmentReplica, StorageId};
 use abide_metadata::{Nodes, PartitionEntry, PartitionTable, Txn, View, keys};
 use abide_node_status::state::Member;
 use abide_processor::own_snapshots;
@@ -204,7 +204,7 @@ impl Recovery<'_> {
         let Self { facts, partition, plan } = self;
         let member = |node: &u32| {
             let node = NodeId(*node);
-            LogMember { node, storage: facts.log(node, partition.id).map(|log| StorageId(log.storage)) }
+            SegmentReplica { node, storage: facts.log(node, partition.id).map(|log| StorageId(log.storage)) }
         };
         let members = plan.replicas.iter().map(member).collect();
         let segment = Segment::open(epoch, Lsn(plan.kept), members, plan.write_quorum as usize);

@@ -6,7 +6,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use abide_log::{LogChain, Member, Segment, StorageId};
+use abide_log::{LogChain, Segment, SegmentReplica, StorageId};
 use abide_rpc::proto::cluster::{FormerStore, LogStatus, NodeStatus, ReplicaStatus, SegmentStatus, StoreEnd};
 use abide_rpc::proto::recovery::partition_copy::Kind;
 use abide_rpc::proto::recovery::partition_plan::Step;
@@ -122,7 +122,7 @@ fn describe(facts: &Facts, accepts_unproven: bool) -> String {
 }
 
 fn segment(epoch: u64, base: u64) -> Segment {
-    let members = [1, 2, 3].map(|node| Member { node: NodeId(node), storage: Some(StorageId(1)) });
+    let members = [1, 2, 3].map(|node| SegmentReplica { node: NodeId(node), storage: Some(StorageId(1)) });
     Segment::open(Epoch(epoch), Lsn(base), members.into(), 2).unwrap()
 }
 

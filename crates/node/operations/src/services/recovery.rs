@@ -11,7 +11,7 @@ use abide_node_status::peer_calls::delete_stores_set_aside;
 use abide_node_status::state::{Member, NodeState};
 use abide_partition_client::PartitionClient;
 use abide_processor::SnapshotRepository;
-use abide_rpc::proto::partition::{ArchiveRequest, Empty, archive_reply, archive_request};
+use abide_rpc::proto::partition::{Empty, SnapshotRequest, snapshot_reply, snapshot_request};
 use abide_rpc::proto::recovery::recovery_server::Recovery;
 use abide_rpc::proto::recovery::{
     CarriedOut, CarryOutPlan, CopiesPurged, FindLostCalls, LogRecoveryOrdered, LogsSurvey, LostCall, LostCalls,
@@ -218,9 +218,9 @@ impl Recovery for RecoveryService {
         }
         let client = self.partitions()?;
         for number in partitions {
-            let request = ArchiveRequest { kind: Some(archive_request::Kind::DeleteSetAside(Empty {})) };
-            let reason = match client.archive(self.partition(number)?, request, PARTITION_WITHIN).await {
-                Ok(archive_reply::Kind::Refused(reason)) => reason,
+            let request = SnapshotRequest { kind: Some(snapshot_request::Kind::DeleteSetAside(Empty {})) };
+            let reason = match client.ask_about_snapshots(self.partition(number)?, request, PARTITION_WITHIN).await {
+                Ok(snapshot_reply::Kind::Refused(reason)) => reason,
                 Ok(_) => continue,
                 Err(error) => error_chain(&error),
             };

@@ -98,9 +98,9 @@ impl Partitions {
                 continue;
             }
             match leadership(cluster, entry) {
-                Leadership::Active | Leadership::HandingOver => {}
-                Leadership::FailingOver => groups.failing_over.push(partition),
-                Leadership::None => groups.without_leader.push(partition),
+                LeaderState::Active | LeaderState::HandingOver => {}
+                LeaderState::FailingOver => groups.failing_over.push(partition),
+                LeaderState::None => groups.without_leader.push(partition),
             }
             let voters = entry.replicas.iter();
             let reachable = voters.filter(|it| layout.works_as(NodeId(**it), Role::LogServer)).count();
@@ -185,22 +185,22 @@ impl ReplicaTarget {
     }
 }
 
-enum Leadership {
+enum LeaderState {
     Active,
     HandingOver,
     FailingOver,
     None,
 }
 
-fn leadership(cluster: &ClusterStatus, entry: &PartitionEntry) -> Leadership {
+fn leadership(cluster: &ClusterStatus, entry: &PartitionEntry) -> LeaderState {
     let Some(leader) = reachable_leader(cluster, entry).filter(|node| has_role(node, Role::Worker)) else {
-        return Leadership::None;
+        return LeaderState::None;
     };
     match replica(leader, entry.partition) {
         Some(replica) if replica.role() == ReplicaRole::Leader && replica.state() == ReplicaState::Active => {
-            Leadership::Active
+            LeaderState::Active
         }
-        _ if is_handover(cluster, entry, leader) => Leadership::HandingOver,
-        _ => Leadership::FailingOver,
+        _ if is_handover(cluster, entry, leader) => LeaderState::HandingOver,
+        _ => LeaderState::FailingOver,
     }
 }

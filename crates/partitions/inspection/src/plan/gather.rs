@@ -7,7 +7,7 @@ use abide_partition_client::Stored;
 use abide_partition_client::scan::ScanError;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
-use super::member::{Member, failure};
+use super::member::{TreeMember, failure};
 use super::obstacle::{DEPTH_MAX, TREE_MAX};
 use super::planner::{CONCURRENCY, IsMatch, Planner};
 use super::replay::Replayer;
@@ -18,7 +18,7 @@ use super::steps::Kind;
 pub(super) struct Top {
     pub(super) root: Stored,
     /// See [`Facts::callers`].
-    callers: Vec<Arc<Member>>,
+    callers: Vec<Arc<TreeMember>>,
 }
 
 impl Planner<'_> {
@@ -48,7 +48,7 @@ impl Planner<'_> {
         &self,
         top: Top,
         is_planned: IsMatch<'_>,
-    ) -> Result<Option<(Facts, Vec<Arc<Member>>)>, ScanError> {
+    ) -> Result<Option<(Facts, Vec<Arc<TreeMember>>)>, ScanError> {
         if is_planned(&top.root) {
             return Ok(None);
         }
@@ -101,8 +101,8 @@ impl Planner<'_> {
         Ok(())
     }
 
-    async fn check_one(&self, member: &Member, replayer: Option<&dyn Replayer>) -> Result<Checks, ScanError> {
-        let Member { stored, steps, .. } = member;
+    async fn check_one(&self, member: &TreeMember, replayer: Option<&dyn Replayer>) -> Result<Checks, ScanError> {
+        let TreeMember { stored, steps, .. } = member;
         let mut checks = Checks::default();
         if let Some(replayer) = replayer.filter(|_| 0 < steps.last_copied() || member.has_failed_itself()) {
             checks.replay = self.replay(replayer, stored).await;

@@ -10,14 +10,14 @@ use super::steps::{Call, Kind, Steps};
 
 /// An invocation with the summary of its journal.
 #[derive(Debug)]
-pub(super) struct Member {
+pub(super) struct TreeMember {
     pub(super) stored: Stored,
     pub(super) steps: Steps,
     /// False if the journal has expired, also in part.
     pub(super) has_journal: bool,
 }
 
-impl Member {
+impl TreeMember {
     /// The number of runs that have begun and have no result.
     pub(super) fn open_runs(&self) -> usize {
         self.steps.unfinished.values().filter(|step| step.kind == Kind::Run && step.failure.is_none()).count()

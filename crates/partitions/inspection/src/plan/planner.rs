@@ -12,7 +12,7 @@ use abide_state_machine::{journal_expires_at, keys};
 use abide_types::{InvocationId, Timestamp};
 use futures::lock::Mutex;
 
-use super::member::{Member, repair_id};
+use super::member::{TreeMember, repair_id};
 use super::obstacle::Terms;
 use super::steps::Steps;
 
@@ -23,7 +23,7 @@ pub(super) const CONCURRENCY: usize = 16;
 pub type IsMatch<'a> = &'a (dyn Fn(&Stored) -> bool + Sync);
 
 /// Filled by the first of the tasks that need the same caller.
-type Shared = Arc<Mutex<Option<Arc<Member>>>>;
+type Shared = Arc<Mutex<Option<Arc<TreeMember>>>>;
 
 /// Plans for one request.
 pub struct Planner<'a> {
@@ -65,7 +65,7 @@ impl<'a> Planner<'a> {
     }
 
     /// Reads the journal of an invocation.
-    pub(super) async fn member(&self, stored: Stored) -> Result<Arc<Member>, ScanError> {
+    pub(super) async fn member(&self, stored: Stored) -> Result<Arc<TreeMember>, ScanError> {
         let (id, partition, row) = (stored.info.id, stored.info.partition, &stored.row);
         let (mut steps, mut count) = (Steps::default(), 0);
         if 0 < row.journal_length && (row.status() != Status::Completed || now() < journal_expires_at(row)) {
@@ -78,11 +78,11 @@ impl<'a> Planner<'a> {
             });
             visited.await?;
         }
-        Ok(Arc::new(Member { has_journal: 0 < count && count == row.journal_length, stored, steps }))
+        Ok(Arc::new(TreeMember { has_journal: 0 < count && count == row.journal_length, stored, steps }))
     }
 
     /// The invocation that has called or sent `callee`, or its last repair. `None` if there is none, or it has expired.
-    pub(super) async fn caller_of(&self, callee: &Stored) -> Result<Option<Arc<Member>>, ScanError> {
+    pub(super) async fn caller_of(&self, callee: &Stored) -> Result<Option<Arc<TreeMember>>, ScanError> {
         let Some(id) = callee.info.invoked_by else {
             return Ok(None);
         };

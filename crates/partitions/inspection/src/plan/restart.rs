@@ -9,7 +9,7 @@ use abide_types::ServiceKind;
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
 
-use super::member::{Member, failure, is_cancelled};
+use super::member::{TreeMember, failure, is_cancelled};
 use super::obstacle::{DEPTH_MAX, NoPlan, Obstacle, Reason, TREE_MAX};
 use super::page::Page;
 use super::planner::{CONCURRENCY, IsMatch, Planner};
@@ -32,7 +32,7 @@ impl Planner<'_> {
             page.select(&found, found.row.completed_at);
             page.restarts += 1;
             page.keeps_state |= found.info.target.service_kind != ServiceKind::Service;
-            for Member { stored, steps, .. } in
+            for TreeMember { stored, steps, .. } in
                 members.iter().map(Arc::as_ref).filter(|it| (self.terms.may_read)(&it.stored.info))
             {
                 steps.finished.iter().for_each(|(name, count)| page.add_step(stored, name, true, *count));
@@ -44,7 +44,7 @@ impl Planner<'_> {
     }
 
     /// The invocation, and the callees that had not returned a value to it. A restart repeats their steps.
-    async fn repeated(&self, found: &Stored, is_match: IsMatch<'_>) -> Result<Vec<Arc<Member>>, NoPlan> {
+    async fn repeated(&self, found: &Stored, is_match: IsMatch<'_>) -> Result<Vec<Arc<TreeMember>>, NoPlan> {
         self.check_wanted(found, [Reason::Cancelled, Reason::Restarted])?;
         self.check_callers(found, is_match).await?;
         if found.info.target.service_kind == ServiceKind::Workflow {

@@ -20,7 +20,7 @@ use abide_state_machine::proto::{Continuation, ReopenedStep};
 use abide_types::{HandlerKind, InvocationId, ServiceKind};
 use bytes::Bytes;
 
-use super::member::{Member, failure, repair_id, successor};
+use super::member::{TreeMember, failure, repair_id, successor};
 use super::obstacle::{DEPTH_MAX, Obstacle, Reason, TREE_MAX, Terms};
 use super::reads::Change;
 use super::replay::Replay;
@@ -35,11 +35,11 @@ const KEY_IN_USE: u32 = 409;
 
 /// All that is known about a tree.
 pub(super) struct Facts {
-    pub(super) root: Arc<Member>,
+    pub(super) root: Arc<TreeMember>,
     /// The invocation that has called or sent the root, then its caller, and so on. None of them is restarted.
-    pub(super) callers: Vec<Arc<Member>>,
+    pub(super) callers: Vec<Arc<TreeMember>>,
     /// The callees that have not returned a value, or their last restarts, by the ids in their callers' journals.
-    pub(super) callees: BTreeMap<InvocationId, Arc<Member>>,
+    pub(super) callees: BTreeMap<InvocationId, Arc<TreeMember>>,
     pub(super) checks: BTreeMap<InvocationId, Checks>,
 }
 
@@ -64,7 +64,7 @@ pub(super) struct Plan {
 
 /// The restart of one invocation.
 pub(super) struct Restart {
-    pub(super) member: Arc<Member>,
+    pub(super) member: Arc<TreeMember>,
     pub(super) options: RestartOptions,
     /// The originals of the restarts to which this one attaches.
     pub(super) callees: Vec<InvocationId>,
@@ -85,7 +85,7 @@ struct Kept<'a> {
 }
 
 impl Facts {
-    pub(super) fn members(&self) -> impl Iterator<Item = &Arc<Member>> {
+    pub(super) fn members(&self) -> impl Iterator<Item = &Arc<TreeMember>> {
         [&self.root].into_iter().chain(self.callees.values())
     }
 
@@ -104,7 +104,7 @@ pub(super) fn plan(facts: &Facts, terms: &Terms<'_>) -> Plan {
 }
 
 /// Fails if no repair can restart the invocation, whatever a person accepts.
-pub(super) fn can_restart(member: &Member, terms: &Terms<'_>) -> Result<(), Obstacle> {
+pub(super) fn can_restart(member: &TreeMember, terms: &Terms<'_>) -> Result<(), Obstacle> {
     let stored = &member.stored;
     let (reason, text) = if !(terms.may_read)(&stored.info) {
         (Reason::NotPermitted, "")
@@ -147,8 +147,8 @@ impl<'a> Planning<'a> {
     }
 
     /// Adds the restart of a failed invocation after those of its callees.
-    fn add(&mut self, member: &Arc<Member>, caller: Bytes, depth: usize) -> Result<(), Obstacle> {
-        let Member { stored, steps, .. } = &**member;
+    fn add(&mut self, member: &Arc<TreeMember>, caller: Bytes, depth: usize) -> Result<(), Obstacle> {
+        let TreeMember { stored, steps, .. } = &**member;
         if self.plan.restarts.contains_key(&stored.info.id) {
             return Ok(());
         }
@@ -205,7 +205,7 @@ impl<'a> Planning<'a> {
     /// Plans how an unfinished step gets a new result. Returns the invocation that provides it, if any.
     fn retry(
         &mut self,
-        member: &Member,
+        member: &TreeMember,
         step: &Step,
         restart: &mut Restart,
         depth: usize,
@@ -236,13 +236,13 @@ impl<'a> Planning<'a> {
         Ok(Some(successor(&callee.stored)))
     }
 
-    fn callee(&self, id: InvocationId) -> Option<&'a Arc<Member>> {
+    fn callee(&self, id: InvocationId) -> Option<&'a Arc<TreeMember>> {
         self.facts.callees.get(&id)
     }
 
     /// Rule 1 for a caller outside of the tree, which may no longer want the work of `callee`.
-    fn doubt_of_caller(&self, caller: &Member, callee: &Stored) -> Option<Obstacle> {
-        let Member { stored, steps, .. } = caller;
+    fn doubt_of_caller(&self, caller: &TreeMember, callee: &Stored) -> Option<Obstacle> {
+        let TreeMember { stored, steps, .. } = caller;
         if let Some(unwanted) = self.terms.unwanted(stored, PART) {
             return Some(unwanted);
         }
@@ -265,7 +265,7 @@ impl<'a> Planning<'a> {
     }
 
     /// Rule 1 for an invocation in the tree.
-    fn find_reactions(&mut self, member: &Member, kept: &Kept<'_>) {
+    fn find_reactions(&mut self, member: &TreeMember, kept: &Kept<'_>) {
         let steps = &member.steps;
         let retried = steps.unfinished.values().find(|step| kept.retries(step));
         let step = retried.map_or(steps.last_command, |step| step.index);
@@ -300,7 +300,7 @@ impl<'a> Planning<'a> {
     }
 
     /// Rule 2. Another call can write to an object between the plan and the restart, so each read of one is a doubt.
-    fn find_changes(&mut self, member: &Member, changes: &[Change]) {
+    fn find_changes(&mut self, member: &TreeMember, changes: &[Change]) {
         for Change { step, what } in changes {
             self.doubt(Reason::ReadState, member, *step, &format!("has read {what} in step {step}, which differs now"));
         }
@@ -313,7 +313,7 @@ impl<'a> Planning<'a> {
     }
 
     /// Rule 3.
-    fn judge_replay(&mut self, member: &Member, replay: &Replay, kept: &Kept<'_>) -> Result<(), Obstacle> {
+    fn judge_replay(&mut self, member: &TreeMember, replay: &Replay, kept: &Kept<'_>) -> Result<(), Obstacle> {
         let step = member.steps.first_unfinished();
         match replay {
             Replay::Escaped => return Err(self.terms.no_replay(&member.stored)),
@@ -339,12 +339,12 @@ impl<'a> Planning<'a> {
     }
 
     /// Raises a doubt that a restart from `step` would get around.
-    fn doubt(&mut self, reason: Reason, member: &Member, step: u32, text: &str) {
+    fn doubt(&mut self, reason: Reason, member: &TreeMember, step: u32, text: &str) {
         self.raise(self.terms.obstacle(reason, &member.stored, text).with_restart(&member.stored, step));
     }
 
     /// The same, but suggests that restart only if it repeats no effect.
-    fn doubt_without_repetition(&mut self, reason: Reason, member: &Member, step: u32, text: &str) {
+    fn doubt_without_repetition(&mut self, reason: Reason, member: &TreeMember, step: u32, text: &str) {
         if member.steps.last_effect < step {
             self.doubt(reason, member, step, text);
         } else {
@@ -353,7 +353,7 @@ impl<'a> Planning<'a> {
     }
 
     /// A handler that has passed over a failure cannot get another result for it. Its callee can continue alone.
-    fn doubt_of_loop(&self, member: &Member, cause: &str) -> Obstacle {
+    fn doubt_of_loop(&self, member: &TreeMember, cause: &str) -> Obstacle {
         let text = format!(
             "went on with further steps '{cause}', so its failure stays; finish that work alone, and dismiss this"
         );
@@ -382,7 +382,7 @@ impl<'a> Planning<'a> {
 
 /// A restart keeps all finished steps, with one exception that a person has to accept. A handler that has only passed
 /// a failure on, for example after an alert, can continue only if it forgets that reaction.
-fn kept_part<'a>(member: &'a Member, checks: &Checks) -> Kept<'a> {
+fn kept_part<'a>(member: &'a TreeMember, checks: &Checks) -> Kept<'a> {
     let steps = &member.steps;
     let all = Kept { last_entry: steps.last_copied(), failures_before: 0, forgotten: None, fails_again: false };
     let Some(reaction) = steps.reaction.as_ref().filter(|_| !checks.ignores_failures) else {
@@ -411,7 +411,7 @@ impl Kept<'_> {
 }
 
 /// Rule 1 for an unfinished step, and whether it can get another result at all.
-fn doubt_of_step(member: &Member, step: &Step, callee: Option<&Stored>) -> Option<(Reason, String)> {
+fn doubt_of_step(member: &TreeMember, step: &Step, callee: Option<&Stored>) -> Option<(Reason, String)> {
     let name = &step.name;
     let is_retained = step.failure.is_some_and(|failed| match callee {
         Some(callee) => !is_failure_of(callee, failed.code, &member.stored),

@@ -27,7 +27,7 @@ use abide_state_machine::{keys, outcome_to_stored};
 use abide_types::{InvocationId, PartitionId, PartitionKey, ServiceKeys, Timestamp};
 use prost::Message;
 
-use super::member::Member;
+use super::member::TreeMember;
 use super::reads::Change;
 use super::rules::{Checks, Facts, plan};
 use super::steps::Steps;
@@ -83,7 +83,7 @@ fn failed() -> Outcome {
     Outcome::Failure(Failure::new(500, "timeout"))
 }
 
-fn member(name: &str, journal: &str) -> Arc<Member> {
+fn member(name: &str, journal: &str) -> Arc<TreeMember> {
     let has = |word| journal.contains(word);
     let mut target = proto::Target { service: name.to_owned(), ..Default::default() };
     if has("OBJECT") {
@@ -115,7 +115,7 @@ fn member(name: &str, journal: &str) -> Arc<Member> {
     for entry in [RawEntry::input(Vec::new(), "".into())].into_iter().chain(journal.split(' ').flat_map(entries)) {
         steps.add(&entry, ServiceKeys::default());
     }
-    Arc::new(Member { stored, steps, has_journal: !has("EXPIRED") })
+    Arc::new(TreeMember { stored, steps, has_journal: !has("EXPIRED") })
 }
 
 fn checks(journal: &str) -> Checks {

@@ -146,7 +146,7 @@ fn run(steps: &[Step]) {
                 for (key, value) in &model {
                     assert_eq!(view.get(key).unwrap().unwrap(), value);
                 }
-                assert_eq!(stretches(&reader), seen);
+                assert_eq!(read_in_ranges(&reader), seen);
             }
         }
         store.set_applied(Lsn(number as u64 + 1));
@@ -156,13 +156,13 @@ fn run(steps: &[Step]) {
 }
 
 /// Reads all rows in short ranges.
-fn stretches(reader: &PartitionReader) -> Vec<(Vec<u8>, Vec<u8>)> {
+fn read_in_ranges(reader: &PartitionReader) -> Vec<(Vec<u8>, Vec<u8>)> {
     let mut seen = Vec::new();
     let mut from = Bytes::new();
     loop {
-        let stretch = reader.stretch(&from, &[9], 2).unwrap();
-        seen.extend(collect(usize::MAX, |visit| stretch.scan(visit).unwrap()));
-        match stretch.end() {
+        let rows = reader.range(&from, &[9], 2).unwrap();
+        seen.extend(collect(usize::MAX, |visit| rows.scan(visit).unwrap()));
+        match rows.end() {
             Some(end) => from = end.clone(),
             None => return seen,
         }

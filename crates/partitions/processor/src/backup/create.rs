@@ -13,7 +13,7 @@ use abide_encryption::BackupKey;
 use abide_metadata::{Metadata, View, keys};
 use abide_partition_client::PartitionClient;
 use abide_rpc::proto::partition::{
-    ArchiveRequest, Cut, Hold, archive_reply::Kind as Answer, archive_request::Kind as Ask,
+    Cut, Hold, SnapshotRequest, snapshot_reply::Kind as Answer, snapshot_request::Kind as Ask,
 };
 use abide_rpc::proto::snapshots::backup_progress::Step;
 use abide_snapshots::{
@@ -164,8 +164,9 @@ async fn one_attempt(
     let created_at = Timestamp::from_system(time_of_day());
     let cuts = cuts(router, &partitions, hold, order.destination.url()).await;
     // Resumes all partitions, also after a failure.
-    let release =
-        partitions.iter().map(|partition| router.archive(*partition, request(Ask::Release(hold)), ANSWER_TIMEOUT));
+    let release = partitions
+        .iter()
+        .map(|partition| router.ask_about_snapshots(*partition, request(Ask::Release(hold)), ANSWER_TIMEOUT));
     join_all(release).await;
     let held = now() - begun;
     let cuts = cuts?;
@@ -206,8 +207,8 @@ fn restored_from(view: &View) -> Option<RestoredFrom> {
     (!backup.is_empty()).then_some(RestoredFrom { backup, cluster })
 }
 
-fn request(kind: Ask) -> ArchiveRequest {
-    ArchiveRequest { kind: Some(kind) }
+fn request(kind: Ask) -> SnapshotRequest {
+    SnapshotRequest { kind: Some(kind) }
 }
 
 fn failed(partition: PartitionId, reason: impl ToString) -> BackupError {
@@ -225,7 +226,7 @@ async fn cuts(
     let lease_ms = u32::try_from(PAUSE_LEASE.as_millis()).unwrap_or(u32::MAX);
     let held = partitions.iter().map(async |partition| {
         let hold = request(Ask::Hold(Hold { id, lease_ms }));
-        match router.archive(*partition, hold, ANSWER_TIMEOUT).await {
+        match router.ask_about_snapshots(*partition, hold, ANSWER_TIMEOUT).await {
             Ok(Answer::Held(_)) => Ok(()),
             Ok(Answer::Refused(reason)) => Err(failed(*partition, reason)),
             Ok(other) => Err(failed(*partition, format!("unexpected answer {other:?}"))),
@@ -238,7 +239,7 @@ async fn cuts(
     let cut = partitions.iter().map(async |partition| {
         let url = url.to_owned();
         let cut = request(Ask::Cut(Cut { id, url }));
-        match router.archive(*partition, cut, ANSWER_TIMEOUT).await {
+        match router.ask_about_snapshots(*partition, cut, ANSWER_TIMEOUT).await {
             Ok(Answer::Begun(begun)) => Ok((*partition, begun.ticket)),
             Ok(Answer::Refused(reason)) => Err(failed(*partition, reason)),
             Ok(other) => Err(failed(*partition, format!("unexpected answer {other:?}"))),
@@ -258,7 +259,7 @@ async fn wait_for_uploads(
     loop {
         let asked = waiting.iter().map(async |(partition, ticket)| {
             let ask = request(Ask::Ticket(*ticket));
-            (*partition, router.archive(*partition, ask, ANSWER_TIMEOUT).await)
+            (*partition, router.ask_about_snapshots(*partition, ask, ANSWER_TIMEOUT).await)
         });
         for (partition, answer) in join_all(asked).await {
             match answer.map_err(|error| failed(partition, error))? {

@@ -9,9 +9,9 @@ use abide_metadata::View;
 use abide_pacing::Backoff;
 use abide_partition_client::PartitionClient;
 use abide_partition_store::{PartitionStore, PartitionStores};
-use abide_rpc::proto::partition::archive_reply::Kind as Answer;
-use abide_rpc::proto::partition::archive_request::Kind as Ask;
-use abide_rpc::proto::partition::{ArchiveRequest, ReplicaDisk, TrimLog};
+use abide_rpc::proto::partition::snapshot_reply::Kind as Answer;
+use abide_rpc::proto::partition::snapshot_request::Kind as Ask;
+use abide_rpc::proto::partition::{ReplicaDisk, SnapshotRequest, TrimLog};
 use abide_state_machine::lineage::Announcement;
 use abide_types::{Lsn, NodeId, PartitionId, Timestamp, error_chain};
 use tokio::sync::watch;
@@ -185,7 +185,10 @@ impl Custody<'_> {
     }
 
     async fn ask(&self, question: Ask) -> Option<Answer> {
-        self.client.archive(self.partition, ArchiveRequest { kind: Some(question) }, ANSWER_WITHIN).await.ok()
+        self.client
+            .ask_about_snapshots(self.partition, SnapshotRequest { kind: Some(question) }, ANSWER_WITHIN)
+            .await
+            .ok()
     }
 
     fn is_placed_here(&self, view: &View) -> bool {

@@ -38,7 +38,7 @@ pub(crate) enum Deadline {
     /// The hold of a backup takes effect or expires.
     Backup,
     /// The leader has to check whether to take a snapshot or trim the log.
-    Archive,
+    SnapshotCheck,
     /// Lazy commands have waited long enough, or log servers lack records or the commit position.
     Log,
 }
@@ -59,7 +59,7 @@ impl Deadline {
         Self::Retention,
         Self::StateExpiry,
         Self::Backup,
-        Self::Archive,
+        Self::SnapshotCheck,
         Self::Log,
     ];
 }

@@ -468,7 +468,7 @@ impl<'a> Leader<'a> {
             Deadline::Retention => self.maintenance.clean_up(now, partition, &mut self.machine)?,
             Deadline::StateExpiry => self.maintenance.expire_state(now, partition)?,
             Deadline::Backup => self.maintenance.update_hold(now, partition),
-            Deadline::Archive => self.maintenance.archive(now, partition, self.log.sequencer_mut())?,
+            Deadline::SnapshotCheck => self.maintenance.snapshot_and_trim(now, partition, self.log.sequencer_mut())?,
             Deadline::Log => {
                 let was_full = !partition.proposals.has_room();
                 self.append();
@@ -520,7 +520,7 @@ impl<'a> Leader<'a> {
             Deadline::Retention => Some(self.maintenance.next_cleanup()),
             Deadline::StateExpiry => Some(self.maintenance.next_state_expiry()),
             Deadline::Backup => self.maintenance.hold_expiry(),
-            Deadline::Archive => Some(self.maintenance.next_archive()),
+            Deadline::SnapshotCheck => Some(self.maintenance.next_snapshot_check()),
             Deadline::Log => {
                 let wakes = [self.log.next_wake(), partition.proposals.due_at().filter(|_| !self.maintenance.holds())];
                 wakes.into_iter().flatten().min()

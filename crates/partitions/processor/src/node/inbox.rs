@@ -98,7 +98,7 @@ impl Inbox {
         }
     }
 
-    fn ask_about_snapshots(&self, partition: PartitionId, request: wire::ArchiveRequest, responder: Responder) {
+    fn ask_about_snapshots(&self, partition: PartitionId, request: wire::SnapshotRequest, responder: Responder) {
         let sender = {
             let partitions = self.partitions.read();
             partitions.get(&partition).map(|entry| entry.senders.snapshot_requests.clone())

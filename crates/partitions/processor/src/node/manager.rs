@@ -50,7 +50,7 @@ pub struct Dependencies {
     /// Limits and intervals.
     pub options: ProcessorOptions,
     /// The snapshots of this node's partitions.
-    pub archive: Arc<SnapshotRepository>,
+    pub snapshots: Arc<SnapshotRepository>,
     /// Returns whether this node's disk is nearly full. Followers wait while it is.
     pub disk_full: DiskFull,
     /// Ends the node when its partition stores are so damaged that only a restart can repair them.
@@ -105,7 +105,7 @@ impl PartitionManager {
                 catch_ups: CatchUps::new(threads(), &dependencies.options),
                 value_memory: ValueMemory::new(&dependencies.options),
                 options: dependencies.options,
-                snapshots: dependencies.archive,
+                snapshots: dependencies.snapshots,
                 snapshot_records: Arc::new(SnapshotRecords(dependencies.metadata.clone())),
                 disk_full: dependencies.disk_full,
                 fatal: dependencies.fatal,

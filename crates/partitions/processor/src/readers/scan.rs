@@ -1,12 +1,12 @@
 //! Reads the rows of a partition for queries, in pages and outside of the leader's task.
 //!
-//! A page is read from a short [`Stretch`] of the store on a blocking thread. The leader's task waits only while up to
+//! A page is read from a short [`RowRange`] of the store on a blocking thread. The leader's task waits only while up to
 //! [`CHANGED_ROWS_MAX`] changed rows are copied, which takes some tens of microseconds. It never waits for the disk.
 //!
 //! The task is asked two things: whether it leads, and what it knows of the invoked invocations or the instances on the
 //! page. Start at [`Scans::serve`].
 //!
-//! [`Stretch`]: abide_partition_store::Stretch
+//! [`RowRange`]: abide_partition_store::RowRange
 
 #![allow(clippy::result_large_err, reason = "an error is the answer itself, made once a request")]
 

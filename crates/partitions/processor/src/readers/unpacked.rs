@@ -12,8 +12,8 @@ use prost::Message as _;
 
 type Visit<'a> = dyn FnMut(&[u8], &Bytes) -> ControlFlow<()> + 'a;
 
-/// Passes the rows of a [stretch](PartitionReader::stretch) to `visit` until it breaks, with packed journal entries as
-/// separate rows. Returns the key at which to continue if the stretch ends before `range` does. Returns `None` if the
+/// Passes the rows of a [range](PartitionReader::range) to `visit` until it breaks, with packed journal entries as
+/// separate rows. Returns the key at which to continue if the result ends before `range` does. Returns `None` if the
 /// range is complete or `visit` has ended the scan.
 pub(super) fn scan(
     reader: &PartitionReader,
@@ -26,16 +26,16 @@ pub(super) fn scan(
         .map(|(id, _)| keys::journal(&id, 0)..keys::journal(&id, 1));
     let mut end = None;
     for part in first_row.iter().chain([range]) {
-        let stretch = reader.stretch(&part.start, &part.end, changed_max)?;
+        let rows = reader.range(&part.start, &part.end, changed_max)?;
         let mut flow = ControlFlow::Continue(());
-        stretch.scan(&mut |key, row| {
+        rows.scan(&mut |key, row| {
             flow = visit_entries(key, row, range, visit);
             flow
         })?;
         if flow.is_break() {
             return Ok(None);
         }
-        end = stretch.end().cloned();
+        end = rows.end().cloned();
     }
     Ok(end)
 }

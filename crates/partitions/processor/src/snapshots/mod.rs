@@ -15,7 +15,7 @@ mod scans;
 
 pub(crate) use error::SnapshotError;
 pub(crate) use export::SnapshotAuthor;
-pub use options::{ArchiveOptions, RestoreSource};
+pub use options::{RestoreSource, SnapshotOptions};
 pub(crate) use records::SnapshotRecords;
 pub use records::own_snapshots;
 pub use repository::SnapshotRepository;

@@ -12,7 +12,7 @@ use crate::log_trim::DurabilityMode;
 
 /// When snapshots are taken, where they are stored and how many are retained.
 #[derive(Debug, Clone)]
-pub struct ArchiveOptions {
+pub struct SnapshotOptions {
     /// The URL where snapshots are stored. `None`: only backups take snapshots.
     pub destination: Option<String>,
     /// How object stores are accessed.
@@ -43,7 +43,7 @@ pub struct ArchiveOptions {
     pub trim_bytes_min: u64,
 }
 
-impl Default for ArchiveOptions {
+impl Default for SnapshotOptions {
     fn default() -> Self {
         Self {
             destination: None,

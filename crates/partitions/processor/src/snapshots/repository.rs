@@ -21,7 +21,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use super::error::SnapshotError;
 use super::export::{Exporting, SnapshotAuthor, Staged, remove};
-use super::options::ArchiveOptions;
+use super::options::SnapshotOptions;
 use super::records::own_snapshots;
 use super::scans::{ExportChecks, check_files};
 use crate::store_writes::may_block;
@@ -33,7 +33,7 @@ const LOOKED_UP_WITHIN: Duration = Duration::from_secs(60);
 
 /// Stores and fetches the snapshots of a node's partitions.
 pub struct SnapshotRepository {
-    pub(crate) options: ArchiveOptions,
+    pub(crate) options: SnapshotOptions,
     destination: Option<Destination>,
     known: Arc<KnownFiles>,
     scans: ExportChecks,
@@ -45,7 +45,7 @@ impl SnapshotRepository {
     ///
     /// # Errors
     /// The destination is invalid.
-    pub fn open(options: ArchiveOptions) -> Result<Arc<Self>, RepositoryError> {
+    pub fn open(options: SnapshotOptions) -> Result<Arc<Self>, RepositoryError> {
         let open = |url: &String| Destination::open(url, &options.store);
         let destination = options.destination.as_ref().map(open).transpose()?;
         remove(&options.staging);

@@ -12,7 +12,7 @@ use abide_metadata::{
 };
 use abide_partition_store::PartitionStores;
 use abide_processor::{
-    ArchiveOptions, Dependencies, DiskFull, Fatal, PartitionManager, ProcessorOptions, SnapshotRepository,
+    Dependencies, DiskFull, Fatal, PartitionManager, ProcessorOptions, SnapshotOptions, SnapshotRepository,
 };
 use abide_rpc::{Fabric, FabricOptions, Identity};
 use abide_schema::Schema;
@@ -80,9 +80,9 @@ impl Node {
             generation: self.joined.generation,
         };
         let fabric = Fabric::new(identity, FabricOptions::default());
-        let snapshots = SnapshotRepository::open(ArchiveOptions {
+        let snapshots = SnapshotRepository::open(SnapshotOptions {
             staging: directory.join("staging"),
-            ..ArchiveOptions::default()
+            ..SnapshotOptions::default()
         });
         let log = LogServer::open(&directory.join("log"), LogServerOptions::default());
         let log: Arc<dyn LocalLog> = log.unwrap();
@@ -96,7 +96,7 @@ impl Node {
             metadata: self.metadata.clone(),
             schema,
             options: ProcessorOptions::default(),
-            archive: snapshots.unwrap(),
+            snapshots: snapshots.unwrap(),
             disk_full,
             fatal,
         };

@@ -126,7 +126,7 @@ pub(crate) struct Ticket {
 }
 
 /// The place of a tunnel in its pool. Dropping it removes the tunnel.
-pub(super) struct Member {
+pub(super) struct PoolEntry {
     pool: Arc<Pool>,
     tunnel: u64,
     pub(super) drained: Arc<Notify>,
@@ -139,7 +139,7 @@ impl Pool {
         Self { state, created: abide_clock::now(), presence: watch::Sender::default() }
     }
 
-    pub(super) fn add(self: Arc<Self>, sender: Sender, report: TunnelReport) -> Member {
+    pub(super) fn add(self: Arc<Self>, sender: Sender, report: TunnelReport) -> PoolEntry {
         let (mut state, drained, unusable) = (self.state.lock(), Arc::default(), Arc::default());
         state.next_tunnel += 1;
         let tunnel = state.next_tunnel;
@@ -157,7 +157,7 @@ impl Pool {
         };
         state.tunnels.insert(tunnel, entry);
         drop(state);
-        Member { pool: self, tunnel, drained, unusable }
+        PoolEntry { pool: self, tunnel, drained, unusable }
     }
 
     /// Sets the handlers that a runner must have.
@@ -350,7 +350,7 @@ impl Drop for Ticket {
     }
 }
 
-impl Member {
+impl PoolEntry {
     pub(super) fn rename(&self, change: &wire::Named) {
         let mut state = self.pool.state.lock();
         let named = &mut state.tunnels.get_mut(&self.tunnel).expect("a member is in its pool").named;
@@ -380,7 +380,7 @@ impl Member {
     }
 }
 
-impl Drop for Member {
+impl Drop for PoolEntry {
     fn drop(&mut self) {
         let mut state = self.pool.state.lock();
         if state

@@ -17,7 +17,7 @@ use bytes::Bytes;
 use h2::Ping;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 
-use super::pool::{Member, Undiscovered};
+use super::pool::{PoolEntry, Undiscovered};
 use super::sender::Sender;
 use super::{Handlers, Headers, Holder, TokenShare};
 use crate::http2::{self, Lines};
@@ -197,7 +197,7 @@ impl Tunnel {
 }
 
 /// Runs the connection until it ends, and notices when the runner withdraws it with a GOAWAY.
-async fn drive(connection: &mut Connection, sender: &Sender, member: &Member) -> String {
+async fn drive(connection: &mut Connection, sender: &Sender, member: &PoolEntry) -> String {
     let mut requests = Some(sender.requests.clone());
     let ended = poll_fn(|cx| {
         let polled = Pin::new(&mut *connection).poll(cx);
@@ -211,7 +211,7 @@ async fn drive(connection: &mut Connection, sender: &Sender, member: &Member) ->
 
 /// Repeats a signed discovery whenever the runner is unusable. Without it, a runner with a wrong key would use up the
 /// attempts of invocations.
-async fn check(sender: &Sender, share: &TokenShare, member: &Member, headers: impl Fn() -> Headers) -> Infallible {
+async fn check(sender: &Sender, share: &TokenShare, member: &PoolEntry, headers: impl Fn() -> Headers) -> Infallible {
     loop {
         let permit = share.checks.acquire().await;
         let pause = sleep(CHECK_TIMEOUT);
@@ -284,7 +284,7 @@ async fn discover(sender: Sender, headers: Headers) -> Result<Handlers, Undiscov
 
 /// Follows what `abide run` knows. Its tunnel gets slots only after it has named its attempts, so that a leader which
 /// gets a slot also finds the orphans.
-async fn follow_runner(sender: &Sender, member: &Member) -> Infallible {
+async fn follow_runner(sender: &Sender, member: &PoolEntry) -> Infallible {
     if sender.forwards()
         && let Ok(response) = http2::fetch(&sender.requests, http2::get(wire::ATTEMPTS)).await
     {
@@ -303,7 +303,7 @@ async fn follow_runner(sender: &Sender, member: &Member) -> Infallible {
 }
 
 /// Follows the limits of a runner: the slots that its earlier tunnels still use, and the state of its program.
-async fn follow_limits(sender: &Sender, member: &Member) -> Infallible {
+async fn follow_limits(sender: &Sender, member: &PoolEntry) -> Infallible {
     if let Ok(response) = http2::fetch(&sender.requests, http2::get(wire::LIMITS)).await {
         let (mut lines, mut failures) = (Lines::new(response.into_body(), LIMITS_BYTES_MAX), None);
         while let Some(wire::Limits { slots, program }) = lines.next().await {

@@ -4,11 +4,11 @@
 #![allow(clippy::too_many_lines, reason = "tests")]
 
 mod advice;
-mod archive;
 mod logs;
 mod metadata;
 mod nodes;
 mod partitions;
+mod snapshots;
 mod survival;
 
 use std::collections::BTreeMap;

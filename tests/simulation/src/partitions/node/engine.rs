@@ -8,7 +8,7 @@ use abide_log_server::LogServer;
 use abide_metadata::keys;
 use abide_partition_client::PartitionClient;
 use abide_partition_store::{PartitionReader, PartitionStores};
-use abide_processor::{ArchiveOptions, PartitionManager, PartitionStatus, STATE_MACHINE_VERSION};
+use abide_processor::{PartitionManager, PartitionStatus, STATE_MACHINE_VERSION, SnapshotOptions};
 use abide_types::{Lsn, PartitionId};
 use parking_lot::Mutex;
 
@@ -162,13 +162,13 @@ impl Engine {
 }
 
 impl DataPlane for Engine {
-    fn archive(&self) -> ArchiveOptions {
+    fn snapshot_options(&self) -> SnapshotOptions {
         let surroundings = &self.0.surroundings;
         let settings = &surroundings.settings;
-        ArchiveOptions {
+        SnapshotOptions {
             staging: self.0.directory().join("staging"),
             destination: settings.has_snapshots.then(|| surroundings.url("snapshots")),
-            ..settings.archive.clone()
+            ..settings.snapshot_options.clone()
         }
     }
 

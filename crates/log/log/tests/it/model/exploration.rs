@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use abide_log::{AppendOutcome, AppendReply, LogChain, Member, ReplicaLog, Segment, Sequencer, SequencerLimits, Wants};
+use abide_log::{
+    AppendOutcome, AppendReply, LogChain, ReplicaLog, Segment, SegmentReplica, Sequencer, SequencerLimits, Wants,
+};
 use abide_types::{Epoch, Lsn};
 use stateright::{Model, Property};
 
@@ -14,7 +16,7 @@ impl Model for Space {
     type Action = Action;
 
     fn init_states(&self) -> Vec<State> {
-        let members = self.sets[0].iter().map(|replica| Member {
+        let members = self.sets[0].iter().map(|replica| SegmentReplica {
             node: node(*replica),
             storage: (!self.unrecorded.contains(replica)).then(|| storage(*replica)),
         });
@@ -92,7 +94,7 @@ impl Model for Space {
                 },
                 Phase::Leading(_) => {
                     actions.push(Action::Propose(writer));
-                    actions.push(Action::Enrol(writer));
+                    actions.push(Action::Promote(writer));
                 }
             }
             for replica in &self.sets[writer] {

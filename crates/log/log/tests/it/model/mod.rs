@@ -41,7 +41,7 @@ use std::sync::Arc;
 use std::thread::available_parallelism;
 use std::time::Instant;
 
-use abide_log::{LogChain, Member, Record, ReplicaLog, Segment, Sequencer, StorageId, Takeover};
+use abide_log::{LogChain, Record, ReplicaLog, Segment, SegmentReplica, Sequencer, StorageId, Takeover};
 use abide_types::{Epoch, Lsn, NodeId, PartitionId};
 use stateright::{Checker, Model};
 
@@ -160,7 +160,7 @@ enum Action {
     AppendAt(usize, usize),
     NoticeAt(usize, usize),
     Publish(usize),
-    Enrol(usize),
+    Promote(usize),
     Restart(usize),
     Wipe(usize),
     Order,
@@ -215,7 +215,7 @@ impl State {
 
     /// The replicas of a segment that store a record of it and cannot lose it.
     fn copies(&self, segment: &Segment, lsn: Lsn) -> usize {
-        let holds = |member: &&Member| {
+        let holds = |member: &&SegmentReplica| {
             let replica = &self.replicas[member.node.0 as usize];
             replica.records.contains_key(&(segment.epoch(), lsn))
         };

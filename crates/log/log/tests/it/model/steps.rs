@@ -308,18 +308,18 @@ impl Space {
         let Phase::Leading(sequencer) = &mut found.phase else {
             return None;
         };
-        let voters = sequencer.enrollable();
+        let voters = sequencer.promotable();
         if voters.is_empty() {
             return None;
         }
-        let Some(chain) = state.chain.enrolled(found.epoch, &voters) else {
+        let Some(chain) = state.chain.promoted(found.epoch, &voters) else {
             found.phase = Phase::Over;
             return Some(());
         };
         state.version += 1;
         state.chain = chain;
         let held: Vec<(Lsn, u8)> = sequencer.held().map(|record| (record.lsn(), value(record))).collect();
-        sequencer.on_enrolled(&voters);
+        sequencer.on_promoted(&voters);
         let tail = sequencer.committed();
         state.mark_committed(Epoch(writer as u64 + 1), held.into_iter().filter(|(lsn, _)| *lsn < tail));
         Some(())
@@ -372,7 +372,7 @@ impl Space {
             Action::AppendAt(writer, replica) => self.append(state, writer, replica, false),
             Action::NoticeAt(writer, replica) => self.append(state, writer, replica, true),
             Action::Publish(writer) => self.publish(state, writer),
-            Action::Enrol(writer) => self.promote_voters(state, writer),
+            Action::Promote(writer) => self.promote_voters(state, writer),
             Action::Restart(replica) => self.restart(state, replica),
             Action::Wipe(replica) => {
                 state.wipes = state.wipes.checked_sub(1)?;

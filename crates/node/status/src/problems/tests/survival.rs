@@ -1,6 +1,6 @@
 //! Problems that follow from the voters, the chains and the locations.
 
-use abide_log::{LogChain, Member, Segment, StorageId};
+use abide_log::{LogChain, Segment, SegmentReplica, StorageId};
 use abide_rpc::proto::cluster::Problem;
 use abide_rpc::proto::cluster::{ClusterStatus, LogStatus, SegmentStatus, VoterSet};
 use abide_types::{Epoch, Lsn, NodeId, PartitionId};
@@ -28,7 +28,7 @@ fn a_joint_membership_without_its_new_majority_has_lost_the_quorum() {
 /// not among them, and has applied and flushed records up to `progress`.
 fn with_old_segment(old: &[u32], progress: (u64, u64)) -> (Vec<String>, usize) {
     let segment = |epoch, base, nodes: &[u32]| {
-        let member = |node: &u32| Member { node: NodeId(*node), storage: Some(StorageId(0)) };
+        let member = |node: &u32| SegmentReplica { node: NodeId(*node), storage: Some(StorageId(0)) };
         Segment::open(Epoch(epoch), Lsn(base), nodes.iter().map(member).collect(), 2).unwrap()
     };
     let chain = LogChain::default().extended(segment(2, 1, old));

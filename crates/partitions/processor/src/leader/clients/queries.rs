@@ -1,6 +1,6 @@
 //! Answers requests that change nothing: results and descriptions of invocations.
 //!
-//! "Not found" and "not ready" need a leader that is [`Leadership::Confirmed`]: a deposed leader does not know what its
+//! "Not found" and "not ready" need a leader that is [`LeaderCertainty::Confirmed`]: a deposed leader does not know what its
 //! successor has accepted. Start at [`answer`].
 
 use abide_partition_client::Responder;
@@ -21,7 +21,7 @@ use crate::leader::rows::read_invocation;
 
 /// Whether this node is known to lead.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Leadership {
+pub(crate) enum LeaderCertainty {
     /// Another leader may have taken over without this one noticing.
     Assumed,
     /// A record of this leader was committed after the request arrived.
@@ -36,10 +36,10 @@ pub(crate) fn answer(
     waiters: &mut Waiters,
     request: Request,
     responder: Responder,
-    leadership: Leadership,
+    leadership: LeaderCertainty,
 ) -> Result<(), StoreError> {
     let expiry = partition.context.expiry();
-    let confirmed = leadership == Leadership::Confirmed;
+    let confirmed = leadership == LeaderCertainty::Confirmed;
     let response = match &request {
         Request::Attach(id) | Request::Output(id) => {
             let wait = matches!(request, Request::Attach(_));

@@ -9,7 +9,7 @@ use abide_service_protocol::Failure;
 use abide_state_machine::{Invoked, Reply, StoreError};
 use abide_types::{HandlerKind, InvocationId, InvocationTarget};
 
-use super::queries::{self, Leadership};
+use super::queries::{self, LeaderCertainty};
 use super::results::Answer;
 use super::waiters::Waiters;
 use crate::leader::partition::Partition;
@@ -61,7 +61,7 @@ pub(crate) fn on_applied(
         }
         (Callback::ReadStream(request, responder), _) => Readers::answer(partition, &request, responder),
         (Callback::Read(request, responder), _) => {
-            queries::answer(partition, attempts, waiters, *request, responder, Leadership::Confirmed)?;
+            queries::answer(partition, attempts, waiters, *request, responder, LeaderCertainty::Confirmed)?;
         }
         (Callback::Effects(id, start, _), _) => {
             if attempts.get(&id).is_some_and(|it| it.start == start) {

@@ -17,7 +17,7 @@ use abide_state_machine::keys::{self, TimerKind};
 use abide_state_machine::proto::{self as state, command::Kind};
 use abide_types::{Feature, InvocationId, InvocationTarget};
 
-use super::queries::{self, Leadership};
+use super::queries::{self, LeaderCertainty};
 use super::redeploy;
 use super::status_index::Known;
 use crate::event::{Invoked, Question};
@@ -82,7 +82,7 @@ pub(crate) fn on_request(
                 &mut parts.waiters,
                 query,
                 responder,
-                Leadership::Assumed,
+                LeaderCertainty::Assumed,
             );
         }
         // The inbox serves scans itself, and has another queue for requests about snapshots.

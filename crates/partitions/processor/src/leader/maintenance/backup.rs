@@ -15,7 +15,7 @@ use abide_clock::Instant;
 use abide_partition_client::Responder;
 use abide_partition_client::protocol::Response;
 use abide_probe::flaw::{self, Flaw};
-use abide_rpc::proto::partition::{ArchiveReply, Begun, archive_reply::Kind as Answer};
+use abide_rpc::proto::partition::{Begun, SnapshotReply, snapshot_reply::Kind as Answer};
 use abide_snapshots::SnapshotRef;
 use abide_types::{Lsn, error_chain};
 
@@ -49,7 +49,7 @@ impl Hold {
 
 /// Answers a request about snapshots.
 pub(super) fn answer(responder: Responder, kind: Answer) {
-    responder.answer(Response::SnapshotRepository(ArchiveReply { kind: Some(kind) }));
+    responder.answer(Response::SnapshotRepository(SnapshotReply { kind: Some(kind) }));
 }
 
 impl Backup {

@@ -7,7 +7,7 @@ use abide_log::Sequencer;
 use abide_partition_client::Responder;
 use abide_partition_client::protocol::Response;
 use abide_rpc::proto::partition::{
-    ArchiveRequest, Author, Empty, Progress, archive_reply::Kind as Answer, archive_request::Kind as Ask,
+    Author, Empty, Progress, SnapshotRequest, snapshot_reply::Kind as Answer, snapshot_request::Kind as Ask,
 };
 use abide_state_machine::keys::Table;
 use abide_state_machine::lineage::Lineage;
@@ -106,13 +106,13 @@ impl<'a> Maintenance<'a> {
         Ok(())
     }
 
-    /// When [`Self::archive`] is due.
-    pub(crate) fn next_archive(&self) -> Instant {
+    /// When [`Self::snapshot_and_trim`] is due.
+    pub(crate) fn next_snapshot_check(&self) -> Instant {
         self.next_check
     }
 
     /// Takes a snapshot if one is due, and trims the log as far as allowed.
-    pub(crate) fn archive(
+    pub(crate) fn snapshot_and_trim(
         &mut self,
         now: Instant,
         partition: &mut Partition<'_>,
@@ -207,7 +207,7 @@ impl<'a> Maintenance<'a> {
     /// Handles a request about snapshots, backups or trimming.
     pub(crate) fn on_request(
         &mut self,
-        request: ArchiveRequest,
+        request: SnapshotRequest,
         responder: Responder,
         partition: &mut Partition<'_>,
         sequencer: &mut Sequencer,

@@ -8,7 +8,7 @@ use std::time::Duration;
 use abide_clock::Instant;
 use abide_partition_client::Responder;
 use abide_probe::{self as probe, Probe};
-use abide_rpc::proto::partition::{ArchiveStatus, Begun, TakeSnapshot, archive_reply::Kind as Answer};
+use abide_rpc::proto::partition::{Begun, SnapshotStatus, TakeSnapshot, snapshot_reply::Kind as Answer};
 use abide_snapshots::{Provenance, RepositoryError, Saved, SnapshotRef};
 use abide_types::{Lsn, Timestamp, error_chain};
 
@@ -325,7 +325,7 @@ impl SnapshotSchedule {
         let unproven = self.unusable.iter().filter(|it| it.1 == Provenance::Unproven).map(|it| &it.0);
         let mut listed: Vec<_> = unproven.chain(self.retained.iter().flatten()).cloned().collect();
         listed.sort_by_key(|it| it.lsn);
-        Answer::Status(ArchiveStatus {
+        Answer::Status(SnapshotStatus {
             destination: partition.context.snapshots.url().unwrap_or_default().to_owned(),
             retained: to_json(&listed),
             known: self.retained.is_some(),

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use abide_rpc::proto::partition::{Empty, archive_reply::Kind as Answer};
+use abide_rpc::proto::partition::{Empty, snapshot_reply::Kind as Answer};
 use abide_snapshots::SnapshotRef;
 
 /// The most tickets that are remembered. The oldest ones are dropped first.

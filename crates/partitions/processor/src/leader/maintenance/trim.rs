@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use abide_clock::Instant;
 use abide_log::Sequencer;
-use abide_rpc::proto::partition::{Progress, ReplicaDisk, TrimLog, TrimState, archive_reply::Kind as Answer};
+use abide_rpc::proto::partition::{Progress, ReplicaDisk, TrimLog, TrimState, snapshot_reply::Kind as Answer};
 use abide_state_machine::StoreError;
 use abide_state_machine::proto::command::Kind;
 use abide_types::{Lsn, NodeId, error_chain};
@@ -16,7 +16,7 @@ use super::background::{BackgroundTasks, Outcome};
 use crate::leader::partition::Partition;
 use crate::leader::proposals::Callback;
 use crate::log_trim::{self, Bounds, Delay, DurabilityMode, Follower, abandoned_end};
-use crate::snapshots::ArchiveOptions;
+use crate::snapshots::SnapshotOptions;
 use crate::store_writes;
 
 /// A follower counts as unreachable if this many reports of its progress are missing, even if its node is connected.
@@ -118,7 +118,7 @@ impl Trimming {
     }
 
     /// Checks that the effects of the records which this leader has trimmed are stored elsewhere.
-    pub(super) fn check_invariants(&self, snapshot_lsn: Option<Lsn>, durable: Lsn, options: &ArchiveOptions) {
+    pub(super) fn check_invariants(&self, snapshot_lsn: Option<Lsn>, durable: Lsn, options: &SnapshotOptions) {
         let first = self.first;
         assert!(
             first == self.inherited || first <= durable.max(snapshot_lsn.unwrap_or_default()).next(),

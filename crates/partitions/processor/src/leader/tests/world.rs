@@ -21,8 +21,8 @@ use abide_partition_client::api::{DeploymentChoice, Outcome};
 use abide_partition_client::protocol::{Mode, Request, Response};
 use abide_partition_store::{PartitionStore, PartitionStores, StoreOptions};
 use abide_rpc::proto::partition::{
-    ArchiveReply, ArchiveRequest, AskForStarts, DeliveryAcks, Hold, Position, Post, Progress, archive_reply,
-    archive_request, post,
+    AskForStarts, DeliveryAcks, Hold, Position, Post, Progress, SnapshotReply, SnapshotRequest, post, snapshot_reply,
+    snapshot_request,
 };
 use abide_rpc::{Fabric, FabricOptions, Identity};
 use abide_schema::{Limits, Precondition, RuleBook, RuleChange};
@@ -50,7 +50,7 @@ use crate::node::context::{Context, RunAttempts};
 use crate::node::inbox::Inbox;
 use crate::reporting::metrics::Metrics;
 use crate::reporting::status::Statuses;
-use crate::snapshots::{ArchiveOptions, SnapshotRepository};
+use crate::snapshots::{SnapshotOptions, SnapshotRepository};
 
 const PARTITION: PartitionId = PartitionId(0);
 /// The other partition.
@@ -188,9 +188,9 @@ impl World {
         inbox.insert(PARTITION, senders, store.reader());
         let (senders, peer) = queues(&options);
         inbox.insert(PEER, senders, store.reader());
-        let snapshots = SnapshotRepository::open(ArchiveOptions {
+        let snapshots = SnapshotRepository::open(SnapshotOptions {
             staging: dir.path().join("staging"),
-            ..ArchiveOptions::default()
+            ..SnapshotOptions::default()
         });
         let context = Arc::new(Context {
             value_memory: crate::node::value_memory::ValueMemory::new(&options),
@@ -385,12 +385,11 @@ impl World {
             ["acknowledge"] => self.acknowledge(),
             ["fence", "log"] => self.fence(),
             ["reelect"] => self.reelect().await,
-            ["hold"] => self.ask(Request::SnapshotRepository(ArchiveRequest {
-                kind: Some(archive_request::Kind::Hold(Hold { id: 1, lease_ms: 30_000 })),
+            ["hold"] => self.ask(Request::SnapshotRepository(SnapshotRequest {
+                kind: Some(snapshot_request::Kind::Hold(Hold { id: 1, lease_ms: 30_000 })),
             })),
-            ["release"] => {
-                self.ask(Request::SnapshotRepository(ArchiveRequest { kind: Some(archive_request::Kind::Release(1)) }))
-            }
+            ["release"] => self
+                .ask(Request::SnapshotRepository(SnapshotRequest { kind: Some(snapshot_request::Kind::Release(1)) })),
             _ => panic!("unknown action '{step}'"),
         }
     }
@@ -690,8 +689,8 @@ fn describe(response: Response) -> String {
             Outcome::Value(value) => format!("'{}'", String::from_utf8_lossy(&value)),
             Outcome::Failure(failure) => format!("failure {}", failure.code),
         },
-        Response::SnapshotRepository(ArchiveReply { kind: Some(archive_reply::Kind::Held(_)) }) => "held".to_owned(),
-        Response::SnapshotRepository(ArchiveReply { kind: Some(archive_reply::Kind::Released(_)) }) => {
+        Response::SnapshotRepository(SnapshotReply { kind: Some(snapshot_reply::Kind::Held(_)) }) => "held".to_owned(),
+        Response::SnapshotRepository(SnapshotReply { kind: Some(snapshot_reply::Kind::Released(_)) }) => {
             "released".to_owned()
         }
         Response::Infos(infos) => {
