@@ -171,7 +171,7 @@ impl<'a> LeaderSelection<'a> {
 
     /// Moves leaders from the most loaded to the least loaded nodes.
     ///
-    /// LeaderSelection can move only to a replica, so two nodes without a common partition need a chain of moves. For
+    /// Leadership can move only to a replica, so two nodes without a common partition need a chain of moves. For
     /// example, N1 gives a partition to N2, and N2 gives another one to N3. Each partition moves at most once in a
     /// plan.
     fn balance(&mut self) {

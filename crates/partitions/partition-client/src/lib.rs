@@ -17,7 +17,6 @@ pub mod api;
 mod client;
 mod codec;
 pub mod entries;
-pub mod fake;
 pub mod instance_directory;
 pub mod instances;
 mod invocations;
@@ -45,3 +44,10 @@ pub use invocations::{Stored, describe_attempted};
 pub use leaders::{Leader, Leaders};
 pub use object_id::ObjectId;
 pub use responder::Responder;
+
+// As a dependency, the fake would bring a second copy of this crate, whose types the unit tests cannot use.
+#[cfg(test)]
+extern crate self as abide_partition_client;
+#[cfg(test)]
+#[path = "../../fake-partitions/src/lib.rs"]
+pub mod fake;

@@ -7,6 +7,7 @@ use std::num::NonZeroUsize;
 use std::sync::Mutex;
 use std::time::Duration;
 
+use abide_fake_partitions::FakePartitions;
 use abide_invoker::{DiscoverError, DiscoverRequest, DiscoveredEndpoint, SerdesError, SerdesRequest};
 use abide_metadata::keys;
 use abide_partition_client::ObjectId;
@@ -15,7 +16,6 @@ use abide_partition_client::api::{
     Operation, Outcome, RestartOptions, RestartOutcome, ResumeError, RouteError, ScheduleOutcome, StateChange,
     Unsuitable,
 };
-use abide_partition_client::fake::FakePartitions;
 use abide_partition_client::rows::{JournalPayload, StateSummary};
 use abide_partition_client::scan::ScanError;
 use abide_partition_client::schedules::{Change, Schedule};

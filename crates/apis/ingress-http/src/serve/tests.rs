@@ -5,8 +5,8 @@ use std::num::{NonZeroU32, NonZeroUsize};
 use std::time::Duration;
 
 use abide_access::{AccessControl, Grant, Mode, Role, Tokens};
+use abide_fake_partitions::FakePartitions;
 use abide_partition_client::api::{Finished, HeldMemory, Outcome};
-use abide_partition_client::fake::FakePartitions;
 use abide_schema::Defaults;
 use abide_types::{HandlerKind, InvocationTarget, ServiceKind};
 use bytes::Bytes;

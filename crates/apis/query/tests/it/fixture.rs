@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use abide_access::Visible;
-use abide_partition_client::fake::FakePartitions;
+use abide_fake_partitions::FakePartitions;
 use abide_partition_client::scan::AttemptInfo;
 use abide_query::{Cluster, EmptySource, Format, QueryEngine, QueryError, QueryOptions, Sources};
 use abide_schema::{Defaults, Deployment, HttpVersion, Overrides, ProtocolType, Schema, ServiceRevision, StateLimits};

@@ -1,6 +1,6 @@
 //! What clients hear when a leader refuses their calls.
 
-use abide_partition_client::fake::OVERLOADED_KEYS;
+use abide_fake_partitions::OVERLOADED_KEYS;
 
 use super::*;
 

@@ -9,6 +9,14 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use abide_partition_client::api::{
+    Accepted, Finished, HeldMemory, IngestOutcome, InvocationInfo, InvocationStatus, Outcome,
+};
+use abide_partition_client::protocol::{Mode, Request, Response};
+use abide_partition_client::scan::{AttemptInfo, ScanPage, ScanRequest, ScanRow};
+use abide_partition_client::summary::{Listed, PartitionSummary, StatusCount, SummaryFilter};
+use abide_partition_client::troubles::{Part, Trouble, TroubleCounts, TroubleSum};
+use abide_partition_client::{Leader, Leaders, LocalPartitions, PartitionClient, Responder};
 use abide_rpc::proto::partition::instance_request::Kind as InstanceRequestKind;
 use abide_rpc::proto::partition::{InstanceChange, InstanceChanges, InstanceRequest, InstancesPosition};
 use abide_rpc::{Fabric, FabricOptions, Identity};
@@ -19,13 +27,6 @@ use abide_types::{Epoch, Generation, InvocationId, InvocationTarget, NodeId, Par
 use bytes::Bytes;
 use prost::Message as _;
 use tokio::sync::{Notify, watch};
-
-use crate::api::{Accepted, Finished, HeldMemory, IngestOutcome, InvocationInfo, InvocationStatus, Outcome};
-use crate::protocol::{Mode, Request, Response};
-use crate::scan::{AttemptInfo, ScanPage, ScanRequest, ScanRow};
-use crate::summary::{Listed, PartitionSummary, StatusCount, SummaryFilter};
-use crate::troubles::{Part, Trouble, TroubleCounts, TroubleSum};
-use crate::{Leader, Leaders, LocalPartitions, PartitionClient, Responder};
 
 /// Names and values of headers.
 pub type Headers = Vec<(String, String)>;
@@ -209,7 +210,7 @@ impl FakePartitions {
     fn call(&self, invoke: state::Invoke, responder: Responder) {
         let target = InvocationTarget::from(&invoke.target.clone().unwrap_or_default());
         if target.key.as_ref().is_some_and(|key| key.starts_with(OVERLOADED_KEYS)) {
-            return responder.answer(Response::Refused(crate::Refusal::Key));
+            return responder.answer(Response::Refused(abide_partition_client::Refusal::Key));
         }
         let waits = target.key.as_deref() == Some(WAITING_KEY);
         let response = Response::Finished(Finished {
