@@ -187,7 +187,8 @@ struct WithNode<F> {
 impl<F> WithNode<F> {
     fn new(config: &Config, inner: F) -> Self {
         let text = |text: &str| serde_json::Value::from(text).to_string();
-        let (cluster, node) = (text(&config.cluster_name), text(&config.node_name));
+        let cluster = text(&config.cluster_name);
+        let node = text(&config.node_name);
         Self { inner, head: format!("{{\"cluster_name\":{cluster},\"node_name\":{node},") }
     }
 }

@@ -67,7 +67,9 @@ async fn ramp(server: &Server, id: &str, options: &Ramp, cli: &Cli) -> Result<()
     if !options.wait {
         return Ok(());
     }
-    let (mut percent, mut held, mut held_at) = (0, None, None::<Instant>);
+    let mut percent = 0;
+    let mut held = None;
+    let mut held_at = None::<Instant>;
     loop {
         let traffic = Shares::load(server).await?;
         let share = traffic.find(id)?;
@@ -86,7 +88,9 @@ async fn ramp(server: &Server, id: &str, options: &Ramp, cli: &Cli) -> Result<()
         let is_news = ramp.held != held && held_at.is_none_or(|at| HELD_INTERVAL <= at.elapsed());
         if ramp.percent != percent || is_news {
             note!("{}", traffic::progress(ramp));
-            (percent, held, held_at) = (ramp.percent, ramp.held.clone(), is_news.then(Instant::now));
+            percent = ramp.percent;
+            held = ramp.held.clone();
+            held_at = is_news.then(Instant::now);
         }
         if ramp.next_at.is_none() {
             break;

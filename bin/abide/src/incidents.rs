@@ -48,10 +48,12 @@ pub(crate) async fn run(server: &Server, options: &Options, cli: &Cli) -> Result
     let all = incidents.len() + body.more;
     incidents.truncate(options.limit);
     if incidents.len() < all {
-        let (shown, all) = (incidents.len(), count(all, "incident"));
+        let shown = incidents.len();
+        let all = count(all, "incident");
         note!("showing {shown} of {all}; use `--limit` or `--service`");
     }
-    let (target, trees) = (target_options(&cli.target), trees::examine(server, &incidents).await);
+    let target = target_options(&cli.target);
+    let trees = trees::examine(server, &incidents).await;
     if cli.json {
         let lines = items(&json, "incidents").into_iter().zip(&trees);
         return Ok(json_lines(lines.map(|(mut line, trees)| {

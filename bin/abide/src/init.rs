@@ -152,7 +152,8 @@ mod tests {
     fn nothing_is_written_beside_a_file_that_would_be_replaced() {
         let folder = tempfile::tempdir().unwrap();
         fs::write(folder.path().join("service.ts"), "mine").unwrap();
-        let (language, path) = (Language::Typescript, folder.path().to_owned());
+        let language = Language::Typescript;
+        let path = folder.path().to_owned();
         assert!(run(&Init { language, folder: path }, false).is_err());
         assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
         assert_eq!(fs::read(folder.path().join("service.ts")).unwrap(), b"mine");

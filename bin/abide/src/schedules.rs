@@ -75,7 +75,8 @@ async fn backfill(
             hint: "set `--from` and `--until` to past times in the zone of the schedule".to_owned(),
         })
     };
-    let (from, until) = (read(from)?, until.map(read).transpose()?);
+    let from = read(from)?;
+    let until = until.map(read).transpose()?;
     let body = json!({ "from": from, "until": until });
     let started: Schedule = post(server, name, "backfill", Some(&body)).await?;
     let [from, until] = [from, until.unwrap_or(context.now)].map(|at| show::local(at, &context.zone));

@@ -88,7 +88,8 @@ impl Server {
             headers.insert(AUTHORIZATION, value);
         }
         let authorities = target.cacert.as_deref().map(authorities).transpose()?;
-        let (admin, ingress) = (Urls::parse(&target.admin, 9070)?, Urls::parse(&target.ingress, 8080)?);
+        let admin = Urls::parse(&target.admin, 9070)?;
+        let ingress = Urls::parse(&target.ingress, 8080)?;
         let http = client(admin.all().chain(ingress.all()), |http| {
             let http = http.default_headers(headers.clone()).connect_timeout(CONNECT_TIMEOUT);
             match authorities.clone() {

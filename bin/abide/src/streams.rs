@@ -116,7 +116,8 @@ fn readable(path: String) -> String {
 }
 
 async fn follow(server: &Server, options: &Follow, json: bool) -> Result<(), Failure> {
-    let (mut offset, mut reconnects) = (None::<String>, 0);
+    let mut offset = None::<String>;
+    let mut reconnects = 0;
     loop {
         let selection =
             [("path", Some(&*options.path)), ("scope", options.scope.as_deref()), ("offset", offset.as_deref())];
@@ -142,7 +143,8 @@ async fn follow(server: &Server, options: &Follow, json: bool) -> Result<(), Fai
         if !is_read || page.is_closed || options.no_wait && page.is_up_to_date {
             return Ok(());
         }
-        (offset, reconnects) = (Some(page.next_offset), 0);
+        offset = Some(page.next_offset);
+        reconnects = 0;
     }
 }
 

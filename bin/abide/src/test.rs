@@ -72,7 +72,8 @@ pub(crate) async fn run(options: &Test) -> Result<u8, Failure> {
         signal = signals.next() => (Ok(code_of_signal(signal.as_raw())), signal),
         result = session.run(sources.into_iter().zip(service_ports)) => (result, Signal::TERM),
     };
-    let (log, findings) = (session.log.take(), session.findings.clone());
+    let log = session.log.take();
+    let findings = session.findings.clone();
     session.stop(signal).await;
     if let Some(log) = log.filter(|_| !matches!(result, Ok(0)) || findings.has_faults()) {
         log.show();

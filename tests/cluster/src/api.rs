@@ -128,7 +128,8 @@ impl Api {
 
     /// The rows of an SQL query at the admin API with this base URL.
     pub async fn query(&self, admin: &str, query: &str) -> Result<Vec<Value>, String> {
-        let (url, body) = (format!("{admin}/query"), json!({ "query": query }));
+        let url = format!("{admin}/query");
+        let body = json!({ "query": query });
         match success(self.json(Method::POST, &url, &body).await)?["rows"].take() {
             Value::Array(rows) => Ok(rows),
             other => Err(format!("invalid rows: {other}")),

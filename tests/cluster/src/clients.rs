@@ -313,7 +313,8 @@ impl Shared {
 
     async fn operate(&self, home: usize, operation: &Operation) -> Result<Value, String> {
         let Operation { kind, counter, key } = operation;
-        let (mut headers, mut body) = (vec![("idempotency-key", key.as_str())], String::new());
+        let mut headers = vec![("idempotency-key", key.as_str())];
+        let mut body = String::new();
         let path = match kind {
             Kind::Order => {
                 headers.push(("content-type", "application/json"));
@@ -343,7 +344,8 @@ impl Shared {
         headers: &[(&str, &str)],
         body: String,
     ) -> Result<Value, String> {
-        let (mut node, count) = (home, self.ingresses.len());
+        let mut node = home;
+        let count = self.ingresses.len();
         loop {
             let url = format!("{}/{path}", self.ingresses[node % count]);
             let answer = api.request(method.clone(), &url, headers, body.clone()).await;

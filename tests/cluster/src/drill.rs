@@ -49,7 +49,8 @@ impl Ledger {
         for (step, results) in lock(&self.confirmed).iter() {
             assert_eq!(results.len(), 1, "{step} was recorded as {results:?}");
         }
-        let (all_runs, mut repeated) = (lock(&self.tokens), 0);
+        let all_runs = lock(&self.tokens);
+        let mut repeated = 0;
         for (order, result) in orders {
             let tokens: [u64; STEPS.len()] = serde_json::from_value(result.clone()).expect("a token for each step");
             for (step, token) in STEPS.iter().zip(tokens) {
@@ -82,7 +83,8 @@ mod services {
         async fn process(&self, ctx: Context<'_>, order: String) -> HandlerResult<Json<Vec<u64>>> {
             let mut tokens = Vec::new();
             for step in STEPS {
-                let (ledger, name) = (self.ledger.clone(), order.clone());
+                let ledger = self.ledger.clone();
+                let name = order.clone();
                 let token = ctx.run(move || async move { Ok(ledger.record(&name, step)) }).name(step).await?;
                 self.ledger.confirm(&order, step, token);
                 tokens.push(token);

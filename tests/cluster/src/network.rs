@@ -51,7 +51,8 @@ impl Network {
     }
 
     fn connect(&self) -> Result<(), String> {
-        let (interface, switch) = (&self.interface, &self.switch);
+        let interface = &self.interface;
+        let switch = &self.switch;
         let switch_id = switch.holder.id();
         switch.run("ip link add switch up type bridge")?;
         run(&format!("ip link add {interface} up type veth peer name test netns {switch_id}"))?;
@@ -149,7 +150,8 @@ impl Network {
             }
         }
         for (node, peer) in directions {
-            let (source, target) = (self.address(node), self.address(peer));
+            let source = self.address(node);
+            let target = self.address(peer);
             self.nodes[node].run(&format!("ip route add {target} dev slow{peer} src {source}"))?;
         }
         Ok(SlowLink { ends, _filter: filter })

@@ -25,7 +25,8 @@ pub async fn eventually<T>(what: &str, check: impl AsyncFnMut() -> Result<T, Str
 
 /// Like [`eventually`], with another timeout.
 pub async fn within<T>(timeout: Duration, what: &str, mut check: impl AsyncFnMut() -> Result<T, String>) -> T {
-    let (from, mut has_waited) = (Instant::now(), false);
+    let from = Instant::now();
+    let mut has_waited = false;
     loop {
         match check().await {
             Ok(found) if has_waited => {

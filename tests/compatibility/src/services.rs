@@ -138,7 +138,8 @@ struct Entries {
 impl Ledger {
     /// The body of a step. Nothing happens unless the SDK awaits it.
     fn step(&self, name: &str, step: &'static str) -> impl Future<Output = HandlerResult<String>> + Send + use<> {
-        let (ledger, entry) = (self.clone(), format!("{name}/{step}"));
+        let ledger = self.clone();
+        let entry = format!("{name}/{step}");
         async move {
             let is_repeated = ledger.entries().steps.contains(&entry);
             ledger.entries().steps.push(entry);
@@ -191,7 +192,8 @@ impl Work {
             }
             Wait::Signal => ctx.signal::<String>("signal").await?,
             Wait::Call => {
-                let (name, wait) = ("callee".to_owned(), Wait::Sleep);
+                let name = "callee".to_owned();
+                let wait = Wait::Sleep;
                 let work = ctx.service_client::<WorkClient>();
                 work.run(Json(Job { name, wait })).call().await?
             }

@@ -192,7 +192,8 @@ impl<'a> Work<'a> {
     /// A deployment on standby with a moved invocation, and another one in a ramp.
     async fn releases(&mut self) {
         let id = self.run("moved", Wait::Sleep, "suspended").await;
-        let (standby, candidate) = (self.standby("standby").await, self.standby("candidate").await);
+        let standby = self.standby("standby").await;
+        let candidate = self.standby("candidate").await;
         let moves = Request::new(format!("admin POST /api/v1/deployments/{standby}/moves"));
         self.now(moves.body(json!({ "invocation_ids": [id] }))).await;
         let pinned = format!("select pinned_deployment_id as id from sys_invocation where id = '{id}'");

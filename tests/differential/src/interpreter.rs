@@ -334,7 +334,9 @@ impl<'a, O: Ops<'a>> Interpreter<'a, O> {
     }
 
     async fn run(&self, label: &str, value: i64, fails: u32) -> HandlerResult<Value> {
-        let (ledger, run, place) = (self.ledger.clone(), self.run.clone(), format!("{label} run"));
+        let ledger = self.ledger.clone();
+        let run = self.run.clone();
+        let place = format!("{label} run");
         let work = move || -> BoxFuture<'static, HandlerResult<Json<Value>>> {
             Box::pin(async move {
                 if ledger.attempt(&run, &place) <= fails {
@@ -447,7 +449,8 @@ impl<'a, O: Ops<'a>> Interpreter<'a, O> {
 
     /// Sends a message to the client from a run.
     async fn note(&self, label: &str, note: Note) -> Result<(), TerminalError> {
-        let (ledger, run) = (self.ledger.clone(), self.run.clone());
+        let ledger = self.ledger.clone();
+        let run = self.run.clone();
         let work = move || -> BoxFuture<'static, HandlerResult<Json<Value>>> {
             Box::pin(async move {
                 ledger.note(&run, note);

@@ -94,7 +94,8 @@ impl World {
         let messages = tokio::spawn(async move {
             // In separate tasks, because one may wait until a node restarts.
             while let Some(note) = notes.recv().await {
-                let (client, run) = (client.clone(), name.clone());
+                let client = client.clone();
+                let run = name.clone();
                 tokio::spawn(async move { client.attend(&run, note).await });
             }
         });

@@ -38,7 +38,9 @@ impl Broker {
     /// Starts a broker and waits until it responds.
     pub async fn start() -> Broker {
         let folder = folder();
-        let (port, secure_port, controller) = (free_port(), free_port(), free_port());
+        let port = free_port();
+        let secure_port = free_port();
+        let controller = free_port();
         let certified = rcgen::generate_simple_self_signed(vec!["127.0.0.1".to_owned()]).unwrap();
         let certificate = certified.cert.pem();
         let keys = certified.signing_key.serialize_pem() + &certificate;
@@ -135,7 +137,8 @@ impl Broker {
 
     /// Deletes a topic, and creates an empty one with the same name.
     pub async fn recreate_topic(&self, name: &str, partitions: i32) {
-        let (admin, options) = (self.admin(), AdminOptions::new());
+        let admin = self.admin();
+        let options = AdminOptions::new();
         for result in admin.delete_topics(&[name], &options).await.unwrap() {
             result.unwrap_or_else(|(topic, error)| panic!("{topic}: {error}"));
         }

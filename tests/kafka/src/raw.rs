@@ -82,7 +82,8 @@ fn field(bytes: &[u8]) -> Vec<u8> {
 }
 
 fn varint(number: usize) -> Vec<u8> {
-    let (mut rest, mut bytes) = (number << 1, Vec::new());
+    let mut rest = number << 1;
+    let mut bytes = Vec::new();
     while rest >= 0x80 {
         bytes.push(rest as u8 | 0x80);
         rest >>= 7;

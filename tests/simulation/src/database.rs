@@ -158,7 +158,8 @@ pub(crate) fn apply(rows: &mut Rows, batch: &WriteBatch) {
 
 /// Reads a length in RocksDB's variable encoding, and as many bytes.
 fn slice<'a>(rest: &mut &'a [u8]) -> &'a [u8] {
-    let (mut length, mut shift) = (0, 0);
+    let mut length = 0;
+    let mut shift = 0;
     while let Some((byte, tail)) = rest.split_first() {
         *rest = tail;
         length |= usize::from(byte & 0x7f) << shift;

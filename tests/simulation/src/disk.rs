@@ -121,7 +121,8 @@ impl Disk {
 
     /// Changes a bit of one sealed file of the log, cuts it short, or deletes it. Returns false if there is none.
     pub fn damage_sealed(&self) -> bool {
-        let (random, mut state) = (&self.0.random, self.0.state.lock());
+        let random = &self.0.random;
+        let mut state = self.0.state.lock();
         let sealed: Vec<PathBuf> = state.files.keys().filter(|it| is_sealed(it)).cloned().collect();
         let Some(path) = random.pick(&sealed) else {
             return false;

@@ -132,7 +132,8 @@ fn replay(arguments: &Arguments, seed: u64) -> ExitCode {
 fn search(arguments: &Arguments, minutes: u64) -> ExitCode {
     // Small enough to be typed, and far from the seeds of the tests.
     let from = rand::random_range(1_000_000..1_000_000_000_000);
-    let (mut failures, mut coverage) = (0, Coverage::default());
+    let mut failures = 0;
+    let mut coverage = Coverage::default();
     for (scenario, percent) in SHARES {
         let end = Instant::now() + Duration::from_secs(60 * minutes) * percent / 100;
         let seeds = (from..).take_while(|_| Instant::now() < end);
@@ -163,8 +164,10 @@ fn run_many(arguments: &Arguments, scenario: Scenario, from: u64, seeds: impl It
         }
     };
     let summary = run_all((scenario, arguments.flaw), seeds, threads, arguments.max_failures, on_failure);
-    let (name, seconds) = (scenario.name(), begun.elapsed().as_secs_f64());
-    let (seeds, failures) = (summary.seeds, summary.failures);
+    let name = scenario.name();
+    let seconds = begun.elapsed().as_secs_f64();
+    let seeds = summary.seeds;
+    let failures = summary.failures;
     let faults = match summary.coverage.faults {
         0 => String::new(),
         faults => format!(" with {faults} faults"),

@@ -174,7 +174,8 @@ impl Network {
                 for to in nodes.iter().filter(|to| *to != from) {
                     let key = (*from, *to);
                     let link = state.links.entry(key).or_insert_with(|| self.link(key));
-                    let (a, b) = (&state.nodes[from].process, &state.nodes[to].process);
+                    let a = &state.nodes[from].process;
+                    let b = &state.nodes[to].process;
                     let dead = !a.is_alive() || !b.is_alive();
                     let cut = state.cuts.contains(&key) || state.cuts.contains(&(*to, *from));
                     let silent = dead || cut || !a.is_running() || !b.is_running();

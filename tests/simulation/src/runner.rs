@@ -84,7 +84,9 @@ impl Scenario {
 
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (name, seed, violation) = (self.scenario.name(), self.seed, &self.violation);
+        let name = self.scenario.name();
+        let seed = self.seed;
+        let violation = &self.violation;
         writeln!(f, "seed {seed}: {violation}")?;
         write!(f, "  scripts/sim --scenario {name} --seed {seed}")?;
         self.flaw.map_or(Ok(()), |flaw| write!(f, " --flaw {flaw:?}"))
@@ -116,7 +118,8 @@ pub fn run_all(
     failures_max: u64,
     on_failure: impl Fn(&Failure) + Send + Sync,
 ) -> Summary {
-    let (seeds, summary) = (Mutex::new(seeds), Mutex::new(Summary::default()));
+    let seeds = Mutex::new(seeds);
+    let summary = Mutex::new(Summary::default());
     let next = || (summary.lock().failures < failures_max).then(|| seeds.lock().next())?;
     thread::scope(|scope| {
         for _ in 0..threads {

@@ -49,7 +49,8 @@ pub(super) async fn report(server: &Server, scope: Option<&str>, parts: &[&str],
 }
 
 async fn look_up(server: &Server, scope: Option<&str>, parts: &[&str], identity: &Identity) -> Result<String, Failure> {
-    let (service, handler) = (parts.first(), parts.last());
+    let service = parts.first();
+    let handler = parts.last();
     let key = parts.get(1).filter(|_| parts.len() == 3);
     let target = match identity {
         Identity::IdempotencyKey(idempotency_key) => json!({

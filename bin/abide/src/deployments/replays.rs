@@ -55,7 +55,8 @@ impl Source {
     async fn find(server: &Server, traffic: &Shares, name: &str) -> Result<Self, Failure> {
         let unknown = match traffic.find(name) {
             Ok(found) => {
-                let (id, address) = (found.id.clone(), Some(found.address.clone()));
+                let id = found.id.clone();
+                let address = Some(found.address.clone());
                 return Ok(Self { id, address });
             }
             Err(failure) => failure,
@@ -145,7 +146,8 @@ pub(super) async fn move_all(server: &Server, traffic: &Shares, options: &Move, 
 
 /// Says how to move the invocations that wait for an awakeable or a signal.
 fn force_hint(from: &str, to: &str, options: &Move, cli: &Cli) -> String {
-    let (command, target) = (move_command(from, to), target_options(&cli.target));
+    let command = move_command(from, to);
+    let target = target_options(&cli.target);
     let flags = [(options.interrupt, " --interrupt"), (options.resume, " --resume"), (options.dry_run, " --dry-run")];
     let flags = String::from_iter(flags.into_iter().filter_map(|(is_set, flag)| is_set.then_some(flag)));
     format!(
@@ -156,7 +158,8 @@ fn force_hint(from: &str, to: &str, options: &Move, cli: &Cli) -> String {
 /// Prints all results as JSON, or the causes of those that have not passed as text.
 async fn replay(server: &Server, path: &str, mut body: Value, all: Vec<Pages>, json: bool) -> Result<Counts, Failure> {
     let mut progress = Progress::of(all.iter().map(|pages| pages.count).sum::<u64>());
-    let (mut counts, mut causes) = (Counts::default(), Causes::default());
+    let mut counts = Counts::default();
+    let mut causes = Causes::default();
     let replayed = async {
         for mut pages in all {
             while let Some(page) = pages.next(server).await? {

@@ -134,7 +134,8 @@ fn only<'a>(found: &[&'a DeploymentTraffic], what: &str) -> Result<&'a Deploymen
 
 /// The stage of a ramp, its counts, and what happens next.
 pub(super) fn progress(ramp: &RampStatus) -> String {
-    let (candidate, current) = (&ramp.candidate, &ramp.current);
+    let candidate = &ramp.candidate;
+    let current = &ramp.current;
     let mut text = format!(
         "ramp at {}%; failing: {} of {}, against {} of {}",
         ramp.percent, candidate.failing, candidate.attempted, current.failing, current.attempted

@@ -136,9 +136,11 @@ impl UserCommand {
         command.envs(self.variables.clone());
         command.envs(service.local_port().map(|port| (PORT_VARIABLE, port.to_string())));
         let process = self.process.insert(Process::service(&mut command, None)?);
-        let (mut looks_elsewhere, mut has_exited) = (0, false);
+        let mut looks_elsewhere = 0;
+        let mut has_exited = false;
         let mut connection = None;
-        let (start, mut seen_at) = (Instant::now(), None::<Instant>);
+        let start = Instant::now();
+        let mut seen_at = None::<Instant>;
         loop {
             if is_listening(service, &mut connection).await {
                 if seen_at.replace(Instant::now()).is_none() {

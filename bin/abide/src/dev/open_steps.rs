@@ -62,7 +62,8 @@ pub(crate) async fn find(server: &Server, id: Option<&str>) -> Vec<CallEvent> {
 
 /// What the calls with the same mistake have in common: the service, the handler and the steps, but not the key.
 fn signature(call: &CallEvent) -> String {
-    let (service, handler) = (call.target.split('/').next(), call.target.rsplit('/').next());
+    let service = call.target.split('/').next();
+    let handler = call.target.rsplit('/').next();
     format!("{service:?} {handler:?} {}", call.change)
 }
 
@@ -75,7 +76,8 @@ async fn open_steps(server: &Server, id: &str) -> Vec<String> {
     let mut open = BTreeMap::new();
     for entry in server.rows::<Entry>(&query).await.unwrap_or_default() {
         let entry: Value = serde_json::from_str(&entry.entry_json).unwrap_or_default();
-        let (step, result) = (&entry["Command"]["Run"], &entry["Notification"]["Completion"]["Run"]);
+        let step = &entry["Command"]["Run"];
+        let result = &entry["Notification"]["Completion"]["Run"];
         match step["name"].as_str() {
             Some(name) => open.insert(step["completion_id"].as_u64(), name.to_owned()),
             None => open.remove(&result["completion_id"].as_u64()),

@@ -9,7 +9,8 @@ use crate::local::endpoint::Endpoint;
 
 /// Names all ports in use at once, with arguments that avoid them. The user's command is about to listen at `service`.
 pub(super) async fn check(options: &Dev, service: Option<&Endpoint>) -> Result<(), Failure> {
-    let (mut busy, mut arguments) = (Vec::new(), Vec::new());
+    let mut busy = Vec::new();
+    let mut arguments = Vec::new();
     let mut named = vec![options.ingress_port, options.admin_port, options.node_port];
     named.extend(service.and_then(Endpoint::local_port));
     let mut next_free = |port: u16| {

@@ -26,7 +26,8 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Replays the received calls one after another. A call that cannot be replayed is left out.
 pub(super) async fn check(server: Server, mut calls: Receiver<CallEvent>, events: Sender<Event>) {
-    let (mut is_first, mut escaped) = (true, BTreeSet::new());
+    let mut is_first = true;
+    let mut escaped = BTreeSet::new();
     while let Some(call) = calls.recv().await {
         let Some(recording) = recording(&server, &call.id).await else {
             continue;

@@ -76,7 +76,9 @@ impl Sources {
 
 /// The source files below `folder`. The nearest ones come first, in case there are too many.
 fn list(folder: &Path) -> Vec<PathBuf> {
-    let (mut folders, mut files, mut entries) = (VecDeque::from([(folder.to_owned(), false)]), Vec::new(), 0);
+    let mut folders = VecDeque::from([(folder.to_owned(), false)]);
+    let mut files = Vec::new();
+    let mut entries = 0;
     while let Some((folder, is_in_src)) = folders.pop_front().filter(|_| entries < ENTRIES_MAX) {
         for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
             entries += 1;

@@ -28,7 +28,8 @@ pub(super) struct Trees<'a> {
 
 /// Returns one result for each incident.
 pub(super) async fn examine<'a>(server: &Server, incidents: &'a [Incident]) -> Vec<Trees<'a>> {
-    let (deadline, mut plans) = (Instant::now() + EXAMINED_WITHIN, Vec::new());
+    let deadline = Instant::now() + EXAMINED_WITHIN;
+    let mut plans = Vec::new();
     for incident in incidents {
         let filter =
             Filter { service: Some(incident.service.clone()), incident: incident.id.clone(), ..Filter::default() };

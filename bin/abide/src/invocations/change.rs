@@ -161,7 +161,8 @@ pub(super) async fn change_matches(
     }
     confirm(&announce(&plan, action), cli.yes || plan.ids.is_empty())?;
     let mut progress = Progress::of(plan.ids.len() as u64);
-    let (mut refused, mut spared) = (BTreeMap::new(), Vec::new());
+    let mut refused = BTreeMap::new();
+    let mut spared = Vec::new();
     for ids in plan.ids.chunks(BATCH) {
         let batch = send_batch(server, ids, action).await?;
         spared.extend(batch.spared);
@@ -210,7 +211,8 @@ pub(super) async fn read_plan(
 
 /// What the user has to know before the plan is carried out.
 pub(super) fn announce(plan: &Summary, action: Action<'_>) -> Vec<String> {
-    let (selected, status) = (plan.ids.len(), &plan.status);
+    let selected = plan.ids.len();
+    let status = &plan.status;
     let headline = match action {
         Action::Repair(_) => {
             format!(
@@ -259,7 +261,8 @@ async fn report_refusals(
     filter: Filter,
     mut refused: BTreeMap<String, String>,
 ) -> Result<usize, Failure> {
-    let (mut pages, mut failed) = (Pages::all(filter), 0);
+    let mut pages = Pages::all(filter);
+    let mut failed = 0;
     while !refused.is_empty()
         && let Some(page) = pages.next(server).await?
     {

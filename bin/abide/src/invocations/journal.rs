@@ -107,7 +107,8 @@ pub(super) async fn load(server: &Server, id: &str) -> Result<Journal, Failure> 
 
 /// Combines commands and their notifications.
 fn combine(entries: &[Entry]) -> Journal {
-    let (mut steps, mut signals) = (Vec::<Step>::new(), Vec::new());
+    let mut steps = Vec::<Step>::new();
+    let mut signals = Vec::new();
     // The positions of steps by the completion id that they wait for.
     let mut results: HashMap<u64, usize> = HashMap::new();
     for entry in entries {

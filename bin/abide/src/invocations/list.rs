@@ -76,7 +76,8 @@ async fn remembered(
     filter: &cli::Filter,
     limit: usize,
 ) -> Result<Option<(Vec<SummarizedInvocation>, Option<u64>)>, Failure> {
-    let (service, status) = (filter.service.as_deref(), filter.status.as_deref());
+    let service = filter.service.as_deref();
+    let status = filter.status.as_deref();
     let other_conditions = cli::Filter { service: None, status: None, ..filter.clone() };
     if other_conditions != cli::Filter::default() || status.is_some_and(|status| !COUNTED.contains(&status)) {
         return Ok(None);

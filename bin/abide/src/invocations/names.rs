@@ -219,7 +219,8 @@ impl Choice {
         let Some((_, SummarizedInvocation { scope, service, key: Some(key), .. })) = &self.best else {
             return Ok(());
         };
-        let (workflow, has_one_key) = (format!("{service}/{key}"), self.has_one_key());
+        let workflow = format!("{service}/{key}");
+        let has_one_key = self.has_one_key();
         let is_key = name == key || name == workflow;
         if !is_key || (purpose == Purpose::Change && !has_one_key) {
             return Ok(());
@@ -243,7 +244,8 @@ impl Choice {
     }
 
     fn add(&mut self, found: SummarizedInvocation, is_target: bool) {
-        let (is_unfinished, created) = (found.status != "completed", found.created_at.0.as_millisecond());
+        let is_unfinished = found.status != "completed";
+        let created = found.created_at.0.as_millisecond();
         let class = (is_target, is_unfinished);
         match self.best.as_ref().map(|(best, _)| (best.is_target, best.is_unfinished)) {
             Some(best) if class < best => return,

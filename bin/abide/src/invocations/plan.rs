@@ -76,7 +76,9 @@ impl Summary {
         options: &[(&str, Option<&str>)],
         target: &str,
     ) -> Result<Self, Failure> {
-        let (mut summary, mut ranks, mut progress) = (Self::default(), BTreeMap::new(), Progress::of(None));
+        let mut summary = Self::default();
+        let mut ranks = BTreeMap::new();
+        let mut progress = Progress::of(None);
         let mut after = None;
         loop {
             let options = [options, &[("after", after.as_deref())]].concat();

@@ -56,7 +56,8 @@ impl Dialer for NodeDialer {
     fn dial<'a>(&'a self, address: &'a str) -> Dialing<'a> {
         Box::pin(async move {
             let url = Url::parse(address).map_err(io::Error::other)?;
-            let (host, port) = (url.host_str().unwrap_or_default(), url.port_or_known_default().unwrap_or_default());
+            let host = url.host_str().unwrap_or_default();
+            let port = url.port_or_known_default().unwrap_or_default();
             let stream: Box<dyn Stream> = match self.proxies.get(address) {
                 Some(proxy) => {
                     let stream = proxy.tunnel(host.trim_matches(['[', ']']), port).await.map_err(io::Error::other)?;

@@ -116,7 +116,8 @@ impl Registration {
 
     async fn send(&self, server: &Server, method: Method) -> Result<(), Failure> {
         let [api, version, registry, instances] = INSTANCES;
-        let (service, instance) = (self.service.as_str(), self.instance.as_str());
+        let service = self.service.as_str();
+        let instance = self.instance.as_str();
         let path = route(&[api, version, registry, instances, service, instance]);
         let request = server.ingress_request(method, &path).timeout(HEARTBEAT);
         server.call(request).await.map(drop)

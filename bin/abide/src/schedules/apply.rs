@@ -82,7 +82,8 @@ fn resets(request: &Request, differences: Vec<Difference>) -> Vec<String> {
         (_, value) => value.is_null() || *value == json!({}),
     };
     let warning = |Difference { field, from, to }| {
-        let (from, to) = (shown(&from), shown(&to));
+        let from = shown(&from);
+        let to = shown(&to);
         format!("warning: the {field} was {from}, and is now {to} because the command omits it")
     };
     let omitted = differences.into_iter().filter(|it| is_omitted(it.field));
@@ -110,7 +111,8 @@ async fn compare(server: &Server, name: &str, definition: &Value) -> Result<Opti
         return Ok(None);
     }
     for field in READ_FIELDS {
-        let (written, stored) = (&definition[field], &wanted.fields[field]);
+        let written = &definition[field];
+        let stored = &wanted.fields[field];
         if !written.is_null() && written != stored {
             note!("{name}: reading the {field} {written} as {}", shown(stored));
         }

@@ -34,7 +34,8 @@ pub(super) fn list(schedules: Vec<Schedule>, json: bool) -> String {
 
 /// A schedule with its next times.
 pub(super) fn details(schedule: &Schedule, next: &[Timestamp]) -> String {
-    let (payload, state) = (schedule.payload_text(), &schedule.state);
+    let payload = schedule.payload_text();
+    let state = &schedule.state;
     let (schedule, zone) = (&schedule.fields, zone(&schedule.fields));
     let option = |name: &str| match &schedule[name] {
         Value::Null => None,

@@ -76,7 +76,9 @@ async fn next_version(
     version: &str,
 ) -> Result<String, Failure> {
     let mut backoff = PAUSES;
-    let (mut waited, mut noticed, mut is_free) = (Duration::ZERO, false, false);
+    let mut waited = Duration::ZERO;
+    let mut noticed = false;
+    let mut is_free = false;
     loop {
         let current = values::version(server, object, name).await?;
         // A free key has no queue, so a later handler has restored the old value.
@@ -106,7 +108,8 @@ async fn holder(server: &Server, object: Object<'_>) -> Result<Option<String>, F
         id: Option<String>,
         scope: Option<String>,
     }
-    let (service, key) = (quote(object.service), quote(object.key));
+    let service = quote(object.service);
+    let key = quote(object.key);
     let scope = object.scope.map_or_else(|| "is null".to_owned(), |scope| format!("= {}", quote(scope)));
     let queries = [
         // On an older node, this table has no column `scope`.

@@ -127,7 +127,8 @@ impl Transfer<'_> {
     }
 
     async fn delete_surplus(&mut self) -> Result<(), Failure> {
-        let (mut listing, empty) = (self.target.list().await?, side::Entries::new());
+        let mut listing = self.target.list().await?;
+        let empty = side::Entries::new();
         while let Some(batch) = listing.next_batch()? {
             let surplus = self.source.absent(&batch).await?;
             let writes: Vec<_> = surplus.iter().map(|id| self.target.write(id, &empty, side::Write::Replace)).collect();
@@ -141,7 +142,8 @@ impl Transfer<'_> {
     /// Reads both sides again, and reports their differences. Returns the number of objects in the source.
     async fn compare(&mut self) -> Result<usize, Failure> {
         let mut waits = if self.copied + self.deleted == 0 { 0 } else { WAITS_MAX };
-        let (mut listing, mut in_both) = (self.source.list().await?, 0);
+        let mut listing = self.source.list().await?;
+        let mut in_both = 0;
         while let Some(batch) = listing.next_batch()? {
             loop {
                 let (wanted, found) = tokio::try_join!(self.source.read(&batch), self.target.read_at_most(&batch))?;

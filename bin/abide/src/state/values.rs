@@ -72,7 +72,8 @@ pub(super) async fn entries(
     let path = route(&["api", "v1", "state-entries", object.service, object.key]);
     let limit = part.limit.unwrap_or(usize::MAX);
     let value_bytes = part.value_bytes.map(|bytes| bytes.to_string());
-    let (mut entries, mut cursor) = (Vec::new(), None);
+    let mut entries = Vec::new();
+    let mut cursor = None;
     loop {
         let count = PAGE_ENTRIES_MAX.min(limit - entries.len()).to_string();
         let query = parameters(&[

@@ -25,7 +25,8 @@ impl ServiceLog {
 
     /// Prints the end of the output. The services must have stopped, because they share the position in the file.
     pub(super) fn show(mut self) {
-        let (mut bytes, length) = (Vec::new(), self.0.metadata().map_or(0, |it| it.len()));
+        let mut bytes = Vec::new();
+        let length = self.0.metadata().map_or(0, |it| it.len());
         let start = self.0.seek(SeekFrom::Start(length.saturating_sub(SHOWN_BYTES)));
         if start.and_then(|_| self.0.read_to_end(&mut bytes)).is_ok_and(|read| 0 < read) {
             let part = if SHOWN_BYTES < length { "the end of the output" } else { "the output" };

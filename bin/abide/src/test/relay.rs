@@ -120,7 +120,8 @@ async fn pass_on(State(relay): State<Arc<Relay>>, request: Parts, body: Body) ->
         Ok(response) => response,
         Err(error) => return (StatusCode::BAD_GATEWAY, root_cause(&error)).into_response(),
     };
-    let (status, headers) = (response.status(), end_to_end(response.headers()));
+    let status = response.status();
+    let headers = end_to_end(response.headers());
     let invocation = request.headers.get("x-restate-invocation-id");
     let body = match (target, invocation) {
         (Some(target), Some(invocation)) if status.is_success() && !is_exempt => {
@@ -136,8 +137,10 @@ async fn pass_on(State(relay): State<Arc<Relay>>, request: Parts, body: Body) ->
 
 /// Reads a request up to the end of its journal. The rest is discarded, and the next attempt finds it in the journal.
 async fn journal(body: Body) -> io::Result<Bytes> {
-    let (mut pieces, mut decoder) = (body.into_data_stream(), FrameDecoder::new(usize::MAX));
-    let (mut out, mut frames_left) = (BytesMut::new(), 1);
+    let mut pieces = body.into_data_stream();
+    let mut decoder = FrameDecoder::new(usize::MAX);
+    let mut out = BytesMut::new();
+    let mut frames_left = 1;
     while 0 < frames_left {
         if let Some(frame) = decoder.next_frame().map_err(io::Error::other)? {
             frames_left -= 1;

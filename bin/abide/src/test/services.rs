@@ -100,7 +100,9 @@ impl Service {
         let (Some((command, process)), Some(port)) = (&mut self.started, self.endpoint.local_port()) else {
             return Ok(());
         };
-        let (start, mut looks, mut looks_elsewhere) = (Instant::now(), 0, 0);
+        let start = Instant::now();
+        let mut looks = 0;
+        let mut looks_elsewhere = 0;
         while self.endpoint.connect().await.is_none() {
             if let Ok(code) = timeout(INTERVAL, process.exited()).await {
                 return Err(exit(command, code));

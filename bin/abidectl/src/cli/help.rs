@@ -27,7 +27,8 @@ pub(crate) fn command() -> clap::Command {
 fn template() -> String {
     let commands = Command::augment_subcommands(clap::Command::new("abidectl"));
     let styles = commands.get_styles();
-    let (header, literal) = (styles.get_header(), styles.get_literal());
+    let header = styles.get_header();
+    let literal = styles.get_literal();
     let width = GROUPS.iter().flat_map(|(_, names)| *names);
     let width = width.map(|name| name.len()).max().unwrap_or_default();
     let mut text = "{about-with-newline}\n{usage-heading} {usage}\n".to_owned();
@@ -101,7 +102,8 @@ mod tests {
 
     #[test]
     fn messages_advise_only_valid_commands() {
-        let (root, mut found) = (Path::new(env!("CARGO_MANIFEST_DIR")).join("../.."), Vec::new());
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+        let mut found = Vec::new();
         advised(&root.join("bin"), &mut found);
         advised(&root.join("crates"), &mut found);
         assert!(found.len() > 30, "{found:?}");

@@ -117,7 +117,8 @@ fn valid_for(names: Vec<String>, days: u16) -> Result<CertificateParams, Failure
     let mut params = CertificateParams::new(names).map_err(invalid)?;
     let now = date_time_ymd(1970, 1, 1) + Duration::from_secs(Timestamp::now().as_second().unsigned_abs());
     let day = Duration::from_hours(24);
-    (params.not_before, params.not_after) = (now - day, now + day * u32::from(days));
+    params.not_before = now - day;
+    params.not_after = now + day * u32::from(days);
     Ok(params)
 }
 
@@ -201,7 +202,8 @@ mod tests {
     #[test]
     fn the_folder_of_the_nodes_lacks_the_key_of_the_authority() {
         let path = std::env::temp_dir().join(format!("abidectl-nodes-{}", std::process::id()));
-        let (nodes, copy) = (["node1".to_owned()], path.join("nodes"));
+        let nodes = ["node1".to_owned()];
+        let copy = path.join("nodes");
         for _ in 0..2 {
             init_with_nodes("prod", &nodes, true, &path).unwrap();
             copy_for_nodes(&nodes, &path, &copy).unwrap();
@@ -250,7 +252,8 @@ mod tests {
         let nodes = ["node1".to_owned()];
         let read = |file: &str| fs::read_to_string(path.join(file)).unwrap();
         init_with_nodes("prod", &nodes, true, &path).unwrap();
-        let (authority, node) = (read("ca.pem"), read("node1.pem"));
+        let authority = read("ca.pem");
+        let node = read("node1.pem");
         init_with_nodes("prod", &nodes, true, &path).unwrap();
         assert_eq!(read("ca.pem"), authority);
         assert_ne!(read("node1.pem"), node);

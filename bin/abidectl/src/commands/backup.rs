@@ -122,7 +122,9 @@ pub(super) async fn verified(
     let mut intact = None;
     match (follow(node, steps, "verified", &mut intact).await, intact) {
         (Err(Failure::Refused { detail, .. }), Some(intact)) => {
-            let (id, cluster, created_at) = (intact.id, intact.cluster, time(intact.created_at));
+            let id = intact.id;
+            let cluster = intact.cluster;
+            let created_at = time(intact.created_at);
             let mut hint = format!("use the intact backup {id} of cluster {cluster}, created at {created_at}");
             if let Some(options) = restore_options {
                 let from = shell_word(at);

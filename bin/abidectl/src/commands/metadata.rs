@@ -105,7 +105,8 @@ fn parse(what: &'static str, text: &str) -> Result<Value, Failure> {
 /// The added and removed lines.
 fn difference(old: &Value, new: &Value) -> Vec<String> {
     let lines = |value: &Value| -> Vec<String> { format!("{value:#}").lines().map(str::to_owned).collect() };
-    let (old, new) = (lines(old), lines(new));
+    let old = lines(old);
+    let new = lines(new);
     let start = old.iter().zip(&new).take_while(|(old, new)| old == new).count();
     let room = old.len().min(new.len()) - start;
     let end = old.iter().rev().zip(new.iter().rev()).take(room).take_while(|(old, new)| old == new).count();

@@ -144,7 +144,8 @@ async fn follow(asked: &Node, name: &str, limit: Duration) -> Result<Holdings, F
         if is_empty(&held) {
             return Ok(held);
         }
-        let (now, sentence) = (Instant::now(), sentence(&held));
+        let now = Instant::now();
+        let sentence = sentence(&held);
         if deadline <= now {
             return Err(Failure::TimedOut { seconds: limit.as_secs(), left: sentence + &waits(&held) });
         }

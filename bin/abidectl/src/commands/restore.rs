@@ -180,7 +180,8 @@ fn described(backup: &Backup) -> String {
     let Backup { id, cluster, fingerprint, .. } = backup;
     let origin =
         backup.restored_from.as_ref().map(|it| format!("; that cluster was restored from backup {}", it.backup));
-    let (created_at, origin) = (time(backup.created_at), origin.unwrap_or_default());
+    let created_at = time(backup.created_at);
+    let origin = origin.unwrap_or_default();
     format!("{id} of cluster {cluster} ({fingerprint}), created at {created_at}{origin}")
 }
 

@@ -26,7 +26,8 @@ pub(crate) async fn check_own_certificate(
     let lifetime = load_certificates(folder).await?.lifetimes().certificate;
     let now = jiff::Timestamp::now().as_millisecond().unsigned_abs();
     if let Some(ending) = lifetime.filter(|it| it.is_ending(now)) {
-        let (file, until) = (folder.join("operator.pem"), crate::output::time(ending.until));
+        let file = folder.join("operator.pem");
+        let until = crate::output::time(ending.until);
         let problem = Problem {
             severity: "notice".to_owned(),
             code: "certificate-expires".to_owned(),

@@ -79,7 +79,8 @@ struct Row<'a> {
 }
 
 fn rows<'a>(before: &ClusterStatus, now: &'a ClusterStatus) -> Vec<Row<'a>> {
-    let (before, loads) = (loads(before), loads(now));
+    let before = loads(before);
+    let loads = loads(now);
     let row = |entry: &'a NodeEntry| {
         let status = entry.status.as_ref();
         let key = (entry.node, status.map_or(0, |status| status.generation));

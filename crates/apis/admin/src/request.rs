@@ -120,7 +120,8 @@ impl Warnings {
 
 /// Adds the warnings about a request to its response.
 pub(crate) async fn warn(mut request: Request, next: Next) -> Response {
-    let (warnings, path) = (Warnings::default(), request.uri().path().to_owned());
+    let warnings = Warnings::default();
+    let path = request.uri().path().to_owned();
     request.extensions_mut().insert(warnings.clone());
     let mut response = next.run(request).await;
     let warnings = warnings.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -226,7 +227,8 @@ impl Corrector {
 
     fn object(&self, json: &RawValue, path: &[&str], known: &[&str]) -> Option<Box<RawValue>> {
         let fields: BTreeMap<String, &RawValue> = serde_json::from_str(json.get()).ok()?;
-        let (mut corrected, mut has_changed) = (BTreeMap::new(), false);
+        let mut corrected = BTreeMap::new();
+        let mut has_changed = false;
         for (written, value) in &fields {
             let name = respell(written, known)
                 .filter(|name| name == written || !(fields.contains_key(*name) || corrected.contains_key(name)));

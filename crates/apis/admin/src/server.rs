@@ -137,9 +137,11 @@ impl Admin {
     pub async fn serve<L: Listen>(self, listener: L, tls: Option<Arc<Tls>>, shutdown: CancellationToken) {
         let closing = Closing::Graceful { drain: self.context.options.drain };
         let context = Arc::clone(&self.context);
-        let (server, router) = (Arc::new(HttpServer::new(None)), Arc::new(self.router()));
+        let server = Arc::new(HttpServer::new(None));
+        let router = Arc::new(self.router());
         let on_connection = |connection: Connection<L::Stream>| {
-            let (server, router) = (Arc::clone(&server), Arc::clone(&router));
+            let server = Arc::clone(&server);
+            let router = Arc::clone(&router);
             let tls = tls.clone();
             async move {
                 let slot = connection.slot();

@@ -55,7 +55,8 @@ impl StrandedCounts {
 
 impl Count {
     fn begin(client: &PartitionClient, withdrawn: BTreeSet<(DeploymentId, String)>, released_at: u64) -> Self {
-        let (client, wanted) = (client.clone(), withdrawn.clone());
+        let client = client.clone();
+        let wanted = withdrawn.clone();
         let count = async move {
             let began = Instant::now();
             let found = stranded(&client, &wanted).await.ok()?;

@@ -249,7 +249,8 @@ where
         let Some(batch) = self.source.next_batch(to, BATCH_BYTES_MAX) else {
             return;
         };
-        let (context, producer) = (Arc::clone(&self.context), self.producer.clone());
+        let context = Arc::clone(&self.context);
+        let producer = self.producer.clone();
         self.deliveries.push(Box::pin(async move {
             let Context { partitions, metrics, .. } = &*context;
             let outcome = partitions.deliver(producer.as_ref(), &batch).await;

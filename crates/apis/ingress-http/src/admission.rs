@@ -42,7 +42,8 @@ pub(crate) fn parties_of_target(
     key: Option<&str>,
     kind: Kind,
 ) -> Parties {
-    let (service, name) = (handler.service.as_str(), handler.handler.as_str());
+    let service = handler.service.as_str();
+    let name = handler.handler.as_str();
     let narrow = match (scope, key) {
         (Some(scope), _) => ("scope", "", scope),
         (None, Some(key)) => ("key", service, key),

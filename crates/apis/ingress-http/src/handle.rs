@@ -192,7 +192,8 @@ impl IngressService {
         id: InvocationId,
         named: Option<NamedHandler>,
     ) -> Result<Option<String>, IngressError> {
-        let (grants, scope) = (self.grants(sender), named.as_ref().and_then(|it| it.scope.clone()));
+        let grants = self.grants(sender);
+        let scope = named.as_ref().and_then(|it| it.scope.clone());
         match named {
             _ if !grants.is_limited() => Ok(None),
             Some(named) => grants.allow_handler(named, &self.schema()).map(|()| scope),
@@ -307,7 +308,8 @@ impl IngressService {
             let response = Box::pin(self.serve_registry(parts, body, sender, route?)).await?;
             return Ok(HandledRequest::completed(response));
         }
-        let (schema, grants) = (self.schema(), self.grants(sender));
+        let schema = self.schema();
+        let grants = self.grants(sender);
         grants.allow_path(parts.uri.path())?;
         let keys = self.partitions.service_keys();
         let named = |error| path::name_admin_port(parts.uri.path(), error, self.options.admin_port);
@@ -386,7 +388,8 @@ impl IngressService {
         body: Bytes,
         sender: &Sender,
     ) -> Result<NewInvocation, IngressError> {
-        let (version, keys) = (self.status.state_machine(), self.partitions.service_keys());
+        let version = self.status.state_machine();
+        let keys = self.partitions.service_keys();
         let is_scoped_object = callee.scope.is_some() && callee.handler.service_kind == ServiceKind::VirtualObject;
         if is_scoped_object && !Feature::ScopedObjects.is_in(version) {
             return Err(IngressError::ScopedObject);
@@ -470,7 +473,8 @@ impl IngressService {
     }
 
     async fn send(&self, invocation: NewInvocation) -> Result<HandledRequest, IngressError> {
-        let (id, execute_at) = (invocation.id, invocation.execute_at);
+        let id = invocation.id;
+        let execute_at = invocation.execute_at;
         let accepted = self.partitions.send(invocation).await;
         let accepted = accepted.map_err(routing(Attempted::Invoke))?;
         Ok(HandledRequest::completed(response::accepted(&id, accepted, execute_at)))

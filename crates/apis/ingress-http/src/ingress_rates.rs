@@ -71,7 +71,8 @@ impl IngressRates {
         let is_busy = self.utilization.lock().is_busy(now, || Reading::with_slots(used_slots()));
         let mut loads = self.loads.lock();
         let chosen = loads.choose(nodes, is_busy, now);
-        let (report, own) = (loads.take_report(), loads.own);
+        let report = loads.take_report();
+        let own = loads.own;
         drop(loads);
         if let Some(report) = report {
             for node in nodes.iter().filter(|node| **node != own) {
@@ -138,7 +139,8 @@ impl Loads {
     fn add_report(&mut self, mut report: Bytes, now: Instant) {
         self.age(now);
         while ENTRY_BYTES <= report.len() {
-            let (node, count) = (NodeId(report.get_u32()), report.get_u32());
+            let node = NodeId(report.get_u32());
+            let count = report.get_u32();
             if let Some(load) = self.nodes.iter_mut().find(|load| load.node == node) {
                 load.recent += f64::from(count);
             }
@@ -147,7 +149,8 @@ impl Loads {
 
     fn age(&mut self, now: Instant) {
         let passed = now.saturating_duration_since(std::mem::replace(&mut self.aged_at, now));
-        let (mean, mean_min) = (self.mean(), mean_min(self.nodes.len()));
+        let mean = self.mean();
+        let mean_min = mean_min(self.nodes.len());
         if mean_min < mean {
             let factor = (-passed.div_duration_f64(HALF_LIFE)).exp2();
             let factor = factor.max(mean_min / mean);

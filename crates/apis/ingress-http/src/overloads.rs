@@ -50,7 +50,8 @@ impl Queues {
     /// `None` for a request that the ingress must not refuse: a send, or a call whose key may be that of an accepted
     /// one.
     fn of(callee: &Callee<'_>) -> Option<Self> {
-        let (handler, scope) = (callee.handler, &callee.scope);
+        let handler = callee.handler;
+        let scope = &callee.scope;
         let of_key = |key| identify((&handler.service, scope, key, handler.handler_kind == HandlerKind::Exclusive));
         (callee.mode == Mode::Call && !callee.has_chosen_id()).then(|| Self {
             key: callee.key.as_ref().map(of_key),
@@ -120,7 +121,8 @@ impl Drop for Passed<'_> {
 impl Overloads {
     /// Decides whether to ask the leader about a request.
     pub(crate) fn enter(&self, callee: &Callee<'_>) -> Result<Passed<'_>, Refusal> {
-        let (queues, since) = (Queues::of(callee), abide_clock::now());
+        let queues = Queues::of(callee);
+        let since = abide_clock::now();
         queues.map_or(Ok(()), |it| self.admit(it, since))?;
         Ok(Passed { overloads: self, queues, since })
     }
@@ -146,7 +148,10 @@ impl Overloads {
             (Refusal::Handler, _) => queues.handler,
             _ => return,
         };
-        self.note(queue, now, |overload| (overload.is_limited, overload.until) = (true, now + LASTS));
+        self.note(queue, now, |overload| {
+            overload.is_limited = true;
+            overload.until = now + LASTS;
+        });
     }
 
     /// The client of a call that has arrived at `since` has left. Leaders notice that themselves for calls without a
@@ -160,7 +165,9 @@ impl Overloads {
             overload.departures += usize::from(*of_key < DEPARTURES_A_KEY);
             *of_key = of_key.saturating_add(1);
             if DEPARTURES_MIN <= overload.departures {
-                (overload.is_limited, overload.until, overload.departures) = (true, now + LASTS, 0);
+                overload.is_limited = true;
+                overload.until = now + LASTS;
+                overload.departures = 0;
             }
             if overload.departures == 0 || DEPARTURES_MIN < overload.departures_by_key.len() {
                 overload.departures_by_key.clear();
@@ -253,9 +260,11 @@ mod tests {
     /// Returns the calls that have passed in the last of the `seconds`, and the longest wait of a call that has ended
     /// in it.
     fn run(offered: usize, capacity: usize, latency: Duration, seconds: u32) -> (usize, Duration) {
-        let (overloads, begun) = (Overloads::default(), abide_clock::now());
+        let overloads = Overloads::default();
+        let begun = abide_clock::now();
         overloads.on_refusal(of_key(1), Refusal::Handler, begun);
-        let (mut open, mut last) = (std::collections::VecDeque::new(), (0, Duration::ZERO));
+        let mut open = std::collections::VecDeque::new();
+        let mut last = (0, Duration::ZERO);
         for tick in 0..seconds * 100 {
             let now = begun + TICK * tick;
             if tick % 100 == 0 {
@@ -293,7 +302,8 @@ mod tests {
     #[test]
     fn clients_that_leave_limit_a_handler_only_if_they_have_many_keys_and_few_others_get_answers() {
         let is_limited_after = |keys: u64, has_answers: bool| {
-            let (overloads, since) = (Overloads::default(), abide_clock::now());
+            let overloads = Overloads::default();
+            let since = abide_clock::now();
             for number in 0..5000 {
                 overloads.on_departure(of_key(1 + number % keys), since, since + QUICK);
                 if has_answers {
@@ -309,7 +319,8 @@ mod tests {
 
     #[test]
     fn the_overload_of_one_key_refuses_no_other() {
-        let (overloads, now) = (Overloads::default(), abide_clock::now());
+        let overloads = Overloads::default();
+        let now = abide_clock::now();
         overloads.on_refusal(of_key(1), Refusal::Key, now);
         assert_eq!(overloads.admit(of_key(1), now), Err(Refusal::Key));
         assert_eq!(overloads.admit(of_key(2), now), Ok(()));

@@ -78,7 +78,8 @@ impl PartitionRotation {
                 indexes.map(|index| led[index % led.len()]).collect()
             });
             let chosen = Chosen { partitions: partitions.collect(), nodes: nodes.into_keys().collect() };
-            (state.turn, state.chosen) = (Some(turn), Arc::new(chosen));
+            state.turn = Some(turn);
+            state.chosen = Arc::new(chosen);
         }
         (!state.chosen.nodes.is_empty()).then(|| state.chosen.clone())
     }

@@ -135,7 +135,8 @@ impl Registry<'_> {
     pub(crate) fn subscribe(&self, request: &Parts, service: String) -> Result<Response, IngressError> {
         self.allow(Action::Call, &service)?;
         let subscription = self.instances.subscribe(&service);
-        let (access, sender) = (Arc::clone(self.access), self.sender.clone());
+        let access = Arc::clone(self.access);
+        let sender = self.sender.clone();
         let is_allowed = move || access.would_allow(&sender, Action::Call, &Target::Anything);
         subscribe::accept(request, service, subscription, Box::new(is_allowed))
     }

@@ -54,13 +54,15 @@ impl Ingress {
     /// [`IngressOptions::drain`], and aborts the rest.
     pub async fn serve<L: Listen>(self: Arc<Self>, listener: L, tls: Option<Arc<Tls>>, shutdown: CancellationToken) {
         let options = &self.service.options;
-        let (limits, drain) = (options.connections.clone(), options.drain);
+        let limits = options.connections.clone();
+        let drain = options.drain;
         let server = Arc::new(HttpServer::new(options.http2_streams_max));
         let requests =
             Arc::new(Requests { ingress: self, port: Port { has_tls: tls.is_some(), shutdown: shutdown.clone() } });
         let closing = Closing::Graceful { drain };
         abide_listener::serve(listener, limits, closing, shutdown, |connection| {
-            let (server, requests) = (Arc::clone(&server), Arc::clone(&requests));
+            let server = Arc::clone(&server);
+            let requests = Arc::clone(&requests);
             let tls = tls.clone();
             async move {
                 let slot = connection.slot();

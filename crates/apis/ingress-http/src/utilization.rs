@@ -57,10 +57,13 @@ mod tests {
 
     #[test]
     fn lasting_work_or_scarce_slots_make_a_node_busy() {
-        let (mut utilization, mut now, mut worked) = (Utilization::default(), abide_clock::now(), Duration::ZERO);
+        let mut utilization = Utilization::default();
+        let mut now = abide_clock::now();
+        let mut worked = Duration::ZERO;
         let mut is_busy_after = |intervals, threads, slots| {
             (0..intervals).fold(false, |_, _| {
-                (now, worked) = (now + INTERVAL, worked + INTERVAL.mul_f64(threads));
+                now = now + INTERVAL;
+                worked = worked + INTERVAL.mul_f64(threads);
                 utilization.is_busy(now, || Reading { worked, slots })
             })
         };

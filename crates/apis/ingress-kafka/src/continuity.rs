@@ -90,7 +90,8 @@ impl Continuity {
         partitions: Vec<i32>,
     ) -> Result<BTreeSet<i32>, ReusedOffsets> {
         self.verdict()?;
-        let (known, topic) = (self.cached().partitions, self.topic.clone());
+        let known = self.cached().partitions;
+        let topic = self.topic.clone();
         let asked = tokio::task::spawn_blocking(move || {
             let lookup = |times| ask_brokers(&consumer, &topic, times);
             let now = Timestamp::from_system(abide_clock::time_of_day());

@@ -137,7 +137,8 @@ mod tests {
 
     #[test]
     fn a_client_works_after_two_good_samples_of_one_assignment() {
-        let (mut health, now) = (Health::new(&KafkaProperties::new()), Instant::now());
+        let mut health = Health::new(&KafkaProperties::new());
+        let now = Instant::now();
         assert!(is_failing(&health.judge(&Sample::default(), [], now)));
         assert_eq!(health.judge(&member(&[]), [], now), Verdict::Unknown);
         health.on_rebalance();
@@ -148,7 +149,8 @@ mod tests {
 
     #[test]
     fn every_fetched_partition_needs_a_broker_that_responds() {
-        let (mut health, now) = (Health::new(&KafkaProperties::new()), Instant::now());
+        let mut health = Health::new(&KafkaProperties::new());
+        let now = Instant::now();
         let sample = member(&[(0, 0), (1, 5)]);
         assert!(is_failing(&health.judge(&sample, [0, 1], now)));
         assert!(is_failing(&health.judge(&sample, [0, 2], now)));
@@ -160,7 +162,8 @@ mod tests {
 
     #[test]
     fn only_a_long_rebalance_is_a_failure() {
-        let (mut health, now) = (Health::new(&KafkaProperties::new()), Instant::now());
+        let mut health = Health::new(&KafkaProperties::new());
+        let now = Instant::now();
         let joining = Sample { is_member: false, ..member(&[]) };
         assert_eq!(health.judge(&joining, [], now), Verdict::Unknown);
         assert!(is_failing(&health.judge(&joining, [], now + MAX_REBALANCE)));

@@ -96,7 +96,8 @@ fn a_record_gets_the_same_invocation_id_on_every_node() {
 
 #[test]
 fn the_records_of_a_topic_spread_over_thirty_nodes() {
-    let (schema, mail) = (schema(), subscription("Mail", "send"));
+    let schema = schema();
+    let mail = subscription("Mail", "send");
     let mut nodes = [0; 30];
     for offset in 0..30_000 {
         let record = Record { offset, ..record(None) };

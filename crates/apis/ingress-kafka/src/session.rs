@@ -497,7 +497,8 @@ impl<'a> Session<'a> {
         let Some(batch) = assigned.source.next_batch(to, bytes_max) else {
             return;
         };
-        let (partitions, producer) = (self.reader.partitions.clone(), assigned.producer.clone());
+        let partitions = self.reader.partitions.clone();
+        let producer = assigned.producer.clone();
         let assignment = assigned.assignment;
         self.in_flight.push(Box::pin(async move {
             let outcome = partitions.deliver(Some(&producer), &batch).await;

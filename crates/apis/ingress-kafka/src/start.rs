@@ -74,7 +74,8 @@ impl StartOffsets {
             if let Some(stored) = metadata.read(&key).await? {
                 return Ok(serde_json::from_slice(&stored.value)?);
             }
-            let (consumer, subscription) = (Arc::clone(consumer), subscription.clone());
+            let consumer = Arc::clone(consumer);
+            let subscription = subscription.clone();
             let asked = tokio::task::spawn_blocking(move || Self::find(&consumer, &subscription));
             let found = asked.await??;
             let create = Txn::new().expect(&key, 0);

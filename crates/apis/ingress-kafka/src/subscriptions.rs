@@ -134,7 +134,8 @@ impl KafkaIngress {
     fn report_unknown_clusters(&mut self, schema: &Schema) {
         let mut before = std::mem::take(&mut self.ignored);
         for subscription in schema.subscriptions() {
-            let (id, cluster) = (subscription.id, &subscription.cluster);
+            let id = subscription.id;
+            let cluster = &subscription.cluster;
             if schema.kafka_cluster(cluster).is_some() {
                 continue;
             }

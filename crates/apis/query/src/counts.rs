@@ -87,7 +87,8 @@ pub(crate) fn streams(
 ) -> impl Iterator<Item = Arc<dyn PartitionStream>> {
     let chunks = counted.chunks(counted.len().div_ceil(streams).max(1));
     chunks.map(|counted| {
-        let (schema, counted) = (schema.clone(), counted.to_vec());
+        let schema = schema.clone();
+        let counted = counted.to_vec();
         Arc::new(CountedRows { schema, counted }) as Arc<dyn PartitionStream>
     })
 }

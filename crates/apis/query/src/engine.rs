@@ -253,7 +253,8 @@ async fn supervise(
 /// Rejects queries that could overflow the stack of the planner.
 fn check_size(text: &str) -> Result<(), QueryError> {
     if text.len() > QUERY_BYTES_MAX {
-        let (length, max) = (text.len(), QUERY_BYTES_MAX);
+        let length = text.len();
+        let max = QUERY_BYTES_MAX;
         return Err(QueryError::Refused(format!("the query has {length} bytes, the limit is {max}")));
     }
     // The parser reports invalid tokens.

@@ -26,7 +26,8 @@ const TIES_MAX: usize = 100;
 
 /// Limits a scan of invocations to those that may have the idempotency keys or the keys of objects in `filters`.
 pub(crate) async fn narrow_to_keys(plan: &mut ScanPlan, filters: &[Expr], partitions: &PartitionClient) -> Result<()> {
-    let (idempotency_keys, objects) = (texts_of(filters, "idempotency_key"), texts_of(filters, "target_service_key"));
+    let idempotency_keys = texts_of(filters, "idempotency_key");
+    let objects = texts_of(filters, "target_service_key");
     if idempotency_keys.is_none() && objects.is_none() {
         return Ok(());
     }

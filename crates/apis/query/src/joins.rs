@@ -73,7 +73,8 @@ impl PhysicalExpr for UntilEnd {
     }
 
     fn with_new_children(self: Arc<Self>, mut children: Vec<Arc<dyn PhysicalExpr>>) -> Result<Arc<dyn PhysicalExpr>> {
-        let (condition, ended) = (children.swap_remove(0), self.ended.clone());
+        let condition = children.swap_remove(0);
+        let ended = self.ended.clone();
         Ok(Arc::new(Self { condition, ended }))
     }
 

@@ -120,7 +120,8 @@ impl<R: Send + Sync + 'static> TableProvider for PartitionTable<R> {
         }
         let projection = projection.map_or_else(|| (0..self.definition.columns.len()).collect(), Vec::from);
         let schema = Arc::new(self.schema.project(&projection)?);
-        let (lookup, partitions) = (&self.definition.lookup, &self.sources.partitions);
+        let lookup = &self.definition.lookup;
+        let partitions = &self.sources.partitions;
         let counted = match visible.needs_everything() {
             Ok(()) => counts::replace_scans(&mut plan, lookup, &schema, partitions).await,
             Err(_) => Vec::new(),
@@ -383,9 +384,11 @@ impl<R: Send + Sync + 'static> PartitionStream for LocalScan<R> {
 
     fn execute(&self, context: Arc<TaskContext>) -> SendableRecordBatchStream {
         let gate = Gate::new(context.session_config());
-        let (guard, partitions) = (self.guard.clone(), self.sources.partitions.clone());
+        let guard = self.guard.clone();
+        let partitions = self.sources.partitions.clone();
         let rows = (self.rows)(self.sources.clone());
-        let (schema, projection) = (self.schema.clone(), self.projection.clone());
+        let schema = self.schema.clone();
+        let projection = self.projection.clone();
         let columns = self.columns.clone();
         let batch = async move {
             let rows = rows.await;

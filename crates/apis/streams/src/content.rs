@@ -20,7 +20,8 @@ pub(crate) fn add_body(change: &mut ChangeStream, body: &Bytes) -> Result<(), St
         return invalid("the header Content-Type is missing");
     }
     if !is_same_type(&change.content_type, JSON) {
-        (change.data, change.messages) = (body.clone(), 1);
+        change.data = body.clone();
+        change.messages = 1;
         return Ok(());
     }
     let Ok(text) = std::str::from_utf8(body.trim_ascii()) else {
@@ -33,7 +34,8 @@ pub(crate) fn add_body(change: &mut ChangeStream, body: &Bytes) -> Result<(), St
     match parsed {
         Ok((_, 0)) if is_append => invalid("the array has no messages"),
         Ok((messages, count)) => {
-            (change.data, change.messages) = (body.slice_ref(messages.as_bytes()), count as u32);
+            change.data = body.slice_ref(messages.as_bytes());
+            change.messages = count as u32;
             Ok(())
         }
         Err(error) => invalid(&format!("the body is not JSON: {error}")),
@@ -48,7 +50,9 @@ pub(crate) fn body_of(page: &StreamPage) -> Bytes {
 
 /// The appends of a page as one, because the offsets of a tiny append take far more memory than its data.
 pub(crate) fn merge(page: &StreamPage) -> Option<StreamChunk> {
-    let (start, end, data) = (page.chunks.first()?.start, page.chunks.last()?.end, data_of(page));
+    let start = page.chunks.first()?.start;
+    let end = page.chunks.last()?.end;
+    let data = data_of(page);
     Some(StreamChunk { start, end, size: data.len() as u32, data: data.into() })
 }
 
@@ -84,7 +88,8 @@ mod tests {
     proptest! {
         #[test]
         fn a_page_has_the_messages_of_all_accepted_bodies(bodies in prop::collection::vec(r#"[\[\]1", \n]{1,6}"#, 0..40)) {
-            let (mut page, mut expected) = (StreamPage { content_type: JSON.to_owned(), ..StreamPage::default() }, Vec::new());
+            let mut page = StreamPage { content_type: JSON.to_owned(), ..StreamPage::default() };
+            let mut expected = Vec::new();
             for body in bodies {
                 let Ok(change) = append(&body) else { continue };
                 let messages = match serde_json::from_str(&body).unwrap() {

@@ -83,7 +83,8 @@ impl Request {
     /// # Errors
     /// It is malformed, or uses a part of the protocol that is not supported.
     pub fn parse(parts: &Parts, path: &StreamPath) -> Result<Self, StreamError> {
-        let (headers, query) = (&parts.headers, Query(parts.uri.query().unwrap_or_default()));
+        let headers = &parts.headers;
+        let query = Query(parts.uri.query().unwrap_or_default());
         let mut link = query.get("link")?.map(Cow::into_owned);
         let encoding = text(headers, &header::CONTENT_ENCODING)?;
         if encoding.is_some_and(|it| !it.eq_ignore_ascii_case("identity")) {
@@ -155,7 +156,8 @@ fn read(headers: &HeaderMap, query: Query<'_>) -> Result<Operation, StreamError>
     };
     // An `EventSource` reconnects with its first URL.
     let resumed = text(headers, &headers::LAST_EVENT_ID)?.filter(|id| live == Some(Live::Events) && !id.is_empty());
-    let (offset, message) = (query.get("offset")?, query.get("message")?);
+    let offset = query.get("offset")?;
+    let message = query.get("message")?;
     let from = match (resumed.or(offset.as_deref()), message) {
         (Some(LAST_ID), _) if resumed.is_some() => return Ok(Operation::ReadAfterClose),
         (Some(_), Some(_)) if resumed.is_none() => {

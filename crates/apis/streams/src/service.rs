@@ -213,7 +213,8 @@ impl Pages {
                 }
                 !is_full
             });
-            (page.is_up_to_date, page.is_closed) = (next.is_up_to_date && !is_full, next.is_closed && !is_full);
+            page.is_up_to_date = next.is_up_to_date && !is_full;
+            page.is_closed = next.is_closed && !is_full;
             page.chunks.extend(content::merge(&self.with_data(next).await?));
         }
         reserved.shrink_to(&self.streams.budget, bytes, self.parties);

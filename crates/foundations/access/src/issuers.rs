@@ -61,7 +61,8 @@ impl Issuers {
         let name = issuer_of(token)?;
         let mut trusted = self.trusted.iter();
         let trusted = trusted.find(|trusted| trusted.issuer.name() == name)?;
-        let (hash, keys_version) = (hash(token), trusted.issuer.keys_version());
+        let hash = hash(token);
+        let keys_version = trusted.issuer.keys_version();
         if let Some(known) = self.remembered.read().get(&hash)
             && known.keys_version == keys_version
             && known.owner.is_valid_at(now)

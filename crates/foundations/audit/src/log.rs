@@ -122,7 +122,8 @@ impl Writer {
     /// Counts a refusal. Returns whether there were too many in this second.
     fn is_flood(&mut self, second: u64) -> bool {
         if self.second != second {
-            (self.second, self.refusals) = (second, 0);
+            self.second = second;
+            self.refusals = 0;
         }
         self.refusals += 1;
         self.refusals > REFUSALS_PER_SECOND_MAX

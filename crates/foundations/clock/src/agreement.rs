@@ -29,7 +29,9 @@ pub fn begin(bound: Duration, last_run: Option<SystemTime>) {
 
 /// See [`Agreement::compare`].
 pub fn compare(members: usize, others: &[Reading]) {
-    let (before, own, after) = (now(), system_time(), now());
+    let before = now();
+    let own = system_time();
+    let after = now();
     // A process that was suspended between the readings would see a jump.
     if after - before < Duration::from_millis(10) {
         change(|slot| {

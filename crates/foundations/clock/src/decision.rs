@@ -121,7 +121,9 @@ impl Times {
 impl Agreement {
     /// The state of a node that starts at `now`, when its clock shows `own`.
     pub fn new(bound: Duration, last_run: Option<SystemTime>, now: Instant, own: SystemTime) -> Self {
-        let (bound, own, last_run) = (micros(bound), since_epoch(own), last_run.map(since_epoch));
+        let bound = micros(bound);
+        let own = since_epoch(own);
+        let last_run = last_run.map(since_epoch);
         let is_far = |last: &Line| !(-bound..=micros(DOWNTIME_MAX)).contains(&(own - last));
         let jump = last_run.filter(is_far).map(|last| Jump {
             from: last,

@@ -83,7 +83,8 @@ pub fn advance() -> bool {
     let next = change(|clock| {
         let ((deadline, _), waker) = clock.timers.pop_first()?;
         if clock.now < deadline {
-            (clock.now, clock.passed) = (deadline, 0);
+            clock.now = deadline;
+            clock.passed = 0;
         }
         Some(waker)
     });
@@ -159,7 +160,8 @@ impl Timer {
     }
 
     pub(crate) fn poll(&mut self, context: &Context<'_>) -> Poll<()> {
-        let (deadline, key) = (self.deadline, self.key);
+        let deadline = self.deadline;
+        let key = self.key;
         let waker = context.waker().clone();
         let set = change(|clock| {
             if deadline <= clock.now {
@@ -222,7 +224,8 @@ mod tests {
                     (hours, (now() - start).as_secs() / 3600)
                 })
             };
-            let (late, early) = (sleeper(5), sleeper(2));
+            let late = sleeper(5);
+            let early = sleeper(2);
             assert_eq!(early.await.unwrap(), (2, 2));
             assert_eq!(late.await.unwrap(), (5, 5));
         });
@@ -253,7 +256,8 @@ mod tests {
     #[test]
     fn a_skew_changes_only_the_time_of_day() {
         let _clock = Simulated::begin();
-        let (before, day) = (now(), crate::time_of_day());
+        let before = now();
+        let day = crate::time_of_day();
         set_host(HostClock { skew_ms: 3000, ..HostClock::default() });
         assert_eq!(now(), before);
         assert_eq!(crate::time_of_day(), day + Duration::from_secs(3));
@@ -262,7 +266,8 @@ mod tests {
     #[test]
     fn other_threads_keep_their_clock() {
         let _clock = Simulated::begin();
-        let (before, other) = (now(), std::thread::spawn(now));
+        let before = now();
+        let other = std::thread::spawn(now);
         assert_eq!(now(), before);
         assert!(before < other.join().unwrap());
     }

@@ -61,7 +61,8 @@ impl Config {
         let mut warnings = Vec::new();
         let variables = variables::sort(environment, &mut warnings)?;
         let file = path.map(read_file).transpose()?;
-        let (mut tables, mut errors) = (Vec::new(), Vec::new());
+        let mut tables = Vec::new();
+        let mut errors = Vec::new();
         if let Some((path, text)) = &file {
             let syntax =
                 |problem: String| ConfigError::Syntax { path: path.to_path_buf(), problem: hide_secrets(&problem) };

@@ -28,7 +28,8 @@ impl Config {
     pub fn sizing(&self, machine: Machine) -> Sizing {
         let default = Sizing::of(self.share_of(machine));
         let or = |option: Option<NonZeroU32>, default| option.map_or(default, |it| it.get() as usize);
-        let (storage, log) = (&self.worker.storage, &self.log_server);
+        let storage = &self.worker.storage;
+        let log = &self.log_server;
         let shards = default.cache_shards.min(cache_shards_max(self.rocksdb_total_memory_size));
         // Higher values would leave no descriptors to the other shares.
         let files_max = |divisor: usize| (open_files(machine) / divisor).max(DATABASE_FILES_MIN as usize);
@@ -100,7 +101,8 @@ impl Config {
 
     /// Adjusts the ratios after the memory for databases has changed from `before`.
     fn favour_partitions(&mut self, before: ByteCount) {
-        let (total, log) = (self.rocksdb_total_memory_size, self.log_server.rocksdb_memory_ratio);
+        let total = self.rocksdb_total_memory_size;
+        let log = self.log_server.rocksdb_memory_ratio;
         let moved = if total < before {
             SCARCE_RATIO_MOVED
         } else if total == before {

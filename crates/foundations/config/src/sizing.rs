@@ -180,7 +180,8 @@ impl Budgets {
 
 impl FileShares {
     fn of(machine: Machine, storage_cores: usize) -> Self {
-        let (files, database_min) = (open_files(machine), DATABASE_FILES_MIN as usize);
+        let files = open_files(machine);
+        let database_min = DATABASE_FILES_MIN as usize;
         // A table file has up to 32 MiB, so each further core adds 128 GiB. The small files of recent flushes need 400
         // more.
         let store_max = 1024 + 4096 * storage_cores.saturating_sub(2);

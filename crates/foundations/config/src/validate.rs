@@ -91,7 +91,9 @@ impl Config {
         for text in &self.ingress.allowed_origins {
             check_parsed("ingress.allowed-origins", text, text.parse::<OriginPattern>())?;
         }
-        let (node, ingress, admin) = (self.node_bind(), self.ingress_bind(), self.admin_bind());
+        let node = self.node_bind();
+        let ingress = self.ingress_bind();
+        let admin = self.admin_bind();
         let mut pairs = vec![
             ("ingress.bind-port", ingress, "bind-port", node),
             ("admin.bind-port", admin, "bind-port", node),
@@ -270,7 +272,8 @@ impl Config {
     }
 
     fn validate_sizing(&self) -> Result<(), InvalidValue> {
-        let (storage, log) = (&self.worker.storage, &self.log_server);
+        let storage = &self.worker.storage;
+        let log = &self.log_server;
         let parallel = |key, value: Option<NonZeroU32>, min: u32| {
             let Some(value) = value else { return Ok(()) };
             let is_valid = (min..=PARALLELISM_MAX).contains(&value.get());

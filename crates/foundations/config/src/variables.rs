@@ -60,7 +60,8 @@ pub(crate) fn sort(
             obsolete.replacement.map(str::to_owned)
         } else if let Some(key) = &meant {
             let right = key.to_ascii_uppercase().replace('.', NESTING).replace('-', "_");
-            let (name, right) = (name.clone(), [PREFIX, &right].concat());
+            let name = name.clone();
+            let right = [PREFIX, &right].concat();
             warnings.push(Warning::Misspelled { name, right });
             meant
         } else if fields(&[]).contains(&section) {
@@ -94,7 +95,8 @@ fn option_of(path: &[&str], words: &[&str]) -> Option<String> {
         return fields(path).is_empty().then(|| path.join("."));
     }
     (1..=words.len()).rev().find_map(|count| {
-        let (first, rest) = (words[..count].concat(), &words[count..]);
+        let first = words[..count].concat();
+        let rest = &words[count..];
         let field = fields(path).iter().find(|field| is_same(field, &first))?;
         option_of(&[path, &[field]].concat(), rest)
     })

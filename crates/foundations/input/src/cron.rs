@@ -79,7 +79,8 @@ pub fn parse(expression: &str) -> Result<Expression, String> {
         && let Some((name, value)) = first.split_once('=')
         && ["CRON_TZ", "TZ"].contains(&&*name.to_ascii_uppercase())
     {
-        (zone, rest) = (Some(text::unquoted(value).to_owned()), after.trim_start());
+        zone = Some(text::unquoted(value).to_owned());
+        rest = after.trim_start();
     }
     if let Some((first, interval)) = rest.split_at_checked("@every".len())
         && first.eq_ignore_ascii_case("@every")
@@ -141,7 +142,8 @@ impl Field {
             None => (&*item, Some(1)),
         };
         let Some(step) = step else { return Ok(item) };
-        let (unit, last) = (self.unit, self.first + self.count - 1);
+        let unit = self.unit;
+        let last = self.first + self.count - 1;
         if self.count < step {
             return Err(format!(
                 "`/{step}` does not mean every {step} {unit}, because the field starts again after {}: use an interval",
@@ -193,7 +195,8 @@ mod tests {
     use super::*;
 
     fn times(fields: &str, zone: Option<&str>) -> Expression {
-        let (fields, zone) = (fields.to_owned(), zone.map(str::to_owned));
+        let fields = fields.to_owned();
+        let zone = zone.map(str::to_owned);
         Expression::Times { fields, zone }
     }
 

@@ -93,7 +93,8 @@ fn informal(text: &str) -> Option<Duration> {
         return Some(Duration::ZERO);
     }
     let text = text.to_lowercase();
-    let (mut rest, mut nanos) = (&*text, 0_u64);
+    let mut rest = &*text;
+    let mut nanos = 0_u64;
     loop {
         let (count, after) = Decimal::split(rest)?;
         let end = after.find(|c: char| !c.is_alphabetic());

@@ -50,7 +50,9 @@ pub fn positive<T: Whole>(text: &str) -> Result<T, NumberError> {
 
 /// Parses a value of `T` in `range`.
 pub fn within<T: Whole>(text: &str, range: RangeInclusive<u64>) -> Result<T, NumberError> {
-    let (text, min, max) = (text.trim(), *range.start(), *range.end());
+    let text = text.trim();
+    let min = *range.start();
+    let max = *range.end();
     if has_point_of_thousands(text) {
         let hint = "the point can separate thousands or a fraction: remove it";
         return Err(NumberError(hint.to_owned()));

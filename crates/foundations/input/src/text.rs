@@ -91,14 +91,16 @@ pub fn parse_toml<T: DeserializeOwned>(text: &str) -> Result<T, String> {
 /// The line of a key in a TOML file, or else of the last table on its `path`. `None` if the file lacks the first part.
 pub fn line_of<'a>(toml: &str, path: impl IntoIterator<Item = &'a str>) -> Option<usize> {
     let root = DeTable::parse(toml).ok()?;
-    let (mut table, mut start) = (Some(root.get_ref()), None);
+    let mut table = Some(root.get_ref());
+    let mut start = None;
     for name in path {
         let mut entries = table.into_iter().flatten();
         let is_it = |key: &str| crate::names::is_same(key, name);
         let Some((key, value)) = entries.find(|(key, _)| is_it(key.get_ref())) else {
             break;
         };
-        (table, start) = (value.get_ref().as_table(), Some(key.span().start));
+        table = value.get_ref().as_table();
+        start = Some(key.span().start);
     }
     Some(toml.get(..start?)?.matches('\n').count() + 1)
 }

@@ -41,7 +41,8 @@ pub fn parse(text: &str, context: &Context) -> Result<Timestamp, TimeError> {
 
 /// Like [`parse`], with the clock and the time zone of this machine.
 pub fn on_this_machine(text: &str, direction: Direction) -> Result<Timestamp, TimeError> {
-    let (zone, now) = (TimeZone::system(), Timestamp::now());
+    let zone = TimeZone::system();
+    let now = Timestamp::now();
     parse(text, &Context { zone, now, direction })
 }
 

@@ -92,7 +92,8 @@ impl BodyMemory {
         if reserved.excess.is_some()
             && let Some(part) = budget.try_take(bytes, parties)
         {
-            (reserved.parts, reserved.excess) = (vec![part], None);
+            reserved.parts = vec![part];
+            reserved.excess = None;
         }
         for (reservation, share) in &mut reserved.parts {
             reservation.shrink_to(bytes);
@@ -167,7 +168,8 @@ mod tests {
     async fn one_body_at_a_time_may_exceed_the_budget() {
         let budget = ByteBudget::new(MIB);
         let large = || budget.reserve(4 * MIB, Parties::only("a"));
-        let (first, mut second) = (large().now_or_never(), pin!(large()));
+        let first = large().now_or_never();
+        let mut second = pin!(large());
         assert!(first.is_some() && second.as_mut().now_or_never().is_none());
         let small = budget.reserve(FREE_BYTES, Parties::only("a")).now_or_never();
         assert!(small.is_some_and(|it| it.is_ok_and(|it| it.is_empty())));
@@ -177,7 +179,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_reservation_that_shrinks_makes_room() {
-        let (budget, parties) = (ByteBudget::new(4 * MIB), Parties::only("a"));
+        let budget = ByteBudget::new(4 * MIB);
+        let parties = Parties::only("a");
         let mut first = budget.reserve(8 * MIB, parties).await.unwrap();
         let mut second = pin!(budget.reserve(8 * MIB, parties));
         first.shrink_to(&budget, 6 * MIB, parties);
@@ -188,7 +191,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_party_at_its_limit_can_shrink() {
-        let (budget, parties) = (ByteBudget::new(64 * MIB), Parties::only("a"));
+        let budget = ByteBudget::new(64 * MIB);
+        let parties = Parties::only("a");
         let mut stalled = Vec::new();
         for _ in 0..30 {
             let mut reserved = budget.reserve(12 * MIB, parties).now_or_never().unwrap().unwrap();

@@ -141,7 +141,8 @@ mod tests {
 
     #[test]
     fn refusals_are_forgotten() {
-        let (limit, start) = (ConnectionLimit::new(1), Instant::now());
+        let limit = ConnectionLimit::new(1);
+        let start = Instant::now();
         let at = |seconds| start + Duration::from_secs(seconds);
         for seconds in [0, 0, 5] {
             limit.on_refused(at(seconds));

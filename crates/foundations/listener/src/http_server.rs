@@ -123,7 +123,8 @@ impl HttpServer {
             }
             let refusal = is_surplus.then(|| handler.refusal(&request)).flatten();
             let mut in_progress = refusal.is_none().then(|| InProgress::new(Arc::clone(slot)));
-            let (slot, handler) = (Arc::clone(slot), Arc::clone(handler));
+            let slot = Arc::clone(slot);
+            let handler = Arc::clone(handler);
             if request.headers().contains_key(UPGRADE) {
                 request.extensions_mut().insert(Arc::clone(&slot));
             }

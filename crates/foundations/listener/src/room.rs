@@ -84,7 +84,8 @@ impl Room {
         if FREE_FACTOR * free + 1 < narrow.max(middle).max(wide) + amount || is_short && free < narrow {
             return None;
         }
-        let (mut amounts, mut amount) = (Vec::with_capacity(LEVELS), amount);
+        let mut amounts = Vec::with_capacity(LEVELS);
+        let mut amount = amount;
         for party in parties {
             if amount == 0 {
                 break;
@@ -160,7 +161,8 @@ mod tests {
             (|it| [it, it, 0], [false, false, true]),
         ];
         for (number, (parties, expected)) in floods.into_iter().enumerate() {
-            let (room, mut shares) = (Room::new(SIZE), Vec::new());
+            let room = Room::new(SIZE);
+            let mut shares = Vec::new();
             let taken = flood(&room, &mut shares, parties);
             assert!((SIZE * 4 / 5..=SIZE * 5 / 6).contains(&taken), "{taken}");
             let others = [[SIZE, 0, 0], [SIZE, SIZE, 0], [SIZE; 3]];
@@ -176,7 +178,8 @@ mod tests {
 
     #[test]
     fn a_second_flood_leaves_room_as_well() {
-        let (room, mut shares) = (Room::new(SIZE), Vec::new());
+        let room = Room::new(SIZE);
+        let mut shares = Vec::new();
         assert_eq!(flood(&room, &mut shares, |_| [0, 0, 0]), 1280);
         assert_eq!(flood(&room, &mut shares, |_| [1, 0, 0]), 160);
         assert_eq!(flood(&room, &mut shares, |_| [2, 2, 2]), 80);

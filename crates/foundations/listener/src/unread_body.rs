@@ -66,7 +66,8 @@ impl Drop for RequestBody {
 
 /// Reads the rest of a body without keeping it, within the limits above.
 pub(crate) async fn discard(mut body: Incoming) {
-    let (until, mut bytes) = (Instant::now() + DISCARDING_MAX, 0);
+    let until = Instant::now() + DISCARDING_MAX;
+    let mut bytes = 0;
     while bytes <= DISCARDED_BYTES_MAX
         && let Ok(Some(Ok(frame))) = timeout_at(until.min(Instant::now() + SILENCE_MAX), body.frame()).await
     {

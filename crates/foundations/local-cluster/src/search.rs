@@ -142,7 +142,8 @@ mod tests {
 
     #[test]
     fn dead_and_paused_nodes_are_passed_over() {
-        let (paused, alive) = (server(None), server(Some(200)));
+        let paused = server(None);
+        let alive = server(Some(200));
         assert_eq!(first_port(&[("/a", &[DEAD, paused, alive])], "/", DEAD), Some(alive));
         assert_eq!(first_port(&[("/a", &[DEAD, paused])], "/", DEAD), Some(paused));
         assert_eq!(first_port(&[("/a", &[DEAD, server(Some(404))])], "/", DEAD), None);
@@ -150,7 +151,8 @@ mod tests {
 
     #[test]
     fn the_cluster_of_the_current_folder_comes_before_that_of_the_default_port() {
-        let (usual, other) = (server(Some(200)), server(Some(200)));
+        let usual = server(Some(200));
+        let other = server(Some(200));
         let clusters = [("/my shop", &[other][..]), ("/blog", &[usual][..])];
         assert_eq!(first_port(&clusters, "/my shop/src", usual), Some(other));
         assert_eq!(first_port(&clusters, "/my shop 2", usual), Some(usual));
@@ -158,7 +160,8 @@ mod tests {
 
     #[test]
     fn another_server_at_the_default_port_keeps_its_clients() {
-        let (tunnel, local) = (server(Some(200)), server(Some(200)));
+        let tunnel = server(Some(200));
+        let local = server(Some(200));
         assert_eq!(first_port(&[("/a", &[local])], "/b", tunnel), None);
         assert_eq!(first_port(&[("/a", &[local])], "/a", tunnel), Some(local));
     }

@@ -99,7 +99,8 @@ mod tests {
     #[test]
     fn a_reservation_grows_into_free_memory_and_frees_its_parts() {
         let pool = MemoryPool::new("test", 4 * MIB);
-        let (mut growing, other) = (Reservation::default(), pool.try_reserve(MIB));
+        let mut growing = Reservation::default();
+        let other = pool.try_reserve(MIB);
         assert!(pool.try_grow(&mut growing, 2 * MIB));
         assert!(!pool.try_grow(&mut growing, 30 * MIB));
         assert_eq!(pool.used(), 3 * MIB);

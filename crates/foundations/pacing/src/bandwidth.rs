@@ -57,7 +57,8 @@ mod tests {
 
     #[test]
     fn transfers_share_the_rate_and_save_up_only_the_credit() {
-        let (bandwidth, start) = (Bandwidth::new(1000), abide_clock::now());
+        let bandwidth = Bandwidth::new(1000);
+        let start = abide_clock::now();
         let waits = |bytes, at| {
             let now = start + Duration::from_millis(at);
             (bandwidth.spend(bytes, now) - now).as_millis()

@@ -46,7 +46,8 @@ impl Fabric {
     /// to peers with a new address or a higher generation. The map may contain this node.
     pub fn set_peers(&self, peers: BTreeMap<NodeId, Peer>) {
         for link in self.shared.set_peers(peers) {
-            let (name, stop) = (format!("connection to {}", link.node), link.stop.clone());
+            let name = format!("connection to {}", link.node);
+            let stop = link.stop.clone();
             let connection = outbound::keep_connected(Arc::clone(&self.shared), link);
             abide_supervisor::spawn(name, &stop, connection);
         }

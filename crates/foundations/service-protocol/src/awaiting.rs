@@ -274,7 +274,8 @@ impl Progress {
         };
         let mut nodes: Vec<_> = tree.nodes.iter().enumerate().map(node).collect();
         for index in (1..nodes.len()).rev() {
-            let (parent, state) = (nodes[index].parent, nodes[index].state());
+            let parent = nodes[index].parent;
+            let state = nodes[index].state();
             *nodes[parent].counts.of(state) += 1;
         }
         Self { nodes, waiting }
@@ -295,7 +296,8 @@ impl Progress {
             let before = node.state();
             *node.counts.of(from) -= 1;
             *node.counts.of(to) += 1;
-            (from, to) = (before, node.state());
+            from = before;
+            to = node.state();
             if index == 0 {
                 return;
             }

@@ -30,7 +30,8 @@ impl RawEntry {
         };
         let payload = self.payload.clone();
         let mut changed: Option<Vec<u8>> = None;
-        let (mut rest, mut end) = (&payload[..], 0);
+        let mut rest = &payload[..];
+        let mut end = 0;
         // Entries were validated before they were stored.
         while let Ok(Some(field)) = next_field(&mut rest) {
             let start = std::mem::replace(&mut end, payload.len() - rest.len());

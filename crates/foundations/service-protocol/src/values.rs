@@ -69,7 +69,8 @@ impl RawEntry {
 
 fn outline(payload: &[u8], offset: usize, size: usize) -> Option<Vec<u8>> {
     // The field with the value is the first one that does not end before the offset.
-    let (mut before, mut start) = (payload.get(..offset)?, 0);
+    let mut before = payload.get(..offset)?;
+    let mut start = 0;
     while let Ok(Some(_)) = next_field(&mut before) {
         start = offset - before.len();
     }
@@ -155,7 +156,8 @@ mod tests {
     fn a_head_and_its_result_are_the_whole_notification() {
         let id = NotificationId::NamedSignal("n".repeat(300));
         for size in [1, 127, 128, 16_381, 16_384] {
-            let (value, failure) = (Bytes::from(vec![7; size]), Failure::new(400, "x".repeat(size)));
+            let value = Bytes::from(vec![7; size]);
+            let failure = Failure::new(400, "x".repeat(size));
             let encoded = proto::Failure::from(failure.clone()).encode_to_vec();
             for (outcome, result) in
                 [(Outcome::Value(value.clone()), value), (Outcome::Failure(failure), encoded.into())]

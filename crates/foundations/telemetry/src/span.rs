@@ -177,7 +177,8 @@ impl Span {
 }
 
 fn span_context(context: &TraceContext, state: TraceState) -> SpanContext {
-    let (trace, span) = (context.trace_id.into(), context.span_id.into());
+    let trace = context.trace_id.into();
+    let span = context.span_id.into();
     SpanContext::new(trace, span, TraceFlags::SAMPLED, false, state)
 }
 

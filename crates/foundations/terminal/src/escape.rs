@@ -28,7 +28,8 @@ pub(crate) fn message(text: &str) -> String {
 /// Leaves out the middle of a long text, because its end tells keys apart and names the handler of a target.
 fn cut(text: &str, length: usize) -> Cow<'_, str> {
     let mut starts = text.char_indices().map(|(at, _)| at);
-    let (head, tail) = (starts.nth(length - length / 3), starts.nth_back(length / 3 - 1));
+    let head = starts.nth(length - length / 3);
+    let tail = starts.nth_back(length / 3 - 1);
     match head.zip(tail) {
         Some((head, tail)) => Cow::Owned(format!("{}…{}", &text[..head], &text[tail..])),
         None => Cow::Borrowed(text),

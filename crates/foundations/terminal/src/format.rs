@@ -19,7 +19,9 @@ pub fn count(number: usize, noun: &str) -> String {
 /// A duration in its two largest units, such as `3d 4h`, `17m 37s` or `4s`.
 pub fn duration(millis: u64) -> String {
     let seconds = millis / 1000;
-    let (days, hours, minutes) = (seconds / 86_400, seconds / 3600 % 24, seconds / 60 % 60);
+    let days = seconds / 86_400;
+    let hours = seconds / 3600 % 24;
+    let minutes = seconds / 60 % 60;
     match (days, hours, minutes) {
         (0, 0, 0) => format!("{seconds}s"),
         (0, 0, _) => format!("{minutes}m {}s", seconds % 60),

@@ -29,11 +29,16 @@ pub fn examples(command: &Command, program: &str) -> Vec<String> {
 
 /// Splits a line into arguments at the spaces outside of quotes.
 pub fn words(line: &str) -> Vec<String> {
-    let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
+    let mut words = Vec::new();
+    let mut word = None::<String>;
+    let mut quote = None;
     for character in line.chars() {
         match (quote, character) {
             (None, ' ') => words.extend(word.take()),
-            (None, '"' | '\'') => (quote, word) = (Some(character), word.or(Some(String::new()))),
+            (None, '"' | '\'') => {
+                quote = Some(character);
+                word = word.or(Some(String::new()));
+            }
             (Some(open), _) if open == character => quote = None,
             _ => word.get_or_insert_default().push(character),
         }

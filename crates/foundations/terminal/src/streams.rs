@@ -39,7 +39,8 @@ pub fn note_line(line: &str) {
 
 /// Runs `work`, and also returns the lines that it has printed with [`note!`].
 pub async fn with_notes<T>(work: impl Future<Output = T>) -> (T, Vec<String>) {
-    let (mut work, mut notes) = (Box::pin(work), Vec::new());
+    let mut work = Box::pin(work);
+    let mut notes = Vec::new();
     let polling = std::future::poll_fn(|context| {
         let outer = NOTES.replace(Some(Vec::new()));
         let polled = work.as_mut().poll(context);

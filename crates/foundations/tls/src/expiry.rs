@@ -58,7 +58,8 @@ fn fields(certificate: &[u8]) -> ASN1Result<Fields> {
     yasna::parse_der(parts.first().map_or(&[], Vec::as_slice), |signed| {
         signed.read_sequence(|fields| {
             let _version = fields.read_optional(|it| it.read_tagged(Tag::context(0), |it| it.read_u8()))?;
-            let (_serial, _algorithm) = (fields.next().read_der()?, fields.next().read_der()?);
+            let _serial = fields.next().read_der()?;
+            let _algorithm = fields.next().read_der()?;
             let issuer = fields.next().read_der()?;
             let lifetime =
                 fields.next().read_sequence(|it| Ok(Lifetime { from: time(it.next())?, until: time(it.next())? }))?;
@@ -90,7 +91,8 @@ mod tests {
         let certificate = |name: &str, year| {
             let mut params = CertificateParams::default();
             params.distinguished_name.push(DnType::CommonName, name);
-            (params.not_before, params.not_after) = (date_time_ymd(2000, 1, 1), date_time_ymd(year, 1, 1));
+            params.not_before = date_time_ymd(2000, 1, 1);
+            params.not_after = date_time_ymd(year, 1, 1);
             params.self_signed(&KeyPair::generate().unwrap()).unwrap().der().clone()
         };
         // Years from 2050 on have another encoding.
@@ -106,7 +108,8 @@ mod tests {
     fn the_notice_fits_the_lifetime() {
         const HOUR: u64 = 3_600_000;
         for (hours, notice) in [(24, 6), (365 * 24, 30 * 24)] {
-            let (lifetime, first) = (Lifetime { from: 0, until: hours * HOUR }, (hours - notice) * HOUR);
+            let lifetime = Lifetime { from: 0, until: hours * HOUR };
+            let first = (hours - notice) * HOUR;
             assert_eq!([first - 1, first, u64::MAX].map(|now| lifetime.is_ending(now)), [false, true, true]);
         }
     }

@@ -97,7 +97,8 @@ impl Resolver {
         entry.lookup = Some(lookup.clone());
         let known = entry.known.clone();
         drop(names);
-        let (resolver, name) = (self.clone(), name.to_owned());
+        let resolver = self.clone();
+        let name = name.to_owned();
         tokio::spawn(async move {
             let answer = (resolver.0.look_up)(name.clone()).await;
             if let Ok(addresses) = &answer

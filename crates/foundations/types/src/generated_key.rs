@@ -100,7 +100,8 @@ mod tests {
 
         #[test]
         fn only_marked_keys_are_recognized(ulid: u128) {
-            let (marked, text) = (with_mark(ulid, true), &mut [0; ULID_LEN]);
+            let marked = with_mark(ulid, true);
+            let text = &mut [0; ULID_LEN];
             prop_assert_eq!(parse_generated_key(generated_key(marked, text)), Some(marked));
             for unmarked in [ulid, marked].map(|ulid| with_mark(ulid, false)) {
                 prop_assert_eq!(parse_generated_key(generated_key(unmarked, text)), None);

@@ -70,7 +70,8 @@ impl Files {
             if !continues && work.recv_many(&mut tasks, usize::MAX).await == 0 {
                 return;
             }
-            let (mut retired, mut has_restored) = (Vec::new(), false);
+            let mut retired = Vec::new();
+            let mut has_restored = false;
             for task in tasks {
                 match task {
                     FileTask::Flush(file) => retired.push(file),

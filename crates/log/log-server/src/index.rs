@@ -166,7 +166,8 @@ impl RecordRange {
     /// Returns the parts of this range that lie outside all `covered` ranges. The ranges must be sorted by their
     /// start.
     pub(crate) fn without(&self, covered: impl IntoIterator<Item = Range<Lsn>>) -> Vec<Self> {
-        let (segment, Range { mut start, end }) = (self.segment, self.records.clone());
+        let segment = self.segment;
+        let Range { mut start, end } = self.records.clone();
         let mut parts = Vec::new();
         for range in covered.into_iter().chain(std::iter::once(end..end)) {
             let records = start..range.start.min(end);
@@ -202,7 +203,8 @@ impl Extent {
     /// The value of [`Key::Sealed`]: partition, epoch, first record, end and size of each extent.
     pub(crate) fn encode_all(file: u32, extents: &[Self]) -> Vec<u8> {
         let numbers = extents.iter().flat_map(|it| {
-            let ((partition, epoch), Range { start, end }) = (it.segment, &it.records);
+            let (partition, epoch) = it.segment;
+            let Range { start, end } = &it.records;
             [partition.0.into(), epoch.0, start.0, end.0, it.bytes]
         });
         encode(Key::Sealed(file), numbers)

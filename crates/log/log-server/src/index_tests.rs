@@ -69,7 +69,8 @@ proptest! {
 
     #[test]
     fn no_numbers_with_a_valid_checksum_cause_a_panic(last in number(), numbers in vec(number(), 0..12), from in number(), end in number()) {
-        let (key, wanted) = (Key::Run(SEGMENT.0, SEGMENT.1, Lsn(last)), Lsn(from)..Lsn(end));
+        let key = Key::Run(SEGMENT.0, SEGMENT.1, Lsn(last));
+        let wanted = Lsn(from)..Lsn(end);
         if let Some(run) = Run::from_row(key, &encode(key, numbers.clone())) {
             prop_assert!(run.contains(Lsn(last)));
             let locations: Vec<_> = run.locations(wanted.clone()).collect();

@@ -205,7 +205,9 @@ mod tests {
 
     #[test]
     fn the_disk_format_is_stable() {
-        let (partition, epoch, lsn) = (PartitionId(0x0102), Epoch(0x0304), Lsn(0x0506));
+        let partition = PartitionId(0x0102);
+        let epoch = Epoch(0x0304);
+        let lsn = Lsn(0x0506);
         let record = Record::new(partition, epoch, lsn, "pay".into());
         let mut value = Vec::new();
         put_record(&mut value, &record, Lsn(0x0505));

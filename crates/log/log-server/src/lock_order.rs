@@ -102,7 +102,8 @@ mod tests {
     #[test]
     fn locks_can_be_released_in_any_order() {
         let (reading, sealed) = locks();
-        let (first, second) = (reading.write(), sealed.lock());
+        let first = reading.write();
+        let second = sealed.lock();
         drop(first);
         assert_eq!(HELD.get(), 1 << Rank::Sealed as u8);
         drop(second);

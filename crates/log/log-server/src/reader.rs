@@ -95,7 +95,8 @@ impl Reader {
             }
             Ok(())
         };
-        let (first, end) = ([kind::PROMISED], [kind::RECORD]);
+        let first = [kind::PROMISED];
+        let end = [kind::RECORD];
         self.db.scan(&first, &end, &mut |key, value| match visit(key, value) {
             Ok(()) => ControlFlow::Continue(()),
             Err(found) => {
@@ -115,7 +116,8 @@ impl Reader {
     pub(crate) fn chains(&self) -> Result<BTreeMap<PartitionId, PublishedChain>, Problem> {
         let mut chains = BTreeMap::new();
         let mut problem = None;
-        let (first, end) = ([kind::CHAIN], [kind::CHAIN + 1]);
+        let first = [kind::CHAIN];
+        let end = [kind::CHAIN + 1];
         self.db.scan(&first, &end, &mut |key, value| {
             let Some((Key::Chain(partition), chain)) = Key::decode(key).zip(read_chain(value)) else {
                 problem = Some(Problem::Damaged(format!("key {key:02x?}")));
@@ -186,13 +188,15 @@ impl Reader {
         if found.locations.is_empty() {
             let key = |lsn| Key::Record(segment.0, segment.1, lsn).encode();
             // A run has the key of its last record, which can be beyond the wanted ones.
-            let (first, end) = (key(from), key(Lsn(u64::MAX)));
+            let first = key(from);
+            let end = key(Lsn(u64::MAX));
             let mut visit = |key: &[u8], value: &[u8]| match found.add_row(key, value) {
                 Some(()) if !found.is_full() => ControlFlow::Continue(()),
                 _ => ControlFlow::Break(()),
             };
             if let Err(error) = self.db.scan(first.as_ref(), end.as_ref(), &mut visit) {
-                let (partition, lsn) = (segment.0, found.wanted.start);
+                let partition = segment.0;
+                let lsn = found.wanted.start;
                 tracing::error!(%partition, %lsn, %error, "cannot read the log database");
             }
         }

@@ -17,9 +17,13 @@ pub(crate) struct RecordSizes(VecDeque<(Lsn, u64)>);
 
 impl RecordSizes {
     pub(crate) fn add(&mut self, record: &Record) {
-        let (lsn, weight) = (record.lsn(), record.weight() as u64);
+        let lsn = record.lsn();
+        let weight = record.weight() as u64;
         match self.0.back_mut() {
-            Some((last, bytes)) if *bytes < GROUP_BYTES => (*last, *bytes) = (lsn, *bytes + weight),
+            Some((last, bytes)) if *bytes < GROUP_BYTES => {
+                *last = lsn;
+                *bytes = *bytes + weight;
+            }
             _ => self.0.push_back((lsn, weight)),
         }
     }

@@ -97,7 +97,8 @@ impl Repair {
     /// Returns the part of a range that a reader can still ask for; `None` if there is none. This excludes trimmed
     /// records, and records outside the segment's range in the chain, which were never committed.
     pub(crate) fn needed(&self, range: &RecordRange) -> Option<RecordRange> {
-        let (segment, records) = (self.segment(range.segment)?, &range.records);
+        let segment = self.segment(range.segment)?;
+        let records = &range.records;
         let (trimmed, _) = self.server.views.get(range.segment.0)?.lock().stored_from();
         let start = records.start.max(trimmed).max(segment.base());
         let end = records.end.min(segment.end().unwrap_or(records.end));
@@ -138,8 +139,10 @@ impl Repair {
     /// Restores the records of `range` from intact copies, and adds those that it cannot restore to `damaged`.
     /// Returns true if any record was restored.
     async fn restore_range(&mut self, mut range: RecordRange) -> bool {
-        let (segment, first) = (range.segment, range.records.start);
-        let (mut restored, mut lost) = (0, 0);
+        let segment = range.segment;
+        let first = range.records.start;
+        let mut restored = 0;
+        let mut lost = 0;
         while 0 < range.len() && lost < LOST_RECORDS_MAX && self.server.has_room_to_apply() {
             let from = range.records.start;
             range.records.start = match self.fetch(&range).await {

@@ -124,7 +124,8 @@ impl Retained {
     /// log.
     pub(crate) fn apply(&self, frame: &Frame<'_>) -> Result<bool, DatabaseError> {
         let invalid = || format!("invalid content in frame {} of the write-ahead log", frame.number);
-        let (mut batch, mut trims) = (None::<WriteBatch>, false);
+        let mut batch = None::<WriteBatch>;
+        let mut trims = false;
         for change in changes::decode(frame.payload).ok_or_else(invalid)? {
             match change {
                 Change::Put(key, bytes) => {
@@ -183,7 +184,8 @@ impl Retained {
                 intact.clear();
                 let _ = self.visit(&path, span, &mut |location, value| {
                     let Some(record) = value.and_then(|value| location.record(value)) else {
-                        let ((partition, _), lsn) = (location.segment, location.lsn);
+                        let (partition, _) = location.segment;
+                        let lsn = location.lsn;
                         tracing::error!(file = %path.display(), %partition, %lsn, "cannot read a record in the write-ahead log");
                         return ControlFlow::Break(());
                     };
@@ -248,7 +250,8 @@ impl Retained {
         let Some(FullFile { file, last }) = unsealed.full.front() else {
             return Ok(None);
         };
-        let (number, few_bytes) = (file.number(), file.bytes() / FEW_DIVISOR);
+        let number = file.number();
+        let few_bytes = file.bytes() / FEW_DIVISOR;
         let mut batch = WriteBatch::default();
         batch.put(Key::Applied.encode(), last.to_le_bytes());
         let bytes: u64 = unsealed.of_file(number).map(|it| it.extent().bytes).sum();
@@ -356,7 +359,8 @@ impl Retained {
     /// Reads the intact part of the index for one extent of a sealed file. Adds the keys of all its rows to `keys`.
     fn runs_of(&self, file: u32, extent: &RecordRange, keys: &mut Vec<Key>) -> Vec<Run> {
         let key = |lsn| Key::Record(extent.segment.0, extent.segment.1, lsn).encode();
-        let (first, end) = (key(extent.records.start), key(extent.records.end));
+        let first = key(extent.records.start);
+        let end = key(extent.records.end);
         let mut runs = Vec::new();
         let scanned = self.db.scan(first.as_ref(), end.as_ref(), &mut |key, value| {
             if let Some(key @ Key::Run(..)) = Key::decode(key) {
@@ -401,7 +405,8 @@ impl Retained {
     /// Writes the values of the records that are not trimmed to the database. Returns their size.
     fn write_rows(&self, rows: Vec<(SegmentId, Lsn, Vec<u8>)>) -> Result<u64, DatabaseError> {
         let trimmed = self.trimmed.lock();
-        let (mut batch, mut bytes) = (WriteBatch::default(), 0);
+        let mut batch = WriteBatch::default();
+        let mut bytes = 0;
         for ((log, epoch), lsn, value) in rows {
             if trimmed.get(&log).is_none_or(|first| *first <= lsn) {
                 bytes += value.len() as u64;

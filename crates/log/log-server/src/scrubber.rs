@@ -65,7 +65,8 @@ impl Scrubber {
     /// Checks the files that have changed their size or have failed a read, and tries to restore all known damage.
     pub async fn look(&mut self) {
         let mut files = self.resized_files().await;
-        let (suspects, mut others) = (self.server.damage.take_suspects(), Vec::new());
+        let suspects = self.server.damage.take_suspects();
+        let mut others = Vec::new();
         let stored = if suspects.is_empty() { Vec::new() } else { self.in_files() };
         for (segment, lsn) in suspects {
             if !self.repair.knows(segment, lsn) {

@@ -73,7 +73,8 @@ impl Default for LogServerOptions {
 
 impl LogServerOptions {
     fn space(&self, directory: &Path) -> Arc<Space> {
-        let (free, reserve) = (self.free_space.clone(), self.free_bytes_min);
+        let free = self.free_space.clone();
+        let reserve = self.free_bytes_min;
         Arc::new(Space::new(directory.into(), free, reserve, self.wal_file_bytes))
     }
 
@@ -141,7 +142,8 @@ impl LogServer {
         let queue = Arc::new(Queue::new(options.queue_bytes_max));
         let peers = Arc::new(OnceLock::new());
         let directory = directory.to_path_buf();
-        let (space, file_task) = (options.space(&directory), store.file_task());
+        let space = options.space(&directory);
+        let file_task = store.file_task();
         let (trimmed, trims) = mpsc::unbounded_channel();
         let reclaimer = Reclaimer {
             reader: reader.clone(),
@@ -330,7 +332,8 @@ impl LogServer {
         self: &Arc<Self>,
         work: impl FnOnce(&Self) -> T + Send + 'static,
     ) -> Option<T> {
-        let (server, (sender, result)) = (self.clone(), oneshot::channel());
+        let server = self.clone();
+        let (sender, result) = oneshot::channel();
         self.threads.run(Box::new(move || {
             let value = work(&server);
             drop(server);
@@ -358,7 +361,8 @@ impl LogServer {
         if request.records.is_empty() && !request.probe && self.note_commit(&request) {
             return;
         }
-        let (partition, epoch) = (request.partition, request.epoch);
+        let partition = request.partition;
+        let epoch = request.epoch;
         if let Err((Job::Append(_, reply), overloaded)) = self.queue.push(Job::Append(request, reply)) {
             if !overloaded {
                 // The writer has stopped and the process is about to end. Equivalent to a lost

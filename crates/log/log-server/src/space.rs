@@ -116,12 +116,14 @@ impl Space {
     fn check(&self) -> Option<u64> {
         let free = (self.free)(&self.directory);
         let mut last = self.last.lock();
-        (last.at, last.written_since) = (Some(now()), 0);
+        last.at = Some(now());
+        last.written_since = 0;
         let directory = self.directory.display();
         let free =
             free.inspect_err(|error| tracing::warn!(%directory, %error, "cannot determine free disk space")).ok()?;
         last.free = free;
-        let (is_full, needed) = (free < self.reserve, self.reserve);
+        let is_full = free < self.reserve;
+        let needed = self.reserve;
         match (self.is_full.swap(is_full, Ordering::Relaxed), is_full) {
             (false, true) => {
                 tracing::error!(%directory, free, needed, "disk nearly full; rejecting appends")

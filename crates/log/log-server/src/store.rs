@@ -113,7 +113,8 @@ impl Store {
         options: StoreOptions,
         metrics: Arc<Metrics>,
     ) -> Result<Opened, StoreError> {
-        let (disk, failed) = (&platform.disk, |source| database_error(directory, source));
+        let disk = &platform.disk;
+        let failed = |source| database_error(directory, source);
         let db = disk.open_database(&directory.join("db"), options.memory_bytes);
         let db = db.map_err(failed)?;
         // Reject an unknown disk format before any file is changed.

@@ -253,7 +253,8 @@ impl ViewState {
 
     pub(crate) fn lookup(&self, request: &ReadRequest) -> Lookup {
         let epoch = request.epoch;
-        let (from, trimmed) = (request.from, self.trimmed);
+        let from = request.from;
+        let trimmed = self.trimmed;
         if from < trimmed && self.replica.has_reached(epoch) {
             return Lookup::Answer(ReadOutcome::Trimmed { trimmed });
         }

@@ -176,7 +176,8 @@ impl Wal {
         start: Start,
         mut replay: impl FnMut(Frame<'_>) -> Result<(), E>,
     ) -> Result<OpenedWal, E> {
-        let (disk, applied) = (&platform.disk, start.applied);
+        let disk = &platform.disk;
+        let applied = start.applied;
         let (files, file_next) = FileHeader::all(&**disk, directory)?;
         let file_next = file_next.max(start.file_min);
         if files.last().map_or(0, |found| found.first) < start.first_min {
@@ -191,7 +192,8 @@ impl Wal {
             return Ok(Self::begin(platform, directory, options, files, file_next).await?);
         };
         let firsts: Vec<u64> = files.iter().map(|found| found.first).collect();
-        let (mut free, mut replayed) = (Vec::new(), Vec::new());
+        let mut free = Vec::new();
+        let mut replayed = Vec::new();
         let mut current = None;
         for (index, found) in files.into_iter().enumerate() {
             let file = found.open(&**disk)?;
@@ -301,8 +303,10 @@ impl Wal {
     /// Creates a file. The future is independent of the `Wal` and can run on another thread.
     pub(crate) fn make_file(&mut self, bytes: u64) -> impl Future<Output = Result<WalFile, WalError>> + Send + use<> {
         self.file_next += 1;
-        let (disk, directory) = (self.platform.disk.clone(), self.directory.clone());
-        let (number, options) = (self.file_next - 1, self.options.clone());
+        let disk = self.platform.disk.clone();
+        let directory = self.directory.clone();
+        let number = self.file_next - 1;
+        let options = self.options.clone();
         async move { WalFile::make(&*disk, &directory, number, bytes, &options).await }
     }
 
@@ -558,7 +562,8 @@ impl FileHeader {
         // If the writer left a file without writing a frame, the header of its successor names the same first frame.
         // The successor has the frames, and must be sorted after the empty file.
         for index in 1..files.len() {
-            let (found, next) = (&files[index - 1], &files[index]);
+            let found = &files[index - 1];
+            let next = &files[index];
             if found.first == next.first && found.has_frames(disk)? {
                 files.swap(index - 1, index);
             }
@@ -656,7 +661,9 @@ impl FileHeader {
         if head[..4] != FRAME_MAGIC.to_le_bytes() {
             return None;
         }
-        let (checksum, length, number) = (&head[4..8], &head[8..12], &head[16..24]);
+        let checksum = &head[4..8];
+        let length = &head[8..12];
+        let number = &head[16..24];
         let length: [u8; 4] = length.try_into().ok()?;
         let number: [u8; 8] = number.try_into().ok()?;
         let payload = bytes[FRAME_HEAD..].get(..u32::from_le_bytes(length) as usize)?;

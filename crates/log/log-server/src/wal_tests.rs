@@ -176,7 +176,8 @@ fn damage_is_reported_with_the_name_of_the_file() {
 
 /// The bytes of a valid frame without a salt.
 fn forged_frame(number: u64) -> Vec<u8> {
-    let (length, number) = (0_u32.to_le_bytes(), number.to_le_bytes());
+    let length = 0_u32.to_le_bytes();
+    let number = number.to_le_bytes();
     let checksum = frame_checksum(None, length, number, &[]);
     [&FRAME_MAGIC.to_le_bytes()[..], &checksum.to_le_bytes(), &length, &[0; 4], &number].concat()
 }
@@ -233,7 +234,8 @@ proptest! {
         for payload in &payloads {
             append(&mut wal, payload);
         }
-        let (path, end) = (wal.current.path.clone(), wal.position);
+        let path = wal.current.path.clone();
+        let end = wal.position;
         drop(wal);
         let file = OpenOptions::new().write(true).open(path).unwrap();
         // Half of the cases hit the header of a block.
@@ -254,7 +256,8 @@ proptest! {
         for payload in &payloads {
             append(&mut wal, payload);
         }
-        let (path, at) = (wal.current.path.clone(), wal.position);
+        let path = wal.current.path.clone();
+        let at = wal.position;
         let room = (wal.current.bytes - at) as usize;
         drop(wal);
         let file = OpenOptions::new().write(true).open(path).unwrap();

@@ -260,10 +260,12 @@ impl Writer {
     }
 
     fn append(&mut self, request: AppendRequest, reply: ReplyTo, after: &mut AfterCommit) {
-        let (partition, epoch) = (request.partition, request.epoch);
+        let partition = request.partition;
+        let epoch = request.epoch;
         let view = self.views.get_or_create(partition);
         let count = request.records.len();
-        let (storage, is_full) = (self.storage, self.space.refresh());
+        let storage = self.storage;
+        let is_full = self.space.refresh();
         let answer = |outcome| AppendReply { partition, epoch, storage, is_full, outcome };
         if let Some(recovery) = missed(&view, request.recovery) {
             // Do not rewind before the recovery is published. Until then, another takeover can still keep all records.
@@ -285,7 +287,8 @@ impl Writer {
             return;
         }
         let mut state = view.lock();
-        let (base, first) = (request.base, request.first);
+        let base = request.base;
+        let first = request.first;
         let admission = state.replica.append(epoch, base, first, count, request.committed);
         drop(state);
         let (skip, tail, opens) = match admission {
@@ -435,7 +438,8 @@ mod tests {
     use super::*;
 
     fn append(lsn: u64) -> Job {
-        let (partition, epoch) = (PartitionId(1), Epoch(1));
+        let partition = PartitionId(1);
+        let epoch = Epoch(1);
         let record = Record::new(partition, epoch, Lsn(lsn), vec![0; 1000].into());
         let request = AppendRequest {
             partition,

@@ -260,7 +260,8 @@ impl LogClient {
 
     fn append_locally(&self, request: AppendRequest) {
         if let Some(local) = &self.local {
-            let (callbacks, node) = (self.callbacks.clone(), self.node);
+            let callbacks = self.callbacks.clone();
+            let node = self.node;
             local.append(request, Box::new(move |reply| callbacks.deliver(node, reply)));
         }
     }

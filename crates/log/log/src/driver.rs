@@ -152,7 +152,8 @@ pub async fn take_over(
     store: &dyn ChainStore,
     request: TakeOverRequest,
 ) -> Result<Taken, TakeOverError> {
-    let (partition, epoch) = (request.partition, request.epoch);
+    let partition = request.partition;
+    let epoch = request.epoch;
     if !client.attempt(partition, epoch) {
         return Err(TakeOverError::EpochUsed { partition, epoch });
     }
@@ -379,7 +380,8 @@ impl Drive<'_> {
         let fence = takeover.fence_request();
         let mut calls = JoinSet::new();
         for node in nodes {
-            let (client, deadline) = (self.client.clone(), self.request.call_timeout);
+            let client = self.client.clone();
+            let deadline = self.request.call_timeout;
             calls.spawn(async move { (node, client.fence(node, fence, deadline).await) });
         }
         while let Some(call) = calls.join_next().await {
@@ -478,7 +480,8 @@ impl Drive<'_> {
                 }
             }
             if let Wants::Publish { expected: version, chain: wanted } = takeover.wants() {
-                (expected, chain) = (version, wanted);
+                expected = version;
+                chain = wanted;
             }
         };
         let copy = Arc::new(PublishedChain { version, chain });

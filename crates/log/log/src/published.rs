@@ -31,7 +31,8 @@ pub(crate) async fn store(
     let nodes: BTreeSet<NodeId> = segments.flat_map(Segment::nodes).collect();
     let mut calls = JoinSet::new();
     for node in nodes {
-        let (client, published) = (client.clone(), published.clone());
+        let client = client.clone();
+        let published = published.clone();
         calls.spawn(async move {
             let stored = client.store_chain(node, partition, published, deadline);
             (node, stored.await)

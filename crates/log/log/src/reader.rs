@@ -253,7 +253,8 @@ impl LogReader {
         bytes_max: usize,
         replicas: Vec<NodeId>,
     ) -> Fetched {
-        let (sources, wait) = (order(client, replicas, from), Duration::ZERO);
+        let sources = order(client, replicas, from);
+        let wait = Duration::ZERO;
         Self::fetch_from(client, partition, segment, from, bytes_max, &sources, wait).await
     }
 
@@ -294,7 +295,8 @@ impl LogReader {
         request: ReadRequest,
         replicas: Vec<NodeId>,
     ) -> Result<Vec<Record>, ReadError> {
-        let (partition, from) = (request.partition, request.from);
+        let partition = request.partition;
+        let from = request.from;
         let sources = order(client, replicas, from);
         match Self::ask(client, request, &sources, Duration::ZERO).await {
             Fetched::Records(found) => Ok(found.records),
@@ -354,7 +356,8 @@ impl LogReader {
         sources: &[NodeId],
         wait: Duration,
     ) -> Fetched {
-        let (client, partition) = (&self.client, self.partition);
+        let client = &self.client;
+        let partition = self.partition;
         Self::fetch_from(client, partition, segment, from, bytes_max, sources, wait).await
     }
 
@@ -377,7 +380,8 @@ impl LogReader {
 
     /// Asks one replica after another until one returns records.
     async fn ask(client: &Arc<LogClient>, request: ReadRequest, sources: &[NodeId], wait: Duration) -> Fetched {
-        let (partition, from) = (request.partition, request.from);
+        let partition = request.partition;
+        let from = request.from;
         let mut failed = false;
         let mut forgotten: Option<Lsn> = None;
         for node in sources {

@@ -195,7 +195,8 @@ impl SegmentWriter {
     /// That is so if the acknowledgement can neither complete a write quorum nor release further records for sending.
     /// The first reply of another replica then wakes the leader, which processes both replies together.
     fn insufficient_node(&self) -> Option<NodeId> {
-        let (sequencer, own) = (&self.sequencer, self.client.node());
+        let sequencer = &self.sequencer;
+        let own = self.client.node();
         let committed = sequencer.committed();
         let is_ahead = |(node, _, _, acked)| node != own && committed < acked;
         let is_insufficient = 1 < sequencer.write_quorum()
@@ -208,7 +209,8 @@ impl SegmentWriter {
     /// Fills `delayed` with the replicas whose records can wait for the next batch. No replica is delayed unless all
     /// members of the last write quorum are connected and receive records normally.
     fn find_delayed(&mut self) {
-        let (sequencer, quorum) = (&self.sequencer, &self.quorum);
+        let sequencer = &self.sequencer;
+        let quorum = &self.quorum;
         self.delayed.clear();
         let follows = |node: &NodeId| sequencer.unsent_bytes(*node).is_some();
         if quorum.is_empty() || !quorum.iter().all(follows) {
@@ -267,8 +269,10 @@ impl SegmentWriter {
             return;
         }
         self.promoting = true;
-        let (partition, epoch) = (self.sequencer.partition(), self.sequencer.epoch());
-        let (client, chains) = (self.client.clone(), self.chains.clone());
+        let partition = self.sequencer.partition();
+        let epoch = self.sequencer.epoch();
+        let client = self.client.clone();
+        let chains = self.chains.clone();
         self.tasks.spawn(async move {
             let promotion = promote_voters(&client, &*chains, partition, epoch, &voters).await;
             if promotion != Promotion::Promoted {

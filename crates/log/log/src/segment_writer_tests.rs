@@ -125,7 +125,8 @@ impl Leader {
 
     /// Whether a reply wakes the leader while it waits.
     fn is_woken_by(&mut self, node: u32, reply: AppendReply) -> bool {
-        let (mailbox, wake_ups) = (self.writer.mailbox.clone(), Arc::<WakeUps>::default());
+        let mailbox = self.writer.mailbox.clone();
+        let wake_ups = Arc::<WakeUps>::default();
         let waker = Waker::from(wake_ups.clone());
         let mut changed = pin!(self.writer.changed());
         let polled = changed.as_mut().poll(&mut Context::from_waker(&waker));

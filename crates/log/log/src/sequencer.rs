@@ -419,7 +419,10 @@ impl Sequencer {
         if reply.partition != self.partition || reply.epoch != self.epoch {
             return Ok(false);
         }
-        let (partition, epoch, next, base) = (self.partition, self.epoch, self.next(), self.base);
+        let partition = self.partition;
+        let epoch = self.epoch;
+        let next = self.next();
+        let base = self.base;
         let published = self.published;
         let Some(replica) = self.replica(from) else {
             return Ok(false);
@@ -504,7 +507,8 @@ impl Sequencer {
     pub fn follow_connections(&mut self, connection: impl Fn(NodeId) -> Option<u64>) {
         for index in 0..self.replicas.len() {
             let replica = &mut self.replicas[index];
-            let (node, link) = (replica.node, replica.link);
+            let node = replica.node;
+            let link = replica.link;
             let current = connection(node);
             let before = std::mem::replace(&mut replica.connection, current);
             match current {

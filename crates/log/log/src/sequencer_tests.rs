@@ -199,7 +199,8 @@ fn a_replica_below_the_window_is_served_from_a_log_server() {
     let mut out = Vec::new();
     sequencer.poll_send(&mut out);
     assert_eq!(out.len(), 1);
-    let (first, trimmed) = (out[0].1.first, out[0].1.trimmed);
+    let first = out[0].1.first;
+    let trimmed = out[0].1.trimmed;
     assert_eq!((first, trimmed, out[0].1.probe), (Lsn(12), Lsn(12), true));
     ack(&mut sequencer, stored(3, 12));
     reads.clear();
@@ -310,7 +311,8 @@ struct Simulation {
 impl Simulation {
     fn deliver(&mut self, node: NodeId, append: &AppendRequest) {
         let log = self.replicas.get_mut(&node).unwrap();
-        let (base, first) = (append.base, append.first);
+        let base = append.base;
+        let first = append.first;
         let outcome = match log.append(EPOCH, base, first, append.records.len(), append.committed) {
             Admission::Answer(outcome) => outcome,
             Admission::Store { tail, .. } => AppendOutcome::Stored { tail },

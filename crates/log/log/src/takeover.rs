@@ -511,7 +511,8 @@ impl Takeover {
         if let Phase::Reading(suffix) = &mut self.phase
             && suffix.next() == suffix.tail
         {
-            let (base, loss) = (suffix.base, suffix.loss);
+            let base = suffix.base;
+            let loss = suffix.loss;
             let records = std::mem::take(&mut suffix.records);
             let segment = self.segment(base, loss, None)?;
             let recovery = match loss {

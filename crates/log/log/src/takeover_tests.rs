@@ -28,7 +28,8 @@ fn segment(words: &[&str]) -> Segment {
     };
     let members: Vec<SegmentReplica> = words[2].split(',').map(member).collect();
     let write_quorum = members.len() / 2 + 1;
-    let (epoch, base) = (words[0].parse().unwrap(), words[1].parse().unwrap());
+    let epoch = words[0].parse().unwrap();
+    let base = words[1].parse().unwrap();
     Segment::open(Epoch(epoch), Lsn(base), members, write_quorum).unwrap()
 }
 
@@ -69,7 +70,8 @@ fn show(takeover: &mut Takeover) -> String {
         }
         Wants::Write => {
             let sequencer = takeover.sequencer().unwrap();
-            let (base, next) = (sequencer.base(), sequencer.next());
+            let base = sequencer.base();
+            let next = sequencer.next();
             assert_eq!(sequencer.committed(), base);
             format!("write [{base}..{next})")
         }
@@ -106,7 +108,8 @@ fn check(script: &str, transcript: Expect) {
             // take <epoch> <replicas>
             "take" => {
                 let nodes: Vec<NodeId> = words[2].split(',').map(|word| replica(word).0).collect();
-                let (epoch, quorum) = (Epoch(words[1].parse().unwrap()), nodes.len() / 2 + 1);
+                let epoch = Epoch(words[1].parse().unwrap());
+                let quorum = nodes.len() / 2 + 1;
                 let limits = SequencerLimits::default();
                 let begun = Takeover::new(LOG, epoch, 1, chain.clone(), nodes, quorum, limits);
                 begun.map(|begun| takeover = Some(begun))

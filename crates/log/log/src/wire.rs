@@ -115,7 +115,8 @@ pub fn decode_message(bytes: Bytes) -> Result<Incoming, DecodeError> {
     match pb::Message::decode(bytes)?.body {
         None => Err(DecodeError::Field("body")),
         Some(pb::message::Body::Append(append)) => {
-            let (partition, epoch) = (partition(append.partition)?, Epoch(append.epoch));
+            let partition = partition(append.partition)?;
+            let epoch = Epoch(append.epoch);
             let first = Lsn(append.first);
             match records(partition, epoch, first, &append.checksums, append.payloads) {
                 Ok(records) => Ok(Incoming::Append(AppendRequest {
@@ -490,7 +491,9 @@ mod tests {
 
     #[test]
     fn a_small_record_does_not_keep_the_buffer_that_it_arrived_in() {
-        let (partition, epoch, lsn) = (PartitionId(3), Epoch(2), Lsn(1));
+        let partition = PartitionId(3);
+        let epoch = Epoch(2);
+        let lsn = Lsn(1);
         let buffer = Bytes::from(vec![7; 64 << 10]);
         let checksum = Record::new(partition, epoch, lsn, buffer.slice(..6)).checksum();
         let kept = records(partition, epoch, lsn, &[checksum], vec![buffer.slice(..6)]);

@@ -261,7 +261,8 @@ impl Driver {
         // On a busy machine, nodes arrive one after the other, so each arrival restarts the wait.
         let arrived = cluster.nodes.len() + there;
         if leader_state.arrived < arrived {
-            (leader_state.arrived, leader_state.since) = (arrived, now);
+            leader_state.arrived = arrived;
+            leader_state.since = now;
         }
         let since = leader_state.since;
         let replication = view.cluster.as_ref()?.replication;

@@ -76,7 +76,8 @@ mod tests {
 
     /// The hour at which two upgraded nodes enable version 9. `event` changes them, and says whether all are alive.
     fn finalized_at(mut upgrade: Upgrade, event: impl Fn(u64, &mut NodeEntry) -> bool) -> Option<u64> {
-        let (mut cluster, mut nodes) = (ClusterDocument::default(), members(&[(9, "a"), (9, "a")]));
+        let mut cluster = ClusterDocument::default();
+        let mut nodes = members(&[(9, "a"), (9, "a")]);
         (0..100).find(|hour| {
             let is_calm = event(*hour, nodes.nodes.get_mut(&NodeId(2)).unwrap());
             if let Some(next) = due(&cluster, &upgrade, &nodes, Timestamp(hour * 3_600_000), is_calm) {

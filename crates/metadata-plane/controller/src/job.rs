@@ -52,7 +52,9 @@ impl Job {
             }
             Change::Placements(placements) => Txn::new().replace(&observed::changed(&view.partition_table, placements)),
         };
-        let (server, metadata, description) = (server.clone(), metadata.clone(), change.clone());
+        let server = server.clone();
+        let metadata = metadata.clone();
+        let description = change.clone();
         let run = async move {
             let done = async {
                 // Wait until the view has caught up. A plan from the old view would only cause a conflict.

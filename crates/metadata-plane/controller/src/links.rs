@@ -200,7 +200,8 @@ mod tests {
 
     /// The times at which a link is broken, in tenths of a second.
     fn broken_at(is_down: impl Fn(u64) -> bool) -> Vec<u64> {
-        let (start, mut links) = (Instant::now(), Links::default());
+        let start = Instant::now();
+        let mut links = Links::default();
         let living = [1, 2].map(|node| NodeIncarnation { node: NodeId(node), generation: Generation(1) });
         let mut is_broken = |tenth: &u64| {
             let now = start + Duration::from_millis(100 * tenth);

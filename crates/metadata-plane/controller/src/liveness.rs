@@ -133,7 +133,8 @@ impl Detector {
             verdicts.insert(*node, verdict);
             next = [next, again].into_iter().flatten().min();
         }
-        let (mut health, common) = (BTreeMap::new(), self.common_failures());
+        let mut health = BTreeMap::new();
+        let common = self.common_failures();
         for (node, contact) in contacts {
             let mut verdict = verdicts[node];
             let answers = |witness| verdicts.get(witness) == Some(&Verdict::Answers);
@@ -199,11 +200,13 @@ impl Detector {
             stalled: false,
         });
         if track.generation != contact.generation {
-            (track.generation, track.met) = (contact.generation, false);
+            track.generation = contact.generation;
+            track.met = false;
             track.answers_since = None;
         }
         if track.last_heard < last_heard {
-            (track.last_heard, track.unheard) = (last_heard, None);
+            track.last_heard = last_heard;
+            track.unheard = None;
         }
         let look_at = last_heard + timeout / LOOK_AFTER;
         if look_at <= now {
@@ -253,7 +256,8 @@ impl Detector {
                 }
                 let since = *track.answers_since.get_or_insert(now);
                 if since + options.reliable_after <= now {
-                    (track.failures, track.stalled) = (0, false);
+                    track.failures = 0;
+                    track.stalled = false;
                 }
                 let stable_at = since + track.probation(&options, common_failures);
                 if stable_at <= now { (Health::Stable, None) } else { (Health::Alive, Some(stable_at)) }
@@ -263,7 +267,8 @@ impl Detector {
                 (Health::Suspect, None)
             }
             Verdict::HeardByOthers => {
-                (track.answers_since, track.dead) = (None, None);
+                track.answers_since = None;
+                track.dead = None;
                 (Health::Suspect, None)
             }
             Verdict::Silent | Verdict::Ended => {
@@ -420,7 +425,8 @@ mod tests {
         peer.receive(10);
         peer.health(10);
         peer.contact.heard_by.insert(NodeId(3));
-        (peer.contact.connected, peer.contact.refused) = (false, true);
+        peer.contact.connected = false;
+        peer.contact.refused = true;
         assert_eq!(peer.health(20), Health::Dead);
         assert_eq!(peer.health(2020), Health::Suspect);
     }
@@ -500,7 +506,8 @@ mod tests {
 
     /// The nodes that are stable 6 seconds after each of `stalls` has been silent in turn.
     fn stable_after(stalls: &[u32]) -> Vec<u32> {
-        let (mut peer, mut health) = (TestPeer::new(), BTreeMap::new());
+        let mut peer = TestPeer::new();
+        let mut health = BTreeMap::new();
         let mut contacts = BTreeMap::new();
         let turns = [&[0], stalls, &[0, 0, 0]].concat();
         for tenth in 0..turns.len() * 20 {

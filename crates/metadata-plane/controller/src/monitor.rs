@@ -209,7 +209,8 @@ impl Monitor {
             let others = report.unlinked.iter();
             others.map(|other| link(*node, NodeId(*other)))
         });
-        let (living, round_trip) = (self.living().collect(), self.longest_round_trip());
+        let living = self.living().collect();
+        let round_trip = self.longest_round_trip();
         let (broken, due) = self.links.assess(now, &living, &down.collect(), round_trip);
         for (one, other) in broken.keys().filter(|it| !self.broken.contains_key(it)) {
             tracing::info!(%one, %other, "the link between two nodes is broken");
@@ -225,7 +226,8 @@ impl Monitor {
     /// A reason exists if the node cannot serve some partition, and either reaches too few nodes or has a broken link
     /// that explains it. A partition that no node serves is not a reason in itself.
     fn isolation(&self, now: Instant, view: &View) -> Option<String> {
-        let (own, health) = (self.own(), self.health());
+        let own = self.own();
+        let health = self.health();
         let reaches = |node: &NodeId| health.get(node).is_some_and(|health| health.answers());
         let replication = view.cluster.as_ref()?.replication;
         let serves = |entry: &&PartitionEntry| match entry.leader {
@@ -236,7 +238,8 @@ impl Monitor {
         };
         let entries = view.partition_table.partitions.values();
         let unserved: Vec<&PartitionEntry> = entries.filter(|entry| !serves(entry)).collect();
-        let (reached, members) = (health.keys().filter(|it| reaches(it)).count(), health.len());
+        let reached = health.keys().filter(|it| reaches(it)).count();
+        let members = health.len();
         let serves_none = unserved.len() == view.partition_table.partitions.len();
         let is_minority = 2 * reached < members || 2 * reached == members && serves_none;
         if is_minority && !unserved.is_empty() {

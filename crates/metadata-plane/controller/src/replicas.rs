@@ -27,7 +27,8 @@ pub fn shortfalls(cluster: &Cluster) -> Shortfalls {
     let mut found = Shortfalls::default();
     let takers = || cluster.nodes.keys().copied().filter(|node| cluster.takes_replicas(*node));
     for (partition, placement) in &cluster.table {
-        let (voters, goal) = (&placement.replicas, placement.goal());
+        let voters = &placement.replicas;
+        let goal = placement.goal();
         if voters.iter().any(|from| takers().any(|to| replicas.improves_spread(voters, *from, to))) {
             found.crowded.push(*partition);
         }
@@ -296,7 +297,8 @@ impl<'a> Replicas<'a> {
 
     /// Whether `node` takes replicas, and has room for one of `partition` beside its other new ones.
     fn can_take(&self, partition: PartitionId, node: NodeId) -> bool {
-        let (space, incoming) = (&self.cluster.space, self.incoming.get(&node).copied().unwrap_or_default());
+        let space = &self.cluster.space;
+        let incoming = self.incoming.get(&node).copied().unwrap_or_default();
         let room = space.room(node).unwrap_or_default().saturating_sub(incoming);
         self.cluster.takes_replicas(node) && space.needed(partition, node) <= room
     }

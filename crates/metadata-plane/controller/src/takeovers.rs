@@ -240,7 +240,8 @@ mod tests {
 
     #[test]
     fn a_leader_that_was_overdue_may_try_again_later() {
-        let (mut now, mut takeovers) = (abide_clock::now(), Takeovers::default());
+        let mut now = abide_clock::now();
+        let mut takeovers = Takeovers::default();
         let waits = [(); 7].map(|()| {
             takeovers.overdue(now, &led_by(1, false), TIMEOUT);
             now += TIMEOUT;

@@ -48,7 +48,8 @@ const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Connector for Http2 {
     fn connect(&self, address: &str) -> BoxFuture<'static, Result<Channel, String>> {
-        let (address, tls) = (address.to_owned(), self.tls.clone());
+        let address = address.to_owned();
+        let tls = self.tls.clone();
         async move {
             let endpoint = Endpoint::from_shared(format!("http://{address}"))
                 .map_err(|error| format!("invalid address '{address}': {error}"))?

@@ -93,7 +93,8 @@ impl Channels {
 
     fn make(&self, address: &str) -> Connecting {
         let address = host_and_port(address).to_owned();
-        let (connector, within) = (Arc::clone(&self.connector), self.connect_timeout);
+        let connector = Arc::clone(&self.connector);
+        let within = self.connect_timeout;
         let made = tokio::spawn(async move {
             abide_clock::timeout(within, connector.connect(&address))
                 .await

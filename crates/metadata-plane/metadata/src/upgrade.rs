@@ -69,7 +69,8 @@ impl Upgrade {
 
     /// Returns `cluster` with the formats that all members support and that wait for no finalization.
     pub fn enable(&self, cluster: &ClusterDocument, nodes: &Nodes) -> ClusterDocument {
-        let (enabled, mut next) = (Formats::of_members(nodes).and(&self.allowed(cluster)), cluster.clone());
+        let enabled = Formats::of_members(nodes).and(&self.allowed(cluster));
+        let mut next = cluster.clone();
         if cluster.state_machine_in_force() < enabled.state_machine {
             next.state_machine = enabled.state_machine;
         }
@@ -79,7 +80,8 @@ impl Upgrade {
 
     /// Names those of `formats` that wait for a finalization.
     pub fn waiting(&self, cluster: &ClusterDocument, formats: &Formats) -> Vec<String> {
-        let (allowed, version) = (self.allowed(cluster), formats.state_machine);
+        let allowed = self.allowed(cluster);
+        let version = formats.state_machine;
         let version = (allowed.state_machine < version).then(|| format!("state machine {version}"));
         version.into_iter().chain(&formats.features - &allowed.features).collect()
     }
@@ -103,7 +105,8 @@ impl Upgrade {
     /// Finalizes the formats that all members support, and ends a hold.
     pub fn finalize(&mut self, nodes: &Nodes) {
         self.finalized = Formats::of_members(nodes).or(&self.finalized);
-        (self.is_held, self.trial) = (false, None);
+        self.is_held = false;
+        self.trial = None;
     }
 
     fn allowed(&self, cluster: &ClusterDocument) -> Formats {

@@ -80,7 +80,8 @@ impl View {
         for (key, stored) in &change.documents {
             raw.insert(key.clone(), stored.clone());
         }
-        let (before, after) = (&self.raw, Arc::clone(&next.raw));
+        let before = &self.raw;
+        let after = Arc::clone(&next.raw);
         if let Some(cluster) = parsed::<ClusterDocument>(before, &after) {
             next.cluster = (cluster.version > 0).then(|| Arc::new(cluster));
         }

@@ -69,7 +69,8 @@ impl VoterSelection<'_> {
         let moves = followers.filter_map(|from| {
             let mut next = voters - &BTreeSet::from([*from]);
             let to = self.least_crowded(&next, candidates)?;
-            let (before, after) = (self.crowd(&next, *from), self.crowd(&next, to));
+            let before = self.crowd(&next, *from);
+            let after = self.crowd(&next, to);
             next.insert(to);
             (after < before).then_some((before, next))
         });

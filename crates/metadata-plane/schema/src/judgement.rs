@@ -93,7 +93,8 @@ impl Evidence {
                 .or_else(|| it.missing_completions())?;
             Some(it.state(finding))
         });
-        let (succeeded, wanted) = (self.succeeded_in(ramp.step), ramp.plan.invocations_min);
+        let succeeded = self.succeeded_in(ramp.step);
+        let wanted = ramp.plan.invocations_min;
         match doubt {
             Some(reason) => Judgement::Doubtful(reason),
             None if succeeded < wanted => Judgement::Doubtful(format!(
@@ -229,7 +230,8 @@ impl<'a> Sample<'a> {
             let percent = f64::from(self.ramp.plan.steps[stage]);
             percent / (100.0 - percent).max(1.0)
         };
-        let (mut candidate, mut current) = (Share::default(), Share::default());
+        let mut candidate = Share::default();
+        let mut current = Share::default();
         for (stage, both) in self.stages.range(self.first..=self.ramp.step) {
             candidate.add(measure, &both.candidate, 1.0);
             current.add(measure, &both.current, odds(*stage) / odds(self.ramp.step));

@@ -92,7 +92,8 @@ mod tests {
                 };
                 (0..10_000).filter(is_chosen).collect()
             };
-            let (first, second) = (chosen(0), chosen(1));
+            let first = chosen(0);
+            let second = chosen(1);
             assert!((400..600).contains(&first.len()), "{}", first.len());
             assert!((2300..2700).contains(&second.len()), "{}", second.len());
             assert!(first.iter().all(|number| second.contains(number)));

@@ -348,7 +348,8 @@ impl Schema {
                 && let Some(deployment) = self.deployments.get_mut(&new.deployment)
                 && let Some(service) = deployment.services.get_mut(&old.name)
             {
-                (service.public, is_changed) = (false, true);
+                service.public = false;
+                is_changed = true;
             }
         }
         if !is_changed {

@@ -54,7 +54,8 @@ const LOG_QUEUE_BYTES_MIN: usize = 16 << 20;
 pub(crate) fn log_server(config: &Config) -> LogServerOptions {
     let server = &config.log_server;
     let memory_bytes = config.log_server_memory().as_usize();
-    let (defaults, sizing) = (LogServerOptions::default(), sizing(config));
+    let defaults = LogServerOptions::default();
+    let sizing = sizing(config);
     let readers = NonZeroUsize::new(sizing.log_reader_threads).unwrap_or(NonZeroUsize::MIN);
     LogServerOptions {
         memory_bytes,
@@ -68,7 +69,8 @@ pub(crate) fn log_server(config: &Config) -> LogServerOptions {
 }
 
 pub(crate) fn stores(config: &Config) -> StoreOptions {
-    let (storage, sizing) = (&config.worker.storage, sizing(config));
+    let storage = &config.worker.storage;
+    let sizing = sizing(config);
     StoreOptions {
         memory_bytes: config.partition_store_memory().as_usize(),
         spill_after_bytes: storage.spill_after_size.as_usize(),
@@ -112,10 +114,12 @@ pub(crate) fn processors(config: &Config) -> ProcessorOptions {
 }
 
 fn scheduler(config: &Config) -> SchedulerLimits {
-    let (invoker, mut limits) = (&config.worker.invoker, SchedulerLimits::default());
+    let invoker = &config.worker.invoker;
+    let mut limits = SchedulerLimits::default();
     limits.failing_retries_rate = invoker.failing_retries_per_second;
     if let Some(limit) = invoker.waiting_calls_limit {
-        (limits.calls_min, limits.call_wait_max) = (limit.get() as usize, Duration::from_secs(1));
+        limits.calls_min = limit.get() as usize;
+        limits.call_wait_max = Duration::from_secs(1);
     }
     limits
 }
@@ -125,7 +129,8 @@ const SNAPSHOT_INTERVAL: Duration = Duration::from_secs(10 * 60);
 
 /// Snapshots are assembled in `<node>/exports`, which is on the same disk as the partition stores.
 pub(crate) fn snapshots(config: &Config) -> SnapshotOptions {
-    let (worker, snapshots) = (&config.worker, &config.worker.snapshots);
+    let worker = &config.worker;
+    let snapshots = &config.worker.snapshots;
     let retry = &snapshots.object_store_retry_policy;
     let default = match snapshots.destination {
         Some(_) => abide_config::DurabilityMode::Balanced,
@@ -347,7 +352,8 @@ pub(crate) fn invoker(config: &Config) -> Result<InvokerOptions, NodeError> {
         headers.retain(|(known, _)| !known.eq_ignore_ascii_case(name));
         headers.push((name.clone(), value.clone()));
     }
-    let (defaults, sockets_max) = (InvokerOptions::default(), sizing(config).files.services);
+    let defaults = InvokerOptions::default();
+    let sockets_max = sizing(config).files.services;
     Ok(InvokerOptions {
         sockets_max,
         // One deployment must not take all of them.

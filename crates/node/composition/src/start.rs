@@ -86,7 +86,8 @@ pub(crate) async fn start(
     let port = node_port(&running, metrics, &snapshots, &fatal, fabric);
     spawn("node port", &running.node_port, port.serve(listeners.node));
     if let Some(listener) = listeners.metrics {
-        let (metrics, stop) = (Arc::clone(metrics), running.node_port.clone());
+        let metrics = Arc::clone(metrics);
+        let stop = running.node_port.clone();
         let served = metrics_port::serve(listener, metrics, state.tls.clone(), stop);
         spawn("metrics port", &running.node_port, served);
     }
@@ -113,7 +114,8 @@ pub(crate) async fn start(
     let dial_in = listeners.dial_in.map(ReservedPort::listen).transpose()?;
     servers.start(access, listeners.ingress.listen()?, listeners.admin, dial_in);
     state.enter(Phase::Alive);
-    let (node, took) = (member.incarnation(), state.started.elapsed());
+    let node = member.incarnation();
+    let took = state.started.elapsed();
     tracing::info!(%node, name = state.config.node_name, ?took, "node started");
     Ok(running)
 }

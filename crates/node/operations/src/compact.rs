@@ -68,7 +68,8 @@ impl Compactions {
                 tracing::info!(database = name, bytes = database.bytes(), "compacted");
             }
             Err(needed) => {
-                let (needed, room) = (needed.div_ceil(1 << 20), room() >> 20);
+                let needed = needed.div_ceil(1 << 20);
+                let room = room() >> 20;
                 let problem = format!("not enough disk space: needs {needed} MiB, {room} MiB are available");
                 compactions.end(name, problem);
             }

@@ -22,7 +22,8 @@ const MAX_REPLICAS: u32 = 17;
 
 /// The settings, the partitions that do not match them yet, and the reasons.
 pub(crate) fn show(cluster: &ClusterSnapshot) -> ClusterConfig {
-    let (document, layout) = (&cluster.document, cluster.layout());
+    let document = &cluster.document;
+    let layout = cluster.layout();
     let unreconciled = unreconciled(cluster, &layout);
     let mut problems = problems(cluster, &layout);
     problems.extend(missing_nodes(cluster, &layout, &unreconciled));
@@ -60,12 +61,14 @@ fn plan(cluster: &ClusterSnapshot, request: &SetConfig) -> Result<Planned<SetCon
     let wanted = request.replication.as_ref();
     let wanted = from_wire(wanted.ok_or(OperationError::Missing("a change"))?)?;
     check(cluster, wanted)?;
-    let (expected, actual) = (request.expected_version, cluster.document.version);
+    let expected = request.expected_version;
+    let actual = cluster.document.version;
     if !request.dry_run && expected != 0 && expected != actual {
         let key = "cluster".to_owned();
         return Err(OperationError::Version { key, expected, actual });
     }
-    let (current, mut after) = (cluster.document.replication, cluster.clone());
+    let current = cluster.document.replication;
+    let mut after = cluster.clone();
     Arc::make_mut(&mut after.document).replication = wanted;
     // Entries of earlier versions use the configured quorum. Store the old value in them before it changes.
     for entry in Arc::make_mut(&mut after.table).partitions.values_mut() {
@@ -151,9 +154,11 @@ fn unreconciled(cluster: &ClusterSnapshot, layout: &Layout) -> Vec<PartitionId> 
     let (_, count) = replica_counts(cluster, replication);
     let survival = layout.survival();
     let possible = cluster.forecast(Forecast::of_voters).layout.survival();
-    let (metadata, possible) = (survival.metadata.tolerance, possible.metadata.tolerance);
+    let metadata = survival.metadata.tolerance;
+    let possible = possible.metadata.tolerance;
     let is_reconciled = |id: &PartitionId| {
-        let (entry, judged) = (cluster.table.partitions.get(id)?, survival.partitions.get(id)?);
+        let entry = cluster.table.partitions.get(id)?;
+        let judged = survival.partitions.get(id)?;
         let spread = layout.spread(entry.replicas.iter().copied());
         let promised = judged.verdict.tolerance.and(possible);
         Some(
@@ -173,7 +178,8 @@ fn unreconciled(cluster: &ClusterSnapshot, layout: &Layout) -> Vec<PartitionId> 
 
 /// Names the nodes whose return the `unreconciled` partitions wait for.
 fn missing_nodes(cluster: &ClusterSnapshot, layout: &Layout, unreconciled: &[PartitionId]) -> Option<String> {
-    let (mut nodes, mut partitions) = (BTreeSet::new(), BTreeSet::new());
+    let mut nodes = BTreeSet::new();
+    let mut partitions = BTreeSet::new();
     for id in unreconciled {
         let entry = cluster.table.partitions.get(id).into_iter();
         let replicas = entry.flat_map(|entry| entry.replicas.iter().chain(&entry.next));
@@ -183,7 +189,8 @@ fn missing_nodes(cluster: &ClusterSnapshot, layout: &Layout, unreconciled: &[Par
         }
     }
     (!nodes.is_empty()).then(|| {
-        let (partitions, nodes) = (list_partitions(partitions), list_nodes(nodes));
+        let partitions = list_partitions(partitions);
+        let nodes = list_nodes(nodes);
         format!("Replicas of {partitions} are on nodes that do not answer: {nodes}. Start or remove these nodes.")
     })
 }

@@ -76,14 +76,16 @@ impl Effects {
     /// Says what each node will receive. Refuses a change that needs more room, unless its moves `may_wait`.
     pub(crate) fn check_space(&self, may_wait: bool) -> Result<Vec<String>, OperationError> {
         let mut lines: Vec<String> = self.copies().map(|copy| format!("{copy}.")).collect();
-        let (before, after) = (&self.without.shortfalls.without_room, &self.with.shortfalls.without_room);
+        let before = &self.without.shortfalls.without_room;
+        let after = &self.with.shortfalls.without_room;
         if after.iter().all(|partition| before.contains(partition)) {
             return Ok(lines);
         }
         let space = &self.with.space;
         let size: u64 = after.iter().map(|partition| space.size(*partition)).sum();
         let rooms: Vec<String> = space.rooms().map(|(node, room)| format!("{node} {} MiB", room / MIB)).collect();
-        let (partitions, size) = (list_partitions(after.iter().copied()), size.div_ceil(MIB));
+        let partitions = list_partitions(after.iter().copied());
+        let size = size.div_ceil(MIB);
         let lack =
             format!("no node can take a new replica of {partitions} ({size} MiB); room now: {}", rooms.join(", "));
         if !may_wait {
@@ -103,7 +105,8 @@ impl Effects {
     }
 
     fn warnings(&self) -> Vec<String> {
-        let (before, after) = (self.without.layout.survival(), self.with.layout.survival());
+        let before = self.without.layout.survival();
+        let after = self.with.layout.survival();
         let mut lowered: BTreeMap<String, Vec<PartitionId>> = BTreeMap::new();
         for ((id, before), after) in before.partitions.iter().zip(after.partitions.values()) {
             if let Some(loss) = loss(before.verdict.tolerance, after.verdict.tolerance) {

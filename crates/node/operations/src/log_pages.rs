@@ -99,7 +99,8 @@ async fn page(
 }
 
 fn to_wire(record: Record) -> LogRecord {
-    let (lsn, epoch) = (record.lsn(), record.epoch().0);
+    let lsn = record.lsn();
+    let epoch = record.epoch().0;
     let payload = record.into_payload();
     let mut result =
         LogRecord { lsn: lsn.0, epoch, bytes: payload.len() as u64, commands: "[]".to_owned(), ..LogRecord::default() };

@@ -36,7 +36,8 @@ pub(crate) async fn change(
 
 fn plan(cluster: &ClusterSnapshot, request: &ChangeNode) -> Result<Planned<ChangeNodeReply>, OperationError> {
     let mut after = cluster.clone();
-    let (mut parts, mut changed) = (Vec::<NodePlan>::new(), BTreeSet::new());
+    let mut parts = Vec::<NodePlan>::new();
+    let mut changed = BTreeSet::new();
     for name in [&request.node].into_iter().chain(&request.further_nodes) {
         let (node, entry) = cluster.node(name)?;
         if parts.iter().any(|part| part.node == node.0) {
@@ -152,7 +153,8 @@ fn check_replicas_left(
     if left < quorum && !(force && forcible) {
         return Err(OperationError::TooFewNodes { nodes: list_nodes(nodes.iter().copied()), left, quorum, forcible });
     }
-    let (count, (wanted, _)) = (active.len(), replication.effective(active.len()));
+    let count = active.len();
+    let (wanted, _) = replication.effective(active.len());
     Ok((count < usize::from(wanted)).then(|| {
         format!(
             "Only {count} other nodes can hold replicas, so each partition will have {count} replicas instead of {wanted}."

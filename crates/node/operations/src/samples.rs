@@ -60,7 +60,8 @@ pub(crate) fn place(cluster: &mut ClusterSnapshot, replicas: &[u32], segments: &
     let mut chain = LogChain::default();
     for (epoch, nodes) in segments {
         let member = |node: &u32| SegmentReplica { node: NodeId(*node), storage: Some(StorageId(STORAGE)) };
-        let (members, quorum) = (nodes.iter().map(member), replication.quorum_of(nodes.len()));
+        let members = nodes.iter().map(member);
+        let quorum = replication.quorum_of(nodes.len());
         let segment = Segment::open(Epoch(*epoch), Lsn(*epoch * 10), members.collect(), quorum);
         chain = chain.extended(segment.unwrap());
     }
@@ -135,7 +136,8 @@ pub(crate) fn status(cluster: &mut ClusterSnapshot, node: u32) -> &mut NodeStatu
 /// Sets the last record that the replica on `node` has applied, and the last that it has flushed.
 pub(crate) fn set_progress(cluster: &mut ClusterSnapshot, node: u32, applied: u64, durable: u64) {
     let replica = &mut status(cluster, node).replicas[0];
-    (replica.applied, replica.durable) = (applied, durable);
+    replica.applied = applied;
+    replica.durable = durable;
 }
 
 /// The node does not answer, and the failure detector has noticed it.

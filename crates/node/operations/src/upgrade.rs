@@ -23,8 +23,8 @@ pub(crate) async fn finalize(
 ) -> Result<Plan, OperationError> {
     for _ in 0..commit::MAX_ATTEMPTS {
         let mut upgrade: Upgrade = commit::load(metadata).await?;
-        let (document, nodes): (ClusterDocument, Nodes) =
-            (commit::load(metadata).await?, commit::load(metadata).await?);
+        let document: ClusterDocument = commit::load(metadata).await?;
+        let nodes: Nodes = commit::load(metadata).await?;
         let plan = plan(cluster, &upgrade, &document, &nodes)?;
         upgrade.finalize(&nodes);
         let txn =

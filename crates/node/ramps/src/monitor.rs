@@ -234,7 +234,8 @@ impl Monitor {
     }
 
     fn begin_inspection(&mut self, parts: &Parts, schema: &Arc<Schema>) {
-        let (was_due, with_completed) = (self.is_due(), self.may_lack_counts(parts));
+        let was_due = self.is_due();
+        let with_completed = self.may_lack_counts(parts);
         let Inspections { running, next_at, contacted_at, .. } = &mut self.inspections;
         let may_begin = running.is_none() && next_at[usize::from(was_due)].is_none_or(|at| at <= now());
         let Some(candidate) = schema.deployment(self.candidate).filter(|_| may_begin).cloned() else {
@@ -242,7 +243,8 @@ impl Monitor {
         };
         let asks = was_due && contacted_at.is_none_or(|at| at + CONTACT_INTERVAL <= now());
         let contact = asks.then(|| (parts.contact)((&candidate).into()));
-        let (client, schema) = (parts.client.clone(), schema.clone());
+        let client = parts.client.clone();
+        let schema = schema.clone();
         let request = Request { known: self.evidence.clone(), with_completed, paused_until: self.paused_until };
         let inspect = async move {
             let mut has_answered = None;
@@ -266,14 +268,16 @@ impl Monitor {
     async fn end_inspection(&mut self) -> Option<Inspection> {
         let all = &mut self.inspections;
         let ended = timeout(INTERVAL, all.running.as_mut()?).await.ok()?;
-        (all.running, all.has_failed) = (None, true);
+        all.running = None;
+        all.has_failed = true;
         let mut inspection = ended.ok()?;
         if let Some(has_answered) = inspection.has_answered {
             all.contacted_at = Some(now());
             all.silent_since = all.silent_since.or(all.contacted_at).filter(|_| !has_answered);
         }
         let (stored, took) = inspection.stored.take()?;
-        (self.stored, all.has_failed) = (stored, false);
+        self.stored = stored;
+        all.has_failed = false;
         let factor = if inspection.was_due { REST_FACTOR_WHEN_DUE } else { REST_FACTOR };
         all.next_at[usize::from(inspection.was_due)] = Some(now() + took * factor);
         Some(inspection)

@@ -70,14 +70,22 @@ fn counts_of(stored: &Stored, age_ms: u64) -> RampCounts {
     match row.outcome.as_ref().and_then(|it| it.outcome.as_ref()) {
         _ if row.cancelled => ramp_counts.interrupted = 1,
         Some(Outcome::Failure(it)) if INTERRUPTIONS.contains(&(it.code, &it.message)) => ramp_counts.interrupted = 1,
-        Some(Outcome::Failure(_)) => (ramp_counts.failed, ramp_counts.failing) = (1, 1),
-        Some(Outcome::Success(_)) => {
-            (ramp_counts.succeeded, ramp_counts.succeeded_ms) = (1, row.completed_at.saturating_sub(row.running_at));
+        Some(Outcome::Failure(_)) => {
+            ramp_counts.failed = 1;
+            ramp_counts.failing = 1;
         }
-        None if row.status() == Status::Inboxed => (ramp_counts.attempted, ramp_counts.queued) = (0, 1),
+        Some(Outcome::Success(_)) => {
+            ramp_counts.succeeded = 1;
+            ramp_counts.succeeded_ms = row.completed_at.saturating_sub(row.running_at);
+        }
+        None if row.status() == Status::Inboxed => {
+            ramp_counts.attempted = 0;
+            ramp_counts.queued = 1;
+        }
         None if is_held(stored) => ramp_counts.held = 1,
         None => {
-            (ramp_counts.unfinished, ramp_counts.failing) = (1, info.last_failure.is_some().into());
+            ramp_counts.unfinished = 1;
+            ramp_counts.failing = info.last_failure.is_some().into();
             ramp_counts.oldest_ms = age_ms;
         }
     }
@@ -101,7 +109,8 @@ fn place_of<'a>(
     ramp_counts: &RampCounts,
 ) -> Option<(&'a Ramp, usize, Side)> {
     let Stored { row, info, .. } = stored;
-    let (id, target) = (&info.id, &info.target);
+    let id = &info.id;
+    let target = &info.target;
     let expected = || schema.deployment_for(id, target).filter(|_| ramp_counts.interrupted == 0);
     let (judged, ramp, side) = schema.side_of(stored.deployment().or_else(expected)?, &target.service)?;
     let stage = ramp.stage_at(Timestamp(row.created_at.max(row.execute_at)));

@@ -125,7 +125,8 @@ impl Schedule {
                 ..Self::default()
             };
         }
-        (self.is_run_wanted, self.is_turned_off) = (true, settings.is_none());
+        self.is_run_wanted = true;
+        self.is_turned_off = settings.is_none();
         self.settings = settings;
     }
 
@@ -197,7 +198,9 @@ impl Schedule {
     /// Notes the backup of the current run.
     pub fn backed_up(&mut self, at: u64) {
         if let Some(claim) = self.claim.clone().filter(|claim| Some(&claim.url) == self.url()) {
-            (self.last_id, self.good_at, self.tried_at) = (claim.id, at, Some(at));
+            self.last_id = claim.id;
+            self.good_at = at;
+            self.tried_at = Some(at);
         }
     }
 
@@ -247,7 +250,8 @@ mod tests {
     const HOUR: u64 = 3_600_000;
 
     fn hourly(url: &str) -> Option<Settings> {
-        let (url, every_ms) = (url.to_owned(), HOUR);
+        let url = url.to_owned();
+        let every_ms = HOUR;
         Some(Settings { url, every_ms, keep: 2 })
     }
 
@@ -256,7 +260,8 @@ mod tests {
         if failure.is_none_or(|step| step == "pruning") {
             schedule.backed_up(at);
         }
-        let (history, failure) = (None, failure.map(str::to_owned));
+        let history = None;
+        let failure = failure.map(str::to_owned);
         schedule.finish(Timestamp(at), &Outcome { history, failure });
     }
 

@@ -23,7 +23,8 @@ pub async fn current(state: &NodeState, member: &Member, with_load: bool) -> Clu
     let survival = layout.survival();
     partitions::correct_states(&mut cluster, &layout, &survival);
     cluster.tolerance = Some(tolerance(&survival));
-    let (status, rules) = (cluster.clone(), member.metadata.view().partition_rules.clone());
+    let status = cluster.clone();
+    let rules = member.metadata.view().partition_rules.clone();
     let plan_moves = move || moves::of(&status, &rules);
     cluster.moves = if abide_clock::simulated::is_active() {
         // The simulation has one thread.

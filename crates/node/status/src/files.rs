@@ -32,7 +32,8 @@ pub fn budget(config: &Config) -> &'static FileBudget {
     BUDGET.get_or_init(|| {
         let sizing = sizing(config);
         let budget = FileBudget::new(sizing);
-        let (limit, connections) = (budget.limit, budget.ingress.max());
+        let limit = budget.limit;
+        let connections = budget.ingress.max();
         let options = [
             (config.ingress.max_connections, connections),
             (config.worker.storage.rocksdb_max_open_files, sizing.files.store),
@@ -87,7 +88,8 @@ mod tests {
         config.log_server.rocksdb_max_open_files = Some(NonZeroU32::MAX);
         for open_files in [LIMIT_MIN, 1024, 4096, 65_536, 1 << 20] {
             let sizing = config.sizing(Machine { cores: 128, memory: None, open_files });
-            let (budget, files) = (FileBudget::new(&sizing), sizing.files);
+            let budget = FileBudget::new(&sizing);
+            let files = sizing.files;
             let ports = budget.node_port.max() + budget.admin.max() + budget.ingress.max();
             let used = files.store + files.log + files.services + ports;
             assert!(((used + files.reserved) as u64) < open_files, "{sizing:?}");

@@ -16,7 +16,8 @@ pub fn sizing(config: &Config) -> &'static Sizing {
 }
 
 fn log(sizing: &Sizing) {
-    let (machine, budgets) = (sizing.machine, sizing.budgets);
+    let machine = sizing.machine;
+    let budgets = sizing.budgets;
     tracing::info!(
         cores = machine.cores,
         memory_mib = machine.memory.map(|memory| memory.0 >> 20),

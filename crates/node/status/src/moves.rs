@@ -196,7 +196,8 @@ mod tests {
         let mut cluster = cluster(4);
         assert_eq!(without_rules(&cluster).replicas_waiting, 18);
         let entry = &mut cluster.partitions[0];
-        (entry.replicas, entry.next) = (vec![1, 2, 3, 4], vec![1, 2, 4]);
+        entry.replicas = vec![1, 2, 3, 4];
+        entry.next = vec![1, 2, 4];
         for (index, stalled_ms) in [(1, None), (3, Some(0))] {
             let replica = ReplicaStatus { copied_bytes: 1000, stalled_ms, ..ReplicaStatus::default() };
             cluster.nodes[index].status = Some(NodeStatus { replicas: vec![replica], ..NodeStatus::default() });

@@ -48,7 +48,8 @@ pub fn describe(state: &NodeState) -> NodeStatus {
 }
 
 fn lost_logs(member: &Member) -> Option<Vec<u32>> {
-    let (view, storage) = (member.metadata.view(), member.log_server.as_ref()?.storage());
+    let view = member.metadata.view();
+    let storage = member.log_server.as_ref()?.storage();
     Some(super::logs::lost(&view, member.incarnation().node, storage))
 }
 
@@ -106,7 +107,8 @@ fn panics() -> PanicStatus {
 }
 
 fn metadata_server(server: &MetadataServer) -> MetadataServerStatus {
-    let (status, conflicts) = (server.status(), server.conflicts());
+    let status = server.status();
+    let conflicts = server.conflicts();
     let ids = |nodes: &[NodeId]| nodes.iter().map(|node| node.0).collect();
     // Reads the log of the server, which is needed only during a change.
     let changing = status.changing.then(|| server.holdings().ok()).flatten();

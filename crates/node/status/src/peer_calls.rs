@@ -130,7 +130,8 @@ async fn call_all<T: Send + 'static>(
     let payload = Bytes::from(call.encode_to_vec());
     let mut calls = JoinSet::new();
     for node in nodes {
-        let (fabric, payload) = (Arc::clone(fabric), payload.clone());
+        let fabric = Arc::clone(fabric);
+        let payload = payload.clone();
         calls.spawn(async move {
             let answer = fabric.call(node, Service::Cluster, payload, CALL_TIMEOUT).await;
             (node, answer.and_then(|answer| decode(answer, expected)))

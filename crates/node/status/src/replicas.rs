@@ -227,7 +227,8 @@ mod tests {
         let replica = |applied| {
             let mut status = status(PartitionRole::Follower, applied, 0);
             let target = status.learner.insert(Default::default());
-            (target.committed, target.required) = (Lsn(31), Some(Lsn(31)));
+            target.committed = Lsn(31);
+            target.required = Some(Lsn(31));
             let replica = replica(PartitionId(0), status, Some(Lsn::ZERO));
             (replica.state, replica.tail)
         };

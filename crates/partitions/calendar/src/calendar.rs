@@ -112,7 +112,8 @@ impl Calendar {
             return None;
         }
         // A binary search: `found` is a nominal time, and none is later than `limit`.
-        let (mut found, mut limit) = (self.next(after)?, self.end);
+        let mut found = self.next(after)?;
+        let mut limit = self.end;
         while found.0 < limit {
             let middle = found.0 + (limit - found.0) / 2;
             match self.next(Timestamp(middle)) {
@@ -177,7 +178,8 @@ fn cron(times: &ScheduleTimes) -> Result<Rule, CalendarError> {
 }
 
 fn interval(times: &ScheduleTimes) -> Result<Rule, CalendarError> {
-    let (every, offset) = (times.interval_ms, times.offset_ms);
+    let every = times.interval_ms;
+    let offset = times.offset_ms;
     if !times.time_zone.is_empty() {
         return Err(CalendarError::Unrelated);
     }

@@ -30,8 +30,11 @@ impl CronDateTime for LocalTime {
     fn to_civil(&self) -> CivilDateTime {
         let civil = self.civil();
         let part = |part: i8| u32::from(part.unsigned_abs());
-        let (month, day) = (part(civil.month()), part(civil.day()));
-        let (hour, minute, second) = (part(civil.hour()), part(civil.minute()), part(civil.second()));
+        let month = part(civil.month());
+        let day = part(civil.day());
+        let hour = part(civil.hour());
+        let minute = part(civil.minute());
+        let second = part(civil.second());
         CivilDateTime::from_ymd_hms_opt(civil.year().into(), month, day, hour, minute, second)
             .expect("both libraries use the Gregorian calendar")
     }
@@ -44,7 +47,8 @@ impl CronDateTime for LocalTime {
     fn resolve_civil(&self, civil: CivilDateTime) -> Result<Resolution<Self>, CronError> {
         let part = |part: u32| i8::try_from(part).map_err(|_| CronError::InvalidDate);
         let year = i16::try_from(civil.year()).map_err(|_| CronError::InvalidDate)?;
-        let (month, day) = (part(civil.month())?, part(civil.day())?);
+        let month = part(civil.month())?;
+        let day = part(civil.day())?;
         let time = (part(civil.hour())?, part(civil.minute())?, part(civil.second())?);
         let civil = DateTime::new(year, month, day, time.0, time.1, time.2, 0).map_err(|_| CronError::InvalidDate)?;
         let found = self.zone.to_ambiguous_timestamp(civil);

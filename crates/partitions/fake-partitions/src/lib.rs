@@ -344,7 +344,9 @@ impl State {
     fn summary(&self, partition: PartitionId, filter: &SummaryFilter) -> PartitionSummary {
         let table = Table::Invocation;
         let rows = (partition, keys::table_start(table))..(partition, keys::table_end(table));
-        let (mut latest, mut counts, mut invoked) = (Vec::new(), Vec::new(), Vec::new());
+        let mut latest = Vec::new();
+        let mut counts = Vec::new();
+        let mut invoked = Vec::new();
         let mut troubles = BTreeMap::<Part, TroubleSum>::new();
         for ((_, key), (value, _)) in self.rows.range(rows) {
             let (Some(id), Ok(row)) = (keys::parse_invocation(key), state::Invocation::decode(value.clone())) else {
@@ -354,7 +356,8 @@ impl State {
             latest.push(Listed { created_at, id });
             invoked.extend((row.status() == state::Status::Invoked).then_some(id));
             if let Some(trouble) = Trouble::of(&row) {
-                let (known, one) = (troubles.entry(Part::of(&trouble)), TroubleSum::of(&trouble));
+                let known = troubles.entry(Part::of(&trouble));
+                let one = TroubleSum::of(&trouble);
                 known.and_modify(|trouble_sum| trouble_sum.add(&one)).or_insert(one);
             }
             let status = InvocationStatus::of_stored(row.status());

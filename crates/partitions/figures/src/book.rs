@@ -229,7 +229,11 @@ impl Book {
             let times = self.series.iter().map(|(_, series)| series.active_at());
             match times.zip(0..).min().filter(|(at, _)| at + IDLE_MS < now.0) {
                 Some((_, idlest)) => drop(self.series.remove(idlest)),
-                None => (subject.service, subject.handler, subject.deployment) = (OTHER, OTHER, None),
+                None => {
+                    subject.service = OTHER;
+                    subject.handler = OTHER;
+                    subject.deployment = None;
+                }
             }
             position = self.position(subject);
         }
@@ -303,7 +307,8 @@ mod tests {
 
     #[test]
     fn periods_survive_a_restart_and_totals_start_again() {
-        let (before, after) = (Figures::default(), Figures::default());
+        let before = Figures::default();
+        let after = Figures::default();
         complete(&before, 1, NOW);
         complete(&after, 1, NOW);
         assert!(after.restore(&before.save(), NOW) && !after.restore(b"\xff", NOW));

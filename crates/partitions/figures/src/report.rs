@@ -148,7 +148,8 @@ pub async fn collect(client: &PartitionClient, query: &Query) -> Collected {
         let answer = fabric.call(*node, Service::Figures, query.encode_to_vec().into(), TIMEOUT);
         Some((*node, Report::decode(answer.await.ok()?).ok()?))
     });
-    let (mut all, mut answered) = (Report::default(), BTreeSet::new());
+    let mut all = Report::default();
+    let mut answered = BTreeSet::new();
     for (node, report) in futures::future::join_all(calls).await.into_iter().flatten() {
         answered.insert(node);
         all.series.extend(report.series);
@@ -219,7 +220,8 @@ impl Period {
             if 0.0 < count && rank <= count {
                 return Some(lower + (upper.min(self.longest() as f64) - lower) * rank / count);
             }
-            (rank, lower) = (rank - count, upper);
+            rank = rank - count;
+            lower = upper;
         }
         None
     }
@@ -236,7 +238,8 @@ mod tests {
 
     #[test]
     fn quantiles_lie_in_the_buckets_of_their_invocations() {
-        let (mut period, mut slow) = (Period::default(), Period::default());
+        let mut period = Period::default();
+        let mut slow = Period::default();
         assert_eq!(period.quantile(0.5), None);
         (0..98).for_each(|_| period.add_completion(false, 7));
         slow.add_completion(true, 400);
@@ -250,7 +253,9 @@ mod tests {
 
     #[test]
     fn no_quantile_exceeds_the_longest_duration() {
-        let (mut sum, mut period, mut older) = (Period::default(), Period::default(), Period::default());
+        let mut sum = Period::default();
+        let mut period = Period::default();
+        let mut older = Period::default();
         (0..10).for_each(|_| period.add_completion(false, 360_000));
         sum.add(&period);
         assert_eq!(sum.quantile(1.0), Some(360_000.0));

@@ -114,7 +114,8 @@ pub async fn explain(client: &PartitionClient, id: InvocationId) -> Result<Chain
     // This is a depth-first search. Each pending link has its depth, which is the length of the path that leads to it.
     let mut pending = links_of(client, id, 0).await?;
     let mut read = BTreeSet::from([id]);
-    let (mut path, mut best) = (Vec::new(), Vec::<(Arc<Inspected>, Cause)>::new());
+    let mut path = Vec::new();
+    let mut best = Vec::<(Arc<Inspected>, Cause)>::new();
     let mut is_complete = true;
     while let Some((depth, inspected, mut cause)) = pending.pop() {
         if let Cause::Callee(callee) = cause
@@ -123,7 +124,8 @@ pub async fn explain(client: &PartitionClient, id: InvocationId) -> Result<Chain
         {
             cause = Cause::LostCallee(callee);
         }
-        let (next, needs_repair) = (cause.next(), cause.needs_repair(&inspected));
+        let next = cause.next();
+        let needs_repair = cause.needs_repair(&inspected);
         path.truncate(depth);
         path.push((inspected, cause));
         if path.iter().any(|(it, _)| Some(it.stored.info.id) == next) {
@@ -199,7 +201,8 @@ async fn cause_of_status(client: &PartitionClient, stored: &Stored) -> Result<Ca
 }
 
 async fn queued(client: &PartitionClient, stored: &Stored) -> Result<Cause, ScanError> {
-    let (info, target) = (&stored.info, &stored.info.target);
+    let info = &stored.info;
+    let target = &stored.info.target;
     let key = target.key.as_deref().unwrap_or_default();
     let service = keys::service_in(stored.row.concurrency_scope.as_deref(), &target.service);
     let lock = client.row(info.partition, keys::lock(&service, key)).await?;

@@ -68,7 +68,9 @@ pub async fn inspect(
     };
     // Entries never change, so those up to `journal_length` match the row, even if more were added since it was read.
     let range = keys::journal(&id, 0)..keys::journal(&id, stored.row.journal_length);
-    let (mut outline, mut journal, mut bytes) = (Outline::default(), Vec::new(), 0);
+    let mut outline = Outline::default();
+    let mut journal = Vec::new();
+    let mut bytes = 0;
     let is_needed = detail == Detail::Entries || stored.row.status() != Status::Completed;
     if range.start < range.end && is_needed {
         let request = ScanRequest { value_bytes_max: (detail != Detail::Entries).then_some(0), ..page_of(vec![range]) };

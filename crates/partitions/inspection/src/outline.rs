@@ -68,16 +68,19 @@ impl Outline {
             Command::Sleep { wake_up_at, completion } => (completion, OpenStep::Sleep(wake_up_at)),
             Command::GetPromise { key, completion } => (completion, OpenStep::Promise(key)),
             Command::AttachInvocation { target, completion } => {
-                let (callee, is_keyed) = (Some(attach_target_id(&target, VERSION, keys)), true);
+                let callee = Some(attach_target_id(&target, VERSION, keys));
+                let is_keyed = true;
                 (completion, OpenStep::Call { callee, is_keyed })
             }
             Command::Call(call) => {
                 self.unnamed_calls.insert(call.invocation_id_completion, call.completion);
-                let (callee, is_keyed) = (None, !call.key.is_empty());
+                let callee = None;
+                let is_keyed = !call.key.is_empty();
                 (call.completion, OpenStep::Call { callee, is_keyed })
             }
             _ => {
-                let (completion, kind) = (entry.result_completion()?, entry.message_type()?);
+                let completion = entry.result_completion()?;
+                let kind = entry.message_type()?;
                 let name = Some(entry.command_name()).filter(|name| !name.is_empty());
                 (completion, OpenStep::Other(name.unwrap_or_else(|| kind.name().to_owned())))
             }

@@ -217,7 +217,8 @@ async fn candidates(
         let request = ScanRequest { rows_max: 1 + NAMED_MAX, ..page_of(vec![state, start..keys::prefix_end(&prefix)]) };
         client.scan(partition, request)
     });
-    let (mut ids, mut until) = (BTreeSet::from_iter(text.parse().ok()), None);
+    let mut ids = BTreeSet::from_iter(text.parse().ok());
+    let mut until = None;
     for page in try_join_all(lookups).await? {
         let has_all = |row: &&ScanRow| row.key.len() == 1 && row.value == NAMES_COMPLETE;
         if page.rows.first().filter(has_all).is_none() {
@@ -263,7 +264,8 @@ fn between(ranges: Vec<Range<Bytes>>, after: Option<InvocationId>, until: Option
 impl Search {
     /// Whether an invocation meets all conditions.
     pub fn matches(&self, stored: &Stored) -> bool {
-        let (info, target) = (&stored.info, &stored.info.target);
+        let info = &stored.info;
+        let target = &stored.info.target;
         self.service.as_ref().is_none_or(|service| *service == target.service)
             && (self.key.is_none() || self.key == target.key)
             && (self.scope.is_none() || self.scope == info.scope)
@@ -278,7 +280,8 @@ impl Search {
 }
 
 fn has_name(stored: &Stored, text: &str) -> bool {
-    let (info, target) = (&stored.info, &stored.info.target);
+    let info = &stored.info;
+    let target = &stored.info.target;
     let is_label = |(name, value): (&str, &str)| {
         value == text || text.split_once('=').is_some_and(|it| it.0.eq_ignore_ascii_case(name) && it.1 == value)
     };

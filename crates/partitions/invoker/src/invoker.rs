@@ -196,7 +196,8 @@ impl Invoker {
     }
 
     fn spawn(&self, task: Task, mut attempt: Attempt, effects: mpsc::Sender<Effects>) -> AttemptHandle {
-        let (at, target) = (attempt.pinned.map(|it| it.deployment), &attempt.target);
+        let at = attempt.pinned.map(|it| it.deployment);
+        let target = &attempt.target;
         let can_replay = self.shared.schema.borrow().can_replay(at, &target.service, &target.handler);
         // An overflow suspends the handler. Without a replay, it would make all its calls again, and overflow again.
         let messages_max = if can_replay { self.shared.options.messages_max } else { Semaphore::MAX_PERMITS };

@@ -202,10 +202,16 @@ impl Outages {
             return;
         };
         match (probe, result) {
-            (Probe::Socket, Ok(())) => (entry.reason, entry.since) = (None, now()),
+            (Probe::Socket, Ok(())) => {
+                entry.reason = None;
+                entry.since = now();
+            }
             (Probe::Socket, Err(reason)) => entry.reason = Some(reason),
             (Probe::Request, Ok(())) => self.remove(&mut entries, id),
-            (Probe::ThroughProxy, Ok(())) => (entry.reason, entry.probe) = (None, Probe::Attempts),
+            (Probe::ThroughProxy, Ok(())) => {
+                entry.reason = None;
+                entry.probe = Probe::Attempts;
+            }
             (Probe::Request | Probe::ThroughProxy, Err(_)) | (Probe::Attempts, _) => {}
         }
     }

@@ -152,7 +152,8 @@ impl PartitionClient {
 
     /// Sends a request that waits for a result, and attaches again as long as the invocation runs.
     async fn wait_for_result(&self, id: InvocationId, mut request: Request) -> Result<Response, RouteError> {
-        let (partition, awaiting) = (self.partition_of(&id), self.awaiting(id));
+        let partition = self.partition_of(&id);
+        let awaiting = self.awaiting(id);
         loop {
             match self.ask(partition, request).await {
                 Ok(Response::Pending) => request = Request::Attach(id),
@@ -167,7 +168,8 @@ impl PartitionClient {
     /// Like [`call`](Self::call), but drops `held` as soon as the invocation is durably accepted and its input has left
     /// this node's memory. This costs one more request.
     pub async fn call_and_free<T>(&self, invocation: NewInvocation, held: T) -> Result<Finished, RouteError> {
-        let (id, target) = (invocation.id, invocation.target.clone());
+        let id = invocation.id;
+        let target = invocation.target.clone();
         let accepted = self.create(invocation, Mode::CallInTwoSteps).await?;
         drop(held);
         let failed = |code, message| Finished {

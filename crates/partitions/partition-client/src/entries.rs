@@ -70,12 +70,14 @@ impl PartitionClient {
     /// One page of a key's state.
     pub async fn state_page(&self, object: &ObjectId, range: EntryRange<'_>) -> Result<StatePage, ScanError> {
         let service = object.stored_service();
-        let (service, key) = (&*service, &*object.key);
+        let service = &*service;
+        let key = &*object.key;
         let name_at = keys::state_of(service, key).len();
         let prefix = keys::state(service, key, range.prefix.as_bytes());
         let end = keys::prefix_end(&prefix);
         let start = keys::state(service, key, range.from).max(prefix);
-        let (mut page, mut bytes) = (StatePage::default(), 0);
+        let mut page = StatePage::default();
+        let mut bytes = 0;
         if end <= start {
             return Ok(page);
         }

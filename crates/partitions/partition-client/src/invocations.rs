@@ -102,7 +102,8 @@ impl PartitionClient {
     /// Pins an invocation to another deployment, unless it is running or its journal has changed since `stored` was
     /// read.
     pub async fn move_to(&self, stored: &Stored, to: DeploymentId) -> Result<OperateOutcome, RouteError> {
-        let (info, row) = (&stored.info, &stored.row);
+        let info = &stored.info;
+        let row = &stored.row;
         let command = Kind::Move(state::Move {
             id: info.id.into(),
             incarnation: row.incarnation,

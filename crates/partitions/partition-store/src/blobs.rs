@@ -27,7 +27,8 @@ impl Blobs {
         if wanted == *self {
             return;
         }
-        let (writes, collects) = (wanted.writes.to_string(), wanted.collects.to_string());
+        let writes = wanted.writes.to_string();
+        let collects = wanted.collects.to_string();
         let options = [("enable_blob_files", &*writes), ("enable_blob_garbage_collection", &*collects)];
         match db.set_options_cf(family, &options) {
             Ok(()) => *self = wanted,

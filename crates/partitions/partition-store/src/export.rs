@@ -265,7 +265,8 @@ impl Exported {
                 }
             }
         }
-        let (mut found, mut bytes) = (Vec::new(), 0);
+        let mut found = Vec::new();
+        let mut bytes = 0;
         while let Some((key, value)) = rows.item() {
             bytes += key.len() + value.len();
             found.push((Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)));

@@ -38,7 +38,8 @@ mod tests {
 
     #[test]
     fn flushes_are_spread_over_every_interval() {
-        let (start, interval) = (abide_clock::now(), Duration::from_secs(60));
+        let start = abide_clock::now();
+        let interval = Duration::from_secs(60);
         for elapsed in [0, 7, 1000] {
             let now = start + Duration::from_secs(elapsed);
             let mut quarters = [0; 4];

@@ -50,7 +50,8 @@ mod tests {
 
     #[test]
     fn many_changes_are_flushed_when_no_partition_gets_more_of_them() {
-        let (mut idle, start) = (Idle::default(), abide_clock::now());
+        let mut idle = Idle::default();
+        let start = abide_clock::now();
         let mut flushes = |pauses, partition, applied, unflushed| {
             let now = start + pauses * IDLE_AFTER;
             idle.is_worth_a_flush(PartitionId(partition), Lsn(applied), unflushed, now)

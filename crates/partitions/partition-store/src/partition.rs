@@ -112,7 +112,8 @@ impl PartitionStore {
         if self.is_position_lost() {
             return Ok(());
         }
-        let (stores, replacement) = (&self.shared.stores, self.shared.replacement_name());
+        let stores = &self.shared.stores;
+        let replacement = self.shared.replacement_name();
         if stores.db().cf_handle(replacement).is_some() {
             if stores.applied_row(self.shared.family_name())?.is_some() {
                 // The store has either its former rows or a complete copy of the replacement. A copy may not be flushed
@@ -240,7 +241,8 @@ impl PartitionStore {
         };
         let mut overlays = vec![&*active];
         overlays.extend(frozen.as_ref().map(|frozen| &*frozen.overlay));
-        let (first, last) = (Tables::of(from), Tables::of(to));
+        let first = Tables::of(from);
+        let last = Tables::of(to);
         let family = if (first..=last).any(|table| tables.contains(table)) { self.shared.family() } else { None };
         let db = self.shared.stores.db();
         let base = family.map(|family| db.raw_iterator_cf_opt(&family, bounds(from, to)));

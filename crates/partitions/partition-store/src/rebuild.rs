@@ -139,7 +139,8 @@ impl PartitionStore {
         options.fill_cache(false);
         let mut rows = db.raw_iterator_cf_opt(&replacement, options);
         rows.seek(from);
-        let (mut found, mut bytes) = (Vec::new(), 0);
+        let mut found = Vec::new();
+        let mut bytes = 0;
         while let Some((key, value)) = rows.item().filter(|_| bytes < INSTALLED_BYTES) {
             bytes += key.len() + value.len();
             found.push((key.to_vec(), value.to_vec()));

@@ -132,7 +132,8 @@ impl PartitionStore {
     /// Reads the current values for the keys of `rows`, which may be outdated versions from one file. Deleted rows are
     /// left out, and the keys of unreadable rows are added to `unreadable`.
     fn read_current(&self, rows: Vec<Row>, unreadable: &mut Unreadable) -> Result<Vec<Row>, StoreError> {
-        let (mut found, db) = (Vec::new(), self.shared.stores.db());
+        let mut found = Vec::new();
+        let db = self.shared.stores.db();
         let Some(family) = self.shared.family() else {
             return Ok(found);
         };
@@ -177,7 +178,8 @@ impl LoadedRows<'_> {
     }
 
     fn write(&mut self, key: &[u8], value: Option<&[u8]>) {
-        let (db, options) = (self.shared.stores.db(), without_wal());
+        let db = self.shared.stores.db();
+        let options = without_wal();
         let family = self.shared.stores.family(self.shared.replacement_name());
         let written = family.and_then(|family| match value {
             Some(value) => db.put_cf_opt(&family, key, value, &options),

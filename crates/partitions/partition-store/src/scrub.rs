@@ -115,7 +115,8 @@ impl Scrub {
             if self.begun_at + self.interval <= now {
                 self.begun_at = now;
                 let result = Arc::default();
-                let (files, failures) = (list()?, Arc::downgrade(&result));
+                let files = list()?;
+                let failures = Arc::downgrade(&result);
                 scrubber.0.send(Job { files, failures }).ok()?;
                 self.running = Some((result, findings));
             }
@@ -156,7 +157,8 @@ mod tests {
         let file = dir.path().join("000007.sst");
         for is_needed in [false, true] {
             let (queue, jobs) = mpsc::channel();
-            let (scrubber, now) = (Scrubber(queue), abide_clock::now());
+            let scrubber = Scrubber(queue);
+            let now = abide_clock::now();
             let mut scrub = Scrub::new(Duration::ZERO, now);
             scrub.advance(&scrubber, || Some(vec![file.clone()]), 0, now);
             run(&jobs.recv().expect("a check is due"), &mut |_| ());

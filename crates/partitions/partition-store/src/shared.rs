@@ -80,7 +80,8 @@ impl Shared {
             }
         };
         let family = family_name(partition);
-        let (mut position, mut tables) = (Some((Lsn::ZERO, Epoch(0))), Tables::default());
+        let mut position = Some((Lsn::ZERO, Epoch(0)));
+        let mut tables = Tables::default();
         // The first spill creates a missing column family. Creating it here would slow
         // down the start of the node, because it syncs several files.
         match read_applied(&stores, partition) {
@@ -205,7 +206,8 @@ impl Shared {
         let mut batch = WriteBatch::with_capacity_bytes(frozen.overlay.bytes());
         let applied = encode_applied(frozen.applied, frozen.history);
         batch.put_cf(&family, APPLIED_KEY, applied);
-        let (mut large_bytes, mut deleted_pieces) = (0, 0);
+        let mut large_bytes = 0;
+        let mut deleted_pieces = 0;
         for (key, row) in frozen.overlay.iter() {
             if BLOB_BYTES_MIN <= row.bytes() && self.stores.allows_blobs() {
                 large_bytes += row.bytes();

@@ -60,7 +60,8 @@ impl Verifier {
     /// Starts the checks that are due, and notes the results of those that have ended.
     pub(crate) fn check(&mut self, shared: &Arc<Shared>, partition: PartitionId, now: Instant) {
         self.check_after_errors(shared, partition, now);
-        let (health, list) = (&shared.health, || shared.files().ok());
+        let health = &shared.health;
+        let list = || shared.files().ok();
         let scrubber = shared.stores.scrubber();
         match scrubber.and_then(|it| self.scrub.advance(it, list, health.findings(), now)) {
             Some(Finding::Damaged(reason)) => health.note_damage(reason),
@@ -94,7 +95,8 @@ impl Verifier {
             %partition, errors,
             "RocksDB reported a background error; checking the partition for damage"
         );
-        let (shared, stop) = (Arc::clone(shared), Arc::new(AtomicBool::new(false)));
+        let shared = Arc::clone(shared);
+        let stop = Arc::new(AtomicBool::new(false));
         let stopped = Arc::clone(&stop);
         let thread = thread::Builder::new().name("verify".to_owned());
         match thread.spawn(move || read_all(&shared, &stopped)) {

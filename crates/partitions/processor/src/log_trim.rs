@@ -215,7 +215,8 @@ mod tests {
 
     #[test]
     fn a_point_waits_for_its_time_only_where_somebody_may_be_left_behind() {
-        let (start, delay) = (abide_clock::now(), Duration::from_secs(60));
+        let start = abide_clock::now();
+        let delay = Duration::from_secs(60);
         let at = |seconds| start + Duration::from_secs(seconds);
         let mut waiting = Delay::default();
         let mut pass = |mode, seconds, lsn| waiting.pass(mode, delay, at(seconds), Lsn(lsn)).0;
@@ -230,7 +231,8 @@ mod tests {
 
     #[test]
     fn few_points_wait_however_often_it_is_asked() {
-        let (start, delay) = (abide_clock::now(), Duration::from_secs(64));
+        let start = abide_clock::now();
+        let delay = Duration::from_secs(64);
         let mut waiting = Delay::default();
         for step in 0..10_000_u32 {
             let now = start + Duration::from_millis(10) * step;

@@ -104,7 +104,8 @@ impl Scheduler {
         let id = self.open(stored.lane.unwrap_or_default(), Clients::None);
         self.lanes.change(id, |Lane { rows, .. }| {
             rows.backing_off_max = self.limits.head_max;
-            (rows.length, rows.deferred_at) = (stored.length, stored.deferred_at);
+            rows.length = stored.length;
+            rows.deferred_at = stored.deferred_at;
             let known = rows.unread.take().unwrap_or_else(|| new.clone());
             rows.unread = Some(Unread { from: new.from.min(known.from), due: new.due.min(known.due) });
         });
@@ -154,7 +155,10 @@ impl Scheduler {
     /// Moves the cursor of a lane to `unread`. `None` means that all rows were read.
     pub fn on_read(&mut self, id: LaneId, unread: Option<Unread>) {
         let head_min = self.memory_capacity(&self.lanes[id]) / 2;
-        self.lanes.change(id, |it| (it.rows.unread, it.rows.head_min) = (unread, head_min));
+        self.lanes.change(id, |it| {
+            it.rows.unread = unread;
+            it.rows.head_min = head_min;
+        });
     }
 
     /// Puts an invocation that was read from the backlog and [added](Self::add) into its lane in memory. A retry first

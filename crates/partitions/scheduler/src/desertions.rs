@@ -71,7 +71,8 @@ impl Desertions {
             credit: 0,
         });
         desertion.missing = desertion.missing.saturating_sub(1);
-        (desertion.departed_at, desertion.until) = (now, now + LASTS);
+        desertion.departed_at = now;
+        desertion.until = now + LASTS;
         desertion.missing == 0
     }
 

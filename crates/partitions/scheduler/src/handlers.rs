@@ -147,7 +147,8 @@ impl Handlers {
         if let Some(id) = self.ids.get(name) {
             return *id;
         }
-        let (id, load) = (HandlerId(self.all.len()), self.node.of(name));
+        let id = HandlerId(self.all.len());
+        let load = self.node.of(name);
         let (service, handler) = name.split_once('/').unwrap_or((name, ""));
         let plain = state::Lane { service: service.to_owned(), handler: handler.to_owned(), ..Default::default() };
         let unanswered = self.limits.unanswered_min;

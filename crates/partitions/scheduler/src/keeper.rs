@@ -285,7 +285,8 @@ impl Keeper {
         if self.subjects.len() < self.subjects_max {
             return;
         }
-        let (leases, begun) = (self.leases, self.begun);
+        let leases = self.leases;
+        let begun = self.begun;
         self.subjects.retain(|_, subject| !subject.is_unused(leases, begun, now));
         self.subjects_max = SUBJECTS_MIN.max(2 * self.subjects.len());
     }
@@ -325,7 +326,8 @@ impl SubjectCounters {
     /// Each other party gets one start, however many leaders wait for it. Each leader that waits for the same party
     /// gets one too. A leader whose priority keeps it ahead even after its turn gets all that it wants.
     fn starts_before(&self, leader: PartitionId, now: Instant) -> u32 {
-        let (leaders, mut parties) = (&self.queue.leaders, BTreeSet::new());
+        let leaders = &self.queue.leaders;
+        let mut parties = BTreeSet::new();
         let own = &leaders[&leader];
         let earlier = leaders.values().filter(|other| other.rank() < own.rank());
         let starts = earlier.map(|other| {
@@ -346,7 +348,8 @@ impl SubjectCounters {
         self.queue.leaders.retain(|_, queued| now < queued.note.until);
         let until = now;
         self.queue.join(from, need.claim, Waiter { wanted, until }, now);
-        let (leaders, earlier) = (&self.queue.leaders, self.starts_before(from, now));
+        let leaders = &self.queue.leaders;
+        let earlier = self.starts_before(from, now);
         let rivals =
             leaders.iter().filter(|(leader, other)| **leader != from && !leaders[&from].stays_before(other, now));
         let others = u32::try_from(rivals.count()).unwrap_or(u32::MAX);
@@ -380,7 +383,8 @@ impl SubjectCounters {
             _ => ask_again,
         };
         let ask_again = ask_again.clamp(ASK_AGAIN.0, ASK_AGAIN.1);
-        let (wanted, until) = (wanted - starts, now + ask_again + patience);
+        let wanted = wanted - starts;
+        let until = now + ask_again + patience;
         match wanted {
             0 => self.queue.leave(from),
             _ => self.queue.join(from, need.claim, Waiter { wanted, until }, now),
@@ -479,7 +483,8 @@ mod tests {
             let sum: u32 = starts.iter().sum();
             let used = all * 98 / 100 - 1..=all + burst;
             assert!(used.contains(&sum), "{rate}: {sum} {starts:?}");
-            let (least, most) = (starts.iter().min().unwrap(), starts.iter().max().unwrap());
+            let least = starts.iter().min().unwrap();
+            let most = starts.iter().max().unwrap();
             assert!(most - least <= most / 5 + 1, "{rate}: {starts:?}");
         }
     }

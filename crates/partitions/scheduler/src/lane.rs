@@ -117,7 +117,8 @@ pub(crate) struct Lane {
 
 /// The levels of a scope with its limit key, the deepest first: `scope/level1/level2`, `scope/level1`, `scope`.
 pub(crate) fn levels_of(concurrency_scope: &ConcurrencyScope) -> impl Iterator<Item = String> {
-    let (scope, (first, second)) = (&concurrency_scope.scope, concurrency_scope.levels());
+    let scope = &concurrency_scope.scope;
+    let (first, second) = concurrency_scope.levels();
     let deepest = first.zip(second).map(|(first, second)| format!("{scope}/{first}/{second}"));
     let middle = first.map(|first| format!("{scope}/{first}"));
     [deepest, middle, Some(scope.clone())].into_iter().flatten()

@@ -105,7 +105,8 @@ mod tests {
 
     /// The first leaders in a queue with these parties and head starts, if one is served each second.
     fn order(claims: &[(u64, u64)], count: u32) -> Vec<u16> {
-        let (mut queue, begun) = (LeaderQueue::default(), abide_clock::now());
+        let mut queue = LeaderQueue::default();
+        let begun = abide_clock::now();
         for (leader, &(party, seconds)) in (0..).zip(claims) {
             let head_start = Duration::from_secs(seconds);
             let claim = Claim { party, head_start, waited: head_start };

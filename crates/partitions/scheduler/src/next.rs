@@ -88,7 +88,8 @@ impl Scheduler {
     /// Checks the pause, the gates, the rules and the runners for a lane whose turn it is. If one of them stops the lane, makes the
     /// lane wait there and returns its new state. `None` if the lane can start an attempt.
     fn obstacle(&mut self, turn: QueuedLane) -> Option<LaneState> {
-        let (lane, now) = (&self.lanes[turn.lane], self.ranks.now);
+        let lane = &self.lanes[turn.lane];
+        let now = self.ranks.now;
         if self.is_queue_paused(lane) {
             return Some(LaneState::Aside);
         }
@@ -124,7 +125,8 @@ impl Scheduler {
     /// Gives a lane its turn, and returns the invocation that starts. Returns `None` for a lane of retries. Such a
     /// retry has only passed the retry budget, and moves to its ordinary lane to pass the rules.
     fn serve(&mut self, turn: QueuedLane) -> Option<InvocationId> {
-        let (lane, now) = (&self.lanes[turn.lane], self.ranks.now);
+        let lane = &self.lanes[turn.lane];
+        let now = self.ranks.now;
         let desertions = &self.handlers[lane.handler].load.desertions;
         let first = if lane.clients == Clients::Any && desertions.on_call(lane.stored, lane.head.len(), now) {
             lane.head.values().next_back()
@@ -146,7 +148,10 @@ impl Scheduler {
             self.runners.close(subject);
         }
         let served = self.ranks.number();
-        self.lanes.change(turn.lane, |lane| (lane.served, lane.has_pass) = (served, false));
+        self.lanes.change(turn.lane, |lane| {
+            lane.served = served;
+            lane.has_pass = false;
+        });
         self.fair_queue.served(turn, &mut self.ranks);
         self.leave_turn(turn.lane, LaneState::Aside);
         if is_retry {

@@ -86,7 +86,8 @@ impl Pressure {
         }
         let usual = self.usual.unwrap_or_default();
         let delay = self.least.take().unwrap_or(usual);
-        let (excess, excess_max) = (delay.saturating_sub(usual), self.late() - usual);
+        let excess = delay.saturating_sub(usual);
+        let excess_max = self.late() - usual;
         self.next_step = now + self.policy.step;
         if excess_max <= excess {
             if self.policy.adopts_delays {

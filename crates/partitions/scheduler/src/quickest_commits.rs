@@ -58,7 +58,8 @@ mod tests {
 
     #[test]
     fn a_quick_commit_counts_for_a_few_seconds_and_only_on_its_path() {
-        let (mut commits, begun) = (QuickestCommits::default(), abide_clock::now());
+        let mut commits = QuickestCommits::default();
+        let begun = abide_clock::now();
         let mut observe = |nodes: &[u32], millis, second| {
             let path = CommitPath::to(nodes.iter().copied().map(NodeId));
             commits.observe(path, Duration::from_millis(millis), begun + Duration::from_secs(second)).as_millis()

@@ -61,7 +61,8 @@ impl Scheduler {
             if let Some((age, head)) = lane.head.first_key_value()
                 && oldest.is_none_or(|oldest| *age < oldest)
             {
-                (*oldest, state.head) = (Some(*age), Some(*head));
+                *oldest = Some(*age);
+                state.head = Some(*head);
                 state.blocked = self.full_level(lane, now);
             }
         }

@@ -73,7 +73,8 @@ impl Rules {
             !rule.disabled && pattern.kind().spans_partitions() && rule.limits.concurrency.is_some()
         });
         self.has_priorities = book.rules().any(|(_, rule)| rule.limits.priority > 0);
-        (self.context.book, self.context.clock) = (book, (ranks.now, time));
+        self.context.book = book;
+        self.context.clock = (ranks.now, time);
         for (name, level) in &mut self.levels {
             level.set_rules(name, &self.context);
             self.freed.extend(std::mem::take(&mut level.blocked).iter());

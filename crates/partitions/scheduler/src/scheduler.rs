@@ -103,9 +103,11 @@ impl Scheduler {
     /// Adds an invocation that is not in memory yet. The caller must then put it into a lane with [`Self::enqueue`],
     /// [`Self::resume_retry`] or [`Self::recall`].
     pub fn add(&mut self, new: NewEntry) {
-        let (id, mut entry) = (new.id, Entry::new(new, self.ranks.number()));
+        let id = new.id;
+        let mut entry = Entry::new(new, self.ranks.number());
         if let Some(call) = self.callers.on_key_acquired(&id, &self.handlers, self.ranks.now) {
-            (entry.is_awaited, entry.shared_key) = (true, call.key_queue.map(Party));
+            entry.is_awaited = true;
+            entry.shared_key = call.key_queue.map(Party);
         }
         let former = self.entries.insert(id, entry);
         debug_assert!(former.is_none(), "{id} is added once");
@@ -124,7 +126,8 @@ impl Scheduler {
         let Some(lane) = self.lane_for(id, false) else {
             return;
         };
-        let (entry, found) = (&self.entries[id], &self.lanes[lane]);
+        let entry = &self.entries[id];
+        let found = &self.lanes[lane];
         let entry_state =
             if self.overflows(entry, found) { EntryState::Deferring(None) } else { entry.ready(entry.age) };
         if found.runners.is_some() || self.rules.restricts(found.queue, &found.levels) {
@@ -288,7 +291,8 @@ impl Scheduler {
         // handlers they call and whether or not a client waits.
         let concurrency_scope = entry.concurrency_scope.as_deref();
         if concurrency_scope.is_some_and(|it| self.rules.restricts_scope(&description.service, it)) {
-            (description.handler, clients) = (String::new(), Clients::None);
+            description.handler = String::new();
+            clients = Clients::None;
         }
         Some(self.open(description, clients))
     }
@@ -389,7 +393,8 @@ impl Scheduler {
             (LaneState::Aside, false) if !self.is_queue_paused(lane) => {
                 let precedence = if lane.description.cancelled { Precedence::Cancelled } else { Precedence::Normal };
                 let rank = self.ranks.next_rank(precedence, self.rules.head_start(&lane.levels));
-                let (party, lane) = (lane.party, id);
+                let party = lane.party;
+                let lane = id;
                 return self.give_turn(QueuedLane { rank, party, lane });
             }
             (_, false) => return,

@@ -207,7 +207,8 @@ impl Destination {
                     Some(Version::Content(_)) => return Ok(false),
                     None => PutMode::Create,
                 };
-                let (at, bytes) = (below(prefix, path), Bytes::from(bytes));
+                let at = below(prefix, path);
+                let bytes = Bytes::from(bytes);
                 let put = store.put_opts(&at, bytes.clone().into(), PutOptions::from(mode));
                 let Err(error) = put.await else {
                     return Ok(true);
@@ -406,7 +407,8 @@ fn bucket_of(scheme: &str, bucket: &str, settings: &StoreSettings) -> Result<Arc
     };
     // Pass the timeout as a single option of the store. Options from the environment, such as whether TLS is required,
     // then still apply.
-    let (key, within) = (ClientConfigKey::Timeout, format!("{}s", REQUEST_WITHIN.as_secs()));
+    let key = ClientConfigKey::Timeout;
+    let within = format!("{}s", REQUEST_WITHIN.as_secs());
     Ok(match scheme {
         "gs" => Arc::new(
             GoogleCloudStorageBuilder::from_env()

@@ -82,7 +82,8 @@ impl KnownFiles {
     }
 
     pub(crate) fn set_intact(&self, version: FileVersion, is_intact: bool) {
-        let (mut intact, now) = (self.intact.lock(), abide_clock::now());
+        let mut intact = self.intact.lock();
+        let now = abide_clock::now();
         intact.remove(&version);
         if INTACT_MAX <= intact.len() {
             intact.clear();
@@ -116,7 +117,8 @@ pub(crate) async fn download(
     let path = to.to_owned();
     let mut file = blocking::run(move || File::create(path)).await;
     let mut content = destination.content(from).await?;
-    let (mut hasher, mut got) = (Context::new(&SHA256), 0);
+    let mut hasher = Context::new(&SHA256);
+    let mut got = 0;
     while let Some(piece) = content.next().await {
         let piece = piece?;
         hasher.update(&piece);

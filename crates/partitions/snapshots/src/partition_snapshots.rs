@@ -245,7 +245,8 @@ impl PartitionSnapshots {
             }
             pointer => pointer?,
         };
-        let (id, epoch) = (new_id(), new.epoch);
+        let id = new_id();
+        let epoch = new.epoch;
         let retained = pointer.map_or_else(Vec::new, |pointer| pointer.retained);
         let own = records.record(self.partition, epoch, &id, &retained).await?;
         let (mut kept, present) = self.valid_snapshots(retained, |snapshot| self.judge(&own, snapshot, epoch)).await?;
@@ -318,10 +319,13 @@ impl PartitionSnapshots {
         known: &Arc<KnownFiles>,
         key_of: impl Fn(&str) -> String,
     ) -> Result<(SnapshotRef, u64), RepositoryError> {
-        let (mut files, mut bytes, mut sent) = (Vec::new(), 0, 0);
+        let mut files = Vec::new();
+        let mut bytes = 0;
+        let mut sent = 0;
         let mut inventory = self.inventory().await?;
         for file in &new.files {
-            let (cache, path) = (Arc::clone(known), file.path.clone());
+            let cache = Arc::clone(known);
+            let path = file.path.clone();
             let hashed = blocking::run(move || cache.of(&path)).await;
             let (sha256, length) = hashed.map_err(|source| RepositoryError::of_file("read", &file.path, source))?;
             bytes += length;
@@ -337,7 +341,8 @@ impl PartitionSnapshots {
             }
             files.push(stored);
         }
-        let (recorded, id) = (recorded_id.is_some(), recorded_id.unwrap_or_else(new_id));
+        let recorded = recorded_id.is_some();
+        let id = recorded_id.unwrap_or_else(new_id);
         let folder = format!("lsn_{:020}-snap_{id}", new.lsn.0);
         let metadata = SnapshotMetadata {
             format: FORMAT,
@@ -423,7 +428,8 @@ impl PartitionSnapshots {
     /// A file is missing or damaged.
     pub async fn check(&self, snapshot: &SnapshotRef, depth: Depth) -> Result<u64, RepositoryError> {
         let metadata = self.metadata(snapshot).await?;
-        let (mut inventory, known) = (self.inventory().await?, KnownFiles::default());
+        let mut inventory = self.inventory().await?;
+        let known = KnownFiles::default();
         inventory.check_all(&metadata.files, depth, &known).await?;
         Ok(metadata.files.iter().map(|file| file.bytes).sum())
     }

@@ -187,7 +187,8 @@ impl StateMachine {
         let expired = transaction.do_upkeep().map_err(failed)?;
         transaction.deliver_local().map_err(failed)?;
         debug_assert!(!is_bounded || !reads.has_value.get(), "record {lsn} has read a value that it only refers to");
-        let (known, actions) = ((transaction.term, transaction.indexed), transaction.actions);
+        let known = (transaction.term, transaction.indexed);
+        let actions = transaction.actions;
         self.term = Some(known);
         Ok(Applied { actions, replies, expired })
     }

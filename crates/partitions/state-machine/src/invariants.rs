@@ -161,7 +161,8 @@ impl Check<'_> {
     }
 
     fn backlog(&mut self) -> Result<(), CheckError> {
-        let (mut expected, mut lengths) = (BTreeSet::new(), BTreeMap::new());
+        let mut expected = BTreeSet::new();
+        let mut lengths = BTreeMap::new();
         for (id, row) in &self.invocations {
             ensure!(
                 row.retry.is_none() || row.status() == Status::Invoked && row.deferred.is_none(),
@@ -191,10 +192,12 @@ impl Check<'_> {
         let invocations = self.invocations.iter();
         let mut expected = invocations.flat_map(|(id, row)| numbers(row).map(|at| (*id, at)));
         let mut difference = None;
-        let (from, to) = (keys::table_start(table), keys::table_end(table));
+        let from = keys::table_start(table);
+        let to = keys::table_end(table);
         self.store.scan(&from, &to, &mut |key, _| {
             self.read += 1;
-            let (found, expected) = (keys::parse_journal(key), expected.next());
+            let found = keys::parse_journal(key);
+            let expected = expected.next();
             if found == expected {
                 return ControlFlow::Continue(());
             }
@@ -263,7 +266,8 @@ impl Check<'_> {
         }
         let indexed = (0..).zip(journal).skip(row.indexed_from as usize);
         let expected = indexed.filter_map(|(at, entry)| notification_index::row_of(id, at, entry));
-        let (prefix, mut found) = (keys::rows_of(Table::Notification, id), BTreeMap::new());
+        let prefix = keys::rows_of(Table::Notification, id);
+        let mut found = BTreeMap::new();
         self.store.scan(&prefix, &keys::prefix_end(&prefix), &mut |key, value| {
             found.insert(Bytes::copy_from_slice(key), value.clone());
             ControlFlow::Continue(())
@@ -273,7 +277,8 @@ impl Check<'_> {
     }
 
     fn locks_and_inboxes(&mut self) -> Result<(), CheckError> {
-        let (locks, mut inboxes) = (self.rows(Table::Lock)?, self.rows(Table::Inbox)?);
+        let locks = self.rows(Table::Lock)?;
+        let mut inboxes = self.rows(Table::Inbox)?;
         // Maps the prefix of each inbox that will be served to the key at which its holder will begin to search.
         let mut served = BTreeMap::new();
         let mut held = 0;
@@ -409,7 +414,8 @@ impl Check<'_> {
 
     fn rows(&mut self, table: Table) -> Result<BTreeMap<Bytes, Bytes>, StoreError> {
         let mut rows = Vec::new();
-        let (from, to) = (keys::table_start(table), keys::table_end(table));
+        let from = keys::table_start(table);
+        let to = keys::table_end(table);
         self.store.scan(&from, &to, &mut |key, value| {
             rows.push((Bytes::copy_from_slice(key), value.clone()));
             ControlFlow::Continue(())

@@ -82,7 +82,8 @@ pub(crate) struct Reads {
 impl Reads {
     /// Runs `read` and exempts it from `has_value`. This is for the few commands that need the bytes of a value.
     pub(crate) fn allowing_values<T>(&self, read: impl FnOnce() -> T) -> T {
-        let (before, result) = (self.has_value.get(), read());
+        let before = self.has_value.get();
+        let result = read();
         self.has_value.set(before);
         result
     }

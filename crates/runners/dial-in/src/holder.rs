@@ -133,7 +133,8 @@ impl Holder {
     fn count_tunnel(&self, token: &str) -> Result<Arc<TokenShare>, String> {
         let tokens = &mut self.state.lock().tokens;
         tokens.retain(|_, share| 0 < share.strong_count());
-        let (all_max, token_max) = (self.tunnels_max, self.tunnels_max.div_ceil(2));
+        let all_max = self.tunnels_max;
+        let token_max = self.tunnels_max.div_ceil(2);
         if all_max <= tokens.values().map(Weak::strong_count).sum() {
             return Err(format!("the node has reached its limit of {all_max} tunnels"));
         }

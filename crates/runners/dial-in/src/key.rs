@@ -27,7 +27,8 @@ impl ConnectKey {
     /// The text, which contains the token.
     pub fn encode(&self) -> String {
         let Self { environment, token, signing_key, addresses } = self;
-        let (domain, addresses) = (self.domain(), addresses.join(","));
+        let domain = self.domain();
+        let addresses = addresses.join(",");
         let query =
             format!("envid={environment}&apikey={token}&region={domain}&signingkey={signing_key}&address={addresses}");
         format!("{PREFIX}{}", bs58::encode(query).into_string())

@@ -94,7 +94,8 @@ impl Runner {
     /// Connects, and connects again whenever the tunnel ends. Returns only if the cluster rejects the runner for good,
     /// with the reason. Open tunnels outlive this future.
     pub async fn run(&self, mut on_event: impl FnMut(Event<'_>)) -> String {
-        let (addresses, mut pauses) = (&self.service.key.addresses, RETRY_AFTER);
+        let addresses = &self.service.key.addresses;
+        let mut pauses = RETRY_AFTER;
         // Runners begin at different nodes, and one that is down delays no connection to the others.
         let mut next = random::bits() as usize % addresses.len();
         loop {

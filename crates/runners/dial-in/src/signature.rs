@@ -135,7 +135,8 @@ mod tests {
 
     #[test]
     fn a_signature_holds_for_its_key_its_path_and_a_few_minutes() {
-        let (_clock, signer) = (Simulated::begin(), Signer::derived_from(b"secret"));
+        let _clock = Simulated::begin();
+        let signer = Signer::derived_from(b"secret");
         let mut headers = HeaderMap::new();
         let verifier = Verifier::new(Signer::derived_from(b"secret").public_key());
         assert!(!verifier.accepts("/invoke/A/a", &headers));

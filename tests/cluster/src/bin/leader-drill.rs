@@ -57,7 +57,8 @@ async fn full_load(arguments: &Arguments) -> usize {
     let load = Load { clients: arguments.clients, pause: Duration::ZERO, ..Load::default() };
     let drill = UnderLoad::with(Cluster::prepare(3, Options::default()), load).await;
     let mut history = History::new(&drill.cluster, 0).await;
-    let (begun, before) = (Instant::now(), drill.clients.acknowledged());
+    let begun = Instant::now();
+    let before = drill.clients.acknowledged();
     tokio::time::sleep(Duration::from_secs_f64(arguments.minutes * 60.0)).await;
     let calls = drill.clients.acknowledged() - before;
     let moves = history.moves(&drill.cluster, 0).await;
@@ -131,7 +132,8 @@ impl History {
 
     /// The changes until no leader has moved for [`SETTLED`].
     async fn settled(&mut self, cluster: &Cluster, observer: usize) -> Moves {
-        let (mut all, mut last) = (Moves::new(), Instant::now());
+        let mut all = Moves::new();
+        let mut last = Instant::now();
         while last.elapsed() < SETTLED {
             tokio::time::sleep(Duration::from_millis(200)).await;
             for (partition, nodes) in self.moves(cluster, observer).await {

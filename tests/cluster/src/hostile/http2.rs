@@ -143,7 +143,8 @@ impl Attacker {
         for _ in 0..count.min(1000) {
             let length = self.size(300);
             let payload = self.bytes(length);
-            let (kind, flags) = (self.random.random_range(0..12), self.random.random());
+            let kind = self.random.random_range(0..12);
+            let flags = self.random.random();
             bytes.extend(frame(kind, flags, self.random.random_range(0..20), &payload));
         }
     }

@@ -211,7 +211,8 @@ impl Attacker {
     /// Uses tokens that are revoked, truncated, changed or unknown. A protected node must refuse them.
     pub(super) async fn present_wrong_token(&mut self) -> Outcome {
         let tokens = &self.targets.tokens;
-        let (viewer, revoked) = (tokens.viewer.clone(), tokens.revoked.clone());
+        let viewer = tokens.viewer.clone();
+        let revoked = tokens.revoked.clone();
         let length = viewer.len();
         let token = match self.random.random_range(0..6) {
             0 => revoked,
@@ -274,7 +275,8 @@ impl Attacker {
 
 /// Each level doubles the length of a text.
 fn double(levels: usize) -> String {
-    let (open, close) = ("(select s || s as s from ".repeat(levels), ") as t".repeat(levels));
+    let open = "(select s || s as s from ".repeat(levels);
+    let close = ") as t".repeat(levels);
     format!("select length(s) from {open}(values ('x')) as t(s){close}")
 }
 

@@ -206,7 +206,8 @@ impl Trial {
 async fn attack(targets: Arc<Targets>, seen: Arc<Seen>, settings: Settings, mut processes: Vec<u32>) {
     processes.push(std::process::id());
     let used = || processes.iter().copied().map(cpu_seconds).sum::<f64>();
-    let (start, used_before) = (Instant::now(), used());
+    let start = Instant::now();
+    let used_before = used();
     let mut attacks = JoinSet::new();
     for seed in settings.seed.. {
         let allowed = || BURST_SECONDS + start.elapsed().as_secs_f64() * settings.cores;

@@ -35,7 +35,8 @@ pub(crate) struct Abide {
 
 impl Abide {
     pub(crate) fn at(cluster: &Cluster, node: usize) -> Self {
-        let (admin, ingress) = (cluster.admin(node), cluster.ingress(node));
+        let admin = cluster.admin(node);
+        let ingress = cluster.ingress(node);
         Self { admin, ingress }
     }
 
@@ -188,7 +189,8 @@ async fn restarts(abide: &Abide) {
     let second = abide.prints(&["invocations", "restart", &first, "--from", "step-2"]);
     assert_ne!(first, second);
     abide.until(&second, "succeeded").await;
-    let (old, new) = (steps(&first), steps(&second));
+    let old = steps(&first);
+    let new = steps(&second);
     assert_eq!((old.len(), new.len()), (3, 3), "{old:?} {new:?}");
     abide.rejects(&["invocations", "restart", &first, "--from", "step-9"], 1, "step 'step-9' does not exist");
 }
@@ -346,7 +348,8 @@ impl Restartable {
         let target = Arc::new(Mutex::new(host(uri)));
         let connections = Arc::new(Mutex::new(JoinSet::new()));
         let mut accepting = JoinSet::new();
-        let (to, open) = (Arc::clone(&target), Arc::clone(&connections));
+        let to = Arc::clone(&target);
+        let open = Arc::clone(&connections);
         accepting.spawn(async move {
             while let Ok((mut client, _)) = listener.accept().await {
                 let target = to.lock().unwrap().clone();

@@ -55,7 +55,8 @@ fn config(snapshots: &Path) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_grows_under_a_constant_load() {
     let minutes = std::env::var("ABIDE_TEST_MINUTES").map_or(15, |it| it.parse().unwrap());
-    let (place, services) = (TempDir::new().unwrap(), Services::start(Language::Age).await);
+    let place = TempDir::new().unwrap();
+    let services = Services::start(Language::Age).await;
     let options = Options::small().with_partitions(PARTITIONS).with_config(config(&place.path().join("snapshots")));
     let load = Load {
         profile: Profile::Soak,
@@ -73,11 +74,15 @@ async fn nothing_grows_under_a_constant_load() {
     load.cluster.operator(&["backup", "schedule", "--every", "10s", "--keep", "3", "--to", &backups]).await;
     let shoppers = tokio::spawn(shop(load.cluster.ingress(0)));
 
-    let (begun, mut samples, mut start) = (Instant::now(), Vec::new(), Duration::ZERO);
+    let begun = Instant::now();
+    let mut samples = Vec::new();
+    let mut start = Duration::ZERO;
     for round in (0..).take_while(|_| begun.elapsed() < Duration::from_secs(60 * minutes)) {
-        let (next, cluster) = (tokio::time::sleep(ROUND), &mut load.cluster);
+        let next = tokio::time::sleep(ROUND);
+        let cluster = &mut load.cluster;
         deploy(cluster, &mut deployments, &format!("{}/v{round}", services.uri())).await;
-        let (partition, node) = (round % u64::from(PARTITIONS), round % 3 + 1);
+        let partition = round % u64::from(PARTITIONS);
+        let node = round % 3 + 1;
         let command = format!("--yes partitions move {partition} --to node{node}");
         eventually("a leader moves", async || cluster.try_operator(command.as_str()).await).await;
         if round % ROUNDS_A_KILL == 0 {
@@ -118,7 +123,8 @@ async fn deploy(cluster: &Cluster, deployments: &mut VecDeque<Value>, uri: &str)
 
 /// Calls handlers at a constant rate, each time with another name.
 async fn shop(ingress: String) {
-    let (api, mut ticks) = (Api::default(), tokio::time::interval(Duration::from_millis(100)));
+    let api = Api::default();
+    let mut ticks = tokio::time::interval(Duration::from_millis(100));
     let mut calls = tokio::task::JoinSet::new();
     for number in 0_u64.. {
         ticks.tick().await;
@@ -133,7 +139,8 @@ async fn shop(ingress: String) {
             2 => ("Shop/flaky".to_owned(), 200),
             _ => (format!("restate/scope/{name}/call/Shop/find"), 404),
         };
-        let (api, url) = (api.clone(), format!("{ingress}/{path}"));
+        let api = api.clone();
+        let url = format!("{ingress}/{path}");
         calls.spawn(async move { _ = api.post(&url, &json!(name)).await.expect_status(status) });
     }
 }

@@ -53,7 +53,8 @@ async fn scheduled_backups_survive_their_node_and_their_store() {
     }
 
     // Kills the node in the middle of a run, if the marker is not faster.
-    let (leader, deadline) = (cluster.metadata_leader().await, Instant::now() + WITHIN);
+    let leader = cluster.metadata_leader().await;
+    let deadline = Instant::now() + WITHIN;
     let marks = place.path().join("backup-marks");
     while fs::read_dir(&marks).map_or(0, Iterator::count) == 0 {
         assert!(Instant::now() < deadline, "no backup has begun");

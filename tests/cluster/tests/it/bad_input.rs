@@ -68,7 +68,8 @@ async fn the_ingress_explains_invalid_requests() {
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_ids_are_rejected() {
     let (mut cluster, _services) = start().await;
-    let (ingress, admin) = (&cluster.ingress(0), &cluster.admin(0));
+    let ingress = &cluster.ingress(0);
+    let admin = &cluster.admin(0);
     let unknown = "inv_1aVxz5VnrTfW74EXtlccSr4S3ip54ZhTIY";
     for id in ["x", "inv_", "inv_1", "inv_2abc", "inv_1$$$", "dp_15lNk3dHh4I0P0CdYbUf9jr", &"inv_1".repeat(500)] {
         let attach = format!("GET /restate/attach/{id} => 400: bad invocation id");
@@ -106,7 +107,8 @@ async fn oversized_bodies_are_rejected() {
 async fn the_admin_api_explains_invalid_requests() {
     let (mut cluster, _services) = start().await;
     let admin = &cluster.admin(0);
-    let (deep, no_uri) = ("[".repeat(100_000), r#"{"uri": "not a uri"}"#);
+    let deep = "[".repeat(100_000);
+    let no_uri = r#"{"uri": "not a uri"}"#;
     let malformed = ["", "{", "[1,", "\"uri\"", "{\"uri\": 5}", "{}", "\u{0}"];
     for body in malformed.into_iter().chain([&*deep, no_uri]) {
         let (status, text) = send(admin, &format!("POST /deployments {body}"), JSON).await;

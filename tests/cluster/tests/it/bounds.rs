@@ -270,7 +270,8 @@ async fn within_its_memory_a_node_handles_journals_of_10_000_entries() {
 async fn within_its_memory_a_node_catches_up_on_30_mb_in_each_partition() {
     const PARTITIONS: u16 = 24;
     let mut world = World::start_with(3, 30_000_000, Options::small().with_partitions(PARTITIONS)).await;
-    let (partitions, mut objects) = (usize::from(PARTITIONS), BTreeMap::new());
+    let partitions = usize::from(PARTITIONS);
+    let mut objects = BTreeMap::new();
     for object in (0..1000).map(|key| format!("Eager/{key}")) {
         let id: InvocationId = world.cluster.send(0, &format!("{object}/set"), &json!(1)).await.parse().unwrap();
         objects.insert(partition_of(id.partition_key(), PARTITIONS).0, object);
@@ -293,7 +294,8 @@ async fn within_its_memory_a_node_catches_up_on_30_mb_in_each_partition() {
     }
 
     world.cluster.start_node(2);
-    let (process, mut peak) = (world.cluster.id(2).unwrap(), 0_u64);
+    let process = world.cluster.id(2).unwrap();
+    let mut peak = 0_u64;
     let mut catching_up = std::pin::pin!(caught_up(&world.cluster));
     // The kernel's own peak includes mapped files, which it can evict.
     while tokio::time::timeout(Duration::from_millis(10), &mut catching_up).await.is_err() {

@@ -34,7 +34,8 @@ async fn each_port_names_the_other_and_logs_follow_the_time_zone() {
     let mut cluster = Cluster::prepare(1, Options::small());
     cluster.set_environment(0, vec![("TZ".to_owned(), "Asia/Kathmandu".to_owned())]);
     cluster.start_nodes().await;
-    let (admin, ingress) = (cluster.admin(0), cluster.ingress(0));
+    let admin = cluster.admin(0);
+    let ingress = cluster.ingress(0);
     for (wrong, path, status, right) in [
         (&admin, "/Greeter/greet", 404, &ingress),
         (&ingress, "/ui/", 400, &admin),

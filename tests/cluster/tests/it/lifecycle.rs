@@ -36,7 +36,8 @@ async fn a_paused_invocation_resumes_on_another_deployment_and_restarts_from_a_g
     assert_eq!(moved["attempt"], 3, "{moved}");
 
     let restart = |query: &'static str| {
-        let (cluster, id) = (&cluster, &id);
+        let cluster = &cluster;
+        let id = &id;
         async move {
             let route = format!("restart-as-new{query}");
             let new = cluster.operate(0, id, &route).await.expect_success();

@@ -55,14 +55,16 @@ async fn wait_until_paused(cluster: &Cluster, id: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn invocations_that_need_more_memory_than_there_is_take_turns() {
-    let (size, limit) = (128 * KIB, 1024 * KIB);
+    let size = 128 * KIB;
+    let limit = 1024 * KIB;
     let (cluster, _services) = start().await;
     let scripts = [("read".to_owned(), Script::send([output("1"), frame(END, &[])]))];
     let endpoint = ScriptedEndpoint::start("Slow", scripts.into()).await.unwrap();
     cluster.register(&endpoint.uri()).await;
     // The node holds each input until the endpoint has read it.
     let stall = endpoint.stall().await;
-    let (input, mut ids) = (json!("x".repeat(size)), Vec::new());
+    let input = json!("x".repeat(size));
+    let mut ids = Vec::new();
     for _ in 0..INVOCATIONS {
         ids.push(cluster.send(0, "Slow/read", &input).await);
     }
@@ -92,7 +94,8 @@ async fn large_steps_and_states_complete_and_release_their_memory() {
     // Each key has 64 KiB of state.
     for operation in ["fill", "size"] {
         let calls = (0..INVOCATIONS).map(|key| {
-            let (cluster, target) = (&cluster, format!("TsStore/{key}/{operation}"));
+            let cluster = &cluster;
+            let target = format!("TsStore/{key}/{operation}");
             async move { cluster.call(0, &target, &json!(64 * KIB)).await }
         });
         for answer in join_all(calls).await {

@@ -133,7 +133,8 @@ async fn queries_activity_and_log_filters_work_from_any_node() {
         let filters = output.json().into_iter().map(|row| row["filter"].as_str().unwrap().to_owned());
         (output.code, filters.collect::<Vec<_>>())
     };
-    let (before, wanted) = ("warn,abide=info", "warn,abide=info,abide_node=debug");
+    let before = "warn,abide=info";
+    let wanted = "warn,abide=info,abide_node=debug";
     assert_eq!(filters(&cluster, &[]).await, (Some(0), vec![before.to_owned(); 3]));
     let set = filters(&cluster, &["set", wanted, "--node", "N2"]).await;
     assert_eq!(set, (Some(0), vec![wanted.to_owned()]));

@@ -29,7 +29,8 @@ pub(crate) struct Proxy {
 impl Proxy {
     /// Starts nginx with one location. `listen` has the parameters of its port.
     pub(crate) async fn nginx(listen: &str, location: &str) -> Self {
-        let (folder, port) = (tempfile::tempdir().unwrap(), free_port());
+        let folder = tempfile::tempdir().unwrap();
+        let port = free_port();
         let temporary = ["client_body", "proxy", "fastcgi", "scgi", "uwsgi"];
         let temporary = temporary.map(|name| format!("{name}_temp_path {name};"));
         let config = format!(
@@ -48,7 +49,8 @@ impl Proxy {
 
     /// Starts HAProxy with one section. `bind` has the parameters of its port.
     async fn haproxy(idle: &str, bind: &str, lines: &str) -> Self {
-        let (folder, port) = (tempfile::tempdir().unwrap(), free_port());
+        let folder = tempfile::tempdir().unwrap();
+        let port = free_port();
         let config = format!(
             "defaults
                  mode http

@@ -6,7 +6,8 @@ use http::Method;
 use serde_json::{Value, json};
 
 async fn rows(cluster: &Cluster, node: usize, path: &str, text: &str) -> Vec<Value> {
-    let (path, body) = (format!("{path}/query"), json!({ "query": text }));
+    let path = format!("{path}/query");
+    let body = json!({ "query": text });
     let answer = cluster.ask(node, Method::POST, &path, &body).await;
     answer.expect_status(200);
     assert_eq!(answer.headers["content-type"], "application/json");
@@ -32,7 +33,8 @@ async fn every_node_returns_the_rows_of_all_partitions() {
         let service = registered.iter().find(|row| row["ty"] == ty);
         service.unwrap()["name"].as_str().unwrap().to_owned()
     };
-    let (service, object) = (named("service"), named("virtual_object"));
+    let service = named("service");
+    let object = named("virtual_object");
     for node in 0..3 {
         rows_in_time(&cluster, node, "select * from sys_service", registered.len()).await;
     }

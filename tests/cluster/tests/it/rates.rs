@@ -102,10 +102,12 @@ impl Clients {
         let mut clients = Self { tasks: JoinSet::new(), sent: Arc::default(), answers: Arc::default() };
         let ingresses = cluster.ingresses();
         for other in 0..others {
-            let (ingress, answers) = (ingresses[other % 3].clone(), clients.answers.clone());
+            let ingress = ingresses[other % 3].clone();
+            let answers = clients.answers.clone();
             clients.tasks.spawn(call(cluster.api().clone(), ingress, answers));
         }
-        let (api, sent) = (cluster.api().clone(), clients.sent.clone());
+        let api = cluster.api().clone();
+        let sent = clients.sent.clone();
         clients.tasks.spawn(feed(api, ingresses, stamps.clone(), sent));
         clients
     }

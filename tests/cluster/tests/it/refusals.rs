@@ -27,7 +27,8 @@ const DEADLINE: Duration = Duration::from_secs(60);
 async fn a_refused_body_is_discarded_until_it_ends_or_its_client_is_silent() {
     let ingress = format!("request-size-limit = \"{} MiB\"", LARGE >> 20);
     let cluster = Cluster::start(1, Options { ingress, ..Options::small().with_partitions(1) }).await;
-    let (ingress, admin) = (cluster.ingress(0), cluster.admin(0));
+    let ingress = cluster.ingress(0);
+    let admin = cluster.admin(0);
     let sending = async {
         for (base, path, bytes, status) in [
             (&ingress, "/restate/lookup", 2 * LARGE, 413),
@@ -42,7 +43,8 @@ async fn a_refused_body_is_discarded_until_it_ends_or_its_client_is_silent() {
     };
     let silent = Upload::new(&ingress, "/Nope/hi", LARGE, Length);
     let connection_closes = async {
-        let (mut stream, mut response) = (silent.connect().await, String::new());
+        let mut stream = silent.connect().await;
+        let mut response = String::new();
         stream.write_all(silent.http1_head().as_bytes()).await.unwrap();
         stream.read_to_string(&mut response).await.unwrap();
         assert!(response.starts_with("HTTP/1.1 404"), "{response}");
@@ -69,7 +71,8 @@ async fn a_client_without_a_token_reads_401_after_its_body() {
     variables.push(("ABIDE_ACCESS__MODE".to_owned(), "required".to_owned()));
     cluster.set_environment(0, variables);
     cluster.start_node(0);
-    let (api, connector) = (certificates.client(DEADLINE), certificates.connector());
+    let api = certificates.client(DEADLINE);
+    let connector = certificates.connector();
     let name = ServerName::try_from("127.0.0.1").unwrap();
     for (base, path) in [(cluster.ingress(0), "/Greeter/greet"), (cluster.admin(0), "/deployments")] {
         let base = base.replace("http", "https");
@@ -130,7 +133,8 @@ impl Upload {
     }
 
     fn http1_head(&self) -> String {
-        let (path, host) = (self.uri.path(), self.uri.authority().unwrap());
+        let path = self.uri.path();
+        let host = self.uri.authority().unwrap();
         let framing = match self.framing {
             Length => format!("content-length: {}\r\n\r\n", self.bytes),
             Chunked => format!("transfer-encoding: chunked\r\n\r\n{:x}\r\n", self.bytes),

@@ -110,7 +110,8 @@ async fn bad_releases_are_seen_undone_and_repaired() {
 }
 
 fn the_incompatible_one_gets_nothing(shop: &Shop) {
-    let (abide, url) = (&shop.abide, shop.standby("incompatible"));
+    let abide = &shop.abide;
+    let url = shop.standby("incompatible");
     let check = abide.run(&["deployments", "check", &url]);
     assert_eq!(check.code, Some(1), "{}", check.stderr);
     let difference = "step 1 is Run 'reserve', but the handler has Run 'validate' here";
@@ -165,7 +166,8 @@ async fn the_buggy_one_is_rolled_back(shop: &mut Shop) {
 }
 
 async fn the_good_one_takes_over(shop: &Shop) {
-    let (abide, good) = (&shop.abide, shop.standby("good"));
+    let abide = &shop.abide;
+    let good = shop.standby("good");
     abide.prints(&format!("deployments ramp {good} --steps 5,25,100 --every 1s --wait"));
     abide.prints("deployments rollback");
     assert_eq!(deployment(&shop.abide, &shop.url("first"))["state"], "current");
@@ -198,7 +200,8 @@ async fn a_ramp_counts_each_of_its_invocations_once() {
         shop.abide.prints(&["invocations", "wake", id]);
     }
     shop.until("none runs", || shop.count("succeeded") + shop.count("paused") == ids.len()).await;
-    let (ramp, paused) = (&deployment(&shop.abide, &url)["ramp"], shop.count("paused"));
+    let ramp = &deployment(&shop.abide, &url)["ramp"];
+    let paused = shop.count("paused");
     let counts = |side: &str| ["attempted", "failing", "succeeded"].map(|it| ramp[side][it].clone());
     assert_eq!(counts("candidate"), [paused, paused, 0]);
     assert_eq!(counts("current"), [WAITING - paused, 0, WAITING - paused]);
@@ -225,7 +228,8 @@ async fn invocations_are_found_by_name_and_repaired() {
     labels_are_limited(&shop).await;
     an_export_replays(&shop, &sleeping);
 
-    let (first, good) = (shop.url("first"), shop.standby("good"));
+    let first = shop.url("first");
+    let good = shop.standby("good");
     let command = ["deployments", "move", &first, "--to", &good];
     abide.rejects(&command, 1, "1 of 2 moved");
     let refusal = abide.run(&command).stderr;
@@ -254,7 +258,8 @@ async fn invocations_are_found_by_name_and_repaired() {
 async fn labels_are_limited(shop: &Shop) {
     let url = format!("{}/Order/labelled/run/send", shop.cluster.ingress(0));
     let names: Vec<_> = (0..9).map(|it| format!("x-abide-label-n{it}")).collect();
-    let (many, long) = (names.iter().map(|name| (name.as_str(), "v")), "v".repeat(129));
+    let many = names.iter().map(|name| (name.as_str(), "v"));
+    let long = "v".repeat(129);
     for mut headers in [many.collect(), vec![("x-abide-label-n", long.as_str())]] {
         headers.push(("content-type", "application/json"));
         let answer = shop.cluster.api().request(Method::POST, &url, &headers, "\"nothing\"");
@@ -263,12 +268,14 @@ async fn labels_are_limited(shop: &Shop) {
 }
 
 fn an_export_replays(shop: &Shop, id: &str) {
-    let (abide, file) = (&shop.abide, shop.cluster.folder().join("export.json"));
+    let abide = &shop.abide;
+    let file = shop.cluster.folder().join("export.json");
     let export = abide.prints(&["invocations", "export", id]);
     std::fs::write(&file, &export).unwrap();
     let replay =
         |version: &str| abide.run(&["invocations", "replay", file.to_str().unwrap(), "--at", &shop.url(version)]);
-    let (good, bad) = (replay("good"), replay("incompatible"));
+    let good = replay("good");
+    let bad = replay("incompatible");
     assert_eq!((good.code, bad.code), (Some(0), Some(1)), "{}", good.stderr);
     assert!(bad.stdout.starts_with("incompatible: step 1"), "{}", bad.stdout);
     std::fs::write(&file, &export[..export.len() / 2]).unwrap();

@@ -40,7 +40,8 @@ async fn start_single_node() -> UnderLoad {
 async fn wait_until_balanced(cluster: &Cluster, nodes: usize) {
     within(WITHIN, "leaders and replicas are balanced", async || {
         let partitions = cluster.try_operator("partitions list").await?;
-        let (mut led, mut held) = (BTreeMap::new(), BTreeMap::new());
+        let mut led = BTreeMap::new();
+        let mut held = BTreeMap::new();
         for row in &partitions {
             let replicas = row["replicas"].as_array().unwrap();
             assert!(3 <= replicas.len(), "{row}");

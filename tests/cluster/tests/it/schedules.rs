@@ -89,7 +89,8 @@ async fn each_second_runs_once_although_leaders_are_killed() {
     })
     .await;
     let distinct: BTreeSet<u64> = seconds.iter().copied().collect();
-    let (first, last) = (distinct.first().unwrap(), distinct.last().unwrap());
+    let first = distinct.first().unwrap();
+    let last = distinct.last().unwrap();
     println!("{count} runs with {rounds} killed leaders");
     assert_eq!(seconds.len() as u64, count, "the schedule counts its runs");
     assert_eq!(distinct.len() as u64, count, "each second ran once");

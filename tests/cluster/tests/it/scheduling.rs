@@ -124,7 +124,8 @@ async fn a_stuck_key_refuses_its_own_calls_of_any_size_and_no_others() {
     let holder = cluster.send(0, "Stock/stuck/reserve", &json!(3_600_000)).await;
     let url = format!("{}/Stock/stuck/reserve", cluster.ingress(0));
     let call = async |padding: usize| {
-        let (headers, body) = ([("content-type", "application/json")], " ".repeat(padding) + "0");
+        let headers = [("content-type", "application/json")];
+        let body = " ".repeat(padding) + "0";
         let answer = cluster.api().request(Method::POST, &url, &headers, body);
         answer.await.unwrap()
     };
@@ -212,7 +213,8 @@ impl Routing {
         eventually("the first node is busy", async || {
             let used = (slots("acquired").await - slots("released").await) as usize;
             let missing = (SLOTS * 5 / 8).saturating_sub(used);
-            let (attempts, input) = (self.hanging.attempts() + missing, json!(0));
+            let attempts = self.hanging.attempts() + missing;
+            let input = json!(0);
             join_all((0..missing).map(|_| self.cluster.send(0, "Slot/hold", &input))).await;
             until("the handlers run", async || attempts <= self.hanging.attempts()).await;
             require(SLOTS / 2 < used, used)
@@ -223,7 +225,8 @@ impl Routing {
     /// How many invocations the first node has passed to a `local` or a `remote` leader.
     async fn routed(&self, leader: &str) -> u32 {
         let url = format!("http://{}/metrics", self.cluster.node_address(0));
-        let (metrics, label) = (self.cluster.api().get(&url).await.text(), format!("leader=\"{leader}\""));
+        let metrics = self.cluster.api().get(&url).await.text();
+        let label = format!("leader=\"{leader}\"");
         let line = metrics.lines().find(|it| it.starts_with("abide_invocations_routed_total") && it.contains(&label));
         line.unwrap().rsplit(' ').next().unwrap().parse().unwrap()
     }
@@ -261,7 +264,8 @@ async fn calls_without_a_key_stay_on_their_node_unless_it_has_too_many() {
     // The share of some calls through the first nodes that each node has received and led.
     let shares = async |nodes: usize| {
         let client = async |number: usize| {
-            let (url, mut ids) = (cluster.ingress(number % nodes), Vec::new());
+            let url = cluster.ingress(number % nodes);
+            let mut ids = Vec::new();
             for _ in 0..20 {
                 let answer = cluster.api().post(&format!("{url}/Job/walk"), &json!(0)).await;
                 let id = answer.expect_status(200).headers["x-restate-id"].to_str();

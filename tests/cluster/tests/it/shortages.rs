@@ -74,7 +74,8 @@ async fn attach(cluster: &Cluster, clients: usize) -> (String, Vec<TcpStream>) {
     limit_files(std::process::id(), 8192);
     let input = json!({"amount": 1, "ms": 3_600_000});
     let id = cluster.send(0, "TsStore/slow/slowAdd", &input).await;
-    let (url, path) = (cluster.ingress(0), format!("/restate/invocation/{id}/attach"));
+    let url = cluster.ingress(0);
+    let path = format!("/restate/invocation/{id}/attach");
     let mut streams = Vec::new();
     for _ in 0..clients {
         streams.push(get(&url, &path).await);

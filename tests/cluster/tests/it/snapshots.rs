@@ -187,20 +187,24 @@ impl Load {
         let mut tasks = Vec::new();
         for client in 0..8_u64 {
             let ingress = ingresses[client as usize % ingresses.len()].clone();
-            let (stop, given) = (load.stop.clone(), load.given.clone());
+            let stop = load.stop.clone();
+            let given = load.given.clone();
             tasks.push(tokio::spawn(async move {
                 let api = Api::default();
                 let mut round = client;
                 while !stop.load(Ordering::Relaxed) {
                     round = round.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-                    let (from, to) = ((round >> 33) % ACCOUNTS, (round >> 45) % ACCOUNTS);
+                    let from = (round >> 33) % ACCOUNTS;
+                    let to = (round >> 45) % ACCOUNTS;
                     let target = format!("{ingress}/Account/a{from}/give");
                     api.post(&target, &json!(format!("a{to}"))).await.expect_success();
                     given.fetch_add(1, Ordering::SeqCst);
                 }
             }));
         }
-        let (stop, in_turn, ingress) = (load.stop.clone(), load.in_turn.clone(), ingresses[0].clone());
+        let stop = load.stop.clone();
+        let in_turn = load.in_turn.clone();
+        let ingress = ingresses[0].clone();
         tasks.push(tokio::spawn(async move {
             let api = Api::default();
             while !stop.load(Ordering::Relaxed) {
@@ -261,9 +265,11 @@ async fn a_backup_under_load_restores_to_a_consistent_cluster() {
     .await;
 
     let to = url(place.path());
-    let (given_before, turn_before) = (load.given.load(Ordering::SeqCst), load.in_turn.load(Ordering::SeqCst));
+    let given_before = load.given.load(Ordering::SeqCst);
+    let turn_before = load.in_turn.load(Ordering::SeqCst);
     let created = old.operator(&["backup", "create", "--to", &to, "--request-timeout", "120000"]).await;
-    let (given_after, turn_after) = (load.given.load(Ordering::SeqCst), load.in_turn.load(Ordering::SeqCst));
+    let given_after = load.given.load(Ordering::SeqCst);
+    let turn_after = load.in_turn.load(Ordering::SeqCst);
     println!("held for {} microseconds; {created:?}", created[0]["held_micros"]);
     assert_eq!(created[0]["partitions"], 6);
     let listed = old.operator(&["backup", "list", "--at", &to]).await;

@@ -117,7 +117,9 @@ async fn expired_invocations_of_one_key_are_deleted_by_the_next_leader() {
     cluster.kill(former);
     // Results are kept for at least a minute.
     eventually("all are deleted", async || {
-        let (mut deleted, mut read, mut lag) = (0.0, 0.0, 0.0);
+        let mut deleted = 0.0;
+        let mut read = 0.0;
+        let mut lag = 0.0;
         for node in (0..3).filter(|node| *node != former) {
             deleted += metric(&cluster, node, "abide_partition_expired_invocations_total").await;
             read += metric(&cluster, node, "abide_partition_expiry_rows_read_total").await;

@@ -184,7 +184,8 @@ async fn expect_protection(secured: &Secured) {
 async fn certificates_and_tokens_are_renewed_while_clients_use_them() {
     let mut secured = Secured::start(BOTH).await;
     let next = secured.certificates.create_next(&secured.cluster).await;
-    let (old, new) = (secured.certificates.authority(), next.authority());
+    let old = secured.certificates.authority();
+    let new = next.authority();
     let both = [old.as_slice(), &new].concat();
     let users = secured.start_users_of("https", &both);
     secured.change(PROTECTED, &users).await;
@@ -200,7 +201,8 @@ async fn certificates_and_tokens_are_renewed_while_clients_use_them() {
 /// Replaces the authority step by step, as `docs/operate/security.md` describes it.
 async fn replace_authority(secured: &mut Secured, next: &Certificates) {
     let former = &secured.certificates;
-    let (old, new) = (former.authority(), next.authority());
+    let old = former.authority();
+    let new = next.authority();
     let both = [old.as_slice(), &new].concat();
     // Nodes trust both authorities before the first certificate of the new one is in use.
     let authority = |certificates: &Certificates| Path::new(certificates.folder()).join("ca.pem");

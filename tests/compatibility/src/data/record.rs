@@ -39,7 +39,8 @@ pub async fn record(release: &Release) {
 
 /// Sends messages to the partition of the stopped second node.
 async fn fill_outbox(nodes: &Nodes, script: &mut Script) {
-    let (sender, receiver) = (key_in(nodes, 0).await, key_in(nodes, 1).await);
+    let sender = key_in(nodes, 0).await;
+    let receiver = key_in(nodes, 1).await;
     let tell = Request::new(format!("ingress POST /Account/{sender}/tell"));
     tell.body(&receiver).check(&nodes.cluster).await;
     let account = |handler| Request::new(format!("ingress POST /Account/{receiver}/{handler}"));

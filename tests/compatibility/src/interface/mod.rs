@@ -42,14 +42,16 @@ pub async fn record(release: &Release, checkout: &Path) {
 
 /// The released commands, flags and their values that the current programs reject.
 pub async fn missing_flags() -> Vec<String> {
-    let (programs, mut released) = (Programs::current(), released(FLAGS));
+    let programs = Programs::current();
+    let mut released = released(FLAGS);
     released.remove(|command, _| command == NEVER_WORKED);
     released.missing_in(&flags::list_like(&programs, &released).await)
 }
 
 /// The released config keys, metrics and Helm values that the current version lacks.
 pub fn missing_settings() -> Vec<String> {
-    let (released, mut current) = (released(SETTINGS), sources::list(&repository()));
+    let released = released(SETTINGS);
+    let mut current = sources::list(&repository());
     sources::add_former_keys(&mut current, &released, &Programs::current());
     released.missing_in(&current)
 }

@@ -46,7 +46,8 @@ async fn roll(first: &Path, steps: &[(usize, &Path)]) {
     let mut draws = Draws::default();
     let routes = cluster.ask(0, Method::GET, "/openapi", &Value::Null).await.text();
     let has_streams = routes.contains("/api/v1/stream-messages");
-    let (mut servers, mut streamed) = ([first; NODES], 0);
+    let mut servers = [first; NODES];
+    let mut streamed = 0;
     for &(node, server) in steps {
         draws.add(&cluster).await;
         users.take_longest_wait();
@@ -87,7 +88,8 @@ fn stream_url(cluster: &Cluster, node: usize) -> String {
 
 /// Appends a number to a stream that must have all lower ones.
 async fn append_to_stream(cluster: &Cluster, node: usize, number: u64) {
-    let (api, url) = (cluster.api(), stream_url(cluster, node));
+    let api = cluster.api();
+    let url = stream_url(cluster, node);
     observe::eventually("the stream exists", async || {
         let enable = json!({"streams": true});
         cluster.ask(node, Method::PATCH, "/services/Dice", &enable).await.success()?;
@@ -114,7 +116,8 @@ async fn start(server: &Path, environment: &[(String, String)]) -> (Cluster, Cli
     for node in 0..NODES {
         wait_until_known(&cluster, node).await;
     }
-    let (api, load) = (Api::new(Clients::TIMEOUT), Load::rolling(USERS_PER_INGRESS));
+    let api = Api::new(Clients::TIMEOUT);
+    let load = Load::rolling(USERS_PER_INGRESS);
     let users = Clients::start(api, cluster.ingresses(), ledger, load);
     users.wait_for_progress("at the start").await;
     (cluster, users)

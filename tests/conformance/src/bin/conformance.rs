@@ -40,7 +40,8 @@ async fn main() -> ExitCode {
     for language in &arguments.languages {
         for setting in &arguments.settings {
             // In its own task, so that a cluster that does not start fails only this setting.
-            let (language, setting) = (*language, *setting);
+            let language = *language;
+            let setting = *setting;
             let names = arguments.cases.clone();
             let selection = Selection { names };
             let world = tokio::spawn(async move { run(language, setting, &selection).await }).await;

@@ -47,7 +47,8 @@ async fn relayed_send(world: &World) {
 }
 
 async fn send_once(world: &World) {
-    let (key, idempotency) = (world.key(), world.key());
+    let key = world.key();
+    let idempotency = world.key();
     let request = json!({
         "service": "Counter", "key": key, "handler": "add", "message": "1", "idempotencyKey": idempotency,
     });
@@ -62,7 +63,8 @@ async fn send_once(world: &World) {
 }
 
 async fn call_once(world: &World) {
-    let (key, idempotency) = (world.key(), world.key());
+    let key = world.key();
+    let idempotency = world.key();
     let request = json!({
         "service": "Counter", "key": key, "handler": "add", "message": "1", "idempotencyKey": idempotency,
     });

@@ -35,7 +35,8 @@ async fn by_admin(world: &World, operation: &str) {
     release(world, &key).await;
     // A cancellation that arrives before the blocking call only cancels the first awakeable. Repeat it until the runner
     // is cancelled.
-    let (key, id) = (&key, &id);
+    let key = &key;
+    let id = &id;
     world
         .eventually("the runner was cancelled", || async {
             let answer = world.operate(id, "cancel").await;
@@ -54,7 +55,8 @@ async fn by_handler(world: &World, operation: &str) {
     });
     let id = text(&world.call("Relay/send", request).await.expect_success());
     release(world, &key).await;
-    let (key, id) = (&key, &id);
+    let key = &key;
+    let id = &id;
     world
         .eventually("the runner was cancelled", || async {
             world.call("Basics/cancelOther", json!(id)).await.expect_success();

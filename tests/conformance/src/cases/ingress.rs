@@ -24,7 +24,8 @@ pub(super) fn cases() -> Vec<Case> {
 }
 
 async fn call_once(world: &World) {
-    let (key, idempotency) = (world.key(), world.key());
+    let key = world.key();
+    let idempotency = world.key();
     let headers = [("idempotency-key", idempotency.as_str())];
     let mut ids = Vec::new();
     for _ in 0..3 {
@@ -41,7 +42,8 @@ async fn call_once(world: &World) {
 }
 
 async fn send_once(world: &World) {
-    let (key, idempotency) = (world.key(), world.key());
+    let key = world.key();
+    let idempotency = world.key();
     let headers = [("idempotency-key", idempotency.as_str())];
     let target = format!("Counter/{key}/add");
     let first = world.submit(&target, &headers, Some(json!(2))).await;
@@ -69,11 +71,13 @@ async fn call_joins(world: &World) {
 }
 
 async fn by_key(world: &World) {
-    let (key, idempotency) = (world.key(), world.key());
+    let key = world.key();
+    let idempotency = world.key();
     let headers = [("idempotency-key", idempotency.as_str())];
     world.submit(&format!("Holder/{key}/waitHeld"), &headers, None).await;
     let path = format!("restate/invocation/Holder/{key}/waitHeld/{idempotency}");
-    let (attach, output) = (format!("{path}/attach"), format!("{path}/output"));
+    let attach = format!("{path}/attach");
+    let output = format!("{path}/output");
     world.get(&output).await.expect_status(470);
     let attached = world.get(&attach);
     let released = async {
@@ -99,12 +103,14 @@ async fn by_id(world: &World) {
 }
 
 async fn retention(world: &World) {
-    let (name, idempotency) = (world.key(), world.key());
+    let name = world.key();
+    let idempotency = world.key();
     let headers = [("idempotency-key", idempotency.as_str())];
     let first = world.call_with("Short/attempt", &headers, json!(name)).await.expect_success();
     assert_eq!(first, 1);
     let from = Instant::now();
-    let (name, headers) = (&name, &headers);
+    let name = &name;
+    let headers = &headers;
     world
         .eventually("the result is deleted", || async {
             let again = world.call_with("Short/attempt", headers, json!(name)).await.expect_success();

@@ -67,7 +67,8 @@ async fn paused_by_hand(world: &World) {
 
 /// Returns the key and the id of an invocation that failed after the result of its run was stored.
 async fn failed(world: &World) -> (String, String) {
-    let (key, idempotency) = (world.key(), world.key());
+    let key = world.key();
+    let idempotency = world.key();
     let headers = [("idempotency-key", idempotency.as_str())];
     let target = format!("Fragile/{key}/runThenFail");
     let accepted = world.submit(&target, &headers, Some(json!("input"))).await;

@@ -38,7 +38,8 @@ async fn put(world: &World, key: &str, name: &str, value: &str) {
 }
 
 async fn entries(world: &World) {
-    let (key, other) = (world.key(), world.key());
+    let key = world.key();
+    let other = world.key();
     put(world, &key, "one", "1").await;
     put(world, &key, "two", "2").await;
     put(world, &key, "three", "3").await;

@@ -125,7 +125,8 @@ impl Schedule {
 
     /// Chooses a node that has no fault yet.
     fn aim(&mut self, kind: Kind, others: &[(usize, Fault)]) -> (usize, Fault) {
-        let (random, nodes) = (&mut self.random, self.plan.nodes);
+        let random = &mut self.random;
+        let nodes = self.plan.nodes;
         loop {
             let victim = random.random_range(0..nodes);
             let peer = (victim + random.random_range(1..nodes)) % nodes;

@@ -25,7 +25,9 @@ impl<'a, O: Ops<'a>> Interpreter<'a, O> {
         if !self.ledger.is_operated() {
             return future;
         }
-        let (ledger, id, label) = (self.ledger, self.ops.id(), label.to_owned());
+        let ledger = self.ledger;
+        let id = self.ops.id();
+        let label = label.to_owned();
         Box::pin(future.map_ok(move |value| {
             ledger.history(id, |it| it.passed.insert(label));
             value

@@ -67,7 +67,8 @@ async fn a_large_service_is_copied_after_an_interruption_in_bounded_memory() {
     first.kill().await.unwrap();
 
     let mut second = command(restate, abide, &[]).stdout(Stdio::piped()).spawn().unwrap();
-    let (process, mut peak) = (second.id().unwrap(), 0);
+    let process = second.id().unwrap();
+    let mut peak = 0;
     while second.try_wait().unwrap().is_none() {
         peak = usage::memory_mib(process, "VmHWM").max(peak);
         tokio::time::sleep(Duration::from_millis(50)).await;

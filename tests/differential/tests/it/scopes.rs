@@ -51,7 +51,8 @@ async fn each_scope_has_its_idempotency_keys(server: &Server) {
         server.api.post(&format!("{}/restate/{operation}", server.ingress), &target).await
     };
     for scope in [A, B, A] {
-        let (url, expected) = (server.url(scope, "call", "i/add"), json!([scope, "i", null, 1]));
+        let url = server.url(scope, "call", "i/add");
+        let expected = json!([scope, "i", null, 1]);
         let answer = server.api.request(Method::POST, &url, &[("idempotency-key", "once")], "").await.unwrap();
         assert_eq!(answer.expect_success(), expected);
         let id = answer.headers["x-restate-id"].to_str().unwrap();

@@ -21,7 +21,8 @@ fn write_all(address: &str, written: Arc<AtomicU64>) -> JoinHandle<()> {
     tokio::spawn(async move {
         let mut in_flight = tokio::task::JoinSet::new();
         for number in 0..RECORDS {
-            let (producer, written) = (producer.clone(), Arc::clone(&written));
+            let producer = producer.clone();
+            let written = Arc::clone(&written);
             in_flight.spawn(async move {
                 let key = format!("key-{}", number % KEYS);
                 let record =
@@ -42,7 +43,8 @@ async fn wait_until_written(written: &AtomicU64, count: u64) {
 
 /// The number of records for each key, and how many arrived out of order.
 async fn counted(cluster: &Cluster) -> (Vec<u64>, u64) {
-    let (mut counts, mut disorder) = (Vec::new(), 0);
+    let mut counts = Vec::new();
+    let mut disorder = 0;
     for key in 0..KEYS {
         let url = format!("{}/Counter/key-{key}/counted", cluster.ingress(0));
         let answer = cluster.api().post_empty(&url).await.expect_success();

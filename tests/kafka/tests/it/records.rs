@@ -99,7 +99,8 @@ async fn records_become_invocations_of_every_kind_of_handler() {
 
     // New properties restart the consumers. No record is processed twice.
     let properties = json!({ "bootstrap.servers": one.address(), "fetch.wait.max.ms": "50" });
-    let (url, body) = (format!("{clusters}/registered"), json!({ "properties": properties }));
+    let url = format!("{clusters}/registered");
+    let body = json!({ "properties": properties });
     let patched = cluster.api().json("PATCH".parse().unwrap(), &url, &body).await;
     patched.unwrap().expect_success();
     producer.write(record("orders", Some("k2"), "third")).await;

@@ -102,7 +102,8 @@ impl Checks {
         let mut state = self.0.lock();
         state.replaced.clear();
         state.documents.clear();
-        (state.newest, state.table_version) = (0, 0);
+        state.newest = 0;
+        state.table_version = 0;
     }
 
     /// All nodes were lost, and an operator creates another cluster, which grants the same epochs.
@@ -131,7 +132,8 @@ impl Checks {
         let is_newest = state.documents.range(view.version..).next().is_none();
         let digest = hasher.finish();
         if *state.documents.entry(view.version).or_insert(digest) != digest {
-            let (version, documents): (_, Vec<_>) = (view.version, documents().collect());
+            let version = view.version;
+            let documents: Vec<_> = documents().collect();
             state.fail(format!("version {version} of the metadata contains {documents:?} only on some nodes"));
         }
         if is_newest {

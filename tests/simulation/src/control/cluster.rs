@@ -94,7 +94,8 @@ impl ControlPlane {
         data_plane: impl Fn(HostId, &Links, &Streams, &Checks) -> Option<Arc<dyn DataPlane>>,
     ) -> Self {
         let links = Links::new(seed);
-        let (grpc, streams) = (Grpc::new(links.clone()), Streams::new(links.clone()));
+        let grpc = Grpc::new(links.clone());
+        let streams = Streams::new(links.clone());
         let checks = Checks::default();
         let addresses: Vec<String> = (1..=nodes).map(|node| format!("n{node}:5122")).collect();
         let disks: Vec<MetadataDisk> = (0..nodes).map(|host| MetadataDisk::new(seed, host)).collect();
@@ -159,7 +160,8 @@ impl ControlPlane {
     /// replaced.
     pub fn list_all_addresses(&mut self) {
         for node in &mut self.nodes {
-            (node.listed, node.auto_provision) = (node.addresses.len(), false);
+            node.listed = node.addresses.len();
+            node.auto_provision = false;
         }
     }
 
@@ -407,7 +409,8 @@ impl ControlPlane {
     /// # Errors
     /// The node keeps refusing, or a rule did not hold.
     pub fn recover_from(&mut self, host: HostId) -> Result<(), Violation> {
-        let (deadline, ctl) = (now() + COMMAND_MAX, self.ctl(host));
+        let deadline = now() + COMMAND_MAX;
+        let ctl = self.ctl(host);
         loop {
             // The order is void if an entry that the lost servers had stored is committed meanwhile.
             let problem = match self.ask(ctl.recover_metadata())? {
@@ -677,7 +680,8 @@ impl ControlPlane {
     fn run_until(&mut self, deadline: Instant, holds: impl Fn(&Self) -> bool) -> Result<bool, Violation> {
         let mut end = pin!(sleep_until(deadline));
         let mut context = Context::from_waker(Waker::noop());
-        let (begun, mut check_at) = (now(), now());
+        let begun = now();
+        let mut check_at = now();
         // A short wait can be for a state that passes quickly.
         let longest = ((deadline - begun) / 150).clamp(CHECK_INTERVAL, CHECK_INTERVAL_MAX);
         while end.as_mut().poll(&mut context).is_pending() {

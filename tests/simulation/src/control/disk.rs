@@ -219,7 +219,8 @@ impl DiskDatabase for Open {
         let random = &self.disk.0.random;
         let delay = if random.chance(0.02) { random.millis(5..100) } else { random.millis(0..3) };
         let written = self.access(|tables| tables.written());
-        let (tables, opened) = (Arc::clone(&self.tables), self.opened);
+        let tables = Arc::clone(&self.tables);
+        let opened = self.opened;
         let stalled_until = *self.disk.0.stalled_until.lock();
         tokio::spawn(async move {
             let done_at = stalled_until.max(now() + delay);

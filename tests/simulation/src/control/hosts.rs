@@ -90,7 +90,8 @@ impl Hosts {
     pub fn start(&mut self, host: HostId, program: impl Future<Output = ()> + Send + 'static) {
         let seed = self.random.bits();
         let idle = Idle::default();
-        let (parked, polled) = (idle.clone(), idle.clone());
+        let parked = idle.clone();
+        let polled = idle.clone();
         // There is no timer: code that does not use the simulated clock panics.
         let runtime = Builder::new_current_thread()
             .on_thread_park(move || parked.reach())

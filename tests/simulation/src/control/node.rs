@@ -173,7 +173,8 @@ impl Program {
         let restart = Arc::new(Notify::new());
         let ordered = Arc::clone(&restart);
         let router = grpc::router(state, &snapshots, Arc::new(move |_| ordered.notify_one()));
-        let (address, routes) = (self.addresses[self.host].clone(), Routes::from(router));
+        let address = self.addresses[self.host].clone();
+        let routes = Routes::from(router);
         tokio::select! {
             biased;
             failure = server_failure(state) => self.on_failure(failure),

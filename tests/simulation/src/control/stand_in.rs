@@ -96,7 +96,8 @@ fn member(process: &JoinedProcess) -> Member {
 /// Connects to the nodes in the metadata. Returns if this node was removed, or if a later start of it was
 /// registered.
 async fn connect(member: &Member) {
-    let (own, fabric) = (member.incarnation(), &member.fabric);
+    let own = member.incarnation();
+    let fabric = &member.fabric;
     let mut views = member.metadata.watch();
     loop {
         let view = Arc::clone(&views.borrow_and_update());

@@ -32,7 +32,8 @@ pub(super) fn node_state(config: Config, address: &str, connector: Arc<dyn Conne
         advertised: format!("http://{address}"),
     };
     let log_filter = LogFilter::new(String::new(), Box::new(|_| Ok(())));
-    let (config, audit) = (Arc::new(config), Default::default());
+    let config = Arc::new(config);
+    let audit = Default::default();
     let mut state = NodeState::new(config, None, vec![port], log_filter, audit, "simulation");
     state.connector = connector;
     state

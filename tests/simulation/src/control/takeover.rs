@@ -26,7 +26,8 @@ pub(super) struct Takeover {
 
 impl Takeover {
     pub(super) async fn run(self) {
-        let (partition, epoch) = (self.partition, self.entry.epoch);
+        let partition = self.partition;
+        let epoch = self.entry.epoch;
         sleep(Duration::from_millis(1 + abide_clock::random::bits() % 20)).await;
         for node in &self.entry.replicas {
             if let Err(promised) = self.checks.fence(*node, partition, epoch, self.own) {
@@ -41,7 +42,8 @@ impl Takeover {
 
     /// Adds a segment to the chain. Returns false if that must be repeated.
     async fn publish(&self) -> bool {
-        let (partition, epoch) = (self.partition, self.entry.epoch);
+        let partition = self.partition;
+        let epoch = self.entry.epoch;
         let key = keys::log(partition);
         let Ok(stored) = self.metadata.read(&key).await else {
             return false;

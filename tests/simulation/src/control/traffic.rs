@@ -71,7 +71,8 @@ mod tests {
         };
         let stream = [frame(1, 30), frame(5, 0), frame(6, 8), frame(2, 0), frame(3, 1)].concat();
         for size in 1..=stream.len() {
-            let (mut frames, mut traffic) = (Frames::default(), Traffic::default());
+            let mut frames = Frames::default();
+            let mut traffic = Traffic::default();
             for bytes in stream.chunks(size) {
                 frames.count(bytes, &mut traffic);
             }

@@ -144,7 +144,8 @@ impl Schedule {
 
     async fn inject(&self, fault: Fault) {
         let random = &self.random;
-        let (machine, other) = (self.machine(), self.machine());
+        let machine = self.machine();
+        let other = self.machine();
         let network = self.cluster.world.network();
         match fault {
             Fault::Reset => network.reset(machine.node, other.node),
@@ -207,7 +208,8 @@ impl Schedule {
         begin: impl FnOnce(&mut crate::disk::Faults),
         end: impl FnOnce(&mut crate::disk::Faults) + Send + 'static,
     ) {
-        let (disk, duration) = (machine.disk.clone(), self.random.millis(100..4000));
+        let disk = machine.disk.clone();
+        let duration = self.random.millis(100..4000);
         tracing::info!(node = %machine.node, ?duration, "disk disturbed");
         disk.set_faults(begin);
         tokio::spawn(async move {
@@ -254,7 +256,8 @@ impl Schedule {
         let replicas = &self.cluster.metadata.assignments()[&log].replicas;
         let machines = self.machines.iter();
         let replicas: Vec<_> = machines.filter(|machine| replicas.contains(&machine.node)).collect();
-        let (first, second) = (self.random.pick(&replicas), self.random.pick(&replicas));
+        let first = self.random.pick(&replicas);
+        let second = self.random.pick(&replicas);
         let Some(slow) = first.and_then(|machine| machine.incarnation()) else {
             return;
         };
@@ -308,7 +311,8 @@ impl Schedule {
 
     /// Copies the effects of records that may have been lost with a disk.
     fn copy_store(&self, log: PartitionId, from: NodeId, to: NodeId) {
-        let (from, to) = (&self.cluster.stores[&from], &self.cluster.stores[&to]);
+        let from = &self.cluster.stores[&from];
+        let to = &self.cluster.stores[&to];
         to.set(log, from.get(log).durable.max(to.get(log).last));
         to.flush(log);
     }

@@ -38,7 +38,8 @@ impl History {
         let records = &mut logs.entry(log).or_default().records;
         let known = records.entry(lsn).or_insert_with(|| payload.clone());
         if known != payload {
-            let (known, found) = (name(known), name(payload));
+            let known = name(known);
+            let found = name(payload);
             self.0.world.fail(format!("record {lsn} of log {log} was committed as '{known}', but {by} has '{found}'"));
         }
     }

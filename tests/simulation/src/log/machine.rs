@@ -66,7 +66,8 @@ struct State {
 
 impl Machine {
     pub(super) fn new(cluster: &Cluster, node: NodeId) -> Arc<Self> {
-        let (world, name) = (&cluster.world, format!("machine {node}"));
+        let world = &cluster.world;
+        let name = format!("machine {node}");
         let disk = Disk::new(world.seed(), &format!("disk {node}"));
         let is_early = cluster.flaw == Some(Flaw::EarlyAcknowledgement);
         disk.set_faults(|faults| faults.acknowledges_early = is_early);
@@ -148,7 +149,8 @@ impl Machine {
 
     async fn program(self: Arc<Self>, process: Process, generation: u32) {
         let crash = {
-            let (machine, process) = (Arc::downgrade(&self), process.clone());
+            let machine = Arc::downgrade(&self);
+            let process = process.clone();
             Arc::new(move || {
                 let machine = machine.upgrade().filter(|_| process.is_alive());
                 if let Some(machine) = machine {
@@ -178,7 +180,8 @@ impl Machine {
         if is_io && process.is_alive() {
             self.crash(self.random.millis(1..500));
         } else if process.is_alive() {
-            let (node, error) = (self.node, error_chain(error));
+            let node = self.node;
+            let error = error_chain(error);
             let problem = format!("the log server of {node} does not start: {error}");
             self.cluster.world.fail(problem);
         }

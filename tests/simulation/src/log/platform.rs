@@ -67,7 +67,8 @@ impl Threads for Tasks {
     }
 
     fn read(&self, read: Box<dyn FnOnce() -> ReadReply + Send>) -> BoxFuture<'static, Option<ReadReply>> {
-        let (process, delay) = (self.process.clone(), self.random.millis(0..5));
+        let process = self.process.clone();
+        let delay = self.random.millis(0..5);
         Box::pin(async move {
             sleep(delay).await;
             process.running().await;

@@ -208,7 +208,9 @@ impl Context {
         let first = current.replicas.iter().map(durable).min().unwrap_or_default();
         let first = first.next().min(writer.sequencer().committed());
         writer.sequencer_mut().on_trimmed(first);
-        let (metadata, log, epoch) = (self.metadata.clone(), self.log, current.epoch);
+        let metadata = self.metadata.clone();
+        let log = self.log;
+        let epoch = current.epoch;
         self.port.process().spawn(async move {
             if let Ok((version, chain)) = metadata.load(log).await
                 && chain.epoch() == epoch
@@ -230,7 +232,8 @@ impl Context {
             if base <= next {
                 break;
             }
-            let (client, chain) = (&self.client, &taken.chain);
+            let client = &self.client;
+            let chain = &taken.chain;
             let read = LogReader::read_chain(client, self.log, chain, next, base, READ_BYTES, |_| false);
             match read.await {
                 Ok(found) => self.apply(found.records.iter()),

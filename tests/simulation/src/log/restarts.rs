@@ -47,7 +47,8 @@ pub async fn run(world: World, crashes: &[u32]) -> Result<(), Violation> {
         let process = Process::new(NodeId(1));
         let crashed = Arc::new(Notify::new());
         let crash = {
-            let (process, crashed) = (process.clone(), crashed.clone());
+            let process = process.clone();
+            let crashed = crashed.clone();
             Arc::new(move || {
                 process.kill();
                 crashed.notify_one();

@@ -135,7 +135,8 @@ async fn wait_until(begun: Instant, problem: impl Fn() -> Option<String>) -> Res
 
 /// What is missing on a replica of a log.
 fn incomplete(cluster: &Cluster, machines: &[Arc<Machine>], log: PartitionId) -> Option<String> {
-    let (chain, end) = (cluster.metadata.chain(log), cluster.history.end(log));
+    let chain = cluster.metadata.chain(log);
+    let end = cluster.history.end(log);
     let Some(last) = chain.last() else {
         return Some(format!("log {log} has no segment"));
     };

@@ -44,7 +44,8 @@ pub struct Timed<'a> {
 /// # Errors
 /// A rule did not hold, or code panicked.
 pub fn run<T>(setup: Setup, measure: impl FnOnce(&mut Timed<'_>) -> Result<T, Violation>) -> Result<T, Violation> {
-    let (partitions, latency) = (setup.partitions, setup.round_trip / 2);
+    let partitions = setup.partitions;
+    let latency = setup.round_trip / 2;
     let settings = Settings { latency, is_timed: true, ..Settings::located(0, ZONES.to_vec(), partitions) };
     let mut measured = None;
     parts::run(settings, |cluster, parts| {
@@ -52,7 +53,10 @@ pub fn run<T>(setup: Setup, measure: impl FnOnce(&mut Timed<'_>) -> Result<T, Vi
         cluster.wait("the cluster is not balanced", BALANCED_WITHIN, |cluster| is_balanced(cluster, parts))?;
         cluster.set_exact_delays(&[latency; ZONES.len()]);
         for engine in &parts.engines {
-            engine.disk().set_faults(|faults| (faults.slow, faults.is_exact) = (setup.sync, true));
+            engine.disk().set_faults(|faults| {
+                faults.slow = setup.sync;
+                faults.is_exact = true;
+            });
         }
         let leaders = cluster.leaders();
         let caller = |host: usize| {
@@ -117,7 +121,8 @@ impl Timed<'_> {
 
 /// Whether each node leads a third of the partitions, and has caught up in all of them.
 fn is_balanced(cluster: &ControlPlane, parts: &Parts) -> bool {
-    let (leaders, share) = (cluster.leaders(), usize::from(cluster.partitions()) / ZONES.len());
+    let leaders = cluster.leaders();
+    let share = usize::from(cluster.partitions()) / ZONES.len();
     parts.engines.iter().enumerate().all(|(host, engine)| {
         leaders.values().filter(|leader| **leader == host).count() == share
             && leaders.keys().all(|partition| engine.has_caught_up(*partition))

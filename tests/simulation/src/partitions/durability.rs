@@ -103,7 +103,8 @@ impl Durability {
     pub(super) fn return_to(&self, Past(mut past): Past) {
         for (partition, log) in self.logs.lock().iter_mut() {
             let mut earlier = past.remove(partition).unwrap_or_default();
-            let (mut own, present) = (earlier.retained().to_vec(), log.retained());
+            let mut own = earlier.retained().to_vec();
+            let present = log.retained();
             earlier.abandoned.extend(present.iter().filter(|it| !own.contains(it)).map(|it| it.id.clone()));
             own.retain(|it| present.contains(it));
             earlier.published.push((now(), own));
@@ -158,7 +159,8 @@ impl Durability {
         }
         self.read_chains(partition, log);
         let former = log.retained();
-        let (count, wanted) = (retained.len(), self.settings.snapshot_options.num_retained);
+        let count = retained.len();
+        let wanted = self.settings.snapshot_options.num_retained;
         // Recovered metadata can lack its record of the last snapshots, which the next one then replaces.
         let is_recovered = former.last().map(|it| &it.cluster) != retained.last().map(|it| &it.cluster);
         let discarded: Vec<_> = former.iter().filter(|old| !log.continues(old) && !retained.contains(old)).collect();
@@ -189,10 +191,13 @@ impl Durability {
     }
 
     fn check_trim(&self, partition: PartitionId, log: &Log) -> Result<(), String> {
-        let (settings, trimmed, disks) = (&self.settings, log.trimmed, self.disks(partition));
+        let settings = &self.settings;
+        let trimmed = log.trimmed;
+        let disks = self.disks(partition);
         for (engine, disk) in self.engines.iter().zip(&disks) {
             if let Some(status) = engine.statuses().get(&partition).filter(|it| *disk < it.durable) {
-                let (name, durable) = (engine.name(), status.durable);
+                let name = engine.name();
+                let durable = status.durable;
                 return Err(format!("{name} reports {durable} as durable, and has {disk}"));
             }
         }

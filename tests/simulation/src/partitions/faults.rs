@@ -142,7 +142,8 @@ impl Faults {
     }
 
     fn inject(&mut self, fault: Fault, cluster: &mut ControlPlane, parts: &Parts) {
-        let (random, nodes) = (&self.random, cluster.count());
+        let random = &self.random;
+        let nodes = cluster.count();
         let started: Vec<HostId> = (0..nodes).filter(|it| cluster.is_started(*it)).collect();
         let Some(&host) = random.pick(&started) else {
             return;
@@ -151,8 +152,10 @@ impl Faults {
         let duration = random.millis(0..random.one_of([50, 500, 1500, 3000]));
         tracing::info!(?fault, host, other, ?duration, "fault");
         coverage::count_fault();
-        let (engine, streams) = (&parts.engines[host], &parts.surroundings.streams);
-        let (disk, outside) = (engine.disk(), cluster.outside());
+        let engine = &parts.engines[host];
+        let streams = &parts.surroundings.streams;
+        let disk = engine.disk();
+        let outside = cluster.outside();
         match fault {
             Fault::Kill => cluster.kill(host),
             Fault::PowerCut => cluster.cut_power(host),

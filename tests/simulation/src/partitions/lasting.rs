@@ -132,7 +132,8 @@ fn tolerates(cluster: &ControlPlane, parts: &Parts, fault: Lasting, host: HostId
     let lost: Vec<NodeId> = lost.iter().filter_map(|it| cluster.node(*it)).collect();
     cluster.newest_view().is_some_and(|view| {
         view.partition_table.partitions.values().all(|entry| {
-            let (all, quorum) = (entry.replicas.len(), usize::from(entry.write_quorum));
+            let all = entry.replicas.len();
+            let quorum = usize::from(entry.write_quorum);
             let left = entry.replicas.iter().filter(|it| !lost.contains(it));
             // A takeover also needs a fence quorum.
             quorum < all && 1 < quorum && quorum.max(all - quorum + 1) <= left.count()
@@ -150,20 +151,24 @@ fn cause(cluster: &mut ControlPlane, parts: &Parts, fault: Lasting, host: HostId
         Lasting::PartialCut | Lasting::OneWayCut => {
             cluster.set_cut(host, other, true);
             cluster.set_cut(other, host, fault == Lasting::PartialCut);
-            (expected.affected, expected.broken) = (vec![host, other], links(&[other]));
+            expected.affected = vec![host, other];
+            expected.broken = links(&[other]);
         }
         Lasting::Firewall => {
             cluster.set_firewall(host, true);
-            (expected.affected, expected.broken) = (vec![host], links(&others));
+            expected.affected = vec![host];
+            expected.broken = links(&others);
         }
         Lasting::Isolation => {
             cut(cluster, host, &others);
-            (expected.affected, expected.unready) = (vec![host], Some(host));
+            expected.affected = vec![host];
+            expected.unready = Some(host);
         }
         Lasting::LeaderInMinority => {
             cluster.kill(others[0]);
             cut(cluster, host, &others[2..]);
-            (expected.affected, expected.broken) = (vec![host, others[0]], links(&others[2..]));
+            expected.affected = vec![host, others[0]];
+            expected.broken = links(&others[2..]);
         }
         Lasting::LongRoundTrips => {
             expected.round_trip = Duration::from_millis(cluster.random().one_of([120, 300]));
@@ -205,7 +210,8 @@ fn cut(cluster: &mut ControlPlane, host: HostId, others: &[HostId]) {
 /// Copies the disks of a node while it runs, and starts it from the copy some time later.
 fn restore_old_disks(cluster: &mut ControlPlane, parts: &Parts, host: HostId) -> Result<(), Violation> {
     let engine = &parts.engines[host];
-    let (metadata, log) = (cluster.copy_disk(host), engine.disk().copy());
+    let metadata = cluster.copy_disk(host);
+    let log = engine.disk().copy();
     let traffic = parts.clients.set_traffic(Traffic::Busy);
     if cluster.random().chance(0.5) {
         cluster.kill(host);
@@ -236,7 +242,8 @@ fn repair(cluster: &mut ControlPlane, parts: &Parts, host: HostId) {
 /// Asks each partition through each node for an invocation that does not exist. A leader commits a record before it
 /// answers.
 fn check_service(cluster: &mut ControlPlane, parts: &Parts, expected: &Expected) -> Result<(), Violation> {
-    let (count, mut requests) = (cluster.partitions(), Vec::new());
+    let count = cluster.partitions();
+    let mut requests = Vec::new();
     for (host, engine) in parts.engines.iter().enumerate() {
         for partition in (0..count).map(PartitionId) {
             let id = unknown_invocation(partition, count);

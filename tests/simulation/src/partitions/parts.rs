@@ -48,7 +48,8 @@ pub(super) fn run(
     let directory = if memory.is_dir() { tempfile::tempdir_in(memory) } else { tempfile::tempdir() };
     let directory = directory.map_err(|error| Violation(format!("no directory: {error}")))?;
     let settings = Arc::new(settings);
-    let (surroundings, engines) = (OnceCell::new(), RefCell::new(Vec::new()));
+    let surroundings = OnceCell::new();
+    let engines = RefCell::new(Vec::new());
     let data_plane = |host: HostId, links: &Links, streams: &Streams, checks: &Checks| {
         let surroundings = surroundings.get_or_init(|| {
             links.set_latency(settings.latency);
@@ -67,7 +68,9 @@ pub(super) fn run(
         engines.borrow_mut().push(engine.clone());
         Some(Arc::new(engine) as Arc<dyn DataPlane>)
     };
-    let (seed, nodes, partitions) = (settings.seed, settings.nodes, settings.partitions);
+    let seed = settings.seed;
+    let nodes = settings.nodes;
+    let partitions = settings.partitions;
     cluster::run(seed, nodes, partitions, data_plane, |cluster| {
         let surroundings = surroundings.get().expect("a cluster has nodes").clone();
         if let Some(founders) = settings.founders {

@@ -78,7 +78,8 @@ impl Author<'_> {
     }
 
     fn step(&self, depth: u32) -> Step {
-        let (random, token) = (self.random, self.next_token);
+        let random = self.random;
+        let token = self.next_token;
         // Equal durations make timers that are due at the same time.
         let duration = || Duration::from_millis(random.one_of([0, 10, 100, 100, 300, 900]));
         let several = || 0..random.one_of([1, 1, 2, 6]);

@@ -29,10 +29,12 @@ pub fn time_retries(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), Vio
     wait_until_idle(cluster, parts)?;
     wait_until_complete(cluster, parts, RECOVERY_MAX)?;
     tracing::info!("measure retries");
-    let (random, begun) = (cluster.random(), now());
+    let random = cluster.random();
+    let begun = now();
     let calls: Vec<_> = (0..10).map(|_| parts.clients.call(HANDLER, random.millis(0..2000))).collect();
     let mut kill_at = random.chance(0.5).then(|| begun + random.millis(1500..3000));
-    let (mut known, mut failovers) = (epochs(cluster), Vec::new());
+    let mut known = epochs(cluster);
+    let mut failovers = Vec::new();
     while let Some((id, _)) = calls.iter().find(|(_, call)| !call.is_finished()) {
         if begun + RECOVERY_MAX < now() {
             return Err(Violation(format!("the retries of {id} did not end")));
@@ -65,7 +67,8 @@ fn check(parts: &Parts, visits: &[Visit], failovers: &[Instant]) -> Result<(), S
     let settings = parts.settings();
     let slack = SLACK + settings.latency * PACKETS_MAX;
     // The attempts that the cluster must remember, and those of them in which the handler has run.
-    let (mut attempts, mut runs) = (0_u32, 0);
+    let mut attempts = 0_u32;
+    let mut runs = 0;
     for (visit, next) in visits.iter().zip(visits.iter().skip(1)) {
         let mut later = failovers.iter().filter(|at| visit.at <= **at + slack);
         let is_stored = visit.has_run && settings.stores_failures();
@@ -78,7 +81,8 @@ fn check(parts: &Parts, visits: &[Visit], failovers: &[Instant]) -> Result<(), S
             return Err(format!("is retried after {runs} committed failures"));
         }
         let doublings = if visit.has_run { runs } else { attempts } - 1;
-        let (waited, delay) = (next.at - visit.at, LONG_BACK_OFF * (1 << doublings.min(2)));
+        let waited = next.at - visit.at;
+        let delay = LONG_BACK_OFF * (1 << doublings.min(2));
         let is_calm = failovers.iter().all(|at| next.at + slack < *at);
         let tolerance = if is_calm { Duration::ZERO } else { parts.ledger.tolerance() };
         // The jitter adds up to a third.

@@ -83,7 +83,8 @@ impl Replicas {
                 let known = digests.entry((rows.history(), rows.applied()));
                 let (first, expected) = known.or_insert((engine.name(), digest));
                 if digest != *expected {
-                    let (name, applied) = (engine.name(), rows.applied());
+                    let name = engine.name();
+                    let applied = rows.applied();
                     return Err(format!("partition {partition} differs on {first} and {name} after record {applied}"));
                 }
             }
@@ -110,7 +111,8 @@ impl Replicas {
                     || status.applied != position.1
                     || status.serves(entry.epoch) != leads
                 {
-                    let (role, reported) = (status.role, status.applied);
+                    let role = status.role;
+                    let reported = status.applied;
                     return Some(format!(
                         "partition {partition} is at {first:?}, and on {node} at {position:?}: {role:?} at {reported}"
                     ));
@@ -183,7 +185,8 @@ impl Replicas {
                 if status.role == PartitionRole::Leader
                     && let Some(other) = leaders.insert((partition, status.epoch), engine)
                 {
-                    let (epoch, names) = (status.epoch, [other.name(), engine.name()]);
+                    let epoch = status.epoch;
+                    let names = [other.name(), engine.name()];
                     return Err(format!("{names:?} lead {epoch} of partition {partition}"));
                 }
             }
@@ -239,7 +242,8 @@ fn unfinished(rows: &Rows<'_>, expiry: bool) -> Option<String> {
 /// The first description that a row of the table has.
 fn find(rows: &Rows<'_>, table: Table, describe: impl Fn(&[u8], &Bytes) -> Option<String>) -> Option<String> {
     let mut found = None;
-    let (from, to) = (rows::table_start(table), rows::table_end(table));
+    let from = rows::table_start(table);
+    let to = rows::table_end(table);
     let scanned = rows.scan(&from, &to, &mut |key, value| {
         found = describe(key, value);
         match found {

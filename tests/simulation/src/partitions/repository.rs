@@ -52,8 +52,10 @@ impl Repository {
 
     /// Checks that the files of a snapshot are the state after its record.
     pub(super) fn verify(&self, snapshot: &SnapshotMetadata) -> Result<(), Box<dyn Error>> {
-        let (partition, lsn) = (PartitionId(snapshot.partition), Lsn(snapshot.lsn));
-        let (stored, copy) = (files(&self.folder(partition)), tempfile::tempdir_in(&self.directory)?);
+        let partition = PartitionId(snapshot.partition);
+        let lsn = Lsn(snapshot.lsn);
+        let stored = files(&self.folder(partition));
+        let copy = tempfile::tempdir_in(&self.directory)?;
         for file in &snapshot.files {
             fs::hard_link(stored.join(&file.key), copy.path().join(&file.name))?;
         }
@@ -74,7 +76,8 @@ impl Repository {
     /// Begins or ends an outage, during which all uploads and downloads of files fail.
     pub(super) fn set_outage(&self, is_on: bool) {
         for folder in (0..self.partitions).map(|it| self.folder(PartitionId(it))) {
-            let (files, hidden) = (folder.join(FILES), folder.join(HIDDEN));
+            let files = folder.join(FILES);
+            let hidden = folder.join(HIDDEN);
             let changed = match (hidden.exists(), is_on) {
                 (false, true) => fs::create_dir_all(&files)
                     .and_then(|()| fs::rename(&files, &hidden))

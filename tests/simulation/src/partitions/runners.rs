@@ -148,7 +148,8 @@ fn lose(cluster: &mut ControlPlane, parts: &Parts, holder: HostId, loss: Loss) -
 }
 
 fn start_runner(cluster: &ControlPlane, parts: &Parts, number: usize, slots: Option<NonZeroU32>) -> Started {
-    let (streams, address) = (&parts.surroundings.streams, format!("runner{number}:9080"));
+    let streams = &parts.surroundings.streams;
+    let address = format!("runner{number}:9080");
     let started = Started { holder: Arc::default(), load: Arc::default() };
     let program = Endpoint {
         ledger: parts.ledger.clone(),
@@ -160,7 +161,9 @@ fn start_runner(cluster: &ControlPlane, parts: &Parts, number: usize, slots: Opt
     cluster.begin(program.serve(streams.listen(cluster.outside(), address.clone())));
     let key = connect_key(&cluster.checks().newest_view(), ZONES.len());
     let dialer = streams.dialer(cluster.outside());
-    let (addresses, holder, checks) = (key.addresses.clone(), Arc::clone(&started.holder), cluster.checks().clone());
+    let addresses = key.addresses.clone();
+    let holder = Arc::clone(&started.holder);
+    let checks = cluster.checks().clone();
     let runner = Runner::new(RunnerOptions {
         key,
         name: RUNNERS.to_owned(),

@@ -166,7 +166,8 @@ pub fn stall_takeovers(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), 
 }
 
 fn recover(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), Violation> {
-    let (clients, replicas) = (&parts.clients, &parts.replicas);
+    let clients = &parts.clients;
+    let replicas = &parts.replicas;
     check_work(cluster, parts)?;
     cluster.skip(UNTIL_DELETED)?;
     wait_for(cluster, "rows did not expire", RECOVERY_MAX, |view| replicas.unfinished(view, true))?;

@@ -19,7 +19,8 @@ fn a_single_call_takes_the_fewest_commits_possible() {
     for setup in [SLOW_LINKS, SLOW_DISKS] {
         let (echo, steps) = run(setup, |it| Ok((it.single_calls("Echo/run")?, it.single_calls("Steps/run")?))).unwrap();
         for (name, latencies, needed) in [("echo", echo, 2.0), ("three steps", steps, 5.0)] {
-            let (least, median) = (commits(&latencies, 0, setup), commits(&latencies, 50, setup));
+            let least = commits(&latencies, 0, setup);
+            let median = commits(&latencies, 50, setup);
             assert!(needed <= least, "{name}: a call takes only {least:.2} commit times with {setup:?}");
             assert!(median <= needed + 0.2, "{name}: the median is {median:.2} commit times with {setup:?}");
         }

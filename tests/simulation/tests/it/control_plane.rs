@@ -87,8 +87,10 @@ fn a_stalled_node_does_not_move_leaders_back_and_forth() {
 /// Lets each node run only in short turns, with stalls of up to `stall_max` milliseconds between them. Returns how
 /// often the leader of the metadata plane has changed.
 fn overload(cluster: &mut ControlPlane, stall_max: u64, time: Duration) -> Result<u32, Violation> {
-    let (end, mut stalls_at) = (now() + time, vec![now(); cluster.count()]);
-    let (mut leader, mut changes) = (cluster.metadata_leader(), 0);
+    let end = now() + time;
+    let mut stalls_at = vec![now(); cluster.count()];
+    let mut leader = cluster.metadata_leader();
+    let mut changes = 0;
     while now() < end {
         for (host, at) in stalls_at.iter_mut().enumerate().filter(|it| *it.1 <= now()) {
             let stall = cluster.random().millis(0..stall_max);
@@ -174,7 +176,8 @@ fn a_leader_that_does_not_take_over_is_replaced() {
 fn a_controller_notices_failures_while_it_commits() {
     check(0..2, |cluster| {
         let leader = cluster.metadata_leader().unwrap();
-        let (killed, frozen) = ((leader + 1) % NODES, (leader + 2) % NODES);
+        let killed = (leader + 1) % NODES;
+        let frozen = (leader + 2) % NODES;
         // The leader selects new leaders, but has no quorum to commit them.
         cluster.kill(killed);
         cluster.freeze(frozen, secs(10));
@@ -191,7 +194,8 @@ fn a_controller_notices_failures_while_it_commits() {
 fn a_node_without_contact_to_the_metadata_leader_learns_changes_from_others() {
     check(0..2, |cluster| {
         let leader = cluster.metadata_leader().unwrap();
-        let (other, third) = ((leader + 1) % NODES, (leader + 2) % NODES);
+        let other = (leader + 1) % NODES;
+        let third = (leader + 2) % NODES;
         cluster.set_cut(leader, other, true);
         cluster.set_cut(other, leader, true);
         cluster.run_for(secs(5))?;
@@ -259,7 +263,8 @@ fn a_seed_always_has_the_same_trace() {
                 })
             })
         };
-        let (first, second) = (run(), run());
+        let first = run();
+        let second = run();
         assert!(first.as_ref().is_ok_and(|(_, trace)| !trace.is_empty()));
         assert!(first == second, "seed {seed} has two different traces");
     }

@@ -59,7 +59,8 @@ fn deliberate_defects_are_found() {
 fn a_seed_always_has_the_same_trace() {
     for seed in 0..5 {
         let run = || trace::record("debug", || Scenario::Log.run(seed));
-        let (first, second) = (run(), run());
+        let first = run();
+        let second = run();
         assert!(first.as_ref().is_ok_and(|(_, trace)| !trace.is_empty()));
         assert!(first == second, "seed {seed} has two different traces");
     }

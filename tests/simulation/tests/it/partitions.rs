@@ -35,7 +35,8 @@ fn the_seeds_begin_with_each_earlier_version() {
 
 #[test]
 fn work_continues_after_a_recovery_that_loses_records() {
-    let (mut lost, mut has_trimmed) = (0, false);
+    let mut lost = 0;
+    let mut has_trimmed = false;
     // Few seeds reach that case, and each change of the timing chooses others.
     for seed in 0..64 {
         if 8 <= seed && has_trimmed {
@@ -147,7 +148,8 @@ fn deleting_expired_rows_leaves_room_for_requests() {
 #[test]
 fn a_seed_always_has_the_same_trace() {
     let run = || trace::record("debug", || Scenario::Partitions.run(0)).unwrap();
-    let (first, second) = (run(), run());
+    let first = run();
+    let second = run();
     assert!(!first.1.is_empty());
     let mut lines = first.1.lines().zip(second.1.lines());
     let difference = lines.find(|(first, second)| first != second);

@@ -134,7 +134,8 @@ fn a_drain_ends_although_the_successor_fails() {
 fn a_seed_always_has_the_same_trace() {
     let steps = [Step::Command, Step::FailAsClaimed, Step::FollowAdvice];
     let run = || trace::record("debug", || run_steps(0, 3, &steps)).unwrap();
-    let (first, second) = (run(), run());
+    let first = run();
+    let second = run();
     assert!(first.1.contains("the operator takes a step"));
     assert!(!first.1.contains("openraft"));
     let mut lines = first.1.lines().zip(second.1.lines());

@@ -65,7 +65,10 @@ impl Listing {
 
     /// `None` after the last object.
     pub(super) fn next_batch(&mut self) -> Result<Option<Batch>, Failure> {
-        let (mut batch, mut scopes, mut bytes, mut key_bytes) = (Batch::new(), BTreeSet::new(), 0, 0);
+        let mut batch = Batch::new();
+        let mut scopes = BTreeSet::new();
+        let mut bytes = 0;
+        let mut key_bytes = 0;
         while let Some(row) = self.next.take() {
             scopes.insert(row.scope.clone());
             bytes += row.bytes;

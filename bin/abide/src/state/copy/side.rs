@@ -123,7 +123,8 @@ impl<'a> Side<'a> {
         if batch.is_empty() {
             return Ok(states);
         }
-        let (service, objects) = (quote(self.service), condition(batch));
+        let service = quote(self.service);
+        let objects = condition(batch);
         let table = self.table();
         let query =
             format!("select scope, service_key, key, value from {table} where service_name = {service} and {objects}");
@@ -220,7 +221,8 @@ pub(super) fn is_interrupted(found: &Entries, wanted: &Entries) -> bool {
 
 /// The entries that fit into one request. A byte takes up to four characters in a value, and six in a name.
 fn first_part(entries: &Entries) -> BTreeMap<&str, &[u8]> {
-    let (mut part, mut room) = (BTreeMap::new(), JSON_BYTES_MAX);
+    let mut part = BTreeMap::new();
+    let mut room = JSON_BYTES_MAX;
     for (name, value) in entries {
         if let Some(left) = room.checked_sub(6 * (name.len() + 1) + 4 * value.len()) {
             room = left;
@@ -236,7 +238,8 @@ fn condition(batch: &Batch) -> String {
         let texts: BTreeSet<String> = batch.keys().filter_map(text).collect();
         texts.iter().map(|text| quote(text)).collect::<Vec<_>>().join(",")
     };
-    let (scopes, keys) = (list(|id| id.scope.clone()), list(|id| Some(id.key.clone())));
+    let scopes = list(|id| id.scope.clone());
+    let keys = list(|id| Some(id.key.clone()));
     if scopes.is_empty() {
         return format!("scope is null and service_key in ({keys})");
     }

@@ -179,7 +179,8 @@ fn logs_plan(stuck: &[&LogSurvey]) -> Vec<String> {
     let mut plan = Vec::new();
     for log in stuck {
         let present = log.voters.iter().filter(|voter| voter.state() == State::Present);
-        let (there, voters) = (present.count(), log.voters.len());
+        let there = present.count();
+        let voters = log.voters.len();
         let mut line = format!(
             "log {}: {there} of {voters} replicas are available, {} are required. Records below {} are kept. ",
             log.partition, log.needed, log.kept

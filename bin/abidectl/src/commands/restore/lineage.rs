@@ -52,7 +52,8 @@ impl<'a> Lineage<'a> {
 
 /// The fingerprints of the clusters that a backup descends from, each with the id of its backup that was restored.
 fn ancestors_of<'a>(backup: &'a Backup, backups: &'a [Backup]) -> BTreeMap<&'a str, &'a str> {
-    let (mut ancestors, mut origin) = (BTreeMap::new(), backup.restored_from.as_ref());
+    let mut ancestors = BTreeMap::new();
+    let mut origin = backup.restored_from.as_ref();
     while let Some(restored) = origin
         && ancestors.insert(&*restored.fingerprint, &*restored.backup).is_none()
     {

@@ -107,7 +107,8 @@ async fn batch(
     if ids.len() > BATCH_MAX {
         return Err(AdminError::BatchTooLarge(ids.len()));
     }
-    let (context, sender) = (&*context, &sender);
+    let context = &*context;
+    let sender = &sender;
     let accepted = &parse_accepted(body.accept.as_deref())?;
     let asked = |default| {
         let deployment = in_body(deployment, default)?;

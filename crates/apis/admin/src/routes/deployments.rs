@@ -391,7 +391,8 @@ async fn get_one(
     Readable(visible): Readable,
     Path(id): Path<String>,
 ) -> Result<Response, AdminError> {
-    let (schema, id) = (context.schema(), id_in_path("deployment", id)?);
+    let schema = context.schema();
+    let id = id_in_path("deployment", id)?;
     let deployment = schema.deployment(id);
     let deployment = deployment.and_then(|deployment| visible_part(deployment, &visible));
     let deployment = deployment.ok_or(AdminError::DeploymentNotFound(id))?;

@@ -66,7 +66,8 @@ async fn incidents(
         let handler = Handler { service, handler: Some(handler), scope: None };
         is_wanted(service) && visible.covers(handler)
     };
-    let (client, schema) = (context.engine.partitions(), context.schema());
+    let client = context.engine.partitions();
+    let schema = context.schema();
     let (incidents, stranded) =
         futures::join!(abide_inspection::incidents::incidents(client), context.stranded.get(client, &schema));
     let mut incidents = incidents?;
@@ -135,7 +136,8 @@ fn waiting_body(
     let awaited = runners::awaited(report, name);
     // Before the last runner left, the invocations only waited for a slot.
     let not_before_it_left = |at| time_of(at).max(awaited.left_at.unwrap_or_default());
-    let (since, latest) = (not_before_it_left(group.trouble_sum.since), not_before_it_left(group.trouble_sum.latest));
+    let since = not_before_it_left(group.trouble_sum.since);
+    let latest = not_before_it_left(group.trouble_sum.latest);
     (awaited.ready == 0).then(|| Incident {
         kind: Kind::Waiting,
         cause: Some(match awaited.problem {

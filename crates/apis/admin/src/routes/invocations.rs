@@ -390,7 +390,8 @@ async fn restart_as_new(
     let accepted = parse_accepted(query.accept.as_deref())?;
     let mut options =
         RestartOptions { from: query.from.unwrap_or(0), force: query.force, ..RestartOptions::on(deployment) };
-    let (planner, mut keeps_id) = (planner(&context, &|_| true), false);
+    let planner = planner(&context, &|_| true);
+    let mut keeps_id = false;
     if query.from.is_some()
         && let Some(stored) = planner.read(id).await?
     {

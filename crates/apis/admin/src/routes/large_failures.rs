@@ -63,7 +63,8 @@ async fn encode_item(
     if let Some((context, id)) = large
         && let Some((failure, held)) = context.engine.partitions().whole_failure(id).await?
     {
-        (item["completion_failure"], memory) = (failure.to_string().into(), held);
+        item["completion_failure"] = failure.to_string().into();
+        memory = held;
     }
     Ok(memory.attach_to(format!("{separator}{item}").into()))
 }

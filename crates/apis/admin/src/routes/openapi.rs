@@ -121,7 +121,8 @@ fn merge_flattened(schema: &mut Value) {
     let Some(Value::Array(parts)) = schema.as_object_mut().and_then(|schema| schema.remove("allOf")) else {
         return;
     };
-    let (mut properties, mut required) = (Map::new(), Vec::new());
+    let mut properties = Map::new();
+    let mut required = Vec::new();
     for part in &parts {
         required.extend(part["required"].as_array().into_iter().flatten().cloned());
         let fields = part["properties"].as_object();

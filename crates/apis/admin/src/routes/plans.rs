@@ -73,10 +73,12 @@ async fn plan_operation(
         _ => return Err(AdminError::Field { field: "operation", reason: format!("'{operation}' has no plan") }),
     };
     let status = query.status.get_or_insert_with(|| usual.to_owned()).clone();
-    let ((search, after), limit) = (query.search()?, query.limit.unwrap_or(BATCH_MAX).clamp(1, BATCH_MAX));
+    let (search, after) = query.search()?;
+    let limit = query.limit.unwrap_or(BATCH_MAX).clamp(1, BATCH_MAX);
     let may_read = |info: &InvocationInfo| visible.covers_invocation(info.id, &info.target, info.scope.as_deref());
     let found = search_page(context.engine.partitions(), &search, &may_read, after, limit).await?;
-    let (matches, next) = (found.len() as u64, found.get(limit - 1).map(|last| last.info.id.to_string()));
+    let matches = found.len() as u64;
+    let next = found.get(limit - 1).map(|last| last.info.id.to_string());
     let scopes = found.iter().filter_map(|it| it.info.scope.clone()).collect();
     let asked = Asked {
         is_repair: operation == "repair",

@@ -384,7 +384,8 @@ impl Check<'_> {
     }
 
     fn unsuitable(&self, stored: &Stored, recording: &Recording) -> Option<String> {
-        let (deployment, target) = (self.deployment, &stored.info.target);
+        let deployment = self.deployment;
+        let target = &stored.info.target;
         let protocol = u32::from(recording.protocol.number());
         let protocols = deployment.min_protocol_version..=deployment.max_protocol_version;
         match self.schema.resolve_at(deployment.id, &target.service, &target.handler) {
@@ -401,8 +402,10 @@ impl Check<'_> {
 
     /// Returns why a compatible invocation has not moved.
     async fn move_one(&self, inspected: Inspected, options: &MoveBody) -> Result<Option<MoveObstacle>, AdminError> {
-        let (engine, needs_signal) = (&self.context.engine, inspected.may_await_signal());
-        let (stored, to) = (inspected.into_stored(), self.deployment.id);
+        let engine = &self.context.engine;
+        let needs_signal = inspected.may_await_signal();
+        let stored = inspected.into_stored();
+        let to = self.deployment.id;
         let outcome = match (stored.info.deployment, stored.info.status) {
             (None, _) => return Ok(Some(MoveObstacle::NoStep)),
             (Some(from), _) if from == to => OperateOutcome::Done,

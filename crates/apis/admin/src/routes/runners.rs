@@ -34,7 +34,8 @@ pub(crate) fn router() -> RouteTable {
     responses((status = 200, description = "The runners by their name.", body = Runners)),
 )]
 async fn list(State(context): State<Arc<Context>>, Readable(visible): Readable) -> Json<Runners> {
-    let (report, schema) = (context.engine.runners().await, context.schema());
+    let report = context.engine.runners().await;
+    let schema = context.schema();
     let names = report.names.into_iter().filter_map(|(name, found)| {
         let deployment =
             schema.runners().iter().rfind(|(_, it)| **it == name).and_then(|(id, _)| schema.deployment(*id));

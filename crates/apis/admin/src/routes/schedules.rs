@@ -344,7 +344,8 @@ async fn resume(
 )]
 async fn trigger(State(context): State<Arc<Context>>, Path(name): Path<String>) -> Result<Response, AdminError> {
     let definition = context.schedule(&name).await?.definition.unwrap_or_default();
-    let (time, unique) = (text_of(now()), ulid::Ulid::generate());
+    let time = text_of(now());
+    let unique = ulid::Ulid::generate();
     let run =
         Run::new(&context.schema(), context.engine.service_keys(), &name, &definition, &format!("{time}-{unique}"));
     let run = run.map_err(|error| ScheduleError::Invalid { name: name.clone(), reason: error.to_string() })?;

@@ -111,7 +111,8 @@ async fn create(
     let subscription = subscription.ok_or(AdminError::SubscriptionNotFound(wanted.id))?;
     let id = subscription.id;
     if id == wanted.id && subscription.created_at == wanted.created_at {
-        let (source, sink) = (subscription.source(), subscription.sink());
+        let source = subscription.source();
+        let sink = subscription.sink();
         tracing::info!(subscription = %id, source, sink, "subscription created");
     } else {
         warnings.add(&format!("the subscription exists already as {id}; delete it first to read the topic again"));

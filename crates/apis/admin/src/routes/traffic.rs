@@ -127,7 +127,8 @@ async fn change(
     _: Query<NoParameters>,
     Json(body): Json<ChangeBody>,
 ) -> Result<Json<DeploymentTraffic>, AdminError> {
-    let (id, change) = (id_in_path("deployment", id)?, Change::try_from(body)?);
+    let id = id_in_path("deployment", id)?;
+    let change = Change::try_from(body)?;
     let before = context.stored_schema().await?;
     if let Change::Ramp(plan) = &change {
         check_ramp(&context, &before, id, plan, &warnings).await?;

@@ -74,7 +74,8 @@ async fn why(
 
 /// The name of the runners for which an invocation waits.
 fn awaited_runners<'a>(schema: &'a Schema, inspected: &Inspected, cause: &Cause) -> Option<&'a String> {
-    let (info, blocked) = (&inspected.stored.info, inspected.stored.attempt.blocked);
+    let info = &inspected.stored.info;
+    let blocked = inspected.stored.attempt.blocked;
     let deployment = info.deployment.or_else(|| schema.deployment_for(&info.id, &info.target))?;
     schema.runners().get(&deployment).filter(|_| matches!(cause, Cause::Limit(_)) && blocked == Some(Blocked::Runner))
 }
@@ -114,7 +115,10 @@ fn link(schema: &Schema, inspected: &Inspected, cause: &Cause) -> Link {
     };
     match cause {
         Cause::Holder(_) => link.key = info.target.key.clone(),
-        Cause::Queue(ahead) => (link.key, link.ahead) = (info.target.key.clone(), Some(*ahead)),
+        Cause::Queue(ahead) => {
+            link.key = info.target.key.clone();
+            link.ahead = Some(*ahead);
+        }
         Cause::LostCallee(callee) => {
             link.next = Some(callee.to_string());
             link.result_lost = Some(true);
@@ -124,7 +128,8 @@ fn link(schema: &Schema, inspected: &Inspected, cause: &Cause) -> Link {
         Cause::Scheduled => link.until = info.execute_at.map(time_of),
         Cause::Promise(name) | Cause::Step(name) | Cause::Working(name) => link.name = Some(name.clone()),
         Cause::Retry { is_limited } => {
-            (link.until, link.retries_limited) = (info.next_retry_at.map(time_of), Some(*is_limited));
+            link.until = info.next_retry_at.map(time_of);
+            link.retries_limited = Some(*is_limited);
         }
         _ => {}
     }

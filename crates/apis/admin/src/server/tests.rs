@@ -168,7 +168,8 @@ impl Engine for FakeEngine {
         id: InvocationId,
         options: RestartOptions,
     ) -> Result<(InvocationId, RestartOutcome), ResumeError> {
-        let (from, deployment) = (options.from, options.deployment);
+        let from = options.from;
+        let deployment = options.deployment;
         let force = if options.force { " with force" } else { "" };
         self.asked.lock().unwrap().push(format!("from {from} {deployment:?}{force}"));
         let new = InvocationId::new(id.partition_key(), [9; 16]);
@@ -213,7 +214,8 @@ impl Engine for FakeEngine {
     }
 
     async fn send(&self, invocation: NewInvocation) -> Result<(), RouteError> {
-        let (target, input) = (invocation.target, invocation.input);
+        let target = invocation.target;
+        let input = invocation.input;
         let sent = format!("send {target} {input:?} {:?}", invocation.headers);
         self.asked.lock().unwrap().push(sent);
         Ok(())
@@ -238,7 +240,10 @@ impl Engine for FakeEngine {
         schedule.version += 1;
         match change {
             Change::Put(definition) => schedule.definition = Some(definition),
-            Change::Pause(note) => (schedule.paused, schedule.note) = (true, note),
+            Change::Pause(note) => {
+                schedule.paused = true;
+                schedule.note = note;
+            }
             Change::Resume(_) => schedule.paused = false,
             Change::Backfill(wanted) if schedule.backfill.is_some() => schedule.queued_backfills.push(wanted),
             Change::Backfill(wanted) => schedule.backfill = Some(wanted),

@@ -44,7 +44,8 @@ impl IngressService {
         path: Result<StreamPath, StreamError>,
         (client, port): (&ClientInfo, &Port),
     ) -> Response {
-        let (start, (parts, body)) = (Instant::now(), request.into_parts());
+        let start = Instant::now();
+        let (parts, body) = request.into_parts();
         let series = self.metrics.unknown.clone();
         let mut arrived = Arrived { parts, body, client, port, series };
         let result = self.execute_on_stream(&mut arrived, path).await;
@@ -75,7 +76,8 @@ impl IngressService {
         self.check_arrival(parts, client)?;
         let _in_flight = self.admit(parts).ok_or(IngressError::TooManyRequests)?;
         let path = path?;
-        let (id, request) = (path.id(), StreamRequest::parse(parts, &path)?);
+        let id = path.id();
+        let request = StreamRequest::parse(parts, &path)?;
         if self.streams.check_link(&id, &request)?.is_none() {
             let sender = self.sender(parts, client).await;
             self.grants(&sender).allow(&Target::Handler(Handler {

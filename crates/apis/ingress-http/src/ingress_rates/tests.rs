@@ -49,7 +49,8 @@ impl Cluster {
     fn call(&mut self, rate: f64, ingress: impl Fn(usize) -> usize) -> Shares {
         let nodes = self.leaders.len();
         let calls = ((rate * 20.0) as usize).max(100 * nodes * (nodes - 1));
-        let (mut forwarded, mut reports) = (0, 0);
+        let mut forwarded = 0;
+        let mut reports = 0;
         let mut received = vec![0; self.leaders.len()];
         for from in (0..calls).map(ingress) {
             self.now += Duration::from_secs_f64(1.0 / rate);

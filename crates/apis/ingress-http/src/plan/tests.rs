@@ -312,7 +312,8 @@ fn headers_can_be_in_utf8_or_latin_1() {
         };
         new_invocation(callee, &parts, Bytes::new(), ARRIVAL, ServiceKeys::Few).unwrap()
     };
-    let (utf8, latin_1) = (invocation("Müller".as_bytes()), invocation(b"M\xFCller"));
+    let utf8 = invocation("Müller".as_bytes());
+    let latin_1 = invocation(b"M\xFCller");
     assert_eq!(utf8.idempotency_key.as_deref(), Some("Müller"));
     assert_eq!(utf8.headers[1].1, "Müller");
     assert_eq!((utf8.id, utf8.headers), (latin_1.id, latin_1.headers));
@@ -425,7 +426,8 @@ fn each_way_to_name_an_idempotency_key_finds_its_invocation() {
         assert_eq!((id, in_body), (new.id, new.id), "{keys:?} {key}");
         id
     };
-    let (few, many) = (ServiceKeys::Few, ServiceKeys::Many);
+    let few = ServiceKeys::Few;
+    let many = ServiceKeys::Many;
     assert_ne!(ids(few, "k10"), ids(many, "k10"));
     assert_eq!(ids(few, selecting), ids(many, selecting));
 }

@@ -127,7 +127,8 @@ where
 fn replicas(status: ClusterStatus) -> Vec<Replica> {
     let rule_books = &applied_rule_books(&status);
     let of_node = |node: NodeEntry| {
-        let (id, generation) = (node.node, node.generation);
+        let id = node.node;
+        let generation = node.generation;
         let replicas = node.status.map(|status| status.replicas).unwrap_or_default();
         replicas.into_iter().map(move |replica| Replica {
             node: id,

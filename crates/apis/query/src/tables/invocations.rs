@@ -303,7 +303,8 @@ pub(super) fn pinned(row: &Row) -> Option<String> {
 
 /// A failure as `[code name] message`, or without the name if the code has none.
 pub(super) fn failure_text(failure: &state::Failure) -> String {
-    let (code, message) = (failure.code, &failure.message);
+    let code = failure.code;
+    let message = &failure.message;
     match code_name(code) {
         Some(name) => format!("[{code} {name}] {message}"),
         None => format!("[{code}] {message}"),

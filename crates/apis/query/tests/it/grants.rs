@@ -22,7 +22,8 @@ async fn sql_for(grant: &str) -> Sql {
 
 #[tokio::test]
 async fn a_limited_client_reads_only_the_rows_of_its_service() {
-    let (all, sql) = (sql(), sql_for("viewer on Counter").await);
+    let all = sql();
+    let sql = sql_for("viewer on Counter").await;
     let of_counter = "select count(*) from sys_invocation where target_service_name = 'Counter'";
     let count = all.count(of_counter).await;
     assert!(count > 0 && all.count("select count(*) from sys_invocation").await > count);

@@ -89,7 +89,9 @@ pub fn issuer_of(token: &str) -> Option<String> {
         iss: String,
     }
     let mut parts = token.split('.');
-    let (_, claims, _) = (parts.next()?, parts.next()?, parts.next()?);
+    let _ = parts.next()?;
+    let claims = parts.next()?;
+    let _ = parts.next()?;
     decode_part::<Claims>(claims).map(|claims| claims.iss)
 }
 

@@ -34,7 +34,8 @@ impl Key {
     }
 
     fn elliptic_curve() -> Self {
-        let (kind, random) = (&ECDSA_P256_SHA256_FIXED_SIGNING, SystemRandom::new());
+        let kind = &ECDSA_P256_SHA256_FIXED_SIGNING;
+        let random = SystemRandom::new();
         let key = EcdsaKeyPair::generate_pkcs8(kind, &random).unwrap();
         Self::EllipticCurve(EcdsaKeyPair::from_pkcs8(kind, key.as_ref(), &random).unwrap())
     }
@@ -71,7 +72,8 @@ impl Key {
 
     fn sign(&self, header: &Value, claims: &Value) -> String {
         let message = format!("{}.{}", encode(header.to_string()), encode(claims.to_string()));
-        let (bytes, random) = (message.as_bytes(), SystemRandom::new());
+        let bytes = message.as_bytes();
+        let random = SystemRandom::new();
         let signature = match self {
             Self::Rsa(key) => {
                 let mut signature = vec![0; key.public().modulus_len()];
@@ -115,7 +117,8 @@ impl Provider {
         let configuration = json!({"issuer": url, "jwks_uri": format!("{url}/keys")});
         let keys = Arc::new(Mutex::new(json!({ "keys": keys })));
         let requests = Arc::new(AtomicU32::new(0));
-        let (published, counted) = (Arc::clone(&keys), Arc::clone(&requests));
+        let published = Arc::clone(&keys);
+        let counted = Arc::clone(&requests);
         let router =
             Router::new().route("/.well-known/openid-configuration", get(async move || Json(configuration))).route(
                 "/keys",
@@ -222,7 +225,8 @@ async fn keys_are_requested_with_the_authority_and_the_token_of_the_issuer() {
     let provider = Provider::start(&[]).await;
     let (url, certificate) = start_private_provider(json!({"keys": [key.public("k")]})).await;
     let folder = tempfile::tempdir().unwrap();
-    let (authority, token) = (folder.path().join("ca.crt"), folder.path().join("token"));
+    let authority = folder.path().join("ca.crt");
+    let token = folder.path().join("token");
     std::fs::write(&authority, format!("\u{feff}{certificate}")).unwrap();
     std::fs::write(&token, "secret\n").unwrap();
     for (has_authority, has_token) in [(true, true), (true, false), (false, true)] {
@@ -294,7 +298,8 @@ async fn invalid_tokens_are_rejected_with_the_reason() {
 #[tokio::test]
 async fn tokens_expire_by_the_clock_of_the_cluster() {
     let _clock = Simulated::begin();
-    let (folder, key) = (tempfile::tempdir().unwrap(), Key::edwards());
+    let folder = tempfile::tempdir().unwrap();
+    let key = Key::edwards();
     let path = folder.path().join("keys.json");
     std::fs::write(&path, json!({"keys": [key.public("k")]}).to_string()).unwrap();
     let provider = Provider::start(&[]).await;
@@ -308,11 +313,13 @@ async fn tokens_expire_by_the_clock_of_the_cluster() {
 #[tokio::test]
 async fn new_keys_are_found_and_removed_ones_stop_working() {
     let _clock = Simulated::begin();
-    let (old, new) = (Key::edwards(), Key::elliptic_curve());
+    let old = Key::edwards();
+    let new = Key::elliptic_curve();
     let provider = Provider::start(&[old.public("old")]).await;
     let issuer = provider.issuer(KeySource::Discovery);
     let claims = provider.claims(json!({}));
-    let (with_old, with_new) = (old.token("old", &claims), new.token("new", &claims));
+    let with_old = old.token("old", &claims);
+    let with_new = new.token("new", &claims);
     assert!(issuer.verify(&with_old).await.is_ok());
     let version = issuer.keys_version();
 
@@ -332,7 +339,8 @@ async fn new_keys_are_found_and_removed_ones_stop_working() {
 #[tokio::test]
 async fn known_keys_remain_if_the_provider_fails() {
     let _clock = Simulated::begin();
-    let (folder, key) = (tempfile::tempdir().unwrap(), Key::rsa());
+    let folder = tempfile::tempdir().unwrap();
+    let key = Key::rsa();
     let path = folder.path().join("keys.json");
     let provider = Provider::start(&[]).await;
     let issuer = provider.issuer(KeySource::File(path.clone()));

@@ -33,7 +33,8 @@ fn an_rsa_key_signs_with_rs256() {
 #[test]
 fn each_of_several_ed25519_keys_signs_its_own_tokens() {
     let key = || SigningKey::ed25519(&ed25519()).unwrap();
-    let (first, second) = (key().with_id("k".into()), key().with_id("k".into()));
+    let first = key().with_id("k".into());
+    let second = key().with_id("k".into());
     for key in [&first, &first, &second, &first] {
         let token = signed(key, &ED25519);
         assert_eq!(token, r#"{"typ":"JWT","alg":"EdDSA","kid":"k"}{"aud":"a"}"#);

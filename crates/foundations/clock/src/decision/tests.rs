@@ -14,7 +14,8 @@ struct Node {
 
 impl Node {
     fn start(own: i64, last_run: Option<i64>) -> Self {
-        let (begun, bound) = (Instant::now(), Duration::from_millis(500));
+        let begun = Instant::now();
+        let bound = Duration::from_millis(500);
         Self { agreement: Agreement::new(bound, last_run.map(time), begun, time(own)), begun, elapsed: 0, own }
     }
 

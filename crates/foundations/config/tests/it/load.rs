@@ -464,7 +464,8 @@ fn messages_name_invisible_characters_comments_and_variables_in_paths() {
 
 #[test]
 fn two_configurations_differ_in_their_keys() {
-    let (one, other) = (load("", &[]).unwrap(), load("cpu-limit = 2\ningress.bind-port = 1", &[]).unwrap());
+    let one = load("", &[]).unwrap();
+    let other = load("cpu-limit = 2\ningress.bind-port = 1", &[]).unwrap();
     assert_eq!(one.differences(&other), ["cpu-limit", "ingress.bind-port"]);
     assert!(one.differences(&one).is_empty());
     let mut rotated = other.clone();

@@ -52,7 +52,9 @@ fn the_defaults_follow_cores_and_memory() {
     for cores in CORES {
         for mib in MEMORY_MIB {
             let it = sizing(machine(cores, mib), &[]);
-            let (counts, budgets, running) = (counts(&it), budgets_mib(&it), it.budgets.invocations);
+            let counts = counts(&it);
+            let budgets = budgets_mib(&it);
+            let running = it.budgets.invocations;
             writeln!(table, "{cores} cores, {mib} MiB: {counts:?} {budgets:?} {running}").unwrap();
         }
     }

@@ -95,7 +95,8 @@ fn busy(connections: &Connections, last: u8, count: usize) -> Vec<Arc<Activity>>
 #[test]
 fn a_new_connection_replaces_an_idle_one_of_the_largest_client() {
     let connections = Connections::new(limits());
-    let (other, largest) = (busy(&connections, 1, 1), busy(&connections, 2, 6));
+    let other = busy(&connections, 1, 1);
+    let largest = busy(&connections, 2, 6);
     other[0].on_response_end();
     largest[1].on_response_end();
     assert!(connections.make_room(Instant::now()));
@@ -110,7 +111,8 @@ fn a_new_connection_replaces_an_idle_one_of_the_largest_client() {
 fn busy_connections_are_replaced_only_if_allowed() {
     for replace_busy in [false, true] {
         let connections = Connections::new(Limits { replace_busy, ..limits() });
-        let (other, largest) = (busy(&connections, 1, 1), busy(&connections, 2, 7));
+        let other = busy(&connections, 1, 1);
+        let largest = busy(&connections, 2, 7);
         assert!(connections.make_room(Instant::now()));
         let orders = [&other[0], &largest[0], &largest[1]].map(|activity| order(activity));
         assert_eq!(orders, [None, replace_busy.then_some(Order::Abort), None]);

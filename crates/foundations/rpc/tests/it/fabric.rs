@@ -399,10 +399,8 @@ async fn a_silent_connection_is_closed_but_an_idle_one_is_kept() {
     let state = one.until(2, |state| !state.connected).await;
     assert_eq!(state.problem.as_deref(), Some("closed by this node"));
 
-    let (three, four) = (
-        Node::start_with(identity(3, 1), quick.clone(), "127.0.0.1:0").await,
-        Node::start_with(identity(4, 1), quick, "127.0.0.1:0").await,
-    );
+    let three = Node::start_with(identity(3, 1), quick.clone(), "127.0.0.1:0").await;
+    let four = Node::start_with(identity(4, 1), quick, "127.0.0.1:0").await;
     three.meet(&[(4, 1, &four.address)]);
     three.connected(4).await;
     // Pings keep this connection alive for five times the timeout.

@@ -72,7 +72,8 @@ fn damage(cluster: &Cluster, node: u32, lsn: u64) -> PathBuf {
 
 /// The records that a node cannot return. Compares the others with what was stored.
 fn unreadable(cluster: &Cluster, node: u32) -> Vec<u64> {
-    let (mut lsn, mut found) = (1, Vec::new());
+    let mut lsn = 1;
+    let mut found = Vec::new();
     while lsn <= RECORDS {
         let ReadOutcome::Records { records, .. } = read(cluster.server(node), LOG, lsn..RECORDS + 1) else {
             found.push(lsn);
@@ -156,7 +157,8 @@ async fn damage_in_the_current_file_does_not_prevent_the_next_start() {
 async fn damage_row(cluster: &mut Cluster, node: u32, lsn: u64, suffix: &[u8]) {
     cluster.kill(node).await;
     let database = rocksdb::DB::open_default(cluster.path(node).join("db")).unwrap();
-    let (log, epoch) = (LOG.0.to_be_bytes(), 1_u64.to_be_bytes());
+    let log = LOG.0.to_be_bytes();
+    let epoch = 1_u64.to_be_bytes();
     let key = [&[6][..], &log, &epoch, &lsn.to_be_bytes(), suffix].concat();
     let mut value = database.get(&key).unwrap().unwrap();
     value[5] ^= 1;

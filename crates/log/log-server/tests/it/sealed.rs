@@ -395,7 +395,8 @@ fn a_start_does_not_forget_the_records_of_a_lost_file() {
     };
 
     // The database has no record yet, and the only file looks unused.
-    let (directory, counts) = (tempfile::tempdir().unwrap(), Node::new().counts);
+    let directory = tempfile::tempdir().unwrap();
+    let counts = Node::new().counts;
     let node = Node { directory, counts };
     append(&node.start(), LOG, 1, 8, 0);
     clear_header(&node.files("journal")[0]);

@@ -596,7 +596,8 @@ async fn an_invalid_request_does_not_block_a_log_forever() {
     for service in cluster.net.0.lock().values() {
         service.check_epochs(Arc::new(|_| Epoch(1)));
     }
-    let (client, wait) = (cluster.client(1), Duration::from_secs(10));
+    let client = cluster.client(1);
+    let wait = Duration::from_secs(10);
     let fence = FenceRequest { partition: LOG, epoch: Epoch(u64::MAX), segment: Epoch(1), recovery: None };
     let fenced = client.fence(NodeId(2), fence, wait).await.unwrap_err();
     assert!(format!("{fenced:?}").contains("invalid epoch"), "{fenced:?}");

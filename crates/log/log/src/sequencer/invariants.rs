@@ -9,7 +9,9 @@ impl Sequencer {
     /// # Panics
     /// If an invariant does not hold.
     pub fn check_invariants(&self) {
-        let (base, committed, next) = (self.base, self.committed, self.next());
+        let base = self.base;
+        let committed = self.committed;
+        let next = self.next();
         assert!([base, self.window_first, committed, next].is_sorted(), "uncommitted records are in memory: {self:?}");
         assert!(self.trimmed <= committed, "only committed records are trimmed: {self:?}");
         assert!(self.published || committed == base, "nothing is committed before the segment is published: {self:?}");
@@ -23,7 +25,8 @@ impl Sequencer {
             !self.published || self.quorum_tail().is_none_or(|tail| tail <= committed),
             "records on a write quorum are committed: {self:?}"
         );
-        let (mut lsn, mut bytes) = (self.window_first, self.dropped_bytes);
+        let mut lsn = self.window_first;
+        let mut bytes = self.dropped_bytes;
         for held in &self.window {
             bytes += held.record.weight() as u64;
             assert_eq!(

@@ -101,7 +101,8 @@ impl Replicas<'_> {
     }
 
     fn may_move(&self, partition: PartitionId, from: NodeId, moving: &Moving<'_>) -> bool {
-        let (cluster, rule) = (self.cluster, self.cluster.rule(partition));
+        let cluster = self.cluster;
+        let rule = self.cluster.rule(partition);
         let is_held = rule.placement_frozen
             || rule.pinned == Some(from)
             || rule.leadership_frozen && self.leader(partition) == Some(from);

@@ -72,7 +72,8 @@ impl Steps<'_> {
         goal: &[NodeId],
     ) -> usize {
         let cluster = self.cluster;
-        let (before, configured) = (cluster.quorum_in(current), cluster.quorum_of(voters.len()));
+        let before = cluster.quorum_in(current);
+        let configured = cluster.quorum_of(voters.len());
         let quorum = match voters.len().cmp(&goal.len()) {
             Ordering::Equal => configured,
             Ordering::Greater if voters.len() == current.replicas.len() => before,

@@ -108,7 +108,8 @@ async fn announce_at(core: &Core, address: String, from: pb::ServerAddress) {
     check(core, &reply);
     core.compare_marks(reply.node, &reply.marks.unwrap_or_default());
     for server in reply.servers {
-        let (node, generation) = (NodeId(server.node), Generation(server.generation));
+        let node = NodeId(server.node);
+        let generation = Generation(server.generation);
         core.addresses.learn(node, generation, &server.address);
     }
 }
@@ -116,7 +117,8 @@ async fn announce_at(core: &Core, address: String, from: pb::ServerAddress) {
 /// Finds out why the server at `address` did not accept an announcement. It may belong to another cluster or to a
 /// recovered one. The request is therefore repeated without a fingerprint, which any server answers.
 async fn look_for_other_cluster(core: &Core, address: &str) {
-    let (identity, nodes) = (core.identity(), core.nodes());
+    let identity = core.identity();
+    let nodes = core.nodes();
     let member = nodes.members().find(|(_, entry)| entry.address == address);
     let message = pb::IdentifyRequest {
         member: identity.node,

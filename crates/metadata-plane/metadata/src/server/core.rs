@@ -262,8 +262,10 @@ impl Core {
     /// Returns the signs that this server's directory has gone back in time, or that its configured addresses lead to
     /// another cluster.
     pub(crate) fn conflicts(&self) -> Conflicts {
-        let (now, own_servers) = (abide_clock::now(), self.addresses.all().len());
-        let (progress, foreign) = (self.progress.borrow(), self.foreign.lock());
+        let now = abide_clock::now();
+        let own_servers = self.addresses.all().len();
+        let progress = self.progress.borrow();
+        let foreign = self.foreign.lock();
         Conflicts {
             outdated_by: progress.outdated_by().map(NodeId),
             diverged_from: progress.diverged_from().iter().copied().map(NodeId).collect(),

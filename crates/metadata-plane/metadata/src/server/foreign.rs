@@ -62,7 +62,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_server_counts_once_and_only_while_it_sends_messages() {
-        let (mut foreign, start) = (ForeignServers::default(), abide_clock::now());
+        let mut foreign = ForeignServers::default();
+        let start = abide_clock::now();
         let server = |node| ForeignServer { fingerprint: 7, node };
         foreign.insert("n2:5122", server(2), start);
         foreign.insert("n2.example:5122", server(2), start);

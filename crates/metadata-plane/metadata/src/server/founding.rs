@@ -62,7 +62,8 @@ impl Core {
     async fn ask_all_addresses(&self, silence: Silence) -> Result<Vec<pb::IdentifyReply>, ProvisionError> {
         let asked = self.other_addresses().into_iter();
         let asked = asked.map(|address| async move { identify(self, &address, None).await });
-        let (mut replies, mut errors) = (Vec::new(), Vec::new());
+        let mut replies = Vec::new();
+        let mut errors = Vec::new();
         for result in futures::future::join_all(asked).await {
             match result {
                 Ok(pb::IdentifyReply { fingerprint, .. }) if fingerprint != 0 => {

@@ -33,10 +33,12 @@ pub(super) async fn run(core: Arc<Core>, raft: Raft) {
     }
     raft.runtime_config().elect(true);
     let options = &core.options;
-    let (mut last_round, mut unconfirmed) = (now(), None);
+    let mut last_round = now();
+    let mut unconfirmed = None;
     loop {
         sleep(options.heartbeat_interval).await;
-        let (before, now) = (last_round, now());
+        let before = last_round;
+        let now = now();
         last_round = now;
         let late = (now - before).saturating_sub(options.heartbeat_interval);
         core.stalls.lock().observe(now, late);

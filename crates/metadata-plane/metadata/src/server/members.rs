@@ -62,7 +62,8 @@ pub(crate) fn next_change(nodes: &Nodes, members: &Members, voters_max: usize) -
             .map(|(node, _)| u64::from(node.0))
             .collect()
     };
-    let (active, draining) = (in_state(NodeState::Active), in_state(NodeState::Draining));
+    let active = in_state(NodeState::Active);
+    let draining = in_state(NodeState::Draining);
 
     if let Some(new) = active.iter().find(|node| !voters.contains(node) && !members.learners.contains(node)) {
         return Some(Change::AddLearner(*new));
@@ -152,7 +153,8 @@ pub(super) async fn expel(core: &Core, node: NodeId) -> bool {
         return false;
     };
     let _lock = core.membership_lock.lock().await;
-    let (node, members) = (u64::from(node.0), members(core, &raft));
+    let node = u64::from(node.0);
+    let members = members(core, &raft);
     let [voters] = members.voter_sets.as_slice() else {
         return false;
     };
@@ -171,7 +173,8 @@ fn members(core: &Core, raft: &Raft) -> Members {
         let matched = data.replication.as_ref()?.get(node)?.as_ref()?;
         Some(matched.index)
     };
-    let (now, timeout) = (abide_clock::now(), core.options.election_timeout_max);
+    let now = abide_clock::now();
+    let timeout = core.options.election_timeout_max;
     let answering = answering(raft, |at| now < at + timeout);
     Members {
         leader: server.id,
@@ -219,7 +222,8 @@ fn answering(raft: &Raft, is_recent: impl Fn(Instant) -> bool) -> BTreeSet<u64> 
 /// if that takes longer than an election timeout. [`Members::answering`] is not enough, because it still includes a
 /// server that failed a moment ago.
 async fn confirm_majority(core: &Core, raft: &Raft, voters: &BTreeSet<u64>) -> bool {
-    let (since, mut data) = (abide_clock::now(), raft.data_metrics());
+    let since = abide_clock::now();
+    let mut data = raft.data_metrics();
     let confirmed = async {
         while !has_majority(voters, &answering(raft, |at| since <= at)) {
             if data.changed().await.is_err() {

@@ -38,7 +38,8 @@ impl Core {
         settings: ProvisionSettings,
     ) -> Result<(), JoinError> {
         let begun = abide_clock::now();
-        let (mut log_at, mut silence) = (begun + FIRST_LOG_AFTER, Silence::Blocks);
+        let mut log_at = begun + FIRST_LOG_AFTER;
+        let mut silence = Silence::Blocks;
         loop {
             let provisioned = self.create(settings, Vec::new(), silence).await;
             let is_waiting = matches!(provisioned, Err(ProvisionError::Waiting(_)));

@@ -197,7 +197,8 @@ pub(crate) async fn execute_order(
     let documents = fully_applied(log, state, next)?;
     let transaction =
         changed_documents(&documents, identity.node, order.fingerprint).map_err(|detail| database.corrupt(detail))?;
-    let (joined, end) = (LogId::new(leader, next), LogId::new(leader, next + 1));
+    let joined = LogId::new(leader, next);
+    let end = LogId::new(leader, next + 1);
     let mut state = documents;
     state.membership = StoredMembership::new(Some(joined), membership);
     state.apply(end.index, &transaction, &mut Effects::default());

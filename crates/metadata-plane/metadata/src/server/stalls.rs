@@ -52,7 +52,8 @@ mod tests {
 
     #[test]
     fn only_repeated_stalls_make_a_server_patient() {
-        let (start, mut stalls) = (abide_clock::now(), Stalls::default());
+        let start = abide_clock::now();
+        let mut stalls = Stalls::default();
         let mut patience = |second, late| {
             stalls.observe(start + Duration::from_secs(second), Duration::from_millis(late));
             stalls.patience().as_millis()

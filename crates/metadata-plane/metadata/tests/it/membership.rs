@@ -109,7 +109,8 @@ async fn a_draining_server_regains_its_vote_when_it_is_active() {
 async fn a_draining_server_keeps_its_vote_while_the_majority_depends_on_it() {
     let mut three = three().await;
     let leader = three.leader().await;
-    let (dead, draining) = ((leader + 1) % 3, three.joined[(leader + 2) % 3].node);
+    let dead = (leader + 1) % 3;
+    let draining = three.joined[(leader + 2) % 3].node;
     let client = three.clients[leader].clone();
     let mut nodes = (*client.view().nodes).clone();
     nodes.nodes.get_mut(&draining).unwrap().state = NodeState::Draining;
@@ -121,7 +122,8 @@ async fn a_draining_server_keeps_its_vote_while_the_majority_depends_on_it() {
         soon("a commit", client.commit(txn)).await.unwrap();
     }
 
-    let (name, seeds) = (format!("n{}", dead + 1), options(&three.addresses));
+    let name = format!("n{}", dead + 1);
+    let seeds = options(&three.addresses);
     let back = Node::start(&name, three.directories[dead].path(), port().await, seeds).await;
     back.join().await;
     three.nodes.push(back);
@@ -134,9 +136,11 @@ async fn a_founder_with_a_new_directory_does_not_elect_itself_while_it_replays_t
     let ports = ports::<3>().await;
     let mut settings = options(&addresses(&ports));
     settings.auto_provision = Some(abide_metadata::ProvisionSettings::default());
-    let (mut nodes, mut former) = (Vec::new(), 0);
+    let mut nodes = Vec::new();
+    let mut former = 0;
     for (index, port) in ports.into_iter().enumerate() {
-        let (name, directory) = (format!("n{}", index + 1), directories[index].path());
+        let name = format!("n{}", index + 1);
+        let directory = directories[index].path();
         let node = Node::start(&name, directory, port, settings.clone());
         nodes.push(node.await);
         settings.auto_provision = None;

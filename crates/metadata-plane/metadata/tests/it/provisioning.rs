@@ -40,8 +40,10 @@ async fn three_nodes_provision_a_cluster_automatically() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_large_cluster_has_many_partition_keys_and_needs_programs_that_know_them() {
     let ports = ports::<1>().await;
-    let (seeds, [port]) = (addresses(&ports), ports);
-    let (directory, of_tool) = (TempDir::new().unwrap(), options(&seeds));
+    let seeds = addresses(&ports);
+    let [port] = ports;
+    let directory = TempDir::new().unwrap();
+    let of_tool = options(&seeds);
     let node = Node::start("n1", directory.path(), port, options(&seeds)).await;
     let settings = ProvisionSettings { partitions: 240, replication: "1".parse().unwrap() };
     let provisioning = Metadata::provision(&seeds[0], "test", settings, &of_tool);
@@ -110,7 +112,8 @@ async fn a_cluster_is_provisioned_only_once() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn no_cluster_is_created_while_a_configured_address_is_silent() {
     let ports = ports::<2>().await;
-    let (addresses, [first, second]) = (addresses(&ports), ports);
+    let addresses = addresses(&ports);
+    let [first, second] = ports;
     let directories = [TempDir::new().unwrap(), TempDir::new().unwrap()];
     let _first = Node::start("n1", directories[0].path(), first, options(&addresses)).await;
     let tool = options(&[]);

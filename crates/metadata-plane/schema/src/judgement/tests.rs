@@ -131,7 +131,8 @@ impl Trial {
             match self.evidence(now).judge(&self.ramp) {
                 worse @ Judgement::Worse(_) => return Some(worse),
                 sound @ Judgement::Sound(_) if due <= now => {
-                    (self.ramp.step, due) = (self.ramp.step + 1, now + STAGE_SECONDS);
+                    self.ramp.step = self.ramp.step + 1;
+                    due = now + STAGE_SECONDS;
                     if self.ramp.percent() == 100 {
                         return Some(sound);
                     }
@@ -144,7 +145,8 @@ impl Trial {
 
     fn call(&mut self, at: u64) {
         use Fate::*;
-        let (random, mut sum) = (&mut self.random, 0);
+        let random = &mut self.random;
+        let mut sum = 0;
         let drawn = random.random_range(0..100);
         let handler = self.handlers.iter().position(|it| {
             sum += it.percent;
@@ -170,7 +172,8 @@ impl Trial {
         let mut all = self.ended.clone();
         let patience: Vec<_> = self.handlers.iter().map(|it| all.patience(&it.name, &self.ramp)).collect();
         self.open.retain(|call| {
-            let (name, age) = (&self.handlers[call.handler].name, now - call.at);
+            let name = &self.handlers[call.handler].name;
+            let age = now - call.at;
             let fate = if age < call.seconds { Fate::Hangs } else { call.fate };
             let ramp_counts = fate.ramp_counts(1, age, patience[call.handler]);
             all.add(name.clone(), call.stage, call.side, ramp_counts);
@@ -185,7 +188,8 @@ impl Trial {
 
 #[test]
 fn a_candidate_with_one_broken_handler_is_never_promoted_after_ten_calls() {
-    let (mut exposed, mut named) = (0, 0);
+    let mut exposed = 0;
+    let mut named = 0;
     for (seed, defect) in (0..300).zip([Fate::Fails, Fate::RetriesForever, Fate::Hangs].into_iter().cycle()) {
         let mut trial = Trial::new(seed, Some(defect));
         let judgement = trial.run();
@@ -201,7 +205,8 @@ fn a_candidate_with_one_broken_handler_is_never_promoted_after_ten_calls() {
 
 #[test]
 fn an_equal_candidate_is_rolled_back_in_fewer_than_one_of_100_ramps() {
-    let (mut promoted, mut rolled_back) = (0, Vec::new());
+    let mut promoted = 0;
+    let mut rolled_back = Vec::new();
     for seed in 0..600 {
         match Trial::new(seed, None).run() {
             Some(Judgement::Worse(reason)) => rolled_back.push((seed, reason)),
@@ -218,7 +223,8 @@ fn each_judgement_states_its_evidence() {
     use Fate::*;
     // For each stage: the calls at the candidate and at the current deployment.
     let judge = |seconds, stages: &[[(u64, Fate); 2]]| {
-        let (mut evidence, mut ramp) = (Evidence::default(), ramp(&[5, 50, 100]));
+        let mut evidence = Evidence::default();
+        let mut ramp = ramp(&[5, 50, 100]);
         for (stage, both) in stages.iter().enumerate() {
             ramp.step = stage;
             for ((count, fate), side) in both.iter().zip([Side::Candidate, Side::Current]) {
@@ -270,7 +276,8 @@ fn invocations_that_are_kept_from_completing_hold_a_ramp_without_ending_it() {
     use Fate::*;
     // Both sides have had `earlier` successes before the given invocations.
     let judge = |earlier, at_candidate, at_current| {
-        let (mut evidence, ramp) = (Evidence::default(), ramp(&[50, 100]));
+        let mut evidence = Evidence::default();
+        let ramp = ramp(&[50, 100]);
         for (side, later) in [(Side::Candidate, at_candidate), (Side::Current, at_current)] {
             for (count, fate) in [(earlier, Succeeds), later] {
                 let ramp_counts = RampCounts {

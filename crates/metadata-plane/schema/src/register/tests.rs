@@ -374,6 +374,7 @@ fn an_ineffective_inactivity_timeout_is_noted() {
     assert!(service.handlers["i"].notes(deployment, defaults).is_empty());
 
     let mut old = deployment.clone();
-    (old.min_protocol_version, old.max_protocol_version) = (1, 4);
+    old.min_protocol_version = 1;
+    old.max_protocol_version = 4;
     assert_eq!(old.notes()[0].code(), ErrorCode::Rt0020);
 }

@@ -324,7 +324,8 @@ fn random_settings(random: &mut SmallRng, at: Timestamp) -> ServiceChanges {
 /// Checks what a change of deployments has done to the settings of `S`.
 fn check_settings(before: &Schema, after: &Schema, is_discovered: bool, place: &str) {
     let said = side_effects(before, after).into_iter().find(|it| it.starts_with("S: ")).unwrap_or_default();
-    let (old, new) = (before.service("S").ok(), after.service("S").ok());
+    let old = before.service("S").ok();
+    let new = after.service("S").ok();
     let [old_expiry, new_expiry] = [old, new].map(|it| it.and_then(|it| it.state_limits.expiry));
     // Any other expiry would cover a time in which no uses were recorded.
     assert!(new_expiry.is_none() || new_expiry == old_expiry, "{place}");

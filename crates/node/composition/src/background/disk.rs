@@ -30,7 +30,8 @@ pub(crate) fn keep_spare_copies(node_dir: PathBuf, stop: &CancellationToken) {
 /// Starts the thread that frees the space of deleted rows, if the node has partition stores.
 pub(crate) fn start(member: &Member, stop: &CancellationToken) {
     if let Some(stores) = member.stores.clone() {
-        let (server, stop) = (member.log_server.as_ref().map(Arc::downgrade), stop.clone());
+        let server = member.log_server.as_ref().map(Arc::downgrade);
+        let stop = stop.clone();
         // A thread of its own, because a stopping node waits for the blocking tasks of the runtime.
         let work = move || free_space(&server.unwrap_or_default(), &stores, &stop);
         if let Err(error) = abide_supervisor::spawn_thread("free-space", work) {

@@ -32,9 +32,12 @@ impl DialInPort {
     pub(crate) async fn serve(self, listener: TcpListener, stop: CancellationToken) {
         let limits =
             Limits { connections: ConnectionLimit::new(HANDSHAKES_MAX), replace_busy: true, ..Limits::default() };
-        let (port, tunnels) = (Arc::new(self), TaskTracker::new());
+        let port = Arc::new(self);
+        let tunnels = TaskTracker::new();
         abide_listener::serve(listener, limits, Closing::Abrupt, stop, |connection| {
-            let (port, tunnels, slot) = (Arc::clone(&port), tunnels.clone(), connection.slot());
+            let port = Arc::clone(&port);
+            let tunnels = tunnels.clone();
+            let slot = connection.slot();
             async move { slot.run(port.admit(connection, &tunnels)).await }
         })
         .await;

@@ -60,9 +60,11 @@ impl NodePort {
             first_bytes_timeout: FIRST_BYTES_TIMEOUT,
             ..Limits::default()
         };
-        let (port, http) = (Arc::new(self), Arc::new(HttpServer::new(None)));
+        let port = Arc::new(self);
+        let http = Arc::new(HttpServer::new(None));
         abide_listener::serve(listener, limits, Closing::Abrupt, stop, |connection| {
-            let (port, http) = (Arc::clone(&port), Arc::clone(&http));
+            let port = Arc::clone(&port);
+            let http = Arc::clone(&http);
             async move {
                 let slot = connection.slot();
                 slot.run(port.connection(&http, connection, &slot)).await;

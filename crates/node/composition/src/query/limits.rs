@@ -85,7 +85,8 @@ fn limits(state: ConcurrencyState, partitions: u16) -> Vec<UserLimit> {
 fn limit(partition_key: u64, state: LevelState) -> UserLimit {
     let mut names = state.name.split('/').map(str::to_owned);
     let scope = names.next().unwrap_or_default();
-    let (l1, l2) = (names.next(), names.next());
+    let l1 = names.next();
+    let l2 = names.next();
     let level = match (&l1, &l2) {
         (None, _) => "Scope",
         (Some(_), None) => "Level1",

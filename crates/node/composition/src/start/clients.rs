@@ -105,7 +105,8 @@ impl ClientServers<'_> {
             ..options::ingress(&self.running.state.config)
         };
         if let Some(server) = self.running.state.server.get().cloned() {
-            let (flag, stop) = (Arc::clone(&options.is_in_second_cluster), self.running.clients.clone());
+            let flag = Arc::clone(&options.is_in_second_cluster);
+            let stop = self.running.clients.clone();
             self.spawn("second cluster", other_clusters::watch(server, flag, stop));
         }
         let router = self.engine.processors.router();
@@ -122,7 +123,8 @@ impl ClientServers<'_> {
     }
 
     fn start_kafka_ingress(&self, secret_headers: SecretHeaders) {
-        let (config, tracer) = (&self.running.state.config, self.running.tracer.clone());
+        let config = &self.running.state.config;
+        let tracer = self.running.tracer.clone();
         let ingress = KafkaIngress::new(
             options::kafka(config, tracer, secret_headers),
             self.engine.processors.router(),

@@ -36,7 +36,8 @@ pub(super) async fn open(
         open_log_server(state, fatal),
         open_partition_stores(state)
     )?;
-    let (fatal, path) = (fatal.clone(), partition_stores_dir(state));
+    let fatal = fatal.clone();
+    let path = partition_stores_dir(state);
     Ok(Storage {
         log_server,
         stores,
@@ -74,7 +75,8 @@ async fn open_log_server(state: &NodeState, fatal: &FatalSender) -> Result<Optio
         return Ok(None);
     }
     let path = state.config.node_dir().join("log");
-    let (fatal, failed_path) = (fatal.clone(), path.clone());
+    let fatal = fatal.clone();
+    let failed_path = path.clone();
     let options = LogServerOptions {
         fatal: Arc::new(move |error: &StoreError| {
             fatal.storage_failed(&failed_path, error_chain(error));
@@ -88,7 +90,8 @@ async fn open_partition_stores(state: &NodeState) -> Result<Option<Arc<Partition
     if !has_role(state, Role::Worker) {
         return Ok(None);
     }
-    let (path, options) = (partition_stores_dir(state), options::stores(&state.config));
+    let path = partition_stores_dir(state);
+    let options = options::stores(&state.config);
     blocking(move || Ok(Some(partition_stores::open(&path, options)?))).await
 }
 

@@ -28,7 +28,8 @@ pub(super) async fn refuse(config: &Config, tls: Option<Arc<Tls>>) -> Result<(),
         return Ok(());
     };
     let caller = format!("{} on {}", std::path::absolute(&directory).unwrap_or(directory).display(), host_name());
-    let (connector, request) = (Http2 { tls }, LocateNode { fingerprint, name: config.node_name.clone(), caller });
+    let connector = Http2 { tls };
+    let request = LocateNode { fingerprint, name: config.node_name.clone(), caller };
     let find = async {
         let addresses = config.metadata_client.hosts_and_ports().into_iter();
         let mut answers: FuturesUnordered<_> = addresses.map(|address| locate(&connector, address, &request)).collect();

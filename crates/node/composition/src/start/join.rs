@@ -67,7 +67,8 @@ async fn register(state: &NodeState) -> Result<(Metadata, Joined), NodeError> {
 
 /// The error after `initialization-timeout`. It advises creating a cluster only if there is no sign of an existing one.
 fn timed_out(state: &NodeState) -> NodeError {
-    let (config, waited) = (&state.config, state.config.initialization_timeout);
+    let config = &state.config;
+    let waited = state.config.initialization_timeout;
     let obstacle = state.server.get().and_then(|it| it.provisioning_obstacle());
     let reason = match obstacle {
         Some(obstacle) => obstacle,

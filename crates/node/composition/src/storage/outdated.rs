@@ -30,7 +30,8 @@ pub(crate) fn move_aside(node: &Path) -> io::Result<Option<u64>> {
         fs::create_dir_all(&aside)?;
         for store in STORES.iter().filter(|store| node.join(store).exists()) {
             // Another copy of the same directory may have been restored before. It can be the newer one, so it stays.
-            let (mut target, mut number) = (aside.join(store), 1);
+            let mut target = aside.join(store);
+            let mut number = 1;
             while target.exists() {
                 number += 1;
                 target = aside.join(format!("{store}-{number}"));

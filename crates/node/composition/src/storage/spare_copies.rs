@@ -64,7 +64,8 @@ pub(crate) fn repair_all(node: &Path) {
 
 /// Keeps the copies up to date and repairs damaged files, until `stop`. Blocks.
 pub(crate) fn follow(node: &Path, stop: &CancellationToken) {
-    let (mut databases, mut checked) = (databases(node), Instant::now());
+    let mut databases = databases(node);
+    let mut checked = Instant::now();
     while !stop.is_cancelled() {
         let checks = CHECK_INTERVAL <= checked.elapsed();
         for database in &mut databases {
@@ -101,7 +102,8 @@ impl Database {
 
     /// Copies the bytes that were added to the files, and deletes the copies of deleted files.
     fn update(&mut self) -> io::Result<()> {
-        let (names, spare) = (self.names(&self.dir)?, self.dir.join(SPARE));
+        let names = self.names(&self.dir)?;
+        let spare = self.dir.join(SPARE);
         if !names.is_empty() && !spare.exists() {
             fs::create_dir(&spare)?;
         }
@@ -115,7 +117,8 @@ impl Database {
     fn extend(&mut self, name: String) -> io::Result<()> {
         let path = self.dir.join(SPARE).join(&name);
         let mut copy = File::options().read(true).append(true).create(true).open(path)?;
-        let (mut file, stored) = (File::open(self.dir.join(&name))?, copy.metadata()?.len());
+        let mut file = File::open(self.dir.join(&name))?;
+        let stored = copy.metadata()?.len();
         // The size differs after a failed write, and if the directory was replaced.
         let known = self.copies.remove(&name).filter(|it| it.stored == stored);
         let mut extent = known.map_or_else(|| read_blocks(&copy, |_, _| Ok(())), Ok)?;
@@ -145,10 +148,12 @@ impl Database {
         let spare = self.dir.join(SPARE);
         let has_current = self.dir.join("CURRENT").exists();
         for name in self.names(&spare)? {
-            let (copy, path) = (File::open(spare.join(&name))?, self.dir.join(&name));
+            let copy = File::open(spare.join(&name))?;
+            let path = self.dir.join(&name);
             // An obsolete manifest must not return while `CURRENT` is missing: it would be unclear which one is in use.
             let creates = is_closed && has_current;
-            let (was_there, mut is_repaired) = (path.exists(), false);
+            let was_there = path.exists();
+            let mut is_repaired = false;
             if !was_there && !creates {
                 continue;
             }
@@ -250,7 +255,8 @@ mod tests {
         let node = tempfile::tempdir().unwrap();
         let [.., mut copies] = databases(node.path());
         fs::create_dir(&copies.dir).unwrap();
-        let (file, copy) = (copies.dir.join("7.sst"), copies.dir.join("spare/7.sst"));
+        let file = copies.dir.join("7.sst");
+        let copy = copies.dir.join("spare/7.sst");
         let content: Vec<u8> = (0..3 * BLOCK_BYTES_MAX).map(|it| (it % 251) as u8 + 1).collect();
         for length in [100, content.len()] {
             fs::write(&file, &content[..length]).unwrap();

@@ -169,7 +169,8 @@ mod tests {
             is_replaced: false,
             supports: supports(),
         };
-        let (node, mut view) = (NodeId(1), View::default());
+        let node = NodeId(1);
+        let mut view = View::default();
         Arc::make_mut(&mut view.nodes).nodes.insert(node, entry);
         let check = |generation| check_membership(&view, NodeIncarnation { node, generation }, &supports());
         assert!(matches!(check(Generation(1)), Some(Exclusion::LaterStart { .. })));

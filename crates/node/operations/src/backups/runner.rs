@@ -67,7 +67,8 @@ impl Runner<'_> {
             let Some(settings) = schedule.settings.clone().filter(|_| is_next) else {
                 continue;
             };
-            let (id, begun) = (new_id(), (abide_clock::now(), now()));
+            let id = new_id();
+            let begun = (abide_clock::now(), now());
             let abandoned = schedule.begin(&id, &settings.url);
             let claimed = commit::commit(self.metadata, Txn::new().replace(&schedule));
             if !claimed.await.is_ok_and(|is_claimed| is_claimed) {

@@ -14,7 +14,8 @@ const LISTED_WITHIN: Duration = Duration::from_secs(5);
 
 /// All backups, oldest first, with the damage that shows without reading all files.
 pub(crate) async fn list(backups: &Backups, known: &KnownFiles) -> Result<Vec<Backup>, RepositoryError> {
-    let (check, deadline) = (backups.check(known), Instant::now() + LISTED_WITHIN);
+    let check = backups.check(known);
+    let deadline = Instant::now() + LISTED_WITHIN;
     let listed = backups.list().await?;
     let mut summaries: Vec<_> = listed.iter().map(summary).collect();
     for (backup, summary) in listed.iter().zip(&mut summaries).rev() {
@@ -57,7 +58,8 @@ pub(crate) async fn verify(
     known: &KnownFiles,
     progress: &Progress,
 ) -> Result<Backup, BackupError> {
-    let (check, mut summary) = (backups.check(known), summary(&backup));
+    let check = backups.check(known);
+    let mut summary = summary(&backup);
     match read(&check, backup, progress).await {
         Err(BackupError::Repository(error)) if error.is_damage() => summary.problem = error_chain(&error),
         read => return read.map(|()| summary),

@@ -41,7 +41,8 @@ pub(super) async fn get<T: DeserializeOwned>(path: &str) -> Result<Option<T>, Ap
 /// Reads the credentials each time, because Kubernetes replaces them.
 fn request(path: &str) -> Result<reqwest::RequestBuilder, Box<dyn std::error::Error>> {
     let variable = |name: &str| std::env::var(name).map_err(|_| format!("{name} is not set"));
-    let (host, port) = (variable("KUBERNETES_SERVICE_HOST")?, variable("KUBERNETES_SERVICE_PORT")?);
+    let host = variable("KUBERNETES_SERVICE_HOST")?;
+    let port = variable("KUBERNETES_SERVICE_PORT")?;
     let host = if host.contains(':') { format!("[{host}]") } else { host };
     let authorities = Certificate::from_pem_bundle(read("ca.crt")?.as_bytes())?;
     let client = Client::builder().tls_certs_only(authorities).no_proxy().timeout(TIMEOUT);

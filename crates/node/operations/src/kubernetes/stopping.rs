@@ -24,7 +24,8 @@ const API_ATTEMPTS: u32 = 5;
 /// Returns when the other nodes can do without this one, or after `kubernetes.drain-timeout`.
 pub async fn wait_until_dispensable(state: &NodeState, member: &Member, set: &StatefulSet) {
     let waiting = async {
-        let (mut ordinals, mut reported) = (first_ordinals(set).await, None);
+        let mut ordinals = first_ordinals(set).await;
+        let mut reported = None;
         while let Some(reason) = is_needed(state, member, set, ordinals.as_ref()).await {
             if reported.as_ref() != Some(&reason) {
                 tracing::info!(reason, "the cluster still needs this node");
@@ -65,7 +66,8 @@ async fn is_needed(
     if ordinals.is_some_and(Range::is_empty) {
         return None;
     }
-    let (cluster, own) = (ClusterSnapshot::take(state, member).await, member.joined.node);
+    let cluster = ClusterSnapshot::take(state, member).await;
+    let own = member.joined.node;
     let ordinal = set.ordinal_of(&state.config.node_name);
     if ordinal.zip(ordinals).is_none_or(|(ordinal, ordinals)| ordinals.contains(&ordinal)) {
         return is_indispensable(&cluster, own).then(|| "another node is down or still copies its data".to_owned());

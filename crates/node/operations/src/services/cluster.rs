@@ -56,7 +56,8 @@ impl Cluster for ClusterService {
     }
 
     async fn locate(&self, request: Request<LocateNode>) -> Result<Response<NodeLocation>, Status> {
-        let (member, LocateNode { fingerprint, name, caller }) = (self.state.joined()?, request.into_inner());
+        let member = self.state.joined()?;
+        let LocateNode { fingerprint, name, caller } = request.into_inner();
         let view = member.metadata.view();
         let found = view.nodes.by_name(&name).filter(|_| fingerprint == format!("{:016x}", member.joined.fingerprint));
         let (node, entry) = found.ok_or_else(|| Status::not_found("no such node in this cluster"))?;

@@ -55,7 +55,8 @@ impl Snapshots for SnapshotsService {
         let router = self.router()?;
         let (sender, receiver) = mpsc::channel(MAX_BUFFERED_STEPS);
         for partition in partitions {
-            let (router, sender) = (router.clone(), sender.clone());
+            let router = router.clone();
+            let sender = sender.clone();
             let take = TakeSnapshot { min_lsn: request.min_lsn, trim: request.trim };
             tokio::spawn(async move {
                 let snapshot = snapshots::take(&router, partition, take).await;
@@ -125,8 +126,10 @@ impl Snapshots for SnapshotsService {
         request: Request<VerifyBackupRequest>,
     ) -> Result<Response<Self::VerifyBackupStream>, Status> {
         let VerifyBackupRequest { url, id } = request.into_inner();
-        let (found, backups) = (self.find(&url, &id).await?, self.backups(&url)?);
-        let (state, repository) = (Arc::clone(&self.state), Arc::clone(&self.repository));
+        let found = self.find(&url, &id).await?;
+        let backups = self.backups(&url)?;
+        let state = Arc::clone(&self.state);
+        let repository = Arc::clone(&self.repository);
         Ok(run_with_progress(|progress| {
             Box::pin(async move {
                 let verified = verify::verify(&backups, found, repository.known_files(), &progress);
@@ -150,8 +153,10 @@ impl Snapshots for SnapshotsService {
         if id.is_empty() {
             return Err(Status::invalid_argument("the request lacks the id of the backup"));
         }
-        let (found, backups) = (self.find(&url, &id).await?, self.backups(&url)?);
-        let (state, summary) = (Arc::clone(&self.state), verify::summary(&found));
+        let found = self.find(&url, &id).await?;
+        let backups = self.backups(&url)?;
+        let state = Arc::clone(&self.state);
+        let summary = verify::summary(&found);
         let is_restored_from_it = found.manifest.is_ok_and(|it| self.is_restored_from(&it));
         Ok(run_with_progress(move |progress| {
             Box::pin(async move {
@@ -197,7 +202,8 @@ impl Snapshots for SnapshotsService {
 
     async fn salvage(&self, request: Request<SalvageRequest>) -> Result<Response<Self::SalvageStream>, Status> {
         let SalvageRequest { partition, dry_run } = request.into_inner();
-        let (partition, state) = (self.partitions(&[partition])?[0], Arc::clone(&self.state));
+        let partition = self.partitions(&[partition])?[0];
+        let state = Arc::clone(&self.state);
         let salvaged = async move {
             let salvaged = salvage::salvage(state.joined()?, partition, dry_run).await;
             salvaged.map_err(|reason| Status::aborted(format!("cannot salvage partition {partition}: {reason}")))

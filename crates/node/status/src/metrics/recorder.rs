@@ -42,7 +42,8 @@ pub fn install(config: &Config) -> Result<PrometheusHandle, BuildError> {
 
 /// Returns a function that updates the gauges and writes all metrics as text.
 pub fn text(state: &Arc<NodeState>, prometheus: &PrometheusHandle) -> MetricsText {
-    let (state, prometheus) = (Arc::downgrade(state), prometheus.clone());
+    let state = Arc::downgrade(state);
+    let prometheus = prometheus.clone();
     let gauges = Gauges::default();
     Arc::new(move || {
         let Some(state) = state.upgrade() else {

@@ -32,7 +32,8 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
 
 fn check_schedule(backups: &BackupSchedule, mut warn: impl FnMut(&str, String, &str, &str)) {
     if let Some(damaged) = backups.damaged.first() {
-        let (id, problem) = (&damaged.id, &damaged.problem);
+        let id = &damaged.id;
+        let problem = &damaged.problem;
         let message = match backups.damaged_count {
             0 | 1 => format!("backup {id} cannot be restored: {problem}"),
             count => format!("{count} backups cannot be restored, the latest is {id}: {problem}"),

@@ -19,7 +19,8 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
         }
     }
     for token in &cluster.ending_tokens {
-        let (subject, until) = (format!("token {:?}", token.name), time(token.expires_at));
+        let subject = format!("token {:?}", token.name);
+        let until = time(token.expires_at);
         let message = format!("the {subject} is valid only until {until}");
         let advice = "give its clients a new token if they still need one, and revoke this one";
         report.add(Severity::Notice, "token-expires", vec![subject], message, advice).with("time", &until);

@@ -21,7 +21,8 @@ pub(super) fn check(cluster: &ClusterStatus, layout: &Layout, survival: &Surviva
 
 /// Judges the replicas after the current move, so that a move that repairs the spread ends the problem.
 fn check_spread(cluster: &ClusterStatus, layout: &Layout, report: &mut Report) {
-    let (zones, regions) = (cluster.zones as usize, cluster.regions as usize);
+    let zones = cluster.zones as usize;
+    let regions = cluster.regions as usize;
     let crowded = cluster.partitions.iter().filter(|entry| {
         let goal = if entry.next.is_empty() { &entry.replicas } else { &entry.next };
         let spread = layout.spread(goal.iter().copied().map(NodeId));
@@ -63,7 +64,9 @@ fn check_voters(cluster: &ClusterStatus, layout: &Layout, survival: &Survival, r
     if can_spread || layout.spread(voters.nodes.iter().copied()).zones < 3 {
         return;
     }
-    let (zone, count, all) = (&crowded.location, beside(crowded), voters.nodes.len());
+    let zone = &crowded.location;
+    let count = beside(crowded);
+    let all = voters.nodes.len();
     report.add(
         Severity::Notice,
         "voters-crowded",

@@ -39,7 +39,8 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
             Some((mut partitions, longest)) => {
                 partitions.sort_unstable();
                 partitions.dedup();
-                let (partitions, longest) = (list_partitions(&partitions), duration(longest));
+                let partitions = list_partitions(&partitions);
+                let longest = duration(longest);
                 format!("has lacked committed records of {partitions} for {longest}")
             }
             None => continue,
@@ -67,7 +68,8 @@ fn check_damage(node: &NodeEntry, report: &mut Report) {
     let Some((count, partitions)) = found.or_else(|| affected(|log| log.restored_records)) else {
         return;
     };
-    let (name, plural) = (node_name(node), if count == 1 { "" } else { "s" });
+    let name = node_name(node);
+    let plural = if count == 1 { "" } else { "s" };
     let records = format!("{count} damaged record{plural} of {}", list_partitions(&partitions));
     let (severity, code, message, advice) = if is_damaged {
         (
@@ -93,7 +95,8 @@ pub(super) fn check_commits(cluster: &ClusterStatus, report: &mut Report) {
     let statuses = cluster.nodes.iter().filter(|node| is_reachable(node));
     let replicas = statuses.flat_map(|node| node.status.iter().flat_map(|it| &it.replicas));
     let stalled = replicas.filter(|it| it.state() == ReplicaState::Active && BEHIND_MS_MAX < it.uncommitted_ms);
-    let (mut partitions, mut slow) = (BTreeSet::new(), BTreeSet::new());
+    let mut partitions = BTreeSet::new();
+    let mut slow = BTreeSet::new();
     for leader in stalled {
         partitions.insert(leader.partition);
         let lacking = leader.log_copies.iter().filter(|copy| copy.end < leader.tail);
@@ -102,7 +105,8 @@ pub(super) fn check_commits(cluster: &ClusterStatus, report: &mut Report) {
     if partitions.is_empty() {
         return;
     }
-    let (partitions, slow) = (Vec::from_iter(partitions), Vec::from_iter(slow).join(", "));
+    let partitions = Vec::from_iter(partitions);
+    let slow = Vec::from_iter(slow).join(", ");
     let listed = list_partitions(&partitions);
     report
         .add(

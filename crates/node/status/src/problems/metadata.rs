@@ -16,8 +16,10 @@ pub(super) fn check(cluster: &ClusterStatus, layout: &Layout, survival: &Surviva
         sets.max_by_key(|set| (missing(set).len() + set.needed).cast_signed() - set.nodes.len().cast_signed());
     let weakest = weakest.cloned().unwrap_or_default();
     let missing = missing(&weakest);
-    let (total, majority) = (weakest.nodes.len(), weakest.needed);
-    let (reachable, names) = (total - missing.len(), missing.join(", "));
+    let total = weakest.nodes.len();
+    let majority = weakest.needed;
+    let reachable = total - missing.len();
+    let names = missing.join(", ");
     if 0 < total && !survival.metadata.serves {
         report.add(
             Severity::Critical,

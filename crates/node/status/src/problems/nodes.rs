@@ -150,7 +150,8 @@ fn report_drain(
     allows_removal: bool,
     report: &mut Report,
 ) {
-    let (name, id) = (node_name(node), node.node);
+    let name = node_name(node);
+    let id = node.node;
     let (message, advice) = match status.map(|status| status.replicas.len()) {
         Some(0) if !allows_removal => {
             (format!("{name} is drained"), "keep it running until the critical problems have ended".to_owned())
@@ -188,7 +189,8 @@ fn check_failure(node: &NodeEntry, report: &mut Report) {
 fn check_duplicate(node: &NodeEntry, report: &mut Report) {
     let duplicate = node.status.as_ref().and_then(|status| status.duplicate.as_ref());
     if let Some(it) = duplicate.filter(|it| it.age_ms <= FAILURE_REPORTED_MS) {
-        let (name, age) = (node_name(node), duration(it.age_ms));
+        let name = node_name(node);
+        let age = duration(it.age_ms);
         let message = format!("a second process tried to start as {name} {age} ago, and was refused: {}", it.reason);
         let advice = "keep it from starting again, or give it its own `node-name` and an empty data directory";
         report

@@ -11,7 +11,9 @@ use crate::survival::Survival;
 pub(super) fn check(cluster: &ClusterStatus, survival: &Survival, report: &mut Report) {
     for node in cluster.nodes.iter().filter(|node| is_reachable(node)) {
         let replicas = node.status.iter().flat_map(|status| &status.replicas);
-        let (mut behind, mut rebuilding, mut failing) = (Vec::new(), Vec::new(), Vec::new());
+        let mut behind = Vec::new();
+        let mut rebuilding = Vec::new();
+        let mut failing = Vec::new();
         for replica in replicas {
             match replica.state() {
                 _ if !replica.damage.is_empty() => report_damage(cluster, node, replica, report),
@@ -52,7 +54,8 @@ pub(super) fn check(cluster: &ClusterStatus, survival: &Survival, report: &mut R
 
 /// A damaged store is repaired from any intact replica. Without one, it is the last copy and needs an operator.
 fn report_damage(cluster: &ClusterStatus, node: &NodeEntry, damaged: &ReplicaStatus, report: &mut Report) {
-    let (partition, cause) = (damaged.partition, &damaged.damage);
+    let partition = damaged.partition;
+    let cause = &damaged.damage;
     let is_intact = |it: &ReplicaStatus| it.damage.is_empty() && it.state().has_usable_store();
     let mut reachable = cluster.nodes.iter().filter(|node| is_reachable(node));
     let has_source = reachable.any(|node| replica(node, partition).is_some_and(is_intact));
@@ -77,7 +80,8 @@ fn report_damage(cluster: &ClusterStatus, node: &NodeEntry, damaged: &ReplicaSta
 }
 
 fn report_stop(node: &NodeEntry, replica: &ReplicaStatus, report: &mut Report) {
-    let (partition, cause) = (replica.partition, &replica.problem);
+    let partition = replica.partition;
+    let cause = &replica.problem;
     report.add(
         Severity::Critical,
         "replica-stopped",

@@ -9,8 +9,10 @@ use abide_rpc::proto::cluster::ClusterStatus;
 use super::report::{Report, Severity, duration, list_partitions, reachable_leader, replica, subjects};
 
 pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
-    let (mut late, mut reasons) = (Vec::new(), BTreeSet::new());
-    let (mut oldest, mut overdue) = (None, 0);
+    let mut late = Vec::new();
+    let mut reasons = BTreeSet::new();
+    let mut oldest = None;
+    let mut overdue = 0;
     for entry in &cluster.partitions {
         // Followers report the state from when they were leaders.
         let leader = reachable_leader(cluster, entry);

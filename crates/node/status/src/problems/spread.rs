@@ -33,7 +33,8 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
 
 fn check_partition_count(cluster: &ClusterStatus, report: &mut Report) {
     let nodes = cluster.nodes.iter().filter(|node| can_hold_replicas(node));
-    let (nodes, partitions) = (nodes.count() as u32, cluster.partitions_count);
+    let nodes = nodes.count() as u32;
+    let partitions = cluster.partitions_count;
     if nodes == 0 || partitions == 0 {
         return;
     }
@@ -77,7 +78,8 @@ fn check_hot_spots(cluster: &ClusterStatus, report: &mut Report) {
     });
     for (partition, per_second, spot, sign) in saturated.take(HOT_SPOTS_MAX) {
         // The name is a user's text, which must not break lines in logs and terminals.
-        let (name, service) = (format!("{:?}", spot.name), &spot.service);
+        let name = format!("{:?}", spot.name);
+        let service = &spot.service;
         let (code, kind, subject, advice) = if service.is_empty() {
             (
                 "hot-scope",

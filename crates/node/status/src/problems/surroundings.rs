@@ -55,7 +55,8 @@ fn check_links(cluster: &ClusterStatus, report: &mut Report) {
 }
 
 fn report_clock(node: &NodeEntry, clock: &ClockStatus, report: &mut Report) {
-    let (name, is_ahead) = (node_name(node), clock.offset_ms > 0);
+    let name = node_name(node);
+    let is_ahead = clock.offset_ms > 0;
     let offset = match clock.offset_ms.unsigned_abs() {
         millis @ ..2000 => format!("{millis} milliseconds"),
         // Measurements are not exact.
@@ -111,7 +112,8 @@ fn check_outages(cluster: &ClusterStatus, report: &mut Report) {
     }
     for ((kind, id), (nodes, outage)) in found {
         let names: Vec<String> = nodes.iter().map(|node| node_name(node)).collect();
-        let (names, age) = (names.join(", "), duration(outage.age_ms));
+        let names = names.join(", ");
+        let age = duration(outage.age_ms);
         let Outage { name, reason, .. } = outage;
         let (code, message, advice) = match kind {
             Kind::Deployment => (

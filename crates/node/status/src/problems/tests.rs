@@ -115,9 +115,11 @@ fn a_healthy_cluster_has_no_problems() {
 fn a_single_node_is_healthy_without_replicas() {
     let mut cluster = healthy();
     cluster.nodes.truncate(1);
-    (cluster.replicas, cluster.write_quorum) = (1, 1);
+    cluster.replicas = 1;
+    cluster.write_quorum = 1;
     for partition in &mut cluster.partitions {
-        (partition.replicas, partition.leader) = (vec![1], 1);
+        partition.replicas = vec![1];
+        partition.leader = 1;
     }
     let status = status(&mut cluster, 1);
     status.replicas[1].role = "leader".to_owned();
@@ -186,7 +188,8 @@ fn two_dead_nodes_of_three_lose_both_quorums() {
 #[test]
 fn a_loss_with_spare_replicas_is_not_a_risk() {
     let mut cluster = healthy();
-    (cluster.replicas, cluster.write_quorum) = (5, 3);
+    cluster.replicas = 5;
+    cluster.write_quorum = 3;
     cluster.nodes.extend([node(4), node(5)]);
     for partition in &mut cluster.partitions {
         partition.replicas = vec![1, 2, 3, 4, 5];
@@ -209,7 +212,8 @@ fn metadata_servers_without_a_leader() {
 fn stopped_and_lagging_replicas_are_reported_for_their_node() {
     let mut cluster = healthy();
     let replica = &mut status(&mut cluster, 2).replicas[0];
-    (replica.state, replica.problem) = ("stopped".to_owned(), "a record cannot be applied".to_owned());
+    replica.state = "stopped".to_owned();
+    replica.problem = "a record cannot be applied".to_owned();
     status(&mut cluster, 3).replicas[0].state = "catching-up".to_owned();
     status(&mut cluster, 3).replicas[1].state = "rebuilding".to_owned();
     assert_eq!(
@@ -251,8 +255,8 @@ fn planned_work_is_a_notice() {
     cluster.nodes.push(node(4));
     cluster.nodes[2].state = "draining".to_owned();
     status(&mut cluster, 2).version = "1.0.1".to_owned();
-    (status(&mut cluster, 1).state, status(&mut cluster, 1).unready) =
-        ("stopping".to_owned(), Some("the node is stopping".to_owned()));
+    status(&mut cluster, 1).state = "stopping".to_owned();
+    status(&mut cluster, 1).unready = Some("the node is stopping".to_owned());
     assert_eq!(
         found(&cluster),
         ["notice node-not-ready: N1", "notice node-draining: N3", "notice versions-mixed: cluster",]
@@ -385,7 +389,8 @@ fn an_outage_is_reported_once_when_it_has_lasted() {
 fn records_that_wait_for_disks_name_the_slow_nodes() {
     let mut cluster = healthy();
     let leader = &mut status(&mut cluster, 1).replicas[0];
-    (leader.tail, leader.uncommitted_ms) = (9, 6000);
+    leader.tail = 9;
+    leader.uncommitted_ms = 6000;
     let copy = |(node, end)| LogCopy { node, end, ..LogCopy::default() };
     leader.log_copies = [(1, 9), (2, 8), (3, 8)].map(copy).to_vec();
     assert_eq!(found(&cluster), ["critical partitions-not-committing: partition 0"]);

@@ -115,7 +115,8 @@ impl Forecast {
                 cluster.table.insert(id, placement);
             }
         }
-        (self.shortfalls, self.space) = (shortfalls(&cluster), cluster.space.clone());
+        self.shortfalls = shortfalls(&cluster);
+        self.space = cluster.space.clone();
         // A move that waits for a dead node ends like this when the node returns or is replaced.
         for (id, Placement { next, .. }) in &cluster.table {
             if !next.is_empty() && !self.outage.partitions.contains(id) {

@@ -89,7 +89,8 @@ fn one_node_without_a_location_makes_the_zones_unknown() {
 #[test]
 fn a_node_that_cannot_be_relied_on_is_not_a_reserve() {
     let stopping = layout("abc", 2).with(NodeId(3), Liveness::Stopping);
-    let (mut full, mut cut_off) = (layout("abc", 2), layout("abc", 2));
+    let mut full = layout("abc", 2);
+    let mut cut_off = layout("abc", 2);
     full.nodes.get_mut(&NodeId(3)).unwrap().is_full = true;
     cut_off.broken_links.push((NodeId(1), NodeId(3)));
     for layout in [stopping, full, cut_off] {

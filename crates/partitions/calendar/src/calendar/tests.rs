@@ -18,7 +18,8 @@ fn millis(text: &str) -> Timestamp {
 
 /// The runs of a calendar in `from..to`.
 fn runs(calendar: &Calendar, from: &str, to: &str) -> Vec<String> {
-    let (mut at, to) = (Timestamp(millis(from).0 - 1), millis(to));
+    let mut at = Timestamp(millis(from).0 - 1);
+    let to = millis(to);
     let mut runs = Vec::new();
     while let Some(next) = calendar.next(at).filter(|next| *next < to) {
         assert!(at < next, "time moves forward");
@@ -142,7 +143,8 @@ fn errors_name_the_field_and_a_valid_value() {
         ("0 9 * *", "it needs 5 fields and has 4"),
         ("@reboot", "use @hourly"),
     ] {
-        let (found, expected) = (error(cron(expression, "")), format!("'{expression}': {reason}"));
+        let found = error(cron(expression, ""));
+        let expected = format!("'{expression}': {reason}");
         assert!(found.contains(&expected), "{found}");
     }
     let interval = |interval_ms, offset_ms| ScheduleTimes { interval_ms, offset_ms, ..Default::default() };

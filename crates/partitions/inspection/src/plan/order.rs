@@ -64,7 +64,8 @@ impl Planner<'_> {
     /// `keys` is the number of keys that it and its callers hold.
     async fn wave(&self, found: &Stored, keys: u64, has_callers: bool) -> Result<u64, ScanError> {
         let mut wave = wave_of(found, keys, has_callers);
-        let (mut open, mut reads) = (vec![(found.clone(), keys)], 0..DEPTH_MAX);
+        let mut open = vec![(found.clone(), keys)];
+        let mut reads = 0..DEPTH_MAX;
         while let Some((caller, keys)) = open.pop().filter(|_| 1 < wave) {
             for step in self.member(caller).await?.steps.unfinished.values() {
                 if let (Kind::Call(id), None) = (step.kind, &step.failure)
@@ -85,7 +86,9 @@ impl Planner<'_> {
 
     /// The wave of an invocation, and its id followed by those of the matches that wait for it.
     async fn chain(&self, found: Stored, is_match: IsMatch<'_>) -> Result<(u64, Vec<InvocationId>), ScanError> {
-        let (mut callee, mut chain, mut keys) = (found.clone(), vec![found.info.id], keys_of(&found));
+        let mut callee = found.clone();
+        let mut chain = vec![found.info.id];
+        let mut keys = keys_of(&found);
         for _ in 0..DEPTH_MAX {
             let Some(caller) = self.caller_of(&callee).await?.filter(|it| it.awaits(&callee)) else {
                 break;

@@ -43,8 +43,8 @@ impl<'a> Planner<'a> {
 
     /// Reads the row of an invocation. `None` if it does not exist.
     pub async fn read(&self, id: InvocationId) -> Result<Option<Stored>, ScanError> {
-        let (partition, request) =
-            (self.client.partition_of(&id), described_page_of(vec![only_key(keys::invocation(&id))]));
+        let partition = self.client.partition_of(&id);
+        let request = described_page_of(vec![only_key(keys::invocation(&id))]);
         let row = self.client.scan(partition, request).await?.rows.pop();
         row.map_or(Ok(None), |row| Stored::read(partition, row, now()))
     }
@@ -66,8 +66,11 @@ impl<'a> Planner<'a> {
 
     /// Reads the journal of an invocation.
     pub(super) async fn member(&self, stored: Stored) -> Result<Arc<TreeMember>, ScanError> {
-        let (id, partition, row) = (stored.info.id, stored.info.partition, &stored.row);
-        let (mut steps, mut count) = (Steps::default(), 0);
+        let id = stored.info.id;
+        let partition = stored.info.partition;
+        let row = &stored.row;
+        let mut steps = Steps::default();
+        let mut count = 0;
         if 0 < row.journal_length && (row.status() != Status::Completed || now() < journal_expires_at(row)) {
             let range = keys::journal(&id, 0)..keys::journal(&id, row.journal_length);
             let request = ScanRequest { value_bytes_max: Some(0), ..page_of(vec![range]) };

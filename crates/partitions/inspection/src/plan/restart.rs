@@ -19,7 +19,8 @@ impl Planner<'_> {
     /// Plans restarts from the beginning. A caller makes its calls again, so each tree gets only one.
     pub async fn restarts(&self, matches: Vec<Stored>, is_match: IsMatch<'_>) -> Result<Page, ScanError> {
         let planned = stream::iter(matches).map(|it| async { (self.repeated(&it, is_match).await, it) });
-        let (mut page, mut planned) = (Page::default(), planned.buffered(CONCURRENCY));
+        let mut page = Page::default();
+        let mut planned = planned.buffered(CONCURRENCY);
         while let Some((repeated, found)) = planned.next().await {
             let members = match repeated {
                 Ok(members) => members,
@@ -51,7 +52,8 @@ impl Planner<'_> {
             let text = "belongs to a workflow, which continues only after a failure, in a repair or from a step";
             return Err(self.terms.obstacle(Reason::Workflow, found, text).into());
         }
-        let (mut members, mut open) = (Vec::new(), vec![found.clone()]);
+        let mut members = Vec::new();
+        let mut open = vec![found.clone()];
         while let Some(stored) = open.pop() {
             if stored.info.id != found.info.id {
                 self.check_wanted(&stored, [Reason::PartCancelled, Reason::PartRestarted])?;
@@ -106,7 +108,8 @@ impl Planner<'_> {
         if 0 < from {
             self.terms.check_replay(&stored)?;
         }
-        let (member, mut reopened) = (self.member(stored).await?, Vec::new());
+        let member = self.member(stored).await?;
+        let mut reopened = Vec::new();
         for (completion, step) in &member.steps.unfinished {
             let callee = match step.kind {
                 _ if from < step.index || step.failure.is_some() => continue,

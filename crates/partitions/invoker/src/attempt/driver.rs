@@ -144,7 +144,8 @@ impl<'a> Driver<'a> {
         let Started { exchange, plan, remote, origin } = started;
         let session = Session::new(shared, &plan, &attempt);
         let mut outgoing = Outgoing::default();
-        let (sent, reducible_bytes) = (attempt.sent_at_start(), reducible_bytes(&attempt));
+        let sent = attempt.sent_at_start();
+        let reducible_bytes = reducible_bytes(&attempt);
         let journal = std::mem::take(&mut attempt.journal);
         let large_values = std::mem::take(&mut attempt.large_values);
         // Without a bidirectional stream, the response begins when the handler ends.
@@ -420,9 +421,11 @@ impl<'a> Driver<'a> {
 
     fn on_head(&mut self, response: Result<Response<()>, ExchangeError>) -> Result<(), AttemptError> {
         let Shared { metrics, outages, .. } = self.shared;
-        let (ty, deployment) = (self.plan.request_type(), self.plan.deployment);
+        let ty = self.plan.request_type();
+        let deployment = self.plan.deployment;
         self.timeouts.never_suspect();
-        (self.outage_waiter, self.unanswered) = (None, None);
+        self.outage_waiter = None;
+        self.unanswered = None;
         // A missing runner is an incident of its service, and says nothing about this node.
         let has_outages = self.remote.address.runners.is_none();
         let response = response.map_err(|error| {
@@ -549,7 +552,8 @@ impl<'a> Driver<'a> {
     fn take_effects(&mut self) -> Effects {
         // The time that the leader needed does not count as inactivity of the endpoint.
         self.timeouts.on_activity(now());
-        let (effects, bytes) = (std::mem::take(&mut self.effects), std::mem::take(&mut self.effect_bytes));
+        let effects = std::mem::take(&mut self.effects);
+        let bytes = std::mem::take(&mut self.effect_bytes);
         let memory = if self.terminal { std::mem::take(&mut self.memory) } else { self.memory.split(bytes) };
         Effects {
             has_request_ended: self.phase == Phase::Closed,
@@ -679,7 +683,8 @@ impl<'a> Driver<'a> {
     fn end(&mut self) {
         self.terminal = true;
         self.timeouts.never_suspect();
-        (self.outage_waiter, self.unanswered) = (None, None);
+        self.outage_waiter = None;
+        self.unanswered = None;
         self.discard_unsent();
         self.replay_memory = None;
     }

@@ -86,7 +86,9 @@ async fn exchange_probe(
     recording: &Recording,
 ) -> Result<Verdict, String> {
     let mut outgoing = Outgoing::from(probe.body());
-    let (mut is_sent, mut has_head, mut verdict) = (false, false, None);
+    let mut is_sent = false;
+    let mut has_head = false;
+    let mut verdict = None;
     poll_fn(|cx| {
         // An endpoint can answer before it has read everything, so only the response tells whether sending has failed.
         is_sent = is_sent || exchange.poll_send(cx, &mut outgoing, true).is_ready();

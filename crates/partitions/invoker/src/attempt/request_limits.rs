@@ -43,7 +43,8 @@ impl RequestLimits {
         let Some(limit) = learned.into_iter().chain(known).min() else {
             return;
         };
-        let (mut room, entries) = (limit.saturating_sub(required_bytes(attempt)), attempt.state.len());
+        let mut room = limit.saturating_sub(required_bytes(attempt));
+        let entries = attempt.state.len();
         attempt.state.retain(|(name, value)| {
             let left = room.checked_sub(entry_bytes(name, value));
             room = left.unwrap_or(room);

@@ -123,13 +123,15 @@ impl Timeouts {
 
     /// Notes a message from the endpoint.
     pub(super) fn on_frame(&mut self, now: Instant) {
-        (self.active_at, self.heard_at) = (now, now);
+        self.active_at = now;
+        self.heard_at = now;
     }
 
     /// Notes that the driver has ended the request.
     pub(super) fn on_request_ended(&mut self, now: Instant) {
         self.inactivity_left = (self.active_at + self.durations.inactivity).saturating_duration_since(now);
-        (self.active_at, self.closed_at) = (now, Some(now));
+        self.active_at = now;
+        self.closed_at = Some(now);
     }
 
     /// Notes that the endpoint has stopped reading an open request.

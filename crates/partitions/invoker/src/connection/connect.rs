@@ -53,7 +53,8 @@ pub(crate) async fn connect(address: &Address, versions: &[HttpVersion]) -> Resu
 /// Opens a TCP connection to the address, or a tunnel through its proxy.
 pub(crate) async fn open_socket(address: &Address) -> Result<QuickAckStream, ConnectError> {
     let failed = |reason: String| ConnectError::Connect { authority: address.shown(), reason };
-    let (host, port) = (address.host(), address.port());
+    let host = address.host();
+    let port = address.port();
     let stream = match &address.proxy {
         None => connect_tcp(host, port, address.next_turn()).await.map_err(|it| it.to_string()),
         Some(proxy) => proxy.tunnel(host, port).await,

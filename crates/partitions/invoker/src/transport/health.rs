@@ -88,7 +88,8 @@ mod tests {
 
     #[test]
     fn an_instance_is_ejected_after_failures_and_for_longer_each_time() {
-        let (health, start) = (Health::default(), Instant::now());
+        let health = Health::default();
+        let start = Instant::now();
         let after = |seconds| start + Duration::from_secs(seconds);
         health.on_error(&broken(), start);
         health.on_error(&broken(), start);

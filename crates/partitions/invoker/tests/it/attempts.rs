@@ -136,7 +136,8 @@ async fn a_handler_that_only_waits_suspends_when_others_need_its_slot() {
     let mut leader = Leader::with(&uri, "BIDI_STREAM", 5, HttpVersion::Http2, |options| {
         options.concurrency_max = 1;
     });
-    let (waiting, other) = (leader.attempt("Plain", "h"), leader.attempt("Object", "h"));
+    let waiting = leader.attempt("Plain", "h");
+    let other = leader.attempt("Object", "h");
     let _waiting = leader.start(waiting).await;
     let slot = timeout(Duration::from_secs(10), leader.start(other)).await;
     let _other = slot.expect("the first handler suspends long before its timeout");
@@ -260,7 +261,8 @@ async fn a_step_that_outlasts_the_abort_timeout_can_finish() {
     let uri = endpoint({
         let failed = Arc::clone(&failed);
         move |mut stream| {
-            let (failed, ended) = (Arc::clone(&failed), ended.clone());
+            let failed = Arc::clone(&failed);
+            let ended = ended.clone();
             async move {
                 stream.replay().await;
                 assert!(stream.frame().await.is_none(), "the input has ended");
@@ -513,11 +515,13 @@ async fn large_journals_and_notifications_are_sent_completely() {
 async fn streams_share_connections_up_to_the_limit_of_the_endpoint() {
     let barrier = Arc::new(Barrier::new(10));
     let connections = Arc::new(AtomicUsize::new(0));
-    let (at_once, most) = (barrier.clone(), connections.clone());
+    let at_once = barrier.clone();
+    let most = connections.clone();
     let mut builder = server::Builder::new();
     builder.max_concurrent_streams(4);
     let uri = endpoint_with(builder, move |mut stream| {
-        let (barrier, connections) = (at_once.clone(), most.clone());
+        let barrier = at_once.clone();
+        let connections = most.clone();
         async move {
             stream.replay().await;
             connections.fetch_max(stream.connection + 1, Ordering::Relaxed);

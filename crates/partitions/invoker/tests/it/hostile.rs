@@ -532,7 +532,8 @@ async fn an_attempt_does_not_count_if_others_have_the_memory() {
     let mut leader = Leader::with(&uri, "BIDI_STREAM", 6, HttpVersion::Http2, |options| {
         options.memory_bytes_max = 1_000_000;
     });
-    let (one, other) = (leader.attempt("Plain", "h"), leader.attempt("Plain", "h"));
+    let one = leader.attempt("Plain", "h");
+    let other = leader.attempt("Plain", "h");
     let _handles = (leader.start(one).await, leader.start(other).await);
     let failed = leader.transcript().await;
     assert!(failed.ends_with("NotStarted not counted\n"), "{failed}");

@@ -59,7 +59,8 @@ async fn discover(leader: &Leader, uri: &str) -> Result<DiscoveredEndpoint, Disc
 #[tokio::test]
 async fn the_official_sdk_accepts_only_requests_signed_with_its_key() {
     let folder = tempfile::tempdir().unwrap();
-    let (path, other) = (folder.path().join("key.pem"), folder.path().join("other"));
+    let path = folder.path().join("key.pem");
+    let other = folder.path().join("other");
     write_key(&path, 1);
     write_key(&other, 2);
     let trusted = identity(&path);

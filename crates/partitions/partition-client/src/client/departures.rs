@@ -36,7 +36,8 @@ impl PartitionClient {
     }
 
     fn report_departure(&self, id: InvocationId) {
-        let (partition, fabric) = (self.partition_of(&id), &self.inner.fabric);
+        let partition = self.partition_of(&id);
+        let fabric = &self.inner.fabric;
         let Some(leader) = self.inner.leaders.borrow().node_of(partition) else {
             return;
         };

@@ -38,7 +38,8 @@ impl PartitionClient {
         let mut deadline = now() + waited;
         let mut leaders = self.inner.leaders.clone();
         let mut backoff = RETRY_AFTER;
-        let (mut is_first, mut refusal) = (true, None);
+        let mut is_first = true;
+        let mut refusal = None;
         loop {
             let is_first = std::mem::take(&mut is_first);
             let mut has_served = false;

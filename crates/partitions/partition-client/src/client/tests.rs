@@ -159,7 +159,8 @@ impl LocalPartitions for SlowLeader {
 }
 
 fn slow_cluster() -> (Cluster, Arc<SlowLeader>) {
-    let (mut cluster, leader) = (cluster([], LONG), Arc::<SlowLeader>::default());
+    let mut cluster = cluster([], LONG);
+    let leader = Arc::<SlowLeader>::default();
     Arc::get_mut(&mut cluster.client.inner).unwrap().local = leader.clone();
     cluster.elect(NODE);
     (cluster, leader)
@@ -211,7 +212,8 @@ async fn calls_that_wait_for_their_handler_have_the_whole_timeout_for_each_failo
 async fn requests_to_a_leader_that_cannot_commit_fail_after_the_timeout() {
     let (cluster, _leader) = slow_cluster();
     in_simulated_time(async {
-        let (client, begun) = (&cluster.client, now());
+        let client = &cluster.client;
+        let begun = now();
         for error in [
             client.call(produced(1, "").invocation).await.unwrap_err(),
             client.send(produced(2, "").invocation).await.unwrap_err(),

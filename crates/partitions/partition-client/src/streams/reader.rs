@@ -94,7 +94,8 @@ impl Reader {
     /// Advances the reader to the end of `page`, unless the read has failed, and returns the page.
     fn pass(&mut self, page: StreamPage) -> StreamPage {
         if page.status() == StreamStatus::Done {
-            (self.from, self.is_known) = (Some(Start::Offset(page.end())), true);
+            self.from = Some(Start::Offset(page.end()));
+            self.is_known = true;
         }
         page
     }

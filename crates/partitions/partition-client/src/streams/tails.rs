@@ -125,7 +125,8 @@ impl Tails {
 
 impl Tail {
     fn add(&mut self, mut page: StreamPage) {
-        (self.end, self.answered_at) = (page.end(), abide_clock::now());
+        self.end = page.end();
+        self.answered_at = abide_clock::now();
         for chunk in std::mem::take(&mut page.chunks) {
             self.bytes += chunk.data.len();
             self.chunks.push_back(chunk);
@@ -146,7 +147,8 @@ impl Tail {
             let is_behind = self.end.incarnation == offset.incarnation && self.end.messages < offset.messages;
             return if is_behind && !self.is_abandoned { Found::Behind } else { Found::Nothing };
         }
-        let (count, mut bytes) = (later.len(), 0);
+        let count = later.len();
+        let mut bytes = 0;
         let chunks = Vec::from_iter(later.take_while(|it| fits_page(&mut bytes, it)).cloned());
         let has_all = chunks.len() == count;
         Found::Page(StreamPage {

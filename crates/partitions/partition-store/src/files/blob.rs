@@ -49,7 +49,8 @@ pub(super) fn check(path: &Path, throttle: &mut dyn FnMut(u64)) -> io::Result<()
 
 /// The CRC of the next `size` bytes. They are read in parts, because a value can have many megabytes.
 fn checksum(file: &mut BufReader<File>, size: u64, throttle: &mut dyn FnMut(u64)) -> io::Result<u32> {
-    let (mut rest, mut crc) = (file.take(size), 0);
+    let mut rest = file.take(size);
+    let mut crc = 0;
     while 0 < rest.limit() {
         let part = rest.fill_buf()?;
         if part.is_empty() {

@@ -49,13 +49,15 @@ mod tests {
     fn a_cached_file_is_read_from_the_disk() {
         // The usual folder for temporary files can be in memory.
         let folder = tempfile::tempdir_in(std::env::current_exe().unwrap().parent().unwrap()).unwrap();
-        let (path, options) = (folder.path().join("1.sst"), rocksdb::Options::default());
+        let path = folder.path().join("1.sst");
+        let options = rocksdb::Options::default();
         let mut table = rocksdb::SstFileWriter::create(&options);
         table.open(&path).unwrap();
         (0..50_000_u32).for_each(|row| table.put(row.to_be_bytes(), row.to_string()).unwrap());
         table.finish().unwrap();
         check(&path, &mut drop).unwrap();
-        let (size, before) = (std::fs::read(&path).unwrap().len() as u64, fetched());
+        let size = std::fs::read(&path).unwrap().len() as u64;
+        let before = fetched();
         check(&path, &mut drop).unwrap();
         assert!(size / 2 < fetched() - before, "{} of {size} bytes", fetched() - before);
     }

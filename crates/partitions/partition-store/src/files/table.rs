@@ -168,12 +168,14 @@ fn read_footer(file: &File, length: u64) -> io::Result<(u32, Extent)> {
     let offset = length.saturating_sub(FOOTER_BYTES as u64);
     let mut footer = [0; FOOTER_BYTES];
     file.read_exact_at(&mut footer, offset)?;
-    let (version, magic) = ((&footer[41..]).get_u32_le(), (&footer[45..]).get_u64_le());
+    let version = (&footer[41..]).get_u32_le();
+    let magic = (&footer[45..]).get_u64_le();
     if magic == MAGIC && version < VERSION && footer[1..5] != MARKER {
         return Err(io::ErrorKind::Unsupported.into());
     }
     let mut fields = &footer[5..];
-    let (expected, salt) = (fields.get_u32_le(), fields.get_u32_le());
+    let expected = fields.get_u32_le();
+    let salt = fields.get_u32_le();
     let size = u64::from(fields.get_u32_le());
     footer[5..9].fill(0);
     match offset.checked_sub(size + TRAILER_BYTES) {
@@ -213,7 +215,8 @@ fn entries(block: &[u8]) -> Vec<Row> {
     for mut run in runs(block) {
         let mut key = Vec::new();
         while let Some(value) = take_entry(&mut run, &mut key) {
-            let (key, value) = (key.clone(), value.to_vec());
+            let key = key.clone();
+            let value = value.to_vec();
             rows.push(Row { key, value });
         }
     }
@@ -224,7 +227,9 @@ fn entries(block: &[u8]) -> Vec<Row> {
 /// `key` changes from the previous key to that of the entry. Returns `None` if there is no valid entry.
 fn take_entry<'a>(run: &mut &'a [u8], key: &mut Vec<u8>) -> Option<&'a [u8]> {
     let mut size = || usize::try_from(take_varint(run)?).ok();
-    let (shared, own, value) = (size()?, size()?, size()?);
+    let shared = size()?;
+    let own = size()?;
+    let value = size()?;
     key.truncate(shared);
     key.extend_from_slice(run.split_off(..own)?);
     run.split_off(..value)
@@ -238,13 +243,15 @@ fn indexed_blocks(index: &[u8]) -> Option<Vec<Extent>> {
     let mut blocks = Vec::<Extent>::new();
     for mut run in runs(index) {
         while !run.is_empty() {
-            let (shared, own) = (take_varint(&mut run)?, take_varint(&mut run)?);
+            let shared = take_varint(&mut run)?;
+            let own = take_varint(&mut run)?;
             run.split_off(..usize::try_from(own).ok()?)?;
             if shared == 0 {
                 blocks.push(take_extent(&mut run)?);
                 continue;
             }
-            let (previous, zigzag) = (blocks.last()?, take_varint(&mut run)?);
+            let previous = blocks.last()?;
+            let zigzag = take_varint(&mut run)?;
             let difference = (zigzag >> 1).cast_signed() ^ -(zigzag & 1).cast_signed();
             blocks.push(Extent {
                 offset: previous.offset + previous.size + TRAILER_BYTES,
@@ -267,7 +274,8 @@ mod tests {
 
     /// Only the lower levels of a large store are compressed, so this writes such a file directly.
     fn write_compressed(path: &Path, keys: &[Vec<u8>], version: i32) {
-        let (mut table, mut options) = (BlockBasedOptions::default(), Options::default());
+        let mut table = BlockBasedOptions::default();
+        let mut options = Options::default();
         table.set_format_version(version);
         table.set_block_size(2 << 10);
         table.set_index_block_restart_interval(16);

@@ -70,7 +70,8 @@ fn a_call_rewrites_fewer_than_five_rows_whichever_calls_expire() {
 #[test]
 fn deletions_alone_are_compacted_only_when_they_are_half_of_the_rows() {
     let mut history = History::new();
-    let (rewritten, bytes) = (history.stores.compacted_rows(), history.bytes());
+    let rewritten = history.stores.compacted_rows();
+    let bytes = history.bytes();
     let mut now = Instant::now();
     let mut search = |history: &History| {
         now += Duration::from_secs(600);

@@ -220,7 +220,8 @@ fn blocks_of_deleted_files_are_evicted_from_the_cache() {
         });
         letters.collect()
     };
-    let (mut lsn, mut first) = (0, 0);
+    let mut lsn = 0;
+    let mut first = 0;
     for round in 0..ROUNDS {
         for key in 0..KEYS {
             lsn += 1;

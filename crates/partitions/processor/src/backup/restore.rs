@@ -23,7 +23,8 @@ pub fn plan_restore(
     let mut reply = PlanRestoreReply { backup: Some(summary(&manifest)), ..PlanRestoreReply::default() };
     let invalid = |key: &str, reason: String| BackupError::Document { key: key.to_owned(), reason };
     for document in manifest.documents {
-        let (key, value) = (document.key, Bytes::from(document.value));
+        let key = document.key;
+        let value = Bytes::from(document.value);
         if key == keys::CLUSTER {
             let stored = Versioned { version: 0, value };
             let cluster = ClusterDocument::from_versioned(&stored);

@@ -95,7 +95,8 @@ pub(crate) fn act(partition: &mut Partition<'_>, parts: &mut Parts<'_>, action: 
                 parts.registry.leases.remove(&service, id);
             }
             if let Some(instance) = &registered {
-                let (service, id) = (service.clone(), instance.id.clone());
+                let service = service.clone();
+                let id = instance.id.clone();
                 parts.registry.leases.register(service, id, instance.position, abide_clock::now());
             }
             parts.registry.changes.add(&service, registered.as_deref(), removed);

@@ -268,7 +268,8 @@ impl<'a> Leader<'a> {
 
     fn on_event(&mut self, event: Event) -> Result<(), PartitionError> {
         self.events_next = false;
-        let (partition, parts) = (&mut self.partition, &mut self.parts);
+        let partition = &mut self.partition;
+        let parts = &mut self.parts;
         match event {
             _ if partition.proposals.lacks_space && full_disk::adds_data(&event) => {
                 event.refuse(Response::Overloaded);
@@ -316,7 +317,8 @@ impl<'a> Leader<'a> {
 
     /// Applies the records that are committed, answers their clients and acts on them.
     fn apply_committed(&mut self) -> Result<(), PartitionError> {
-        let (context, partition) = (self.partition.context, self.partition.id);
+        let context = self.partition.context;
+        let partition = self.partition.id;
         let metrics = &context.metrics;
         while let Some(record) = self.partition.proposals.pop_committed(self.log.sequencer().committed()) {
             let lsn = record.lsn;
@@ -363,7 +365,8 @@ impl<'a> Leader<'a> {
     /// this leader appended its announcement.
     fn activate(&mut self, appended: Instant) -> Result<(), PartitionError> {
         self.active = true;
-        let (partition, parts) = (&mut self.partition, &mut self.parts);
+        let partition = &mut self.partition;
+        let parts = &mut self.parts;
         if partition.id == grants::KEEPER {
             parts.grants.become_keeper(self.machine.keeper_leases().into(), appended);
         }
@@ -394,7 +397,8 @@ impl<'a> Leader<'a> {
     fn work(&mut self) -> Result<(), PartitionError> {
         let now = abide_clock::now();
         // If the time of day has jumped, the scheduler has to convert its dates to instants again.
-        let (partition, parts) = (&mut self.partition, &mut self.parts);
+        let partition = &mut self.partition;
+        let parts = &mut self.parts;
         let time = partition.context.now();
         if self.jumps.has_jumped(now, time) {
             parts.attempts.scheduler.set_time(now, time);
@@ -423,16 +427,19 @@ impl<'a> Leader<'a> {
 
     /// Does the work of a part that is due.
     fn run_part(&mut self, part: Deadline, now: Instant) -> Result<(), PartitionError> {
-        let (partition, parts) = (&mut self.partition, &mut self.parts);
+        let partition = &mut self.partition;
+        let parts = &mut self.parts;
         let context = partition.context;
         match part {
             Deadline::Timers | Deadline::Leases if parts.attempts.scheduler.is_paused => {}
             Deadline::Timers => {
-                let (count, proposals) = (partition.timers_allowed(), &mut partition.proposals);
+                let count = partition.timers_allowed();
+                let proposals = &mut partition.proposals;
                 parts.timers.fire_due(context, partition.store, proposals, count)?;
             }
             Deadline::Attempts => {
-                let (attempts, slots) = (&mut parts.attempts, &mut parts.slots);
+                let attempts = &mut parts.attempts;
+                let slots = &mut parts.slots;
                 let effects = &self.effects_sender;
                 start::run(partition, attempts, slots, &parts.waiters, effects, now)?;
                 self.schedule(Deadline::Keeper, now);
@@ -462,7 +469,8 @@ impl<'a> Leader<'a> {
             }
             Deadline::StatusIndex => {
                 context.metrics.counted(parts.index.step(partition.store, now)?);
-                let (attempts, store) = (&parts.attempts, &*partition.store);
+                let attempts = &parts.attempts;
+                let store = &*partition.store;
                 parts.index.answer_waiting(Known { attempts, store }, now);
             }
             Deadline::Retention => self.maintenance.clean_up(now, partition, &mut self.machine)?,
@@ -497,7 +505,8 @@ impl<'a> Leader<'a> {
 
     /// Returns when a part next has work if no input arrives, or `None` if only input can give it work.
     fn next_work(&self, part: Deadline, now: Instant) -> Option<Instant> {
-        let (partition, parts) = (&self.partition, &self.parts);
+        let partition = &self.partition;
+        let parts = &self.parts;
         match part {
             // A paused cluster ends no sleep, follows no schedule and removes no instance.
             Deadline::Timers | Deadline::Leases if parts.attempts.scheduler.is_paused => None,
@@ -540,7 +549,8 @@ impl<'a> Leader<'a> {
             // A backup holds the partition, so nothing is appended. Lazy commands need not wait beyond the hold.
             self.partition.proposals.flush();
         } else {
-            let (context, scheduler) = (self.partition.context, &self.parts.attempts.scheduler);
+            let context = self.partition.context;
+            let scheduler = &self.parts.attempts.scheduler;
             let clock = || context.times(scheduler.is_paused);
             // Encode for the applied version, not the proposed one. An older program must be able to read the
             // announcement of the newer version, because that announcement stops it.
@@ -553,7 +563,8 @@ impl<'a> Leader<'a> {
     fn report(&mut self) {
         let now = abide_clock::now();
         let throughput = self.parts.hot_spots.finish(now);
-        let (partition, parts) = (&self.partition, &self.parts);
+        let partition = &self.partition;
+        let parts = &self.parts;
         let scheduler = &parts.attempts.scheduler;
         let mut backlogs = None;
         if self.blocked.0 <= now {

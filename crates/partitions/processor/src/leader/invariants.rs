@@ -85,7 +85,8 @@ impl Invariants {
         sequencer: &Sequencer,
         needed: impl Fn(Deadline) -> Option<Instant>,
     ) -> Result<(), StoreError> {
-        let (applied, proposals) = (partition.store.applied(), &partition.proposals);
+        let applied = partition.store.applied();
+        let proposals = &partition.proposals;
         assert!(partition.store.durable_applied() <= applied, "only applied records are durable");
         self.time = self.time.max(partition.context.now());
         let begun = abide_clock::now();
@@ -112,7 +113,8 @@ impl Invariants {
             return Ok(());
         }
         for deadline in Deadline::ALL {
-            let (set, needed) = (partition.deadlines.get(deadline), needed(deadline));
+            let set = partition.deadlines.get(deadline);
+            let needed = needed(deadline);
             assert!(
                 needed.is_none() || set.is_some() && set <= needed,
                 "the deadline {deadline:?} is {set:?}, and its work is due at {needed:?}"
@@ -125,9 +127,11 @@ impl Invariants {
     /// Checks the deadlines against limits that are derived from the stored rows and the waiting clients. Comparing
     /// them only with what the parts ask for would miss an error in a part.
     fn check_wake_up(&self, partition: &Partition<'_>, parts: &Parts<'_>) {
-        let (time, now) = (partition.context.now(), abide_clock::now());
+        let time = partition.context.now();
+        let now = abide_clock::now();
         let require = |part: Deadline, latest: Instant| {
-            let (set, wake_up) = (partition.deadlines.get(part), partition.deadlines.next());
+            let set = partition.deadlines.get(part);
+            let wake_up = partition.deadlines.next();
             assert!(
                 [set, wake_up].iter().all(|at| at.is_some_and(|at| at <= latest)),
                 "{part:?} has work at {latest:?}; its deadline is {set:?}, and the leader wakes up at {wake_up:?}"
@@ -154,7 +158,8 @@ impl Invariants {
     }
 
     fn check_rows(&mut self, partition: &Partition<'_>, parts: &Parts<'_>) -> Result<(), StoreError> {
-        let (number, applied) = (partition.id, self.applied);
+        let number = partition.id;
+        let applied = self.applied;
         for id in parts.waiters.awaited() {
             let status = read_invocation(partition.store, id)?.map(|row| row.status());
             assert!(
@@ -189,7 +194,8 @@ impl Invariants {
         self.invoked.clear();
         self.deferred.clear();
         // One scan covers the tables of timers, outgoing messages and inbound positions, because they are adjacent.
-        let (from, to) = (keys::table_start(Table::Timer), keys::table_end(Table::Inbound));
+        let from = keys::table_start(Table::Timer);
+        let to = keys::table_end(Table::Inbound);
         partition.store.scan(&from, &to, &mut |key, value| {
             if let Some(message) = keys::parse_outbox(key) {
                 self.outbox.insert(message);
@@ -203,7 +209,8 @@ impl Invariants {
         })?;
         let mut ids = invoked_ids(partition.store)?;
         let table = Table::Backlog;
-        let (from, to) = (keys::table_start(table), keys::table_end(table));
+        let from = keys::table_start(table);
+        let to = keys::table_end(table);
         partition.store.scan(&from, &to, &mut |key, _| {
             ids.extend(keys::parse_backlog(key).map(|(_, id)| id));
             ControlFlow::Continue(())

@@ -84,7 +84,8 @@ impl AppliedMetadata {
             }
         };
         let adds_subjects = book.adds_subjects(parts.attempts.scheduler.book());
-        let (now, time) = (abide_clock::now(), partition.context.now());
+        let now = abide_clock::now();
+        let time = partition.context.now();
         parts.attempts.scheduler.set_book(Arc::new(book), now, time);
         partition.deadlines.touch(Deadline::Attempts);
         if adds_subjects {

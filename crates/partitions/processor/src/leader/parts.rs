@@ -34,7 +34,8 @@ pub(crate) struct Parts<'a> {
 impl<'a> Parts<'a> {
     /// The parts of a leader that has not applied anything yet.
     pub(crate) fn new(&Partition { context, id, epoch, .. }: &Partition<'a>) -> Self {
-        let (options, now) = (&context.options, abide_clock::now());
+        let options = &context.options;
+        let now = abide_clock::now();
         Self {
             attempts: Attempts::new(options, context.partitions, &context.load, now),
             slots: Slots::new(id, context.slot_queue.clone(), context.invoker.clone()),
@@ -53,7 +54,8 @@ impl<'a> Parts<'a> {
 
     /// Loads what the former leader left: timers, messages, instances, and the invocations that it was running.
     pub(crate) fn load(&mut self, partition: &Partition<'_>) -> Result<(), PartitionError> {
-        let (context, store) = (partition.context, &*partition.store);
+        let context = partition.context;
+        let store = &*partition.store;
         self.timers = Timers::load(store, context.options.timers_in_memory_max)?;
         self.outbox.load(store)?;
         self.registry.leases = Leases::load(store, abide_clock::now())?;

@@ -297,7 +297,8 @@ impl<'a> Proposals<'a> {
 
     /// Removes the commands of the next record.
     fn take_record(&mut self) -> (Vec<state::Command>, Vec<Callback>) {
-        let (commands_max, bytes_max) = (self.options.record_commands_max, self.options.record_bytes_max);
+        let commands_max = self.options.record_commands_max;
+        let bytes_max = self.options.record_bytes_max;
         let mut commands = Vec::with_capacity(self.waiting.len().min(commands_max));
         let mut callbacks = Vec::with_capacity(commands.capacity());
         let mut bytes = 0;

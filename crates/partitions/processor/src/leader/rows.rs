@@ -32,7 +32,8 @@ pub(crate) fn preload_invocation(
 /// Returns the IDs of the invocations that have the status `Invoked` and are not in the backlog.
 pub(crate) fn invoked_ids(store: &PartitionStore) -> Result<Vec<InvocationId>, StoreError> {
     let mut ids = Vec::new();
-    let (from, to) = (keys::table_start(Table::Invoked), keys::table_end(Table::Invoked));
+    let from = keys::table_start(Table::Invoked);
+    let to = keys::table_end(Table::Invoked);
     store.scan(&from, &to, &mut |key, _| {
         ids.extend(keys::parse_invocation(key));
         ControlFlow::Continue(())

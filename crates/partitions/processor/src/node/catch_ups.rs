@@ -117,7 +117,8 @@ mod tests {
 
     #[test]
     fn a_record_that_cannot_be_read_again_returns_its_memory() {
-        let (_clock, pool) = (Simulated::begin(), MemoryPool::new("test", LARGE));
+        let _clock = Simulated::begin();
+        let pool = MemoryPool::new("test", LARGE);
         let mut reads = LogReads { pool: pool.clone(), needed: LARGE };
         let mut reading = Box::pin(reads.read(std::future::pending()));
         assert!(reading.as_mut().now_or_never().is_none());
@@ -131,7 +132,8 @@ mod tests {
     fn a_replica_waits_for_memory_without_its_large_record() {
         let _clock = Simulated::begin();
         let options = ProcessorOptions { large_records_bytes_max: LARGE, ..ProcessorOptions::default() };
-        let (catch_ups, reads) = (CatchUps::new(2, &options), Cell::new(0));
+        let catch_ups = CatchUps::new(2, &options);
+        let reads = Cell::new(0);
         let record = async |bytes| {
             reads.set(reads.get() + 1);
             let record = Record::new(PartitionId(0), Epoch(1), Lsn(1), vec![0; bytes].into());

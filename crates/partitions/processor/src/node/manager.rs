@@ -316,7 +316,8 @@ impl Placement {
 
     /// Starts a partition. Reports it to `failed` when it has to be started again.
     fn start(&self, partition: PartitionId, failed: mpsc::UnboundedSender<PartitionId>) -> Placed {
-        let (context, metadata) = (self.context.clone(), self.metadata.clone());
+        let context = self.context.clone();
+        let metadata = self.metadata.clone();
         let stop = self.stop.child_token();
         context.metrics.placed();
         let opened = self.stores.partition(partition).map(|store| {

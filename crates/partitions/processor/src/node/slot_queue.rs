@@ -39,7 +39,8 @@ impl SlotQueue {
     fn change(&self, change: impl FnOnce(&mut State)) -> Option<(PartitionId, Instant)> {
         let mut state = self.state.lock();
         change(&mut state);
-        let (former, first) = (state.first.map(|(leader, _)| leader), state.queue.first());
+        let former = state.first.map(|(leader, _)| leader);
+        let first = state.queue.first();
         if former != first {
             state.first = first.map(|leader| (leader, now()));
             self.is_in_use.store(first.is_some(), Ordering::Relaxed);

@@ -89,7 +89,8 @@ async fn page(
     // An empty question checks that the replica leads. Ask before reading, because a replica that does not lead yet may
     // not have applied all records.
     ask(events, Vec::new(), Event::Attempts).await?;
-    let (wants_attempts, value_bytes_max) = (request.attempts, request.value_bytes_max);
+    let wants_attempts = request.attempts;
+    let value_bytes_max = request.value_bytes_max;
     let mut page = read(pages, reader.clone(), request).await?;
     if !wants_attempts {
         return Ok(page);
@@ -199,9 +200,11 @@ async fn read_again(
 }
 
 fn read_page(reader: &PartitionReader, request: &ScanRequest) -> Result<ScanPage, Response> {
-    let (rows_max, bytes_max) = (request.rows_max.clamp(1, ROWS_MAX), request.bytes_max.clamp(1, BYTES_MAX));
+    let rows_max = request.rows_max.clamp(1, ROWS_MAX);
+    let bytes_max = request.bytes_max.clamp(1, BYTES_MAX);
     let mut page = ScanPage::default();
-    let (mut bytes, mut examined) = (0, 0);
+    let mut bytes = 0;
+    let mut examined = 0;
     let mut failure = None;
     let mut whole = WholeRows::new(reader, request.value_bytes_max);
     for range in &request.ranges {

@@ -138,7 +138,8 @@ impl Transfers {
         running.next += 1;
         let id = running.next;
         let (sender, asks) = mpsc::channel(1);
-        let (transfers, reader) = (Arc::clone(self), reader.clone());
+        let transfers = Arc::clone(self);
+        let reader = reader.clone();
         tokio::spawn(async move {
             send_pieces(&reader, id, first, asks, &transfers).await;
             transfers.running.lock().transfers.remove(&id);
@@ -328,7 +329,8 @@ mod tests {
         let _clock = simulated::Simulated::begin();
         let bandwidth = Bandwidth::new(1 << 20);
         let large = piece_of(&[("a", &"x".repeat(30 << 20))], false);
-        let (start, mut waits) = (abide_clock::now(), Vec::new());
+        let start = abide_clock::now();
+        let mut waits = Vec::new();
         for piece in [large].into_iter().chain(vec![piece_of(&[], false); 6]) {
             let before = abide_clock::now();
             let mut paid = std::pin::pin!(pay_for_piece(&bandwidth, &piece));

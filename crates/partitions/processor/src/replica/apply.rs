@@ -80,7 +80,8 @@ pub(super) fn check_history(store: &mut PartitionStore, chain: &LogChain) -> Res
         return Ok(false);
     };
     if let Some(mark) = superseded(chain, known, store.applied()) {
-        let (epoch, at) = (mark.epoch, mark.at);
+        let epoch = mark.epoch;
+        let at = mark.at;
         return Err(PartitionError::Superseded { epoch, at });
     }
     store.set_history(newest.epoch);

@@ -57,7 +57,8 @@ impl Requirement {
 
     /// Reads the records from `from` to `last`, which checks that they exist and are intact.
     async fn read_log(&self, context: &Context, chain: &LogChain, mut from: Lsn, last: Lsn) -> Result<(), String> {
-        let (log, bytes_max) = (&context.log, context.options.read_bytes_max);
+        let log = &context.log;
+        let bytes_max = context.options.read_bytes_max;
         while from <= last {
             let page = LogReader::read_page(log, self.partition, chain, from, bytes_max).await;
             match page.map_err(|error| error_chain(&error))?.last() {

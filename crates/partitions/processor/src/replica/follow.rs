@@ -47,7 +47,8 @@ pub(super) async fn follow(
     assignment: Option<Assignment>,
     led: Epoch,
 ) -> Result<(), PartitionError> {
-    let (context, partition) = (replica.context.clone(), replica.partition);
+    let context = replica.context.clone();
+    let partition = replica.partition;
     let is_learner = |assignment: &&Assignment| !assignment.replicas.contains(&context.node.node);
     let Some(learning) = assignment.as_ref().filter(is_learner).cloned() else {
         return apply_log(replica, assignment, led, None).await;
@@ -68,7 +69,8 @@ async fn apply_log(
     led: Epoch,
     learner: Option<&Learner>,
 ) -> Result<(), PartitionError> {
-    let (context, partition) = (replica.context.clone(), replica.partition);
+    let context = replica.context.clone();
+    let partition = replica.partition;
     let epoch = assignment.as_ref().map(|assignment| assignment.epoch);
     context.statuses.report(partition, |status| {
         status.role = PartitionRole::Follower;
@@ -85,8 +87,12 @@ async fn apply_log(
     let mut read_after = abide_clock::now();
     let mut machine = StateMachine::new(partition, context.partitions);
     loop {
-        let (applied, durable) = (replica.store.applied(), replica.store.durable_applied());
-        context.statuses.report(partition, |status| (status.applied, status.durable) = (applied, durable));
+        let applied = replica.store.applied();
+        let durable = replica.store.durable_applied();
+        context.statuses.report(partition, |status| {
+            status.applied = applied;
+            status.durable = durable;
+        });
         views.mark_unchanged();
         if Assignment::of(&context, partition) != assignment {
             return Ok(());
@@ -214,7 +220,8 @@ impl Schedule {
         assignment: Option<&Assignment>,
         led: Epoch,
     ) -> Result<(), PartitionError> {
-        let (context, partition) = (&replica.context, replica.partition);
+        let context = &replica.context;
+        let partition = replica.partition;
         let now = abide_clock::now();
         if self.request_epoch_at.is_some_and(|at| at <= now) {
             request_epoch(context, &replica.metadata, partition, led, |_| ()).await;

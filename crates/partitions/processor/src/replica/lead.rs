@@ -35,7 +35,9 @@ const PRECEDENCE_MAX: Duration = Duration::from_secs(5);
 
 /// Takes the log over and leads until a higher epoch is granted.
 pub(super) async fn lead(replica: &mut Replica, assignment: &Assignment) -> Result<(), PartitionError> {
-    let (context, partition, epoch) = (replica.context.clone(), replica.partition, assignment.epoch);
+    let context = replica.context.clone();
+    let partition = replica.partition;
+    let epoch = assignment.epoch;
     // A leader with a wrong clock would fire timers at once.
     abide_clock::agreement::compared().await;
     let applied = replica.store.applied();
@@ -95,13 +97,15 @@ async fn leave_lost_epochs(replica: &Replica, epoch: Epoch, winner: Epoch) {
     };
     // Has no effect if a higher epoch was granted.
     let change = |entry: &mut PartitionEntry| entry.epoch = next;
-    let (context, partition) = (&replica.context, replica.partition);
+    let context = &replica.context;
+    let partition = replica.partition;
     request_epoch(context, &replica.metadata, partition, epoch, change).await;
 }
 
 /// Leads with a log that was taken over. `begun` is when the takeover started.
 async fn lead_term(replica: &mut Replica, epoch: Epoch, taken: Taken, begun: Instant) -> Result<(), PartitionError> {
-    let (context, partition) = (replica.context.clone(), replica.partition);
+    let context = replica.context.clone();
+    let partition = replica.partition;
     // The leader may wait for records on dead nodes, which a recovery then does without.
     let end = tokio::select! {
         biased;
@@ -112,7 +116,8 @@ async fn lead_term(replica: &mut Replica, epoch: Epoch, taken: Taken, begun: Ins
         context.log.unregister(partition);
         return end;
     }
-    let (log, chains) = (context.log.clone(), context.chains.clone());
+    let log = context.log.clone();
+    let chains = context.chains.clone();
     let leadership = Leadership {
         epoch,
         begun,
@@ -155,7 +160,9 @@ async fn catch_up(
     suffix: Vec<Record>,
     tail: Lsn,
 ) -> Result<(), PartitionError> {
-    let (context, partition, store) = (&replica.context, replica.partition, &mut replica.store);
+    let context = &replica.context;
+    let partition = replica.partition;
+    let store = &mut replica.store;
     check_history(store, chain)?;
     let mut machine = StateMachine::new(partition, context.partitions);
     let base = suffix.first().map_or(tail, Record::lsn);
@@ -167,7 +174,8 @@ async fn catch_up(
     while store.applied().next() < base {
         precedence.take_if(|_| begun + PRECEDENCE_MAX <= abide_clock::now());
         let from = store.applied().next();
-        let (log, is_removed) = (&context.log, |node| context.view().nodes.is_removed(node));
+        let log = &context.log;
+        let is_removed = |node| context.view().nodes.is_removed(node);
         let read = LogReader::read_chain(log, partition, chain, from, base, bytes_max, is_removed);
         match reads.read(read).await {
             Ok(None) => {}

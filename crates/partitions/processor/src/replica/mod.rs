@@ -57,8 +57,10 @@ const RESTART_AFTER: Duration = Duration::from_secs(5);
 /// After a panic or a failure, the state in memory may be inconsistent. A restart is safe, because the store on disk
 /// contains only whole records.
 pub(crate) async fn run_until_failure(replica: Replica) -> bool {
-    let (context, metadata) = (replica.context.clone(), replica.metadata.clone());
-    let (partition, stop) = (replica.partition, replica.stop.clone());
+    let context = replica.context.clone();
+    let metadata = replica.metadata.clone();
+    let partition = replica.partition;
+    let stop = replica.stop.clone();
     let running = abide_supervisor::monitor(format!("partition {partition}"), run(replica));
     match abide_supervisor::catch(running).await {
         Ok(restarts) => restarts,
@@ -100,7 +102,9 @@ async fn step_down(context: &Context, metadata: &Metadata, partition: PartitionI
 /// Runs until the node stops or the partition is no longer placed here. A failure stops this partition only. Returns
 /// whether it has to be started again.
 async fn run(mut replica: Replica) -> bool {
-    let (context, partition, stop) = (replica.context.clone(), replica.partition, replica.stop.clone());
+    let context = replica.context.clone();
+    let partition = replica.partition;
+    let stop = replica.stop.clone();
     let end = tokio::select! {
         () = stop.cancelled() => Ok(()),
         end = serve(&mut replica) => end,
@@ -146,7 +150,8 @@ async fn restart_node(context: &Context, reason: String) -> Infallible {
 
 /// Leads or follows as the partition table says, and rebuilds the store when that repairs a failure.
 async fn serve(replica: &mut Replica) -> Result<(), PartitionError> {
-    let (context, partition) = (replica.context.clone(), replica.partition);
+    let context = replica.context.clone();
+    let partition = replica.partition;
     finish_replacement(replica).await?;
     begin_from_backup(replica).await?;
     let mut repair = Repair::new(context.clone(), &replica.store);
@@ -226,7 +231,8 @@ impl Halt {
 
 /// Leads, follows or halts, until that has to change. `led` is the last epoch in which this node led or tried to.
 async fn work(replica: &mut Replica, led: &mut Epoch, halt: Option<&Halt>) -> Result<(), PartitionError> {
-    let (context, partition) = (replica.context.clone(), replica.partition);
+    let context = replica.context.clone();
+    let partition = replica.partition;
     if let Some(Halt { reason, until }) = halt {
         let reason = format!("the partition store is damaged: {reason}");
         let halted = async {
@@ -351,7 +357,8 @@ fn set_aside(store: &mut PartitionStore) -> Result<(), PartitionError> {
 /// Otherwise returns `false` after a pause. The rows of this replica must then stay: they are the best state that is
 /// left, and a recovery of the log needs their position.
 async fn wait_for_state(replica: &mut Replica, first: Lsn) -> bool {
-    let (context, partition) = (replica.context.clone(), replica.partition);
+    let context = replica.context.clone();
+    let partition = replica.partition;
     let asked = async {
         let is_available = is_state_available(&context, partition, first).await;
         if !is_available {

@@ -311,7 +311,8 @@ async fn fetch(
             return Err(Malformed("piece of a state: it belongs to another transfer").into());
         }
         let rows = rows_of(&piece, &ask.after)?;
-        let (applied, history) = (Lsn(expected), Epoch(piece.history));
+        let applied = Lsn(expected);
+        let history = Epoch(piece.history);
         if begins {
             let checked = requirement.check(context, applied, history).await;
             checked.map_err(FetchError::Unsuitable)?;

@@ -102,7 +102,8 @@ impl Repair {
 
     /// Copies the known damage into the status of the replica, and logs it if it is new.
     pub(super) fn show(&mut self) {
-        let (damage, partition) = (self.health.damage(), self.partition);
+        let damage = self.health.damage();
+        let partition = self.partition;
         if damage == self.shown {
             return;
         }

@@ -98,7 +98,8 @@ async fn sources(
     if wanted == Provenance::Unproven && !is_last_resort(context, partition) {
         return sources;
     }
-    let (repository, view) = (&context.snapshots, context.view());
+    let repository = &context.snapshots;
+    let view = context.view();
     if let Some(snapshots) = repository.snapshots_of(&view, partition) {
         let retained = read_retained(&snapshots, &view, partition).await;
         let retained = retained.map_err(|error| failures.push(format!("the latest snapshot: {}", error_chain(&error))));
@@ -138,7 +139,8 @@ async fn sources(
 /// A replica that does not answer may only be starting. A follower therefore waits for its leader, and a leader waits
 /// until it reaches a write quorum, without which the partition cannot serve anyway.
 fn is_last_resort(context: &Context, partition: PartitionId) -> bool {
-    let (view, peers) = (context.view(), context.fabric.peers().borrow().clone());
+    let view = context.view();
+    let peers = context.fabric.peers().borrow().clone();
     let (Some(cluster), Some(entry)) = (&view.cluster, view.partition_table.partitions.get(&partition)) else {
         return false;
     };

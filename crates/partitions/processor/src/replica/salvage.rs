@@ -108,7 +108,8 @@ fn load_repaired(
 /// Returns `None` if the log has no segment, or if the cluster was restored from a backup. The terms of a restored
 /// cluster continue those of the old one, so they cannot be derived from its epochs.
 fn last_announcement(context: &Context, partition: PartitionId, applied: Lsn) -> Option<AnnounceLeader> {
-    let (view, chain) = (context.view(), context.chains.subscribe(partition).borrow().clone());
+    let view = context.view();
+    let chain = context.chains.subscribe(partition).borrow().clone();
     let segment = chain.segment_at(applied).or(chain.segments().first());
     let epoch = segment.map(Segment::epoch)?;
     restore::origin(context, partition).is_none().then(|| AnnounceLeader {
@@ -120,7 +121,8 @@ fn last_announcement(context: &Context, partition: PartitionId, applied: Lsn) ->
 }
 
 fn reply(losses: BTreeSet<Loss>, unreadable: &Unreadable) -> SalvageReply {
-    let (count, mut bytes) = ((unreadable.files.len() + losses.len()) as u64, 0);
+    let count = (unreadable.files.len() + losses.len()) as u64;
+    let mut bytes = 0;
     let files = unreadable.files.iter().map(|file| LostItem {
         kind: "file".to_owned(),
         name: file.file_name().unwrap_or_default().display().to_string(),

@@ -165,7 +165,8 @@ impl LogCopies {
                 self.copies.push(copy);
             }
             let copy = &mut self.copies[count];
-            (copy.connected, copy.acknowledged) = (connected, acknowledged);
+            copy.connected = connected;
+            copy.acknowledged = acknowledged;
             if copy.checkpoint.0 <= acknowledged {
                 copy.checkpoint = (committed, now);
             }

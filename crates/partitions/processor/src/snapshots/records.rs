@@ -25,7 +25,8 @@ impl RecordSnapshots for SnapshotRecords {
             if table.partitions.get(&partition).is_none_or(|entry| entry.epoch != epoch) {
                 return Err(RepositoryError::NotRecorded("the partition has a new leader".to_owned()));
             }
-            let (version, mut own) = (stored.get(&key).map_or(0, |it| it.version), parse(stored.get(&key)));
+            let version = stored.get(&key).map_or(0, |it| it.version);
+            let mut own = parse(stored.get(&key));
             own.add(id, retained);
             let txn = Txn::new().expect(&key, version).put(&key, serde_json::to_vec(&own).map_err(failed)?);
             self.0.commit(txn).await.map_err(failed)?;

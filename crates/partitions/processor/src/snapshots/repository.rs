@@ -136,7 +136,8 @@ impl SnapshotRepository {
     ) -> Result<Saved, SnapshotError> {
         let checked = check_files(export.partition, export).await;
         checked.map_err(SnapshotError::Unreadable)?;
-        let (retained, cleanup) = (self.options.num_retained, self.options.cleanup);
+        let retained = self.options.num_retained;
+        let cleanup = self.options.cleanup;
         let snapshot = author.snapshot(export, Timestamp::from_system(abide_clock::time_of_day()));
         let stored = snapshots.publish(snapshot, &self.known, records, retained, cleanup);
         within(TRANSFERRED_WITHIN, stored).await

@@ -34,7 +34,8 @@ pub(super) async fn check_files(partition: PartitionId, export: &Export) -> Resu
 
 /// Reads all rows as a restore does. Returns the number of reads.
 async fn read_rows(partition: PartitionId, export: &Export) -> Result<usize, ExportError> {
-    let (mut exported, mut reads) = (may_block(|| Exported::open(&export.dir, partition))?, 0);
+    let mut exported = may_block(|| Exported::open(&export.dir, partition))?;
+    let mut reads = 0;
     while !may_block(|| exported.next_rows(ROWS_BYTES))?.is_empty() {
         reads += 1;
         // Lets the task be cancelled.

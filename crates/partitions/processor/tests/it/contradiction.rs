@@ -19,7 +19,8 @@ async fn rows_that_contradict_each_other_stop_the_partition_and_stay() {
     let stores = stores.unwrap();
     // The first record reads the progress of the index. A wrong count of references or a missing tally has the same
     // error.
-    let (progress, cart) = (keys::table_start(Table::Unfinished), keys::state("Cart", "ada", b"items"));
+    let progress = keys::table_start(Table::Unfinished);
+    let cart = keys::state("Cart", "ada", b"items");
     let mut store = stores.partition(PARTITION).unwrap();
     store.begin_load().unwrap();
     store.load([(&cart[..], &b"tea"[..]), (&progress[..], b"not an id")]).unwrap();

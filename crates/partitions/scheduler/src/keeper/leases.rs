@@ -92,7 +92,8 @@ impl LeaseControl {
             // Within a period, the used leases only grow.
             wanted = self.used;
             self.used = self.used.min(self.peak);
-            (self.peak, self.period_end) = (needed, now + PERIOD);
+            self.peak = needed;
+            self.period_end = now + PERIOD;
         }
         self.proposed = (wanted != self.stored).then_some(wanted);
         self.stored = self.stored.min(wanted);

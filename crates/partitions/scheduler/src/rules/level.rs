@@ -215,7 +215,8 @@ impl Level {
         let Some(Starts::Granted(granted)) = self.starts() else {
             return None;
         };
-        (granted.starts, granted.running_max) = (0, None);
+        granted.starts = 0;
+        granted.running_max = None;
         granted.asked = Some((number, now));
         granted.ask_at = ask_again_at;
         granted.has_ended = false;

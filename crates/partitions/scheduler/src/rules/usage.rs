@@ -34,7 +34,8 @@ impl Usage {
     pub(super) fn count(&mut self, starts: u32, running: u32, now: Instant) {
         if self.since + self.lease <= now {
             self.previous = self.recent(now);
-            (self.since, self.current) = (now, Period::default());
+            self.since = now;
+            self.current = Period::default();
         }
         self.current.starts = self.current.starts.saturating_add(starts);
         self.current.running = self.current.running.max(running);

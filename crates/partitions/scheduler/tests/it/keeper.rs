@@ -103,7 +103,8 @@ impl Cluster {
     }
 
     fn pass(&mut self, index: usize, calls: usize) {
-        let (leader, now) = (&mut self.leaders[index], self.now);
+        let leader = &mut self.leaders[index];
+        let now = self.now;
         (0..calls).for_each(|_| _ = leader.send("S/h for service:S"));
         for number in leader.start() {
             self.running.push_back((now + ms(self.duration), index, number));
@@ -186,7 +187,8 @@ fn a_binding_limit_is_used_as_fully_and_fairly_as_without_standing_grants() {
     for rule in [rate("500/s", Limits::default()), at_most(12)] {
         let starts = |old| {
             let mut cluster = Cluster::new(3, rule.clone());
-            (cluster.old, cluster.duration) = (old, 20);
+            cluster.old = old;
+            cluster.duration = 20;
             // A light load earns standing grants.
             cluster.run(300, |milli, _| usize::from(milli.is_multiple_of(20)));
             cluster.starts.clear();
@@ -213,7 +215,8 @@ proptest! {
         phases in prop::collection::vec((1..150u64, [1..60u64, 1..60u64, 1..60u64]), 1..8),
     ) {
         let mut cluster = Cluster::new(3, rate("200/s", at_most(concurrency)));
-        (cluster.old, cluster.duration) = (0..old, duration);
+        cluster.old = 0..old;
+        cluster.duration = duration;
         for (millis, every) in phases {
             cluster.run(millis, |milli, leader| usize::from(milli.is_multiple_of(every[leader])));
         }

@@ -124,7 +124,8 @@ impl Leader {
     }
 
     fn accept(&mut self, target: &str, call: Option<Admitted>) -> u64 {
-        let (number, words) = (self.accepted, target.split(' ').collect::<Vec<_>>());
+        let number = self.accepted;
+        let words = target.split(' ').collect::<Vec<_>>();
         let after = |word| (words.get(1) == Some(&word)).then(|| words[2]);
         let entry = NewEntry {
             id: id(number),
@@ -215,7 +216,8 @@ impl Leader {
     pub fn begin(&mut self, id: InvocationId) -> u64 {
         let (service, _) = self.scheduler.names(self.open[&id.partition_key().0].handler);
         let deployment = Some(DeploymentId(service.as_bytes()[0].into()));
-        let (number, handler) = (id.partition_key().0, self.scheduler.began(&id, deployment).unwrap());
+        let number = id.partition_key().0;
+        let handler = self.scheduler.began(&id, deployment).unwrap();
         if self.answers {
             self.scheduler.answered(handler, Duration::ZERO);
         }
@@ -261,7 +263,8 @@ impl Leader {
     fn defer(&mut self) -> bool {
         let deferrals = self.scheduler.take_deferrals();
         for deferral in &deferrals {
-            let (number, lane) = (deferral.id.partition_key().0, deferral.description.id());
+            let number = deferral.id.partition_key().0;
+            let lane = deferral.description.id();
             self.scheduler.release(&deferral.id);
             self.delete_row(number);
             self.deferred += 1;
@@ -287,7 +290,8 @@ impl Leader {
         let Some(read) = self.scheduler.next_read(self.now) else {
             return false;
         };
-        let (mut found, mut unread) = (Vec::new(), None);
+        let mut found = Vec::new();
+        let mut unread = None;
         let rows = self.rows_of(read.lane, read.from);
         for (key, number, due) in rows.filter(|(_, it, _)| !self.in_memory.contains(it)) {
             if self.now < due || found.len() == read.count {

@@ -37,7 +37,8 @@ impl Callers {
     /// In each step, calls arrive and up to `served` start. Returns the step and the reason of each refusal, and the
     /// number of calls that still wait.
     fn run(&mut self, target: Target, arrivals: &[usize], served: usize) -> (Vec<(usize, Refusal)>, usize) {
-        let (mut waiting, mut refusals) = (VecDeque::new(), Vec::new());
+        let mut waiting = VecDeque::new();
+        let mut refusals = Vec::new();
         for (step, count) in arrivals.iter().enumerate() {
             self.now += ms(100);
             for _ in 0..*count {
@@ -106,7 +107,8 @@ fn a_key_that_does_not_advance_refuses_calls_after_ten_seconds() {
 
 #[test]
 fn the_overload_of_a_handler_is_known_to_all_partitions_of_the_node() {
-    let (node, now) = (Arc::default(), first_instant());
+    let node = Arc::default();
+    let now = first_instant();
     let [mut one, mut other] = [(); 2].map(|()| Callers::on(&node, limits(), now));
     assert!(!one.run(HANDLER, &[60; 160], 20).0.is_empty());
     other.now = one.now;
@@ -163,7 +165,8 @@ fn most_starts_of_a_lasting_overload_are_for_clients_that_still_wait() {
 }
 
 fn overload(scope: Option<&str>) {
-    let (mut leader, mut clients) = (Leader::new(limits()), BTreeMap::new());
+    let mut leader = Leader::new(limits());
+    let mut clients = BTreeMap::new();
     leader.slots = 20;
     let mut successes = [0; 6];
     for step in 0..600 {

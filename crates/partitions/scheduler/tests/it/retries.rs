@@ -39,7 +39,8 @@ fn a_successful_retry_allows_several_others() {
 
 #[test]
 fn the_leaders_of_a_node_share_its_retries() {
-    let (node, now) = (Arc::default(), first_instant());
+    let node = Arc::default();
+    let now = first_instant();
     let [mut one, mut other] = [(); 2].map(|()| Leader::on(&node, one_a_second(), now));
     for leader in [&mut one, &mut other] {
         fail(leader, 20);

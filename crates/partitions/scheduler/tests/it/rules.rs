@@ -92,7 +92,8 @@ fn new_rules_count_at_once() {
 
 #[test]
 fn a_paused_queue_starts_nothing() {
-    let (mut leader, queue) = (leader(&[]), concurrency_scope("s").queue("One"));
+    let mut leader = leader(&[]);
+    let queue = concurrency_scope("s").queue("One");
     leader.scheduler.pause_queue(queue, true);
     leader.send("One/h in s");
     leader.send("Two/h in s");

@@ -188,7 +188,8 @@ impl Backups {
         let deletion = async {
             let all = self.list().await?;
             let ids = select(&all);
-            let (mut sweep, mut manifests) = (Sweep::new(&self.destination), Vec::new());
+            let mut sweep = Sweep::new(&self.destination);
+            let mut manifests = Vec::new();
             for backup in &all {
                 if ids.contains(&backup.id) {
                     manifests.push(manifest_path(&backup.id)?);

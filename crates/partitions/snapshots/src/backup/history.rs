@@ -41,7 +41,8 @@ impl History {
         latest: &str,
         known: &KnownFiles,
     ) -> Result<Self, RepositoryError> {
-        let (mut scheduled, mut problems) = (Vec::new(), BTreeMap::new());
+        let mut scheduled = Vec::new();
+        let mut problems = BTreeMap::new();
         let check = backups.check(known);
         for backup in backups.list().await? {
             let checked = match backup.manifest {
@@ -72,7 +73,8 @@ impl History {
         if self.surplus(retention).is_empty() {
             return Ok(());
         }
-        let (cluster, mut surplus) = (self.cluster.clone(), Vec::new());
+        let cluster = self.cluster.clone();
+        let mut surplus = Vec::new();
         let select = |listed: &[ListedBackup]| {
             // An operator may have deleted backups since the check.
             self.scheduled.retain(|(id, _)| listed.iter().any(|it| it.id == *id));
@@ -96,7 +98,8 @@ impl History {
         let Some((_, latest)) = self.latest() else {
             return Vec::new();
         };
-        let (keep, every) = (retention.keep.max(1), retention.every_ms);
+        let keep = retention.keep.max(1);
+        let every = retention.every_ms;
         // Allow 1% of an interval less. Otherwise a backup that was a moment late would be deleted instead of the
         // oldest.
         let span = every.saturating_mul(keep as u64 - 1).saturating_sub(every / 100);

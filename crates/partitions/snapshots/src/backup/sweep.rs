@@ -119,7 +119,8 @@ impl<'a> Sweep<'a> {
 fn documents(manifest: &BackupManifest) -> impl Iterator<Item = (String, &str)> {
     let root = data_path(&manifest.cluster);
     manifest.snapshots.iter().map(move |found| {
-        let (partition, snapshot) = (found.partition, &found.snapshot);
+        let partition = found.partition;
+        let snapshot = &found.snapshot;
         let path = format!("{root}/{partition}/{}/{METADATA}", snapshot.folder);
         (path, snapshot.metadata_sha256.as_str())
     })

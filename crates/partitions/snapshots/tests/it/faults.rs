@@ -109,7 +109,8 @@ impl World {
 
     async fn upload(&self, hour: u64) -> Outcome<BackupManifest> {
         let stored = self.backups.store(&self.cluster, PartitionId(0), self.state(hour), &self.known);
-        let (partition, snapshot) = (0, stored.await?.0);
+        let partition = 0;
+        let snapshot = stored.await?.0;
         Ok(BackupManifest {
             restored_from: None,
             format: 1,
@@ -159,7 +160,8 @@ impl World {
     /// The restorable backups, and the number of other listed ones.
     async fn restorable(&self) -> (Vec<u64>, usize) {
         let listed = self.backups.list().await.unwrap();
-        let (count, mut hours) = (listed.len(), Vec::new());
+        let count = listed.len();
+        let mut hours = Vec::new();
         for backup in listed {
             hours.extend(self.restore(backup.manifest).await);
         }

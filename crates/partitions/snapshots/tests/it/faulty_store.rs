@@ -68,7 +68,8 @@ pub(crate) fn start(retry: RetryPolicy) -> (Arc<Mutex<Bucket>>, Destination) {
     let served = Arc::clone(&bucket);
     std::thread::spawn(move || {
         for stream in listener.incoming() {
-            let (mut stream, bucket) = (BufReader::new(stream.unwrap()), Arc::clone(&served));
+            let mut stream = BufReader::new(stream.unwrap());
+            let bucket = Arc::clone(&served);
             std::thread::spawn(move || while serve(&mut stream, &bucket).is_some() {});
         }
     });
@@ -106,12 +107,14 @@ fn serve(stream: &mut BufReader<TcpStream>, bucket: &Mutex<Bucket>) -> Option<()
     bucket.requests.push(format!("{} {}", request.method, request.key));
     let answer = (fault != Some(Fault::Refused)).then(|| bucket.answer(&request));
     let (status, body) = answer.filter(|_| fault != Some(Fault::ErrorReply)).unwrap_or((500, Vec::new()));
-    let (tag, length) = (bucket.objects.get(&request.key).map_or(0, |it| it.tag), body.len());
+    let tag = bucket.objects.get(&request.key).map_or(0, |it| it.tag);
+    let length = body.len();
     drop(bucket);
     let head = format!(
         "HTTP/1.1 {status} X\r\netag: {tag}\r\nlast-modified: Thu, 01 Jan 2026 00:00:00 GMT\r\ncontent-length: {length}\r\n\r\n"
     );
-    let (response, is_cut) = ([head.into_bytes(), body].concat(), fault == Some(Fault::CutReply));
+    let response = [head.into_bytes(), body].concat();
+    let is_cut = fault == Some(Fault::CutReply);
     stream.get_mut().write_all(&response[..response.len() - usize::from(is_cut)]).ok()?;
     (!is_cut).then_some(())
 }
@@ -119,7 +122,9 @@ fn serve(stream: &mut BufReader<TcpStream>, bucket: &Mutex<Bucket>) -> Option<()
 impl Bucket {
     /// Lets the requests with these numbers fail. The next one has the number 0.
     pub(crate) fn fail(&mut self, failing: Range<usize>, fault: Fault) {
-        (self.requests, self.failing, self.fault) = (Vec::new(), failing, fault);
+        self.requests = Vec::new();
+        self.failing = failing;
+        self.fault = fault;
     }
 
     /// Ends the failures. Returns the first request that has failed.
@@ -145,7 +150,8 @@ impl Bucket {
 
     fn answer(&mut self, request: &Request) -> (u16, Vec<u8>) {
         let Request { method, key, fields, body } = request;
-        let (has, object) = (|name: &str| fields.contains_key(name), self.objects.get(key));
+        let has = |name: &str| fields.contains_key(name);
+        let object = self.objects.get(key);
         let is_changed = |tag: &String| object.is_none_or(|it| it.tag.to_string() != *tag);
         let mut xml = String::new();
         match (method.as_str(), object) {
@@ -191,7 +197,8 @@ impl Bucket {
     fn list(&self, prefix: &str) -> String {
         let mut xml = String::new();
         for (key, object) in self.objects.iter().filter(|(key, _)| key.starts_with(prefix)) {
-            let (size, tag) = (object.content.len(), object.tag);
+            let size = object.content.len();
+            let tag = object.tag;
             xml += &format!(
                 "<Contents><Key>{key}</Key><Size>{size}</Size><ETag>{tag}</ETag><LastModified>2026-01-01T00:00:00Z</LastModified></Contents>"
             );

@@ -202,7 +202,8 @@ async fn concurrent_publications_are_serialized() {
     let world = World::new();
     let mut tasks = Vec::new();
     for lsn in 1..=8 {
-        let (snapshots, known) = (world.snapshots(), Arc::clone(&world.known));
+        let snapshots = world.snapshots();
+        let known = Arc::clone(&world.known);
         let new = world.snapshot(lsn, 1, &["a"]);
         tasks.push(tokio::spawn(
             async move { snapshots.publish(new, &known, &Leader::Current, 100, true).await.is_ok() },
@@ -412,7 +413,8 @@ async fn deleting_a_backup_keeps_shared_files_and_waits_for_running_backups() {
 
 #[tokio::test]
 async fn a_backup_fails_if_a_leader_has_written_to_another_directory() {
-    let (world, other) = (World::new(), World::new());
+    let world = World::new();
+    let other = World::new();
     let (manifest, _) = stored(&other, &Backups::at(other.destination()), "one", 10, &["a"]).await;
     let backups = Backups::at(world.destination());
     assert!(backups.finish(&manifest).await.unwrap_err().is_damage());

@@ -128,7 +128,8 @@ async fn check_snapshots(destination: &Destination, dir: &Path) {
     let to = TempDir::new().unwrap();
     snapshots.fetch(&second.snapshot, to.path(), &crate::unlimited()).await.unwrap();
     for (name, _) in files {
-        let (stored, fetched) = (fs::read(dir.join(name)), fs::read(to.path().join(name)));
+        let stored = fs::read(dir.join(name));
+        let fetched = fs::read(to.path().join(name));
         assert!(stored.unwrap() == fetched.unwrap(), "{name} differs");
     }
     assert!(
@@ -142,7 +143,8 @@ async fn check_snapshots(destination: &Destination, dir: &Path) {
 
     let mut tasks = Vec::new();
     for lsn in 21..=26 {
-        let (snapshots, known) = (snapshots.clone(), Arc::clone(&known));
+        let snapshots = snapshots.clone();
+        let known = Arc::clone(&known);
         let new = snapshot(dir, lsn, 2, &[("small.sst", 100)]);
         tasks.push(tokio::spawn(
             async move { snapshots.publish(new, &known, &Leader::Current, 100, false).await.is_ok() },

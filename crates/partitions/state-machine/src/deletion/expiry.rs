@@ -113,11 +113,13 @@ impl Transaction<'_> {
     ///
     /// An id leaves its page when nothing remains to be done for it, and a page is deleted with its last id.
     pub(crate) fn expire_due(&mut self, mut rows: usize) -> Result<u64, StoreError> {
-        let (time, mut deleted) = (self.expiry_cutoff(), 0);
+        let time = self.expiry_cutoff();
+        let mut deleted = 0;
         while 0 < rows
             && let Some((key, row)) = self.heads.expiry.first(self.store, time.0)?
         {
-            let (mut page, due) = (decode_page(&key, row)?, keys::number_in(&key).unwrap_or_default());
+            let mut page = decode_page(&key, row)?;
+            let due = keys::number_in(&key).unwrap_or_default();
             while let Some(id) = page.ids.last().filter(|_| 0 < rows) {
                 let step = match InvocationId::from_bytes(id) {
                     Some(id) => self.expire(&id, due, page.is_for_journals, &mut rows)?,

@@ -61,7 +61,8 @@ impl Head {
         if first.is_none() {
             let mut next = keys::table_end(self.table);
             store.scan(&self.from, &next.clone(), &mut |key, value| {
-                (next, first) = (Bytes::copy_from_slice(key), Some(value.clone()));
+                next = Bytes::copy_from_slice(key);
+                first = Some(value.clone());
                 ControlFlow::Break(())
             })?;
             self.from = next;
@@ -74,7 +75,8 @@ impl Head {
         if self.is_later(&self.from, until) {
             return Ok(());
         }
-        let (mut due, mut next) = (Vec::new(), keys::table_end(self.table));
+        let mut due = Vec::new();
+        let mut next = keys::table_end(self.table);
         store.scan(&self.from, &next.clone(), &mut |key, _| {
             let key = Bytes::copy_from_slice(key);
             if due.len() == rows || self.is_later(&key, until) {

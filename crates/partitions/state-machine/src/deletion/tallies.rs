@@ -114,7 +114,8 @@ impl Transaction<'_> {
         if self.store.get(&own)?.is_some() {
             return Ok(());
         }
-        let (of_handler, mut causes) = (&own[..own.len() - size_of::<u64>()], 0);
+        let of_handler = &own[..own.len() - size_of::<u64>()];
+        let mut causes = 0;
         self.store.scan(of_handler, &keys::prefix_end(of_handler), &mut |_, _| {
             causes += 1;
             ControlFlow::Continue(())

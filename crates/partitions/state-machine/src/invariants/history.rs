@@ -21,7 +21,8 @@ impl Check<'_> {
             ensure!(!ids.is_empty(), "the page {key:x?} is empty");
             expiring.extend(ids.into_iter().map(|id| (keys::number_in(&key), id)));
         }
-        let (mut unfinished, mut counts) = (BTreeSet::new(), BTreeMap::new());
+        let mut unfinished = BTreeSet::new();
+        let mut counts = BTreeMap::new();
         for (id, row) in self.invocations.iter().filter(|(id, _)| indexed.contains(id)) {
             if row.status() != Status::Completed {
                 unfinished.insert(keys::unfinished(id));

@@ -23,7 +23,8 @@ use crate::store::{Store, StoreError};
 /// A row cannot be read.
 pub fn read_lanes(store: &dyn Store) -> Result<Vec<StoredLane>, StoreError> {
     let mut lanes = Vec::new();
-    let (from, to) = (keys::table_start(Table::Lane), keys::table_end(Table::Lane));
+    let from = keys::table_start(Table::Lane);
+    let to = keys::table_end(Table::Lane);
     store.scan(&from, &to, &mut |key, value| {
         lanes.push(decode_lane(key, value.clone()));
         ControlFlow::Continue(())

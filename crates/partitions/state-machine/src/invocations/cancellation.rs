@@ -220,7 +220,8 @@ impl Transaction<'_> {
         invocation: &mut Invocation,
         rows: &mut usize,
     ) -> Result<(), StoreError> {
-        let (from, later) = (invocation.next_callee, later_rows(invocation));
+        let from = invocation.next_callee;
+        let later = later_rows(invocation);
         if from == 0 || *rows == 0 {
             return Ok(());
         }

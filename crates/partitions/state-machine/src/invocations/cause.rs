@@ -48,7 +48,8 @@ fn word_length(text: &str) -> usize {
 /// if they are hexadecimal, or mix upper and lower case more than a name does.
 fn is_value(word: &str) -> bool {
     let count = |is_kind: fn(&u8) -> bool| word.bytes().filter(is_kind).count();
-    let (upper, lower) = (count(u8::is_ascii_uppercase), count(u8::is_ascii_lowercase));
+    let upper = count(u8::is_ascii_uppercase);
+    let lower = count(u8::is_ascii_lowercase);
     word.contains(|c: char| c.is_ascii_digit() || c == '@')
         || 8 <= word.len() && count(u8::is_ascii_hexdigit) == word.len()
         || 14 <= word.len() && word.len() <= 4 * upper.min(lower)

@@ -44,7 +44,8 @@ impl Reopened {
     /// A sleep is extended by the time for which the invocation was `failed_ms`. It may be the timeout of a call, which
     /// would otherwise expire while the repaired callee runs.
     pub(super) fn redirect(&self, copied: &mut [StoredEntry], failed_ms: u64) -> Vec<Wait> {
-        let (mut waits, mut callees) = (Vec::new(), BTreeMap::new());
+        let mut waits = Vec::new();
+        let mut callees = BTreeMap::new();
         for entry in copied.iter_mut().filter(|_| !self.0.is_empty()) {
             if let Some((id, callee)) = completion(entry).and_then(|id| callees.remove_entry(&id)) {
                 entry.rest = Notification::call_invocation_id(id, &callee).into_entry();

@@ -84,7 +84,8 @@ impl Transaction<'_> {
         }
         let mut state = NAMES_COMPLETE;
         let table = Table::Invocation;
-        let (from, to) = (keys::table_start(table), keys::table_end(table));
+        let from = keys::table_start(table);
+        let to = keys::table_end(table);
         self.store.scan(&from, &to, &mut |_, _| {
             state = NAMES_INCOMPLETE;
             ControlFlow::Break(())

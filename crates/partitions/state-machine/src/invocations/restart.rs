@@ -141,7 +141,8 @@ impl Transaction<'_> {
         }
         if let Some(plan) = restart.continuation.as_ref().filter(|it| it.is_repair || is_run(old)) {
             new.invoked_by = if plan.caller.is_empty() { old.invoked_by.clone() } else { plan.caller.clone() };
-            (new.invoked_by_target, new.is_sent) = (old.invoked_by_target.clone(), old.is_sent);
+            new.invoked_by_target = old.invoked_by_target.clone();
+            new.is_sent = old.is_sent;
         }
         new
     }
@@ -204,7 +205,8 @@ fn continue_compensation(old: &Invocation, new: &mut Invocation, copied: &[Store
     let notifications = copied.iter().filter(|entry| entry.rest.is_notification());
     for notification in notifications.flat_map(|entry| Notification::decode(&entry.outline())) {
         if notification.id == NotificationId::CANCEL {
-            (new.cancelled, new.cancelled_directly) = (true, true);
+            new.cancelled = true;
+            new.cancelled_directly = true;
         }
         new.has_interrupted_callee |= old.has_interrupted_callee && notification.is_failure();
     }

@@ -34,7 +34,8 @@ impl Transaction<'_> {
         };
         retry.delay_ms = 0;
         if let Some(past) = &mut retry.attempts {
-            (past.retry_count, past.streak) = (0, 0);
+            past.retry_count = 0;
+            past.streak = 0;
             past.last_entry_at = self.at.0;
             // Drop the failure, or each further step would write its message and stack trace again.
             past.last_failure = None;

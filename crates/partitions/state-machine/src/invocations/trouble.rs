@@ -124,7 +124,8 @@ impl Transaction<'_> {
     /// Reports an action if the trouble of an invocation has changed since its row was last loaded or saved. `row` is
     /// `None` if the invocation is being deleted.
     pub(crate) fn report_trouble(&mut self, id: &InvocationId, row: Option<&Invocation>) {
-        let (known, to) = (self.troubles.get_mut(), row.and_then(Trouble::of));
+        let known = self.troubles.get_mut();
+        let to = row.and_then(Trouble::of);
         let from = match &to {
             Some(trouble) => known.insert(*id, trouble.clone()),
             None => known.remove(id),

@@ -539,7 +539,8 @@ mod tests {
 
     #[test]
     fn the_calls_of_one_handler_spread_over_thirty_nodes() {
-        let (caller, row) = (InvocationId::new(PartitionKey(1), [2; 16]), Invocation::default());
+        let caller = InvocationId::new(PartitionKey(1), [2; 16]);
+        let row = Invocation::default();
         let term = Term { version: crate::VERSION, ..Term::default() };
         for service in ["S", "greeter", "Checkout"] {
             let target = InvocationTarget {

@@ -93,7 +93,8 @@ pub(crate) fn visit_journal(
         return Ok(());
     }
     let mut result = Ok(());
-    let (from, to) = (keys::journal(id, later.start), keys::journal(id, later.end));
+    let from = keys::journal(id, later.start);
+    let to = keys::journal(id, later.end);
     store.scan(&from, &to, &mut |_, row| {
         result = visit_row(row.clone(), 0..1);
         match result {

@@ -34,8 +34,11 @@ impl Transaction<'_> {
         let Indexed::Below(first) = self.indexed else {
             return Ok(());
         };
-        let (mut rows, mut bytes, mut next) = (Vec::new(), 0, None);
-        let (from, to) = (keys::invocation(&first), keys::table_end(Table::Invocation));
+        let mut rows = Vec::new();
+        let mut bytes = 0;
+        let mut next = None;
+        let from = keys::invocation(&first);
+        let to = keys::table_end(Table::Invocation);
         self.store.scan(&from, &to, &mut |key, row| {
             let id = keys::parse_invocation(key);
             if rows.len() == count || EARLIER_BYTES_MAX <= bytes {

@@ -74,7 +74,8 @@ impl Findings {
         let result = Vec::from_iter(row.shared_outcome.as_deref().cloned());
         let has_result = self.references.add_all(store, &result)?;
         if !has_result {
-            (row.shared_outcome, row.outcome) = (None, Some(lost_outcome()));
+            row.shared_outcome = None;
+            row.outcome = Some(lost_outcome());
         }
         let mut journal = read_entries(store, id, row)?;
         if let Some(entries) = &journal {
@@ -85,7 +86,9 @@ impl Findings {
         }
         if journal.is_none() {
             journal_rows(row).for_each(|index| store.delete(keys::journal(id, index)));
-            (row.journal_length, row.packed_entries, row.shares_values) = (0, 0, false);
+            row.journal_length = 0;
+            row.packed_entries = 0;
+            row.shares_values = false;
             row.next_callee = 0;
         }
         // The index of notifications was cleared. A wait reads the journal instead, and further entries begin a new

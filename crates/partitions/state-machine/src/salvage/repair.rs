@@ -200,7 +200,8 @@ fn check_streams(store: &mut dyn Store, findings: &mut Findings) -> Result<(), S
         if check::is_whole(store, &id, &stream)? {
             store.put(check::expiry_key(&id, &stream), Bytes::new());
         } else {
-            let (kind, name) = (LossKind::Stream, stream.path.unwrap_or_default().to_string());
+            let kind = LossKind::Stream;
+            let name = stream.path.unwrap_or_default().to_string();
             findings.losses.insert(Loss { kind, name });
             store.delete(key);
         }

@@ -16,9 +16,12 @@ pub(super) fn for_each_row(
     table: Table,
     mut visit: impl FnMut(&mut dyn Store, Bytes, Bytes) -> Result<(), StoreError>,
 ) -> Result<(), StoreError> {
-    let (mut from, to) = (keys::table_start(table), keys::table_end(table));
+    let mut from = keys::table_start(table);
+    let to = keys::table_end(table);
     loop {
-        let (mut page, mut bytes, mut next) = (Vec::new(), 0, None);
+        let mut page = Vec::new();
+        let mut bytes = 0;
+        let mut next = None;
         store.scan(&from, &to, &mut |key, value| {
             let key = Bytes::copy_from_slice(key);
             if PAGE_BYTES <= bytes {

@@ -74,7 +74,8 @@ impl Transaction<'_> {
             let concurrency_scope = proto::ConcurrencyScope { scope: scope.clone(), limit_key: None };
             mutation.service = keys::service_in(Some(&concurrency_scope), &mutation.service).into_owned();
         }
-        let (service, key) = (&mutation.service, &mutation.key);
+        let service = &mutation.service;
+        let key = &mutation.key;
         match mutation.service_kind() {
             proto::ServiceKind::Service => {}
             kind if self.must_wait(kind, service, key)? => {
@@ -93,7 +94,9 @@ impl Transaction<'_> {
     pub(crate) fn mutate_entry(&mut self, mut change: MutateEntry) -> Result<OperateOutcome, StoreError> {
         // Only a mutation that waits in an inbox refers to a shared value. Ignore a reference in a command.
         change.shared_value = None;
-        let (kind, service, key) = (change.service_kind(), &change.service, &change.key);
+        let kind = change.service_kind();
+        let service = &change.service;
+        let key = &change.key;
         if !self.has(Feature::EntryChanges) || service.is_empty() || kind == proto::ServiceKind::Service {
             return Ok(OperateOutcome::NotFound);
         }

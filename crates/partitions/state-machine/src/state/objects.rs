@@ -131,7 +131,8 @@ impl Transaction<'_> {
         }
         let mut rows = expire.rows_max as usize;
         for unused in &expire.objects {
-            let (service, key) = (unused.service.as_str(), unused.key.as_str());
+            let service = unused.service.as_str();
+            let key = unused.key.as_str();
             let used = last_state_use(self.store, service, key)?;
             let is_locked = self.store.get(&keys::lock(service, key))?.is_some();
             if is_locked || used.is_some_and(|used| unused.used_before < used.0) {

@@ -47,7 +47,10 @@ impl Transaction<'_> {
             ..ChangeStream::default()
         };
         match handler {
-            StreamHandler::AppendMessage => (change.data, change.messages) = (parameter, 1),
+            StreamHandler::AppendMessage => {
+                change.data = parameter;
+                change.messages = 1;
+            }
             StreamHandler::Close => change.closes = true,
             StreamHandler::Own => {
                 let token = xxh3_64_with_seed(&caller_id.to_bytes(), caller.incarnation);

@@ -76,7 +76,8 @@ impl Transaction<'_> {
     }
 
     fn create_stream(&mut self, id: &StreamId, change: &ChangeStream) -> Result<StreamReply, StoreError> {
-        let (id, number) = (*id, self.incarnation());
+        let id = *id;
+        let number = self.incarnation();
         let mut incarnation = Incarnation { id, number };
         // One record can delete a stream and create it again. Skip the incarnations whose parts still await deletion.
         while self.store.get(&incarnation.expiry(0))?.is_some() {
@@ -125,7 +126,8 @@ impl Transaction<'_> {
             }
             stream.seq = change.seq.clone().or(stream.seq);
             stream.owner = change.owner.clone().or(stream.owner);
-            (stream.is_closed, stream.limits) = (change.closes, change.limits);
+            stream.is_closed = change.closes;
+            stream.limits = change.limits;
             self.save_changed_stream(id, &mut stream);
         }
         Ok(StreamReply { producer: last, ..reply(status, Some(&stream).filter(|it| 0 < it.due)) })

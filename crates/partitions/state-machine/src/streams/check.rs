@@ -18,13 +18,17 @@ pub(crate) const PARTS: [Table; 3] = [Table::StreamPart, Table::StreamData, Tabl
 /// Whether a stream has the rows of all its producers and appends, and each append begins where the previous one ends.
 pub(crate) fn is_whole(store: &dyn Store, id: &StreamId, stream: &Stream) -> Result<bool, StoreError> {
     let parts = Incarnation::of(id, stream).parts();
-    let (mut end, mut size, mut producers) = (None, 0, 0);
-    let (mut is_gapless, mut large) = (true, Vec::new());
+    let mut end = None;
+    let mut size = 0;
+    let mut producers = 0;
+    let mut is_gapless = true;
+    let mut large = Vec::new();
     store.scan(&parts, &keys::prefix_end(&parts), &mut |key, row| {
         if rows::is_chunk(key) {
             let chunk = StreamChunk::decode(row.clone()).unwrap_or_default();
             is_gapless &= end.is_none() || end == chunk.start;
-            (end, size) = (chunk.end, size + u64::from(chunk.size));
+            end = chunk.end;
+            size = size + u64::from(chunk.size);
             large.extend(chunk.data.is_empty().then(|| rows::data_of(key)));
         } else {
             producers += 1;

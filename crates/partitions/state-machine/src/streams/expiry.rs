@@ -150,7 +150,8 @@ impl Transaction<'_> {
         rows: &mut usize,
     ) -> Result<Option<Bytes>, StoreError> {
         let parts = incarnation.parts();
-        let (mut doomed, mut next) = (Vec::new(), None);
+        let mut doomed = Vec::new();
+        let mut next = None;
         self.store.scan(&position.max(parts.clone()), &keys::prefix_end(&parts), &mut |key, row| {
             if *rows == 0 && !doomed.is_empty() {
                 next = Some(Bytes::copy_from_slice(key));

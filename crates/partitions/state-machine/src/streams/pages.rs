@@ -73,7 +73,8 @@ fn page_of(store: &dyn Store, id: &StreamId, stream: &Stream, from: Option<From>
 
 /// Reads as many chunks as fit on a page, beginning with the one that contains the message with the index `message`.
 fn chunks_from(store: &dyn Store, incarnation: Incarnation, message: u64) -> Result<Vec<StreamChunk>, StoreError> {
-    let (mut chunks, mut bytes) = (Vec::new(), 0);
+    let mut chunks = Vec::new();
+    let mut bytes = 0;
     store.scan(&incarnation.chunk(message + 1), &incarnation.producer(""), &mut |_, row| {
         let chunk = decode_row("decode an append", &incarnation.id, row.clone());
         if chunk.as_ref().is_ok_and(|it| !fits_page(&mut bytes, it)) {

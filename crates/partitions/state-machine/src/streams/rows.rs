@@ -75,7 +75,8 @@ pub(super) fn data_of(chunk: &[u8]) -> Bytes {
 
 /// The key of the large data of the chunk that ends at `end`.
 pub fn data_key(id: &StreamId, end: StreamOffset) -> Bytes {
-    let (id, number) = (*id, end.incarnation);
+    let id = *id;
+    let number = end.incarnation;
     data_of(&Incarnation { id, number }.chunk(end.messages))
 }
 

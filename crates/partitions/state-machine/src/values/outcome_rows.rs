@@ -85,7 +85,8 @@ impl Transaction<'_> {
         let value = self.is_large(failure.encoded_len()).then(|| {
             let value = self.store_value(&failure.encode_to_vec());
             let kept = failure.message.floor_char_boundary(MESSAGE_BYTES_KEPT);
-            (failure.message, failure.metadata) = (failure.message[..kept].to_owned(), Vec::new());
+            failure.message = failure.message[..kept].to_owned();
+            failure.metadata = Vec::new();
             value
         });
         failure.stacktrace = stacktrace;

@@ -75,7 +75,8 @@ pub trait HasOutcome {
     /// Replaces the result. The caller must update the counts of references.
     fn put_outcome(&mut self, outcome: StoredOutcome) {
         let (inline, shared) = self.outcome_fields();
-        (*inline, *shared) = (Some(outcome.inline), outcome.shared);
+        *inline = Some(outcome.inline);
+        *shared = outcome.shared;
     }
 
     /// Replaces a reference by the whole result.

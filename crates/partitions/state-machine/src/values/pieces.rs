@@ -134,7 +134,8 @@ pub(crate) fn splice_value(
         .split_at_checked(value.offset as usize)
         .ok_or_else(|| StoreError::contradiction("assemble a value", &value.root))?;
     let size = value.size as usize + rest.len();
-    let (mut reader, mut whole) = (ValueReader::new(value), Vec::new());
+    let mut reader = ValueReader::new(value);
+    let mut whole = Vec::new();
     while let Some(leaf) = reader.next(rows)? {
         if leaf.len() == size {
             return Ok(leaf);

@@ -39,7 +39,8 @@ impl Transaction<'_> {
     /// Whether each piece of a value is stored or among `pieces`.
     pub(crate) fn is_available(&self, value: &SharedValue, pieces: &[Piece]) -> Result<bool, StoreError> {
         let pieces = by_id(pieces);
-        let (mut open, mut seen) = (vec![&value.root[..]], BTreeSet::new());
+        let mut open = vec![&value.root[..]];
+        let mut seen = BTreeSet::new();
         while let Some(id) = open.pop() {
             if !seen.insert(id) || Use::read(self.store, id)?.is_some() {
                 continue;
@@ -110,7 +111,8 @@ impl Transaction<'_> {
     }
 
     fn create_piece(&mut self, id: &[u8], content: &[u8]) {
-        let (first, content) = (Use::References(1).to_bytes(), Bytes::copy_from_slice(content));
+        let first = Use::References(1).to_bytes();
+        let content = Bytes::copy_from_slice(content);
         self.store.create(keys::piece(Table::PieceUse, id), first);
         self.store.create(keys::piece(Table::Piece, id), content);
         self.earn_upkeep();

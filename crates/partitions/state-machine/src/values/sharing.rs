@@ -73,7 +73,8 @@ impl<'a> Sharer<'a> {
             return Ok(false);
         };
         let (root, mut all) = split(&value, self.is_keyed);
-        let (mut pieces, mut open) = (Vec::new(), vec![root]);
+        let mut pieces = Vec::new();
+        let mut open = vec![root];
         while let Some(id) = open.pop() {
             if self.sent.contains(&id[..]) || matches!(Use::read(self.store, &id)?, Some(Use::References(_))) {
                 continue;

@@ -33,7 +33,8 @@ fn rows(world: &World) -> [usize; 3] {
 #[test]
 fn an_invocation_leaves_the_backlog_with_its_first_effect() {
     let mut world = World::new(1);
-    let (first, second) = (deferred(&mut world, false), deferred(&mut world, false));
+    let first = deferred(&mut world, false);
+    let second = deferred(&mut world, false);
     assert_eq!(rows(&world), [0, 2, 1]);
     world.effects(&first, vec![output("")]);
     assert_eq!(rows(&world), [1, 1, 1]);

@@ -33,7 +33,8 @@ fn replay(partitions: u16, log: impl IntoIterator<Item = (PartitionId, Lsn, Byte
         let (machine, store) = replicas
             .entry(partition)
             .or_insert_with(|| (StateMachine::new(partition, partitions), MapStore::default()));
-        let (bytes, batch) = (record.len(), StateMachine::decode(lsn, record).unwrap());
+        let bytes = record.len();
+        let batch = StateMachine::decode(lsn, record).unwrap();
         let commands = Vec::from_iter(batch.commands.iter().filter_map(|it| it.kind.clone()));
         count_costs();
         machine.apply(store, lsn, batch).unwrap();
@@ -134,7 +135,8 @@ fn waiters_and_repeated_requests_get_references_to_a_large_result() {
 
 #[test]
 fn a_large_promise_is_stored_once_for_all_its_readers() {
-    let (mut world, text) = (World::new(1), large('p'));
+    let mut world = World::new(1);
+    let text = large('p');
     let run = start(&mut world, "Wf", Some("k"), "run");
     let readers = [(); 3].map(|()| start(&mut world, "Wf", Some("k"), "getResult"));
     let peek = wire::PeekPromiseCommand { key: "p".to_owned(), result_completion_id: 1, ..Default::default() };
@@ -151,10 +153,12 @@ fn a_large_promise_is_stored_once_for_all_its_readers() {
 
 #[test]
 fn a_call_refers_to_the_parameter_that_its_caller_has_stored() {
-    let (mut world, parameter) = (World::new(2), Bytes::from(large('c')));
+    let mut world = World::new(2);
+    let parameter = Bytes::from(large('c'));
     let mut partitions = BTreeSet::new();
     for number in 0..6 {
-        let (caller, key) = (start(&mut world, "Svc", None, "go"), number.to_string());
+        let caller = start(&mut world, "Svc", None, "go");
+        let key = number.to_string();
         let message = wire::CallCommand {
             service_name: "Obj".to_owned(),
             handler_name: "take".to_owned(),
@@ -231,7 +235,8 @@ fn operations_on_a_journal_read_none_of_its_values() {
 
 #[test]
 fn a_large_result_of_version_7_is_read_only_once_more() {
-    let (mut world, text) = (World::at_version(1, 7), large('v'));
+    let mut world = World::at_version(1, 7);
+    let text = large('v');
     let report = target("Report", None, "make");
     let (id, _) = world.invoke_as(&report, 1, 0, HOUR);
     world.effects(&id, vec![output(&text), end()]);
@@ -277,14 +282,16 @@ fn costs_with_journals(entries: u32) -> BTreeMap<String, (usize, usize)> {
             other => name(other),
         };
         let (reads, writes) = most.entry(label).or_default();
-        (*reads, *writes) = ((costs.reads + costs.scanned).max(*reads), costs.writes.max(*writes));
+        *reads = (costs.reads + costs.scanned).max(*reads);
+        *writes = costs.writes.max(*writes);
     }
     most
 }
 
 #[test]
 fn no_record_costs_more_with_a_journal_of_twice_the_length() {
-    let (short, long) = (costs_with_journals(5000), costs_with_journals(10_000));
+    let short = costs_with_journals(5000);
+    let long = costs_with_journals(10_000);
     assert_eq!(short.len(), 7, "{short:?}");
     for (command, (reads, writes)) in &long {
         let (short_reads, short_writes) = short[command];

@@ -10,7 +10,8 @@ use crate::harness::{World, target};
 
 #[test]
 fn a_forwarded_generated_key_gives_the_id_that_all_replicas_of_the_version_know() {
-    let (callee, key) = (target("Svc", None, "next"), "20KD000000abde000000000000");
+    let callee = target("Svc", None, "next");
+    let key = "20KD000000abde000000000000";
     let hashed = callee.hashed_id(None, Some(key), 0);
     let ordered = callee.ordered_id(None, Some(key), 0);
     let selected = callee.scoped_id(None, Some(key), 0);

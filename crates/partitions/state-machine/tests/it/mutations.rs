@@ -113,7 +113,8 @@ fn a_mutation_of_a_workflow_waits_for_its_run() {
 fn stored_state_does_not_keep_its_record_in_memory() {
     let mut world = World::new(1);
     let large = "x".repeat(1 << 20);
-    let (handled, mutated) = (world.invoke("Obj", Some("a"), "add"), world.invoke("Obj", Some("b"), "add"));
+    let handled = world.invoke("Obj", Some("a"), "add");
+    let mutated = world.invoke("Obj", Some("b"), "add");
     world.effects(&handled, vec![set("large", &large), set("small", "6"), output(""), end()]);
     world.effects(&mutated, vec![output(""), end()]);
     mutate(&mut world, &mutated, ServiceKind::VirtualObject, &[("large", &large), ("small", "6")], None);

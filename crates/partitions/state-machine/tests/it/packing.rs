@@ -36,7 +36,8 @@ fn the_output_after_a_long_wait_has_its_own_row() {
 #[test]
 fn a_journal_of_an_earlier_version_continues_in_rows() {
     let mut world = World::at_version(1, 5);
-    let (started, waiting) = (world.invoke("Svc", None, "go"), world.invoke("Svc", None, "go"));
+    let started = world.invoke("Svc", None, "go");
+    let waiting = world.invoke("Svc", None, "go");
     world.effects(&started, vec![run("a", 1)]);
     world.announce(PartitionId(0), VERSION);
     for id in [&started, &waiting] {

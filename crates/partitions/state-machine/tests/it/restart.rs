@@ -144,7 +144,8 @@ fn continuation(
         completion: *completion,
         callee: callee.map(Bytes::from).unwrap_or_default(),
     };
-    let (incarnation, reopened) = (world.incarnation(id), reopened.iter().map(step).collect());
+    let incarnation = world.incarnation(id);
+    let reopened = reopened.iter().map(step).collect();
     state::RestartAsNew {
         id: id.into(),
         new_id: InvocationId::new(id.partition_key(), [1; 16]).into(),
@@ -169,7 +170,8 @@ fn a_workflow_continues_once_under_its_id_without_its_old_timers() {
     let id = world.invoke("Wf", Some("w"), "run");
     let kept = vec![pin(6), set("a", "b"), run("charge", 1), ran(1, &"x".repeat(100_000)), sleep(1_800, 2)];
     world.effects(&id, [kept, vec![sleep(1_500, 3), failure(), end()]].concat());
-    let (old, restart) = (world.invocation(&id).unwrap(), continuation(&world, &id, 4, &[(2, None)]));
+    let old = world.invocation(&id).unwrap();
+    let restart = continuation(&world, &id, 4, &[(2, None)]);
     expect(&mut world, &id, &restart, RestartOutcome::Done);
     world.pass_time(1_000_000);
     world.upkeep(1000);
@@ -189,9 +191,11 @@ fn a_workflow_continues_once_under_its_id_without_its_old_timers() {
 #[test]
 fn a_reopened_call_waits_for_its_new_callee_and_kills_it() {
     let mut world = World::new(1);
-    let (id, callee) = (world.invoke("Svc", None, "go"), world.invoke("Svc", None, "pay"));
+    let id = world.invoke("Svc", None, "go");
+    let callee = world.invoke("Svc", None, "pay");
     world.effects(&id, vec![pin(6), call("Svc", None, "pay", 1), failure(), end()]);
-    let (restart, new) = (continuation(&world, &id, 2, &[(2, Some(callee))]), world.id_beside(&id, 1));
+    let restart = continuation(&world, &id, 2, &[(2, Some(callee))]);
+    let new = world.id_beside(&id, 1);
     expect(&mut world, &id, &restart, RestartOutcome::Done);
     assert_eq!(world.invocation(&callee).unwrap().sinks[0].invocation, Bytes::from(new));
     world.operate(&new, Operation::Kill);

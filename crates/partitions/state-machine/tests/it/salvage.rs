@@ -95,7 +95,8 @@ proptest! {
 fn indexes_locks_timers_and_counts_are_computed_again() {
     let store = &shop().world.stores[0];
     for table in [Table::Invoked, Table::Lock, Table::Inbox, Table::Timer, Table::PieceUse, Table::Term] {
-        let (mut salvaged, lost) = (store.clone(), rows(store, table));
+        let mut salvaged = store.clone();
+        let lost = rows(store, table);
         assert!(!lost.is_empty(), "{table:?}");
         assert_eq!(lose(&mut salvaged, &lost), [""; 0], "{table:?}");
         assert_eq!(rows(&salvaged, table), lost, "{table:?}");

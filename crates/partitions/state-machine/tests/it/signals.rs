@@ -117,7 +117,8 @@ fn a_kill_spares_a_later_run_of_a_called_workflow() {
     let caller = world.invoke("Svc", None, "go");
     world.effects(&caller, vec![call("Wf", Some("a"), "run", 1), call("Wf", Some("b"), "run", 3)]);
     world.deliver(1);
-    let (ended, open) = (world.id("inv2"), world.id("inv3"));
+    let ended = world.id("inv2");
+    let open = world.id("inv3");
     world.effects(&ended, vec![output(""), end()]);
     world.pass_time(10_000);
     assert_eq!(world.invoke("Wf", Some("a"), "run"), ended);

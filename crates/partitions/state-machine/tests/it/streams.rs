@@ -85,7 +85,8 @@ fn rows(world: &World) -> usize {
 /// A handler's call of the built-in object, which it awaits with this completion.
 fn call(handler: StreamHandler, text: &str, completion: Option<u32>) -> state::AttemptEffect {
     let parameter = Bytes::copy_from_slice(text.as_bytes());
-    let (service_name, handler_name) = ("restate.streams".to_owned(), "any".to_owned());
+    let service_name = "restate.streams".to_owned();
+    let handler_name = "any".to_owned();
     // Each call has a completion of its own for the id.
     let invocation_id_notification_idx =
         100 + xxhash_rust::xxh3::xxh3_64(format!("{handler:?}{text}").as_bytes()) as u32 / 2;
@@ -244,7 +245,8 @@ fn each_use_postpones_the_expiry_and_an_expired_stream_leaves_no_rows() {
 #[test]
 fn a_clock_in_doubt_deletes_no_stream() {
     let mut world = with_stream();
-    (world.now, world.expiry) = (1_000_000, Some(2000));
+    world.now = 1_000_000;
+    world.expiry = Some(2000);
     world.apply(PartitionId(0), world.purge(1000));
     assert_eq!(apply(&mut world, append("1")).status(), Status::Done);
 }

@@ -69,7 +69,8 @@ fn clean_up(world: &mut World) {
 
 #[test]
 fn a_call_that_reads_and_returns_a_large_state_writes_no_copy() {
-    let (mut world, text) = (World::new(1), noise(1, 100_000));
+    let mut world = World::new(1);
+    let text = noise(1, 100_000);
     run_call(&mut world, HOUR, vec![set("v", &text), output(&text)]);
     assert!(log_bytes(&world) < 105_000, "the result equals a value that is not applied yet");
     for read in [got("v", &text), get("v", 1)] {
@@ -89,7 +90,8 @@ fn a_call_that_reads_and_returns_a_large_state_writes_no_copy() {
 #[test]
 fn a_chat_costs_a_few_times_its_history_wherever_it_grows() {
     for place in [|_| 0, |length| length / 2, |length| length] as [fn(usize) -> usize; 3] {
-        let (mut world, mut history) = (World::new(1), String::new());
+        let mut world = World::new(1);
+        let mut history = String::new();
         let mut ids = Vec::new();
         for turn in 0..40 {
             let read = got("v", &history);
@@ -127,9 +129,11 @@ fn reading_a_value_costs_the_same_after_many_versions() {
 
 #[test]
 fn a_value_that_is_replaced_while_a_shared_handler_reads_it_stays() {
-    let (mut world, old) = (World::new(1), noise(1, 100_000));
+    let mut world = World::new(1);
+    let old = noise(1, 100_000);
     run_call(&mut world, 0, vec![set("v", &old), output("")]);
-    let (reader, writer) = (call(&mut world, "get", HOUR), call(&mut world, "go", 0));
+    let reader = call(&mut world, "get", HOUR);
+    let writer = call(&mut world, "go", 0);
     // The leader has proposed all three before it applies the first.
     let write = world.share(&writer, vec![set("v", &noise(2, 100_000)), output(""), end()]);
     let purge = world.purge(1000);
@@ -156,7 +160,8 @@ fn a_command_that_lacks_pieces_starts_its_invocation_again() {
 
 #[test]
 fn a_result_outlives_its_journal_and_reaches_those_who_ask() {
-    let (mut world, text) = (World::new(1), noise(1, 50_000));
+    let mut world = World::new(1);
+    let text = noise(1, 50_000);
     let service = target("Svc", None, "go");
     let (id, _) = world.invoke_as(&service, 1, 0, HOUR);
     let effects = world.share(&id, vec![output(&noise(2, 5000)), output(&text), end()]);
@@ -182,7 +187,8 @@ fn a_result_outlives_its_journal_and_reaches_those_who_ask() {
 
 #[test]
 fn limits_and_versions_of_a_state_see_the_whole_value() {
-    let (mut world, text) = (World::new(1), noise(1, 50_000));
+    let mut world = World::new(1);
+    let text = noise(1, 50_000);
     world.state_limits = Some(state::StateLimits { expires: false, size_max: 60_000 });
     run_call(&mut world, HOUR, vec![set("v", &text), output("")]);
     run_call(&mut world, HOUR, vec![set("w", &text), output("")]);
@@ -202,7 +208,8 @@ fn limits_and_versions_of_a_state_see_the_whole_value() {
 
 #[test]
 fn a_value_of_a_release_is_copied_at_most_once() {
-    let (mut world, text) = (World::at_version(1, 6), noise(1, 100_000));
+    let mut world = World::at_version(1, 6);
+    let text = noise(1, 100_000);
     let id = call(&mut world, "go", 0);
     world.effects(&id, vec![set("v", &text), output(""), end()]);
     world.announce(PartitionId(0), VERSION);

@@ -131,7 +131,8 @@ async fn claim(pool: Arc<Pool>, claimant: Claimant, mut respond: SendResponse<By
 }
 
 async fn follow(pool: &Pool, mut respond: SendResponse<Bytes>) -> Result<(), h2::Error> {
-    let (mut changes, mut body) = (pool.presence.subscribe(), respond.send_response(Response::new(()), false)?);
+    let mut changes = pool.presence.subscribe();
+    let mut body = respond.send_response(Response::new(()), false)?;
     loop {
         let presence = changes.borrow_and_update().clone();
         http2::send_line(&mut body, &presence).await?;

@@ -140,7 +140,9 @@ impl Pool {
     }
 
     pub(super) fn add(self: Arc<Self>, sender: Sender, report: TunnelReport) -> PoolEntry {
-        let (mut state, drained, unusable) = (self.state.lock(), Arc::default(), Arc::default());
+        let mut state = self.state.lock();
+        let drained = Arc::default();
+        let unusable = Arc::default();
         state.next_tunnel += 1;
         let tunnel = state.next_tunnel;
         let entry = Entry {

@@ -305,11 +305,13 @@ async fn follow_runner(sender: &Sender, member: &PoolEntry) -> Infallible {
 /// Follows the limits of a runner: the slots that its earlier tunnels still use, and the state of its program.
 async fn follow_limits(sender: &Sender, member: &PoolEntry) -> Infallible {
     if let Ok(response) = http2::fetch(&sender.requests, http2::get(wire::LIMITS)).await {
-        let (mut lines, mut failures) = (Lines::new(response.into_body(), LIMITS_BYTES_MAX), None);
+        let mut lines = Lines::new(response.into_body(), LIMITS_BYTES_MAX);
+        let mut failures = None;
         while let Some(wire::Limits { slots, program }) = lines.next().await {
             let has_failed = failures.replace(program.failures).is_some_and(|known| known != program.failures);
             member.change(|entry| {
-                (entry.report.slots, entry.is_program_silent) = (slots as usize, program.is_silent);
+                entry.report.slots = slots as usize;
+                entry.is_program_silent = program.is_silent;
                 if has_failed {
                     entry.handlers = Some(Err(NO_PROGRAM.to_owned().into()));
                 }

@@ -48,7 +48,8 @@ struct View {
 impl Route {
     pub(super) fn start(name: &str, pool: Arc<Pool>, peers: watch::Receiver<Peers>) -> Self {
         let (views, view) = watch::channel(View::default());
-        let (name, demand) = (HeaderValue::from_str(name).expect("a name is visible ASCII"), Demand::default());
+        let name = HeaderValue::from_str(name).expect("a name is visible ASCII");
+        let demand = Demand::default();
         let follower = Follower { name: name.clone(), views, demand: demand.clone() };
         let follow = tokio::spawn(async move {
             tokio::select! {
@@ -71,7 +72,9 @@ impl Route {
     /// withdraws the other claims. Holders prefer the claimant that has waited longest.
     pub async fn reserve(&self, claimant: Claimant) -> Slot {
         let began = abide_clock::now();
-        let (mut view, mut asked, mut claims) = (self.view.clone(), Vec::new(), FuturesUnordered::new());
+        let mut view = self.view.clone();
+        let mut asked = Vec::new();
+        let mut claims = FuturesUnordered::new();
         loop {
             for (holder, (way, presence)) in &view.borrow_and_update().holders {
                 if presence.is_ready && !asked.contains(holder) {

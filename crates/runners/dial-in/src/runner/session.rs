@@ -47,7 +47,8 @@ struct Tunnel {
 impl Session {
     /// Serves a new connection in a task of its own, and waits for the holder's decision.
     pub(super) async fn open(stream: Box<dyn Stream>, service: Arc<Service>) -> Result<Self, Rejection> {
-        let ((decision, mut decided), (on_replaced, mut replaced)) = (mpsc::channel(1), mpsc::channel(1));
+        let (decision, mut decided) = mpsc::channel(1);
+        let (on_replaced, mut replaced) = mpsc::channel(1);
         let tunnel =
             Arc::new(Tunnel { service: Arc::clone(&service), id: random::bits(), decision, replaced: on_replaced });
         // Closes the connection unless the tunnel is accepted.
@@ -164,7 +165,8 @@ impl Tunnel {
     async fn send_limits(&self, mut respond: SendResponse<Bytes>) -> Option<()> {
         // A holder asks for the limits after it has read the names of the attempts.
         self.service.named.notify_waiters();
-        let (slots, mut health) = (self.service.slots.as_ref(), self.service.program.health());
+        let slots = self.service.slots.as_ref();
+        let mut health = self.service.program.health();
         let mut body = respond.send_response(Response::new(()), false).ok()?;
         loop {
             let limit = slots.map_or(SLOTS_MAX, |slots| slots.limit(self.id));

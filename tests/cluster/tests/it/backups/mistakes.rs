@@ -31,7 +31,8 @@ async fn an_omitted_keep_stays_and_a_lower_one_reports_what_it_deletes() {
     assert_eq!(schedule(&cluster, &url, "--every 1h").await["keep"], 500);
 
     let lowered = schedule(&cluster, &url, "--every 1h --keep 1").await;
-    let (existing, surplus) = (&lowered["existing_backups"], &lowered["surplus_backups"]);
+    let existing = &lowered["existing_backups"];
+    let surplus = &lowered["surplus_backups"];
     assert!(Some(3) <= existing.as_u64(), "{lowered}");
     assert_eq!(surplus.as_u64(), existing.as_u64().map(|count| count - 1));
 }

@@ -47,7 +47,9 @@ async fn start_store(link: Arc<Mutex<Link>>) -> (Child, String) {
 
 async fn forward(mut client: TcpStream, address: String, link: Arc<Mutex<Link>>) -> Option<()> {
     let mut server = TcpStream::connect(address).await.ok()?;
-    let (mut request, mut reply, mut is_last) = (vec![0; 1 << 16], vec![0; 1 << 16], false);
+    let mut request = vec![0; 1 << 16];
+    let mut reply = vec![0; 1 << 16];
+    let mut is_last = false;
     loop {
         tokio::select! {
             read = client.read(&mut request) => {
@@ -97,7 +99,8 @@ async fn outage_after(request: &'static str) -> (Value, Value) {
     let options = Options::small().with_config(config(&endpoint));
     let cluster = Cluster::start(1, options).await;
     cluster.operator(&["backup", "schedule", "--every", "1d", "--keep", "3", "--to", URL]).await;
-    let (mut schedule, mut old) = (Value::Null, Vec::new());
+    let mut schedule = Value::Null;
+    let mut old = Vec::new();
     while old.len() < 3 {
         schedule = next_backup(&cluster, &schedule).await;
         old.push(schedule["last_backup"].clone());

@@ -44,7 +44,8 @@ async fn start(nodes: usize, config: &str) -> Cluster {
 
 /// Gives the counter `large` a document, and waits until the log no longer has it. Returns its file on `node`.
 async fn store_document(cluster: &Cluster, node: usize) -> PathBuf {
-    let (url, mut number) = (document_url(cluster, 0), 0);
+    let url = document_url(cluster, 0);
+    let mut number = 0;
     // Blob files are allowed shortly after the start.
     let blob = eventually("the document is in a blob file", async || {
         let set = cluster.api().request(Method::PUT, &url, &[], document()).await;

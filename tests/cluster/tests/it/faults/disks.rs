@@ -46,7 +46,8 @@ impl Disks {
         cluster.register(&services.uri()).await;
         let change = json!({"journal_retention": retention, "idempotency_retention": retention});
         cluster.configure(Method::PATCH, "/services/Brief", &change).await;
-        let (mut invocations, mut before_last) = (Vec::new(), None);
+        let mut invocations = Vec::new();
+        let mut before_last = None;
         for call in 0..CALLS {
             if call == CALLS - 1 {
                 before_last = cluster.operator("partitions list").await[0]["applied"].as_u64();

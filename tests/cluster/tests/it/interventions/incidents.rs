@@ -48,7 +48,8 @@ async fn the_advised_command_repairs_exactly_its_incident() {
     node.cluster.kill_and_restart(0).await;
     let found = node.incidents(&expected).await;
     assert_eq!((&found[0]["paused"], &found[0]["advice"]), (&1.into(), &"release".into()));
-    let (first, changed) = (node.url("first"), node.url("changed"));
+    let first = node.url("first");
+    let changed = node.url("changed");
     let shown = node.abide.prints("incidents");
     assert!(shown.starts_with("Bank/pay: 299 retrying, 1 paused;") && shown.contains(&first), "{shown}");
 
@@ -95,7 +96,8 @@ async fn a_pause_before_the_first_step_names_its_release() {
 #[tokio::test(flavor = "multi_thread")]
 async fn values_and_bytes_are_shown() {
     let node = Node::start().await;
-    let (abide, id) = (&node.abide, node.send("Order/ask", "ada").await);
+    let abide = &node.abide;
+    let id = node.send("Order/ask", "ada").await;
     let awakeable = node.notes("ada").await.remove(0);
     node.waits_for(&id, "signal").await;
     let open = abide.json(&["invocations", "show", &id]).remove(0);

@@ -9,7 +9,9 @@ use super::Node;
 async fn a_key_that_is_used_again_gets_new_random_values_and_awakeables() {
     let node = Node::start().await;
     for kind in ["workflow", "request"] {
-        let (mut ids, mut awakeables, mut payment_keys) = (Vec::new(), Vec::<String>::new(), Vec::new());
+        let mut ids = Vec::new();
+        let mut awakeables = Vec::<String>::new();
+        let mut payment_keys = Vec::new();
         for month in ["January", "February"] {
             let name = format!("{kind}-{month}");
             let id = match kind {
@@ -66,7 +68,8 @@ async fn compensations_finish_in_any_order_of_cancellations() {
 #[tokio::test(flavor = "multi_thread")]
 async fn callers_are_cancelled_before_the_failures_of_their_callees_reach_them() {
     let node = Node::start().await;
-    let (mut callers, mut callees) = (Vec::new(), Vec::new());
+    let mut callers = Vec::new();
+    let mut callees = Vec::new();
     for _ in 0..40 {
         callers.push(node.send("Trip/plan", ()).await);
     }
@@ -125,7 +128,8 @@ async fn many_callers_are_cancelled_before_their_callees() {
 #[tokio::test(flavor = "multi_thread")]
 async fn attempts_and_back_offs_continue_after_a_kill() {
     let mut node = Node::start().await;
-    let (handler, step) = (node.send("Mail/deliver", ()).await, node.send("Mail/step", ()).await);
+    let handler = node.send("Mail/deliver", ()).await;
+    let step = node.send("Mail/step", ()).await;
     node.has(&handler, "status", "backing-off").await;
     node.has(&step, "status", "backing-off").await;
     // A command that is committed after the failure, in the same partition.

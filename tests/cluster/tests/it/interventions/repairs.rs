@@ -26,7 +26,8 @@ async fn a_repeated_cancellation_spares_the_refund_that_it_has_caused() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restart_receives_the_approval_that_its_original_has_asked_for() {
     let node = Node::start().await;
-    let (mut ids, mut asked) = (Vec::new(), Vec::new());
+    let mut ids = Vec::new();
+    let mut asked = Vec::new();
     for key in ["early", "late"] {
         let id = node.send(&format!("Bank/{key}/lend"), ()).await;
         node.has(&id, "status", "completed").await;
@@ -41,7 +42,8 @@ async fn a_restart_receives_the_approval_that_its_original_has_asked_for() {
     approve(&asked[0]).await;
     node.abide.prints(&["services", "register", &node.url("changed")]);
     let restart = |id| node.abide.prints(&["invocations", "restart", id, "--from", "reserve"]);
-    let (early, late) = (restart(&ids[0]), restart(&ids[1]));
+    let early = restart(&ids[0]);
+    let late = restart(&ids[1]);
     let why = node.waits_for(&late, "signal").await;
     assert_eq!(why["links"][0]["awakeables"], json!([asked[1]]));
     // The replay of a check has the same ids of awakeables.
@@ -63,7 +65,8 @@ async fn invocations_move_from_a_deleted_deployment_with_a_warning_about_random_
     let id = node.send("Bank/ada/pay", "down").await;
     let why = node.waits_for(&id, "retry").await;
     node.operate(&id, "pause").await;
-    let (old, new) = (why["links"][0]["deployment"].as_str().unwrap(), node.url("changed"));
+    let old = why["links"][0]["deployment"].as_str().unwrap();
+    let new = node.url("changed");
     node.abide.prints(&["services", "register", &new]);
     node.abide.prints(&["deployments", "remove", old, "--force", "--yes"]);
     let moved = node.abide.run(&["deployments", "move", old, "--to", &new, "--resume"]);

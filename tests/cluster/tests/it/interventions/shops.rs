@@ -46,8 +46,10 @@ impl Order {
     fn task(&mut self, depth: u32, has_bug: bool) -> (Value, bool) {
         let service = *["Service", "Object", "Workflow"].choose(&mut self.random).unwrap();
         let key = (service != "Service").then(|| format!("{}{}", self.name, self.random.random::<u32>()));
-        let (counts, refunds) = (key.is_some() && self.random.random_bool(0.3), self.random.random_bool(0.15));
-        let (mut steps, mut fails) = (Vec::from_iter(counts.then(|| json!({ "count": true }))), false);
+        let counts = key.is_some() && self.random.random_bool(0.3);
+        let refunds = self.random.random_bool(0.15);
+        let mut steps = Vec::from_iter(counts.then(|| json!({ "count": true })));
+        let mut fails = false;
         let bug_at = has_bug.then(|| self.random.random_range(0..3));
         for has_bug in (0..3).map(|at| Some(at) == bug_at) {
             let (step, step_fails) = match self.random.random_range(0..if depth == 0 { 3 } else { 7 }) {
@@ -96,7 +98,8 @@ impl Node {
 
     /// The effects so far. None may have happened twice, or have been tried with two payment keys.
     pub(super) async fn ledger(&self) -> BTreeSet<String> {
-        let (mut keys, mut done) = (BTreeMap::new(), BTreeSet::new());
+        let mut keys = BTreeMap::new();
+        let mut done = BTreeSet::new();
         for note in self.notes("key").await {
             let (effect, key) = note.split_once(' ').unwrap();
             assert_eq!(keys.entry(effect.to_owned()).or_insert(key.to_owned()), key, "{effect}");
@@ -125,9 +128,13 @@ impl Node {
 
 async fn shop(language: Language, seed: u64) {
     println!("seed {seed}");
-    let (node, mut random, mut orders) = (Node::with(language).await, StdRng::seed_from_u64(seed), Vec::new());
+    let node = Node::with(language).await;
+    let mut random = StdRng::seed_from_u64(seed);
+    let mut orders = Vec::new();
     for number in 0..24 {
-        let (name, random, is_cancelled) = (format!("o{number}-"), StdRng::seed_from_u64(random.random()), number < 4);
+        let name = format!("o{number}-");
+        let random = StdRng::seed_from_u64(random.random());
+        let is_cancelled = number < 4;
         let mut order = Order { name, random, effects: Vec::new(), needs_person: false, is_cancelled };
         let mut task = order.task(2, true).0;
         if is_cancelled {
@@ -203,7 +210,8 @@ async fn continue_workflow(node: &Node) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_workflow_and_a_caller_with_an_open_call_continue_from_a_step() {
-    let (node, mut parents) = (Node::with(Language::Shops).await, Vec::new());
+    let node = Node::with(Language::Shops).await;
+    let mut parents = Vec::new();
     for key in ["kept", "purged"] {
         let child = json!({ "service": "Object", "key": key, "steps": [{ "sleep": HOUR }, { "run": key }] });
         let steps = json!([{ "begin": child }, { "run": format!("check-{key}"), "bug": true }]);

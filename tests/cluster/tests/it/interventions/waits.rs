@@ -85,7 +85,8 @@ async fn only_force_moves_an_invocation_that_needs_an_awakeable_or_a_signal() {
         ids.push(id);
     }
     node.abide.prints(&["invocations", "complete", &ids[0], "1"]);
-    let (first, same) = (node.url("first"), node.url("same"));
+    let first = node.url("first");
+    let same = node.url("same");
     node.abide.prints(&["services", "register", &same]);
     let command = ["deployments", "move", &first, "--to", &same, "--resume"];
     let refused = node.abide.run(&[&command[..], &["--json"]].concat());

@@ -62,7 +62,8 @@ async fn logs_are_listed_dumped_sealed_and_trimmed() {
     assert_eq!(lsns(&records), in_order);
     assert!(records.iter().all(|record| record["problem"].is_null()), "{records:?}");
     assert_eq!(records[0]["commands"][0]["kind"], "announce-leader");
-    let (from, to) = ((first + 3).to_string(), (first + 5).to_string());
+    let from = (first + 3).to_string();
+    let to = (first + 5).to_string();
     let some = cluster.operator(&["logs", "dump", "0", "--from", &from, "--to", &to]).await;
     assert_eq!(lsns(&some), [first + 3, first + 4, first + 5]);
     assert_eq!(some, records[3..6]);

@@ -9,7 +9,9 @@ async fn replicas_and_leaders_move_to_the_requested_nodes_and_stay_there() {
     let load = under_load(3, "").await;
     let cluster = &load.cluster;
     let ids = ids(cluster).await;
-    let (first, second, third) = (&ids["node1"], &ids["node2"], &ids["node3"]);
+    let first = &ids["node1"];
+    let second = &ids["node2"];
+    let third = &ids["node3"];
 
     // Two replicas are enough for a write. The freeze prevents the controller from adding a third.
     let shown = shows(cluster, "partitions placement show").await;

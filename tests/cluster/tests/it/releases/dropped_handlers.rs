@@ -5,7 +5,8 @@ use super::*;
 #[tokio::test(flavor = "multi_thread")]
 async fn an_invocation_calls_a_handler_of_its_version_after_a_rollback() {
     let shop = Shop::with(1, "old").await;
-    let (abide, new) = (&shop.abide, shop.url("new"));
+    let abide = &shop.abide;
+    let new = shop.url("new");
     abide.prints(&["services", "register", &new]);
     let id = shop.cluster.send(0, "Cart/1/pay", &json!("waits")).await;
     shop.until("it waits", || abide.json("invocations --status suspended").len() == 1).await;
@@ -19,9 +20,11 @@ async fn an_invocation_calls_a_handler_of_its_version_after_a_rollback() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deployment_stays_for_delayed_and_held_calls_and_for_schedules() {
     let shop = Shop::with(1, "shipping").await;
-    let (abide, shipping) = (&shop.abide, shop.url("shipping"));
+    let abide = &shop.abide;
+    let shipping = shop.url("shipping");
     let delay = |target| abide.prints(&["call", target, "0", "--send", "--delay", "1h"]);
-    let (delayed, unaffected) = (delay("Cart/1/ship"), delay("Cart/1/look"));
+    let delayed = delay("Cart/1/ship");
+    let unaffected = delay("Cart/1/look");
     abide.prints("limits pause key:Cart/held");
     abide.prints("schedules set yearly Cart/2/ship 0 --cron @yearly");
     let held = shop.cluster.send(0, "Cart/held/ship", &json!("")).await;

@@ -193,7 +193,8 @@ mod drills {
     #[tokio::test(flavor = "multi_thread")]
     async fn a_candidate_that_has_stopped_is_not_promoted() {
         let mut shop = Shop::with(1, "old").await;
-        let (url, other) = (shop.url("new"), Services::start(Language::Orders).await);
+        let url = shop.url("new");
+        let other = Services::start(Language::Orders).await;
         shop.ramp(&["--every", "5s"]);
         drop(std::mem::replace(&mut shop.services, other));
         let abide = &shop.abide;

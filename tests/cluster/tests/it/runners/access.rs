@@ -110,7 +110,8 @@ async fn tunnels_are_limited_for_each_token_and_node() {
     let mut cluster = Cluster::prepare(1, Options::small().with_config("dial-in.bind-port = 0"));
     cluster.set_wrapper(0, &["prlimit", "--nofile=1024:1024"]);
     let farm = Farm::start_prepared(cluster).await;
-    let (mut first, mut second) = (JoinSet::new(), JoinSet::new());
+    let mut first = JoinSet::new();
+    let mut second = JoinSet::new();
     let other = create_token(&farm.cluster, "other", "runner on render-*").await;
     for _ in 0..64 {
         assert_eq!(handshake(&farm, Some(&farm.token), &mut first).await, "ok");
@@ -135,7 +136,8 @@ async fn no_port_listens_without_the_option() {
     let cluster = Cluster::start(1, Options::small()).await;
     observe::healthy(&cluster).await;
     let sockets = Command::new("ss").args(["--listening", "--tcp", "--numeric", "--processes"]).output().unwrap();
-    let (sockets, owner) = (String::from_utf8(sockets.stdout).unwrap(), format!("pid={},", cluster.id(0).unwrap()));
+    let sockets = String::from_utf8(sockets.stdout).unwrap();
+    let owner = format!("pid={},", cluster.id(0).unwrap());
     let found = sockets.lines().filter(|line| line.contains(&owner)).filter_map(|line| line.split_whitespace().nth(3));
     let expected = [cluster.ingress(0), cluster.admin(0), cluster.node_address(0)];
     assert_eq!(BTreeSet::from_iter(found), expected.iter().map(|it| it.trim_start_matches("http://")).collect());

@@ -81,10 +81,12 @@ fn authority(farm: &Farm) -> PathBuf {
 
 /// Starts three nodes with TLS, and HAProxy at the address that they advertise.
 async fn start_behind_haproxy() -> (Farm, Remote, Process) {
-    let (port, ports) = (free_port(), [(); 3].map(|()| free_port()));
+    let port = free_port();
+    let ports = [(); 3].map(|()| free_port());
     let config = format!("dial-in.advertised-address = \"{HOST}:{port}\"\n{ONE_ATTEMPT}");
     let mut cluster = Cluster::prepare(3, Options::small().with_config(config));
-    let (certificates, hosts) = (Certificates::create(&cluster).await, format!("127.0.0.1,{HOST}"));
+    let certificates = Certificates::create(&cluster).await;
+    let hosts = format!("127.0.0.1,{HOST}");
     let issue = ["access", "ca", "issue", "all", "--shared", "--host", &hosts, "--dir", certificates.folder()];
     let issued = cluster.tool(0, &issue).await;
     assert!(issued.is_success(), "{issued:?}");

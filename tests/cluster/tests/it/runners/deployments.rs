@@ -5,7 +5,8 @@ use super::*;
 #[tokio::test(flavor = "multi_thread")]
 async fn a_release_moves_the_calls_that_wait_for_absent_runners() {
     let farm = Farm::start(1, ONE_ATTEMPT).await;
-    let (abide, mut old) = (&farm.abide, farm.runner("v1", 1));
+    let abide = &farm.abide;
+    let mut old = farm.runner("v1", 1);
     farm.register(1).await;
     let pinned = farm.send(1, &json!({ "sleeps": 3_600_000 })).await;
     farm.expect_reason(&pinned[0], "sleep").await;
@@ -45,7 +46,8 @@ async fn a_rule_on_concurrency_and_the_slots_both_apply() {
             let abide = Abide::at(&farm.cluster, node);
             until("the rule", async || abide.prints("limits").contains(&concurrency.to_string())).await;
         }
-        let (hold, before) = (farm.hold(), steps(&runner).len());
+        let hold = farm.hold();
+        let before = steps(&runner).len();
         let jobs = farm.send(40, &json!({ "until": hold.0, "ms": 50 })).await;
         until_started(&runner, before + expected).await;
         hold.release();

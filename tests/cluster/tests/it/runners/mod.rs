@@ -85,7 +85,8 @@ impl Farm {
 
     /// `abide run --connect` with its options, and the arguments of `render.js`.
     fn run_command(&self, options: &str, program: &str) -> Command {
-        let (mut command, port) = (Command::new(beside_the_test("abide")), free_port().to_string());
+        let mut command = Command::new(beside_the_test("abide"));
+        let port = free_port().to_string();
         command.args(["run", "--connect"]).args(options.split(' '));
         // Only Linux lets it detect the port.
         if !cfg!(target_os = "linux") {
@@ -97,7 +98,8 @@ impl Farm {
     }
 
     fn runner(&self, version: &str, slots: usize) -> Process {
-        let (options, program) = (format!("render-{version} --slots {slots}"), format!("http2 {version}"));
+        let options = format!("render-{version} --slots {slots}");
+        let program = format!("http2 {version}");
         self.spawn("runner", &mut self.run_command(&options, &program))
     }
 
@@ -163,7 +165,8 @@ impl Farm {
 
     async fn send(&self, count: usize, input: &Value) -> Vec<Job> {
         let send = async |_| {
-            let (name, mut input) = (format!("job{}", self.next()), input.clone());
+            let name = format!("job{}", self.next());
+            let mut input = input.clone();
             input["name"] = json!(name);
             Job { id: self.cluster.send(self.node, "Render/job", &input).await, name }
         };

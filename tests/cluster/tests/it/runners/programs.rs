@@ -11,7 +11,8 @@ struct Reloading {
 
 impl Reloading {
     fn start(farm: &Farm, transport: &'static str) -> Reloading {
-        let (mut command, port) = (Command::new(beside_the_test("abide")), free_port().to_string());
+        let mut command = Command::new(beside_the_test("abide"));
+        let port = free_port().to_string();
         command.args(["run", "--connect", "render-v1", "--slots", "2", "--port", &port]);
         if transport == "http1" {
             command.args(["--path", "/api/restate"]);
@@ -96,7 +97,8 @@ async fn a_frozen_program_gets_no_new_attempts_and_keeps_the_running_one() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_long_step_outlasts_the_thousand_requests_that_hypercorn_allows_a_connection() {
     let farm = Farm::start(1, ONE_ATTEMPT).await;
-    let (python, port) = (service("../../conformance/services/python/.venv/bin/python"), free_port().to_string());
+    let python = service("../../conformance/services/python/.venv/bin/python");
+    let port = free_port().to_string();
     let mut command = Command::new(beside_the_test("abide"));
     command.args(["run", "--connect", "render-v1", "--slots", "4", "--port", &port, "--"]).arg(python);
     command.args(["-B", "-m", "hypercorn", "render:app", "--bind", &format!("127.0.0.1:{port}")]);

@@ -43,7 +43,8 @@ impl Guarded {
         let ingress = world.cluster.ingress(0).replace("http", "https");
         let url = format!("{ingress}/api/v1/scope/acme/streams/Chat/ada/a");
         eventually("the stream is created", async || {
-            let (api, headers) = (world.cluster.api(), [JSON, ("authorization", &tokens[0])]);
+            let api = world.cluster.api();
+            let headers = [JSON, ("authorization", &tokens[0])];
             let created = api.request(Method::PUT, &url, &headers, "1").await;
             let created = created.map(|it| it.status);
             require(created.as_ref().is_ok_and(|it| it.is_success()), created)
@@ -54,7 +55,8 @@ impl Guarded {
 
     async fn request(&self, method: Method, url: &str, token: &str) -> Answer {
         let body = if method == Method::GET { "" } else { "1" };
-        let (api, headers) = (self.world.cluster.api(), [JSON, ("authorization", token)]);
+        let api = self.world.cluster.api();
+        let headers = [JSON, ("authorization", token)];
         api.request(method, url, &headers, body).await.unwrap()
     }
 }
@@ -88,7 +90,8 @@ async fn a_stream_needs_a_grant_for_its_whole_service_in_its_scope() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_link_reads_one_stream_until_it_expires() {
     let node = Guarded::start().await;
-    let (api, Guarded { tokens, url, .. }) = (node.world.cluster.api(), &node);
+    let api = node.world.cluster.api();
+    let Guarded { tokens, url, .. } = &node;
     let status = async |method, url: &str, token: &str| node.request(method, url, token).await.status;
     let sign = async |query: &str| node.request(Method::POST, &format!("{url}?{query}"), &tokens[0]).await;
     assert_eq!(status(Method::POST, &format!("{url}?link"), "").await, 401);

@@ -59,7 +59,8 @@ async fn a_token_costs_one_small_record_with_a_thousand_readers() {
         join_all(readers.iter_mut().map(|(reader, _)| read_until(reader, &token))).await;
     }
     let after = costs().await;
-    let (records, bytes) = (after.0 - before.0, after.1 - before.1);
+    let records = after.0 - before.0;
+    let bytes = after.1 - before.1;
     println!("{TOKENS} tokens: {records} records, {bytes} bytes");
     // The node's other partitions can commit something meanwhile.
     assert!(records <= f64::from(TOKENS + 3) && bytes < f64::from(250 * TOKENS));
@@ -114,7 +115,8 @@ async fn a_stream_has_only_64_appends_on_their_way() {
     let leader = world.leader_of(0, PATH).await;
     let followers = [(leader + 1) % 3, (leader + 2) % 3];
     followers.iter().for_each(|node| world.cluster.pause(*node));
-    let (api, url) = (world.cluster.api(), world.url(leader, PATH));
+    let api = world.cluster.api();
+    let url = world.url(leader, PATH);
     let appends = (0..100).map(|it| api.request(Method::POST, &url, &[JSON], format!("{it}")));
     let mut appends = futures::stream::FuturesUnordered::from_iter(appends).map(|it| it.unwrap().status);
     assert_eq!(appends.by_ref().take(36).collect::<Vec<_>>().await, [429; 36]);

@@ -55,7 +55,8 @@ impl World {
 
     /// All messages of a stream, when it is closed.
     async fn follow(&self, node: usize, path: &str) -> Vec<Value> {
-        let (mut messages, mut offset) = (Vec::new(), "-1".to_owned());
+        let mut messages = Vec::new();
+        let mut offset = "-1".to_owned();
         loop {
             let url = format!("{}?offset={offset}&live=long-poll", self.url(node, path));
             let page = self.cluster.api().get(&url).await;

@@ -52,7 +52,8 @@ async fn the_tests_of_the_protocol_pass_on_three_nodes() {
 
 /// Appends the number `seq` as a producer, and tries the nodes in turns.
 async fn append_once(api: &Api, urls: &[String], seq: u64) {
-    let (mut turns, seq) = (urls.iter().cycle().skip(seq as usize), seq.to_string());
+    let mut turns = urls.iter().cycle().skip(seq as usize);
+    let seq = seq.to_string();
     let headers = [JSON, ("producer-id", "p"), ("producer-epoch", "0"), ("producer-seq", &seq)];
     eventually("an append is accepted", async || {
         let url = turns.next().unwrap();
@@ -72,7 +73,8 @@ async fn the_client_sees_each_message_once_while_nodes_are_killed_restarted_and_
         let log = world.cluster.folder().join(format!("{live}.log"));
         Process::start(live, node_for(&world).args(["follow.js", PATH, live]), &log).unwrap()
     });
-    let (api, urls) = (world.cluster.api().clone(), [0, 1, 2].map(|node| world.url(node, PATH)));
+    let api = world.cluster.api().clone();
+    let urls = [0, 1, 2].map(|node| world.url(node, PATH));
     let (rounds, mut allowed) = tokio::sync::watch::channel(1);
     let writer = async move {
         for seq in 0..7 * A_ROUND {

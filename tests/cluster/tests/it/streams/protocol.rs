@@ -21,8 +21,8 @@ async fn each_limit_has_its_error_and_loses_nothing() {
     for (message, words) in [(text((4 << 20) + 1), "4 MiB"), (text((1 << 20) + 1), "stream_size_limit")] {
         assert!(world.append(PATH, message).await.expect_status(413).text().contains(words));
     }
-    let (long, lost) =
-        (format!("Chat/ada/{}", "n".repeat(1024)), format!("{PATH}?offset={}{}", &offset[..34], "0".repeat(16)));
+    let long = format!("Chat/ada/{}", "n".repeat(1024));
+    let lost = format!("{PATH}?offset={}{}", &offset[..34], "0".repeat(16));
     for (method, path, headers, status, words) in [
         (Method::PUT, &*long, &[][..], 400, "1024 bytes"),
         (Method::GET, "Chat/ada", &[], 400, "SERVICE/KEY/NAME"),
@@ -145,7 +145,8 @@ async fn a_disabled_stream_can_be_printed_whole_and_deleted() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_has_the_streams_and_exposes_the_offsets_that_it_lacks() {
-    let (mut world, place) = (World::start(1, Options::small()).await, tempfile::tempdir().unwrap());
+    let mut world = World::start(1, Options::small()).await;
+    let place = tempfile::tempdir().unwrap();
     let to = format!("file://{}", place.path().display());
     world.create(PATH).await;
     world.append(PATH, json!("x".repeat(100_000))).await.expect_status(204);

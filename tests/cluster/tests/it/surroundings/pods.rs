@@ -23,7 +23,8 @@ impl Kubernetes {
     async fn start(cluster: &Cluster) -> Self {
         let folder = PathBuf::from(Certificates::create(cluster).await.folder());
         let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("services/typescript/api-server.js");
-        let (mut command, port) = (Command::new(node()), free_ports(1));
+        let mut command = Command::new(node());
+        let port = free_ports(1);
         command.arg(script).arg(&folder).args([cluster.name(0), &port.to_string()]);
         let api_server = Process::start("the API server", &mut command, &folder.join("log")).unwrap();
         Self { api_server, folder, port }

@@ -51,7 +51,8 @@ async fn the_recipe_counts_what_needs_a_service_while_leaders_move() {
 
     // Neither a paused tenant, a delay nor another service needs an instance.
     world.rule("paused", json!({"paused": true})).await;
-    let (job, input) = (Target::new("Job/h0"), work("any", "hold"));
+    let job = Target::new("Job/h0");
+    let input = work("any", "hold");
     let paused = repeat_n(Target::scoped("paused", "Job/h0"), 20);
     world.send_all(paused, "", &input).await;
     world.send(&job, "?delay=1h", &input).await;

@@ -61,7 +61,8 @@ struct Trial {
 impl Trial {
     /// Any 36 seeds in a row have each party with each misdeed.
     async fn run(seed: usize) {
-        let (party, misdeed) = (PARTIES[seed % PARTIES.len()], MISDEEDS[seed % MISDEEDS.len()]);
+        let party = PARTIES[seed % PARTIES.len()];
+        let misdeed = MISDEEDS[seed % MISDEEDS.len()];
         let is_varied = StdRng::seed_from_u64(seed as u64).random();
         println!("seed {seed}: {party:?} {misdeed:?}, varied: {is_varied}");
         let slots = if Self::competes(misdeed) { SLOTS.0 } else { SLOTS.1 };
@@ -117,7 +118,9 @@ impl Trial {
 
     /// Returns what keeps the clients of the noisy party connected.
     async fn misbehave(&self) -> Box<dyn Any> {
-        let (world, mut input, mut query) = (&self.world, work("noisy", "hold"), "");
+        let world = &self.world;
+        let mut input = work("noisy", "hold");
+        let mut query = "";
         match self.misdeed {
             Misdeed::Floods | Misdeed::Hangs | Misdeed::Abandons => {}
             Misdeed::Fails => input = work("noisy", "fail"),
@@ -178,7 +181,8 @@ impl Trial {
 
     /// Makes a large call and a send of a quiet party.
     async fn check(&self, number: usize, target: &Target) {
-        let (world, who) = (&self.world, format!("quiet {number}"));
+        let world = &self.world;
+        let who = format!("quiet {number}");
         let sleeps = u32::from(self.misdeed == Misdeed::SetsTimers);
         let input = json!({"who": who, "sleeps": sleeps, "padding": "x".repeat(100_000)});
         let before = world.accepted().await;

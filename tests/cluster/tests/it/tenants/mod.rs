@@ -141,10 +141,13 @@ impl World {
 
     /// Calls all targets at once, with clients that leave after `patience`.
     fn flood(&self, targets: impl Iterator<Item = Target>, input: &Value, patience: Duration) -> Flood {
-        let (api, mut flood) = (Api::new(patience), Flood::default());
+        let api = Api::new(patience);
+        let mut flood = Flood::default();
         for target in targets {
             let url = format!("{}/{}", self.cluster.ingress(0), target.path("call"));
-            let (api, input, statuses) = (api.clone(), input.clone(), flood.statuses.clone());
+            let api = api.clone();
+            let input = input.clone();
+            let statuses = flood.statuses.clone();
             flood.calls.spawn(async move {
                 let answer = api.json(Method::POST, &url, &input).await;
                 let status = answer.map_or(0, |answer| answer.status.as_u16());

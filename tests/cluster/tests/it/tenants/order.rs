@@ -96,7 +96,8 @@ async fn a_wait_for_an_answer_gives_up_its_place_and_a_sleep_keeps_it() {
     let (parents, orders) = tokio::join!(parents, join_all((0..3).map(order)));
     assert_eq!([parents, orders].concat(), ["done"; 6]);
 
-    let (nap, input) = (Target::new("Order/a/nap"), json!({}));
+    let nap = Target::new("Order/a/nap");
+    let input = json!({});
     tokio::join!(world.call(&nap, &input), world.call(&nap, &input));
     assert_eq!(world.starts().await, ["asleep", "awake"].repeat(2));
 }
@@ -131,7 +132,8 @@ async fn under_a_rule_calls_pass_those_whose_clients_have_left() {
     let world = World::start(1024, "").await;
     world.rule("service:Job", json!({"limits": {"concurrency": 1}})).await;
     let job = Target::scoped("tenant", "Job/h0");
-    let (slow, calls) = (|who| json!({"who": who, "ms": 20}), |count| repeat_n(job.clone(), count));
+    let slow = |who| json!({"who": who, "ms": 20});
+    let calls = |count| repeat_n(job.clone(), count);
     world.send(&job, "", &work("first", "hold")).await;
     world.until_starts(1).await;
     let leaving = world.flood(calls(200), &slow("left"), HOUR);

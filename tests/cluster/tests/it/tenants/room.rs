@@ -21,7 +21,8 @@ async fn until_in_progress(world: &World, count: usize) {
 #[tokio::test(flavor = "multi_thread")]
 async fn only_new_calls_of_a_limited_tenant_are_refused() {
     let world = World::start(1024, LITTLE_ROOM).await;
-    let (noisy, input) = (Target::scoped("noisy", "Job/h0"), work("noisy", "end"));
+    let noisy = Target::scoped("noisy", "Job/h0");
+    let input = work("noisy", "end");
     let url = format!("{}/{}", world.cluster.ingress(0), noisy.path("call"));
     let call = async |key| {
         let headers = [("content-type", "application/json"), ("idempotency-key", key)];
@@ -82,7 +83,8 @@ async fn calls_whose_clients_have_left_take_no_room() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_flood_of_shared_calls_refuses_only_its_key() {
     let world = World::start(2, "").await;
-    let (hot, input) = (Target::new("Page/hot/read"), work("noisy", "hold"));
+    let hot = Target::new("Page/hot/read");
+    let input = work("noisy", "hold");
     let flood = world.flood(repeat_n(hot.clone(), 600), &input, HOUR);
     world.settle(&flood, 0, 600).await;
     eventually("the key is overloaded", async || {
@@ -179,7 +181,8 @@ async fn an_http2_connection_counts_for_its_tenant_until_its_last_call_has_ended
     let world = World::start(1024, LITTLE_ROOM).await;
     let noisy = Target::scoped("noisy", "Job/h0").path("call");
     let url = format!("{}/{noisy}", world.cluster.ingress(0));
-    let (mut waiting, mut first_calls) = (JoinSet::new(), JoinSet::new());
+    let mut waiting = JoinSet::new();
+    let mut first_calls = JoinSet::new();
     for _ in 0..230 {
         let client = reqwest::Client::builder().http2_prior_knowledge().no_proxy();
         let client = client.tls_certs_only([]).build().unwrap();

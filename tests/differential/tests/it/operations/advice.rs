@@ -49,7 +49,8 @@ impl Operator {
         let Some(last) = why["links"].as_array().and_then(|links| links.last()) else {
             return;
         };
-        let (id, advice) = (text(&last["id"]), text(&why["advice"]));
+        let id = text(&last["id"]);
+        let advice = text(&why["advice"]);
         let before = self.row(id).await;
         let passed = self.ledger.history(id, |it| it.passed.len());
         if self.why(of).await != why || self.row(id).await != before {
@@ -88,7 +89,8 @@ impl Operator {
     /// The handler receives the result, unless a rule holds it or another notification has ended its wait.
     async fn assert_continues(&self, id: &str, passed: usize, before: &Value) {
         eventually(&format!("{id} continues"), async || {
-            let (row, why) = (self.row(id).await, self.why(id).await);
+            let row = self.row(id).await;
+            let why = self.why(id).await;
             let added = row["journal_size"].as_u64().unwrap() - before["journal_size"].as_u64().unwrap();
             let has_passed = passed < self.ledger.history(id, |it| it.passed.len());
             require(has_passed || 1 < added || why["advice"] == "change-rule", (row, why))

@@ -83,7 +83,8 @@ impl Attempts {
     }
 
     fn started(&self, leader: LeaderId, attempt: &Attempt) -> Result<(), String> {
-        let (id, service) = (attempt.invocation, &attempt.target.service);
+        let id = attempt.invocation;
+        let service = &attempt.target.service;
         let mut state = self.state.lock();
         if always_fails(service) && state.last_leaders.insert(id, leader).is_some_and(|last| last != leader) {
             self.visits.excuse(id, self.lost_max);
@@ -127,7 +128,8 @@ impl Attempts {
         let mut state = self.state.lock();
         if matches!(last, Some(Effect::Failed(failure)) if failure.retry == Retry::Policy) && always_fails(service) {
             let (count, at) = state.failures.entry((id, leader)).or_insert((0, now()));
-            (*count, *at) = (*count + 1, now());
+            *count = *count + 1;
+            *at = now();
         } else if service == "Climber" && matches!(last, Some(Effect::Failed(_))) {
             // The connection can break while the handler works, which then fails unnoticed.
             self.visits.excuse(id, 1);
@@ -168,7 +170,8 @@ impl RunAttempts for Watched {
     }
 
     fn start(&self, slot: OwnedSemaphorePermit, attempt: Attempt, effects: mpsc::Sender<Effects>) -> AttemptHandle {
-        let (id, service) = (attempt.invocation, attempt.target.service.clone());
+        let id = attempt.invocation;
+        let service = attempt.target.service.clone();
         tracing::debug!(%id, service, journal = attempt.journal.len(), "attempt");
         if service == "Programs" && !self.lag.is_zero() {
             return self.invoker.start(slot, attempt, delayed(effects, self.lag));

@@ -91,7 +91,8 @@ impl Machine {
         let Some(max) = *self.replicas_max.lock() else {
             return self.disk.free_bytes();
         };
-        let (size, left) = (Simulation::PARTITION_BYTES, max.checked_sub(self.statuses().len()));
+        let size = Simulation::PARTITION_BYTES;
+        let left = max.checked_sub(self.statuses().len());
         left.map_or(0, |left| FREE_BYTES_MIN + size / 2 + size * left as u64)
     }
 

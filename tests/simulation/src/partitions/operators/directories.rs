@@ -22,7 +22,8 @@ pub(crate) fn put_back(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), 
     stop_all(cluster, parts)?;
     let engines = &parts.engines[..cluster.count()];
     let metadata = (0..cluster.count()).map(|host| cluster.copy_disk(host)).collect();
-    let (data, past) = (Vec::from_iter(engines.iter().map(Engine::copy)), parts.durability.past());
+    let data = Vec::from_iter(engines.iter().map(Engine::copy));
+    let past = parts.durability.past();
     // With one start, both histories have the same epochs.
     for _ in 0..cluster.random().one_of([1, 1, 3]) {
         cluster.cut_all_power();
@@ -40,7 +41,8 @@ pub(crate) fn put_back(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), 
     // During an outage, no new snapshot replaces the abandoned ones while the logs pass their positions.
     parts.durability.repository.set_outage(true);
     cluster.start_all();
-    let (host, pause) = (cluster.random().index(cluster.count()), cluster.random().one_of([0, 2, 8]));
+    let host = cluster.random().index(cluster.count());
+    let pause = cluster.random().one_of([0, 2, 8]);
     cluster.run_for(Duration::from_secs(pause))?;
     parts.durability.check_all().map_err(Violation)?;
     cluster.kill(host);

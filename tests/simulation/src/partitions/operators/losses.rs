@@ -107,7 +107,8 @@ fn recover_from(cluster: &mut ControlPlane, parts: &Parts, hosts: [HostId; 2]) -
     let mut kept = Vec::new();
     for partition in parts.settings().partition_ids() {
         let recoveries = || engines[0].chain(partition).unwrap_or_default().recoveries().to_vec();
-        let (before, ctl) = (recoveries().len(), cluster.ctl(hosts[0]));
+        let before = recoveries().len();
+        let ctl = cluster.ctl(hosts[0]);
         let stored = engines[0].on_disk(partition).max(engines[1].on_disk(partition));
         cluster.ask(async move { recover(&ctl, partition).await })?;
         cluster.wait("a log was not recovered", RECOVERY_MAX, |_| before < recoveries().len())?;

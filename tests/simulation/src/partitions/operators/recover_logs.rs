@@ -81,7 +81,8 @@ fn lose_others(cluster: &mut ControlPlane, parts: &Parts, survivor: HostId, loss
     let engines = &parts.engines[..cluster.count()];
     // The recovery would give up the records of a node that has not started yet.
     cluster.wait("a node did not start", RECOVERY_MAX, |_| engines.iter().all(|it| it.router().is_some()))?;
-    let (ctl, partitions) = (cluster.ctl(survivor), cluster.partitions());
+    let ctl = cluster.ctl(survivor);
+    let partitions = cluster.partitions();
     cluster.operate(survivor, move |metadata| async move {
         for partition in (0..partitions).map(PartitionId) {
             let leader = recover(&ctl, partition).await;

@@ -21,15 +21,16 @@ pub(super) fn replace_backup(operator: &mut Operator<'_>) -> Result<(), Violatio
     if !operator.serves()? {
         return Ok(());
     }
-    let (ctl, url) = (operator.cluster.ctl(operator.some_entry()?), operator.parts.surroundings.url(FOLDER));
+    let ctl = operator.cluster.ctl(operator.some_entry()?);
+    let url = operator.parts.surroundings.url(FOLDER);
     // A node without partitions refuses, and moves can disturb all attempts.
     let Ok(new) = operator.cluster.ask(create(ctl.clone(), url.clone()))? else {
         return Ok(());
     };
     if let Some(id) = operator.backups.pop() {
         let document = list_of_files(operator, &new).map_err(|error| Violation(format!("backup {new}: {error}")))?;
-        let (hidden, request) =
-            (operator.parts.surroundings.directory.join("hidden"), DeleteBackupRequest { url, id, dry_run: false });
+        let hidden = operator.parts.surroundings.directory.join("hidden");
+        let request = DeleteBackupRequest { url, id, dry_run: false };
         fs::rename(&document, &hidden).expect("the directory belongs to this run");
         let broken = match operator.cluster.random().index(4) {
             0 => Ok(()),
@@ -56,13 +57,15 @@ fn list_of_files(operator: &Operator<'_>, id: &str) -> std::io::Result<PathBuf> 
     let root = operator.parts.surroundings.directory.join(FOLDER);
     let manifest: BackupManifest =
         serde_json::from_slice(&fs::read(root.join(format!("backups/{id}/manifest.json")))?)?;
-    let (cluster, first) = (&manifest.cluster.fingerprint, &manifest.snapshots[0]);
+    let cluster = &manifest.cluster.fingerprint;
+    let first = &manifest.snapshots[0];
     Ok(root.join(format!("backup-data/{cluster}/{}/{}/metadata.json", first.partition, first.snapshot.folder)))
 }
 
 /// Checks that the remaining backups are listed, and that all files of each listed one have their checksums.
 pub(super) fn expect_restorable(operator: &mut Operator<'_>) -> Result<(), Violation> {
-    let (ctl, url) = (operator.cluster.ctl(0), operator.parts.surroundings.url(FOLDER));
+    let ctl = operator.cluster.ctl(0);
+    let url = operator.parts.surroundings.url(FOLDER);
     if !operator.parts.surroundings.directory.join(FOLDER).exists() {
         return Ok(());
     }

@@ -28,13 +28,15 @@ pub(super) fn any_command(operator: &mut Operator<'_>) -> Result<(), Violation> 
 
 /// Runs a random command while a node is frozen or restarts. Only a refusal can be checked then.
 pub(super) fn command_amid_fault(operator: &mut Operator<'_>) -> Result<(), Violation> {
-    let (chosen, before) = (random_command(operator), operator.view());
+    let chosen = random_command(operator);
+    let before = operator.view();
     let (Some(via), Some(victim)) = (operator.entry(), operator.entry()) else {
         return Ok(());
     };
     let cluster = &mut *operator.cluster;
     let sent = cluster.begin(chosen.send(&cluster.ctl(via)));
-    let (delay, duration) = (cluster.random().millis(0..8), cluster.random().millis(0..2000));
+    let delay = cluster.random().millis(0..8);
+    let duration = cluster.random().millis(0..2000);
     cluster.run_for(delay)?;
     if cluster.random().chance(0.5) {
         cluster.freeze(victim, duration);
@@ -72,7 +74,8 @@ fn check_answer(
     operator.is_uncertain |= matches!(answer, Answer::Unknown(_));
     operator.cluster.run_for(if is_refused { Duration::from_millis(300) } else { NOTICED_AFTER })?;
     if is_refused && !operator.is_uncertain {
-        let (before, mut after) = (Settings::of(before), Settings::of(&operator.view()));
+        let before = Settings::of(before);
+        let mut after = Settings::of(&operator.view());
         // A node can join at any time.
         after.nodes.retain(|id, _| before.nodes.contains_key(id));
         if before != after {
@@ -103,8 +106,10 @@ impl Settings {
 }
 
 fn random_command(operator: &Operator<'_>) -> Command {
-    let (random, count) = (operator.cluster.random(), operator.cluster.count());
-    let (host, view) = (random.index(count), operator.view());
+    let random = operator.cluster.random();
+    let count = operator.cluster.count();
+    let host = random.index(count);
+    let view = operator.view();
     let nodes = |change, hosts: &[HostId], force| Command::Nodes {
         change,
         nodes: hosts.iter().copied().map(node_name).collect(),
@@ -143,7 +148,8 @@ fn some_hosts(random: &Random, count: usize, wanted: usize) -> Vec<HostId> {
 
 /// Takes back all drains and withdrawn votes. All nodes must run.
 pub(super) fn undo_node_changes(operator: &mut Operator<'_>) -> Result<(), Violation> {
-    let (view, via) = (operator.view(), operator.some_entry()?);
+    let view = operator.view();
+    let via = operator.some_entry()?;
     for (node, entry) in view.nodes.members() {
         let changes = [(entry.state == NodeState::Draining, Change::Activate), (entry.never_votes, Change::GiveVote)];
         for (_, change) in changes.into_iter().filter(|(is_due, _)| *is_due) {

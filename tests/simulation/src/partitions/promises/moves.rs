@@ -23,7 +23,8 @@ const INTERVAL: Duration = Duration::from_millis(5);
 
 /// Adds a node, and fails it while it copies its first replicas. It stays down.
 pub(super) fn fail_newcomer(operator: &mut Operator<'_>) -> Result<(), Violation> {
-    let (host, parts) = (operator.cluster.count(), operator.parts);
+    let host = operator.cluster.count();
+    let parts = operator.parts;
     let Some(engine) = parts.engines.get(host) else {
         return Ok(());
     };
@@ -56,7 +57,8 @@ pub(super) fn fail_successor(operator: &mut Operator<'_>) -> Result<(), Violatio
     if claim(&operator.status()?.unwrap_or_default()).0 == 0 {
         return Ok(());
     }
-    let (before, deadline) = (duties(&operator.view()), now() + BEGUN_AFTER);
+    let before = duties(&operator.view());
+    let deadline = now() + BEGUN_AFTER;
     Command::node(Change::Drain, drained).insist(operator.cluster, drained)?;
     while now() < deadline {
         let new = &duties(&operator.view()) - &before;

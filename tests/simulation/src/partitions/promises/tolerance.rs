@@ -26,7 +26,8 @@ pub(super) fn claim(status: &ClusterStatus) -> (usize, usize) {
 pub(super) fn fail_as_claimed(operator: &mut Operator<'_>) -> Result<(), Violation> {
     let before = quorums(operator);
     let (nodes, zones) = claim(&operator.status()?.unwrap_or_default());
-    let (random, running) = (operator.cluster.random(), operator.running());
+    let random = operator.cluster.random();
+    let running = operator.running();
     let (victims, allowed) = if 0 < zones && random.chance(0.6) {
         (in_zones(operator, zones), format!("{zones} zones"))
     } else {
@@ -77,7 +78,8 @@ pub(super) fn lose_disks_after_wait(
     Command::Replication(replicas, write_quorum).insist(operator.cluster, via)?;
     wait_for_replication(operator.cluster, via)?;
     // The nodes that had the data before matter most.
-    let (random, lost) = (operator.cluster.random(), write_quorum as usize - 1);
+    let random = operator.cluster.random();
+    let lost = write_quorum as usize - 1;
     let victims = if lost <= old.len() { random.sample(old, lost) } else { random.sample(operator.running(), lost) };
     operator.parts.durability.check_all().map_err(Violation)?;
     for host in &victims {

@@ -56,7 +56,8 @@ impl<'a> Loaded<'a> {
     /// Checks the lists and the stores, and reports the figures that were beyond their limits.
     pub(super) fn finish(&mut self) -> Result<(), Violation> {
         self.pause()?;
-        let (appends, partitions) = (self.appends.clone(), self.parts.settings().partition_ids());
+        let appends = self.appends.clone();
+        let partitions = self.parts.settings().partition_ids();
         self.run_all(partitions.map(|partition| appends.clone().check(partition)))?;
         self.wait("replicas did not catch up", |loaded, view| loaded.parts.replicas.unequal(view))?;
         self.parts.replicas.compare().map_err(Violation)?;
@@ -98,7 +99,8 @@ impl<'a> Loaded<'a> {
 
     /// Calls each partition from now on. Returns the time until the last one has answered.
     pub(super) fn call_all(&mut self) -> Result<Duration, Violation> {
-        let (appends, partitions) = (self.appends.clone(), self.parts.settings().partition_ids());
+        let appends = self.appends.clone();
+        let partitions = self.parts.settings().partition_ids();
         let times = self.run_all(partitions.map(|partition| {
             let appends = appends.clone();
             async move { appends.append(partition, None).await }

@@ -77,7 +77,8 @@ impl Failover {
 
     /// The transactions, keys and bytes for each leader that has moved.
     pub(super) fn writes_per_move(&self) -> [f64; 3] {
-        let (counts, moves) = (&self.counts, self.counts.leaders.len() as f64);
+        let counts = &self.counts;
+        let moves = self.counts.leaders.len() as f64;
         [counts.transactions, counts.keys, counts.bytes].map(|count| count as f64 / moves)
     }
 }

@@ -36,9 +36,11 @@ pub(super) fn measure(loaded: &mut Loaded<'_>, nodes_max: usize) -> Result<Messa
     loaded.cluster.run_for(DELIVERED_AFTER)?;
     let before = loaded.cluster.traffic();
     loaded.cluster.run_for(PERIOD)?;
-    let (between, begun) = (loaded.cluster.traffic(), now());
+    let between = loaded.cluster.traffic();
+    let begun = now();
 
-    let (nodes, appends) = (loaded.cluster.count(), loaded.appends.clone());
+    let nodes = loaded.cluster.count();
+    let appends = loaded.appends.clone();
     let clients = nodes * CLIENTS_PER_NODE;
     // A small cluster has more bursts, so that its mean is as exact as that of a large one.
     let bursts = BURSTS * nodes_max / nodes;
@@ -53,7 +55,8 @@ pub(super) fn measure(loaded: &mut Loaded<'_>, nodes_max: usize) -> Result<Messa
 
     // Calls replace heartbeats, which would make them look cheaper.
     let count = |traffic: Traffic| (traffic.frames + traffic.metadata) as f64;
-    let (idle, busy) = (between - before, loaded.cluster.traffic() - between);
+    let idle = between - before;
+    let busy = loaded.cluster.traffic() - between;
     Ok(Messages {
         nodes,
         per_call: (count(busy) - periods * count(idle)) / (bursts * clients * CALLS_PER_CLIENT) as f64,
@@ -64,8 +67,10 @@ pub(super) fn measure(loaded: &mut Loaded<'_>, nodes_max: usize) -> Result<Messa
 impl fmt::Display for Messages {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let rate = |count: u64| count as f64 / PERIOD.as_secs_f64() / self.nodes as f64;
-        let (heartbeats, metadata) = (rate(self.idle.heartbeats), rate(self.idle.metadata));
-        let (all, per_call) = (heartbeats + metadata + rate(self.idle.frames), self.per_call);
+        let heartbeats = rate(self.idle.heartbeats);
+        let metadata = rate(self.idle.metadata);
+        let all = heartbeats + metadata + rate(self.idle.frames);
+        let per_call = self.per_call;
         write!(
             f,
             "{} nodes: {per_call:.2} messages for a call; an idle node sends {all:.0} a second, \

@@ -75,13 +75,15 @@ fn grow(loaded: &mut Loaded<'_>, print: Print<'_>) -> Result<(), Violation> {
     loaded.wait_until_balanced()?;
     // Each partition has something to copy.
     loaded.call_all()?;
-    let (begun, locations) = (now(), &loaded.parts.settings().locations);
+    let begun = now();
+    let locations = &loaded.parts.settings().locations;
     for zone in locations[ZONES.len()..].chunk_by(|one, other| one == other) {
         zone.iter().for_each(|_| loaded.cluster.add_node());
         loaded.cluster.run_for(ZONE_JOINS_AFTER)?;
     }
     loaded.wait_until_balanced()?;
-    let (took, counts) = ((now() - begun).as_secs_f64(), loaded.changes.take());
+    let took = (now() - begun).as_secs_f64();
+    let counts = loaded.changes.take();
     loaded.appends.enter_through(loaded.hosts());
     let longest = loaded.appends.take_longest();
     print(&format!(
@@ -106,7 +108,8 @@ fn count_messages(loaded: &mut Loaded<'_>, size: Size, print: Print<'_>) -> Resu
 }
 
 fn lose_node(loaded: &mut Loaded<'_>, print: Print<'_>) -> Result<Failover, Violation> {
-    let (cluster, leader) = (&loaded.cluster, metadata_leader(loaded)?);
+    let cluster = &loaded.cluster;
+    let leader = metadata_leader(loaded)?;
     let host = (leader + 1 + cluster.random().index(cluster.count() - 1)) % cluster.count();
     let failover = lose(loaded, &[host], Loss::Killed)?;
     check(loaded, "one node killed", &failover, print);
@@ -134,7 +137,8 @@ fn lose_zone(loaded: &mut Loaded<'_>, zone: Zone, loss: Loss, print: Print<'_>) 
 /// Prints a failover, and checks that it is fast and leaves the other partitions alone.
 fn check(loaded: &mut Loaded<'_>, name: &str, failover: &Failover, print: Print<'_>) {
     print(&format!("{name}: {failover}"));
-    let (counts, led) = (&failover.counts, failover.led);
+    let counts = &failover.counts;
+    let led = failover.led;
     let is_fast = failover.took <= SERVES_WITHIN;
     loaded.expect(is_fast, format!("{name}: a partition answers late"));
     loaded.expect(counts.copies == 0, format!("{name}: replicas move"));
@@ -147,7 +151,8 @@ fn check(loaded: &mut Loaded<'_>, name: &str, failover: &Failover, print: Print<
 /// Restarts each node when the former one is ready and has caught up.
 fn restart_one_by_one(loaded: &mut Loaded<'_>, print: Print<'_>) -> Result<(), Violation> {
     loaded.wait_until_balanced()?;
-    let (begun, appends) = (now(), loaded.appends.clone());
+    let begun = now();
+    let appends = loaded.appends.clone();
     appends.take_longest();
     loaded.changes.take();
     for host in loaded.hosts() {
@@ -157,7 +162,8 @@ fn restart_one_by_one(loaded: &mut Loaded<'_>, print: Print<'_>) -> Result<(), V
     }
     appends.enter_through(loaded.hosts());
     loaded.wait_until_balanced()?;
-    let (counts, longest) = (loaded.changes.take(), appends.take_longest());
+    let counts = loaded.changes.take();
+    let longest = appends.take_longest();
     print(&format!(
         "rolling restart: balanced after {:.1} s; {} transactions write {} bytes; the longest call takes {:.2} s",
         (now() - begun).as_secs_f64(),

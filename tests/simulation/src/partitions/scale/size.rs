@@ -37,7 +37,8 @@ impl FromStr for Size {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let parse = || {
             let (nodes, partitions) = text.split_once('x')?;
-            let (nodes, partitions): (usize, u16) = (nodes.parse().ok()?, partitions.parse().ok()?);
+            let nodes: usize = nodes.parse().ok()?;
+            let partitions: u16 = partitions.parse().ok()?;
             let fits = (6..=partitions.into()).contains(&nodes) && nodes.is_multiple_of(ZONES.len());
             fits.then_some(Self { nodes, partitions })
         };

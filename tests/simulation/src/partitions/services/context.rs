@@ -229,7 +229,8 @@ impl Context {
         input: Bytes,
         delay: Option<Duration>,
     ) -> Result<NotificationHandle, Error> {
-        let (at, options) = (delay.map(after), PayloadOptions::default());
+        let at = delay.map(after);
+        let options = PayloadOptions::default();
         let sent = self.vm.sys_send(target, input, at, None, options)?;
         Ok(sent.invocation_id_notification_handle)
     }

@@ -105,7 +105,8 @@ impl Endpoint {
     }
 
     async fn run(&self, request: Request<RecvStream>, respond: SendResponse<Bytes>) {
-        let (path, failing) = (request.uri().path().to_owned(), failing(&request));
+        let path = request.uri().path().to_owned();
+        let failing = failing(&request);
         let context = Context::open(request, respond, self.ledger.clone(), self.random.clone());
         if let Some(mut context) = context.await {
             let handler = path.split_once("/invoke/").unwrap_or_default().1;

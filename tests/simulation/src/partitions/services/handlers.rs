@@ -263,7 +263,8 @@ async fn send_and_attach(context: &mut Context, token: Token) -> Result<(), Stop
 /// Completes the awakeable whose id follows the token in the input.
 fn complete_awakeable(context: &mut Context, token: Token) -> Result<Bytes, Stop> {
     let id = String::from_utf8_lossy(&context.input.input[size_of::<Token>()..]).into_owned();
-    let (value, options) = (NonEmptyValue::Success(encode(token)), PayloadOptions::default());
+    let value = NonEmptyValue::Success(encode(token));
+    let options = PayloadOptions::default();
     context.vm.sys_complete_awakeable(id, value, options)?;
     Ok(Bytes::new())
 }
@@ -333,7 +334,8 @@ async fn count_vote(context: &mut Context, token: Token) -> Result<Bytes, Stop> 
 
 /// Fails unless it is the first vote.
 async fn cast_vote(context: &mut Context, token: Token) -> Result<Bytes, Stop> {
-    let (value, options) = (NonEmptyValue::Success(encode(token)), PayloadOptions::default());
+    let value = NonEmptyValue::Success(encode(token));
+    let options = PayloadOptions::default();
     let name = "vote".to_owned();
     let cast = context.vm.sys_complete_promise(name, value, options)?;
     context.value(cast).await

@@ -105,7 +105,8 @@ impl Api {
         F: Future<Output = Option<T>> + Send + 'static,
     {
         loop {
-            let (host, arguments) = (self.random.index(self.nodes), arguments.clone());
+            let host = self.random.index(self.nodes);
+            let arguments = arguments.clone();
             let answer = self.ingress.run(host, move |client| request(client, arguments));
             let patience = Duration::from_millis(self.random.one_of([100, 1000, 3000]));
             if let Ok(Some(Some(answer))) = timeout(patience, answer).await {

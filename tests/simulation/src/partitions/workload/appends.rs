@@ -52,7 +52,8 @@ struct State {
 
 impl Appends {
     pub(crate) fn new(parts: &Parts) -> Self {
-        let (surroundings, settings) = (&parts.surroundings, parts.settings());
+        let surroundings = &parts.surroundings;
+        let settings = parts.settings();
         let key_in = |partition| {
             let of = |key: &u32| PartitionKey::of_key(&key.to_string());
             let key = (0..u32::MAX).find(|key| partition_of(of(key), settings.partitions) == partition);
@@ -119,10 +120,12 @@ impl Appends {
 
     /// Makes one call, through a random node unless `host` is set. Returns how long it took.
     pub(crate) async fn append(&self, partition: PartitionId, host: Option<HostId>) -> Duration {
-        let (token, begun) = (self.0.ledger.next_token(), now());
+        let token = self.0.ledger.next_token();
+        let begun = now();
         self.0.state.lock().running.insert(token, begun);
         let position = decode(&self.call("List/append", partition, token, host).await);
-        let (mut state, took) = (self.0.state.lock(), now() - begun);
+        let mut state = self.0.state.lock();
+        let took = now() - begun;
         state.running.remove(&token);
         state.longest = state.longest.max(took);
         let items = state.acknowledged.entry(partition).or_default();
@@ -152,7 +155,8 @@ impl Appends {
         let invocation = api.invocation(path, Some(keys[&partition]), token);
         loop {
             let host = host.or_else(|| api.random.pick(&state.lock().entries).copied());
-            let (host, invocation) = (host.expect("some node is an entry"), invocation.clone());
+            let host = host.expect("some node is an entry");
+            let invocation = invocation.clone();
             let call =
                 api.ingress.run(host, |client| async move { client.call(invocation).await.map(|it| it.outcome) });
             match call.await {

@@ -65,7 +65,8 @@ struct State {
 
 impl Clients {
     pub(crate) fn new(surroundings: &Surroundings, ledger: Ledger) -> Self {
-        let (settings, attempts) = (&surroundings.settings, surroundings.attempts.clone());
+        let settings = &surroundings.settings;
+        let attempts = surroundings.attempts.clone();
         let api = Api {
             ingress: surroundings.ingress.clone(),
             schema: Arc::clone(&surroundings.schema),
@@ -98,7 +99,8 @@ impl Clients {
         if self.0.has_all_jobs {
             tokio::spawn(self.clone().register_instances());
         }
-        let (random, ledger) = (&self.0.random, &self.0.tools.ledger);
+        let random = &self.0.random;
+        let ledger = &self.0.tools.ledger;
         loop {
             sleep(random.millis(0..150)).await;
             let mut state = self.0.state.lock();
@@ -124,7 +126,8 @@ impl Clients {
     }
 
     fn begin(&self, state: &mut State, index: usize) {
-        let (clients, job) = (self.clone(), Arc::clone(&state.jobs[index]));
+        let clients = self.clone();
+        let job = Arc::clone(&state.jobs[index]);
         let run = async move {
             tracing::debug!(index, ?job, "job begins");
             let tools = &clients.0.tools;
@@ -143,7 +146,8 @@ impl Clients {
 
     /// Calls a handler after a delay, whatever the traffic is. The task ends with any result.
     pub(crate) fn call(&self, path: &str, delay: Duration) -> (InvocationId, AbortHandle) {
-        let (clients, tools) = (self.clone(), &self.0.tools);
+        let clients = self.clone();
+        let tools = &self.0.tools;
         let invocation = tools.api.invocation(path, None, tools.ledger.next_token());
         let id = invocation.id;
         let call = async move {
@@ -194,7 +198,8 @@ impl Clients {
     /// Begins programs that call one handler after the other, so that messages between partitions are always on their
     /// way.
     pub(crate) fn begin_relays(&self) {
-        let (random, next_token) = (&self.0.random, &|| self.0.tools.ledger.next_token());
+        let random = &self.0.random;
+        let next_token = &|| self.0.tools.ledger.next_token();
         let author = Author { random, next_token };
         let mut state = self.0.state.lock();
         for _ in 0..RELAYS.0 {

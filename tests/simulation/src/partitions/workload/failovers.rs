@@ -28,8 +28,10 @@ const FROZEN_FOR: Duration = Duration::from_secs(5);
 /// # Errors
 /// A rule did not hold.
 pub fn read_at_deposed_leader(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), Violation> {
-    let (leader, token) = (calm_leader(cluster, parts)?, parts.ledger.next_token());
-    let (id, ingress) = (path_of(token).id(), parts.surroundings.ingress.clone());
+    let leader = calm_leader(cluster, parts)?;
+    let token = parts.ledger.next_token();
+    let id = path_of(token).id();
+    let ingress = parts.surroundings.ingress.clone();
     let first = ask(cluster, parts, move |tools| tools.change_stream(id, create(token, "first")).boxed())?.end;
     // This reader makes the node cache the stream.
     let follow = move |_| async move { Reader::new(&TAILS.get(), id, first.map(Start::Offset)).wait().await };
@@ -39,7 +41,8 @@ pub fn read_at_deposed_leader(cluster: &mut ControlPlane, parts: &Parts) -> Resu
     cluster.freeze(leader, FROZEN_FOR);
     let second = ask(cluster, parts, move |tools| tools.change_stream(id, append("second")).boxed())?.end;
     let read = move |client: PartitionClient| async move {
-        let (mut reader, patience) = (Reader::new(&TAILS.get(), id, first.map(Start::Offset)), Duration::from_secs(1));
+        let mut reader = Reader::new(&TAILS.get(), id, first.map(Start::Offset));
+        let patience = Duration::from_secs(1);
         let long_poll = timeout(patience, reader.wait_until(sleep(patience / 10)));
         <[_; 2]>::from(join(timeout(patience, client.read_stream(id, ReadStream::default())), long_poll).await)
     };
@@ -56,9 +59,12 @@ pub fn read_at_deposed_leader(cluster: &mut ControlPlane, parts: &Parts) -> Resu
 /// # Errors
 /// A rule did not hold.
 pub fn cancel_during_failover(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), Violation> {
-    let (leader, token) = (calm_leader(cluster, parts)?, parts.ledger.next_token());
+    let leader = calm_leader(cluster, parts)?;
+    let token = parts.ledger.next_token();
     let invocation = parts.clients.tools().api.invocation("Programs/refund", None, token);
-    let (id, entry, ingress) = (invocation.id, (leader + 1) % cluster.count(), parts.surroundings.ingress.clone());
+    let id = invocation.id;
+    let entry = (leader + 1) % cluster.count();
+    let ingress = parts.surroundings.ingress.clone();
     ask(cluster, parts, move |tools| {
         async move { join(tools.api.send(&invocation), tools.note(token)).await }.boxed()
     })?;

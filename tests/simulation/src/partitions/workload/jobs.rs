@@ -80,7 +80,8 @@ pub(super) enum Job {
 impl Job {
     /// A random job. Without `is_latest`, it needs only the oldest version of the state machine.
     pub(super) fn random(author: &Author<'_>, is_latest: bool) -> Self {
-        let (random, token) = (author.random, author.next_token);
+        let random = author.random;
+        let token = author.next_token;
         let crowd = |path| Self::Crowd(path, (0..4).map(|_| token()).collect());
         match random.index(if is_latest { 31 } else { 23 }) {
             0..=4 => Self::Append(author.item()),
@@ -348,9 +349,12 @@ impl Tools {
 
     /// A request that is repeated can arrive late and purge the second run, so the job ends at the first lost answer.
     async fn reuse(&self, [first, second]: [Token; 2]) -> Result<(), String> {
-        let (api, mut short) = (&self.api, self.api.invocation("Echo/run", None, first));
-        let (id, long) = (short.id, NewInvocation { input: encode(second), ..short.clone() });
-        (short.retention.completion, short.retention.journal) = (RETENTION, RETENTION);
+        let api = &self.api;
+        let mut short = self.api.invocation("Echo/run", None, first);
+        let id = short.id;
+        let long = NewInvocation { input: encode(second), ..short.clone() };
+        short.retention.completion = RETENTION;
+        short.retention.journal = RETENTION;
         let call = |invocation| api.once(|client| async move { Some(client.call(invocation).await.ok()?.outcome) });
         let purge = move |client: PartitionClient| async move { client.operate(id, Operation::Purge).await.ok() };
         if call(short).await.is_some()
@@ -396,8 +400,11 @@ impl Tools {
         };
         call("Page/edit", first).await?;
         let (former, read) = join(call("Page/edit", second), call("Page/read", early)).await;
-        let (former, read, last) = (former?, read?, call("Page/read", late).await?);
-        let (first, second) = (page(first), page(second));
+        let former = former?;
+        let read = read?;
+        let last = call("Page/read", late).await?;
+        let first = page(first);
+        let second = page(second);
         if (former.is_empty() || former == first) && (read == first || read == second) && last == second {
             Ok(())
         } else {
@@ -423,7 +430,8 @@ impl Tools {
             ..ScheduleDefinition::default()
         };
         let create = |client: PartitionClient, (token, definition): (Token, _)| async move {
-            let (name, put) = (token.to_string(), Change::Put(definition));
+            let name = token.to_string();
+            let put = Change::Put(definition);
             let outcome = client.change_schedule(&name, Some(0), put).await.ok();
             outcome.filter(|outcome| *outcome != ScheduleOutcome::Unsupported)
         };

@@ -61,7 +61,8 @@ pub(super) fn create(token: Token, text: &str) -> ChangeStream {
 
 /// Fails if a page claims to be up to date or to be the last one, and lacks an append that ends at `acknowledged`.
 pub(super) fn check_up_to_date(page: &StreamPage, acknowledged: Option<StreamOffset>) -> Result<(), String> {
-    let (has, needs) = (page.end().messages, acknowledged.unwrap_or_default().messages);
+    let has = page.end().messages;
+    let needs = acknowledged.unwrap_or_default().messages;
     if page.status() != StreamStatus::Done || (page.is_up_to_date || page.is_closed) && has < needs {
         return Err(format!("a page is not up to date: {:?} with {has} of {needs} messages", page.status()));
     }
@@ -95,7 +96,8 @@ impl Tools {
         let token = self.ledger.next_token();
         let id = path_of(token).id();
         self.change_stream(id, create(token, "first")).await;
-        let (mut stalled, mut live) = (Seen::default(), Seen::default());
+        let mut stalled = Seen::default();
+        let mut live = Seen::default();
         self.read_on(id, &mut stalled).await?;
         let write = async {
             let (old, new, plain) = join3(self.write(id, 1), self.write(id, 2), self.write_without_producer(id)).await;
@@ -130,13 +132,15 @@ impl Tools {
     async fn leave_rows(&self, id: StreamId) {
         let delete = ChangeStream { operation: StreamOperation::Delete as i32, ..append("") };
         self.change_stream(id, delete).await;
-        let (token, kind) = (self.ledger.next_token(), Some(ExpiryKind::IdleMs(1500)));
+        let token = self.ledger.next_token();
+        let kind = Some(ExpiryKind::IdleMs(1500));
         let brief = ChangeStream { expiry: Some(StreamExpiry { kind }), ..create(token, "brief") };
         self.change_stream(path_of(token).id(), brief).await;
     }
 
     pub(super) async fn follow_handler(&self, token: Token) -> Result<(), String> {
-        let (id, is_killed) = (path_of(token).id(), token.is_multiple_of(2));
+        let id = path_of(token).id();
+        let is_killed = token.is_multiple_of(2);
         let invocation = self.api.invocation("Programs/narrate", None, token);
         self.api.send(&invocation).await;
         let mut seen = Seen::default();

@@ -26,7 +26,8 @@ pub(crate) struct Caller {
 impl Caller {
     /// Begins `rate` calls of three steps a second. Returns the durations of those that began after `warm_up`.
     pub(crate) async fn at_rate(self, rate: u64, warm_up: Duration, measured: Duration) -> Vec<Duration> {
-        let (from, mut calls) = (now() + warm_up, Vec::new());
+        let from = now() + warm_up;
+        let mut calls = Vec::new();
         while now() < from + measured {
             let call = tokio::spawn(self.clone().call("Steps/run", None));
             if from <= now() {
@@ -56,7 +57,8 @@ impl Caller {
             .take(TOKENS_MAX)
             .find(|it| self.owns(it.id.partition_key()))
             .expect("the calls of a service reach each partition");
-        let (ingress, begun) = (&tools.api.ingress, now());
+        let ingress = &tools.api.ingress;
+        let begun = now();
         let call = ingress.run(self.host, |client| async move { client.call(invocation).await.map(|it| it.outcome) });
         match call.await {
             Some(Ok(Outcome::Value(_))) => {}

@@ -245,7 +245,8 @@ pub(super) fn keyed_kind(context: &Context, object: &ObjectId, deletes: bool) ->
 
 /// Changes an entry with the command that older nodes know. It is dropped if any entry of the key changes first.
 async fn replace_state(context: &Context, change: EntryChange) -> Result<EntryOutcome, AdminError> {
-    let (mut entries, mut next) = (Vec::new(), Some(Bytes::new()));
+    let mut entries = Vec::new();
+    let mut next = Some(Bytes::new());
     while let Some(from) = next {
         let range = EntryRange { prefix: "", from: &from, limit: LIMIT_MAX };
         let partitions = context.engine.partitions();

@@ -228,7 +228,8 @@ async fn many_deployments_are_deleted_at_once() {
 #[tokio::test]
 async fn a_function_is_registered_by_its_arn() {
     let api = api();
-    let (arn, role) = ("arn:aws:lambda:eu-central-1:123:function:f:1", "arn:aws:iam::123:role/r");
+    let arn = "arn:aws:lambda:eu-central-1:123:function:f:1";
+    let role = "arn:aws:iam::123:role/r";
     let id = api.register(json!({"arn": arn, "assume_role_arn": role})).await;
     let shown = async |path: &str| -> Value {
         let mut deployment: Value = serde_json::from_str(&api.get(path).await.1).unwrap();

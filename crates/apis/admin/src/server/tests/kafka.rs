@@ -156,7 +156,8 @@ async fn a_lost_acknowledgement_does_not_create_a_second_subscription() {
 #[tokio::test]
 async fn invalid_subscriptions_are_rejected() {
     let api = with_a_cluster().await;
-    let (good_source, good_sink) = ("kafka://my-cluster/orders", "service://greeter/greet");
+    let good_source = "kafka://my-cluster/orders";
+    let good_sink = "service://greeter/greet";
     for (source, sink, message) in [
         ("kafka://nope/orders", good_sink, r#"Kafka cluster 'nope' not found. Available clusters: ["my-cluster"]"#),
         (

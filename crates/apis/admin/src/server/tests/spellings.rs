@@ -144,7 +144,8 @@ async fn a_schedule_is_stored_in_the_clean_form() {
     let api = api();
     api.register(json!({"uri": "http://endpoint/"})).await;
     let put = async |mut body: Value| {
-        (body["service"], body["handler"]) = ("greeter".into(), "greet".into());
+        body["service"] = "greeter".into();
+        body["handler"] = "greet".into();
         body["payload"] = json!({"timeZone": "kept"});
         let (status, body) = api.ask("PUT", "/schedules/s", body).await;
         serde_json::from_str::<Value>(&body).map(|body| (status, body)).unwrap()

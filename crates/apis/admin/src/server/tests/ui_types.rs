@@ -43,7 +43,8 @@ fn of_kind(kind: &Value, schema: &Value, indent: &str) -> String {
             format!("Record<string, {values}>")
         }
         (Some("object"), Some(properties)) => {
-            let (required, inner) = (schema["required"].as_array(), format!("{indent}    "));
+            let required = schema["required"].as_array();
+            let inner = format!("{indent}    ");
             let lines = properties.iter().map(|(name, property)| {
                 let is_required = required.is_some_and(|all| all.iter().any(|it| it == name));
                 let mark = if is_required { "" } else { "?" };

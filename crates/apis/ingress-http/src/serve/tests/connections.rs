@@ -19,7 +19,8 @@ async fn with_two_calls(fake: &FakePartitions, options: IngressOptions) -> (Runn
 
 #[tokio::test]
 async fn further_clients_are_told_to_retry_and_probes_succeed() {
-    let (fake, limit) = (FakePartitions::new(4), ConnectionLimit::new(2));
+    let fake = FakePartitions::new(4);
+    let limit = ConnectionLimit::new(2);
     let options = IngressOptions {
         connections: Limits { connections: limit.clone(), ..Limits::default() },
         ..IngressOptions::default()

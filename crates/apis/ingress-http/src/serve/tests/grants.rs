@@ -26,7 +26,8 @@ impl Client {
     /// The status and the body of the response. Requests with a body use POST.
     async fn ask(&self, path: &str, body: &str) -> (u16, String) {
         let method = if body.is_empty() { "GET" } else { "POST" };
-        let (secret, length) = (&self.secret, body.len());
+        let secret = &self.secret;
+        let length = body.len();
         let request = format!(
             "{method} {path} HTTP/1.1\nhost: x\nauthorization: Bearer {secret}\ncontent-length: {length}\nconnection: close\n\n{body}"
         );
@@ -49,7 +50,8 @@ fn workflow(key: &str) -> (InvocationId, InvocationTarget) {
 
 /// Partitions in which the workflow with the key `known` has completed.
 fn with_workflow() -> FakePartitions {
-    let (fake, (id, target)) = (FakePartitions::new(4), workflow("known"));
+    let fake = FakePartitions::new(4);
+    let (id, target) = workflow("known");
     let finished =
         Finished { outcome: Outcome::Value(Bytes::new()), expires_at: None, target, memory: HeldMemory::default() };
     fake.insert_result(id, finished);

@@ -147,7 +147,8 @@ async fn records_need_a_grant_for_their_handler() {
         let secret = tokens.create(&grant.to_string(), [grant], 0, None).unwrap();
         format!("Bearer {secret}")
     };
-    let (shop, other) = (create("caller on greeter/greet"), create("viewer"));
+    let shop = create("caller on greeter/greet");
+    let other = create("viewer");
     let access = AccessControl::new(Mode::Required);
     access.set_tokens(&tokens);
     let access = Arc::new(access);

@@ -26,7 +26,9 @@ impl Space {
             return None;
         }
         let sequencer = Arc::make_mut(&mut state.writers[writer]).sequencer()?;
-        let (base, next, committed) = (sequencer.base(), sequencer.next(), sequencer.committed());
+        let base = sequencer.base();
+        let next = sequencer.next();
+        let committed = sequencer.committed();
         let target = &state.replicas[replica];
         let first = target.log.tail(epoch).unwrap_or(base);
         let from_memory = sequencer.record(first).map(value);
@@ -171,7 +173,8 @@ impl Space {
     }
 
     fn fence_reply(&self, state: &mut State, writer: usize, replica: usize, reply: FenceReply) {
-        let (version, chain) = (state.version, state.chain.clone());
+        let version = state.version;
+        let chain = state.chain.clone();
         let found = Arc::make_mut(&mut state.writers[writer]);
         let Phase::Taking(takeover) = &mut found.phase else {
             return;
@@ -268,7 +271,8 @@ impl Space {
     }
 
     fn load(&self, state: &mut State, writer: usize) -> Option<()> {
-        let (version, chain) = (state.version, state.chain.clone());
+        let version = state.version;
+        let chain = state.chain.clone();
         let found = Arc::make_mut(&mut state.writers[writer]);
         if found.begun() {
             return None;

@@ -159,7 +159,8 @@ fn a_move_from_before_the_upgrade_keeps_its_quorum_and_finishes() {
 #[test]
 fn a_leader_that_commits_gets_no_epoch_that_it_could_not_take_over() {
     let mut test = TestCluster::new(1, 2);
-    (test.cluster.replicas, test.cluster.has_learners) = (Some(1), false);
+    test.cluster.replicas = Some(1);
+    test.cluster.has_learners = false;
     test.step();
     test.member(1).eligible = false;
     test.behind(0, 2);

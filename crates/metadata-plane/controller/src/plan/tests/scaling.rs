@@ -36,7 +36,8 @@ impl TestCluster {
             if self.step().is_empty() {
                 return effort;
             }
-            let (mut sent, mut received) = (BTreeMap::new(), BTreeMap::new());
+            let mut sent = BTreeMap::new();
+            let mut received = BTreeMap::new();
             for (partition, after) in &self.cluster.table {
                 let before = &before[partition];
                 assert!(after.replicas.len() >= 3, "{after:?}");

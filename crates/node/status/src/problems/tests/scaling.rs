@@ -9,10 +9,12 @@ fn growing() -> ClusterStatus {
     let mut cluster = healthy();
     cluster.nodes.push(node(4));
     let entry = &mut cluster.partitions[0];
-    (entry.replicas, entry.next) = (vec![1, 2, 3, 4], vec![1, 2, 4]);
+    entry.replicas = vec![1, 2, 3, 4];
+    entry.next = vec![1, 2, 4];
     let replicas = &mut status(&mut cluster, 4).replicas;
     replicas.truncate(1);
-    (replicas[0].state, replicas[0].stalled_ms) = ("rebuilding".to_owned(), Some(500));
+    replicas[0].state = "rebuilding".to_owned();
+    replicas[0].stalled_ms = Some(500);
     cluster.moves = Some(Moves { replicas_copying: 1, ..Moves::default() });
     cluster
 }
@@ -38,9 +40,11 @@ fn a_move_is_stuck_when_no_copy_of_its_node_advances() {
         "the copy of partition 0 to N4 (n4) has made no progress for 3 minutes: its disk is full"
     );
     let entry = &mut cluster.partitions[1];
-    (entry.replicas, entry.next) = (vec![1, 2, 3, 4], vec![1, 2, 4]);
+    entry.replicas = vec![1, 2, 3, 4];
+    entry.next = vec![1, 2, 4];
     let mut other = status(&mut cluster, 4).replicas[0].clone();
-    (other.partition, other.stalled_ms) = (1, Some(20));
+    other.partition = 1;
+    other.stalled_ms = Some(20);
     status(&mut cluster, 4).replicas.push(other);
     assert_eq!(found(&cluster), ["critical disk-full: N4"]);
 }
@@ -50,7 +54,8 @@ fn a_planned_takeover_is_a_problem_only_if_it_lasts() {
     let taking_over = |age_ms| {
         let mut cluster = growing();
         let leader = &mut status(&mut cluster, 2).replicas[1];
-        (leader.state, leader.epoch_age_ms) = ("taking-over".to_owned(), Some(age_ms));
+        leader.state = "taking-over".to_owned();
+        leader.epoch_age_ms = Some(age_ms);
         cluster
     };
     let warning = "warning partitions-taking-over: partition 1";

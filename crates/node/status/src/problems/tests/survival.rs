@@ -39,7 +39,9 @@ fn with_old_segment(old: &[u32], progress: (u64, u64)) -> (Vec<String>, usize) {
         status(&mut cluster, id).logs = vec![LogStatus { segments: vec![stored], ..LogStatus::default() }];
     }
     let new = &mut status(&mut cluster, 3).replicas[0];
-    ((new.applied, new.durable), new.epoch, new.epoch_age_ms) = (progress, 3, Some(5000));
+    (new.applied, new.durable) = progress;
+    new.epoch = 3;
+    new.epoch_age_ms = Some(5000);
     let layout = Layout::of(&cluster, &chains);
     let survival = layout.survival();
     correct_states(&mut cluster, &layout, &survival);
@@ -138,7 +140,8 @@ fn nodes_without_a_location_are_a_notice_unless_they_are_a_trial_on_one_machine(
         let mut cluster = healthy();
         cluster.nodes = (1..=count).map(node).collect();
         for node in &mut cluster.nodes {
-            (node.location, node.address) = (String::new(), format!("http://{host}:5122"));
+            node.location = String::new();
+            node.address = format!("http://{host}:5122");
         }
         found(&cluster)
     };

@@ -70,7 +70,8 @@ fn difference(window: &[DateTime<Tz>], (expression, is_fixed, matches): (&str, b
     window.iter().find_map(|after| {
         let expected = due.iter().copied().find(|at| timestamp(after) < *at);
         let found = calendar.next(timestamp(after)).filter(|at| *at <= last);
-        let (found, expected) = (found.map(text_of), expected.map(text_of));
+        let found = found.map(text_of);
+        let expected = expected.map(text_of);
         (found != expected)
             .then(|| format!("'{expression}' in {zone} after {}: {found:?}, not {expected:?}", after.to_rfc3339()))
     })

@@ -78,9 +78,13 @@ pub(crate) fn completed(context: &Context, active: Option<&ActiveInvocation>, co
     // end. The failure's code cannot tell, because a handler can return 409, as a kill does.
     match attempted.filter(|it| matches!(it.phase, Phase::Ending) && !it.is_cancelled) {
         Some(active) if has_failed => {
-            (ramp_counts.failed, ramp_counts.failing) = (1, active.last_failure.is_none().into())
+            ramp_counts.failed = 1;
+            ramp_counts.failing = active.last_failure.is_none().into();
         }
-        Some(_) => (ramp_counts.succeeded, ramp_counts.succeeded_ms) = (1, millis(completion.took)),
+        Some(_) => {
+            ramp_counts.succeeded = 1;
+            ramp_counts.succeeded_ms = millis(completion.took);
+        }
         None if attempted.is_some() || ramp.started_at <= due => ramp_counts.interrupted = 1,
         None => return,
     }

@@ -105,7 +105,8 @@ pub(crate) fn on_effects(
     partition.context.metrics.attempt_did(partition.id, &effects);
     active.usage.sent.add(effects.sent);
     active.has_answered = true;
-    let (start, handler) = (active.start, active.handler);
+    let start = active.start;
+    let handler = active.handler;
     let Sorted { proposed, stored, ended, replayed, failure, is_idle, is_released, reads } =
         sort(partition, active, effects.effects);
     if !proposed.is_empty() {

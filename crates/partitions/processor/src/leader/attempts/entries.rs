@@ -16,7 +16,8 @@ pub(crate) fn for_attempt(
     StoredEntry { mut rest, shared }: StoredEntry,
 ) -> (RawEntry, Option<LargeValue>) {
     let large_value = shared.map(|value| {
-        let (rows, mut reader) = (store.reader(), ValueReader::new(&value));
+        let rows = store.reader();
+        let mut reader = ValueReader::new(&value);
         let next = move || reader.next(&rows).map_err(|it| error_chain(&it)).transpose();
         let offset = rest.payload.len().min(value.offset as usize);
         LargeValue {

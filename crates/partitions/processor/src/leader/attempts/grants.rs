@@ -166,7 +166,8 @@ impl Grants {
     pub(crate) fn answer(&mut self, partition: &mut Partition<'_>, book: &RuleBook, ask: wire::AskForStarts) {
         let now = abide_clock::now();
         self.adapt_leases(partition, now);
-        let (context, epoch) = (partition.context, partition.epoch.0);
+        let context = partition.context;
+        let epoch = partition.epoch.0;
         let Some((keeper, leases)) = &mut self.keeper else {
             return;
         };

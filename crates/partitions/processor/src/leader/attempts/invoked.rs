@@ -129,7 +129,8 @@ impl Attempts {
 
     /// Queues an invocation for its first attempt, with the full number of retries.
     pub(crate) fn start(&mut self, started: Started<'_>, now: Instant) {
-        let (id, start) = (started.id, started.start);
+        let id = started.id;
+        let start = started.start;
         let mut holds = 0;
         if let Some(former) = self.active.get(&id) {
             // Since version 3 of the state machine, starts have numbers, and the effects of former starts change
@@ -262,7 +263,8 @@ impl Attempts {
     /// a retry.
     pub(crate) fn retry_now(&mut self, id: &InvocationId) {
         if let (Some(active), Some(_)) = (self.active.get_mut(id), self.scheduler.retry_at(id)) {
-            (active.failures, active.not_started) = (0, 0);
+            active.failures = 0;
+            active.not_started = 0;
             self.scheduler.enqueue(id);
         }
     }

@@ -43,7 +43,8 @@ impl Slots {
             return Some(slot);
         }
         probe::reached(Probe::WaitedForSlot);
-        let (own, now) = (self.partition, now());
+        let own = self.partition;
+        let now = now();
         self.is_queued = true;
         let has_turn = self.queue.join(own, claim(now), now);
         let slot = self.received.take().or_else(|| has_turn.then(|| self.invoker.try_slot())?)?;
@@ -54,7 +55,8 @@ impl Slots {
     /// Leaves the queue and returns any unused slot, because this leader needs none now.
     pub(crate) fn leave(&mut self) {
         if std::mem::take(&mut self.is_queued) {
-            (self.awaited, self.received) = (None, None);
+            self.awaited = None;
+            self.received = None;
             self.queue.leave(self.partition);
         }
     }

@@ -24,7 +24,8 @@ pub(crate) fn on_applied(
     reply: Reply,
     callback: Callback,
 ) -> Result<(), StoreError> {
-    let (attempts, waiters) = (&mut parts.attempts, &mut parts.waiters);
+    let attempts = &mut parts.attempts;
+    let waiters = &mut parts.waiters;
     match (callback, reply) {
         (callback, Reply::Repeat(command)) => partition.proposals.propose(*command, callback),
         (Callback::Invoke { id, target, wait, call, responder }, Reply::Invoked(invoked)) => {

@@ -69,8 +69,10 @@ pub(crate) fn on_request(
             responder.answer(Response::ConcurrencyState(scopes));
         }
         Request::Summarize(filter) => {
-            let (time, now) = (partition.context.expiry(), abide_clock::now());
-            let (attempts, store) = (&parts.attempts, &*partition.store);
+            let time = partition.context.expiry();
+            let now = abide_clock::now();
+            let attempts = &parts.attempts;
+            let store = &*partition.store;
             parts.index.ask(filter, responder, Known { attempts, store }, time, now);
             // The request may have moved the next step of the count forward, or started a new count.
             partition.deadlines.touch(Deadline::StatusIndex);

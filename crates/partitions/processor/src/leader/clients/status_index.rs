@@ -90,7 +90,8 @@ impl StatusIndex {
         if let Some(walk) = &mut self.walk {
             let is_counted =
                 |status: &Status| walk.has_passed(&listed.id, (*status == Status::Completed).then_some(until));
-            let (from, to) = (from.filter(is_counted), to.filter(is_counted));
+            let from = from.filter(is_counted);
+            let to = to.filter(is_counted);
             walk.counted.change(service.clone(), listed, until, from, to);
         }
         if let Some(counted) = &mut self.counted {
@@ -102,7 +103,8 @@ impl StatusIndex {
     pub(crate) fn change_trouble(&mut self, id: &InvocationId, from: Option<&Trouble>, to: Option<&Trouble>) {
         if let Some(walk) = &mut self.walk {
             let is_counted = |it: &&Trouble| walk.has_passed(id, (it.kind == TroubleKind::Failed).then_some(it.until));
-            let (from, to) = (from.filter(is_counted), to.filter(is_counted));
+            let from = from.filter(is_counted);
+            let to = to.filter(is_counted);
             walk.troubles.change(from, to);
         }
         if self.counted.is_some() {

@@ -43,7 +43,8 @@ impl Troubles {
         store: &dyn Store,
         time: Timestamp,
     ) -> TroubleCounts {
-        let (mut all, mut complete) = (self.retained(time), true);
+        let mut all = self.retained(time);
+        let mut complete = true;
         for retried in retried.by_ref().take(RETRIED_MAX) {
             let value = store.get(&keys::invocation(&retried.id)).ok().flatten();
             let Some(Ok(row)) = value.map(state::Invocation::decode) else {
@@ -56,7 +57,8 @@ impl Troubles {
             all.change(Trouble::of(&row).as_ref(), Some(&trouble));
         }
         let counts = all.0.into_iter().filter_map(|(part, counted)| {
-            let (trouble_sum, message) = (sum(counted.sums.values())?, counted.message);
+            let trouble_sum = sum(counted.sums.values())?;
+            let message = counted.message;
             Some((part, TroubleSum { message, ..trouble_sum }))
         });
         TroubleCounts { counts: counts.collect(), complete: complete && retried.next().is_none() }
@@ -101,7 +103,8 @@ impl Troubles {
             };
             let mut part = Part::of(&trouble);
             if stored.has_other_causes {
-                (part, trouble_sum.message) = (shared(part), None);
+                part = shared(part);
+                trouble_sum.message = None;
             }
             self.add(part, until, trouble_sum);
         }
@@ -110,7 +113,8 @@ impl Troubles {
     fn add(&mut self, mut part: Part, until: Timestamp, mut one: TroubleSum) {
         let mut message = one.message.take();
         if !self.0.contains_key(&part) && !self.has_room(&part.signature) {
-            (part, message) = (shared(part), None);
+            part = shared(part);
+            message = None;
         }
         let counted = self.0.entry(part).or_insert_with(|| Counted { message: message.clone(), sums: BTreeMap::new() });
         if counted.message != message {

@@ -130,7 +130,8 @@ impl Backup {
         if let Some((ticket, Lsn(lsn))) = hold.cut {
             return Answer::Begun(Begun { ticket, lsn, epoch });
         }
-        let (context, partition_id) = (Arc::clone(partition.context), partition.id);
+        let context = Arc::clone(partition.context);
+        let partition_id = partition.id;
         let Some(cluster) = cluster_id(&context.view()) else {
             return Answer::Refused("the node does not know its cluster".to_owned());
         };

@@ -98,7 +98,8 @@ impl<'a> Maintenance<'a> {
         }
         let time = partition.context.expiry();
         let sweep = &mut self.state_expiry;
-        let (store, version) = (&*partition.store, partition.version);
+        let store = &*partition.store;
+        let version = partition.version;
         if let Some(expire) = state_expiry::step(sweep, store, &schema, version, time, now)? {
             let command = Kind::ExpireState(expire);
             partition.proposals.propose(command, Callback::None);
@@ -137,7 +138,8 @@ impl<'a> Maintenance<'a> {
 
     /// Checks that the log was not trimmed too far, and that a backup does not wait without a reason.
     pub(crate) fn check_invariants(&self, partition: &Partition<'_>) {
-        let (durable, options) = (partition.store.durable_applied(), &partition.context.snapshots.options);
+        let durable = partition.store.durable_applied();
+        let options = &partition.context.snapshots.options;
         self.trimming.check_invariants(self.snapshot_lsn(), durable, options);
         assert!(
             !(self.backup.is_awaited() && partition.proposals.is_applied()),
@@ -212,7 +214,8 @@ impl<'a> Maintenance<'a> {
         partition: &mut Partition<'_>,
         sequencer: &mut Sequencer,
     ) {
-        let (tasks, tickets) = (&mut self.tasks, &mut self.tickets);
+        let tasks = &mut self.tasks;
+        let tickets = &mut self.tickets;
         let reply = match request.kind {
             Some(Ask::Take(take)) => {
                 let (reply, trim) = self.snapshots.take_on_request(&take, partition, tasks, tickets);

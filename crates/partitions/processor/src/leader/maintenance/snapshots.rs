@@ -105,7 +105,8 @@ impl SnapshotSchedule {
         if self.retained.is_none() {
             if !self.reading && self.not_before <= now {
                 self.reading = true;
-                let (view, id) = (context.view(), partition.id);
+                let view = context.view();
+                let id = partition.id;
                 tasks.spawn(async move { Outcome::SnapshotsRead(read_retained(&snapshots, &view, id).await) });
             }
             return;
@@ -205,7 +206,8 @@ impl SnapshotSchedule {
             && let Some(newest) = self.newest()
             && request.min_lsn <= newest.lsn
         {
-            let (lsn, ticket) = (newest.lsn, partition.context.snapshots.ticket());
+            let lsn = newest.lsn;
+            let ticket = partition.context.snapshots.ticket();
             tickets.set(ticket, TicketState::Done(newest.clone()));
             return (Some(Answer::Begun(Begun { ticket, lsn, epoch })), request.trim);
         }

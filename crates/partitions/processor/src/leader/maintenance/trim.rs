@@ -80,7 +80,8 @@ impl Trimming {
         if abandoned.is_some_and(|end| partition.store.durable_applied().next() < end) {
             store_writes::flush(partition.store)?;
         }
-        let (followers, before) = (self.followers(now, partition), self.first);
+        let followers = self.followers(now, partition);
+        let before = self.first;
         let own = partition.store.durable_applied();
         let point = log_trim::point(mode, snapshot_lsn, own, &followers)
             .map(|point| self.delay.pass(mode, options.trim_delay, now, point));

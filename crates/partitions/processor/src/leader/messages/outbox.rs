@@ -179,7 +179,8 @@ impl<'a> Outbox<'a> {
     /// Sends the messages that are new or count as lost.
     pub(crate) fn send(&mut self, partition: &Partition<'_>, now: Instant) -> Result<(), StoreError> {
         self.resend_lost(now);
-        let (context, store) = (partition.context, &*partition.store);
+        let context = partition.context;
+        let store = &*partition.store;
         let memory = &context.value_memory.for_peers;
         for deliveries in self.poll_send(partition.id, store, memory, now)? {
             let to = PartitionId(u16::try_from(deliveries.to).unwrap_or(u16::MAX));

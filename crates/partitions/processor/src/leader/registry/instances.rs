@@ -34,7 +34,8 @@ impl Registry {
         request: wire::InstanceRequest,
         responder: Responder,
     ) {
-        let (service, id) = (&request.service, &request.id);
+        let service = &request.service;
+        let id = &request.id;
         let command = match request.kind {
             _ if !Feature::Instances.is_in(partition.version) => {
                 let reason = "a node of the cluster does not support instances of services yet";

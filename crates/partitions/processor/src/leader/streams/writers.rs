@@ -39,7 +39,8 @@ impl Writers {
             return responder.answer(Response::Refused(Refusal::Key));
         };
         // Only the commands of handlers may have a sink or an owner, so clear whatever the client has sent.
-        (change.sink, change.owner) = (None, None);
+        change.sink = None;
+        change.owner = None;
         let callback = Callback::ChangeStream(id, memory, responder);
         partition.proposals.propose(Kind::ChangeStream(change), callback);
     }

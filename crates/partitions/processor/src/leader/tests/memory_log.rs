@@ -70,7 +70,8 @@ impl LocalLog for MemoryLog {
         let mut logs = self.0.lock();
         let is_full = logs.is_full;
         let log = logs.logs.entry(request.partition).or_default();
-        let (epoch, count) = (request.epoch, request.records.len());
+        let epoch = request.epoch;
+        let count = request.records.len();
         let admission = if is_full && 0 < count && !request.reserve {
             Admission::Answer(AppendOutcome::Refused(Refusal::DiskFull))
         } else {

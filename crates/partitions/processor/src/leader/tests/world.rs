@@ -244,7 +244,8 @@ impl World {
     /// Takes the log over with the next epoch and leads.
     async fn lead(&mut self, mut store: PartitionStore, mut incoming: Incoming) {
         self.epoch = self.epoch.next();
-        let (context, epoch) = (self.context.clone(), self.epoch);
+        let context = self.context.clone();
+        let epoch = self.epoch;
         let request = TakeOverRequest::new(PARTITION, epoch, vec![NODE.node], 1);
         let taken = take_over(&context.log, &*context.chains, request).await;
         let taken = taken.expect("the log server is reachable");
@@ -259,7 +260,8 @@ impl World {
             }
         }
         self.leader = Some(tokio::spawn(async move {
-            let (log, chains) = (context.log.clone(), context.chains.clone());
+            let log = context.log.clone();
+            let chains = context.chains.clone();
             let leadership = Leadership {
                 epoch,
                 log: SegmentWriter::new(log, chains, taken.sequencer, taken.mailbox),
@@ -396,7 +398,9 @@ impl World {
 
     fn count(&mut self) {
         let status = &self.context.statuses.all()[&PARTITION];
-        let (step, invoked, on_disk) = (self.step, status.invoked, status.load.on_disk);
+        let step = self.step;
+        let invoked = status.invoked;
+        let on_disk = status.load.on_disk;
         let _ = writeln!(self.transcript, "{step} {invoked} invoked, {on_disk} on disk");
     }
 
@@ -583,7 +587,8 @@ impl World {
     }
 
     fn pause_cluster(&self, is_paused: bool) {
-        let (version, value) = (1, Bytes::new());
+        let version = 1;
+        let value = Bytes::new();
         self.publish(|view| {
             if is_paused {
                 view.set_raw(keys::PAUSED, Versioned { version, value })

@@ -144,7 +144,8 @@ fn party_of(key: &[u8], store: &dyn Store) -> u64 {
     let Some(row) = row.ok().flatten().and_then(|row| Invocation::decode(row).ok()) else {
         return UNKNOWN;
     };
-    let (target, mut hasher) = (row.target.unwrap_or_default(), DefaultHasher::new());
+    let target = row.target.unwrap_or_default();
+    let mut hasher = DefaultHasher::new();
     match (row.concurrency_scope, target.key) {
         (Some(concurrency_scope), _) => ("scope", concurrency_scope.scope).hash(&mut hasher),
         (None, Some(_)) => ("service", target.service).hash(&mut hasher),

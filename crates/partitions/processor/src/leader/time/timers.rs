@@ -135,7 +135,8 @@ impl Timers {
             && let Some(key) = self.pop_due(now, store)?
         {
             self.overdue.add(key, store);
-            (self.overdue_at, examined) = (now, examined + 1);
+            self.overdue_at = now;
+            examined = examined + 1;
         }
         // While further due timers remain to be assigned to parties, parties with a flood of timers get no turn. They
         // would otherwise take the turns of parties that are not found yet.
@@ -167,7 +168,8 @@ impl Timers {
     /// early by itself.
     pub(crate) fn check_invariants(&self, stored: &BTreeSet<Bytes>, proposals: &Proposals<'_>, time: Timestamp) {
         let has_been_due = |key: &Bytes| due(key) <= Some(time);
-        let (mut firing, mut stepping) = (BTreeSet::new(), BTreeSet::new());
+        let mut firing = BTreeSet::new();
+        let mut stepping = BTreeSet::new();
         for command in proposals.commands() {
             if let Kind::FireTimer(FireTimer { key }) = command {
                 assert!(has_been_due(key) || proposals.wakes(key), "{:?} is due when it fires", keys::parse_timer(key));
@@ -246,7 +248,8 @@ mod tests {
         (0..20_000).for_each(|due| add(due, ["even", "odd"][due as usize % 2]));
         add(20_000, "quiet");
         add(30_000, "later");
-        let (mut timers, mut order) = (Timers::load(&rows, 1000).unwrap(), Vec::new());
+        let mut timers = Timers::load(&rows, 1000).unwrap();
+        let mut order = Vec::new();
         while !timers.overdue.is_empty() || timers.next_due() < Some(Timestamp(30_000)) {
             let taken = timers.take_due(10, Timestamp(25_000), &rows).unwrap();
             order.extend(taken.iter().map(|key| due(key).unwrap().0));

@@ -110,7 +110,8 @@ mod tests {
 
     /// The last record that a learner must have applied after each answer, given as milliseconds and a commit position.
     fn needed(answers: &[(u64, Option<u64>)]) -> Vec<Option<u64>> {
-        let (learner, start) = (Learner::default(), abide_clock::now());
+        let learner = Learner::default();
+        let start = abide_clock::now();
         let needed = |(millis, committed): &(u64, Option<u64>)| {
             let answer = committed.map(|committed| (Lsn(committed), NodeId(1)));
             let target = learner.on_answer(answer, start + Duration::from_millis(*millis));

@@ -112,7 +112,8 @@ impl Store for MapStore {
         to: &[u8],
         visit: &mut dyn FnMut(&[u8], &Bytes) -> ControlFlow<()>,
     ) -> Result<(), StoreError> {
-        let (from, to) = (Bytes::copy_from_slice(from), Bytes::copy_from_slice(to));
+        let from = Bytes::copy_from_slice(from);
+        let to = Bytes::copy_from_slice(to);
         let mut end = to.clone();
         count(|costs| costs.reads += 1);
         for (key, value) in self.0.range(from.clone()..to) {

@@ -57,7 +57,9 @@ pub fn announce(leader: &Proposer) -> Kind {
 }
 
 fn invoke(leader: &Proposer) -> Option<Kind> {
-    let (target, scope, key) = (leader.target(), leader.scope(), leader.idempotency_key());
+    let target = leader.target();
+    let scope = leader.scope();
+    let key = leader.idempotency_key();
     let random = u128::from(leader.below(u64::MAX)).pow(2);
     let id = target.scoped_id(scope.as_deref(), key.as_deref(), random);
     let label = ("x-abide-label-order".to_owned(), leader.name().to_owned());
@@ -146,7 +148,8 @@ fn received(leader: &Proposer, by: abide_types::PartitionId) -> Option<OutboxPos
 }
 
 fn deliver(leader: &Proposer) -> Option<Kind> {
-    let (from, last) = (leader.other_partition(), received(leader, leader.partition));
+    let from = leader.other_partition();
+    let last = received(leader, leader.partition);
     leader.rows(from, Table::Outbox).find_map(|(key, message)| {
         let (_, position) = keys::parse_outbox(key)?;
         (last < Some(position)).then_some(Kind::Delivery(state::Delivery {
@@ -182,7 +185,9 @@ fn failure(leader: &Proposer) -> state::AttemptFailure {
 
 fn report_failure(leader: &Proposer) -> Option<Kind> {
     let (id, row) = leader.invocation(|row| row.status() == Status::Invoked)?;
-    let (id, incarnation, start) = (Bytes::from(id), row.incarnation, row.starts);
+    let id = Bytes::from(id);
+    let incarnation = row.incarnation;
+    let start = row.starts;
     let last = failure(leader);
     let failure = last.failure.clone();
     Some(match leader.below(4) {
@@ -264,7 +269,8 @@ fn mutate_state(leader: &Proposer) -> Option<Kind> {
 
 fn mutate_entry(leader: &Proposer) -> Option<Kind> {
     let (_, row) = leader.invocation(|_| true)?;
-    let (target, name) = (row.target?, leader.name());
+    let target = row.target?;
+    let name = leader.name();
     let scope = row.concurrency_scope.filter(|_| leader.since(9));
     let large = Bytes::from("large".repeat(2000));
     Some(Kind::MutateEntry(Box::new(state::MutateEntry {
@@ -329,7 +335,8 @@ fn continue_failed(leader: &Proposer) -> Option<Kind> {
 
 fn change_schedule(leader: &Proposer) -> Option<Kind> {
     use state::change_schedule::Change;
-    let (name, target) = (leader.name(), leader.target());
+    let name = leader.name();
+    let target = leader.target();
     let change = match leader.below(10) {
         0 => Change::Delete(state::Empty {}),
         1 => Change::Pause("note".to_owned()),
@@ -361,7 +368,8 @@ fn step_schedule(leader: &Proposer) -> Option<Kind> {
     let (_, row) = leader.pick(leader.rows(leader.partition, Table::Schedule))?;
     let schedule = state::Schedule::decode(row.clone()).unwrap();
     let run = |nominal: u64| {
-        let (target, key) = (leader.target(), nominal.to_string());
+        let target = leader.target();
+        let key = nominal.to_string();
         state::ScheduledRun {
             id: target.invocation_id(Some(&key), 0).into(),
             target: Some((&target).into()),
@@ -445,7 +453,8 @@ fn expire_state(leader: &Proposer) -> Option<Kind> {
 
 fn defer(leader: &Proposer) -> Option<Kind> {
     let (id, row) = leader.invocation(|row| row.status() == Status::Invoked)?;
-    let (target, retries) = (row.target?, leader.one_in(2));
+    let target = row.target?;
+    let retries = leader.one_in(2);
     Some(Kind::Defer(Box::new(state::Defer {
         id: id.into(),
         incarnation: row.incarnation,

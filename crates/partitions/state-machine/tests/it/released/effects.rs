@@ -105,7 +105,8 @@ fn step(leader: &Proposer, completion: u32) -> Option<AttemptEffect> {
         0 => effect::sleep(leader.later(), completion),
         1 | 2 => call(leader, completion),
         3 => {
-            let (to, at) = (leader.target(), leader.one_of([0, leader.later()]));
+            let to = leader.target();
+            let at = leader.one_of([0, leader.later()]);
             effect::send(&to.service, to.key.as_deref(), &to.handler, at, completion)
         }
         4 => attach(leader, other.to_string(), completion),
@@ -119,7 +120,8 @@ fn step(leader: &Proposer, completion: u32) -> Option<AttemptEffect> {
             command(MessageType::CompleteAwakeable, &message)
         }
         _ => {
-            let (cancel, named) = (SignalId::Idx(1), SignalId::Name("go".to_owned()));
+            let cancel = SignalId::Idx(1);
+            let named = SignalId::Name("go".to_owned());
             let message = wire::SendSignalCommand {
                 target_invocation_id: other.to_string(),
                 signal_id: Some(if leader.one_in(4) { named } else { cancel }),

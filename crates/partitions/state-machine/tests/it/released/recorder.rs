@@ -38,7 +38,8 @@ pub fn record(seed: u64, versions: &[u32]) -> Vec<Vec<Bytes>> {
         };
         let index = usize::from(proposer.partition.0);
         logs[index].push(Bytes::from(batch.encode_to_vec()));
-        let (lsn, store) = (Lsn(logs[index].len() as u64), &mut proposer.stores[index]);
+        let lsn = Lsn(logs[index].len() as u64);
+        let store = &mut proposer.stores[index];
         let mut machine = StateMachine::new(proposer.partition, PARTITIONS);
         machine.apply(store, lsn, batch.clone()).unwrap();
         assert_eq!(store.check(), Ok(()), "after {batch:?}");

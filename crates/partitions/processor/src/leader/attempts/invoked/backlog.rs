@@ -142,7 +142,8 @@ impl Attempts {
         // In a lane of retries, the keys are due times. If a row seems to have been added in the future, a wrong clock
         // chose these times, and all retries count as due.
         let has_times = read.retries_deferred_at.is_some_and(|at| at.since(time) <= CLOCK_SKEW_MAX);
-        let (mut found, mut unread) = (Vec::new(), None);
+        let mut found = Vec::new();
+        let mut unread = None;
         let end = keys::prefix_end(&keys::lane(Table::Backlog, read.lane));
         store.scan(&read.from, &end, &mut |key, _| {
             let entry = keys::parse_backlog(key).filter(|(_, id)| !self.active.contains_key(id));
@@ -154,7 +155,8 @@ impl Attempts {
                 found.push(id);
                 return ControlFlow::Continue(());
             }
-            let (from, due) = (Bytes::copy_from_slice(key), now + wait);
+            let from = Bytes::copy_from_slice(key);
+            let due = now + wait;
             unread = Some(Unread { from, due });
             ControlFlow::Break(())
         })?;

@@ -80,7 +80,8 @@ impl Attempts {
     }
 
     fn describe_deferred(&self, deferred: &state::Deferred, time: Timestamp) -> Option<AttemptInfo> {
-        let (past, due) = (deferred.attempts.as_ref(), Timestamp(deferred.order));
+        let past = deferred.attempts.as_ref();
+        let due = Timestamp(deferred.order);
         let waiting = self.scheduler.why_in(deferred.lane_id(), due <= time)?;
         Some(AttemptInfo {
             started: past.map_or(0, |past| past.started),
@@ -117,7 +118,8 @@ impl Attempts {
     pub(crate) fn failing(&self) -> impl Iterator<Item = (&str, Listed)> {
         let active = self.active.iter().filter(|(id, _)| self.scheduler.retry_at(id).is_some());
         active.map(|(id, active)| {
-            let (created_at, id) = (active.created_at, *id);
+            let created_at = active.created_at;
+            let id = *id;
             let (service, _) = self.scheduler.names(active.handler);
             (service, Listed { created_at, id })
         })

@@ -31,7 +31,8 @@ impl Attempts {
         let Unapplied { effects, endings } = Unapplied::of(commands, stored);
         for (id, active) in &self.active {
             assert_eq!(stored.get(id), Some(&active.start), "{id} runs its last start");
-            let (holds, unapplied) = (self.scheduler.holds(id), effects.get(id).copied().unwrap_or(0));
+            let holds = self.scheduler.holds(id);
+            let unapplied = effects.get(id).copied().unwrap_or(0);
             // Before version 3 of the state machine, the effects of two starts look the same.
             assert!(
                 holds == unapplied || active.start.number == 0,

@@ -45,7 +45,8 @@ impl World {
     }
 
     fn apply(&mut self, kind: Kind) {
-        (self.lsn, self.time) = (self.lsn.next(), self.time + 1);
+        self.lsn = self.lsn.next();
+        self.time = self.time + 1;
         let batch =
             state::Batch { at: self.time, commands: vec![state::Command { kind: Some(kind) }], ..Default::default() };
         let applied = self.machine.apply(&mut self.rows, self.lsn, batch);
@@ -113,7 +114,8 @@ impl World {
         let now = abide_clock::now();
         let attempts = &Attempts::new(&Default::default(), 1, &Default::default(), now);
         [&mut self.old, &mut self.new].map(|index| {
-            let (store, now) = (&self.rows, index.next_step);
+            let store = &self.rows;
+            let now = index.next_step;
             let mut summary = index.summarize(filter, Known { attempts, store }, Timestamp(self.time), now);
             summary.counts.sort_by_key(|it| (it.service.clone(), it.status.name()));
             let last = summary.latest.last().zip(summary.forgotten.take());
@@ -186,7 +188,8 @@ fn changes_during_a_walk_over_the_index_count_once() {
         world.time += 25_000;
         ids.push(world.call(number, number % 3 != 0));
     }
-    let (mut number, mut steps) = (3000, 0);
+    let mut number = 3000;
+    let mut steps = 0;
     while step(&mut world.new, &world.rows).is_some() {
         steps += 1;
         for change in 0..30 {

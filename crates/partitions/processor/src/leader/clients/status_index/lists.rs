@@ -226,7 +226,8 @@ pub(super) struct Failing<'a> {
 
 impl<'a> Failing<'a> {
     pub(super) fn of(attempts: &'a Attempts) -> Self {
-        let (mut counts, mut listed) = (BTreeMap::new(), BTreeMap::<_, BTreeSet<_>>::new());
+        let mut counts = BTreeMap::new();
+        let mut listed = BTreeMap::<_, BTreeSet<_>>::new();
         for (service, invocation) in attempts.failing().take(FAILING_MAX) {
             *counts.entry(service).or_default() += 1;
             listed.entry(service).or_default().insert(invocation);

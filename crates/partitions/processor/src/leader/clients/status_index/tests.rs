@@ -48,7 +48,8 @@ impl World {
         self.index.change_trouble(&id, troubles[0].as_ref(), troubles[1].as_ref());
         self.rows.put(key, row.encode_to_vec().into());
         let created_at = Timestamp(number);
-        let (listed, until) = (Listed { created_at, id }, counted_until(&row));
+        let listed = Listed { created_at, id };
+        let until = counted_until(&row);
         self.index.change("S".to_owned(), listed, until, from, Some(to));
     }
 
@@ -66,7 +67,8 @@ impl World {
     /// Asks as a client does, and lets time pass until the answer arrives. Returns it with the time that it took.
     fn ask(&mut self) -> (PartitionSummary, Duration) {
         let (sender, mut answer) = tokio::sync::oneshot::channel();
-        let (filter, asked) = (SummaryFilter::default(), self.now);
+        let filter = SummaryFilter::default();
+        let asked = self.now;
         self.index.ask(
             filter,
             Responder::Local(sender),

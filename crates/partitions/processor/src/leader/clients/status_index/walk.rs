@@ -110,7 +110,8 @@ impl Walk {
             self.source = Source::Rows;
             if is_indexed(store)? {
                 // Skip the tallies at time 0, which count the invocations without a retention.
-                (self.source, self.next_tallies) = (Source::Index, Some(Timestamp(1)));
+                self.source = Source::Index;
+                self.next_tallies = Some(Timestamp(1));
             }
         }
         let mut cost = Cost::default();
@@ -127,7 +128,8 @@ impl Walk {
     /// Counts the tallies from the time `from` on. Never stops between two tallies with the same time, so that
     /// [`Self::has_passed`] needs to compare only times.
     fn read_tallies(&mut self, store: &dyn Store, from: Timestamp, cost: &mut Cost) -> Result<(), StoreError> {
-        let (mut rows, mut last) = (Vec::new(), None);
+        let mut rows = Vec::new();
+        let mut last = None;
         self.next_tallies = None;
         store.scan(&keys::tallies_until(from), &keys::table_end(Table::Tally), &mut |key, row| {
             let until = keys::number_in(key);
@@ -181,7 +183,8 @@ impl Walk {
     fn count(&mut self, id: InvocationId, row: state::Invocation) {
         self.troubles.change(None, Trouble::of(&row).as_ref());
         let created_at = Timestamp(row.created_at);
-        let (status, until) = (listed_status(&row), counted_until(&row));
+        let status = listed_status(&row);
+        let until = counted_until(&row);
         let service = row.target.map(|target| target.service);
         let listed = Listed { created_at, id };
         self.counted.change(service.unwrap_or_default(), listed, until, None, status);

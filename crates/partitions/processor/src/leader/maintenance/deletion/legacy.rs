@@ -25,7 +25,8 @@ pub(super) fn search(
         return Ok(None);
     }
     let rows_max = sweep.deleted_rows_max();
-    let (mut expired, mut rows) = (Vec::new(), 0_u32);
+    let mut expired = Vec::new();
+    let mut rows = 0_u32;
     sweep.step(store, now, |key, value| {
         // A damaged row is skipped here. It stops the partition when it is used.
         if let (Some(id), Ok(row)) = (keys::parse_invocation(key), state::Invocation::decode(value.clone()))

@@ -49,7 +49,8 @@ impl<'a> Retention<'a> {
         machine: &mut StateMachine,
         now: Instant,
     ) -> Result<(), StoreError> {
-        let (options, time) = (&partition.context.options, partition.context.expiry());
+        let options = &partition.context.options;
+        let time = partition.context.expiry();
         self.next_step = now + options.cleanup_step_interval;
         let upkeep = machine.upkeep(partition.store)?;
         self.lag = upkeep.expires_at.map_or(Duration::ZERO, |at| time.since(at));

@@ -117,7 +117,8 @@ mod tests {
     const HOUR_MS: u64 = 60 * 60 * 1000;
 
     fn scan_all(rows: &MemoryRows, limits: &BTreeMap<&str, Timestamp>) -> Vec<String> {
-        let (options, now) = (ProcessorOptions::default(), abide_clock::now());
+        let options = ProcessorOptions::default();
+        let now = abide_clock::now();
         let mut sweep = Sweep::new(Table::State, &options, now);
         let mut found = Vec::new();
         loop {
@@ -137,7 +138,8 @@ mod tests {
             rows.put(keys::state("Other", &format!("{number:03}"), b""), Bytes::new());
         }
         rows.put(keys::state("Cart", "zzz", b""), Bytes::new());
-        let (limits, now) = (BTreeMap::from([("Cart", Timestamp(1))]), abide_clock::now());
+        let limits = BTreeMap::from([("Cart", Timestamp(1))]);
+        let now = abide_clock::now();
         let mut lead = || {
             let mut sweep = Sweep::new(Table::State, &options, now);
             let mut found = 0;

@@ -81,7 +81,8 @@ impl<'a> Sweep<'a> {
         self.steps += 1;
         let from = self.at.take();
         let from = from.unwrap_or_else(|| keys::table_start(self.table));
-        let (mut rows, mut bytes) = (0, 0);
+        let mut rows = 0;
+        let mut bytes = 0;
         store.scan(&from, &keys::table_end(self.table), &mut |key, value| {
             let is_full = self.options.cleanup_rows_max <= rows || BYTES_A_STEP <= bytes;
             if is_full || visit(key, value).is_break() {
@@ -133,7 +134,8 @@ mod tests {
 
     /// The seconds in which walks begin during a minute. `pause_max` receives the current second.
     fn walks(pause_max: impl Fn(u64) -> Option<u64>) -> Vec<u64> {
-        let (options, begun) = (ProcessorOptions::default(), abide_clock::now());
+        let options = ProcessorOptions::default();
+        let begun = abide_clock::now();
         let mut sweep = Sweep::new(Table::State, &options, begun);
         let mut walks = Vec::new();
         while sweep.next_step() < begun + Duration::from_secs(60) {
