@@ -22,7 +22,7 @@ const VARIABLES: [(&str, &str); 2] = [
 
 /// Can restart the program, so call it before anything is logged. `file` is the source of `config`.
 pub(crate) fn fit(config: &Config, file: Option<&Path>) {
-    if config.memory().is_none_or(|memory| MEMORY_MIN <= memory) {
+    if config.memory().is_none_or(|memory| memory >= MEMORY_MIN) {
         return;
     }
     // Most of a huge page would be unused. The setting survives the restart.

@@ -58,7 +58,7 @@ async fn change(server: &Server, id: &str, body: Value) -> Result<(), Failure> {
 
 async fn ramp(server: &Server, id: &str, options: &Ramp, cli: &Cli) -> Result<(), Failure> {
     let mut body = json!({"steps": options.steps, "every": options.every});
-    if 0 < options.min_invocations {
+    if options.min_invocations > 0 {
         body["min_invocations"] = options.min_invocations.into();
     }
     change(server, id, body).await.map_err(|failure| {
@@ -85,7 +85,7 @@ async fn ramp(server: &Server, id: &str, options: &Ramp, cli: &Cli) -> Result<()
                 hint: Some(format!("run `abide invocations list --on {id}` to see what ran there; {remaining}")),
             });
         };
-        let is_news = ramp.held != held && held_at.is_none_or(|at| HELD_INTERVAL <= at.elapsed());
+        let is_news = ramp.held != held && held_at.is_none_or(|at| at.elapsed() >= HELD_INTERVAL);
         if ramp.percent != percent || is_news {
             note!("{}", traffic::progress(ramp));
             percent = ramp.percent;
@@ -109,7 +109,7 @@ async fn remove(server: &Server, share: &DeploymentTraffic, force: bool, cli: &C
     let path = route(&["deployments", id]) + &parameters(&[("force", force.then_some("true"))]);
     server.admin(Method::DELETE, &path, None).await.map_err(|failure| {
         let lacks_handler = failure.has_code(ErrorCode::DeploymentHasHandler);
-        failure.advise(409, match share.services.iter().any(|it| 0 < it.percent) {
+        failure.advise(409, match share.services.iter().any(|it| it.percent > 0) {
             true => "run `abide deployments` to see which deployments get new invocations".to_owned(),
             false if lacks_handler => "keep the deployment running for this work, or register a version that has the handler".to_owned(),
             false => format!("run `abide invocations list --on {id} --status unfinished`, or `abide deployments move {id} --to DEPLOYMENT`"),

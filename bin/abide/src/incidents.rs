@@ -97,7 +97,7 @@ pub(crate) async fn after_rollback(server: &Server, id: &str, successors: &[&str
     let has_paused = found
         .incidents
         .iter()
-        .any(|it| 0 < it.paused && it.cause.is_some() && it.deployments.iter().any(|on| on.id == id));
+        .any(|it| it.paused > 0 && it.cause.is_some() && it.deployments.iter().any(|on| on.id == id));
     let resume = if has_paused { " --resume" } else { "" };
     let command = |to: &&str| format!("\n  {}{resume}{target}", rescue_command(id, to));
     let moves = successors.iter().map(command);
@@ -126,7 +126,7 @@ fn headline(incident: &Incident) -> String {
         (of_kind(Kind::Waiting), "waiting"),
         (of_kind(Kind::Failed), "failed"),
     ];
-    let counts = counts.iter().filter(|(number, _)| 0 < *number);
+    let counts = counts.iter().filter(|(number, _)| *number > 0);
     let counts: Vec<_> = counts.map(|(number, word)| format!("{number} {word}")).collect();
     let releases = incident.deployments.iter().map(|it| match &it.address {
         Some(address) => format!("revision {} at {address}", or_dash(it.revision)),

@@ -25,7 +25,7 @@ impl Progress {
     pub(crate) fn add(&mut self, count: usize, output: &str) -> Result<(), Failure> {
         piece(output).map_err(Failure::Output)?;
         self.done += count as u64;
-        if INTERVAL <= self.shown_at.elapsed() {
+        if self.shown_at.elapsed() >= INTERVAL {
             self.shown_at = Instant::now();
             match self.total {
                 Some(total) => note!("{} of {total} invocations", self.done),

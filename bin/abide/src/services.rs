@@ -232,7 +232,7 @@ fn bytes(totals: &[HandlerFigures]) -> String {
         let it = &total.counts;
 let each = |bytes: Option<u64>, per: Option<u64>| bytes?.checked_div(per?);
 let state = each(it.state_bytes, it.attempts);
-        if let Some(state) = state.filter(|it| LARGE_STATE_BYTES <= *it) {
+        if let Some(state) = state.filter(|it| *it >= LARGE_STATE_BYTES) {
             note!(
                 "hint: each attempt of {} receives {} of state; enable lazy state in the SDK to send only the entries that it reads",
                 total.handler,

@@ -192,7 +192,7 @@ async fn clear(server: &Server, object: Object<'_>, yes: bool) -> Result<(), Fai
         return Ok(());
     }
     let names = summary.entries.iter().map(|entry| inline(&entry.name));
-    let more = (PLANNED_NAMES_MAX < count).then(|| "…".to_owned());
+    let more = (count > PLANNED_NAMES_MAX).then(|| "…".to_owned());
     let names: Vec<String> = names.take(PLANNED_NAMES_MAX).chain(more).collect();
     let entries = if count == 1 { "entry" } else { "entries" };
     let plan = format!("{count} {entries} of {object} will be deleted: {}", names.join(", "));

@@ -29,7 +29,7 @@ impl Node {
         let mut bytes = Vec::new();
         while let Some(piece) = pieces.message().await.map_err(|status| self.failure(&status))? {
             bytes.extend_from_slice(&piece.json);
-            if ROWS_BYTES_MAX < bytes.len() {
+            if bytes.len() > ROWS_BYTES_MAX {
                 let detail =
                     format!("the result is larger than {} MiB; add a `limit` to the query", ROWS_BYTES_MAX >> 20);
                 return Err(self.refused(detail));

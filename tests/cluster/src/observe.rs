@@ -190,7 +190,7 @@ pub async fn leaders_leave(cluster: &Cluster, observer: usize, nodes: &[usize]) 
 
 /// Waits until every node leads a partition, so that a fault of any node hits a leader.
 pub async fn all_nodes_lead(cluster: &Cluster) {
-    let leads = |row: &Value| Some(0) < row["leads"].as_u64();
+    let leads = |row: &Value| row["leads"].as_u64() > Some(0);
     rows(cluster, "nodes list", |rows| rows.iter().all(leads)).await;
 }
 

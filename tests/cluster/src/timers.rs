@@ -108,7 +108,7 @@ impl Timers {
         for (key, timer) in timers.iter() {
             let (started, woke) = timer.started.zip(timer.woke).expect("it has fired");
             for (kind, waited) in [("delay", started - timer.sent), ("sleep", woke - started)] {
-                assert!(WAIT <= waited + CLOCK_BOUND, "{key}: the {kind} of {WAIT:?} ended after {waited:?}");
+                assert!(waited + CLOCK_BOUND >= WAIT, "{key}: the {kind} of {WAIT:?} ended after {waited:?}");
                 longest = longest.max(waited);
             }
             assert_eq!(timer.invocations, 1, "{key} fired more than once");

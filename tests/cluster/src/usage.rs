@@ -31,7 +31,7 @@ impl<const N: usize> Growth<N> {
 
     /// Prints the usage, and describes each resource that still grows. `None` if the run was too short.
     pub fn audit(&self) -> Option<Vec<String>> {
-        let third = Some(self.samples.len() / 3).filter(|third| 0 < *third)?;
+        let third = Some(self.samples.len() / 3).filter(|third| *third > 0)?;
         let (earlier, last) = self.samples.split_at(self.samples.len() - third);
         let middle = &earlier[earlier.len() - third..];
         let mut violations = Vec::new();

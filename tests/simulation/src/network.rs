@@ -308,7 +308,7 @@ impl Network {
             return Err(SendError::Unreachable);
         }
         let bytes = content.bytes();
-        if lane == REQUESTS && 0 < link.queued_bytes && QUEUE_BYTES_MAX < link.queued_bytes + bytes {
+        if lane == REQUESTS && link.queued_bytes > 0 && link.queued_bytes + bytes > QUEUE_BYTES_MAX {
             return Err(SendError::Full);
         }
         link.queued_bytes += bytes;
@@ -340,13 +340,13 @@ impl Link {
     fn tick(&mut self, dead: bool, silent: bool, last_id: &mut u64, random: &Random) {
         if self.connection.is_some() {
             self.silent = if silent { self.silent + TICK } else { Duration::ZERO };
-            if dead || SILENCE < self.silent {
+            if dead || self.silent > SILENCE {
                 self.close();
                 self.redial_in = random.millis(0..200);
             }
         } else if silent {
             self.redial_in = random.millis(0..200);
-        } else if TICK < self.redial_in {
+        } else if self.redial_in > TICK {
             self.redial_in -= TICK;
         } else {
             *last_id += 1;

@@ -40,7 +40,7 @@ pub(super) async fn report(server: &Server, scope: Option<&str>, parts: &[&str],
             Err(failure) => Err(failure.to_string()),
         };
         let problem = chain.as_ref().ok().and_then(problem);
-        let is_due = problem.is_some() || reported.is_empty() && PATIENCE <= start.elapsed();
+        let is_due = problem.is_some() || reported.is_empty() && start.elapsed() >= PATIENCE;
         if is_due && reported.insert(problem) {
             print(id.as_deref().unwrap_or("the call"), &chain);
         }

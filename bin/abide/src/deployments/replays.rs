@@ -93,18 +93,18 @@ pub(super) async fn check(server: &Server, traffic: &Shares, options: &Check, js
         replay(server, &path, json!({}), all, json).await?;
     let others = others - unchecked;
     let mut summary = format!("{passed} compatible, {incompatible} incompatible, {others} unknown");
-    if 0 < unchecked {
+    if unchecked > 0 {
         summary += &format!(", {unchecked} unchecked");
     }
-    if 0 < other_results {
+    if other_results > 0 {
         summary += &format!("; {other_results} completed with a result that would differ now");
     }
-    if 0 < incompatible + others {
+    if incompatible + others > 0 {
         let hint =
             "to debug one, run `abide invocations export ID > FILE` and `abide invocations replay FILE --at URL`";
         return Err(Failure::Negative { message: summary, hint: Some(hint.to_owned()) });
     }
-    if 0 < unchecked && !options.allow_unchecked {
+    if unchecked > 0 && !options.allow_unchecked {
         let hint = "test these handlers in another way, and add `--allow-unchecked`";
         return Err(Failure::Negative { message: summary, hint: Some(hint.to_owned()) });
     }
@@ -131,11 +131,11 @@ pub(super) async fn move_all(server: &Server, traffic: &Shares, options: &Move, 
         replay(server, &path, body, vec![pages], cli.json).await?;
     let verb = if options.dry_run { "would move" } else { "moved" };
     let summary = format!("{passed} of {} {verb}", passed + incompatible + others);
-    if 0 < incompatible + others {
+    if incompatible + others > 0 {
         return Err(Failure::Negative {
             message: format!("{summary}; {incompatible} incompatible, {others} with another reason"),
             hint: Some(match from.address {
-                _ if 0 < awaiting => force_hint(&from.id, &to.id, options, cli),
+                _ if awaiting > 0 => force_hint(&from.id, &to.id, options, cli),
                 Some(address) => format!("keep {address} running until the others have moved or completed"),
                 None => "register the code of the deleted deployment again, and move the rest there".to_owned(),
             }),
@@ -165,7 +165,7 @@ async fn replay(server: &Server, path: &str, mut body: Value, all: Vec<Pages>, j
             while let Some(page) = pages.next(server).await? {
                 for batch in page.chunks(BATCH) {
                     // Completed invocations can have outlived their journals.
-                    let matches = batch.iter().filter(|it| 0 < it.journal_size);
+                    let matches = batch.iter().filter(|it| it.journal_size > 0);
                     body["invocation_ids"] = matches.clone().map(|it| it.invocation.id.clone()).collect();
                     let ReplayResults { results } = server.persistently(Method::POST, path, Some(&body)).await?;
                     let results = matches.zip(&results).filter(|(_, it)| it.target.is_some());
@@ -207,7 +207,7 @@ impl Causes {
         for (number, line) in causes.iter().take(CAUSES_MAX) {
             text += &format!("{} {line}\n", count(*number, "invocation"));
         }
-        if CAUSES_MAX < causes.len() {
+        if causes.len() > CAUSES_MAX {
             let more = count(causes.len() - CAUSES_MAX, "further cause");
             text += &format!("{more}; use `--json` to see each invocation\n");
         }

@@ -44,7 +44,7 @@ impl Shares {
         let mut found: Vec<_> = wanted.clone().filter(|it| it.ramp.is_some()).collect();
         if found.is_empty() {
             let is_current =
-                |service: &&ServiceTraffic| 0 < service.percent && name.is_none_or(|name| name == service.name);
+                |service: &&ServiceTraffic| service.percent > 0 && name.is_none_or(|name| name == service.name);
             found.extend(
                 wanted.filter(|it| it.services.iter().filter(is_current).any(|it| name.is_some() || has_earlier(it))),
             );
@@ -56,7 +56,7 @@ impl Shares {
     pub(super) fn successors_of(&self, id: &str) -> Vec<&str> {
         let own = self.all().iter().filter(|it| it.id == id);
         let own: Vec<_> = own.flat_map(|it| &it.services).map(|it| &it.name).collect();
-        let serves = |service: &ServiceTraffic| 0 < service.percent && own.contains(&&service.name);
+        let serves = |service: &ServiceTraffic| service.percent > 0 && own.contains(&&service.name);
         let others = self.all().iter().filter(|it| it.id != id && it.ramp.is_none());
         let successors = others.filter(|it| it.services.iter().any(serves));
         successors.map(|it| it.id.as_str()).collect()

@@ -90,7 +90,7 @@ impl UserCommand {
         loop {
             let start = Instant::now();
             let end = self.run_once(&events, &returned).await?;
-            if PAUSE_MAX < start.elapsed() {
+            if start.elapsed() > PAUSE_MAX {
                 pause = PAUSE_MIN;
             }
             let command = self.text.clone();
@@ -147,7 +147,7 @@ impl UserCommand {
                     self.has_listened = true;
                     returned.notify_one();
                 }
-            } else if seen_at.is_some_and(|at| GONE_AFTER < at.elapsed() && (sources.is_some() || has_exited)) {
+            } else if seen_at.is_some_and(|at| at.elapsed() > GONE_AFTER && (sources.is_some() || has_exited)) {
                 return Ok(End::Gone);
             } else if let (None, Some(expected)) = (seen_at, service.local_port())
                 && let Some(ports) = process.ports_other_than(expected)
@@ -157,7 +157,7 @@ impl UserCommand {
                     let _ = events.send(Event::OtherPort { expected, ports }).await;
                 }
             }
-            let is_started = seen_at.is_some() || has_exited || UNDISTURBED_FOR < start.elapsed();
+            let is_started = seen_at.is_some() || has_exited || start.elapsed() > UNDISTURBED_FOR;
             if let Some(file) = sources.as_mut().filter(|_| is_started).and_then(Sources::poll) {
                 return Ok(End::Changed(file));
             }
@@ -180,7 +180,7 @@ impl UserCommand {
 /// Keeps one `connection` open. New ones would fill the backlog of a service that hangs or is at a breakpoint.
 async fn is_listening(service: &Endpoint, connection: &mut Option<TcpStream>) -> bool {
     let is_open = |it: &TcpStream| match it.try_read(&mut [0; 1024]) {
-        Ok(read) => 0 < read,
+        Ok(read) => read > 0,
         Err(error) => error.kind() == ErrorKind::WouldBlock,
     };
     if connection.as_ref().is_some_and(is_open) {

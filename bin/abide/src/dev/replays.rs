@@ -81,7 +81,7 @@ fn is_worth_replaying(recording: &Recording) -> bool {
     let mut commands = entries().filter(|it| it.is_command());
     let last = commands.next_back();
     last.is_some_and(|it| it.ty == MessageType::Output.code())
-        && 1 < commands.count()
+        && commands.count() > 1
         && count(MessageType::Run) == count(MessageType::RunCompletion)
 }
 

@@ -225,7 +225,7 @@ pub(super) fn announce(plan: &Summary, action: Action<'_>) -> Vec<String> {
     };
     [headline]
         .into_iter()
-        .chain(action.caveat().filter(|_| 0 < selected).map(str::to_owned))
+        .chain(action.caveat().filter(|_| selected > 0).map(str::to_owned))
         .chain(plan.lines())
         .collect()
 }

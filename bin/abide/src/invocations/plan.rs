@@ -109,7 +109,7 @@ impl Summary {
         self.keeps_state |= page.keeps_state;
         for step in page.steps {
             let mut key = (!step.finished, format!("'{}' in {}", inline(&step.name), inline(&step.handler)));
-            if STEPS_MAX <= self.steps.len() && !self.steps.contains_key(&key) {
+            if self.steps.len() >= STEPS_MAX && !self.steps.contains_key(&key) {
                 "further steps".clone_into(&mut key.1);
             }
             *self.steps.entry(key).or_default() += step.count;
@@ -140,7 +140,7 @@ impl Summary {
             format!("{what}: {name}, {}", count(*times as usize, "time"))
         }));
         if !self.scopes.is_empty() {
-            let more = (SCOPES_MAX < self.scopes.len()).then_some("…");
+            let more = (self.scopes.len() > SCOPES_MAX).then_some("…");
             let names = Vec::from_iter(self.scopes.iter().map(String::as_str).take(SCOPES_MAX).chain(more));
             lines.push(format!("this affects {}: {}", count(self.scopes.len(), "scope"), names.join(", ")));
         }
@@ -149,7 +149,7 @@ impl Summary {
         }));
         lines
             .extend(self.skipped.iter().map(|(why, number)| format!("skipped {} {why}", count(*number, "invocation"))));
-        if 0 < self.without_key {
+        if self.without_key > 0 {
             let calls = count(self.without_key, "call");
             lines.push(format!(
                 "{calls} came without an idempotency key: if a client has tried again, each try has its effect"

@@ -55,7 +55,7 @@ pub(super) async fn newest(
 ) -> Result<(Vec<SummarizedInvocation>, Option<u64>), Failure> {
     let size = limit.min(PAGE).to_string();
     let mut found = get(server, filter, &[("limit", Some(&size))]).await?;
-    if PAGE < limit && Some(PAGE as u64) < found.count {
+    if limit > PAGE && found.count > Some(PAGE as u64) {
         // Only the order of the ids has pages.
         found.invocations.clear();
         let mut pages = Pages::all(filter.clone());

@@ -122,7 +122,7 @@ fn summary(invocation: &Invocation, journal: &Journal, link: &Link) -> String {
         ("restarted as", link.restarted_as.clone()),
         ("dismissed", link.dismissed.map(|_| "yes".to_owned())),
         ("attempts", invocation.retry_count.map(|count| count.to_string())),
-        ("journal", (0 < journal.bytes).then(|| size(journal.bytes))),
+        ("journal", (journal.bytes > 0).then(|| size(journal.bytes))),
         ("input", value("Input")),
         ("result", value("Output").filter(|_| failure(invocation).is_none())),
         ("failure", failure(invocation).map(str::to_owned)),

@@ -37,7 +37,7 @@ impl Urls {
         let (client, request) = request.build_split();
         let request = request?;
         let path = request.url().as_str().strip_prefix(self.first());
-        let Some(path) = path.filter(|_| 1 < self.all.len()).map(str::to_owned) else {
+        let Some(path) = path.filter(|_| self.all.len() > 1).map(str::to_owned) else {
             return client.execute(request).await;
         };
         let at = |index: usize, mut request: reqwest::Request| {

@@ -65,7 +65,7 @@ pub(super) async fn run(options: &CopyState, cli: &Cli) -> Result<String, Failur
     let unfinished = warn_of_unfinished(&transfer.source, service).await?;
 
     let Transfer { copied, deleted, different, .. } = transfer;
-    if 0 < different {
+    if different > 0 {
         let hint = "stop the requests to both servers and repeat the command; \
                     use `--overwrite` to replace different state, and `--delete` to clear objects that the source lacks";
         return Err(Failure::Negative {
@@ -85,7 +85,7 @@ pub(super) async fn run(options: &CopyState, cli: &Cli) -> Result<String, Failur
 
 async fn warn_of_unfinished(source: &Side<'_>, service: &str) -> Result<usize, Failure> {
     let unfinished = source.unfinished().await?;
-    if 0 < unfinished {
+    if unfinished > 0 {
         let invocations = count(unfinished, "unfinished invocation");
         note!("warning: the source has {invocations} of {service}, so its state can still change");
     }
@@ -186,7 +186,7 @@ impl Transfer<'_> {
     }
 
     fn show(&mut self, phase: &str, done: usize, total: usize) {
-        if PROGRESS_INTERVAL <= self.shown_at.elapsed() {
+        if self.shown_at.elapsed() >= PROGRESS_INTERVAL {
             self.shown_at = Instant::now();
             note!("{phase}: {done} of {total} objects");
         }

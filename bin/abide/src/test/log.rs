@@ -28,8 +28,8 @@ impl ServiceLog {
         let mut bytes = Vec::new();
         let length = self.0.metadata().map_or(0, |it| it.len());
         let start = self.0.seek(SeekFrom::Start(length.saturating_sub(SHOWN_BYTES)));
-        if start.and_then(|_| self.0.read_to_end(&mut bytes)).is_ok_and(|read| 0 < read) {
-            let part = if SHOWN_BYTES < length { "the end of the output" } else { "the output" };
+        if start.and_then(|_| self.0.read_to_end(&mut bytes)).is_ok_and(|read| read > 0) {
+            let part = if length > SHOWN_BYTES { "the end of the output" } else { "the output" };
             note!("abide: {part} of the services; `--logs` shows it while the tests run");
             String::from_utf8_lossy(&bytes).lines().for_each(|line| note!("  {line}"));
         }

@@ -141,7 +141,7 @@ async fn journal(body: Body) -> io::Result<Bytes> {
     let mut decoder = FrameDecoder::new(usize::MAX);
     let mut out = BytesMut::new();
     let mut frames_left = 1;
-    while 0 < frames_left {
+    while frames_left > 0 {
         if let Some(frame) = decoder.next_frame().map_err(io::Error::other)? {
             frames_left -= 1;
             if frame.ty == MessageType::Start.code() {

@@ -89,7 +89,7 @@ pub(super) fn days(text: &str) -> Result<u16, String> {
     const DAY: u64 = 86_400;
     let length = duration::or_count_of(|days| Duration::from_secs(days.saturating_mul(DAY)), text)?;
     let days = u16::try_from(length.as_secs() / DAY).ok();
-    let days = days.filter(|days| 0 < *days && length.as_secs().is_multiple_of(DAY));
+    let days = days.filter(|days| *days > 0 && length.as_secs().is_multiple_of(DAY));
     days.ok_or_else(|| "use 1 to 65535 whole days".to_owned())
 }
 

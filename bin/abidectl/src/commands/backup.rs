@@ -77,7 +77,7 @@ pub(crate) async fn list(node: &Node, at: &str, json: bool) -> Result<String, Fa
     Ok(table(
         &header,
         found.into_iter().map(|backup| {
-            let known = |text: String| or_dash((0 < backup.partitions).then_some(text));
+            let known = |text: String| or_dash((backup.partitions > 0).then_some(text));
             let problem = if backup.unchecked {
                 Some("not checked".to_owned())
             } else {

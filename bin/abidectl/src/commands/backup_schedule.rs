@@ -92,7 +92,7 @@ fn text(schedule: &BackupSchedule) -> String {
         text += &format!("backup {} cannot be restored: {}\n", damaged.id, damaged.problem);
     }
     let more = schedule.damaged_count.saturating_sub(schedule.damaged.len() as u64);
-    if 0 < more {
+    if more > 0 {
         text += &format!("and {more} more\n");
     }
     text

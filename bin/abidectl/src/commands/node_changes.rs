@@ -151,7 +151,7 @@ async fn follow(asked: &Node, name: &str, limit: Duration) -> Result<Holdings, F
         }
         let is_news = reported
             .as_ref()
-            .is_none_or(|(before, at)| *before != sentence || REPORT_INTERVAL <= now.duration_since(*at));
+            .is_none_or(|(before, at)| *before != sentence || now.duration_since(*at) >= REPORT_INTERVAL);
         if is_news {
             note!("{sentence}{}", waits(&held));
             reported = Some((sentence, now));

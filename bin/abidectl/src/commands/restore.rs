@@ -84,7 +84,7 @@ pub(crate) async fn restore(node: &Node, from: &Restored<'_>, yes: bool, json: b
         0 => replication.replicas / 2 + 1,
         quorum => quorum,
     };
-    if 1 < needed {
+    if needed > 1 {
         note!(
             "no partition serves until {needed} nodes have joined, because of the replication; start the other nodes, or run `abidectl config set --replication 1` to serve with this one alone"
         );

@@ -63,7 +63,7 @@ fn losses(reply: &SalvageReply) -> String {
         _ => table(&["LOST", "NAME", "CONSEQUENCE"], rows),
     };
     let unlisted = (reply.count as usize).saturating_sub(reply.losses.len());
-    if 0 < unlisted {
+    if unlisted > 0 {
         text += &format!("and {}, which the salvage writes to the log of the node\n", count(unlisted, "further item"));
     }
     if reply.may_lose_more {

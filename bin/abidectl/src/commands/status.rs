@@ -175,13 +175,13 @@ fn tolerance(Tolerance { nodes, zones, .. }: Tolerance) -> String {
 /// The line about growing and shrinking, unless the cluster is balanced.
 fn progress(moves: &Moves) -> Option<String> {
     let mut parts = Vec::new();
-    if 0 < moves.replicas_copying {
+    if moves.replicas_copying > 0 {
         let replicas = count(moves.replicas_copying as usize, "replica");
         let copied = size(moves.copied_bytes);
         parts.push(format!("copying {replicas} ({copied} so far)"));
     }
     let waiting = [(moves.replicas_waiting, "replica"), (moves.leaders_waiting, "leader")];
-    let waiting = waiting.into_iter().filter(|(number, _)| 0 < *number);
+    let waiting = waiting.into_iter().filter(|(number, _)| *number > 0);
     let waiting = Vec::from_iter(waiting.map(|(number, noun)| count(number as usize, noun)));
     if !waiting.is_empty() {
         parts.push(format!("about {} left to move", waiting.join(" and ")));

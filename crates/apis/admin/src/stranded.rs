@@ -61,7 +61,7 @@ impl Count {
             let began = Instant::now();
             let found = stranded(&client, &wanted).await.ok()?;
             let took = began.elapsed();
-            let is_reused = CHEAP_MAX < took || found.is_empty();
+            let is_reused = took > CHEAP_MAX || found.is_empty();
             let reused_for = if is_reused { took * REUSE_FACTOR } else { Duration::ZERO };
             Some((Arc::new(found), Instant::now() + reused_for))
         };

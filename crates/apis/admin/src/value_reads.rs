@@ -43,7 +43,7 @@ impl ValueReads {
             let mut of_downloads = self.downloads.reserve(needed).await;
             let mut of_all = self.reserve().await;
             let value = match read().await? {
-                Some(value) if SMALL_BYTES_MAX < value.len() => value,
+                Some(value) if value.len() > SMALL_BYTES_MAX => value,
                 small => return Ok(small),
             };
             needed = value.len();

@@ -114,7 +114,7 @@ impl Admission {
     /// a burst of them leaves connections to others. `None` if they hold too many.
     pub(crate) fn enter_lookup(&self, request: &Parts) -> Option<Share> {
         let is_counted =
-            Version::HTTP_2 <= request.version && request.extensions.get::<UnchargedConnection>().is_none();
+            request.version >= Version::HTTP_2 && request.extensions.get::<UnchargedConnection>().is_none();
         if is_counted {
             return Some(Share::default());
         }

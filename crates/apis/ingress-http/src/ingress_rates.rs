@@ -129,7 +129,7 @@ impl Loads {
             return None;
         }
         let mut report = Vec::new();
-        for load in self.nodes.iter_mut().filter(|load| 0 < load.unreported) {
+        for load in self.nodes.iter_mut().filter(|load| load.unreported > 0) {
             report.put_u32(load.node.0);
             report.put_u32(std::mem::take(&mut load.unreported));
         }
@@ -138,7 +138,7 @@ impl Loads {
 
     fn add_report(&mut self, mut report: Bytes, now: Instant) {
         self.age(now);
-        while ENTRY_BYTES <= report.len() {
+        while report.len() >= ENTRY_BYTES {
             let node = NodeId(report.get_u32());
             let count = report.get_u32();
             if let Some(load) = self.nodes.iter_mut().find(|load| load.node == node) {

@@ -164,12 +164,12 @@ impl Overloads {
             let of_key = overload.departures_by_key.entry(key).or_default();
             overload.departures += usize::from(*of_key < DEPARTURES_A_KEY);
             *of_key = of_key.saturating_add(1);
-            if DEPARTURES_MIN <= overload.departures {
+            if overload.departures >= DEPARTURES_MIN {
                 overload.is_limited = true;
                 overload.until = now + LASTS;
                 overload.departures = 0;
             }
-            if overload.departures == 0 || DEPARTURES_MIN < overload.departures_by_key.len() {
+            if overload.departures == 0 || overload.departures_by_key.len() > DEPARTURES_MIN {
                 overload.departures_by_key.clear();
             }
         });

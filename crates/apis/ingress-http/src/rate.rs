@@ -118,11 +118,11 @@ impl Buckets {
 
 impl Clients {
     fn bucket(&mut self, client: IpAddr, now: Instant) -> &mut TokenBucket {
-        if CLIENTS_MAX <= self.known.len() && self.next_cleanup <= now {
+        if self.known.len() >= CLIENTS_MAX && self.next_cleanup <= now {
             self.known.retain(|_, bucket| now < bucket.full_at());
             self.next_cleanup = now + self.cleanup_interval;
         }
-        if CLIENTS_MAX <= self.known.len() && !self.known.contains_key(&client) {
+        if self.known.len() >= CLIENTS_MAX && !self.known.contains_key(&client) {
             return &mut self.others;
         }
         let entry = self.known.entry(client);

@@ -215,7 +215,7 @@ impl Registry<'_> {
 
 fn check(wanted: &Registration) -> Result<(), &'static str> {
     for id in [&wanted.service_id, &wanted.instance_id] {
-        if id.is_empty() || ID_MAX < id.len() {
+        if id.is_empty() || id.len() > ID_MAX {
             return Err("an id must have 1 to 255 bytes");
         }
     }
@@ -223,7 +223,7 @@ fn check(wanted: &Registration) -> Result<(), &'static str> {
     let labels = labels.into_iter().flatten().map(String::len);
     let metadata = wanted.metadata.iter();
     let metadata = metadata.map(|(name, value)| name.len() + value.len());
-    if METADATA_MAX < labels.chain(metadata).sum() {
+    if labels.chain(metadata).sum() > METADATA_MAX {
         return Err("region, zone and metadata can have 4096 bytes together");
     }
     Ok(())

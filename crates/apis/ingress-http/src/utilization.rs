@@ -47,7 +47,7 @@ impl Utilization {
             let part = reading.worked.saturating_sub(before.worked).div_duration_f64(now - at);
             self.threads += (part - self.threads) * (now - at).div_duration_f64(AVERAGED_OVER).min(1.0);
         }
-        BUSY_FROM < self.threads.max(reading.slots)
+        self.threads.max(reading.slots) > BUSY_FROM
     }
 }
 

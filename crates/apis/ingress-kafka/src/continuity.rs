@@ -162,17 +162,17 @@ fn examine(known: &BTreeMap<i32, Mark>, partitions: &[i32], now: Timestamp, look
     }
     // A record that was written in this millisecond is older too.
     let at = now.0 + 1;
-    let is_old = |mark: &Mark| RENEW_AFTER <= now.since(Timestamp(mark.at));
+    let is_old = |mark: &Mark| now.since(Timestamp(mark.at)) >= RENEW_AFTER;
     let due = ends.iter().filter(|(partition, end)| match known.get(partition) {
         Some(mark) => mark.older_below == 0 || (mark.end < **end && is_old(mark)),
-        None => 0 < **end,
+        None => **end > 0,
     });
     let newer = lookup(due.clone().map(|(it, _)| (*it, time(at))).collect())?;
     for (partition, &end) in due {
         let older_below = newer.get(partition).map_or(end, |first| end.min(*first));
         // If the clock of a producer is ahead, `older_below` is 0 at first. Such a mark is replaced as soon as that
         // helps.
-        if 0 < older_below || known.get(partition).is_none_or(is_old) {
+        if older_below > 0 || known.get(partition).is_none_or(is_old) {
             let mark = Mark { at, end, older_below };
             news.partitions.insert(*partition, mark);
         }

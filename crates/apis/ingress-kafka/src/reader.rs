@@ -153,7 +153,7 @@ async fn close(consumer: Arc<Consumer>) {
     let thread = std::thread::Builder::new().name("kafka-close".to_owned());
     let spawned = thread.spawn(move || {
         // A request for offsets may still use the client on another thread, and would close it too late.
-        while 1 < Arc::strong_count(&consumer) {
+        while Arc::strong_count(&consumer) > 1 {
             std::thread::sleep(Duration::from_millis(10));
         }
         drop(consumer);

@@ -75,7 +75,7 @@ impl AnalyzerRule for BoundedValues {
 fn bound(expr: Expr) -> Result<Transformed<Expr>> {
     check_pattern(&expr)?;
     Ok(match expr {
-        Expr::Literal(value, _) if LITERAL_BYTES_MAX < value.size() => {
+        Expr::Literal(value, _) if value.size() > LITERAL_BYTES_MAX => {
             return plan_err!("a value in the query exceeds {LITERAL_BYTES_MAX} bytes");
         }
         Expr::BinaryExpr(BinaryExpr { left, op: Operator::StringConcat, right }) => {
@@ -186,7 +186,7 @@ impl ScalarUDFImpl for Bounded {
             let found = size(found, rows) / rows.max(1);
             expected = expected.max(size(searched, rows).saturating_mul(found / 128));
         }
-        if BATCH_BYTES_MAX < expected {
+        if expected > BATCH_BYTES_MAX {
             let name = self.name();
             return resources_err!("the values for the function {name} are too large");
         }

@@ -55,7 +55,7 @@ pub(crate) async fn replace_scans(
         let filter = SummaryFilter { lists_invoked: true, ..SummaryFilter::default() };
         let summary = partitions.summarize(rows.partition, filter).await.ok()?;
         let invocations: u64 = summary.counts.iter().map(|count| count.count).sum();
-        let invoked = summary.invoked.filter(|_| INVOCATIONS_MIN <= invocations)?;
+        let invoked = summary.invoked.filter(|_| invocations >= INVOCATIONS_MIN)?;
         *ranges = invoked.iter().map(range_of).collect();
         Some(summary.counts)
     });

@@ -53,7 +53,7 @@ fn constant(pattern: &Expr) -> Result<&str> {
         return plan_err!("a pattern must be a constant text; to find other texts, use strpos");
     };
     match value.try_as_str().flatten().unwrap_or_default() {
-        pattern if PATTERN_BYTES_MAX < pattern.len() => {
+        pattern if pattern.len() > PATTERN_BYTES_MAX => {
             plan_err!("a pattern exceeds {PATTERN_BYTES_MAX} bytes")
         }
         pattern => Ok(pattern),

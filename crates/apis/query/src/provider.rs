@@ -130,7 +130,7 @@ impl<R: Send + Sync + 'static> TableProvider for PartitionTable<R> {
         let projected = || projection.iter().map(|index| &columns[*index]);
         let needs = ScanRequest {
             attempts: projected().any(|column| column.live),
-            value_bytes_max: if projected().any(|column| 0 < column.value_copies) {
+            value_bytes_max: if projected().any(|column| column.value_copies > 0) {
                 value_bytes_max(filters)
             } else {
                 Some(0)

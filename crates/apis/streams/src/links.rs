@@ -29,7 +29,7 @@ pub(crate) fn expiry(cipher: &HeaderCipher, id: &StreamId, link: &str) -> Option
 
 /// Whether a text has the form of a link.
 pub(crate) fn is_link(text: &str) -> bool {
-    parts(text).is_some_and(|(_, signature)| 32 < signature.len())
+    parts(text).is_some_and(|(_, signature)| signature.len() > 32)
 }
 
 fn parts(link: &str) -> Option<(u64, &str)> {

@@ -191,7 +191,7 @@ fn create(headers: &HeaderMap, path: &StreamPath) -> Result<ChangeStream, Stream
         (Some(_), Some(_)) => {
             return Err(invalid("expiry: use either Stream-TTL or Stream-Expires-At"));
         }
-        (Some(ttl), None) if 1 < ttl.len() && ttl.starts_with('0') => {
+        (Some(ttl), None) if ttl.len() > 1 && ttl.starts_with('0') => {
             return Err(invalid("Stream-TTL: it begins with a zero"));
         }
         (Some(ttl), None) => Some(ExpiryKind::IdleMs(number(ttl, "Stream-TTL")? * 1000)),

@@ -207,7 +207,7 @@ impl Pages {
         while !page.is_up_to_date && !is_full {
             let mut next = found(self.read(Some(Start::Offset(page.end()))).await?)?;
             next.chunks.retain(|chunk| {
-                is_full |= JOINED_BYTES_MAX < bytes + chunk.size as usize;
+                is_full |= bytes + chunk.size as usize > JOINED_BYTES_MAX;
                 if !is_full {
                     bytes += chunk.size as usize + separator;
                 }

@@ -290,7 +290,7 @@ impl Config {
         parallel("worker.storage.rocksdb-cache-shards", storage.rocksdb_cache_shards, 1)?;
         let files = |key, value: Option<NonZeroU32>| {
             let Some(value) = value else { return Ok(()) };
-            let is_valid = DATABASE_FILES_MIN <= value.get();
+            let is_valid = value.get() >= DATABASE_FILES_MIN;
             check(is_valid, key, value, format!("use at least {DATABASE_FILES_MIN}"))
         };
         files("worker.storage.rocksdb-max-open-files", storage.rocksdb_max_open_files)?;
@@ -310,7 +310,7 @@ impl Config {
             ("metadata-server.rocksdb-memory-ratio", self.metadata_server.rocksdb_memory_ratio),
         ];
         for (key, ratio) in ratios {
-            check(0.0 < ratio && ratio <= 1.0, key, ratio, "use more than 0 and at most 1")?;
+            check(ratio > 0.0 && ratio <= 1.0, key, ratio, "use more than 0 and at most 1")?;
         }
         let sum: f64 = ratios.iter().map(|(_, ratio)| ratio).sum();
         check(

@@ -15,7 +15,7 @@ impl BackupKey {
         let cipher = HeaderCipher::default();
         cipher.set_key(digest(&SHA256, text.as_bytes()).as_ref());
         cipher.enable();
-        (KEY_BYTES <= text.len()).then_some(Self(cipher))
+        (text.len() >= KEY_BYTES).then_some(Self(cipher))
     }
 
     /// Encrypts the document `name`. `None` if the system has no random numbers.

@@ -138,7 +138,7 @@ impl Field {
     fn rewrite(self, item: &str) -> Result<String, String> {
         let item = self.with_short_names(item);
         let (range, step) = match item.split_once('/') {
-            Some((range, step)) => (range, step.parse::<usize>().ok().filter(|step| 0 < *step)),
+            Some((range, step)) => (range, step.parse::<usize>().ok().filter(|step| *step > 0)),
             None => (&*item, Some(1)),
         };
         let Some(step) = step else { return Ok(item) };
@@ -173,7 +173,7 @@ impl Field {
         let words = characters.chunk_by(|a, b| a.is_alphabetic() == b.is_alphabetic());
         let shorten = |word: &[char]| {
             let text = String::from_iter(word).to_ascii_lowercase();
-            let is_name = 3 < word.len() && self.names.iter().any(|name| name.starts_with(&text));
+            let is_name = word.len() > 3 && self.names.iter().any(|name| name.starts_with(&text));
             String::from_iter(if is_name { &word[..3] } else { word })
         };
         words.map(shorten).collect()

@@ -18,7 +18,7 @@ impl Decimal {
         let (number, rest) = text.split_at(text.find(|c| !is_part(c)).unwrap_or(text.len()));
         let number = number.replace('_', "");
         let (whole, fraction) = number.split_once('.').unwrap_or((&number, ""));
-        if number.ends_with('.') || FRACTION_DIGITS_MAX < fraction.len() {
+        if number.ends_with('.') || fraction.len() > FRACTION_DIGITS_MAX {
             return None;
         }
         let decimal = Self {

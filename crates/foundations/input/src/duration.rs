@@ -100,7 +100,7 @@ fn informal(text: &str) -> Option<Duration> {
         let end = after.find(|c: char| !c.is_alphabetic());
         let (unit, after) = after.split_at(end.unwrap_or(after.len()));
         // Such as `seconds`, but not `ss`.
-        let singular = unit.strip_suffix('s').filter(|name| 1 < name.len());
+        let singular = unit.strip_suffix('s').filter(|name| name.len() > 1);
         let is_unit = |name: &&str| *name == unit || Some(*name) == singular;
         let (_, length) = UNITS.iter().find(|(names, _)| names.iter().any(is_unit))?;
         nanos = nanos.checked_add(count.times(*length)?)?;

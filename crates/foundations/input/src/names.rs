@@ -20,7 +20,7 @@ pub fn closest<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) -> Opti
     let name: String = letters(name).take(256).collect();
     let rate = |known| (strsim::jaro_winkler(&name, &String::from_iter(letters(known))), known);
     let best = known.into_iter().map(rate).max_by(|a, b| a.0.total_cmp(&b.0));
-    best.filter(|(similarity, _)| SIMILARITY_MIN <= *similarity).map(|(_, known)| known)
+    best.filter(|(similarity, _)| *similarity >= SIMILARITY_MIN).map(|(_, known)| known)
 }
 
 fn letters(name: &str) -> impl Iterator<Item = char> {

@@ -57,10 +57,10 @@ pub(crate) struct Observed {
 impl Activity {
     pub(crate) fn observe(&self) -> Observed {
         Observed {
-            has_protocol: PREFACE_BYTES <= self.received.load(Ordering::Relaxed),
+            has_protocol: self.received.load(Ordering::Relaxed) >= PREFACE_BYTES,
             requests: self.requests.load(Ordering::Relaxed),
             started: self.started.load(Ordering::Relaxed),
-            waits_for_reader: self.write_waits.load(Ordering::Relaxed) || 0 < self.unsent.load(Ordering::Relaxed),
+            waits_for_reader: self.write_waits.load(Ordering::Relaxed) || self.unsent.load(Ordering::Relaxed) > 0,
             progress: self.progress.load(Ordering::Relaxed),
             is_peer: self.is_peer.load(Ordering::Relaxed),
         }

@@ -55,7 +55,7 @@ impl ByteBudget {
     /// No memory has become free for a long time.
     pub async fn reserve(&self, bytes: usize, parties: Parties) -> Result<BodyMemory, BudgetError> {
         let mut reservation = BodyMemory::default();
-        if FREE_BYTES < bytes {
+        if bytes > FREE_BYTES {
             reservation.grow_to(self, bytes, parties).await?;
         }
         Ok(reservation)

@@ -191,7 +191,7 @@ impl UnreadProbe {
         if self.armed.load(Ordering::Relaxed) {
             let mut byte = [MaybeUninit::uninit()];
             let found = SockRef::from(stream).peek(&mut byte);
-            let unread = found.is_ok_and(|count| 0 < count);
+            let unread = found.is_ok_and(|count| count > 0);
             self.unread.store(unread, Ordering::Relaxed);
         }
     }

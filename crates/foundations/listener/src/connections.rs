@@ -85,7 +85,7 @@ impl Entry {
             None if idle_timeout <= self.idle => self.order(Order::Finish),
             Some(closing) if now.requests == 0 => {
                 *closing += CHECK_INTERVAL;
-                if CLOSE_TIMEOUT <= *closing {
+                if *closing >= CLOSE_TIMEOUT {
                     self.activity.order(Order::Abort);
                 }
             }

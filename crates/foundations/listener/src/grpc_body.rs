@@ -81,7 +81,7 @@ impl Messages {
     fn advance(&mut self, mut data: &[u8]) -> Option<usize> {
         let mut last = None;
         while !data.is_empty() {
-            if 0 < self.missing {
+            if self.missing > 0 {
                 let count = self.missing.min(data.len());
                 self.missing -= count;
                 data = &data[count..];

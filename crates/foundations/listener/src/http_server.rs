@@ -140,7 +140,7 @@ impl HttpServer {
                 };
                 if let Ok(rest) = unread.try_recv() {
                     let discarding = tokio::spawn(discard(rest));
-                    if StatusCode::BAD_REQUEST <= response.status() && (is_surplus || !keeps_alive) {
+                    if response.status() >= StatusCode::BAD_REQUEST && (is_surplus || !keeps_alive) {
                         in_progress = None;
                         let _ = Box::pin(tokio::time::timeout(REFUSAL_DELAY_MAX, discarding)).await;
                     }

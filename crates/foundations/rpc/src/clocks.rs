@@ -25,7 +25,7 @@ impl PeerClock {
     /// Records the `times` in the answer to a frame that was sent at `asked`.
     pub fn record(&mut self, asked: Instant, mut times: &[u8]) {
         let round_trip = abide_clock::now().saturating_duration_since(asked);
-        if ROUND_TRIP_MAX < round_trip {
+        if round_trip > ROUND_TRIP_MAX {
             return;
         }
         self.round_trips.rotate_right(1);

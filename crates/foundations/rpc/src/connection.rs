@@ -119,7 +119,7 @@ where
                 let missing = whole - self.read.len();
                 // A buffer that grows is copied, and needs its memory twice meanwhile. A large frame therefore gets its
                 // final size in one step, with the room that the last read needs.
-                let is_arriving = READ_AHEAD_BYTES_MAX <= self.read.len();
+                let is_arriving = self.read.len() >= READ_AHEAD_BYTES_MAX;
                 self.read.reserve(if is_arriving {
                     missing + READ_ROOM_MIN
                 } else {
@@ -129,7 +129,7 @@ where
             }
             self.read.advance(Header::LENGTH);
             let payload = self.read.split_to(bytes).freeze();
-            if READ_AHEAD_BYTES_MAX < bytes {
+            if bytes > READ_AHEAD_BYTES_MAX {
                 // Otherwise the connection would reuse the buffer of its largest frame for ever.
                 self.read = BytesMut::from(&self.read[..]);
             }

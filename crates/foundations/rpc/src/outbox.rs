@@ -387,7 +387,7 @@ impl State {
         self.bytes += Header::LENGTH + payload.len();
         if payload.len() <= COPY_BYTES_MAX {
             self.staging.extend_from_slice(&payload);
-            if BUFFER_KEPT_BYTES_MAX < self.staging.len() {
+            if self.staging.len() > BUFFER_KEPT_BYTES_MAX {
                 self.push_staging(true);
             }
         } else {
@@ -464,7 +464,7 @@ impl Batch {
     /// Inserts a ping before all frames of which nothing has been written.
     fn insert_ping(&mut self, correlation: u64) {
         let header = Header { length: 0, kind: Kind::Ping, service: 0, correlation };
-        if self.chunks.is_empty() && 0 < self.tail_written {
+        if self.chunks.is_empty() && self.tail_written > 0 {
             self.tail.extend_from_slice(&header.encode());
             return;
         }
@@ -498,7 +498,7 @@ impl Batch {
         while let Some(chunk) = self.chunks.front_mut() {
             if count < chunk.bytes.len() {
                 chunk.bytes.advance(count);
-                self.in_frame |= 0 < count;
+                self.in_frame |= count > 0;
                 return;
             }
             count -= chunk.bytes.len();

@@ -27,7 +27,7 @@ pub enum LabelError {
 pub fn check(headers: &[(String, String)]) -> Result<(), LabelError> {
     let labels = headers.iter().filter_map(|(header, value)| Some((name_of(header)?, value)));
     for (index, (name, value)) in labels.enumerate() {
-        if LABELS_MAX <= index {
+        if index >= LABELS_MAX {
             return Err(LabelError::TooMany);
         }
         if !fits(name, value) {

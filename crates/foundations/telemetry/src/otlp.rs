@@ -195,7 +195,7 @@ fn retry_delay(status: &tonic::Status, retries: usize) -> Option<Duration> {
     let wanted = status.get_details_retry_info().and_then(|it| it.retry_delay);
     let wanted = wanted.map(|wanted| wanted.clamp(backoff, BATCH_TIMEOUT));
     match status.code() {
-        _ if RETRIES <= retries => None,
+        _ if retries >= RETRIES => None,
         Cancelled | DeadlineExceeded | Aborted | OutOfRange | Unavailable | DataLoss => Some(wanted.unwrap_or(backoff)),
         Code::ResourceExhausted => wanted,
         _ => None,

@@ -83,7 +83,7 @@ impl Resolver {
     /// Returns the last addresses of a name, and the running lookup. Begins one if there is none.
     fn begin(&self, name: &str) -> (Vec<SocketAddr>, watch::Receiver<Option<Answer>>) {
         let mut names = self.0.names.lock();
-        if NAMES_MAX <= names.len() && !names.contains_key(name) {
+        if names.len() >= NAMES_MAX && !names.contains_key(name) {
             names.clear();
         }
         let entry = names.entry(name.to_owned()).or_default();

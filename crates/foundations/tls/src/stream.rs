@@ -105,7 +105,7 @@ fn read_records<S: AsyncRead + AsyncWrite + Unpin>(
             // The next read reports the error again, or waits for the rest of the record.
             return Poll::Ready(Ok(()));
         }
-        let has_more = stream.get_ref().0.has_more() && 0 < buffer.remaining();
+        let has_more = stream.get_ref().0.has_more() && buffer.remaining() > 0;
         if !has_more || before == buffer.filled().len() {
             return read;
         }

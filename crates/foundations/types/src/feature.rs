@@ -185,7 +185,7 @@ impl Feature {
     /// Whether the feature is newer than version 0.4.0, so that it waits for the finalization of an upgrade.
     pub const fn needs_finalization(self) -> bool {
         match self.since() {
-            Since::Version(version) => 8 < version,
+            Since::Version(version) => version > 8,
             Since::Announced(_) => Self::RecordedSnapshots as u8 <= self as u8,
         }
     }

@@ -52,7 +52,7 @@ impl ReplicationSpec {
         if spec.replicas == 0 {
             spec.replicas = spec.zones.max(spec.regions).max(3);
         }
-        if REPLICAS_MAX < spec.replicas {
+        if spec.replicas > REPLICAS_MAX {
             return Err(error("the maximum number of replicas is 17"));
         }
         if spec.replicas < spec.zones.max(spec.regions) {

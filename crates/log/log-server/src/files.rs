@@ -102,7 +102,7 @@ impl Files {
             let is_busy = !work.is_empty() || rotated_at.is_some_and(|at| now() < at + BUSY_WITHIN);
             let sealed = self.retained.sealed.lock().len();
             self.metrics.sealed_files.set(sealed as f64);
-            self.remove_spare(match (ROOM_FILES_MIN <= room, is_busy) {
+            self.remove_spare(match (room >= ROOM_FILES_MIN, is_busy) {
                 (false, _) => 0,
                 (true, false) => sealed,
                 (true, true) => sealed.max(BUSY_SPARE_FILES),
@@ -117,7 +117,7 @@ impl Files {
     }
 
     fn retire_full(&self, room: u64, retired: &mut Vec<Retired>) {
-        let sealing = Sealing::of(&self.wal, ROOM_FILES_MIN <= room);
+        let sealing = Sealing::of(&self.wal, room >= ROOM_FILES_MIN);
         // Retire only the files that are full now. Otherwise a busy writer could postpone the flush forever.
         let count = self.retained.unsealed.lock().full.len();
         for _ in 0..count {
@@ -145,7 +145,7 @@ impl Files {
             if self.wal.file_bytes <= copied {
                 return true;
             }
-            if 0 < bytes {
+            if bytes > 0 {
                 // Even a few records can be spread over the whole file, so each file counts as at least
                 // `1 / FEW_DIVISOR` of its size.
                 copied += bytes.max(self.wal.file_bytes / FEW_DIVISOR);

@@ -218,7 +218,7 @@ impl Extent {
         };
         let extent = |&[partition, epoch, start, end, bytes]: &[u64; 5]| {
             let partition = PartitionId(partition.try_into().ok()?);
-            (start < end && 0 < bytes).then_some(Self {
+            (start < end && bytes > 0).then_some(Self {
                 segment: (partition, Epoch(epoch)),
                 records: Lsn(start)..Lsn(end),
                 bytes,

@@ -80,7 +80,7 @@ proptest! {
         }
         for extent in Extent::decode_all(3, &encode(Key::Sealed(3), numbers)).unwrap_or_default() {
             let overlaps = from.max(extent.records.start.0) < end.min(extent.records.end.0);
-            prop_assert_eq!(0 < extent.bytes_in(&wanted), overlaps);
+            prop_assert_eq!(extent.bytes_in(&wanted) > 0, overlaps);
         }
     }
 

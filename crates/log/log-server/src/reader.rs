@@ -239,7 +239,7 @@ impl Selection {
 
     fn is_full(&self) -> bool {
         let count = self.records.len() + self.locations.len();
-        self.wanted.is_empty() || self.bytes_left == 0 || RECORDS_MAX <= count
+        self.wanted.is_empty() || self.bytes_left == 0 || count >= RECORDS_MAX
     }
 
     /// Adds the records that a row of the database contains or indexes. Returns `None` if the scan must stop, because

@@ -143,7 +143,7 @@ impl Repair {
         let first = range.records.start;
         let mut restored = 0;
         let mut lost = 0;
-        while 0 < range.len() && lost < LOST_RECORDS_MAX && self.server.has_room_to_apply() {
+        while range.len() > 0 && lost < LOST_RECORDS_MAX && self.server.has_room_to_apply() {
             let from = range.records.start;
             range.records.start = match self.fetch(&range).await {
                 Fetched::Records(records, committed) => {
@@ -163,16 +163,16 @@ impl Repair {
                 Fetched::Nothing => break,
             };
         }
-        if 0 < range.len() {
+        if range.len() > 0 {
             self.damaged.push(range);
         }
-        if 0 < restored {
+        if restored > 0 {
             let (partition, epoch) = segment;
             tracing::warn!(%partition, %epoch, %first, records = restored, "restored damaged records of the log; check the disk");
             self.server.metrics.restored_records.increment(restored);
             self.server.damage.add_restored(partition, restored);
         }
-        0 < restored
+        restored > 0
     }
 
     /// Looks for intact copies of the first records of `range`. Asks the memory of this log server first, which can

@@ -59,7 +59,7 @@ impl RequestCheck {
     pub(crate) fn append(&self, request: &AppendRequest) -> Result<(), InvalidRequest> {
         let partition = request.partition;
         let lsn = request.base.max(request.first).max(request.committed);
-        if LSN_MAX < lsn {
+        if lsn > LSN_MAX {
             return Err(InvalidRequest::Position { partition, lsn });
         }
         Self::trim(partition, request.trimmed, request.committed)?;

@@ -329,7 +329,7 @@ impl Retained {
         let first = |(log, _): SegmentId| trimmed.get(&log).copied().unwrap_or(Lsn::ZERO);
         content.unindexed.retain_mut(|it| {
             it.records.start = it.records.start.max(first(it.segment));
-            0 < it.len()
+            it.len() > 0
         });
         let live = runs.iter().flat_map(|run| run.locations(first(run.segment)..run.end()));
         content.records.extend(live);

@@ -176,7 +176,7 @@ impl SealedFiles {
             let may_copy = match sealed.health {
                 Health::Intact => bytes <= bytes_max,
                 Health::Damaged => false,
-                Health::Restored => 0 < bytes_max,
+                Health::Restored => bytes_max > 0,
             };
             if bytes == 0 || may_copy {
                 found.push((bytes, *file));

@@ -89,7 +89,7 @@ impl Space {
     /// Whether only the reserve is left. Checks the disk once per second and after every 64 MiB.
     pub(crate) fn refresh(&self) -> bool {
         let last = self.last.lock();
-        let is_stale = last.at.is_none_or(|at| CHECK_INTERVAL <= now() - at) || CHECK_BYTES <= last.written_since;
+        let is_stale = last.at.is_none_or(|at| now() - at >= CHECK_INTERVAL) || last.written_since >= CHECK_BYTES;
         drop(last);
         if is_stale {
             self.check();

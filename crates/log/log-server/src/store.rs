@@ -200,7 +200,7 @@ impl Store {
         put_record(&mut self.value, record, committed);
         let key = Key::Record(partition, record.epoch(), record.lsn());
         self.batch.put(key.encode(), &self.value);
-        if BATCH_KEPT_BYTES_MAX < self.value.len() {
+        if self.value.len() > BATCH_KEPT_BYTES_MAX {
             self.value = Vec::new();
         }
     }
@@ -299,7 +299,7 @@ impl Store {
     fn retain(&self, full: FullFile) -> Result<(), StoreError> {
         let mut unsealed = self.retained.unsealed.lock();
         unsealed.full.push_back(full);
-        let is_behind = FULL_FILES_MAX < unsealed.full.len();
+        let is_behind = unsealed.full.len() > FULL_FILES_MAX;
         drop(unsealed);
         if is_behind {
             let retired = self.retained.retire(Sealing::of(self.wal.options(), true));

@@ -201,7 +201,7 @@ impl Wal {
             let last = firsts.get(index + 1).and_then(|next| next.checked_sub(1));
             match last {
                 _ if index == end.file => current = Some(file),
-                Some(last) if applied < last && 0 < firsts[index] => {
+                Some(last) if applied < last && firsts[index] > 0 => {
                     replayed.push(FullFile { file, last });
                 }
                 _ => free.push(file),
@@ -575,7 +575,7 @@ impl FileHeader {
         let contents = disk.read(&self.path, self.bytes);
         let contents = contents.map_err(|source| error("read", &self.path, source))?;
         let first = self.frame_at(&contents, HEAD);
-        Ok(0 < self.first && first.is_some_and(|frame| frame.number == self.first))
+        Ok(self.first > 0 && first.is_some_and(|frame| frame.number == self.first))
     }
 
     fn read(disk: &dyn Disk, number: u32, path: PathBuf) -> Result<Self, WalError> {
@@ -694,7 +694,7 @@ impl AlignedBuffer {
 
     /// Frees the memory of a burst or a large record, so that it is not held while the next batch is assembled.
     fn release_if_large(&mut self) {
-        if (8 << 20) < self.0.len() {
+        if self.0.len() > (8 << 20) {
             self.0 = Vec::new();
         }
     }

@@ -77,7 +77,7 @@ impl Queue {
             return Err((job, false));
         }
         // An empty queue accepts any append. Otherwise a large one would be rejected forever.
-        let is_full = 0 < state.bytes && self.bytes_max < state.bytes + weight;
+        let is_full = state.bytes > 0 && self.bytes_max < state.bytes + weight;
         if is_full && matches!(job, Job::Append(..)) {
             return Err((job, true));
         }
@@ -278,10 +278,10 @@ impl Writer {
         }
         // Apply the trim point even if the disk is full, because a trim frees space.
         let promised = view.lock().replica.promised();
-        if promised <= epoch && Lsn::ZERO < request.trimmed {
+        if promised <= epoch && request.trimmed > Lsn::ZERO {
             self.trim(partition, &view, request.trimmed, after);
         }
-        if is_full && 0 < count && self.refuses_for_space(&request) {
+        if is_full && count > 0 && self.refuses_for_space(&request) {
             let refused = AppendOutcome::Refused(Refusal::DiskFull);
             after.appends.push((reply, answer(refused)));
             return;

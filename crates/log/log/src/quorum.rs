@@ -5,14 +5,14 @@ use abide_types::Lsn;
 /// The number of replies to a fence that intersects every write quorum: *N−R+1* for *N* voters and
 /// write quorum *R*.
 pub fn fence_quorum(voters: usize, write_quorum: usize) -> usize {
-    assert!(0 < write_quorum, "the write quorum must not be empty");
+    assert!(write_quorum > 0, "the write quorum must not be empty");
     (voters + 1).saturating_sub(write_quorum).max(1)
 }
 
 /// The tail below which a write quorum has stored all records: the `write_quorum`-th highest of
 /// `tails`. `None` if there are fewer tails. Sorts `tails`.
 pub fn quorum_tail(tails: &mut [Lsn], write_quorum: usize) -> Option<Lsn> {
-    assert!(0 < write_quorum, "the write quorum must not be empty");
+    assert!(write_quorum > 0, "the write quorum must not be empty");
     tails.sort_unstable_by(|a, b| b.cmp(a));
     tails.get(write_quorum - 1).copied()
 }

@@ -179,7 +179,7 @@ impl LogReader {
                 Fetched::Nothing if is_open => {}
                 Fetched::Failed if follows && !silent => silent = true,
                 // All records of a closed segment are committed, so a record that no replica has is lost.
-                Fetched::Nothing if LOST_AFTER <= self.missing_for(from) => {
+                Fetched::Nothing if self.missing_for(from) >= LOST_AFTER => {
                     return Err(ReadError::Lost {
                         partition: self.partition,
                         lsn: from,

@@ -199,7 +199,7 @@ impl SegmentWriter {
         let own = self.client.node();
         let committed = sequencer.committed();
         let is_ahead = |(node, _, _, acked)| node != own && committed < acked;
-        let is_insufficient = 1 < sequencer.write_quorum()
+        let is_insufficient = sequencer.write_quorum() > 1
             && committed < sequencer.next()
             && sequencer.unsent_bytes(own) == Some(0)
             && !sequencer.replicas().any(is_ahead);

@@ -132,7 +132,7 @@ impl Leader {
         let polled = changed.as_mut().poll(&mut Context::from_waker(&waker));
         assert!(polled.is_pending());
         mailbox.put(NodeId(node), reply);
-        0 < wake_ups.0.load(Ordering::Relaxed)
+        wake_ups.0.load(Ordering::Relaxed) > 0
     }
 }
 

@@ -92,7 +92,7 @@ mod tests {
     fn an_upgrade_is_finalized_after_a_day_unless_a_node_is_dead_or_it_is_held() {
         let mut upgrade = Upgrade::default();
         assert_eq!(finalized_at(upgrade.clone(), |_, _| true), Some(24));
-        assert_eq!(finalized_at(upgrade.clone(), |hour, _| 30 <= hour), Some(30));
+        assert_eq!(finalized_at(upgrade.clone(), |hour, _| hour >= 30), Some(30));
         upgrade.is_held = true;
         assert_eq!(finalized_at(upgrade, |_, _| true), None);
     }

@@ -217,12 +217,12 @@ mod tests {
     fn nodes_have_time_to_connect() {
         assert_eq!(broken_at(|at| at < 25 || (50..55).contains(&at)), [0; 0]);
         assert_eq!(broken_at(|at| at < 26), Vec::from_iter(25..40));
-        assert_eq!(broken_at(|at| 50 <= at), Vec::from_iter(55..100));
+        assert_eq!(broken_at(|at| at >= 50), Vec::from_iter(55..100));
     }
 
     #[test]
     fn a_link_that_fails_again_and_again_is_broken() {
-        let broken = broken_at(|at| 48 <= at && at % 12 == 0);
+        let broken = broken_at(|at| at >= 48 && at % 12 == 0);
         assert_eq!(broken, Vec::from_iter(60..100));
     }
 }

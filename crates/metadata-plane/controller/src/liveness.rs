@@ -296,7 +296,7 @@ impl Track {
         // far as they exceed twice the median.
         let failures = self.failures.saturating_sub(2 * common_failures);
         let first =
-            if self.stalled && 0 < failures { options.stable_after * STALL_PENALTY } else { options.stable_after };
+            if self.stalled && failures > 0 { options.stable_after * STALL_PENALTY } else { options.stable_after };
         let doublings = failures.saturating_sub(1).min(DOUBLINGS_MAX);
         (first * (1 << doublings)).min(options.reliable_after.max(first))
     }

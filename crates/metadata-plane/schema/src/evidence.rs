@@ -171,7 +171,7 @@ impl fmt::Display for RampCounts {
             (self.held, "more paused or waiting under a rule"),
             (self.queued, "more waiting for their key"),
         ];
-        let mut others = others.into_iter().filter(|(count, _)| 0 < *count);
+        let mut others = others.into_iter().filter(|(count, _)| *count > 0);
         others.try_for_each(|(count, what)| write!(f, ", {count} {what}"))
     }
 }

@@ -64,14 +64,14 @@ impl Evidence {
         let mut pooled = Stages::new();
         // Add up the handlers that both sides have run. Those that only the candidate runs would distort the
         // comparison.
-        let shared = self.0.values().filter(|it| it.values().any(|both| 0 < both.current.judged()));
+        let shared = self.0.values().filter(|it| it.values().any(|both| both.current.judged() > 0));
         for (stage, both) in shared.flatten() {
             let sum = pooled.entry(*stage).or_default();
             *sum = [*sum, *both].into_iter().sum();
         }
         let named = self.0.iter().map(|(name, stages)| (name.as_str(), stages));
         let samples = named.chain([(POOLED, &pooled)]).flat_map(|(name, stages)| {
-            let firsts = [Some(0), Some(ramp.step).filter(|it| 0 < *it)].into_iter().flatten();
+            let firsts = [Some(0), Some(ramp.step).filter(|it| *it > 0)].into_iter().flatten();
             firsts.map(move |first| Sample::new(name, stages, first, ramp))
         });
         let samples: Vec<_> = samples.collect();
@@ -158,13 +158,13 @@ impl<'a> Sample<'a> {
             return None;
         }
         if self.is_uncompared() {
-            let fails = UNCOMPARED_FAILURES_MIN <= candidate.failing && candidate.judged() / 2 < candidate.failing;
+            let fails = candidate.failing >= UNCOMPARED_FAILURES_MIN && candidate.judged() / 2 < candidate.failing;
             return fails.then_some("fails in most invocations");
         }
         let comparisons = if self.name == POOLED { 1.0 } else { handlers };
         let is_worse = [Measure::Errors, Measure::FailedOrHanging].into_iter().any(|measure| {
             let shares = self.shares(measure);
-            BAD_MIN <= shares.candidate.bad && shares.differ(ODDS_TO_ROLL_BACK * comparisons)
+            shares.candidate.bad >= BAD_MIN && shares.differ(ODDS_TO_ROLL_BACK * comparisons)
         });
         is_worse.then_some(if candidate.failing < candidate.hanging { "hangs more often" } else { "fails more often" })
     }
@@ -175,7 +175,7 @@ impl<'a> Sample<'a> {
         let candidate = self.sum.candidate;
         let is_unproven = candidate.succeeded == 0 || candidate.judged() < candidate.held;
         let is_hidden = is_unproven || self.shares(Measure::Held).are_suspicious(handlers);
-        (0 < candidate.held && is_hidden).then_some("is kept from running at the candidate")
+        (candidate.held > 0 && is_hidden).then_some("is kept from running at the candidate")
     }
 
     /// Returns a reason to wait if fewer invocations succeed at the candidate, whatever the cause is. For example,
@@ -188,19 +188,19 @@ impl<'a> Sample<'a> {
     /// Returns a reason to wait if no invocation has succeeded at the candidate, although one should have.
     fn missing_success(&self) -> Option<&'static str> {
         let Comparison { candidate, current } = self.sum;
-        if 0 < candidate.succeeded {
+        if candidate.succeeded > 0 {
             return None;
         }
         if candidate.judged() == 0 {
             // Interruptions can hide a handler that hangs, because its callers may cancel it after a timeout.
-            let is_one_sided = INVOCATIONS_MIN <= candidate.interrupted && 0 < current.succeeded;
+            let is_one_sided = candidate.interrupted >= INVOCATIONS_MIN && current.succeeded > 0;
             return is_one_sided.then_some("was interrupted in every invocation at the candidate");
         }
         let has_waited = self.ramp.plan.every.max(LONG_WAIT_MIN) <= Duration::from_millis(current.oldest_ms);
         let waits_by_design = current.succeeded == 0 && has_waited;
-        let is_unproven = self.is_uncompared() || (INVOCATIONS_MIN <= candidate.judged() && !waits_by_design);
+        let is_unproven = self.is_uncompared() || (candidate.judged() >= INVOCATIONS_MIN && !waits_by_design);
         let is_behind = current.judged() / 2 < current.succeeded;
-        let only_fails = INVOCATIONS_MIN <= candidate.judged() && candidate.judged() / 2 < candidate.failing;
+        let only_fails = candidate.judged() >= INVOCATIONS_MIN && candidate.judged() / 2 < candidate.failing;
         (is_behind || only_fails || (self.first == 0 && is_unproven)).then_some("has not succeeded at the candidate")
     }
 
@@ -210,7 +210,7 @@ impl<'a> Sample<'a> {
         let is_suspicious = |shares: Shares| shares.are_suspicious(handlers);
         let errors = self.shares(Measure::Errors);
         let is_doubtful = match self.is_uncompared() {
-            true if usual.all == 0.0 => DIFFERENCE_MIN <= errors.difference(),
+            true if usual.all == 0.0 => errors.difference() >= DIFFERENCE_MIN,
             true => is_suspicious(Shares { current: usual, ..errors }),
             false => [errors, self.shares(Measure::FailedOrHanging), self.shares(Measure::FailedOrUnfinished)]
                 .into_iter()
@@ -278,7 +278,7 @@ impl Share {
     }
 
     fn rate(self) -> f64 {
-        if 0.0 < self.all { self.bad / self.all } else { 0.0 }
+        if self.all > 0.0 { self.bad / self.all } else { 0.0 }
     }
 }
 
@@ -296,7 +296,7 @@ impl Shares {
 
     /// Whether the difference is a reason to wait, in a ramp with this many `handlers`.
     fn are_suspicious(self, handlers: f64) -> bool {
-        let is_large = BAD_MIN <= self.candidate.bad && DIFFERENCE_LARGE <= self.difference();
+        let is_large = self.candidate.bad >= BAD_MIN && self.difference() >= DIFFERENCE_LARGE;
         self.differ(ODDS_TO_WAIT * if is_large { 1.0 } else { handlers })
     }
 
@@ -308,7 +308,7 @@ impl Shares {
         }
         let common = (self.candidate.bad + self.current.bad) / (self.candidate.all + self.current.all);
         let term = |seen: f64, expected: f64| {
-            if 0.0 < seen { seen * (seen / expected).ln() } else { 0.0 }
+            if seen > 0.0 { seen * (seen / expected).ln() } else { 0.0 }
         };
         let of_side = |Share { bad, all }| match self.measure {
             // An invocation can count as failing several times, so these counts follow a Poisson distribution, not a

@@ -149,7 +149,7 @@ fn check_replicas_left(
     };
     let replication = cluster.document.replication;
     let quorum = usize::from(replication.write_quorum).max(1);
-    let forcible = 0 < left;
+    let forcible = left > 0;
     if left < quorum && !(force && forcible) {
         return Err(OperationError::TooFewNodes { nodes: list_nodes(nodes.iter().copied()), left, quorum, forcible });
     }

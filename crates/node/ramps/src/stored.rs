@@ -46,7 +46,7 @@ pub(crate) async fn stored_evidence(
             let handler = format!("{}/{}", target.service, target.handler);
             if millis(request.known.patience(&handler, ramp)) <= age_ms {
                 ramp_counts.hanging = ramp_counts.unfinished;
-            } else if 0 < ramp_counts.queued {
+            } else if ramp_counts.queued > 0 {
                 return;
             }
             evidence.add(handler, stage, side, ramp_counts);
@@ -117,13 +117,13 @@ fn place_of<'a>(
     // An invocation that is not pinned can move to the candidate when the share grows. If it failed or began to wait in
     // a stage that did not give it to the candidate, it counts for the current deployment.
     let has_changed_sides = row.pinned.is_none()
-        && (0 < ramp_counts.failing || stored.deployment().is_none())
+        && (ramp_counts.failing > 0 || stored.deployment().is_none())
         && !ramp.includes(stage, candidate, id, target.key.as_deref())
         && schema.resolve(&target.service, &target.handler).is_ok_and(|it| it.deployment != candidate);
     let side = if has_changed_sides { Side::Current } else { side };
     // A held invocation that has had no attempt counts even if it is older than the ramp, which will still choose its
     // deployment.
-    let is_ahead = 0 < ramp_counts.held && stored.deployment().is_none();
+    let is_ahead = ramp_counts.held > 0 && stored.deployment().is_none();
     let is_in_ramp = is_ahead || ramp.started_at.0 <= begun_at(stored);
     (judged == candidate && is_in_ramp).then_some((ramp, stage, side))
 }

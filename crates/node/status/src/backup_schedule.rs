@@ -145,7 +145,7 @@ impl Schedule {
         }
         let is_here = self.url().is_some_and(|own| own.trim_end_matches('/') == url.trim_end_matches('/'));
         // A new backup can repair others.
-        self.is_run_wanted |= is_here && (event == Event::Lost || 0 < self.damaged_count);
+        self.is_run_wanted |= is_here && (event == Event::Lost || self.damaged_count > 0);
         *self != before
     }
 

@@ -65,7 +65,7 @@ fn settle(cluster: &mut Cluster) {
 }
 
 pub(crate) fn planner_input(status: &ClusterStatus, rules: &PartitionRules) -> Cluster {
-    let configured = |count: u32| (0 < count).then_some(count as usize);
+    let configured = |count: u32| (count > 0).then_some(count as usize);
     let nodes = status.nodes.iter();
     let table = status.partitions.iter();
     let rules = rules.partitions.iter();
@@ -126,7 +126,7 @@ fn placement(entry: &PartitionEntry) -> Placement {
     let ids = |nodes: &[u32]| nodes.iter().copied().map(NodeId).collect();
     Placement {
         epoch: Epoch(entry.epoch),
-        leader: (0 < entry.leader)
+        leader: (entry.leader > 0)
             .then_some(NodeIncarnation { node: NodeId(entry.leader), generation: Generation(entry.leader_generation) }),
         replicas: ids(&entry.replicas),
         next: ids(&entry.next),
@@ -188,7 +188,7 @@ mod tests {
         let moves = without_rules(&cluster(9));
         assert_eq!((moves.replicas_copying, moves.replicas_waiting), (0, 48));
         // Each of the old nodes keeps at most three.
-        assert!(15 <= moves.leaders_waiting, "{moves:?}");
+        assert!(moves.leaders_waiting >= 15, "{moves:?}");
     }
 
     #[test]

@@ -225,7 +225,7 @@ impl Book {
 
     fn series_of(&mut self, mut subject: SeriesKey<'_>, now: Timestamp) -> &mut Series {
         let mut position = self.position(subject);
-        if position.is_err() && SERIES_MAX <= self.series.len() {
+        if position.is_err() && self.series.len() >= SERIES_MAX {
             let times = self.series.iter().map(|(_, series)| series.active_at());
             match times.zip(0..).min().filter(|(at, _)| at + IDLE_MS < now.0) {
                 Some((_, idlest)) => drop(self.series.remove(idlest)),

@@ -217,7 +217,7 @@ impl Period {
         let mut lower = 0.0;
         for (bucket, count) in self.durations.iter().map(|count| *count as f64).enumerate() {
             let upper = BUCKETS_MS.get(bucket).map_or(lower, |limit| *limit as f64);
-            if 0.0 < count && rank <= count {
+            if count > 0.0 && rank <= count {
                 return Some(lower + (upper.min(self.longest() as f64) - lower) * rank / count);
             }
             rank = rank - count;

@@ -144,7 +144,7 @@ pub async fn explain(client: &PartitionClient, id: InvocationId) -> Result<Chain
         }
         pending.extend(further);
     }
-    let end = if LINKS_MAX < best.len() { ChainEnd::Cut } else { ChainEnd::Cause };
+    let end = if best.len() > LINKS_MAX { ChainEnd::Cut } else { ChainEnd::Cause };
     best.truncate(LINKS_MAX);
     Ok(Chain { links: best, end, is_complete })
 }

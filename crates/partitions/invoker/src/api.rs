@@ -193,7 +193,7 @@ impl Attempt {
 
     /// The counts for a request that begins. `bytes` starts at 0, and grows as the endpoint reads the body.
     pub(crate) fn sent_at_start(&self) -> Sent {
-        let is_replay = 1 < self.journal.len();
+        let is_replay = self.journal.len() > 1;
         let state = self.state.iter();
         Sent {
             attempts: 1,

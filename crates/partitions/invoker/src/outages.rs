@@ -101,7 +101,7 @@ struct Entry {
 
 impl Entry {
     fn has_waiters(&self) -> bool {
-        1 < Arc::strong_count(&self.outage_waiter.0) || now() < self.needed_until
+        Arc::strong_count(&self.outage_waiter.0) > 1 || now() < self.needed_until
     }
 }
 

@@ -88,7 +88,7 @@ impl PartitionClient {
         };
         self.for_each_row(object.partition(self.partition_count()), request, |row| {
             let name = row.key.slice(name_at..);
-            if range.limit <= page.entries.len() || PAGE_BYTES <= bytes {
+            if range.limit <= page.entries.len() || bytes >= PAGE_BYTES {
                 page.next = Some(name);
                 return Ok(ControlFlow::Break(()));
             }

@@ -104,7 +104,7 @@ impl InstanceDirectory {
         let mut services = self.services.lock();
         let known = services.get(service).and_then(Weak::upgrade);
         let known = known.unwrap_or_else(|| {
-            services.retain(|_, service| 0 < service.strong_count());
+            services.retain(|_, service| service.strong_count() > 0);
             let started = Service::start(self.partitions.clone(), service.to_owned());
             services.insert(service.to_owned(), Arc::downgrade(&started));
             started

@@ -22,7 +22,7 @@ impl PartitionClient {
         partition: PartitionId,
         names: &BTreeSet<String>,
     ) -> Result<Option<BTreeSet<InvocationId>>, ScanError> {
-        if KEYS_MAX < names.len() || !names.iter().all(|name| is_name(name)) {
+        if names.len() > KEYS_MAX || !names.iter().all(|name| is_name(name)) {
             return Ok(None);
         }
         let prefixes: BTreeSet<_> = names.iter().map(|name| keys::named(name)).collect();

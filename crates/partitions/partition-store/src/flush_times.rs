@@ -49,7 +49,7 @@ mod tests {
                 let quarter = usize::try_from(wait.as_secs() / 15).expect("it is small");
                 quarters[quarter.min(3)] += 1;
             }
-            assert!(quarters.iter().all(|it| 5 <= *it), "{quarters:?}");
+            assert!(quarters.iter().all(|it| *it >= 5), "{quarters:?}");
         }
     }
 }

@@ -325,7 +325,7 @@ impl PartitionStore {
         let all_bytes = self.count_overlay(active_bytes);
         let mut is_behind = false;
         let pressed = all_bytes > self.shared.stores.overlays_bytes_max();
-        if options.spill_after_bytes <= active_bytes || pressed && SPILL_BYTES_MIN <= active_bytes {
+        if options.spill_after_bytes <= active_bytes || pressed && active_bytes >= SPILL_BYTES_MIN {
             if self.join_writer(false)? {
                 self.freeze()?;
                 self.start_writer();

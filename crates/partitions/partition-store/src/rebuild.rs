@@ -37,7 +37,7 @@ const INSTALLED_BYTES: usize = 1 << 20;
 impl PartitionStore {
     /// Whether a load would replace anything: rows, or damaged files that may contain some.
     pub fn has_content(&self) -> bool {
-        Lsn::ZERO < self.applied() || self.shared.health.damage().is_some()
+        self.applied() > Lsn::ZERO || self.shared.health.damage().is_some()
     }
 
     /// Prepares the store for [`Self::load`], and discards what an earlier load has left. New views fail until the load
@@ -257,7 +257,7 @@ impl PartitionStore {
         let mut batch = WriteBatch::default();
         let mut wants_blobs = false;
         for (key, value) in rows {
-            wants_blobs |= BLOB_BYTES_MIN <= value.len() && shared.stores.allows_blobs();
+            wants_blobs |= value.len() >= BLOB_BYTES_MIN && shared.stores.allows_blobs();
             tables.insert(Tables::of(key));
             batch.put_cf(&family, key, value);
         }

@@ -182,7 +182,7 @@ fn is_half_deleted(files: &[LiveFile], partition: PartitionId) -> bool {
     let own = || files.iter().filter(|file| file.column_family_name == name);
     let deletions: u64 = own().map(|file| file.num_deletions).sum();
     let entries: u64 = own().map(|file| file.num_entries).sum();
-    0 < deletions && entries.saturating_sub(deletions) <= 2 * deletions
+    deletions > 0 && entries.saturating_sub(deletions) <= 2 * deletions
 }
 
 #[cfg(test)]

@@ -137,7 +137,7 @@ impl PartitionStore {
         let Some(family) = self.shared.family() else {
             return Ok(found);
         };
-        for Row { key, .. } in rows.into_iter().filter(|row| ROWS_START <= &row.key[..]) {
+        for Row { key, .. } in rows.into_iter().filter(|row| &row.key[..] >= ROWS_START) {
             match db.get_cf(&family, &key) {
                 Ok(value) => found.extend(value.map(|value| Row { key, value })),
                 Err(error) if is_unreadable(&error) => _ = unreadable.keys.insert(key.into()),

@@ -209,7 +209,7 @@ impl Shared {
         let mut large_bytes = 0;
         let mut deleted_pieces = 0;
         for (key, row) in frozen.overlay.iter() {
-            if BLOB_BYTES_MIN <= row.bytes() && self.stores.allows_blobs() {
+            if row.bytes() >= BLOB_BYTES_MIN && self.stores.allows_blobs() {
                 large_bytes += row.bytes();
             }
             match &row.value {
@@ -224,7 +224,7 @@ impl Shared {
                 }
             }
         }
-        self.blobs.lock().adjust(db, &family, 0 < large_bytes);
+        self.blobs.lock().adjust(db, &family, large_bytes > 0);
         // Blobs are written once, so collecting more of them in memory gains nothing.
         let weight = batch.size_in_bytes() + large_bytes * (BLOB_WEIGHT - 1);
         self.unflushed_bytes.fetch_add(weight, Ordering::Relaxed);

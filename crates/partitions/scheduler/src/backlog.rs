@@ -81,7 +81,7 @@ impl Scheduler {
         // A new invocation normally follows the older ones to the disk. In a lane without levels or runners, it may
         // overtake those that are still on their way there. Otherwise a steady stream of invocations would pass through
         // the disk forever.
-        let follows = 0 < lane.on_disk() || 0 < lane.deferring && (!lane.levels.is_empty() || lane.runners.is_some());
+        let follows = lane.on_disk() > 0 || lane.deferring > 0 && (!lane.levels.is_empty() || lane.runners.is_some());
         follows || self.memory_capacity(lane) <= in_memory
     }
 
@@ -136,7 +136,7 @@ impl Scheduler {
 
     /// Whether a lane has rows in the backlog.
     pub fn has_rows(&self, lane: LaneId) -> bool {
-        self.lanes.get(lane).is_some_and(|lane| 0 < lane.rows.length)
+        self.lanes.get(lane).is_some_and(|lane| lane.rows.length > 0)
     }
 
     /// Returns the next rows to read, or `None` if no lane has both due rows and room in memory. The caller calls

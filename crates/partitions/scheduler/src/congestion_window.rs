@@ -75,7 +75,7 @@ impl CongestionWindow {
     pub(crate) fn advance(&mut self, is_idle: bool, now: Instant) {
         let length = (self.waited * COMMITS_A_PERIOD).clamp(PERIOD, PERIOD_MAX);
         let periods = now.saturating_duration_since(self.period_begun).as_nanos() / length.as_nanos();
-        if 0 < periods {
+        if periods > 0 {
             self.recent = [0, if periods == 1 { self.recent[0] } else { 0 }];
             self.period.0 += periods.min(2) as u64;
             self.period_begun = now;

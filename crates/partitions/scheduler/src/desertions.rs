@@ -82,7 +82,7 @@ impl Desertions {
         self.if_deserted(lane, now, |it| {
             it.credit = (it.credit + 1).min(SAVED_SENDS_MAX * CALLS_A_SEND);
             it.started_at = now;
-            if QUEUE_MIN <= waiting {
+            if waiting >= QUEUE_MIN {
                 it.until = now + LASTS;
             }
             now < it.departed_at + NEWEST_FIRST_FOR

@@ -28,7 +28,7 @@ impl Scheduler {
             let lane = &self.lanes[lane];
             let is_right = match entry_state {
                 EntryState::Ready(age) => entry.holds == 0 && lane.head.get(&age) == Some(id),
-                EntryState::Held(_) | EntryState::Deferring(_) => 0 < entry.holds,
+                EntryState::Held(_) | EntryState::Deferring(_) => entry.holds > 0,
                 EntryState::BackingOff(at) => self.backing_off.contains(&(at, *id)),
                 EntryState::Running(_) => {
                     lane.levels.iter().for_each(|it| *levels.entry(it).or_default() += 1);
@@ -37,7 +37,7 @@ impl Scheduler {
             };
             assert!(is_right, "{id} waits for something that will come: {entry:?}");
         }
-        let counted = self.rules.levels.iter().filter(|(_, it)| 0 < it.running);
+        let counted = self.rules.levels.iter().filter(|(_, it)| it.running > 0);
         let counted = counted.map(|(name, level)| (name.as_str(), level.running));
         assert_eq!(levels, counted.collect(), "the levels count the running attempts");
         let is_running = |entry_state: &&EntryState| matches!(entry_state, EntryState::Running(_));

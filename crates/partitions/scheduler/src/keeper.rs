@@ -277,7 +277,7 @@ impl Keeper {
             return Vec::new();
         }
         *notice_at = now + NEEDED_FOR / 2;
-        subject.running.iter().filter(|(_, running)| 0 < **running).map(|(leader, _)| *leader).collect()
+        subject.running.iter().filter(|(_, running)| **running > 0).map(|(leader, _)| *leader).collect()
     }
 
     /// Deletes the unused subjects if there are many. Each client can be a subject, so their number has no other bound.
@@ -367,7 +367,7 @@ impl SubjectCounters {
             (0..starts).for_each(|_| bucket.take(now));
         }
         *self.running.entry(from).or_default() += starts;
-        if 0 < starts {
+        if starts > 0 {
             self.queue.served(from, now);
         }
         let earlier = self.starts_before(from, now);
@@ -534,7 +534,7 @@ mod tests {
     #[test]
     fn a_leader_with_little_work_leaves_the_rest_to_the_others() {
         let starts = run("100/s", &[1_000, 0, 0]);
-        assert!(980 <= starts[0] && starts[1] == 0, "{starts:?}");
+        assert!(starts[0] >= 980 && starts[1] == 0, "{starts:?}");
     }
 
     #[test]

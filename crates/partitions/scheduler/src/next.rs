@@ -248,7 +248,7 @@ impl Scheduler {
         let entry = &self.entries[id];
         let (lane, _) = entry.in_lane.expect("it backs off in a lane");
         let is_failing =
-            self.limits.failing_min <= self.handlers[entry.handler].retrying || 0 < self.lanes[lane].rows.length;
+            self.limits.failing_min <= self.handlers[entry.handler].retrying || self.lanes[lane].rows.length > 0;
         if entry.is_retry && is_failing {
             let entry_state = entry.ready((0, self.ranks.number()));
             self.move_to_lane(id, Some((lane, entry_state)));

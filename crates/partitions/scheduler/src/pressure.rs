@@ -138,7 +138,7 @@ mod tests {
 
     #[test]
     fn a_link_that_has_become_slower_does_not_keep_the_limit_at_its_minimum() {
-        assert!(1000 <= settled(300 * MS));
+        assert!(settled(300 * MS) >= 1000);
     }
 
     #[test]

@@ -42,7 +42,7 @@ impl Scheduler {
     /// oldest invocation in their heads, and the level at which that lane waits.
     fn queue_states(&self, now: Instant) -> Vec<QueueState> {
         let mut states = BTreeMap::new();
-        for (_, lane) in self.lanes.iter().filter(|(_, lane)| 0 < lane.waiting()) {
+        for (_, lane) in self.lanes.iter().filter(|(_, lane)| lane.waiting() > 0) {
             let (Some(id), Some(concurrency_scope)) = (lane.queue, &lane.description.concurrency_scope) else {
                 continue;
             };

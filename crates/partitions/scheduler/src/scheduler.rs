@@ -280,7 +280,7 @@ impl Scheduler {
         };
         if retries {
             let own = || self.lanes.get(lane_id(description.id(), clients));
-            if LANES_MAX <= self.lanes.len() && own().is_none() {
+            if self.lanes.len() >= LANES_MAX && own().is_none() {
                 (description.concurrency_scope, description.tenant) = Default::default();
             }
             return Some(self.open(description, clients));

@@ -152,7 +152,7 @@ impl Destination {
                     Err(StoreError::NotFound { .. }) => return Ok(None),
                     found => found.map_err(|source| self.store_error("read", path, source))?,
                 };
-                if DOCUMENT_BYTES_MAX < found.meta.size {
+                if found.meta.size > DOCUMENT_BYTES_MAX {
                     return Err(RepositoryError::Malformed {
                         path: path.to_owned(),
                         reason: format!("it has {} bytes", found.meta.size),

@@ -124,7 +124,7 @@ impl Lock {
             let now = SystemTime::now().min(abide_clock::time_of_day());
             let age = made.map(|made| now.duration_since(made).unwrap_or_default());
             match age.map(|age| age.max(seen.1.elapsed())) {
-                Some(age) if LOCK_AGE_MAX < age => drop(fs::remove_file(&lock)),
+                Some(age) if age > LOCK_AGE_MAX => drop(fs::remove_file(&lock)),
                 _ => std::thread::sleep(LOCK_PAUSE),
             }
         }

@@ -210,7 +210,7 @@ pub(crate) fn decode<T: DeserializeOwned>(path: &str, bytes: &[u8]) -> Result<T,
     if let Some(expected) = document.as_object_mut().and_then(|it| it.remove(CHECKSUM)) {
         compare_checksum(path, expected.as_str().unwrap_or_default(), &checksum(&mut document))?;
     }
-    if let Some(format) = document["format"].as_u64().filter(|it| u64::from(FORMAT) < *it) {
+    if let Some(format) = document["format"].as_u64().filter(|it| *it > u64::from(FORMAT)) {
         return Err(RepositoryError::Malformed {
             path: path.to_owned(),
             reason: format!("unsupported format {format}, this version supports up to {FORMAT}"),

@@ -65,7 +65,7 @@ impl KnownFiles {
         let hash = hash(&mut file)?;
         let bytes = inode.bytes;
         let mut known = self.known.lock();
-        if KNOWN_MAX <= known.len() {
+        if known.len() >= KNOWN_MAX {
             known.clear();
         }
         known.insert(inode, hash.clone());
@@ -85,7 +85,7 @@ impl KnownFiles {
         let mut intact = self.intact.lock();
         let now = abide_clock::now();
         intact.remove(&version);
-        if INTACT_MAX <= intact.len() {
+        if intact.len() >= INTACT_MAX {
             intact.clear();
         } else if intact.len() == intact.capacity() {
             intact.retain(|_, at| now < *at + INTACT_FOR);

@@ -115,7 +115,7 @@ impl Check<'_> {
         ensure!(awaited == expected, "there are rows of waiters for {awaited:?} instead of {expected:?}");
         let indexed = self.owners(Table::Notification)?;
         ensure!(
-            indexed.is_subset(&self.ids(|row| 0 < row.indexed_from)),
+            indexed.is_subset(&self.ids(|row| row.indexed_from > 0)),
             "some of the notifications of {indexed:?} belong to no long journal"
         );
         for (id, row) in &self.invocations {
@@ -345,7 +345,7 @@ impl Check<'_> {
                 ensure!(self.has_timer(&timer, id, row)?, "{id} is delayed and has no timer");
                 expected.insert(timer);
             }
-            if 0 < row.next_callee {
+            if row.next_callee > 0 {
                 let timer = keys::timer(&kill_timer(id, Timestamp(row.completed_at)));
                 ensure!(
                     self.has_timer(&timer, id, row)?,

@@ -83,7 +83,7 @@ impl Transaction<'_> {
             }
             _ => return Ok(ScheduleOutcome::NotFound),
         };
-        if matches!(change.change, Some(Change::Backfill(_))) && QUEUED_BACKFILLS_MAX <= schedule.queued_backfills.len()
+        if matches!(change.change, Some(Change::Backfill(_))) && schedule.queued_backfills.len() >= QUEUED_BACKFILLS_MAX
         {
             return Ok(ScheduleOutcome::Busy);
         }

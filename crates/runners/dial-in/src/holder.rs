@@ -113,7 +113,7 @@ impl Holder {
             return Arc::clone(pool);
         }
         // A token can allow any number of names.
-        pools.retain(|name, pool| 1 < Arc::strong_count(pool) || registered.contains_key(name));
+        pools.retain(|name, pool| Arc::strong_count(pool) > 1 || registered.contains_key(name));
         let pool = Arc::new(Pool::new(registered.get(name).cloned().unwrap_or_default()));
         pools.insert(name.to_owned(), Arc::clone(&pool));
         pool
@@ -132,7 +132,7 @@ impl Holder {
     /// Counts a further tunnel of a token, or says which limit is reached.
     fn count_tunnel(&self, token: &str) -> Result<Arc<TokenShare>, String> {
         let tokens = &mut self.state.lock().tokens;
-        tokens.retain(|_, share| 0 < share.strong_count());
+        tokens.retain(|_, share| share.strong_count() > 0);
         let all_max = self.tunnels_max;
         let token_max = self.tunnels_max.div_ceil(2);
         if all_max <= tokens.values().map(Weak::strong_count).sum() {

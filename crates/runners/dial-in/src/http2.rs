@@ -48,7 +48,7 @@ where
     let (sender, mut connection) = builder.enable_push(false).initial_max_send_streams(0).handshake(stream).await?;
     poll_fn(|cx| match Pin::new(&mut connection).poll(cx) {
         Poll::Ready(ended) => Poll::Ready(ended.and(Err(h2::Error::from(Reason::REFUSED_STREAM)))),
-        Poll::Pending if 0 < sender.current_max_send_streams() => Poll::Ready(Ok(())),
+        Poll::Pending if sender.current_max_send_streams() > 0 => Poll::Ready(Ok(())),
         Poll::Pending => Poll::Pending,
     })
     .await?;

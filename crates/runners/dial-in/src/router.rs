@@ -118,6 +118,6 @@ impl Router {
     }
 
     fn forget_unused(&self) {
-        self.routes.lock().retain(|name, route| 1 < Arc::strong_count(route) || self.holder.is_registered(name));
+        self.routes.lock().retain(|name, route| Arc::strong_count(route) > 1 || self.holder.is_registered(name));
     }
 }

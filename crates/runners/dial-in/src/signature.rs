@@ -47,7 +47,7 @@ impl Recent {
 
     fn put(&self, path: &str, token: HeaderValue, until: u64) {
         let mut tokens = self.0.lock();
-        if PATHS_MAX <= tokens.len() {
+        if tokens.len() >= PATHS_MAX {
             tokens.clear();
         }
         tokens.insert(path.to_owned(), (token, until));

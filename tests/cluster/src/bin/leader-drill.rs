@@ -37,10 +37,10 @@ struct Arguments {
 async fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let mut moved = 0;
-    if 0.0 < arguments.minutes {
+    if arguments.minutes > 0.0 {
         moved += full_load(&arguments).await;
     }
-    if 0 < arguments.pauses {
+    if arguments.pauses > 0 {
         moved += pauses(&arguments).await;
     }
     match moved {
@@ -88,7 +88,7 @@ async fn pauses(arguments: &Arguments) -> usize {
         drill.cluster.resume(node);
         let moves = history.settled(&drill.cluster, observer).await;
         drill.clients.expect_up(node);
-        too_often += moves.values().filter(|nodes| 1 < nodes.len()).count();
+        too_often += moves.values().filter(|nodes| nodes.len() > 1).count();
         let (slowest, _) = drill.clients.take_longest_wait();
         println!(
             "node {} paused for {length:?}: slowest call at another node {slowest:?}, moved leaders {moves:?}",

@@ -79,7 +79,7 @@ impl Attacker {
             let field = self.random.random_range(1..12u8);
             let number = self.choose(&[0, 1, 2, 255, u64::from(u32::MAX), u64::MAX - 1, u64::MAX]);
             match self.random.random_range(0..3) {
-                0 if 0 < depth => {
+                0 if depth > 0 => {
                     let inner = self.message(depth - 1);
                     message.push(field << 3 | 2);
                     prost::encoding::encode_varint(inner.len() as u64, &mut message);

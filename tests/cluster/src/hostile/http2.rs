@@ -47,7 +47,7 @@ fn field(name: &str, value: &str, index: bool) -> Vec<u8> {
             _ => {
                 field.push(127);
                 rest -= 127;
-                while 127 < rest {
+                while rest > 127 {
                     field.push(rest as u8 | 0x80);
                     rest >>= 7;
                 }

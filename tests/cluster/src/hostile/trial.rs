@@ -139,7 +139,7 @@ impl Trial {
             let memory = self.memory();
             memory_max = memory_max.max(memory);
             checked = self.check(settings.memory_mib).await;
-            if Duration::from_secs(60) <= reported.elapsed() {
+            if reported.elapsed() >= Duration::from_secs(60) {
                 reported = Instant::now();
                 let calls = self.clients.acknowledged();
                 println!("{:?}: {calls} calls, {memory} MiB per node", start.elapsed());
@@ -211,7 +211,7 @@ async fn attack(targets: Arc<Targets>, seen: Arc<Seen>, settings: Settings, mut 
     let mut attacks = JoinSet::new();
     for seed in settings.seed.. {
         let allowed = || BURST_SECONDS + start.elapsed().as_secs_f64() * settings.cores;
-        while IN_PROGRESS_MAX <= attacks.len() || allowed() < used() - used_before {
+        while attacks.len() >= IN_PROGRESS_MAX || allowed() < used() - used_before {
             while attacks.try_join_next().is_some() {}
             sleep(Duration::from_millis(50)).await;
         }

@@ -110,7 +110,7 @@ async fn nothing_grows_under_a_constant_load() {
 /// Registers a deployment, and removes all but the last four.
 async fn deploy(cluster: &Cluster, deployments: &mut VecDeque<Value>, uri: &str) {
     deployments.push_back(cluster.register(uri).await);
-    while 4 < deployments.len() {
+    while deployments.len() > 4 {
         let path = format!("/deployments/{}", deployments[0]["id"].as_str().unwrap());
         let answer = cluster.ask(0, Method::DELETE, &path, &json!({})).await;
         // It still has invocations, or a partition could not be asked.

@@ -92,7 +92,7 @@ async fn a_rule_decides_whether_a_wait_for_a_callback_counts() {
     node.abide.prints("limits set service:Mail/order --concurrency 2 --count-callbacks");
     assert!(node.abide.prints("limits").contains("2 at once, counts callbacks"));
     node.call_many(8, "Mail/order/send").await;
-    until("two orders are open", async || 2 <= node.count("order")).await;
+    until("two orders are open", async || node.count("order") >= 2).await;
     until("the others wait for the rule", async || node.abide.json("limits")[0]["num_waiting"] == 6).await;
     // A node without the setting begins later, and suspends its handlers three times meanwhile.
     let control = Node::start(1000).await;

@@ -75,7 +75,7 @@ impl World {
                 self.count(1).await;
             }
             let logs = self.cluster.operator("logs describe").await;
-            let is_trimmed = |log: &Value| Some(1) < observe::trimmed_everywhere(log);
+            let is_trimmed = |log: &Value| observe::trimmed_everywhere(log) > Some(1);
             require(logs.iter().all(is_trimmed), &logs)
         })
         .await;

@@ -126,7 +126,7 @@ async fn timers_fire_once_despite_wrong_clocks() {
     }
     for timer in 0..timers {
         let timer = format!("timer{timer}");
-        eventually(&format!("{timer} fires"), async || require(0 < drill::count(&load.cluster, 1, &timer).await, ()))
+        eventually(&format!("{timer} fires"), async || require(drill::count(&load.cluster, 1, &timer).await > 0, ()))
             .await;
     }
     // A timer must not fire again when leadership moves or when a clock passes its time once more.
@@ -153,7 +153,7 @@ async fn a_node_rejects_appends_before_its_disk_is_full_and_recovers() {
     load.wait_for_progress("with a full disk").await;
     tokio::time::sleep(LONGER_THAN_THE_FAILURE_TIMEOUT).await;
     load.wait_for_progress("with a full disk, later").await;
-    assert!(0 < disk.free().unwrap(), "the node filled its disk");
+    assert!(disk.free().unwrap() > 0, "the node filled its disk");
     let url = format!("http://{}/health", load.cluster.node_address(VICTIM));
     let health = load.cluster.api().get(&url).await.text();
     assert!(health.contains("DiskFull"), "{health}");

@@ -51,7 +51,7 @@ async fn produce(
     let mut next = accepted.load(Ordering::Relaxed) + 1;
     let mut window = FIRST_WINDOW;
     while accepted.load(Ordering::Relaxed) < RECORDS {
-        if next <= *last.borrow_and_update() && 0 < window {
+        if next <= *last.borrow_and_update() && window > 0 {
             let record = IngestionInvocation {
                 offset: next,
                 key: Some(format!("k{}", next % COUNTERS)),

@@ -68,7 +68,7 @@ async fn invocations_that_need_more_memory_than_there_is_take_turns() {
     for _ in 0..INVOCATIONS {
         ids.push(cluster.send(0, "Slow/read", &input).await);
     }
-    until("attempts arrive", async || 1 < endpoint.attempts()).await;
+    until("attempts arrive", async || endpoint.attempts() > 1).await;
     let started = endpoint.attempts();
     assert!(started * size <= limit, "{started} inputs are in memory");
     wait_for_usage(&cluster, started * size..=limit).await;

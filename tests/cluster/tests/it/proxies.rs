@@ -209,7 +209,7 @@ async fn servers_with_calls(cluster: &Cluster, statistics: u16) -> usize {
     let table = cluster.api().get(&url).await.text();
     let servers = table.lines().filter(|line| line.starts_with("test,pod"));
     let bytes = servers.map(|line| line.split(',').nth(BYTES_IN).unwrap().parse().unwrap());
-    bytes.filter(|bytes: &u64| 2000 < *bytes).count()
+    bytes.filter(|bytes: &u64| *bytes > 2000).count()
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -117,7 +117,7 @@ impl Clients {
 async fn feed(api: Api, ingresses: Vec<String>, stamps: Stamps, sent: Arc<AtomicUsize>) {
     loop {
         let waiting = sent.load(Ordering::Relaxed).saturating_sub(stamps.count());
-        if WAITING <= waiting {
+        if waiting >= WAITING {
             sleep(Duration::from_millis(20)).await;
             continue;
         }
@@ -164,7 +164,7 @@ async fn wait_for_full_rate(stamps: &Stamps) {
     sleep(window).await;
     loop {
         let starts = stamps.count_since(Instant::now() - window);
-        if RATE * SECONDS * 9 / 10 <= starts {
+        if starts >= RATE * SECONDS * 9 / 10 {
             return;
         }
         assert!(Instant::now() < deadline, "{starts} starts in {window:?}");

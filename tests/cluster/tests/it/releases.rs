@@ -175,14 +175,14 @@ async fn the_good_one_takes_over(shop: &Shop) {
     for old in ["buggy", "first"].map(|version| shop.url(version)) {
         let command = ["deployments", "move", &old, "--to", &good, "--resume"];
         let planned = abide.json(&[&command[..], &["--dry-run"]].concat());
-        assert!(3 <= planned.len(), "{planned:?}");
+        assert!(planned.len() >= 3, "{planned:?}");
         assert_eq!(abide.json(&command).len(), planned.len());
         abide.prints(&["deployments", "remove", &old]);
     }
     shop.until("the moved ones have ended", || shop.count("unfinished") == WAITING).await;
     let figures = abide.json("services figures Order");
     let sum = |field: &str| figures.iter().map(|it| it[field].as_u64().unwrap()).sum::<u64>();
-    assert!(9 <= sum("failed_attempts") && 100 <= sum("succeeded"), "{figures:?}");
+    assert!(sum("failed_attempts") >= 9 && sum("succeeded") >= 100, "{figures:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

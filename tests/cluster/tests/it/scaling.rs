@@ -44,7 +44,7 @@ async fn wait_until_balanced(cluster: &Cluster, nodes: usize) {
         let mut held = BTreeMap::new();
         for row in &partitions {
             let replicas = row["replicas"].as_array().unwrap();
-            assert!(3 <= replicas.len(), "{row}");
+            assert!(replicas.len() >= 3, "{row}");
             *led.entry(row["leader"].to_string()).or_insert(0) += 1;
             for node in replicas {
                 *held.entry(node.to_string()).or_insert(0) += 1;
@@ -69,7 +69,7 @@ async fn wait_for_copy(cluster: &Cluster) {
 async fn wait_for_copied_bytes(cluster: &Cluster) {
     eventually("a new replica receives data", async || {
         let status = observe::status(cluster, 0).await?;
-        require(Some(0) < status["moves"]["copied_bytes"].as_u64(), &status["moves"])
+        require(status["moves"]["copied_bytes"].as_u64() > Some(0), &status["moves"])
     })
     .await;
 }
@@ -146,7 +146,7 @@ async fn state_moves_from_snapshots_in_spite_of_kills() {
     eventually("all logs are trimmed", async || {
         drill.cluster.try_operator("snapshots create --trim-log").await?;
         let logs = drill.cluster.try_operator("logs describe").await?;
-        logs.iter().try_for_each(|log| require(Some(0) < log["trimmed"].as_u64(), log))
+        logs.iter().try_for_each(|log| require(log["trimmed"].as_u64() > Some(0), log))
     })
     .await;
     scale_with_kills(drill).await;

@@ -217,7 +217,7 @@ impl Routing {
             let input = json!(0);
             join_all((0..missing).map(|_| self.cluster.send(0, "Slot/hold", &input))).await;
             until("the handlers run", async || attempts <= self.hanging.attempts()).await;
-            require(SLOTS / 2 < used, used)
+            require(used > SLOTS / 2, used)
         })
         .await;
     }
@@ -252,7 +252,7 @@ async fn an_idle_node_forwards_no_call_until_half_of_its_slots_are_held() {
     eventually("sends at the same pace reach other nodes", async || {
         routing.occupy().await;
         let count = forwarded("Job/walk/send").await;
-        require(150 < count, count)
+        require(count > 150, count)
     })
     .await;
 }
@@ -288,15 +288,15 @@ async fn calls_without_a_key_stay_on_their_node_unless_it_has_too_many() {
     eventually("even load stays local", async || {
         routing.occupy().await;
         let shares = shares(3).await;
-        require(0.9 < (0..3).map(|it| shares[it][it]).sum::<f64>(), shares)
+        require((0..3).map(|it| shares[it][it]).sum::<f64>() > 0.9, shares)
     })
     .await;
     eventually("load through one node spreads", async || {
         routing.occupy().await;
         let [shares, ..] = shares(1).await;
-        require(shares.iter().all(|share| 0.25 < *share), shares)
+        require(shares.iter().all(|share| *share > 0.25), shares)
     })
     .await;
-    assert!(150 < routing.routed("local").await);
-    assert!(300 < routing.routed("remote").await);
+    assert!(routing.routed("local").await > 150);
+    assert!(routing.routed("remote").await > 300);
 }

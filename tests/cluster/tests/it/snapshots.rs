@@ -260,7 +260,7 @@ async fn a_backup_under_load_restores_to_a_consistent_cluster() {
     }
     let load = Load::start(&ingresses);
     until("the load runs", async || {
-        300 <= load.given.load(Ordering::SeqCst) && 60 <= load.in_turn.load(Ordering::SeqCst)
+        load.given.load(Ordering::SeqCst) >= 300 && load.in_turn.load(Ordering::SeqCst) >= 60
     })
     .await;
 

@@ -136,7 +136,7 @@ async fn a_trace_connects_a_request_with_the_calls_of_its_handler() {
     let spans = eventually("the spans are exported", async || {
         let now = spans.lock().unwrap().clone();
         // Ingress; start, two attempts and end of the caller; start, attempt and end of both callees.
-        require(11 <= now.len(), &now).map(|()| now)
+        require(now.len() >= 11, &now).map(|()| now)
     })
     .await;
     assert_eq!(spans.len(), 11, "{spans:#?}");

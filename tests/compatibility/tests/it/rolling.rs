@@ -76,7 +76,7 @@ async fn roll(first: &Path, steps: &[(usize, &Path)]) {
         );
         users.pause_during(compare_replicas(&cluster, Options::FEW_PARTITIONS)).await;
     }
-    assert!(1 < streamed, "a stream must survive a restart");
+    assert!(streamed > 1, "a stream must survive a restart");
     draws.finish(&cluster).await;
     users.stop_and_audit().await;
     cluster.assert_running();
@@ -196,7 +196,7 @@ async fn switch(cluster: &mut Cluster, users: &Clients, server: &Path) {
     observe::eventually("the logs are trimmed", async || {
         cluster.try_operator("snapshots create --trim-log").await?;
         let logs = cluster.try_operator("logs describe").await?;
-        observe::require(logs.iter().all(|log| Some(1) < observe::trimmed_everywhere(log)), logs)
+        observe::require(logs.iter().all(|log| observe::trimmed_everywhere(log) > Some(1)), logs)
     })
     .await;
     for node in 0..NODES {

@@ -175,7 +175,7 @@ async fn breakage(rig: &mut Rig, plan: Plan, report: &mut Report) {
     }
     // In a shorter drill, the caches are still filling.
     let growth = usage.audit();
-    if LEVEL_AFTER <= plan.duration {
+    if plan.duration >= LEVEL_AFTER {
         report.violations.extend(growth);
     }
 }

@@ -53,7 +53,7 @@ impl Rig {
         for (victim, fault) in &round.faults {
             self.cause(*victim, *fault, &mut copies).await;
         }
-        if LONGER_THAN_THE_FAILURE_TIMEOUT <= round.length {
+        if round.length >= LONGER_THAN_THE_FAILURE_TIMEOUT {
             self.check_progress(round).await;
         }
         sleep(round.length.saturating_sub(from.elapsed())).await;

@@ -138,7 +138,7 @@ async fn killed_nodes_and_brokers_lose_no_record_and_repeat_none() {
     // The nodes may have accepted all records before the kill. They read again only after the group has missed its
     // members.
     until("records are read again and ignored", async || {
-        0.0 < sum(&cluster, "abide_kafka_ingress_repetitions_total").await
+        sum(&cluster, "abide_kafka_ingress_repetitions_total").await > 0.0
     })
     .await;
     cluster.kill(2);

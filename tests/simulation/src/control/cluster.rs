@@ -599,7 +599,7 @@ impl ControlPlane {
     pub fn has_spare_voter(&self) -> bool {
         let leader = self.metadata_leader().and_then(|host| self.server(host));
         let status = leader.map(|server| server.status());
-        status.is_some_and(|it| 3 <= it.voters.len() && !it.changing && it.applied == it.last_log)
+        status.is_some_and(|it| it.voters.len() >= 3 && !it.changing && it.applied == it.last_log)
     }
 
     /// The leader of each partition according to the newest view, if it has taken over and runs.

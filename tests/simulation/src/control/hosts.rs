@@ -179,7 +179,7 @@ impl Hosts {
 impl Process {
     fn is_ready(&self) -> bool {
         // Timers and other processes put the tasks that they wake into this queue.
-        0 < self.runtime.metrics().global_queue_depth() && self.frozen_until <= now()
+        self.runtime.metrics().global_queue_depth() > 0 && self.frozen_until <= now()
     }
 }
 

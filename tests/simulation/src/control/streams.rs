@@ -214,7 +214,7 @@ impl Pipe {
         if state.is_closed {
             return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
         }
-        if WINDOW_BYTES <= state.bytes {
+        if state.bytes >= WINDOW_BYTES {
             state.writer = Some(context.waker().clone());
             return Poll::Pending;
         }

@@ -125,7 +125,7 @@ async fn recover(cluster: &Cluster, machines: &[Arc<Machine>]) -> Result<(), Vio
 /// Waits until `problem` returns none.
 async fn wait_until(begun: Instant, problem: impl Fn() -> Option<String>) -> Result<(), Violation> {
     while let Some(problem) = problem() {
-        if RECOVERY_TIME < now() - begun {
+        if now() - begun > RECOVERY_TIME {
             return Err(Violation(format!("{problem} {RECOVERY_TIME:?} after the last fault")));
         }
         sleep(Duration::from_millis(100)).await;

@@ -136,7 +136,7 @@ fn tolerates(cluster: &ControlPlane, parts: &Parts, fault: Lasting, host: HostId
             let quorum = usize::from(entry.write_quorum);
             let left = entry.replicas.iter().filter(|it| !lost.contains(it));
             // A takeover also needs a fence quorum.
-            quorum < all && 1 < quorum && quorum.max(all - quorum + 1) <= left.count()
+            quorum < all && quorum > 1 && quorum.max(all - quorum + 1) <= left.count()
         })
     })
 }

@@ -242,7 +242,7 @@ impl Settings {
 
     /// Whether a log server that is behind receives only one record in a long round trip.
     pub(super) fn catches_up_slowly(&self) -> bool {
-        self.processor.sequencer.append_bytes_max == 1 && millis(20) <= self.latency
+        self.processor.sequencer.append_bytes_max == 1 && self.latency >= millis(20)
     }
 
     /// Whether a few jobs can overload a partition, so that a request waits for seconds.

@@ -136,7 +136,7 @@ fn an_overloaded_cluster_keeps_its_metadata_leader_until_that_fails() {
             cluster.cut_power(leader);
             let commits = keep_writing(cluster, (leader + 1) % HOSTS);
             overload(cluster, stall_max, secs(60))?;
-            assert!(0 < commits.load(Relaxed), "the leader was not replaced");
+            assert!(commits.load(Relaxed) > 0, "the leader was not replaced");
             Ok(())
         };
         let outcome = cluster::run(seed, HOSTS, 6, |_, _, _, _| None, scenario);
@@ -152,7 +152,7 @@ fn a_metadata_leader_that_can_send_but_not_receive_is_replaced() {
             cluster.set_cut((leader + other) % NODES, leader, true);
         }
         let commits = keep_writing(cluster, (leader + 1) % NODES);
-        cluster.wait("no write", secs(6), |_| 0 < commits.load(Relaxed))?;
+        cluster.wait("no write", secs(6), |_| commits.load(Relaxed) > 0)?;
         Ok(())
     });
 }

@@ -22,7 +22,7 @@ const SEEDS: u64 = 200;
 #[test]
 fn all_work_is_done_once_and_the_cluster_recovers() {
     let coverage = seeds::check(Scenario::Partitions, SEEDS);
-    assert!(20 * SEEDS <= coverage.faults, "{coverage:?}");
+    assert!(coverage.faults >= 20 * SEEDS, "{coverage:?}");
 }
 
 #[test]
@@ -39,7 +39,7 @@ fn work_continues_after_a_recovery_that_loses_records() {
     let mut has_trimmed = false;
     // Few seeds reach that case, and each change of the timing chooses others.
     for seed in 0..64 {
-        if 8 <= seed && has_trimmed {
+        if seed >= 8 && has_trimmed {
             break;
         }
         let settings = Settings::sized(seed, 3, 2).with_snapshots();
@@ -53,7 +53,7 @@ fn work_continues_after_a_recovery_that_loses_records() {
         assert_eq!(outcome, Ok(()), "seed {seed}");
         has_trimmed |= trace.contains("lowering its trim point");
     }
-    assert!(100 < lost, "{lost} records were lost");
+    assert!(lost > 100, "{lost} records were lost");
     assert!(has_trimmed, "no returning node had trimmed lost records");
 }
 
@@ -110,7 +110,7 @@ fn ramps_end_and_invocations_move_under_faults() {
     let promoted = runs.iter().filter(|run| run.is_promoted).count();
     let rolled_back = runs.iter().filter(|run| run.is_rolled_back).count();
     let moves: usize = runs.iter().map(|run| run.moves).sum();
-    assert!(5 <= promoted && 5 <= rolled_back && 50 <= moves, "{runs:?}");
+    assert!(promoted >= 5 && rolled_back >= 5 && moves >= 50, "{runs:?}");
 }
 
 #[test]
@@ -125,7 +125,7 @@ fn all_partitions_serve_while_a_fault_lasts() {
             failures.extend(outcome.err().map(|it| format!("seed {seed}, {fault:?}: {it}")));
             caused += coverage::take().faults;
         }
-        assert!(0 < caused, "no cluster tolerated {fault:?}");
+        assert!(caused > 0, "no cluster tolerated {fault:?}");
     }
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }

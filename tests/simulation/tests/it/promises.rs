@@ -33,7 +33,7 @@ fn check(flaw: Flaw, symptoms: &[&str], run: impl Fn(u64) -> Result<(), Violatio
         flawed.is_err_and(|found| symptoms.iter().any(|it| found.0.contains(it)))
     });
     let seed = found.unwrap_or_else(|| panic!("no seed finds {flaw:?}"));
-    if CASE_SEEDS <= seed {
+    if seed >= CASE_SEEDS {
         assert_eq!(run(seed), Ok(()), "seed {seed}");
     }
 }

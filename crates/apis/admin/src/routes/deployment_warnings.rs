@@ -26,7 +26,7 @@ pub(super) fn warn_of_settings(warnings: &Warnings, prefix: &str, before: &Schem
     for line in lines.iter().take(SERVICES_MAX) {
         warnings.add(&format!("{prefix}{line}"));
     }
-    if SERVICES_MAX < lines.len() {
+    if lines.len() > SERVICES_MAX {
         let count = lines.len();
         warnings.add(&format!("{prefix}the settings of {count} services are affected; run `abide services --json`"));
     }

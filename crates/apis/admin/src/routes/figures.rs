@@ -56,7 +56,7 @@ async fn figures(
     let invalid = |reason: String| AdminError::Parameter { parameter: "last", reason };
     let last = selection.last.as_deref().map_or(Ok(DAY), abide_input::duration::parse);
     let last = last.map_err(|error| invalid(error.to_string()))?;
-    if DAY < last {
+    if last > DAY {
         return Err(invalid("figures are kept for a day".to_owned()));
     }
     let schema = context.schema();

@@ -95,7 +95,7 @@ async fn list(
     Readable(visible): Readable,
     Query(query): Query<ListQuery>,
 ) -> Result<Response, AdminError> {
-    let limit = query.limit.filter(|it| 0 < *it).unwrap_or(LIST_DEFAULT).min(LIST_MAX);
+    let limit = query.limit.filter(|it| *it > 0).unwrap_or(LIST_DEFAULT).min(LIST_MAX);
     let filter = InvocationFilter {
         service: query.service,
         key: query.key,
@@ -401,7 +401,7 @@ async fn restart_as_new(
     let new = restart_one(&context, id, options).await?;
     audit(&context, &sender, id, &accepted);
     // Only a restart that copies steps keeps the random seed.
-    if Some(0) < query.from {
+    if query.from > Some(0) {
         warn_of_other_code(&warnings, deployment);
     }
     let new_invocation_id = if keeps_id { id } else { new }.to_string();

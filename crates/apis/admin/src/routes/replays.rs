@@ -158,7 +158,7 @@ async fn run(
     ids: &[String],
     moves: Option<&MoveBody>,
 ) -> Result<Json<ReplayResults>, AdminError> {
-    if IDS_MAX < ids.len() {
+    if ids.len() > IDS_MAX {
         let reason = format!("use at most {IDS_MAX} ids");
         return Err(AdminError::Field { field: "invocation_ids", reason });
     }
@@ -219,7 +219,7 @@ impl<'a> PlannedReplays<'a> {
         };
         let check = Check { context, schema, deployment, moves: None, begun: Instant::now() };
         let verdict = timeout(TIMEOUT, check.verdict_on(stored, recording)).await;
-        if TIMEOUT <= check.begun.elapsed() {
+        if check.begun.elapsed() >= TIMEOUT {
             self.silent.lock().await.insert(at);
         }
         verdict.ok().or_else(|| unknown(TIMED_OUT))
@@ -355,7 +355,7 @@ impl Check<'_> {
     }
 
     async fn send(&self, deployment: DeploymentId, recording: Recording) -> Verdict {
-        if TIMEOUT < self.begun.elapsed() {
+        if self.begun.elapsed() > TIMEOUT {
             return Verdict::Unknown("earlier replays took too long".to_owned());
         }
         let replayed = timeout(TIMEOUT, self.context.engine.replay(deployment, recording)).await;

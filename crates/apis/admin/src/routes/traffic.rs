@@ -86,7 +86,7 @@ impl TryFrom<ChangeBody> for Change {
     fn try_from(body: ChangeBody) -> Result<Self, AdminError> {
         let invalid = |field, reason: &str| Err(AdminError::Field { field, reason: reason.to_owned() });
         let invocations_min = body.min_invocations.unwrap_or(0);
-        if 0 < invocations_min && body.steps.as_deref().is_none_or(|steps| steps == [100]) {
+        if invocations_min > 0 && body.steps.as_deref().is_none_or(|steps| steps == [100]) {
             return invalid("min_invocations", "use it with `steps` that begin below 100");
         }
         match (body.percent, body.steps, body.every.map(Span::duration)) {
@@ -181,7 +181,7 @@ async fn check_ramp(
 ) -> Result<(), AdminError> {
     start_ramp(schema, id, plan, Timestamp(0))?;
     if !context.engine.has(Feature::RampEvidence) {
-        if 0 < plan.invocations_min {
+        if plan.invocations_min > 0 {
             return Err(ReleaseError::Unsupported.into());
         }
         warnings.add("until all nodes are upgraded, a ramp can overlook a rare handler and hanging invocations");

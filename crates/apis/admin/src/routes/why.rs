@@ -139,7 +139,7 @@ fn link(schema: &Schema, inspected: &Inspected, cause: &Cause) -> Link {
     if cause.needs_repair(inspected)
         && let Some((code, message, _)) = &info.last_failure
     {
-        link.failed_attempts = (0 < info.retry_count).then_some(info.retry_count);
+        link.failed_attempts = (info.retry_count > 0).then_some(info.retry_count);
         link.failure = Some(format!("[{code}] {}", message.lines().next().unwrap_or_default()));
     }
     link
@@ -184,7 +184,7 @@ fn actions(schema: &Schema, inspected: &Inspected) -> Vec<Action> {
     let is_completed = info.status == Completed;
     let can_move = other_deployment(schema, info).is_some() && matches!(info.status, Paused | BackingOff);
     let is_failed_run = info.target.handler_kind == HandlerKind::Workflow && open_failure(inspected).is_some();
-    let can_restart = (info.target.service_kind != ServiceKind::Workflow || is_failed_run) && 0 < info.journal_length;
+    let can_restart = (info.target.service_kind != ServiceKind::Workflow || is_failed_run) && info.journal_length > 0;
     let actions = [
         (Action::Resume, matches!(info.status, Paused | BackingOff)),
         (Action::ResumeOnLatest, can_move),

@@ -473,7 +473,7 @@ async fn closing_the_listener_resets_no_connection() {
         let clients: Vec<JoinHandle<u32>> = (0..16).map(|_| tokio::spawn(client())).collect();
         running.shutdown.cancel();
         for client in clients {
-            assert!(0 < client.await.unwrap());
+            assert!(client.await.unwrap() > 0);
         }
         running.served.await.unwrap();
     }

@@ -99,7 +99,7 @@ fn all_budgets_together_leave_a_fifth_of_512_mib_or_more() {
         for mib in MEMORY_MIB.into_iter().chain([512]) {
             let sum = sizing(machine(cores, mib), &[]).budgets.total().0 >> 20;
             // The fixed budgets do not fit into a smaller node, which warns about that at its start.
-            assert_eq!(sum <= mib * 4 / 5, 512 <= mib, "{sum} of {mib} MiB with {cores} cores");
+            assert_eq!(sum <= mib * 4 / 5, mib >= 512, "{sum} of {mib} MiB with {cores} cores");
         }
     }
 }

@@ -156,7 +156,7 @@ fn set<T>(part: &mut Option<T>, value: T) -> Option<()> {
 /// The index of a name, of which three letters are enough.
 fn position(word: &str, names: &[&str]) -> Option<i8> {
     let word = word.trim_end_matches('.');
-    let index = names.iter().position(|name| 3 <= word.len() && name.starts_with(word));
+    let index = names.iter().position(|name| word.len() >= 3 && name.starts_with(word));
     index?.try_into().ok()
 }
 

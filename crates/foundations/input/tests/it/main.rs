@@ -114,7 +114,7 @@ proptest! {
     #[test]
     fn a_wildcard_matches_only_below_its_domain(start in "[a-z.]{0,6}", end in "[a-z.]{0,3}") {
         let pattern: OriginPattern = "*.example.com".parse().unwrap();
-        let is_below = 1 < start.len() && start.ends_with('.') && end.is_empty();
+        let is_below = start.len() > 1 && start.ends_with('.') && end.is_empty();
         prop_assert_eq!(pattern.matches(&format!("https://{start}example.com{end}")), is_below);
     }
 }

@@ -100,7 +100,7 @@ impl Recording {
     /// Reads an export, also if its JSON was formatted.
     pub fn from_export(json: &str) -> Result<Self, ExportError> {
         let mut export: Export = serde_json::from_str(json)?;
-        if FORMAT < export.format {
+        if export.format > FORMAT {
             return Err(ExportError::Newer(export.format));
         }
         let checksum = std::mem::take(&mut export.checksum);

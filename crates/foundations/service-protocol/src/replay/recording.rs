@@ -36,7 +36,7 @@ pub struct Recording {
 impl Recording {
     /// The first message of a request. It has no state, because the journal has all values that the handler has read.
     pub(super) fn start(&self, entries: usize) -> proto::Start {
-        let since_7 = |text: &Option<String>| text.clone().filter(|_| ProtocolVersion::V7 <= self.protocol);
+        let since_7 = |text: &Option<String>| text.clone().filter(|_| self.protocol >= ProtocolVersion::V7);
         proto::Start {
             id: self.awakeable_owner.with_run(self.run),
             debug_id: self.id.to_string(),

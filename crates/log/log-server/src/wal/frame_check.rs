@@ -23,7 +23,7 @@ impl FrameCheck {
     pub(crate) fn begin(disk: &dyn Disk, number: u32, path: PathBuf, end: u64) -> Option<Self> {
         let found = FileHeader::read(disk, number, path).ok()?;
         let position = HEAD as u64;
-        (0 < found.first).then_some(Self { found, position, end })
+        (found.first > 0).then_some(Self { found, position, end })
     }
 
     pub(crate) fn is_done(&self) -> bool {
@@ -37,7 +37,7 @@ impl FrameCheck {
         let mut content = read(READ_BYTES).ok()?;
         let length = u32::from_le_bytes(*content.get(8..)?.first_chunk()?);
         let frame_bytes = FRAME_HEAD as u64 + u64::from(length);
-        if READ_BYTES < frame_bytes {
+        if frame_bytes > READ_BYTES {
             content = read(frame_bytes).ok()?;
         }
         let mut offset = 0;
@@ -45,6 +45,6 @@ impl FrameCheck {
             offset += (FRAME_HEAD + frame.payload.len()).next_multiple_of(self.found.block);
         }
         self.position += offset as u64;
-        (0 < offset).then_some(content.len() as u64)
+        (offset > 0).then_some(content.len() as u64)
     }
 }

@@ -158,7 +158,7 @@ fn small_frames_overwrite_zeros_only_in_new_files() {
         }
         node.counts.written_bytes.load(Relaxed) as f64 / (200 * 12 * KIB) as f64
     };
-    assert!(1.7 < append_until(1..201));
+    assert!(append_until(1..201) > 1.7);
     append_until(201..601);
     append(&server, LOG, 601, 8, 280);
     // A start finds the spare files too.
@@ -219,7 +219,7 @@ fn small_records_of_many_logs_need_few_reads_and_a_small_index() {
     node.counts.reads.store(0, Relaxed);
     assert_readable(&server, LOG, 1, 501);
     let files = node.files("sealed").len() as u64 + 1;
-    assert!(1 < files && node.counts.reads.load(Relaxed) <= files);
+    assert!(files > 1 && node.counts.reads.load(Relaxed) <= files);
     let index = server.property("rocksdb.live-sst-files-size").unwrap();
     assert!(index < 2000 * 4 + files * 2 * KIB, "{index} bytes");
 }

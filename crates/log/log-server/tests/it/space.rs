@@ -90,7 +90,7 @@ fn a_trim_frees_the_space_without_further_writes() {
     let server = filled(directory.path());
     append(&server, PartitionId(2), 1, 100 * KIB, 0);
     let database = directory.path().join("db");
-    assert!(4000 * KIB < size_of(&database));
+    assert!(size_of(&database) > 4000 * KIB);
     append(&server, LOG, 41, 8, 39);
     wait_until(|| size_of(&database) < 1000 * KIB);
     drop(server);

@@ -50,7 +50,7 @@ impl Steps<'_> {
         let mut voters = current.replicas.clone();
         voters.retain(|node| cluster.health(*node) != Health::Lost || goal.contains(node));
         let vacant = current.replicas.len() - voters.len();
-        if 0 < vacant {
+        if vacant > 0 {
             let mut successors = goal.to_vec();
             successors.retain(|node| !voters.contains(node) && cluster.health(*node).answers());
             successors.sort_by_key(|node| !cluster.is_settled(partition, *node));

@@ -84,7 +84,7 @@ impl Progress {
     /// Whether the directory is outdated or may be. A directory that has served in an earlier start is in doubt until
     /// the node serves again.
     pub(crate) fn is_in_doubt(&self) -> bool {
-        self.outdated_by.is_some() || !self.has_joined && 1 < self.record.starts.len()
+        self.outdated_by.is_some() || !self.has_joined && self.record.starts.len() > 1
     }
 
     /// Whether the node may ask to be registered. A directory in doubt must first have asked all servers, and none of

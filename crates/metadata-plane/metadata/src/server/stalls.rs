@@ -30,7 +30,7 @@ impl Stalls {
     /// Records that a timer has fired `late`. Call it regularly, so that old stalls are forgotten.
     pub(super) fn observe(&mut self, now: Instant, late: Duration) {
         self.0.retain(|(at, _)| now < *at + MEMORY);
-        if STALL_MIN <= late {
+        if late >= STALL_MIN {
             self.0.push_back((now, late));
         }
     }

@@ -180,7 +180,7 @@ impl Trial {
             if ramp_counts.unfinished == 0 {
                 self.ended.add(name.clone(), call.stage, call.side, ramp_counts);
             }
-            0 < ramp_counts.unfinished
+            ramp_counts.unfinished > 0
         });
         all
     }
@@ -193,14 +193,14 @@ fn a_candidate_with_one_broken_handler_is_never_promoted_after_ten_calls() {
     for (seed, defect) in (0..300).zip([Fate::Fails, Fate::RetriesForever, Fate::Hangs].into_iter().cycle()) {
         let mut trial = Trial::new(seed, Some(defect));
         let judgement = trial.run();
-        if 10 <= trial.defective_calls || matches!(judgement, Some(Judgement::Worse(_))) {
+        if trial.defective_calls >= 10 || matches!(judgement, Some(Judgement::Worse(_))) {
             assert!(!matches!(judgement, Some(Judgement::Sound(_))), "seed {seed}: {judgement:?}");
             exposed += 1;
             named += u32::from(matches!(judgement, Some(Judgement::Worse(it)) if it.starts_with("S/h0 ")));
         }
     }
     println!("{named} of {exposed} were rolled back, naming the handler");
-    assert!(150 <= exposed && exposed * 8 <= named * 10);
+    assert!(exposed >= 150 && exposed * 8 <= named * 10);
 }
 
 #[test]
@@ -215,7 +215,7 @@ fn an_equal_candidate_is_rolled_back_in_fewer_than_one_of_100_ramps() {
     }
     println!("{promoted} were promoted; rolled back: {rolled_back:#?}");
     // A classifier that always waits would never be wrong.
-    assert!(rolled_back.len() < 6 && 540 <= promoted);
+    assert!(rolled_back.len() < 6 && promoted >= 540);
 }
 
 #[test]

@@ -67,7 +67,7 @@ pub(crate) fn follow(node: &Path, stop: &CancellationToken) {
     let mut databases = databases(node);
     let mut checked = Instant::now();
     while !stop.is_cancelled() {
-        let checks = CHECK_INTERVAL <= checked.elapsed();
+        let checks = checked.elapsed() >= CHECK_INTERVAL;
         for database in &mut databases {
             database.run(Database::update);
             if checks {

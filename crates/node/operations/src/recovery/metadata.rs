@@ -170,7 +170,7 @@ fn has_quorum(best: &MetadataHolding, servers: &[MetadataHolding]) -> bool {
     let sets = best.voter_sets.iter();
     let mut quorums: Vec<Quorum> = sets.map(|set| Quorum::majority(ids(&set.voters))).collect();
     // Older versions report only the union of the sets.
-    if quorums.is_empty() && 0 < best.quorum {
+    if quorums.is_empty() && best.quorum > 0 {
         quorums.push(Quorum { nodes: ids(&best.voters), needed: best.quorum as usize });
     }
     Quorum::all_met(&quorums, |node| {

@@ -10,7 +10,7 @@ const LAG_MAX_MS: u64 = 10 * 60 * 1000;
 pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
     let lags = cluster.partitions.iter().filter_map(|entry| {
         let leader = replica(reachable_leader(cluster, entry)?, entry.partition)?;
-        (LAG_MAX_MS < leader.expiry_lag_ms).then_some((entry.partition, leader.expiry_lag_ms))
+        (leader.expiry_lag_ms > LAG_MAX_MS).then_some((entry.partition, leader.expiry_lag_ms))
     });
     let (late, lags): (Vec<_>, Vec<_>) = lags.unzip();
     let Some(lag) = lags.into_iter().max() else {

@@ -31,7 +31,7 @@ fn check_spread(cluster: &ClusterStatus, layout: &Layout, report: &mut Report) {
     let crowded: Vec<u32> = crowded.map(|entry| entry.partition).collect();
     let required = [(zones, "zone"), (regions, "region")].into_iter();
     let required: Vec<String> = required
-        .filter(|(count, _)| 0 < *count)
+        .filter(|(count, _)| *count > 0)
         .map(|(count, noun)| format!("{count} {noun}{}", if count == 1 { "" } else { "s" }))
         .collect();
     let required = required.join(" and ");
@@ -48,7 +48,7 @@ fn check_spread(cluster: &ClusterStatus, layout: &Layout, report: &mut Report) {
 /// one zone. Fewer voters survive fewer nodes, so that choice is the operator's.
 fn check_voters(cluster: &ClusterStatus, layout: &Layout, survival: &Survival, report: &mut Report) {
     let is_only_limit = survival.metadata.tolerance.zones == Some(0)
-        && survival.partitions.values().all(|it| Some(0) < it.verdict.tolerance.zones);
+        && survival.partitions.values().all(|it| it.verdict.tolerance.zones > Some(0));
     let is_calm = cluster.nodes.iter().all(|node| is_reachable(node) && node.state == "active");
     let ([voters], true) = (layout.voter_sets(), is_only_limit && is_calm) else {
         return;

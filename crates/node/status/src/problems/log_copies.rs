@@ -21,7 +21,7 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
     let statuses = statuses.filter_map(|node| node.status.as_ref());
     for leader in statuses.flat_map(|status| &status.replicas) {
         for copy in &leader.log_copies {
-            if BEHIND_MS_MAX < copy.behind_ms {
+            if copy.behind_ms > BEHIND_MS_MAX {
                 let (partitions, longest) = behind.entry(copy.node).or_default();
                 partitions.push(leader.partition);
                 *longest = copy.behind_ms.max(*longest);
@@ -59,7 +59,7 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
 fn check_damage(node: &NodeEntry, report: &mut Report) {
     let logs = node.status.as_ref().map_or(&[][..], |it| &it.logs);
     let affected = |count: fn(&LogStatus) -> u64| {
-        let logs = logs.iter().filter(|log| 0 < count(log));
+        let logs = logs.iter().filter(|log| count(log) > 0);
         let partitions: Vec<u32> = logs.clone().map(|log| log.partition).collect();
         (!partitions.is_empty()).then(|| (logs.map(count).sum::<u64>(), partitions))
     };
@@ -94,7 +94,7 @@ fn check_damage(node: &NodeEntry, report: &mut Report) {
 pub(super) fn check_commits(cluster: &ClusterStatus, report: &mut Report) {
     let statuses = cluster.nodes.iter().filter(|node| is_reachable(node));
     let replicas = statuses.flat_map(|node| node.status.iter().flat_map(|it| &it.replicas));
-    let stalled = replicas.filter(|it| it.state() == ReplicaState::Active && BEHIND_MS_MAX < it.uncommitted_ms);
+    let stalled = replicas.filter(|it| it.state() == ReplicaState::Active && it.uncommitted_ms > BEHIND_MS_MAX);
     let mut partitions = BTreeSet::new();
     let mut slow = BTreeSet::new();
     for leader in stalled {

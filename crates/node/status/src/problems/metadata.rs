@@ -20,7 +20,7 @@ pub(super) fn check(cluster: &ClusterStatus, layout: &Layout, survival: &Surviva
     let majority = weakest.needed;
     let reachable = total - missing.len();
     let names = missing.join(", ");
-    if 0 < total && !survival.metadata.serves {
+    if total > 0 && !survival.metadata.serves {
         report.add(
             Severity::Critical,
             "metadata-quorum-lost",

@@ -63,7 +63,7 @@ pub(super) fn has_spare_replica(cluster: &ClusterStatus, survival: &Survival, pa
 /// Whether the takeover by `leader` has just begun, while the cluster balances itself and no node has failed.
 pub(super) fn is_handover(cluster: &ClusterStatus, entry: &PartitionEntry, leader: &NodeEntry) -> bool {
     let is_balancing =
-        cluster.moves.as_ref().is_some_and(|it| 0 < it.replicas_copying + it.replicas_waiting + it.leaders_waiting);
+        cluster.moves.as_ref().is_some_and(|it| it.replicas_copying + it.replicas_waiting + it.leaders_waiting > 0);
     let has_other_table =
         leader.status.as_ref().is_some_and(|status| status.metadata_version != cluster.metadata_version);
     let is_recent = |replica: &ReplicaStatus| match replica.state() {
@@ -80,7 +80,7 @@ fn check_copies(cluster: &ClusterStatus, node: &NodeEntry, report: &mut Report) 
     let copies = awaited.filter_map(|entry| replica(node, entry.partition));
     let copies: Vec<_> = copies.filter(|it| it.stalled_ms.is_some()).collect();
     let stalled = copies.iter().filter_map(|copy| copy.stalled_ms).min();
-    let Some(stalled) = stalled.filter(|stalled| STALLED_MS_MAX < *stalled) else {
+    let Some(stalled) = stalled.filter(|stalled| *stalled > STALLED_MS_MAX) else {
         return;
     };
     let disk = node.status.as_ref().and_then(|status| status.disk.as_ref());

@@ -202,7 +202,7 @@ fn check_duplicate(node: &NodeEntry, report: &mut Report) {
 fn check_panics(node: &NodeEntry, report: &mut Report) {
     let status = node.status.as_ref();
     let panics = status.and_then(|status| status.panics.as_ref());
-    let recent = panics.filter(|panics| 0 < panics.count && panics.last_age_ms <= PANIC_REPORTED_MS);
+    let recent = panics.filter(|panics| panics.count > 0 && panics.last_age_ms <= PANIC_REPORTED_MS);
     let Some(panics) = recent else {
         return;
     };
@@ -228,7 +228,7 @@ fn check_panics(node: &NodeEntry, report: &mut Report) {
 pub(super) fn check_versions(cluster: &ClusterStatus, report: &mut Report) {
     let statuses = cluster.nodes.iter().filter_map(|node| node.status.as_ref());
     let versions: BTreeSet<String> = statuses.map(|status| status.version_and_commit()).collect();
-    if 1 < versions.len() {
+    if versions.len() > 1 {
         let versions: Vec<String> = versions.into_iter().collect();
         report.add(
             Severity::Notice,

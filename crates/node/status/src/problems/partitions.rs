@@ -34,7 +34,7 @@ pub(crate) fn correct_states(cluster: &mut ClusterStatus, layout: &Layout, survi
             } else if replica.role() == ReplicaRole::Follower
                 && borrowers.contains(&NodeId(node.node))
                 && replica.epoch == entry.epoch
-                && Some(BORROWING_MS_MAX) < replica.epoch_age_ms
+                && replica.epoch_age_ms > Some(BORROWING_MS_MAX)
             {
                 ReplicaState::CatchingUp.name().clone_into(&mut replica.state);
             }
@@ -54,7 +54,7 @@ pub(super) fn check(cluster: &ClusterStatus, layout: &Layout, survival: &Surviva
         configured => configured,
     };
     outages::check_write_quorums(cluster, write_quorum, report);
-    if target.possible < target.configured && 0 < target.possible {
+    if target.possible < target.configured && target.possible > 0 {
         report.add(
             Severity::Warning,
             "too-few-nodes",

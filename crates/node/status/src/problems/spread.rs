@@ -41,7 +41,7 @@ fn check_partition_count(cluster: &ClusterStatus, report: &mut Report) {
     let most = partitions.div_ceil(nodes);
     let effect = if partitions < nodes {
         format!("only {partitions} of them can lead")
-    } else if REDUNDANT_NODES < nodes && LEADS_PERCENT_MAX * partitions < 100 * most * nodes {
+    } else if nodes > REDUNDANT_NODES && LEADS_PERCENT_MAX * partitions < 100 * most * nodes {
         format!("some lead {most}, and others {}", most - 1)
     } else {
         return;
@@ -110,10 +110,10 @@ fn check_hot_spots(cluster: &ClusterStatus, report: &mut Report) {
 
 /// What shows that a hot spot is a limit. `mean` is the rate of the other partitions.
 fn sign_of(throughput: &Throughput, spot: &HotSpot, mean: u64) -> Option<&'static str> {
-    if QUEUE_LENGTH_MIN <= spot.queue_length && QUEUED_PER_SECOND_MIN <= spot.per_second {
+    if spot.queue_length >= QUEUE_LENGTH_MIN && spot.per_second >= QUEUED_PER_SECOND_MIN {
         return Some("they wait for each other");
     }
     let is_bottleneck = BUSY_PER_SECOND_MIN.max(BOTTLENECK_FACTOR * mean) <= throughput.per_second
-        && BUSY_COMMITTING_PERCENT_MIN <= throughput.committing_percent;
+        && throughput.committing_percent >= BUSY_COMMITTING_PERCENT_MIN;
     is_bottleneck.then_some("it is busy most of the time")
 }

@@ -101,7 +101,7 @@ fn check_outages(cluster: &ClusterStatus, report: &mut Report) {
     let mut found: BTreeMap<(Kind, &str), (Vec<&NodeEntry>, &Outage)> = BTreeMap::new();
     for node in &cluster.nodes {
         let outages = node.status.iter().flat_map(|status| &status.outages);
-        for outage in outages.filter(|outage| OUTAGE_MS_MAX <= outage.age_ms) {
+        for outage in outages.filter(|outage| outage.age_ms >= OUTAGE_MS_MAX) {
             let entry = found.entry((outage.kind(), &outage.id));
             let (nodes, oldest) = entry.or_insert((Vec::new(), outage));
             nodes.push(node);

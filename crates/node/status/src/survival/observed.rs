@@ -122,7 +122,7 @@ impl Observed<'_> {
                 replica.is_some_and(|it| it.role() == ReplicaRole::Leader && it.state() != ReplicaState::TakingOver);
             partition.leader = leads.then_some(leader);
             let copies = replica.iter().flat_map(|it| &it.log_copies);
-            let stalled = copies.filter(|copy| STALLED_MS < copy.behind_ms);
+            let stalled = copies.filter(|copy| copy.behind_ms > STALLED_MS);
             partition.stalled = stalled.map(|copy| NodeId(copy.node)).collect();
         }
         if let Some((chain, open)) = self.chain.zip(open) {
@@ -132,7 +132,7 @@ impl Observed<'_> {
             let segments = chain.segments().iter();
             partition.closed = segments.filter_map(|it| self.closed(it)).collect();
         }
-        partition.is_trimmed = voters.iter().any(|node| Lsn::FIRST < self.first_lsn(*node));
+        partition.is_trimmed = voters.iter().any(|node| self.first_lsn(*node) > Lsn::FIRST);
         let stores = voters.iter().filter_map(|node| Some((*node, self.store(*node)?)));
         partition.stores = stores.collect();
         partition
@@ -167,7 +167,7 @@ impl Observed<'_> {
         {
             return None;
         }
-        let has_damaged_log = self.log(node).is_some_and(|log| 0 < log.damaged_records);
+        let has_damaged_log = self.log(node).is_some_and(|log| log.damaged_records > 0);
         Some(Store {
             applied: Lsn(replica.applied),
             durable: Lsn(replica.durable),

@@ -79,7 +79,7 @@ impl Planner<'_> {
                     own.push(Arc::clone(&callee));
                 }
                 failures += 1;
-                if TREE_MAX < failures {
+                if failures > TREE_MAX {
                     return Ok(Some((facts, own)));
                 }
                 open.push((callee, is_own));
@@ -104,7 +104,7 @@ impl Planner<'_> {
     async fn check_one(&self, member: &TreeMember, replayer: Option<&dyn Replayer>) -> Result<Checks, ScanError> {
         let TreeMember { stored, steps, .. } = member;
         let mut checks = Checks::default();
-        if let Some(replayer) = replayer.filter(|_| 0 < steps.last_copied() || member.has_failed_itself()) {
+        if let Some(replayer) = replayer.filter(|_| steps.last_copied() > 0 || member.has_failed_itself()) {
             checks.replay = self.replay(replayer, stored).await;
             checks.ignores_failures = steps.reaction.is_some() && self.ignores_failures(replayer, stored).await;
         }

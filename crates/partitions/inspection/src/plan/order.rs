@@ -66,7 +66,7 @@ impl Planner<'_> {
         let mut wave = wave_of(found, keys, has_callers);
         let mut open = vec![(found.clone(), keys)];
         let mut reads = 0..DEPTH_MAX;
-        while let Some((caller, keys)) = open.pop().filter(|_| 1 < wave) {
+        while let Some((caller, keys)) = open.pop().filter(|_| wave > 1) {
             for step in self.member(caller).await?.steps.unfinished.values() {
                 if let (Kind::Call(id), None) = (step.kind, &step.failure)
                     && reads.next().is_some()
@@ -99,7 +99,7 @@ impl Planner<'_> {
                 chain.push(callee.info.id);
             }
         }
-        Ok((self.wave(&found, keys, 1 < chain.len()).await?, chain))
+        Ok((self.wave(&found, keys, chain.len() > 1).await?, chain))
     }
 }
 

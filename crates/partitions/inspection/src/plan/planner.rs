@@ -71,7 +71,7 @@ impl<'a> Planner<'a> {
         let row = &stored.row;
         let mut steps = Steps::default();
         let mut count = 0;
-        if 0 < row.journal_length && (row.status() != Status::Completed || now() < journal_expires_at(row)) {
+        if row.journal_length > 0 && (row.status() != Status::Completed || now() < journal_expires_at(row)) {
             let range = keys::journal(&id, 0)..keys::journal(&id, row.journal_length);
             let request = ScanRequest { value_bytes_max: Some(0), ..page_of(vec![range]) };
             let visited = self.client.for_each_row(partition, request, |row| {
@@ -81,7 +81,7 @@ impl<'a> Planner<'a> {
             });
             visited.await?;
         }
-        Ok(Arc::new(TreeMember { has_journal: 0 < count && count == row.journal_length, stored, steps }))
+        Ok(Arc::new(TreeMember { has_journal: count > 0 && count == row.journal_length, stored, steps }))
     }
 
     /// The invocation that has called or sent `callee`, or its last repair. `None` if there is none, or it has expired.

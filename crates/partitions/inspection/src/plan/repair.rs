@@ -25,7 +25,7 @@ impl Planner<'_> {
         is_match: IsMatch<'_>,
         replayer: Option<&dyn Replayer>,
     ) -> Result<Page, ScanError> {
-        let kept = matches.iter().filter(|it| failure(it).is_some() && 0 < it.row.journal_length);
+        let kept = matches.iter().filter(|it| failure(it).is_some() && it.row.journal_length > 0);
         let mut page = Page { expires_at: kept.map(|it| journal_expires_at(&it.row)).min(), ..Page::default() };
         let first = matches.first().map(|it| it.info.id);
         let is_wanted = |it: &Stored| is_match(it) && (self.terms.may_read)(&it.info) && self.settled(it).is_none();

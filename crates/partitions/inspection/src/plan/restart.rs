@@ -63,7 +63,7 @@ impl Planner<'_> {
                 if let Kind::Call(id) = step.kind {
                     open.extend(self.read(id).await?);
                 }
-                if TREE_MAX < members.len() + open.len() {
+                if members.len() + open.len() > TREE_MAX {
                     return Err(self.terms.too_large(found).into());
                 }
             }
@@ -105,7 +105,7 @@ impl Planner<'_> {
         if stored.row.status() != Status::Completed || is_workflow && failure(&stored).is_none() {
             return Ok(None);
         }
-        if 0 < from {
+        if from > 0 {
             self.terms.check_replay(&stored)?;
         }
         let member = self.member(stored).await?;

@@ -90,7 +90,7 @@ impl Facts {
     }
 
     pub(super) fn is_too_large(&self) -> bool {
-        TREE_MAX < self.members().filter(|it| failure(&it.stored).is_some()).count()
+        self.members().filter(|it| failure(&it.stored).is_some()).count() > TREE_MAX
     }
 }
 
@@ -152,7 +152,7 @@ impl<'a> Planning<'a> {
         if self.plan.restarts.contains_key(&stored.info.id) {
             return Ok(());
         }
-        if DEPTH_MAX < depth {
+        if depth > DEPTH_MAX {
             return Err(self.terms.too_large(stored));
         }
         can_restart(member, self.terms)?;
@@ -187,7 +187,7 @@ impl<'a> Planning<'a> {
         }
         let is_plain = reopened.is_empty() && stored.info.target.service_kind != ServiceKind::Workflow;
         // An earlier version gives a restart without kept steps other random values, and so another payment key.
-        if !(self.terms.can_continue || is_plain && (0 < from || steps.unfinished.is_empty())) {
+        if !(self.terms.can_continue || is_plain && (from > 0 || steps.unfinished.is_empty())) {
             return Err(self.terms.not_finalized(stored));
         }
         let continuation = Continuation {
@@ -422,7 +422,7 @@ fn doubt_of_step(member: &TreeMember, step: &Step, callee: Option<&Stored>) -> O
     let runs_again = step.has_effect() && callee.is_none_or(|it| failure(it).is_some());
     if is_retained {
         Some((Reason::RetainedFailure, format!("would get the failure of '{name}' again")))
-    } else if is_open_run && (member.steps.output.is_some() || 1 < member.open_runs()) {
+    } else if is_open_run && (member.steps.output.is_some() || member.open_runs() > 1) {
         Some((Reason::WentOn, format!("has ended while '{name}' was running, which may have had its effect")))
     } else if runs_again && member.steps.reaction.is_none() && member.steps.may_have_given_up(step) {
         Some((Reason::WentOn, format!("may have gone on without the result of '{name}'")))

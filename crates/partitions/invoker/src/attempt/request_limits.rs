@@ -66,7 +66,7 @@ impl RequestLimits {
 pub(crate) fn reducible_bytes(attempt: &Attempt) -> Option<usize> {
     let entries = attempt.state.iter();
     let state: usize = entries.map(|(name, value)| entry_bytes(name, value)).sum();
-    (STATE_BYTES_MIN <= state).then(|| state + required_bytes(attempt))
+    (state >= STATE_BYTES_MIN).then(|| state + required_bytes(attempt))
 }
 
 /// The size of the request without any state.

@@ -130,7 +130,7 @@ impl Session {
 
     /// Whether the handler executes a step that it cannot interrupt.
     pub(crate) fn is_running_step(&self) -> bool {
-        0 < self.open_runs
+        self.open_runs > 0
     }
 
     /// The number of commands so far, including the replayed ones.
@@ -145,7 +145,7 @@ impl Session {
 
     /// Whether a silent handler probably waits for a notification. It may also compute outside of a step.
     pub(crate) fn may_wait(&self) -> bool {
-        !self.is_running_step() && (self.has_awaited || 1 < self.commands)
+        !self.is_running_step() && (self.has_awaited || self.commands > 1)
     }
 
     /// When the handler's sleep ends. `None` unless the sleep is the last entry, and no step or call is open.

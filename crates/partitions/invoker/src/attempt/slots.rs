@@ -102,7 +102,7 @@ const BUSY: u64 = u64::MAX;
 impl Slots {
     pub(crate) fn new(slots_max: usize, memory_max: usize) -> Self {
         let slots_max = slots_max.min(Semaphore::MAX_PERMITS);
-        let (reserved, reserved_memory) = if RESERVED_FROM <= slots_max {
+        let (reserved, reserved_memory) = if slots_max >= RESERVED_FROM {
             (slots_max / RESERVED_ONE_OF, memory_max / RESERVED_MEMORY_ONE_OF)
         } else {
             (0, 0)
@@ -176,7 +176,7 @@ impl Slots {
 
     fn claim_bytes(&self, slot: OwnedSemaphorePermit, bytes: usize) -> Claim {
         let share = if Arc::ptr_eq(slot.semaphore(), &self.reserved.slots) { &self.reserved } else { &self.common };
-        let memory = (START_FREE_BYTES < bytes).then(|| {
+        let memory = (bytes > START_FREE_BYTES).then(|| {
             let pool = share.memory.clone();
             let mut memory = unconstrained(async move { pool.reserve(bytes).await }).boxed();
             // The first poll takes the free memory, and joins the pool's queue for the rest.

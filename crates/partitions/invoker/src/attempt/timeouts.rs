@@ -154,7 +154,7 @@ impl Timeouts {
     pub(super) fn idle_before_cut(&self, is_open: bool, now: Instant) -> Option<Duration> {
         let silence = now.saturating_duration_since(self.heard_at);
         let was_open = is_open || self.closed_at.is_some_and(|at| now < at + SUSPENSION_TIME);
-        (was_open && IDLE_MIN <= silence).then_some(silence)
+        (was_open && silence >= IDLE_MIN).then_some(silence)
     }
 }
 

@@ -63,7 +63,7 @@ impl Waits {
     pub(crate) fn on_awaiting(&mut self, tree: &Await) {
         let kinds = tree.leaves().map(|id| match id {
             NotificationId::Completion(id) if self.sleeps.binary_search(id).is_ok() => Awaited::Time,
-            NotificationId::Completion(id) if 0 < self.calls && self.promise_ids.binary_search(id).is_err() => {
+            NotificationId::Completion(id) if self.calls > 0 && self.promise_ids.binary_search(id).is_err() => {
                 Awaited::Callee
             }
             signal if *signal == NotificationId::CANCEL => Awaited::Time,
@@ -75,7 +75,7 @@ impl Waits {
     /// What the handler awaits, by its report or else by its open calls and promises. `None` without such evidence.
     pub(crate) fn awaited(&self) -> Option<Awaited> {
         self.reported
-            .or((0 < self.calls).then_some(Awaited::Callee))
-            .or((0 < self.promises).then_some(Awaited::Callback))
+            .or((self.calls > 0).then_some(Awaited::Callee))
+            .or((self.promises > 0).then_some(Awaited::Callback))
     }
 }

@@ -68,7 +68,7 @@ async fn connect_tcp(host: &str, port: u16, turn: usize) -> io::Result<TcpStream
     let mut addresses: Vec<_> = tokio::net::lookup_host((host, port)).await?.collect();
     let found = addresses.len();
     addresses.retain(|address| !is_link_local(address.ip()));
-    if addresses.is_empty() && 0 < found {
+    if addresses.is_empty() && found > 0 {
         return Err(io::Error::other("link-local addresses are not allowed"));
     }
     connect_to_any(in_turn(addresses, turn)).await
@@ -138,7 +138,7 @@ where
     let (sender, mut connection) = builder.handshake(stream).await?;
     poll_fn(|cx| match Pin::new(&mut connection).poll(cx) {
         Poll::Ready(ended) => Poll::Ready(ended.and(Err(h2::Reason::REFUSED_STREAM.into()))),
-        Poll::Pending if 0 < sender.current_max_send_streams() => Poll::Ready(Ok(())),
+        Poll::Pending if sender.current_max_send_streams() > 0 => Poll::Ready(Ok(())),
         Poll::Pending => Poll::Pending,
     })
     .await?;

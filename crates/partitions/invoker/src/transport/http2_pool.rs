@@ -98,7 +98,7 @@ impl Connections {
     /// Whether to open a connection to spread the load, or to replace an old one.
     pub(crate) fn wants_another(&self, max: usize, now: Instant) -> bool {
         let is_used =
-            |open: &Arc<Connection>| 0 < open.streams() || SPREAD_AFTER_STREAMS <= open.served.load(Ordering::Relaxed);
+            |open: &Arc<Connection>| open.streams() > 0 || open.served.load(Ordering::Relaxed) >= SPREAD_AFTER_STREAMS;
         let grows = self.open.len() < SPREAD && self.open.iter().all(is_used);
         let lifetimes = self.lifetimes();
         let renews = self.open.iter().any(|open| open.is_old(lifetimes, now));
@@ -107,7 +107,7 @@ impl Connections {
 
     /// Adds a connection.
     pub(crate) fn add(&mut self, connection: Arc<Connection>) {
-        self.draining.retain(|draining| 0 < draining.strong_count());
+        self.draining.retain(|draining| draining.strong_count() > 0);
         self.open.push(connection);
     }
 
@@ -120,7 +120,7 @@ impl Connections {
 
     /// Closes the connections that have had streams, and have none now.
     pub(crate) fn close_idle(&mut self) {
-        self.drain(|open| open.streams() == 0 && 0 < open.served.load(Ordering::Relaxed));
+        self.drain(|open| open.streams() == 0 && open.served.load(Ordering::Relaxed) > 0);
     }
 
     /// Notes that a connection could not be opened.
@@ -133,7 +133,7 @@ impl Connections {
         let open = self.open.iter().map(|it| (it.is_closed(), it.streams()));
         let draining = self.draining.iter().filter_map(Weak::upgrade);
         open.chain(draining.map(|it| (true, it.streams())))
-            .filter(|(is_closed, streams)| !is_closed || 0 < *streams)
+            .filter(|(is_closed, streams)| !is_closed || *streams > 0)
             .fold((0, 0), |sum, (_, streams)| (sum.0 + 1, sum.1 + streams))
     }
 
@@ -274,7 +274,7 @@ async fn drive<T>(
     poll_fn(|cx| {
         // Tokio runs a woken task next, so each message would get a write of its own. The attempts of the other streams
         // often have theirs ready too, because one commit has answered them all.
-        has_yielded = !has_yielded && shared.upgrade().is_some_and(|it| 1 < it.streams());
+        has_yielded = !has_yielded && shared.upgrade().is_some_and(|it| it.streams() > 1);
         if has_yielded {
             ready!(pin!(yield_now()).poll(cx));
         }

@@ -92,7 +92,7 @@ impl Pool {
         // Also remove deployments that are no longer used.
         remotes.retain(|_, remote| {
             Arc::strong_count(remote) > 1
-                || 0 < remote.http2.lock().connections.counts().0
+                || remote.http2.lock().connections.counts().0 > 0
                 || !remote.idle_http1.is_empty()
         });
         let uri = deployment.uri.clone();

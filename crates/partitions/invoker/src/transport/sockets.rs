@@ -37,7 +37,7 @@ impl Sockets {
     /// Adds a remote whose unused connections can be closed.
     pub(crate) fn add(&self, remote: Weak<dyn HoldsSockets>) {
         let mut remotes = self.remotes.lock();
-        remotes.retain(|remote| 0 < remote.strong_count());
+        remotes.retain(|remote| remote.strong_count() > 0);
         remotes.push(remote);
     }
 

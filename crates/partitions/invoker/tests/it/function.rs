@@ -80,7 +80,7 @@ impl Aws {
             }
         }
         self.event_bytes.store(body.len(), Ordering::Relaxed);
-        let is_too_large = (6 << 20) < body.len();
+        let is_too_large = body.len() > (6 << 20);
         let refusal = self.refusals.lock().unwrap().pop().or(is_too_large.then_some((413, "")));
         if let Some((status, text)) = refusal {
             let mut response = Response::builder().status(status);
@@ -204,7 +204,7 @@ async fn a_function_gets_as_much_state_as_fits_beside_the_journal() {
         let _handle = leader.start(attempt).await;
         let transcript = leader.transcript().await;
         assert!(transcript.ends_with("end\n"), "{transcript}");
-        assert!(6_000_000 < aws.event_bytes.load(Ordering::Relaxed));
+        assert!(aws.event_bytes.load(Ordering::Relaxed) > 6_000_000);
     }
 }
 

@@ -65,7 +65,7 @@ async fn an_outage_ends_with_its_deployment_or_its_work() {
     assert_eq!(idle.invoker.outages().len(), 1);
     drop(killed);
     until_outages(&idle, 0).await;
-    assert!(Duration::from_secs(5) <= removed.invoker.outages()[0].age);
+    assert!(removed.invoker.outages()[0].age >= Duration::from_secs(5));
     let gone = removed.schema.borrow().without_deployment(DEPLOYMENT);
     removed.schema.send_replace(Arc::new(gone.unwrap()));
     assert_eq!(removed.invoker.outages(), []);

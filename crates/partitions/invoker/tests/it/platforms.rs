@@ -75,7 +75,7 @@ async fn a_request_with_too_much_state_is_sent_again_with_less() {
         let entries = entries.clone();
         async move {
             let (start, _) = stream.replay().await;
-            if 20 < start.state_map.len() {
+            if start.state_map.len() > 20 {
                 return stream.reject(413);
             }
             assert!(start.partial_state);

@@ -63,7 +63,7 @@ impl ScanPage {
                 value: Bytes::copy_from_slice(&row.value),
                 omitted_bytes: row.omitted_bytes,
                 attempt: row.attempt.map(AttemptInfo::from_wire).transpose()?,
-                last_heartbeat_at: Some(row.last_heartbeat_at).filter(|at| 0 < *at).map(Timestamp),
+                last_heartbeat_at: Some(row.last_heartbeat_at).filter(|at| *at > 0).map(Timestamp),
             })
         };
         Ok(Self {

@@ -90,7 +90,7 @@ impl Tails {
 
     async fn run(self, id: StreamId, tail: watch::Sender<Tail>) {
         let unused = async {
-            while 0 < tail.receiver_count() {
+            while tail.receiver_count() > 0 {
                 tail.closed().await;
                 abide_clock::sleep(LINGER).await;
             }
@@ -132,7 +132,7 @@ impl Tail {
             self.chunks.push_back(chunk);
         }
         self.last = page;
-        while (BYTES_MAX < self.bytes || CHUNKS_MAX < self.chunks.len())
+        while (self.bytes > BYTES_MAX || self.chunks.len() > CHUNKS_MAX)
             && let Some(oldest) = self.chunks.pop_front()
         {
             self.bytes -= oldest.data.len();

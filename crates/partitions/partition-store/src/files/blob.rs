@@ -51,7 +51,7 @@ pub(super) fn check(path: &Path, throttle: &mut dyn FnMut(u64)) -> io::Result<()
 fn checksum(file: &mut BufReader<File>, size: u64, throttle: &mut dyn FnMut(u64)) -> io::Result<u32> {
     let mut rest = file.take(size);
     let mut crc = 0;
-    while 0 < rest.limit() {
+    while rest.limit() > 0 {
         let part = rest.fill_buf()?;
         if part.is_empty() {
             return Err(io::ErrorKind::UnexpectedEof.into());

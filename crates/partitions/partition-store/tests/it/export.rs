@@ -187,7 +187,7 @@ fn deleted_large_values_free_their_space() {
     });
     assert_eq!(before, all);
     let rest = compacted_bytes(6, &|store| store.put(key(1), vec![1]));
-    assert!(0 < rest && rest < all * 6 / 10, "{rest} of {all}");
+    assert!(rest > 0 && rest < all * 6 / 10, "{rest} of {all}");
 }
 
 #[test]

@@ -236,7 +236,7 @@ fn blocks_of_deleted_files_are_evicted_from_the_cache() {
             first = used();
         }
     }
-    assert!(400_000 < first, "the rows were read through the cache: {first}");
+    assert!(first > 400_000, "the rows were read through the cache: {first}");
     assert!(used() < first * 3, "the cache grew from {first} to {}", used());
 }
 

@@ -240,7 +240,7 @@ impl<'a> Leader<'a> {
     async fn take_in(&mut self) -> Result<(), PartitionError> {
         // Tokio runs a woken task next, so each input would get a pass of the loop, and perhaps a record. Other
         // attempts often have their effects ready too, because one read has brought them all.
-        if 1 < self.parts.attempts.len() {
+        if self.parts.attempts.len() > 1 {
             tokio::task::yield_now().await;
         }
         while self.partition.proposals.has_room() {
@@ -515,7 +515,7 @@ impl<'a> Leader<'a> {
             // Only a limited number of timers can fire at once. Beyond that, a due timer waits until earlier firings
             // are applied, and needs no wake-up of its own.
             Deadline::Timers => {
-                parts.timers.deadline(partition.context, now).filter(|at| now < *at || 0 < partition.timers_allowed())
+                parts.timers.deadline(partition.context, now).filter(|at| now < *at || partition.timers_allowed() > 0)
             }
             Deadline::Attempts => parts.attempts.scheduler.next_wake(),
             Deadline::Keeper => parts.grants.next_request(&parts.attempts.scheduler, now),

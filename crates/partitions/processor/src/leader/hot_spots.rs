@@ -73,7 +73,7 @@ impl HotSpots {
             return None;
         }
         let window = std::mem::replace(self, Self::new(now));
-        self.candidate = (0 < window.vote.lead).then(|| Candidate::new(window.vote.winner));
+        self.candidate = (window.vote.lead > 0).then(|| Candidate::new(window.vote.winner));
         let majority = window.candidate.filter(|it| window.completed < 2 * it.completed);
         Some(Throughput {
             per_second: per_second(window.completed, length),
@@ -137,7 +137,7 @@ impl<T: Clone + PartialEq> Vote<T> {
     fn cast(&mut self, value: &T) {
         if self.winner == *value {
             self.lead += 1;
-        } else if 0 < self.lead {
+        } else if self.lead > 0 {
             self.lead -= 1;
         } else {
             self.winner.clone_from(value);

@@ -77,7 +77,7 @@ pub(crate) struct LogReads {
 impl LogReads {
     /// Whether the next read waits for memory first, in a queue with the other replicas.
     pub(crate) fn needs_memory(&self) -> bool {
-        0 < self.needed
+        self.needed > 0
     }
 
     /// Runs `read`, and returns its records with their memory. After `None`, the caller reads again. Cancel-safe.

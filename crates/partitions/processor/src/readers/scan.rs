@@ -294,7 +294,7 @@ fn select_invocation(request: &ScanRequest, key: &[u8], value: &Bytes) -> Result
         return Ok(None);
     }
     match row.outcome.as_mut().map(|outcome| &mut outcome.outcome) {
-        Some(Some(state::outcome::Outcome::Success(result))) if OUTCOME_BYTES_MAX < result.len() => {
+        Some(Some(state::outcome::Outcome::Success(result))) if result.len() > OUTCOME_BYTES_MAX => {
             result.clear();
             Ok(Some(row.encode_to_vec().into()))
         }

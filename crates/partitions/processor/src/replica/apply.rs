@@ -37,7 +37,7 @@ pub(super) async fn apply_found(
         store.flush_within(FLUSH_BORROWED_WITHIN);
     }
     apply(context, machine, store, found.records).await?;
-    if 0 < memory.bytes() {
+    if memory.bytes() > 0 {
         store.until_spilled().await;
     }
     Ok(())
@@ -57,7 +57,7 @@ pub(super) async fn apply(
             continue;
         }
         PartitionError::check_sequence(store.applied(), lsn)?;
-        if TURN_BYTES <= turn_bytes {
+        if turn_bytes >= TURN_BYTES {
             turn_bytes = 0;
             // Check the limits of the store in between, because a few compressed records can contain many rows.
             store_writes::maintain(store).await?;

@@ -181,7 +181,7 @@ async fn read<'a>(
         return Ok(None);
     };
     // The permit waits for leaders, so a follower must not hold memory meanwhile that a leader may need.
-    let is_many = memory.bytes() == 0 && TURN_BYTES < found.weight();
+    let is_many = memory.bytes() == 0 && found.weight() > TURN_BYTES;
     Ok(Some((found, memory, if is_many { context.catch_ups.follower().await } else { None })))
 }
 

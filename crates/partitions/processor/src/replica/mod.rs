@@ -129,7 +129,7 @@ async fn run(mut replica: Replica) -> bool {
     let store = &mut replica.store;
     let unflushed = store.durable_applied().until(store.applied());
     if !restarts
-        && REPLAYED_MAX < unflushed
+        && unflushed > REPLAYED_MAX
         && let Err(error) = store_writes::flush(store)
     {
         tracing::error!(%partition, error = %error_chain(&error), "cannot flush the partition store");

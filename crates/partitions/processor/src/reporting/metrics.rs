@@ -189,7 +189,7 @@ impl Metrics {
 
     /// Counts the expired invocations that a record of this leader has deleted, and the rows that it read for that.
     pub(crate) fn expired(&self, expired: Expired) {
-        if 0 < expired.rows_read {
+        if expired.rows_read > 0 {
             self.expired.increment(expired.invocations);
             self.expiry_reads.increment(expired.rows_read);
         }

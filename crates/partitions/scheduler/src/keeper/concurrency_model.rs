@@ -123,11 +123,11 @@ impl Space {
         let knows_all = match self.mutation {
             Mutation::NoReports => true,
             Mutation::FormerRules => reported.is_some(),
-            Mutation::None | Mutation::EarlyReports => Some(NEW) <= reported,
+            Mutation::None | Mutation::EarlyReports => reported >= Some(NEW),
         };
         message.answer = Some(0);
         // Other leaders do not know that the service has a limit.
-        if NEW <= message.rules {
+        if message.rules >= NEW {
             let need = Need { from, wanted: 1, running: message.running, claim: Claim::default(), standing: None };
             let (grant, _) = keeper.answer("service:S", &limits, need, knows_all, now);
             message.answer = Some(grant.starts);
@@ -200,7 +200,7 @@ impl Space {
                 let is_valid = state.now <= message.sent + self.leases().start;
                 leader.running += message.answer.filter(|starts| is_valid && *starts > 0)?;
                 let running: u32 = state.leaders.iter().map(|leader| leader.running).sum();
-                state.is_exceeded |= CONCURRENCY < running;
+                state.is_exceeded |= running > CONCURRENCY;
             }
             Action::End(leader) => {
                 let leader = &mut state.leaders[leader];

@@ -189,7 +189,7 @@ mod tests {
         let now = abide_clock::now();
         let mut control = LeaseControl::new(LEASES, now);
         let long = control.adapt(SLOW, now).expect("longer leases");
-        assert!(SLOW < long.start && 2 * SLOW < long.keeper / 2);
+        assert!(long.start > SLOW && long.keeper / 2 > 2 * SLOW);
         control.on_commit(SLOW, long);
         assert_eq!((control.adapt(SLOW, now), control.used()), (None, long));
         let proposed = [1, 2, 3].map(|n| control.adapt(Duration::ZERO, now + PERIOD * n));

@@ -45,7 +45,7 @@ impl Usage {
     /// nothing recently, so that it gives its grant up.
     pub(super) fn expected(&self, busy: u32, now: Instant) -> Option<Standing> {
         let recent = self.recent(now);
-        (0 < busy && 0 < recent.running).then(|| Standing {
+        (busy > 0 && recent.running > 0).then(|| Standing {
             starts: recent.starts.saturating_mul(2),
             running: recent.running.max(busy).saturating_mul(2),
         })
@@ -53,7 +53,7 @@ impl Usage {
 
     /// The time from which no usage counts as recent. `None` if nothing was used.
     pub(super) fn forgotten_at(&self) -> Option<Instant> {
-        (0 < self.current.running).then(|| self.since + 2 * self.lease)
+        (self.current.running > 0).then(|| self.since + 2 * self.lease)
     }
 
     fn recent(&self, now: Instant) -> Period {

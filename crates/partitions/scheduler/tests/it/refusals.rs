@@ -182,7 +182,7 @@ fn overload(scope: Option<&str>) {
             leader.end(number);
         }
     }
-    assert!(successes.iter().all(|it| 1600 <= *it), "{successes:?}");
+    assert!(successes.iter().all(|it| *it >= 1600), "{successes:?}");
     // The others still run.
     leader.after(ms(2000));
     leader.drain();

@@ -62,6 +62,6 @@ fn retries_of_very_many_scopes_wait_on_disk() {
         leader.fail(number, ms(60_000));
     }
     leader.start();
-    assert!(800 < leader.scheduler.on_disk());
+    assert!(leader.scheduler.on_disk() > 800);
     assert_eq!(leader.why(4999), Some(Blocked::BackOff));
 }

@@ -226,7 +226,7 @@ fn whatever_hangs_leaves_reserved_slots_to_all_that_are_not_part_of_it() {
                     Some(other) => leader.send(OTHERS[other]),
                 };
             }
-            while 0 < free {
+            while free > 0 {
                 leader.scheduler.free_reserve = free as f64 / RESERVE as f64;
                 let Some(id) = leader.scheduler.next(leader.now) else {
                     break;

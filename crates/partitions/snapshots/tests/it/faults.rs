@@ -182,7 +182,7 @@ impl World {
                 self.reset(&before, at..at + length, *fault);
                 let outcome = operation(self).await;
                 let Some(request) = self.bucket.lock().heal() else {
-                    assert!(outcome.is_ok() && 4 < at, "{:?}", outcome.err());
+                    assert!(outcome.is_ok() && at > 4, "{:?}", outcome.err());
                     break;
                 };
                 println!("{fault:?} for {length} requests from number {at}, {request}");

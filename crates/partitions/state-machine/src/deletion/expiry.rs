@@ -93,7 +93,7 @@ impl Transaction<'_> {
         loop {
             let key = keys::expiry(tally_id, &link);
             match self.store.get(&key)? {
-                Some(page) if PAGE_BYTES_MAX <= page.len() => link.number = link.number.wrapping_add(1),
+                Some(page) if page.len() >= PAGE_BYTES_MAX => link.number = link.number.wrapping_add(1),
                 // Protobuf decodes concatenated messages as one, so appending the bytes appends the id.
                 Some(page) => {
                     break self.store.put(key, [&page[..], &addition.encode_to_vec()].concat().into());
@@ -115,12 +115,12 @@ impl Transaction<'_> {
     pub(crate) fn expire_due(&mut self, mut rows: usize) -> Result<u64, StoreError> {
         let time = self.expiry_cutoff();
         let mut deleted = 0;
-        while 0 < rows
+        while rows > 0
             && let Some((key, row)) = self.heads.expiry.first(self.store, time.0)?
         {
             let mut page = decode_page(&key, row)?;
             let due = keys::number_in(&key).unwrap_or_default();
-            while let Some(id) = page.ids.last().filter(|_| 0 < rows) {
+            while let Some(id) = page.ids.last().filter(|_| rows > 0) {
                 let step = match InvocationId::from_bytes(id) {
                     Some(id) => self.expire(&id, due, page.is_for_journals, &mut rows)?,
                     None => {
@@ -157,7 +157,7 @@ impl Transaction<'_> {
                 *rows -= usize::from(row.journal_length == 0);
                 self.shorten_journal(id, &mut row, rows)?;
                 self.save(id, &mut row);
-                if 0 < row.journal_length {
+                if row.journal_length > 0 {
                     return Ok(Step::Unfinished);
                 }
                 if !is_for_journals {

@@ -36,7 +36,7 @@ impl Transaction<'_> {
         if cleanup.completes_names {
             self.complete_names();
         }
-        if cleanup.expired.is_empty() && 0 < cleanup.rows_max {
+        if cleanup.expired.is_empty() && cleanup.rows_max > 0 {
             self.allowance.rows += cleanup.rows_max as usize;
             self.note_seen(cleanup.seen);
         }

@@ -120,7 +120,7 @@ impl Transaction<'_> {
             causes += 1;
             ControlFlow::Continue(())
         })?;
-        if CAUSES_MAX <= causes {
+        if causes >= CAUSES_MAX {
             row.set_tally_kind(TallyKind::OtherCauses);
         }
         Ok(())

@@ -100,7 +100,7 @@ impl Transaction<'_> {
             invocation.target.as_ref().is_some_and(|target| target.service_kind() == ServiceKind::Workflow);
         (!is_workflow || self.has(Feature::Repairs))
             && invocation.pinned.is_some()
-            && 0 < invocation.journal_length
+            && invocation.journal_length > 0
             && self.expiry_cutoff() < journal_expires_at(invocation)
     }
 

@@ -207,7 +207,7 @@ impl Transaction<'_> {
         killed_at: Timestamp,
     ) -> Result<(), StoreError> {
         self.with_journal_rows(|this, rows| this.kill_callees(id, invocation, rows))?;
-        if 0 < invocation.next_callee {
+        if invocation.next_callee > 0 {
             self.arm_timer(kill_timer(id, killed_at), invocation);
         }
         Ok(())

@@ -17,7 +17,7 @@ pub fn cause_of(message: &str) -> String {
         let word = word_length(rest);
         let (piece, following) = rest.split_at(word.max(first.len_utf8()));
         rest = following;
-        if 0 < word && is_value(piece) {
+        if word > 0 && is_value(piece) {
             match after_value {
                 Some(end) => cause.truncate(end),
                 None => cause.push('*'),
@@ -41,7 +41,7 @@ fn word_length(text: &str) -> usize {
     // The part of an email address before the `@` has at most 64 bytes.
     let is_local = |byte: &&u8| byte.is_ascii_alphanumeric() || b"_-.+".contains(byte);
     let local = text.as_bytes().iter().take(64).take_while(is_local).count();
-    if 0 < local && text[local..].starts_with('@') { length("_-.+@") } else { length("_-") }
+    if local > 0 && text[local..].starts_with('@') { length("_-.+@") } else { length("_-") }
 }
 
 /// Whether a word is a number, an id or an email address. A random id can lack digits. Long words therefore also count
@@ -51,8 +51,8 @@ fn is_value(word: &str) -> bool {
     let upper = count(u8::is_ascii_uppercase);
     let lower = count(u8::is_ascii_lowercase);
     word.contains(|c: char| c.is_ascii_digit() || c == '@')
-        || 8 <= word.len() && count(u8::is_ascii_hexdigit) == word.len()
-        || 14 <= word.len() && word.len() <= 4 * upper.min(lower)
+        || word.len() >= 8 && count(u8::is_ascii_hexdigit) == word.len()
+        || word.len() >= 14 && word.len() <= 4 * upper.min(lower)
 }
 
 #[cfg(test)]

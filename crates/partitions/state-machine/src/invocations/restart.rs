@@ -30,7 +30,7 @@ impl Transaction<'_> {
         else {
             return Ok(Reply::RestartOutcome(RestartOutcome::NotFound));
         };
-        if (0 < restart.from || restart.continuation.is_some())
+        if (restart.from > 0 || restart.continuation.is_some())
             && let Some(old) = self.load(&id)?
             && !self.claim_journal_rows(journal_rows(&old).count())
         {
@@ -187,7 +187,7 @@ fn is_repair(restart: &proto::RestartAsNew) -> bool {
 
 /// Whether the restart has the random values and the awakeables of its original.
 fn keeps_identity(restart: &proto::RestartAsNew) -> bool {
-    0 < restart.from || is_repair(restart)
+    restart.from > 0 || is_repair(restart)
 }
 
 fn is_named_signal(entry: &StoredEntry) -> bool {

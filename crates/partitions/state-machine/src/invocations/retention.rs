@@ -29,7 +29,7 @@ pub fn expires_at(invocation: &Invocation) -> Timestamp {
 /// When the next rows of a completed invocation can be deleted. That is when its journal expires, if it still has one
 /// that expires first, and otherwise [`expires_at`].
 pub(crate) fn first_deletion_at(invocation: &Invocation) -> Timestamp {
-    let journal = (0 < invocation.journal_length).then(|| retained_until(invocation, invocation.journal_retention_ms));
+    let journal = (invocation.journal_length > 0).then(|| retained_until(invocation, invocation.journal_retention_ms));
     let whole = expires_at(invocation);
     journal.map_or(whole, |journal| journal.min(whole))
 }

@@ -24,7 +24,7 @@ impl Trouble {
         match listed_status(row)? {
             Status::Invoked => {
                 let past = row.deferred.as_ref()?.attempts.as_ref()?;
-                let failure = past.last_failure.as_ref().filter(|_| 0 < past.streak)?;
+                let failure = past.last_failure.as_ref().filter(|_| past.streak > 0)?;
                 Some(Self::retrying(row, failure, DeploymentId::from_bytes(&past.deployment)))
             }
             Status::Paused => {

@@ -118,7 +118,7 @@ impl Transaction<'_> {
         // up `rows`, so a later step never overtakes an earlier one.
         self.kill_callees(id, invocation, rows)?;
         self.delete_notification_index(id, invocation, rows)?;
-        while 0 < *rows && 0 < invocation.journal_length {
+        while *rows > 0 && invocation.journal_length > 0 {
             let index = later_rows(invocation).next_back().unwrap_or(0);
             let key = keys::journal(id, index);
             if invocation.shares_values
@@ -160,8 +160,8 @@ impl Transaction<'_> {
         invocation: &mut Invocation,
         rows: &mut usize,
     ) -> Result<(), StoreError> {
-        if 0 < invocation.indexed_from
-            && 0 < *rows
+        if invocation.indexed_from > 0
+            && *rows > 0
             && self.delete_some(&keys::rows_of(Table::Notification, id), rows)?
         {
             invocation.indexed_from = 0;

@@ -68,7 +68,7 @@ impl Wait {
         let from = std::mem::replace(&mut self.next, length);
         let lookups = self.progress.len().max(INDEXED_FROM as usize);
         let read_until = match invocation.indexed_from.max(from) {
-            first if 0 < invocation.indexed_from && lookups < (first..length).len() => first,
+            first if invocation.indexed_from > 0 && lookups < (first..length).len() => first,
             _ => length,
         };
         let mut index = from;
@@ -168,7 +168,7 @@ impl Waits {
             return;
         }
         let leaves = wait.progress.len();
-        while LEAVES_MAX < self.leaves + leaves
+        while self.leaves + leaves > LEAVES_MAX
             && let Some((_, dropped)) = self.waits.pop_first()
         {
             self.leaves -= dropped.progress.len();

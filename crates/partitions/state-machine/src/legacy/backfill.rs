@@ -41,7 +41,7 @@ impl Transaction<'_> {
         let to = keys::table_end(Table::Invocation);
         self.store.scan(&from, &to, &mut |key, row| {
             let id = keys::parse_invocation(key);
-            if rows.len() == count || EARLIER_BYTES_MAX <= bytes {
+            if rows.len() == count || bytes >= EARLIER_BYTES_MAX {
                 next = id;
                 return ControlFlow::Break(());
             }

@@ -94,7 +94,7 @@ impl Findings {
         // The index of notifications was cleared. A wait reads the journal instead, and further entries begin a new
         // index.
         row.indexed_from = 0;
-        if 0 < row.next_callee {
+        if row.next_callee > 0 {
             arm(store, id, row, (TimerKind::Kill, Timestamp(row.completed_at), 0));
         }
         let numbers = row.event_count.saturating_sub(EVENTS_MAX)..row.event_count;

@@ -183,7 +183,7 @@ fn arm_schedules(store: &mut dyn Store) -> Result<(), StoreError> {
         let schedule: Schedule = decode_row("decode schedule", &id, value)?;
         let timer =
             TimerKey { due: Timestamp(schedule.due), kind: TimerKind::Schedule, invocation: id, completion_id: 0 };
-        if 0 < schedule.due {
+        if schedule.due > 0 {
             store.put(keys::timer(&timer), Bytes::new());
         }
         Ok(())

@@ -24,7 +24,7 @@ pub(super) fn for_each_row(
         let mut next = None;
         store.scan(&from, &to, &mut |key, value| {
             let key = Bytes::copy_from_slice(key);
-            if PAGE_BYTES <= bytes {
+            if bytes >= PAGE_BYTES {
                 next = Some(key);
                 return ControlFlow::Break(());
             }

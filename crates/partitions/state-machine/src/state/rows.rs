@@ -118,7 +118,7 @@ impl Transaction<'_> {
     /// the row, it becomes a shared value, so that later reads do not copy it.
     pub(crate) fn share_state(&mut self, key: Bytes) -> Result<Option<StateValue>, StoreError> {
         match StateValue::read(self.store, &key)? {
-            Some(StateValue::Inline(value)) if SHARED_BYTES_MIN <= value.len() && self.has(Feature::SharedValues) => {
+            Some(StateValue::Inline(value)) if value.len() >= SHARED_BYTES_MIN && self.has(Feature::SharedValues) => {
                 let value =
                     if self.is_large(value.len()) { self.store_value(&value) } else { self.retain_whole(value)? };
                 self.refer_to(key, value.clone());

@@ -130,7 +130,7 @@ impl Transaction<'_> {
             stream.limits = change.limits;
             self.save_changed_stream(id, &mut stream);
         }
-        Ok(StreamReply { producer: last, ..reply(status, Some(&stream).filter(|it| 0 < it.due)) })
+        Ok(StreamReply { producer: last, ..reply(status, Some(&stream).filter(|it| it.due > 0)) })
     }
 
     fn add_chunk(&mut self, incarnation: Incarnation, stream: &mut Stream, change: &ChangeStream) {
@@ -147,7 +147,7 @@ impl Transaction<'_> {
             size: change.data.len() as u32,
             data: change.data.clone(),
         };
-        if PAGE_BYTES < chunk.data.len() {
+        if chunk.data.len() > PAGE_BYTES {
             // Large data gets its own row, which neither the leader's read of a page nor a deletion has to load.
             let data = Bytes::copy_from_slice(&std::mem::take(&mut chunk.data));
             self.store.create(rows::data_of(&key), data);
@@ -193,10 +193,10 @@ fn judge(stream: &Stream, change: &ChangeStream, last: Option<&StreamProducer>) 
 
 fn judge_producer(next: &StreamProducer, last: Option<&StreamProducer>, stream: &Stream) -> StreamStatus {
     match last {
-        None if 0 < next.seq => StreamStatus::ProducerGap,
-        None if PRODUCERS_MAX <= stream.producers => StreamStatus::TooManyProducers,
+        None if next.seq > 0 => StreamStatus::ProducerGap,
+        None if stream.producers >= PRODUCERS_MAX => StreamStatus::TooManyProducers,
         Some(last) if next.epoch < last.epoch => StreamStatus::OldEpoch,
-        Some(last) if last.epoch < next.epoch && 0 < next.seq => StreamStatus::EpochNotStarted,
+        Some(last) if last.epoch < next.epoch && next.seq > 0 => StreamStatus::EpochNotStarted,
         Some(last) if last.epoch == next.epoch && next.seq <= last.seq => StreamStatus::Repeated,
         Some(last) if last.epoch == next.epoch && last.seq < next.seq - 1 => StreamStatus::ProducerGap,
         _ => StreamStatus::Done,

@@ -43,7 +43,7 @@ impl Stream {
             Some(stream_expiry::Kind::At(_)) => None,
             // An open stream with an owner does not expire, because the owner can wait for days between appends.
             None if self.owner.is_some() && !self.is_closed => None,
-            None => self.limits.map(|it| it.retention_ms).filter(|idle| 0 < *idle),
+            None => self.limits.map(|it| it.retention_ms).filter(|idle| *idle > 0),
         }
     }
 
@@ -103,7 +103,7 @@ impl Transaction<'_> {
     /// Moves a row in the queue from the time `from` to the time `to`. `from` is 0 for a new stream, which has no row
     /// yet.
     fn move_in_queue(&mut self, incarnation: Incarnation, from: u64, to: u64) {
-        if 0 < from {
+        if from > 0 {
             self.store.delete(incarnation.expiry(from));
         }
         let key = incarnation.expiry(to);
@@ -121,7 +121,7 @@ impl Transaction<'_> {
     pub(crate) fn expire_streams(&mut self, mut rows: usize) -> Result<(), StoreError> {
         let time = self.expiry_cutoff().0;
         self.heads.stream_requests.delete(self.store, time, rows)?;
-        while 0 < rows
+        while rows > 0
             && let Some((key, position)) = self.heads.streams.first(self.store, time)?
         {
             rows -= 1;

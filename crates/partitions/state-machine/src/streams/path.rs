@@ -58,7 +58,7 @@ impl StreamPath {
             name: next()?,
             scope: scope.map(decode).transpose()?.map(String::from),
         };
-        if PATH_BYTES_MAX < path.service.len() + path.key.len() + path.name.len() + 2 {
+        if path.service.len() + path.key.len() + path.name.len() + 2 > PATH_BYTES_MAX {
             return Err(PathError::TooLong);
         }
         let name = || path.name.split('/');

@@ -80,7 +80,7 @@ impl Transaction<'_> {
 
     /// Whether `size` bytes are stored as a shared value instead of in a row. Always `false` before version 8.
     pub(crate) fn is_large(&self, size: usize) -> bool {
-        SHARED_BYTES_MIN <= size && self.has(Feature::BoundedRecords)
+        size >= SHARED_BYTES_MIN && self.has(Feature::BoundedRecords)
     }
 
     /// Stores a new value with one reference. Its pieces are named by this record, because hashing them would cost time

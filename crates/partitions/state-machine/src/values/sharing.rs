@@ -65,7 +65,7 @@ impl<'a> Sharer<'a> {
         let Some(Kind::Command(entry)) = &mut effect.kind else {
             return Ok(false);
         };
-        let Some((name, value)) = value_in(entry).filter(|(_, it)| SHARED_BYTES_MIN <= it.len()) else {
+        let Some((name, value)) = value_in(entry).filter(|(_, it)| it.len() >= SHARED_BYTES_MIN) else {
             return Ok(false);
         };
         // The decoder returns slices of its input, so the address of the value gives its offset in the payload.
@@ -170,7 +170,7 @@ fn split(value: &Bytes, by_content: bool) -> (PieceId, BTreeMap<PieceId, Bytes>)
         id
     };
     let mut level: Vec<PieceId> = leaves.into_iter().map(|leaf| add(leaf_id(&leaf), leaf)).collect();
-    while 1 < level.len() {
+    while level.len() > 1 {
         let mut rest = &level[..];
         let mut nodes = Vec::new();
         while !rest.is_empty() {

@@ -178,7 +178,7 @@ fn a_call_refers_to_the_parameter_that_its_caller_has_stored() {
         let callee: InvocationId = callee.parse().unwrap();
         partitions.insert(world.partition(&callee) == partition);
         let measured = replay(2, world.log.clone()).pop().unwrap();
-        assert!(LARGE < measured.bytes);
+        assert!(measured.bytes > LARGE);
         assert!(measured.costs.written_bytes <= measured.bytes + SLACK_BYTES);
         world.deliver(1);
         let input = abide_service_protocol::RawEntry::input(Vec::new(), parameter.clone());
@@ -221,7 +221,7 @@ fn operations_on_a_journal_read_none_of_its_values() {
     world.operate(&id, Operation::Cancel);
     world.operate(&id, Operation::Kill);
     let journal = world.entries(&id);
-    assert_eq!(journal.iter().filter(|it| LARGE <= it.payload.len()).count(), 4);
+    assert_eq!(journal.iter().filter(|it| it.payload.len() >= LARGE).count(), 4);
     for from in [0, 6] {
         let new = world.id_beside(&id, from as u8 + 1);
         assert_eq!(world.restart(&id, &new, from, false), RestartOutcome::Done);

@@ -94,7 +94,7 @@ fn a_long_journal_is_deleted_in_steps() {
     world.effects(&id, steps.chain([output("x"), end()]).collect());
     world.now += HOUR;
     let mut rows = world.rows(Table::Journal);
-    while 0 < rows {
+    while rows > 0 {
         world.upkeep(50);
         rows = rows.saturating_sub(50);
         assert_eq!(world.rows(Table::Journal), rows);
@@ -145,7 +145,7 @@ fn invocations_of_a_release_are_indexed_in_steps_while_calls_continue() {
             world.recover(PartitionId(0), 0);
             steps += 1;
         }
-        assert!(5 < steps, "{steps}");
+        assert!(steps > 5, "{steps}");
         assert_eq!(world.stores[0].0[&keys::table_start(Table::Name)], NAMES_COMPLETE);
         world.now += HOUR;
         world.upkeep(1000);

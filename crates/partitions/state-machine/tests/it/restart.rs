@@ -176,7 +176,7 @@ fn a_workflow_continues_once_under_its_id_without_its_old_timers() {
     world.pass_time(1_000_000);
     world.upkeep(1000);
     assert_eq!(world.journal(&id), ["Input", "SetState", "Run", "RunCompletion", "Sleep", "SleepCompletion"]);
-    assert!(100_000 < world.entries(&id)[3].payload.len());
+    assert!(world.entries(&id)[3].payload.len() > 100_000);
     assert_eq!(world.state("Wf", "w").len(), 1);
     let new = world.invocation(&id).unwrap();
     assert_eq!((new.random_seed, new.run, new.event_count), (old.random_seed, old.run, 1));

@@ -234,7 +234,7 @@ fn each_use_postpones_the_expiry_and_an_expired_stream_leaves_no_rows() {
     world.now += 1;
     assert_eq!(read(&world, None).status(), Status::UnknownStream);
     count_costs();
-    while 0 < rows(&world) {
+    while rows(&world) > 0 {
         let before = rows(&world);
         world.apply(PartitionId(0), world.purge(10));
         assert!((1..=11).contains(&(before - rows(&world))));

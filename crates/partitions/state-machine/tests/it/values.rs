@@ -62,7 +62,7 @@ fn stored_bytes(world: &World) -> usize {
 fn clean_up(world: &mut World) {
     world.now += HOUR;
     world.upkeep(100_000);
-    while 0 < world.rows(Table::Garbage) {
+    while world.rows(Table::Garbage) > 0 {
         world.upkeep(100_000);
     }
 }

@@ -234,7 +234,7 @@ impl Pool {
     }
 
     fn take(self: &Arc<Self>, state: &mut State) -> Option<Ticket> {
-        let with_room = state.tunnels.iter_mut().filter(|(_, entry)| 0 < entry.free());
+        let with_room = state.tunnels.iter_mut().filter(|(_, entry)| entry.free() > 0);
         let (&tunnel, entry) = with_room.min_by_key(|(_, entry)| (entry.report.running, entry.last_grant))?;
         state.grants += 1;
         entry.last_grant = state.grants;
@@ -268,13 +268,13 @@ impl Pool {
     /// Tells the first claim and the leaders about a change.
     fn publish(&self, state: &State) {
         let tunnels = || state.tunnels.values();
-        let has_room = tunnels().any(|entry| 0 < entry.free());
+        let has_room = tunnels().any(|entry| entry.free() > 0);
         if has_room && let Some((_, first)) = state.first_claim() {
             first.turn.notify_one();
         }
-        let is_busy_draining = |entry: &Entry| entry.is_draining && 0 < entry.report.running;
+        let is_busy_draining = |entry: &Entry| entry.is_draining && entry.report.running > 0;
         let presence = Presence {
-            ample: tunnels().filter(|entry| AMPLE <= entry.free()).map(Entry::runner_hash).collect(),
+            ample: tunnels().filter(|entry| entry.free() >= AMPLE).map(Entry::runner_hash).collect(),
             is_ready: tunnels().any(|entry| entry.report.state == TunnelState::Ready),
             is_needed: !state.claims.is_empty() && !has_room || tunnels().any(is_busy_draining),
             newest: tunnels().filter_map(Entry::fitness).max(),
@@ -388,7 +388,7 @@ impl Drop for PoolEntry {
         if state
             .tunnels
             .remove(&self.tunnel)
-            .is_some_and(|entry| 0 < entry.last_grant || matches!(entry.handlers, Some(Ok(_))) || entry.is_draining)
+            .is_some_and(|entry| entry.last_grant > 0 || matches!(entry.handlers, Some(Ok(_))) || entry.is_draining)
         {
             state.left_at = Some(Timestamp::from_system(abide_clock::time_of_day()).0);
         }

@@ -267,7 +267,7 @@ async fn discover(sender: Sender, headers: Headers) -> Result<Handlers, Undiscov
     let mut collected = Vec::new();
     while let Some(data) = http2::receive(&mut body).await.map_err(broken)? {
         collected.extend_from_slice(&data);
-        if MANIFEST_BYTES_MAX < collected.len() {
+        if collected.len() > MANIFEST_BYTES_MAX {
             return Err(format!("it has answered the discovery with more than {MANIFEST_BYTES_MAX} bytes").into());
         }
         let _ = body.flow_control().release_capacity(data.len());

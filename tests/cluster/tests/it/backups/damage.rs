@@ -164,7 +164,7 @@ async fn a_replica_falls_back_on_an_older_snapshot_and_a_damaged_pointer_is_repl
     let mut cluster = counting_cluster(config).await;
     add(&cluster).await;
     cluster.operator("snapshots create --trim-log").await;
-    printed(&cluster, "logs describe", |it| Some(0) < it["trimmed"].as_u64()).await;
+    printed(&cluster, "logs describe", |it| it["trimmed"].as_u64() > Some(0)).await;
     add(&cluster).await;
     cluster.operator("snapshots create").await;
     cluster.terminate(0).await;

@@ -21,7 +21,7 @@ async fn an_omitted_keep_stays_and_a_lower_one_reports_what_it_deletes() {
     assert_eq!(schedule(&cluster, &url, "--every 1h").await["keep"], 48);
     schedule(&cluster, &url, "--every 1s --keep 500").await;
     let list = ["backup", "list", "--at", &url];
-    let has_three = async || 3 <= cluster.operator(&list).await.len();
+    let has_three = async || cluster.operator(&list).await.len() >= 3;
     until("three backups exist", has_three).await;
 
     let changed = schedule(&cluster, &url, "--every 1h").await;
@@ -33,7 +33,7 @@ async fn an_omitted_keep_stays_and_a_lower_one_reports_what_it_deletes() {
     let lowered = schedule(&cluster, &url, "--every 1h --keep 1").await;
     let existing = &lowered["existing_backups"];
     let surplus = &lowered["surplus_backups"];
-    assert!(Some(3) <= existing.as_u64(), "{lowered}");
+    assert!(existing.as_u64() >= Some(3), "{lowered}");
     assert_eq!(surplus.as_u64(), existing.as_u64().map(|count| count - 1));
 }
 

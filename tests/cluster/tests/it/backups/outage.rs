@@ -54,7 +54,7 @@ async fn forward(mut client: TcpStream, address: String, link: Arc<Mutex<Link>>)
         tokio::select! {
             read = client.read(&mut request) => {
                 let link = *link.lock().unwrap();
-                let read = &request[..read.ok().filter(|it| 0 < *it && link != Link::Down)?];
+                let read = &request[..read.ok().filter(|it| *it > 0 && link != Link::Down)?];
                 is_last |= matches!(link, Link::UpUntil(last) if read.starts_with(last.as_bytes()));
                 server.write_all(read).await.ok()?;
             }
@@ -63,7 +63,7 @@ async fn forward(mut client: TcpStream, address: String, link: Arc<Mutex<Link>>)
                     *link.lock().unwrap() = Link::Down;
                     return None;
                 }
-                client.write_all(&reply[..read.ok().filter(|it| 0 < *it)?]).await.ok()?;
+                client.write_all(&reply[..read.ok().filter(|it| *it > 0)?]).await.ok()?;
             }
         }
     }

@@ -82,7 +82,7 @@ impl Disks {
         for (disk, node) in self.disks.iter().zip(self.full) {
             eventually(&format!("node {node} has space"), async || {
                 let free = disk.free().unwrap();
-                require(RESERVE < free, free / MIB)
+                require(free > RESERVE, free / MIB)
             })
             .await;
         }
@@ -106,7 +106,7 @@ async fn a_single_node_with_a_full_disk_restarts_and_recovers_when_its_data_expi
     disks.cluster.kill(0);
     disks.cluster.start_node(0);
     disks.wait_for_recovery().await;
-    assert!(0.0 < metric(&disks.cluster, 0, EXPIRED).await);
+    assert!(metric(&disks.cluster, 0, EXPIRED).await > 0.0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -151,6 +151,6 @@ async fn a_deleted_file_of_the_log_is_restored() {
     std::fs::remove_file(sealed).unwrap();
     let problem = observe::problem(&cluster, 0, "log-copies-restored").await;
     assert!(problem["message"].as_str().unwrap().contains(cluster.name(2)), "{problem}");
-    assert!(0.0 < metric(&cluster, 2, "abide_log_server_restored_records_total").await);
+    assert!(metric(&cluster, 2, "abide_log_server_restored_records_total").await > 0.0);
     observe::healthy(&cluster).await;
 }

@@ -166,6 +166,6 @@ async fn the_python_client_looks_up_no_other_host_if_the_key_has_an_ip_address()
     let remote = Remote::start(&farm, 1).await;
     let client = remote.python(&farm);
     // Its resolver answers for `invalid` by itself, so the DNS server may get no query at all.
-    until("five lookups have failed", async || 5 <= client.output().matches("tunnel.abide.invalid").count()).await;
+    until("five lookups have failed", async || client.output().matches("tunnel.abide.invalid").count() >= 5).await;
     remote.assert_asked_only_for("tunnel.abide.invalid");
 }

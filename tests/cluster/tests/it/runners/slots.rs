@@ -42,7 +42,7 @@ async fn one_runner_grows_to_ten_which_share_the_rest() {
     farm.expect_results(&jobs, "v1").await;
     assert_each_ran_once(&jobs, &runners);
     let shares = Vec::from_iter(runners.iter().map(|runner| (steps(runner).len(), peak(runner))));
-    assert!(shares.iter().all(|&(count, peak)| 5 * SLOTS <= count && peak == SLOTS), "{shares:?}");
+    assert!(shares.iter().all(|&(count, peak)| count >= 5 * SLOTS && peak == SLOTS), "{shares:?}");
     expect_backlog(&farm.cluster, 0).await;
 }
 

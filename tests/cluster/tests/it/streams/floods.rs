@@ -31,7 +31,7 @@ async fn open(world: &World, node: usize, query: &str) -> (TcpStream, u16) {
 async fn read_until(reader: &mut TcpStream, text: &str) {
     let mut received = Vec::new();
     while !String::from_utf8_lossy(&received).contains(text) {
-        assert!(0 < reader.read_buf(&mut received).await.unwrap(), "the events have ended");
+        assert!(reader.read_buf(&mut received).await.unwrap() > 0, "the events have ended");
     }
 }
 
@@ -79,7 +79,7 @@ async fn stalled_readers_and_a_flood_of_appends_hurt_no_other_party() {
             (_, status) => break assert_eq!(status, 503),
         }
     }
-    assert!(READERS < readers.len());
+    assert!(readers.len() > READERS);
     // Each reader has far more ahead than its connection takes, in small appends and in large ones.
     for bytes in [[60_000; 5], [4_000_000; 5]].concat() {
         world.append(PATH, json!("x".repeat(bytes))).await.expect_status(204);

@@ -50,14 +50,14 @@ async fn a_priority_works_across_partitions_under_a_rule() {
     let world = World::start(1024, "").await;
     world.rule("service:Job", json!({"limits": {"concurrency": 2}})).await;
     let preferred = world.preferred_starts(world.scopes(false).await).await;
-    assert!(76 <= preferred, "{preferred}");
+    assert!(preferred >= 76, "{preferred}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_priority_works_across_partitions_for_the_slots_of_a_node() {
     let world = World::start(2, "").await;
     let preferred = world.preferred_starts(world.scopes(true).await).await;
-    assert!(76 <= preferred, "{preferred}");
+    assert!(preferred >= 76, "{preferred}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -144,6 +144,6 @@ async fn under_a_rule_calls_pass_those_whose_clients_have_left() {
     world.release_one().await;
     // Taking turns, they would be 30.
     let starts = world.until_starts(61).await;
-    assert!(45 <= count(&starts[..61], "stays"), "{starts:?}");
+    assert!(count(&starts[..61], "stays") >= 45, "{starts:?}");
     assert_eq!(count(&world.until_starts(301).await, "left"), 200);
 }

@@ -42,7 +42,7 @@ async fn only_new_calls_of_a_limited_tenant_are_refused() {
     });
     let refused = refused.await;
     assert!(refused.expect_status(429).text().contains("no room"));
-    assert!(100.0 < metric(&world.cluster, 0, "abide_calls_refused_total").await);
+    assert!(metric(&world.cluster, 0, "abide_calls_refused_total").await > 100.0);
     call("old").await.expect_status(200);
 
     let other = async |tenant| {

@@ -93,7 +93,7 @@ impl Operator {
             let why = self.why(id).await;
             let added = row["journal_size"].as_u64().unwrap() - before["journal_size"].as_u64().unwrap();
             let has_passed = passed < self.ledger.history(id, |it| it.passed.len());
-            require(has_passed || 1 < added || why["advice"] == "change-rule", (row, why))
+            require(has_passed || added > 1 || why["advice"] == "change-rule", (row, why))
         })
         .await;
     }

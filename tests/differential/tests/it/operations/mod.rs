@@ -59,7 +59,7 @@ async fn run(nodes: usize, seeds: Range<u64>) -> BTreeMap<String, usize> {
         send_programs(&operator.cluster, seed).await;
         for number in 0..OPERATIONS {
             operator.operate().await;
-            if number == OPERATIONS / 2 && 1 < nodes {
+            if number == OPERATIONS / 2 && nodes > 1 {
                 let node = 1 + seed as usize % (nodes - 1);
                 operator.cluster.kill_and_restart(node).await;
             }

@@ -77,7 +77,7 @@ impl Attempts {
         let failures = state.failures.range((id, 0)..=(id, LeaderId::MAX));
         // The service does not see attempts that fail on the way.
         match failures.map(|(_, (count, _))| *count).sum::<u32>() {
-            count if ATTEMPTS_MAX <= count => Ok(()),
+            count if count >= ATTEMPTS_MAX => Ok(()),
             count => Err(format!("{id} was given up after {count} failures")),
         }
     }
@@ -89,7 +89,7 @@ impl Attempts {
         if always_fails(service) && state.last_leaders.insert(id, leader).is_some_and(|last| last != leader) {
             self.visits.excuse(id, self.lost_max);
         }
-        if service == "Climber" && CLIMBED_ENTRIES <= attempt.journal.len() {
+        if service == "Climber" && attempt.journal.len() >= CLIMBED_ENTRIES {
             let attempts = state.climbed.entry(id).or_default();
             // The attempt that has stored the step can have failed too.
             *attempts += 1;
@@ -101,13 +101,13 @@ impl Attempts {
             && !state.released.contains(&id)
         {
             let waited = now() - *at;
-            if ATTEMPTS_MAX <= *count || waited < BACK_OFF * (1 << (count - 1)) {
+            if *count >= ATTEMPTS_MAX || waited < BACK_OFF * (1 << (count - 1)) {
                 return Err(format!("{id} is retried {waited:?} after failure {count}"));
             }
         }
         for (subject, limit) in limits(attempt) {
             let running = state.running.entry((leader, subject.clone())).or_default();
-            running.retain(|handle| 0 < handle.strong_count());
+            running.retain(|handle| handle.strong_count() > 0);
             let running = running.len() as u32 + 1;
             if limit < running {
                 return Err(format!("a leader runs {running} attempts of {subject}"));
@@ -117,7 +117,7 @@ impl Attempts {
             let starts = &mut state.starts;
             starts.retain(|at| now() - *at < Duration::from_secs(1));
             starts.push_back(now());
-            if RATE.0 + RATE.1 < starts.len() as u32 {
+            if starts.len() as u32 > RATE.0 + RATE.1 {
                 return Err(format!("{} attempts of {service} in a second", starts.len()));
             }
         }

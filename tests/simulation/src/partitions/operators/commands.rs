@@ -29,7 +29,7 @@ pub(crate) fn operate(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), V
         1 => recover_metadata(cluster, parts, host),
         6 => recover_outdated_metadata(cluster, parts),
         7 => restore_backup(cluster, parts),
-        2 if 3 < cluster.count() => drain(cluster, parts, host),
+        2 if cluster.count() > 3 => drain(cluster, parts, host),
         3 => rebuild_stores(cluster, parts, host),
         4 => recover_logs(cluster, parts, host),
         _ => change_replication(cluster, parts, host),

@@ -161,7 +161,7 @@ pub(crate) fn wait_until_healthy(cluster: &mut ControlPlane, via: HostId, zones:
     let find = move |status: ClusterStatus| {
         let mut problems = status.problems.into_iter();
         let found = problems.find(|problem| problem.severity != "notice");
-        let has_spare = status.tolerance.is_some_and(|it| 0 < it.nodes && zones <= it.zones());
+        let has_spare = status.tolerance.is_some_and(|it| it.nodes > 0 && zones <= it.zones());
         found
             .map(|problem| problem.message)
             .or_else(|| (!has_spare).then(|| format!("it allows only {:?}", status.tolerance)))

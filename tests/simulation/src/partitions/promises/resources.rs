@@ -100,11 +100,11 @@ pub(super) fn expect_best_tolerance(operator: &mut Operator<'_>) -> Result<(), V
     })?;
     // If one zone has most nodes, status advises to take their votes, one at a time.
     for _ in 0..2 * operator.cluster.count() {
-        if zones < 3 || 0 < claim(&operator.status()?.unwrap_or_default()).1 {
+        if zones < 3 || claim(&operator.status()?.unwrap_or_default()).1 > 0 {
             break;
         }
         follow_advice(operator)?;
         operator.cluster.run_for(NOTICED_AFTER)?;
     }
-    wait_until_healthy(operator.cluster, 0, (3 <= zones).into())
+    wait_until_healthy(operator.cluster, 0, (zones >= 3).into())
 }

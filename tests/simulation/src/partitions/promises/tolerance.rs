@@ -28,7 +28,7 @@ pub(super) fn fail_as_claimed(operator: &mut Operator<'_>) -> Result<(), Violati
     let (nodes, zones) = claim(&operator.status()?.unwrap_or_default());
     let random = operator.cluster.random();
     let running = operator.running();
-    let (victims, allowed) = if 0 < zones && random.chance(0.6) {
+    let (victims, allowed) = if zones > 0 && random.chance(0.6) {
         (in_zones(operator, zones), format!("{zones} zones"))
     } else {
         (random.sample(running, nodes), format!("{nodes} nodes"))

@@ -32,7 +32,7 @@ async fn further_clients_are_told_to_retry_and_probes_succeed() {
         assert!(response.starts_with("HTTP/1.1 503"), "{response}");
         assert!(response.contains("\nretry-after: 1\n"), "{response}");
     }
-    assert!(0 < limit.refused_recently());
+    assert!(limit.refused_recently() > 0);
     assert!(running.exchange(HEALTH).await.starts_with("HTTP/1.1 200"));
 
     fake.finish_one();

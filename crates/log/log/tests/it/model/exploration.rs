@@ -102,13 +102,13 @@ impl Model for Space {
                 actions.push(Action::NoticeAt(writer, *replica));
             }
         }
-        if 0 < state.restarts {
+        if state.restarts > 0 {
             actions.extend(replicas.clone().map(Action::Restart));
         }
-        if 0 < state.wipes {
+        if state.wipes > 0 {
             actions.extend(replicas.clone().map(Action::Wipe));
         }
-        if 0 < state.trims {
+        if state.trims > 0 {
             let committed = state.committed.keys().map(|lsn| lsn.next());
             let trimmed: Vec<Lsn> = match self.mutation {
                 Mutation::TrimUncommitted => vec![Lsn::FIRST.next()],
@@ -118,13 +118,13 @@ impl Model for Space {
                 actions.extend(trimmed.iter().map(|lsn| Action::Trim(replica, *lsn)));
             }
         }
-        if 0 < state.corruptions {
+        if state.corruptions > 0 {
             for replica in replicas {
                 let records = state.replicas[replica].records.keys();
                 actions.extend(records.map(|(epoch, lsn)| Action::Corrupt(replica, *epoch, *lsn)));
             }
         }
-        if 0 < state.orders {
+        if state.orders > 0 {
             actions.push(Action::Order);
         }
     }

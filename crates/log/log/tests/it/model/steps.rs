@@ -46,7 +46,7 @@ impl Space {
         // record.
         let faults = self.wipes + self.trims + self.corruptions + self.unrecorded.len();
         let symmetric = faults == 0 && self.sets.iter().all(|set| *set == self.sets[0]);
-        if symmetric && writer == 0 && content.is_some() && 0 < replica {
+        if symmetric && writer == 0 && content.is_some() && replica > 0 {
             state.replicas[replica - 1].records.get(&(epoch, first))?;
         }
         let announced = if notice { committed } else { base };

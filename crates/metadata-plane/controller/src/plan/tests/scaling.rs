@@ -177,7 +177,7 @@ fn a_node_that_never_catches_up_does_not_stop_the_others() {
     test.grow_to(9, &[""]);
     (0..24).for_each(|partition| test.behind(partition, 9));
     test.converge();
-    assert!((4..=8).all(|node| 6 <= test.held(id(node))), "{:?}", test.cluster.table);
+    assert!((4..=8).all(|node| test.held(id(node)) >= 6), "{:?}", test.cluster.table);
     assert_eq!(test.led()[&id(9)], 0);
 }
 

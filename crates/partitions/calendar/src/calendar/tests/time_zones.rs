@@ -94,6 +94,6 @@ fn all_time_zones_equal_the_reference_when_their_clocks_change() {
             }
         }
     }
-    assert!(40 < seen.len());
+    assert!(seen.len() > 40);
     assert!(differences.is_empty(), "{}", differences.join("\n"));
 }

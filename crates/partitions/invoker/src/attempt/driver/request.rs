@@ -75,7 +75,7 @@ impl Driver<'_> {
                 let end = last && self.plan.request_response;
                 let sent = self.exchange.poll_send(cx, &mut self.outgoing, end);
                 let taken = unsent.saturating_sub(self.outgoing.len());
-                if 0 < taken {
+                if taken > 0 {
                     self.timeouts.on_activity(now());
                     self.sent.bytes += taken as u64;
                     self.shared.metrics.sent_bytes.increment(taken as u64);
@@ -101,7 +101,7 @@ impl Driver<'_> {
         let unsent = self.outgoing.len();
         let sent = self.exchange.poll_send(cx, &mut self.outgoing, end);
         let taken = unsent.saturating_sub(self.outgoing.len());
-        if 0 < taken {
+        if taken > 0 {
             self.sent.bytes += taken as u64;
             self.shared.metrics.sent_bytes.increment(taken as u64);
         }

@@ -94,7 +94,7 @@ pub(super) enum Phase {
 impl ActiveInvocation {
     /// Whether an attempt has failed since the last entry was stored.
     pub(crate) fn is_retried(&self) -> bool {
-        0 < self.streak
+        self.streak > 0
     }
 
     /// Whether the invocation is being retried and belongs to an incident.
@@ -103,7 +103,7 @@ impl ActiveInvocation {
     /// stops counting as stuck after [`RECOVERED_AFTER`].
     pub(super) fn is_stuck(&self, time: Timestamp) -> bool {
         let waits = matches!(self.phase, Phase::Running { .. }) && !self.awaiting.is_empty();
-        let has_lasted = self.last_start_at.is_some_and(|at| RECOVERED_AFTER <= time.since(at));
+        let has_lasted = self.last_start_at.is_some_and(|at| time.since(at) >= RECOVERED_AFTER);
         self.is_retried() && !(waits && has_lasted)
     }
 

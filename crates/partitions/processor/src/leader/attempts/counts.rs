@@ -64,7 +64,7 @@ pub(crate) fn completed(context: &Context, active: Option<&ActiveInvocation>, co
     let now = context.now();
     let usage = active.map(|it| it.usage).unwrap_or_default();
     context.figures.completed(subject, has_failed, completion.took, usage, now);
-    let attempted = active.filter(|it| 0 < it.started);
+    let attempted = active.filter(|it| it.started > 0);
     if attempted.is_some_and(|it| !it.is_in_ramp) {
         return;
     }

@@ -143,7 +143,7 @@ impl Attempts {
             }
             self.remove(&id);
         }
-        self.insert(started, 1 < start.number, now);
+        self.insert(started, start.number > 1, now);
         (0..holds).for_each(|_| self.scheduler.hold(&id));
         self.scheduler.enqueue(&id);
     }

@@ -145,7 +145,7 @@ impl SnapshotSchedule {
         let by_time = options.interval.map(|interval| interval <= age);
         let by_records = options.records.map(|records| records <= new_records);
         // Without new records the last snapshot stays up to date.
-        0 < new_records && scheduled && by_time.unwrap_or(true) && by_records.unwrap_or(true)
+        new_records > 0 && scheduled && by_time.unwrap_or(true) && by_records.unwrap_or(true)
     }
 
     /// Starts a snapshot, and returns its ticket and the last record that it contains. Returns `None` if there is no
@@ -202,7 +202,7 @@ impl SnapshotSchedule {
             return refuse(format!("only records up to {applied} are applied"));
         }
         let epoch = partition.epoch.0;
-        if 0 < request.min_lsn
+        if request.min_lsn > 0
             && let Some(newest) = self.newest()
             && request.min_lsn <= newest.lsn
         {

@@ -23,7 +23,7 @@ pub(super) struct Tickets(BTreeMap<u64, TicketState>);
 impl Tickets {
     pub(super) fn set(&mut self, id: u64, ticket: TicketState) {
         self.0.insert(id, ticket);
-        while TICKETS_MAX < self.0.len() {
+        while self.0.len() > TICKETS_MAX {
             self.0.pop_first();
         }
     }

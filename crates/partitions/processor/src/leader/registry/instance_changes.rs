@@ -64,7 +64,7 @@ impl InstanceChanges {
         if !changes.is_empty() {
             return responder.answer(self.answer(true, changes));
         }
-        if FOLLOWERS_MAX <= self.count {
+        if self.count >= FOLLOWERS_MAX {
             return responder.answer(Response::Overloaded);
         }
         self.count += 1;
@@ -81,7 +81,7 @@ impl InstanceChanges {
             .map(|instance| InstanceChange { id: instance.id.clone(), instance: instance.encode_to_vec().into() });
         let changes: Vec<_> = removed.chain(registered).collect();
         for change in &changes {
-            if CHANGES_MAX <= self.recent.len() {
+            if self.recent.len() >= CHANGES_MAX {
                 self.recent.pop_front();
             }
             self.recent.push_back((service.to_owned(), change.clone()));

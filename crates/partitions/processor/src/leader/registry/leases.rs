@@ -129,7 +129,7 @@ impl Service {
         let silent = silent.filter(|lease| silent_for(lease, SILENT_AFTER)).count();
         let all = self.instances.len();
         let has_expired = self.instances.values().any(|it| silent_for(it, LEASE));
-        let most_are_silent = has_expired && PRESERVED_MIN <= all && all < 2 * silent;
+        let most_are_silent = has_expired && all >= PRESERVED_MIN && all < 2 * silent;
         let preserved = self.preserves_until.is_some_and(|until| now < until);
         if most_are_silent && !preserved {
             tracing::warn!(service = name, silent, all, "keeps silent instances, because most of them are silent");
@@ -206,7 +206,7 @@ mod tests {
         let start = abide_clock::now();
         let mut leases = leases(start, &[0, 2, 4, 6, 8]);
         for second in 10..130 {
-            if 100 <= second && second % 2 == 0 {
+            if second >= 100 && second % 2 == 0 {
                 let id = (second % 10 / 2).to_string();
                 leases.renew("s", &id, start + Duration::from_secs(second));
             }

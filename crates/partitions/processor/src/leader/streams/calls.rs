@@ -35,7 +35,7 @@ fn checked(schema: &Schema, entry: &RawEntry) -> Result<StreamCall, (u32, String
     let settings = schema.service(&path.service).map(|it| it.streams);
     let settings = settings.ok().filter(|it| it.enabled).ok_or_else(|| (404, not_enabled(&path.service)))?;
     let handler = match handler.as_str() {
-        "append" if APPEND_BYTES_MAX < parameter.len() => {
+        "append" if parameter.len() > APPEND_BYTES_MAX => {
             return Err((413, "cannot append: the message is larger than 4 MiB".to_owned()));
         }
         "append" => {

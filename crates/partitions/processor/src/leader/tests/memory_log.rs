@@ -72,7 +72,7 @@ impl LocalLog for MemoryLog {
         let log = logs.logs.entry(request.partition).or_default();
         let epoch = request.epoch;
         let count = request.records.len();
-        let admission = if is_full && 0 < count && !request.reserve {
+        let admission = if is_full && count > 0 && !request.reserve {
             Admission::Answer(AppendOutcome::Refused(Refusal::DiskFull))
         } else {
             log.replica.append(epoch, request.base, request.first, count, request.committed)

@@ -129,7 +129,7 @@ pub(super) fn is_ahead(schedule: &Schedule, now: Timestamp) -> bool {
 
 /// Whether a time that should have passed is further in the future than clock skew can explain.
 pub(super) fn is_in_future(at: u64, now: Timestamp) -> bool {
-    CLOCK_SKEW_MAX < Timestamp(at).since(now)
+    Timestamp(at).since(now) > CLOCK_SKEW_MAX
 }
 
 /// The invocation of a run.

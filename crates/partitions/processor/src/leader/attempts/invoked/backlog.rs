@@ -96,7 +96,7 @@ impl Attempts {
         time: Timestamp,
     ) -> Result<(), StoreError> {
         for id in std::mem::take(&mut self.awaited_changes) {
-            let may_be_on_disk = 0 < self.scheduler.on_disk() && !self.active.contains_key(&id);
+            let may_be_on_disk = self.scheduler.on_disk() > 0 && !self.active.contains_key(&id);
             if may_be_on_disk
                 && is_awaited(&id)
                 && let Some(row) = read_invocation(store, &id)?
@@ -171,7 +171,7 @@ impl Attempts {
         };
         let lane = deferred.lane_id();
         let is_inherited = Timestamp(deferred.at) <= self.loaded_at;
-        let active = self.insert_row(id, &row, deferred.attempts.is_some() || 1 < row.starts, now);
+        let active = self.insert_row(id, &row, deferred.attempts.is_some() || row.starts > 1, now);
         // An invocation leaves the backlog only with its first entry, which can follow a long step.
         active.may_have_orphan = is_inherited || deferred.attempts.is_some();
         if let Some(past) = deferred.attempts {
@@ -179,7 +179,7 @@ impl Attempts {
         }
         // A retry waits for the rest of its delay. If it seems to have been deferred in the future, the clock was
         // wrong, and it is due now.
-        let is_wrong = CLOCK_SKEW_MAX < Timestamp(deferred.at).since(time);
+        let is_wrong = Timestamp(deferred.at).since(time) > CLOCK_SKEW_MAX;
         let due = if is_wrong { time } else { Timestamp(deferred.order) };
         self.scheduler.recall(&id, lane, due.since(time));
     }

@@ -90,7 +90,7 @@ impl Attempts {
             next_retry_at: waiting.lane.retries.then(|| time.max(due)),
             deployment: past.and_then(|past| DeploymentId::from_bytes(&past.deployment)),
             failure: past.and_then(|past| past.last_failure.clone()),
-            is_retried: past.is_some_and(|past| 0 < past.streak),
+            is_retried: past.is_some_and(|past| past.streak > 0),
             ..reason(waiting)
         })
     }

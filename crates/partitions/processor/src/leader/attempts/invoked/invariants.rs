@@ -44,7 +44,7 @@ impl Attempts {
                 "{id} waits exactly if the scheduler has a reason"
             );
             assert!(
-                !matches!(active.phase, Phase::Ending) || 0 < unapplied || endings.contains(id),
+                !matches!(active.phase, Phase::Ending) || unapplied > 0 || endings.contains(id),
                 "the end of the attempt of {id} is proposed"
             );
         }

@@ -134,7 +134,7 @@ fn step(index: &mut StatusIndex, rows: &MemoryRows) -> Option<usize> {
 fn a_new_leader_reads_as_many_rows_whatever_the_history() {
     let read = [4000, 16_000].map(|history| {
         let mut world = World::new();
-        (0..history).for_each(|number| _ = world.call(number, 20 <= number));
+        (0..history).for_each(|number| _ = world.call(number, number >= 20));
         let read: usize = std::iter::from_fn(|| step(&mut world.new, &world.rows)).sum();
         let [old, new] = world.summaries(100, false);
         assert_eq!(old, new);
@@ -201,7 +201,7 @@ fn changes_during_a_walk_over_the_index_count_once() {
             world.call(number, change % 2 == 0);
         }
     }
-    assert!(10 < steps, "{steps}");
+    assert!(steps > 10, "{steps}");
     let [old, new] = world.summaries(500, false);
     let troubles = |it: &PartitionSummary| {
         let counts = it.troubles.iter().flat_map(|it| &it.counts);

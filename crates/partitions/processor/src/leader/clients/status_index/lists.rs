@@ -111,7 +111,7 @@ impl Services {
     pub(super) fn invoked(&self) -> Option<Vec<InvocationId>> {
         let services = self.0.values().map(|it| &it[Status::Invoked as usize]);
         let count: u64 = services.clone().map(|invoked| invoked.count).sum();
-        if INVOKED_MAX < count {
+        if count > INVOKED_MAX {
             return None;
         }
         let remembered = services.flat_map(|invoked| invoked.latest.iter().chain(&invoked.oldest));
@@ -178,7 +178,7 @@ impl Invocations {
         };
         let older = older.filter(|older| self.ahead.is_none_or(|ahead| *older < ahead));
         self.oldest.extend(older);
-        if OLDEST_MAX < self.oldest.len() {
+        if self.oldest.len() > OLDEST_MAX {
             self.ahead = self.oldest.pop_last();
         }
     }

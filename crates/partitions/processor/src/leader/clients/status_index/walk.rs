@@ -75,7 +75,7 @@ impl Cost {
     }
 
     fn is_reached(&self) -> bool {
-        ROWS_A_STEP <= self.rows || BYTES_A_STEP <= self.bytes
+        self.rows >= ROWS_A_STEP || self.bytes >= BYTES_A_STEP
     }
 }
 
@@ -221,7 +221,7 @@ impl Walk {
                 }
                 // Follow the link only while invocations are missing. If journals expire before results, the earlier
                 // pages of a tally are gone, and their invocations are on later pages.
-                if let Some(link) = page.previous.filter(|_| 0 < missing) {
+                if let Some(link) = page.previous.filter(|_| missing > 0) {
                     pages.unread.insert((link.created_until, tally), (link, missing));
                 }
             }

@@ -33,7 +33,7 @@ pub(super) fn search(
             && row.status() == Status::Completed
         {
             let journal_only = time < expires_at(&row);
-            if !journal_only || 0 < row.journal_length && journal_expires_at(&row) <= time {
+            if !journal_only || row.journal_length > 0 && journal_expires_at(&row) <= time {
                 expired.push(state::Expired { id: Bytes::from(id), incarnation: row.incarnation, journal_only });
                 rows = rows.saturating_add(row.journal_length - row.packed_entries + 1);
             }

@@ -84,7 +84,7 @@ impl<'a> Sweep<'a> {
         let mut rows = 0;
         let mut bytes = 0;
         store.scan(&from, &keys::table_end(self.table), &mut |key, value| {
-            let is_full = self.options.cleanup_rows_max <= rows || BYTES_A_STEP <= bytes;
+            let is_full = self.options.cleanup_rows_max <= rows || bytes >= BYTES_A_STEP;
             if is_full || visit(key, value).is_break() {
                 self.at = Some(Bytes::copy_from_slice(key));
                 return ControlFlow::Break(());
@@ -154,6 +154,6 @@ mod tests {
         assert_eq!(walks(|_| None), [30]);
         assert_eq!(walks(|_| Some(u64::MAX)), [30]);
         assert_eq!(walks(|_| Some(20)), [20, 40]);
-        assert_eq!(walks(|second| (52 <= second).then_some(0)), [30, 56, 57, 58, 59]);
+        assert_eq!(walks(|second| (second >= 52).then_some(0)), [30, 56, 57, 58, 59]);
     }
 }
