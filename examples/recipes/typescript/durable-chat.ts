@@ -21,6 +21,7 @@ const TIMEOUT_MS = 30_000;
 type Metadata = { cut?: "stopped" | "failed" };
 export type Message = ai.UIMessage<Metadata>;
 type Chunk = ai.UIMessageChunk<Metadata>;
+type ToolCall = Chunk & { type: "tool-input-available" };
 // `answer` is missing while the invocation runs, and after it was killed.
 type Turn = { id: string; question: string; invocation?: Restate.InvocationId; answer?: Chunk[] };
 type Page = { chunks: Chunk[]; offset: string; hasEnded?: boolean; error?: string };
@@ -174,15 +175,17 @@ class Answer {
     });
   }
 
-  private async callTool(settings: Settings, call: Chunk & { type: "tool-input-available" }, messages: ai.ModelMessage[]): Promise<void> {
-    const { toolName, toolCallId, input } = call;
+  private async callTool(settings: Settings, call: ToolCall, messages: ai.ModelMessage[]): Promise<void> {
+    const { toolName, toolCallId } = call;
     const tool: ai.Tool = settings.tools![toolName];
-    const context = settings.toolsContext?.[toolName];
     try {
       await this.step(toolName, async (draft) => {
         if (!tool.execute) throw new this.restate.TerminalError(`the tool ${toolName} has no function 'execute'`);
-        const output = await tool.execute(input, { toolCallId, messages, abortSignal: this.stopped.signal, context });
-        draft.add({ type: "tool-output-available", toolCallId, output: output ?? null });
+        for await (const part of runTool(settings, call, messages, this.stopped.signal)) {
+          if (part.type === "error" || part.type === "tool-error") throw part.error;
+          if (part.type !== "tool-result") continue;
+          draft.add({ type: "tool-output-available", toolCallId, output: part.output ?? null, preliminary: part.preliminary });
+        }
       });
     } catch (error) {
       if (!(error instanceof this.restate.TerminalError) || error instanceof this.restate.CancelledError) throw error;
@@ -208,6 +211,53 @@ class Answer {
     this.chunks = [...this.chunks, ...added];
     return added;
   }
+}
+
+// Lets `streamText` run one tool. A direct call of `execute` would miss what the AI SDK does around it: it iterates
+// generators, validates the context, applies timeouts and calls hooks.
+function runTool(settings: Settings, call: ToolCall, messages: ai.ModelMessage[], abortSignal: AbortSignal): AsyncIterable<ai.TextStreamPart<ai.ToolSet>> {
+  const tool: ai.Tool = settings.tools![call.toolName];
+  // The step of the model has already parsed the input, and has called the hooks for it.
+  const runnable = {
+    type: tool.type === "dynamic" ? "dynamic" : "function",
+    inputSchema: ai.jsonSchema({}),
+    contextSchema: tool.contextSchema,
+    execute: tool.execute?.bind(tool),
+  } as ai.Tool;
+  return ai.streamText<ai.ToolSet>({
+    model: modelThatCalls(call),
+    messages,
+    abortSignal,
+    tools: { [call.toolName]: runnable },
+    toolsContext: settings.toolsContext as never,
+    timeout: { toolMs: ai.getToolTimeoutMs(settings.timeout, call.toolName) },
+    experimental_sandbox: settings.experimental_sandbox,
+    onToolExecutionStart: settings.onToolExecutionStart ?? settings.experimental_onToolCallStart,
+    onToolExecutionEnd: settings.onToolExecutionEnd ?? settings.experimental_onToolCallFinish,
+    // Telemetry would report a call of a model that does not exist.
+    telemetry: { isEnabled: false },
+  }).stream;
+}
+
+// A model whose only reply is a recorded call of a tool.
+function modelThatCalls({ toolName, toolCallId, input }: ToolCall): ai.LanguageModel {
+  const usage = {
+    inputTokens: { total: 0, noCache: 0, cacheRead: 0, cacheWrite: 0 },
+    outputTokens: { total: 0, text: 0, reasoning: 0 },
+  };
+  const reply = [
+    { type: "tool-call", toolName, toolCallId, input: JSON.stringify(input) },
+    { type: "finish", finishReason: { unified: "tool-calls", raw: undefined }, usage },
+  ] as const;
+  return {
+    specificationVersion: "v4",
+    provider: "abide",
+    modelId: "journal",
+    // Prevents downloads of the files in the messages.
+    supportedUrls: { "*/*": [/^/] },
+    doGenerate: () => Promise.reject(new Error("this model only streams")),
+    doStream: async () => ({ stream: readable(reply.values()) }),
+  };
 }
 
 // Writes chunks to a stream from inside steps; see docs/guide/streams.md, "Write inside a step". It never fails a step,
@@ -262,13 +312,15 @@ class Draft {
   }
 }
 
-// Joins the tokens of each text.
+// Joins the tokens of each text, and keeps only the latest value of a tool.
 function compact(chunks: Chunk[]): Chunk[] {
   const joined: Chunk[] = [];
   for (const chunk of chunks) {
     const last = joined.at(-1);
     if (last && "delta" in last && "delta" in chunk && last.type === chunk.type && last.id === chunk.id) {
       joined[joined.length - 1] = { ...last, ...chunk, delta: last.delta + chunk.delta };
+    } else if (last?.type === "tool-output-available" && chunk.type === last.type && last.toolCallId === chunk.toolCallId) {
+      joined[joined.length - 1] = chunk;
     } else {
       joined.push(chunk);
     }
@@ -413,7 +465,7 @@ function startOf({ id }: Turn): Chunk {
   return { type: "start", messageId: `${id}-answer` };
 }
 
-function readable(chunks: Iterator<Chunk> | AsyncIterator<Chunk>): ReadableStream<Chunk> {
+function readable<T>(chunks: Iterator<T> | AsyncIterator<T>): ReadableStream<T> {
   return new ReadableStream({
     async pull(controller) {
       const { done, value } = await chunks.next();
