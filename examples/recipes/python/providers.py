@@ -1,6 +1,8 @@
 """Stands in for the APIs of other companies. Like a real API, each function ignores a repeated request with the same
 idempotency key, and has inputs for tests that make it fail."""
 
+import asyncio
+import uuid
 from collections import Counter
 
 import restate
@@ -56,6 +58,17 @@ def ship(key: str, address: str) -> None:
     if address.startswith("nowhere"):
         raise restate.TerminalError(f"cannot ship to {address}", status_code=422)
     perform("ship", key, address)
+
+
+async def render(name: str) -> str:
+    """Has no idempotency key, so tests see each execution. A name that starts with "endless" takes an hour."""
+    key = str(uuid.uuid4())
+    perform("begin", key, name)
+    try:
+        await asyncio.sleep(3600 if name.startswith("endless") else 0.2)
+    finally:
+        perform("end", key, name)
+    return f"{name}.pdf"
 
 
 def perform(action: str, key: str, subject: str) -> None:

@@ -10,13 +10,24 @@ from agent import agent
 from approval import order
 from compensation import checkout
 from database import ledger
+from debounce import preview
+from failures import renewals
 from fan_out import campaign, parcel
+from progress import book
 from providers import providers
+from rate_limit import mailer
 from retries import billing
+from signup import signup
 from state import cart
+from support import support
+from tasks import reports
+from timeouts import timeouts
 from webhook import contracts
 
-app = restate.app([cart, order, contracts, checkout, billing, campaign, parcel, agent, ledger, providers])
+app = restate.app([
+    signup, reports, book, timeouts, mailer, renewals, preview, support,
+    cart, order, contracts, checkout, billing, campaign, parcel, agent, ledger, providers,
+])
 
 if __name__ == "__main__":
     config = hypercorn.config.Config()

@@ -10,10 +10,12 @@ import restate
 from agent import ask
 from approval import decide, run, status
 from compensation import Purchase, buy
+from enqueue import cancel, enqueue, enqueue_later, result
 from fan_out import launch
 from providers import effects
 from retries import collect
 from state import add, clear, items
+from tenants import conversation
 from webhook import sign
 
 INGRESS = os.environ["ABIDE_INGRESS_URL"]
@@ -113,3 +115,23 @@ class Recipes(unittest.IsolatedAsyncioTestCase):
             await self.ingress.object_call(ask, "long", "What is the stock of pots?")
         answer = await self.ingress.object_call(ask, "long", "How much do you remember?")
         self.assertEqual(answer, "I have read 21 of our messages.")
+
+    async def test_a_task_is_enqueued_once_and_can_be_awaited_or_cancelled(self) -> None:
+        task = await enqueue("sales")
+        self.assertEqual(await enqueue("sales"), task)
+        self.assertEqual((await result(task)).json(), "sales.pdf")
+        self.assertEqual((await result(await enqueue_later("costs", "1s"))).json(), "costs.pdf")
+        unwanted = await enqueue_later("endless")
+        self.assertTrue((await cancel(unwanted)).is_success)
+
+    async def test_a_tenant_cannot_approve_the_refund_of_another(self) -> None:
+        acme = conversation(self.ingress, "acme", "ada")
+        globex = conversation(self.ingress, "globex", "ada")
+        refund = asyncio.create_task(self.ingress.generic_call("Support", "refund", b"", key=acme.key))
+        while not refund.done() and not await acme.pending():
+            await asyncio.sleep(0.05)
+        self.assertEqual(await globex.pending(), [])
+        self.assertIsNone(await globex.signal("approval", "approved"))
+        await acme.signal("approval", "rejected")
+        self.assertEqual(await refund, b'"rejected"')
+        self.assertNotEqual(conversation(self.ingress, "a:b", "c").key, conversation(self.ingress, "a", "b:c").key)

@@ -1,5 +1,6 @@
 // Stands in for the APIs of other companies. Like a real API, each function ignores a repeated request with the same
 // idempotency key, and has inputs for tests that make it fail.
+import { setTimeout } from "node:timers/promises";
 import * as restate from "@restatedev/restate-sdk";
 
 const effects = new Map<string, string>();
@@ -49,6 +50,17 @@ export function refund(key: string): void {
 export function ship(key: string, address: string): void {
   if (address.startsWith("nowhere")) throw new restate.TerminalError(`cannot ship to ${address}`, { errorCode: 422 });
   perform("ship", key, address);
+}
+
+// Has no idempotency key, so tests see each execution. A name that starts with "endless" takes an hour.
+export async function render(name: string, signal?: AbortSignal): Promise<string> {
+  const key = crypto.randomUUID();
+  perform("begin", key, name);
+  try {
+    return await setTimeout(name.startsWith("endless") ? 3_600_000 : 200, `${name}.pdf`, { signal });
+  } finally {
+    perform("end", key, name);
+  }
 }
 
 function perform(action: string, key: string, subject: string): void {

@@ -9,6 +9,7 @@ import { agent } from "./agent.ts";
 import { order } from "./approval.ts";
 import { checkout } from "./compensation.ts";
 import { chatRoute } from "./durable-chat.ts";
+import { cancel, enqueue, result } from "./enqueue.ts";
 import { campaign } from "./fan-out.ts";
 import { providers } from "./providers.ts";
 import { billing } from "./retries.ts";
@@ -92,6 +93,16 @@ test("a campaign ships each parcel once, and reports the failures", async () => 
   assert.deepEqual(await launch(["nowhere-1", ...houses, "nowhere-2"]), ["nowhere-1", "nowhere-2"]);
   assert.deepEqual((await effects("house-")).sort(), houses.map((house) => `ship ${house}`).sort());
   assert.deepEqual(await launch([]), []);
+});
+
+test("a task is enqueued once, and can be awaited or cancelled", async () => {
+  const task = await enqueue("sales");
+  assert.equal(await enqueue("sales"), task);
+  assert.equal(await (await result(task)).json(), "sales.pdf");
+  const delayed = await enqueue("costs", 1);
+  assert.equal(await (await result(delayed)).json(), "costs.pdf");
+  const unwanted = await enqueue("endless", 3600);
+  assert.ok((await cancel(unwanted)).ok);
 });
 
 before(async () => {

@@ -61,17 +61,36 @@ async fn commands_print_what_the_page_on_security_shows() {
 
 #[tokio::test]
 async fn commands_print_what_the_page_on_frameworks_shows() {
+    for framework in ["hono", "express", "next", "fastapi"] {
+        let run = follow_in_empty_folder(framework, "docs/guide/frameworks.md").await;
+        assert!(run >= 4, "{framework}: ran only {run} commands");
+    }
+}
+
+#[tokio::test]
+async fn commands_print_what_the_section_on_django_shows() {
+    let run = follow_in_empty_folder("django", "docs/guide/frameworks.md").await;
+    assert!(run >= 5, "ran only {run} commands");
+}
+
+#[tokio::test]
+async fn commands_print_what_the_page_on_testing_shows() {
+    for language in ["typescript", "python"] {
+        let run = follow_in_empty_folder(language, "docs/guide/testing.md").await;
+        assert!(run >= 2, "{language}: ran only {run} commands");
+    }
+}
+
+/// Returns how many commands ran.
+async fn follow_in_empty_folder(language: &str, page: &str) -> usize {
     // The system's Node.js can be too old.
     let node = node();
     let path = format!("{}:{}", node.parent().unwrap().display(), env::var("PATH").unwrap());
-    for framework in ["hono", "express", "next", "fastapi"] {
-        let mut session = Session::new(&root()).unwrap();
-        session.environment.push(("PATH", format!("{}/bin:{path}", session.folder().display())));
-        session.environment.push(("NEXT_TELEMETRY_DISABLED", "1".to_owned()));
-        session.check(&[("mkdir ../app && cd ../app", 0, "")]).await;
-        let run = follow(&session, Some(framework), &["docs/guide/frameworks.md"]).await;
-        assert!(run >= 4, "{framework}: ran only {run} commands");
-    }
+    let mut session = Session::new(&root()).unwrap();
+    session.environment.push(("PATH", format!("{}/bin:{path}", session.folder().display())));
+    session.environment.push(("NEXT_TELEMETRY_DISABLED", "1".to_owned()));
+    session.check(&[("mkdir ../app && cd ../app", 0, "")]).await;
+    follow(&session, Some(language), &[page]).await
 }
 
 /// Returns how many commands ran.

@@ -1,5 +1,7 @@
 //! The recipes show the code of `examples/recipes`, and it does what they say.
 
+mod effects;
+
 use std::fs;
 
 use abide_test_deploy::{Page, Postgres, Session};
@@ -7,6 +9,9 @@ use regex::Regex;
 use tokio::process::Child;
 
 use crate::repository::{root, tracked};
+
+/// A page about a feature of the Python SDK. It has no commands, so only `test_recipes.py` runs its code.
+const ONLY_PYTHON: &str = "docs/guide/recipes/tenants.md";
 
 /// Commands for the recipes in one language.
 struct Language {
@@ -24,7 +29,7 @@ const TYPESCRIPT: Language = Language {
     serve: "node --import tsx serve.ts",
     relay: "node --import tsx outbox.ts",
     test: "npm test",
-    passed: "... pass 13",
+    passed: "... pass 20",
 };
 
 const PYTHON: Language = Language {
@@ -33,24 +38,26 @@ const PYTHON: Language = Language {
     serve: "python serve.py",
     relay: "python outbox.py",
     test: "python -m unittest",
-    passed: "Ran 9 tests in ...",
+    passed: "Ran 11 tests in ...",
 };
 
 #[test]
 fn each_page_shows_its_files() {
     let root = root();
     let listing = Regex::new(r"(?s)\]\(([^)]+)\)\n\n```(tsx?|python)\n(.*?)```\n").unwrap();
-    for name in recipes() {
+    for name in recipes().into_iter().chain(["docs/guide/handlers.md".to_owned()]) {
         let text = fs::read_to_string(root.join(&name)).unwrap();
         let mut languages = Vec::new();
         for found in listing.captures_iter(&text) {
             let (_, [path, language, code]) = found.extract();
-            let file = fs::read_to_string(root.join("docs/guide/recipes").join(path)).unwrap();
+            let file = fs::read_to_string(root.join(&name).with_file_name(path)).unwrap();
             assert_eq!(code, file, "{name} differs from {path}");
             languages.push(language.trim_end_matches('x'));
         }
+        languages.sort_unstable();
         languages.dedup();
-        assert_eq!(languages, ["ts", "python"], "{name}");
+        let expected: &[&str] = if name == ONLY_PYTHON { &["python"] } else { &["python", "ts"] };
+        assert_eq!(languages, expected, "{name}");
     }
 }
 
@@ -122,10 +129,16 @@ async fn start(language: &Language) -> (Session, Child, Postgres) {
     let (mut session, postgres) = (Session::new(&root()).unwrap(), Postgres::start().await.unwrap());
     session.environment.extend(postgres.variables());
     let service = spawn(&session, language, language.serve);
-    let register = "until abide services register http://127.0.0.1:9080; do sleep 1; done";
     let create = "psql --set ON_ERROR_STOP=1 --file examples/recipes/schema.sql";
-    session.check(&[(create, 0, ""), ("./cluster.sh start 1", 0, ""), (register, 0, "")]).await;
+    session.check(&[(create, 0, "")]).await;
+    start_node(&session).await;
     (session, service, postgres)
+}
+
+/// Starts a node, and registers the services.
+async fn start_node(session: &Session) {
+    let register = "until abide services register http://127.0.0.1:9080; do sleep 1; done";
+    session.check(&[("./cluster.sh start 1", 0, ""), (register, 0, "")]).await;
 }
 
 async fn run_pages(language: &Language) {
@@ -133,7 +146,7 @@ async fn run_pages(language: &Language) {
     let _relay = spawn(&session, language, language.relay);
     for name in recipes() {
         let run = session.follow(&Page::read(&root(), &name)).await;
-        assert!(run > 0, "{name} has no commands");
+        assert!(run > 0 || name == ONLY_PYTHON, "{name} has no commands");
     }
 }
 

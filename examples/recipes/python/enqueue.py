@@ -1,0 +1,31 @@
+import os
+
+import httpx2
+import restate
+from tasks import build
+
+URL = os.environ.get("ABIDE_INGRESS_URL", "http://localhost:8080")
+ADMIN = os.environ.get("ABIDE_ADMIN_URL", "http://localhost:9070")
+
+
+async def enqueue(name: str) -> str:
+    async with restate.create_client(URL) as client:
+        task = await client.service_send(build, name, idempotency_key=name)
+        return task.invocation_id
+
+
+# The SDK's client sends `send_delay` without a unit, which the ingress rejects.
+async def enqueue_later(name: str, delay: str = "1h") -> str:
+    async with httpx2.AsyncClient(headers={"idempotency-key": name}) as client:
+        response = await client.post(f"{URL}/Reports/build/send", params={"delay": delay}, json=name)
+        return str(response.raise_for_status().json()["invocationId"])
+
+
+async def result(task_id: str) -> httpx2.Response:
+    async with httpx2.AsyncClient(timeout=None) as client:
+        return await client.get(f"{URL}/restate/attach/{task_id}")
+
+
+async def cancel(task_id: str) -> httpx2.Response:
+    async with httpx2.AsyncClient() as client:
+        return await client.patch(f"{ADMIN}/invocations/{task_id}/cancel")

@@ -1,0 +1,14 @@
+import { connect, rpc } from "@restatedev/restate-sdk-clients";
+import { reports } from "./tasks.ts";
+
+const url = process.env.ABIDE_INGRESS_URL ?? "http://localhost:8080";
+const admin = process.env.ABIDE_ADMIN_URL ?? "http://localhost:9070";
+
+export async function enqueue(name: string, seconds = 0): Promise<string> {
+  const queue = connect({ url }).serviceSendClient(reports);
+  const task = await queue.build(name, rpc.sendOpts({ idempotencyKey: name, delay: { seconds } }));
+  return task.invocationId;
+}
+
+export const result = (id: string): Promise<Response> => fetch(`${url}/restate/attach/${id}`);
+export const cancel = (id: string): Promise<Response> => fetch(`${admin}/invocations/${id}/cancel`, { method: "PATCH" });
