@@ -58,17 +58,17 @@ pub(crate) async fn run(server: &Server, options: &Options, cli: &Cli) -> Result
         let lines = items(&json, "incidents").into_iter().zip(&trees);
         return Ok(json_lines(lines.map(|(mut line, trees)| {
             line["command"] = (trees.command(command) + &target).into();
-            line["linked"] = trees.linked.iter().map(|it| it.id.clone()).collect();
+            line["linked"] = trees.linked.iter().map(|linked| linked.id.clone()).collect();
             line["expires_at"] = trees.expires_at.map(|at| at.0.to_string()).into();
             with_short_times(line, &["/since"])
         })));
     }
-    let blocks = incidents.iter().zip(&trees).map(|(it, trees)| {
-        let expiry = trees.expires_at.map(|at| expiry(it, at)).unwrap_or_default();
+    let blocks = incidents.iter().zip(&trees).map(|(incident, trees)| {
+        let expiry = trees.expires_at.map(|at| expiry(incident, at)).unwrap_or_default();
         format!(
             "{}\n  {}\n{expiry}  {}: {}{target}\n",
-            headline(it),
-            cause(it),
+            headline(incident),
+            cause(incident),
             trees.advice(advice),
             trees.command(command)
         )
@@ -94,10 +94,9 @@ pub(crate) async fn after_rollback(server: &Server, id: &str, successors: &[&str
     };
     let target = target_options(target);
     // An invocation that the release has paused would otherwise stay paused on the successor.
-    let has_paused = found
-        .incidents
-        .iter()
-        .any(|it| it.paused > 0 && it.cause.is_some() && it.deployments.iter().any(|on| on.id == id));
+    let has_paused = found.incidents.iter().any(|incident| {
+        incident.paused > 0 && incident.cause.is_some() && incident.deployments.iter().any(|on| on.id == id)
+    });
     let resume = if has_paused { " --resume" } else { "" };
     let command = |to: &&str| format!("\n  {}{resume}{target}", rescue_command(id, to));
     let moves = successors.iter().map(command);
@@ -128,9 +127,9 @@ fn headline(incident: &Incident) -> String {
     ];
     let counts = counts.iter().filter(|(number, _)| *number > 0);
     let counts: Vec<_> = counts.map(|(number, word)| format!("{number} {word}")).collect();
-    let releases = incident.deployments.iter().map(|it| match &it.address {
-        Some(address) => format!("revision {} at {address}", or_dash(it.revision)),
-        None => format!("the removed deployment {}", it.id),
+    let releases = incident.deployments.iter().map(|deployment| match &deployment.address {
+        Some(address) => format!("revision {} at {address}", or_dash(deployment.revision)),
+        None => format!("the removed deployment {}", deployment.id),
     });
     let mut line =
         format!("{}/{}: {}; oldest: {}", incident.service, incident.handler, counts.join(", "), ago(incident.since.0));

@@ -80,7 +80,7 @@ fn add_lines(path: &Path, content: &str) -> io::Result<()> {
     if !text.is_empty() && !text.ends_with('\n') {
         text.push('\n');
     }
-    let missing = Vec::from_iter(content.lines().filter(|line| !text.lines().any(|it| it == *line)));
+    let missing = Vec::from_iter(content.lines().filter(|line| !text.lines().any(|known| known == *line)));
     text.extend(missing.iter().flat_map(|line| [line, "\n"]));
     fs::write(path, text)
 }

@@ -26,16 +26,16 @@ pub(crate) async fn run(server: &Server, json: bool) -> Result<String, Failure> 
     }
     names.iter().for_each(warn);
     let rows = names.iter().flat_map(|Name { name, runners, .. }| {
-        runners.iter().map(move |it| {
-            let attempts = format!("{} of {}", it.running, it.slots);
+        runners.iter().map(move |runner| {
+            let attempts = format!("{} of {}", runner.running, runner.slots);
             vec![
                 name.clone(),
-                it.id.clone(),
-                it.state.as_str().to_owned(),
+                runner.id.clone(),
+                runner.state.as_str().to_owned(),
                 attempts,
-                it.node.clone(),
-                it.token.clone(),
-                ago(it.connected_at.0),
+                runner.node.clone(),
+                runner.token.clone(),
+                ago(runner.connected_at.0),
             ]
         })
     });

@@ -41,7 +41,7 @@ pub(crate) async fn check_names(server: &Server, service: Option<&str>, handler:
         return Ok(());
     }
     let services = all(server).await?;
-    let wanted = services.iter().filter(|it| service.is_none_or(|name| it.name == name));
+    let wanted = services.iter().filter(|known| service.is_none_or(|name| known.name == name));
     let handlers = wanted.flat_map(|it| &it.handlers).map(|it| &*it.name);
     let names: [(_, _, Vec<_>); 2] =
         [("service", service, services.iter().map(|it| &*it.name).collect()), ("handler", handler, handlers.collect())];
@@ -159,13 +159,13 @@ async fn register(server: &Server, options: &Register, json: bool) -> Result<Str
         note!("warning: {}", info.message);
     }
     let RegisterDeploymentResponse { id, services, .. } = &registered.body;
-    let former = |service: &ServiceMetadata| before.iter().find(|it| it.name == service.name);
-    if is_known && services.iter().any(|it| former(it).is_none_or(|it| it.deployment_id != *id)) {
+    let former = |service: &ServiceMetadata| before.iter().find(|earlier| earlier.name == service.name);
+    if is_known && services.iter().any(|service| former(service).is_none_or(|earlier| earlier.deployment_id != *id)) {
         note!("the traffic has not changed; run `abide deployments promote {id}` to send new invocations there");
     } else if options.standby && !is_known {
         note!("the deployment is on standby; run `abide deployments check {id}`, and then `promote` or `ramp`");
     } else if !is_known {
-        let was_private = services.iter().filter(|it| former(it).is_some_and(|it| !it.public));
+        let was_private = services.iter().filter(|service| former(service).is_some_and(|earlier| !earlier.public));
         // The server warns of those that have become public.
         for ServiceMetadata { name, .. } in was_private.filter(|it| !it.public) {
             note!("{name} stays private");
@@ -214,8 +214,8 @@ async fn figures(server: &Server, service: &str, last: &str, json: bool) -> Resu
     let totals = figures.body.totals;
     let rows = totals.iter().map(|total| {
         let it = &total.counts;
-        let counts = [it.succeeded, it.failed, it.failed_attempts].map(|it| it.to_string());
-        let times = [it.p50_ms, it.p99_ms].map(|ms| or_dash(ms.map(|it| short_duration(it.ceil() as u64))));
+        let counts = [it.succeeded, it.failed, it.failed_attempts].map(|count| count.to_string());
+        let times = [it.p50_ms, it.p99_ms].map(|ms| or_dash(ms.map(|millis| short_duration(millis.ceil() as u64))));
         [&names(total)[..], &counts, &times].concat()
     });
     let times = table(&["HANDLER", "DEPLOYMENT", "SUCCEEDED", "FAILED", "FAILED ATTEMPTS", "MEDIAN", "P99"], rows);
@@ -232,7 +232,7 @@ fn bytes(totals: &[HandlerFigures]) -> String {
         let it = &total.counts;
 let each = |bytes: Option<u64>, per: Option<u64>| bytes?.checked_div(per?);
 let state = each(it.state_bytes, it.attempts);
-        if let Some(state) = state.filter(|it| *it >= LARGE_STATE_BYTES) {
+        if let Some(state) = state.filter(|bytes| *bytes >= LARGE_STATE_BYTES) {
             note!(
                 "hint: each attempt of {} receives {} of state; enable lazy state in the SDK to send only the entries that it reads",
                 total.handler,
@@ -241,7 +241,7 @@ let state = each(it.state_bytes, it.attempts);
         }
         let counts = [it.attempts, it.replays].map(or_dash);
 let sizes = [it.sent_bytes, each(it.sent_bytes, it.attempts), state, each(it.replayed_bytes, it.replays), it.largest_journal_bytes];
-[&names(total)[..], &counts, &sizes.map(|it| or_dash(it.map(size)))].concat()
+[&names(total)[..], &counts, &sizes.map(|bytes| or_dash(bytes.map(size)))].concat()
     });
     table(
         &[

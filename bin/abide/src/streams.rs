@@ -76,8 +76,8 @@ async fn configure(server: &Server, service: &str, body: &Value, json: bool) -> 
 async fn list(server: &Server, [service, key]: [Option<&str>; 2], limit: usize, json: bool) -> Result<String, Failure> {
     check_names(server, service, None).await?;
     let conditions = [("service_name", service), ("service_key", key)];
-    let conditions =
-        conditions.map(|(column, value)| value.map(|it| format!(" and {column} = {}", quote(it))).unwrap_or_default());
+    let conditions = conditions
+        .map(|(column, value)| value.map(|value| format!(" and {column} = {}", quote(value))).unwrap_or_default());
     let query = format!(
         "select * from sys_stream where true{} order by modified_at desc, path limit {limit}",
         conditions.concat()
@@ -93,15 +93,15 @@ async fn list(server: &Server, [service, key]: [Option<&str>; 2], limit: usize, 
         note!("there are no such streams; a service needs `abide streams enable SERVICE` before it can have any");
         return Ok(String::new());
     }
-    let rows = rows.into_iter().map(|WithJson { body: it, .. }| {
-        let state = if it.closed { "closed" } else { "open" };
+    let rows = rows.into_iter().map(|WithJson { body: stream, .. }| {
+        let state = if stream.closed { "closed" } else { "open" };
         vec![
-            readable(it.path),
-            or_dash(it.scope),
+            readable(stream.path),
+            or_dash(stream.scope),
             state.to_owned(),
-            it.messages.to_string(),
-            size(it.size),
-            ago(it.modified_at.0),
+            stream.messages.to_string(),
+            size(stream.size),
+            ago(stream.modified_at.0),
         ]
     });
     Ok(table(&["STREAM", "SCOPE", "STATE", "MESSAGES", "SIZE", "CHANGED"], rows))

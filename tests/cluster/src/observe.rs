@@ -76,7 +76,7 @@ pub async fn wait_for(cluster: &Cluster, node: usize, query: &str, expected: imp
     let expected = expected.into();
     eventually(query, async || {
         let rows = cluster.api().query(&cluster.admin(node), query).await?;
-        require(rows.first().is_some_and(|it| it["found"] == expected), rows)
+        require(rows.first().is_some_and(|row| row["found"] == expected), rows)
     })
     .await;
 }

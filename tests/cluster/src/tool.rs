@@ -54,7 +54,7 @@ impl ToolOutput {
 
     /// The standard output as lines of JSON.
     pub fn json(&self) -> Vec<Value> {
-        let parse = |line| serde_json::from_str(line).unwrap_or_else(|it| panic!("{line}: {it}"));
+        let parse = |line| serde_json::from_str(line).unwrap_or_else(|error| panic!("{line}: {error}"));
         self.stdout.lines().map(parse).collect()
     }
 }

@@ -81,7 +81,7 @@ impl Request {
         eventually(&self.line, async || {
             let answer = self.send(cluster).await;
             let status = answer.status;
-            let has_status = self.status.map_or(status.is_success(), |it| status == it);
+            let has_status = self.status.map_or(status.is_success(), |expected| status == expected);
             let body = answer.json();
             if has_status && self.response.iter().all(|part| contains(&body, part)) {
                 return Ok(body);

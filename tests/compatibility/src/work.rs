@@ -392,7 +392,7 @@ impl<'a> Work<'a> {
 
     /// Waits until a step has started. The steps before it are recorded then.
     async fn wait_for_step(&self, step: &str) {
-        let has_started = async || self.nodes.services.steps().iter().any(|it| it == step);
+        let has_started = async || self.nodes.services.steps().iter().any(|started| started == step);
         until(&format!("{step} has started"), has_started).await;
     }
 

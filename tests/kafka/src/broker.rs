@@ -159,7 +159,7 @@ impl Broker {
         let is_empty = async || {
             let admin = self.admin();
             let list = admin.inner().fetch_group_list(Some(group), Duration::from_secs(5));
-            list.is_ok_and(|list| list.groups().iter().all(|it| it.state() == "Empty"))
+            list.is_ok_and(|list| list.groups().iter().all(|group| group.state() == "Empty"))
         };
         until(&format!("{group} has no members"), is_empty).await;
     }

@@ -75,7 +75,7 @@ fn problem(chain: &Chain) -> Option<(String, Option<String>)> {
     let last = chain.links.last()?;
     let is_stuck = chain.end == "deadlock" || matches!(&*last.waits_for, "retry" | "paused");
     // Messages can contain a time or a counter.
-    let without_digits = |text: &String| text.replace(|it: char| it.is_ascii_digit(), "");
+    let without_digits = |text: &String| text.replace(|character: char| character.is_ascii_digit(), "");
     is_stuck.then(|| (last.waits_for.clone(), last.failure.as_ref().map(without_digits)))
 }
 

@@ -33,21 +33,21 @@ impl Shares {
 
     /// The deployment that a rollback of a deployment, of a service, or without a name is about.
     pub(super) fn to_roll_back(&self, name: Option<&str>) -> Result<&DeploymentTraffic, Failure> {
-        let has = |share: &DeploymentTraffic, name: &str| share.services.iter().any(|it| it.name == name);
-        if let Some(name) = name.filter(|name| !self.all().iter().any(|it| has(it, name))) {
+        let has = |share: &DeploymentTraffic, name: &str| share.services.iter().any(|service| service.name == name);
+        if let Some(name) = name.filter(|name| !self.all().iter().any(|share| has(share, name))) {
             return self.find(name);
         }
         let has_earlier = |service: &ServiceTraffic| {
-            self.all().iter().any(|it| it.state == TrafficState::Previous && has(it, &service.name))
+            self.all().iter().any(|share| share.state == TrafficState::Previous && has(share, &service.name))
         };
-        let wanted = self.all().iter().filter(|it| name.is_none_or(|name| has(it, name)));
+        let wanted = self.all().iter().filter(|share| name.is_none_or(|name| has(share, name)));
         let mut found: Vec<_> = wanted.clone().filter(|it| it.ramp.is_some()).collect();
         if found.is_empty() {
             let is_current =
                 |service: &&ServiceTraffic| service.percent > 0 && name.is_none_or(|name| name == service.name);
-            found.extend(
-                wanted.filter(|it| it.services.iter().filter(is_current).any(|it| name.is_some() || has_earlier(it))),
-            );
+            found.extend(wanted.filter(|share| {
+                share.services.iter().filter(is_current).any(|service| name.is_some() || has_earlier(service))
+            }));
         }
         only(&found, "a deployment that can be rolled back")
     }
@@ -89,7 +89,7 @@ impl Shares {
             return String::new();
         }
         let rows = self.all().iter().map(|share| {
-            let services = share.services.iter().map(|it| format!("{} {}%", it.name, it.percent));
+            let services = share.services.iter().map(|service| format!("{} {}%", service.name, service.percent));
 
             vec![
                 share.id.clone(),

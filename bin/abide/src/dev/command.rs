@@ -179,7 +179,7 @@ impl UserCommand {
 
 /// Keeps one `connection` open. New ones would fill the backlog of a service that hangs or is at a breakpoint.
 async fn is_listening(service: &Endpoint, connection: &mut Option<TcpStream>) -> bool {
-    let is_open = |it: &TcpStream| match it.try_read(&mut [0; 1024]) {
+    let is_open = |stream: &TcpStream| match stream.try_read(&mut [0; 1024]) {
         Ok(read) => read > 0,
         Err(error) => error.kind() == ErrorKind::WouldBlock,
     };

@@ -77,7 +77,7 @@ async fn replay(endpoint: &Endpoint, recording: &Recording) -> Option<Verdict> {
 /// Whether the journal has steps and ends with the output. A run without a result could be executed again.
 fn is_worth_replaying(recording: &Recording) -> bool {
     let entries = || recording.journal.iter();
-    let count = |ty: MessageType| entries().filter(|it| it.ty == ty.code()).count();
+    let count = |ty: MessageType| entries().filter(|entry| entry.ty == ty.code()).count();
     let mut commands = entries().filter(|it| it.is_command());
     let last = commands.next_back();
     last.is_some_and(|it| it.ty == MessageType::Output.code())

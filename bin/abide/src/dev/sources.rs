@@ -57,7 +57,7 @@ impl Sources {
             list(&self.folder).iter().filter_map(|file| Some((file.clone(), self.version(file)?))).collect();
         let before = std::mem::replace(&mut self.files, files);
         self.due = start + start.elapsed() * CORE_ONE_OF;
-        let content = |files: &BTreeMap<PathBuf, Version>, file: &Path| files.get(file).map(|it| it.content);
+        let content = |files: &BTreeMap<PathBuf, Version>, file: &Path| files.get(file).map(|version| version.content);
         let changed =
             self.files.keys().chain(before.keys()).find(|file| content(&before, file) != content(&self.files, file))?;
         changed.strip_prefix(&self.folder).ok().map(Path::to_owned)
@@ -123,7 +123,7 @@ mod tests {
         let mut save = |name: &str, content: Option<&str>| {
             let path = folder.path().join(name);
             fs::create_dir_all(path.parent().unwrap()).unwrap();
-            content.map_or_else(|| fs::remove_file(&path), |it| fs::write(&path, it)).unwrap();
+            content.map_or_else(|| fs::remove_file(&path), |content| fs::write(&path, content)).unwrap();
             sources.compare() == Some(PathBuf::from(name))
         };
         assert!(save("src/shop.ts", Some("a")));

@@ -39,10 +39,12 @@ pub(super) async fn examine<'a>(server: &Server, incidents: &'a [Incident]) -> V
     let reached = |plan: &Option<Plan>, other: &Incident| plan.as_ref()?.incidents.get(other.id.as_ref()?).copied();
     let all = || incidents.iter().zip(&plans);
     let trees = all().map(|(incident, plan)| Trees {
-        repaired_by: all().find(|it| reached(it.1, incident) == Some(incident.count)).map_or(incident, |it| it.0),
-        linked: incidents.iter().filter(|it| it.id != incident.id && reached(plan, it).is_some()).collect(),
-        expires_at: plan.as_ref().and_then(|it| it.expires_at),
-        needs_person: plan.as_ref().is_some_and(|it| it.selected.is_empty() && it.next.is_none()),
+        repaired_by: all()
+            .find(|candidate| reached(candidate.1, incident) == Some(incident.count))
+            .map_or(incident, |candidate| candidate.0),
+        linked: incidents.iter().filter(|other| other.id != incident.id && reached(plan, other).is_some()).collect(),
+        expires_at: plan.as_ref().and_then(|plan| plan.expires_at),
+        needs_person: plan.as_ref().is_some_and(|plan| plan.selected.is_empty() && plan.next.is_none()),
     });
     trees.collect()
 }

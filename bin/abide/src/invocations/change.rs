@@ -294,9 +294,12 @@ async fn change_each(
             named.push(Invocation::load(server, id).await?);
         }
         // Those that wait for a key end before its holder, and callers before their callees.
-        named.sort_by_key(|it| {
-            let has_named_caller = it.invoked_by_id.as_ref().is_some_and(|caller| ids.contains(caller));
-            (it.status != "pending" || has_named_caller, it.invoked_by_id.as_ref().map(|_| it.created_at))
+        named.sort_by_key(|invocation| {
+            let has_named_caller = invocation.invoked_by_id.as_ref().is_some_and(|caller| ids.contains(caller));
+            (
+                invocation.status != "pending" || has_named_caller,
+                invocation.invoked_by_id.as_ref().map(|_| invocation.created_at),
+            )
         });
         let plan: Vec<_> =
             named.iter().map(|it| format!("{} ({}) {effect}", inline(&it.qualified_target()), it.id)).collect();

@@ -71,7 +71,7 @@ pub(super) async fn plan_incident(
 /// The matches about whose trees a person has already decided, each with the reason.
 async fn unwanted(server: &Server, filter: &Filter, accepted: &[String]) -> Result<BTreeMap<String, String>, Failure> {
     let is_decided =
-        |reason: &String| [Reason::PartCancelled, Reason::PartRestarted].iter().any(|it| it.as_str() == reason);
+        |reason: &String| [Reason::PartCancelled, Reason::PartRestarted].iter().any(|part| part.as_str() == reason);
     let mut unwanted = BTreeMap::new();
     let mut after = None;
     loop {

@@ -38,8 +38,9 @@ pub(crate) async fn latest(
         found.extend(page.latest);
         next = page.next;
         if found.len() >= limit || next.is_none() {
-            let counts = page.counts.iter().filter(|it| filter.status.is_none_or(|status| status == it.status));
-            return Ok((found, page.complete.then(|| counts.map(|it| it.count).sum())));
+            let counts =
+                page.counts.iter().filter(|counted| filter.status.is_none_or(|status| status == counted.status));
+            return Ok((found, page.complete.then(|| counts.map(|counted| counted.count).sum())));
         }
     }
 }

@@ -205,7 +205,7 @@ impl Choice {
                 if is_target && is_object && found.invocation.scope.as_deref() != scope {
                     choice.other_scope = found.invocation.scope;
                 } else if is_target || !only_targets {
-                    readings.retain(|it| choice.shared.as_ref().is_none_or(|shared| shared.contains(it)));
+                    readings.retain(|reading| choice.shared.as_ref().is_none_or(|shared| shared.contains(reading)));
                     choice.shared = Some(readings);
                     choice.add(found.invocation, is_target);
                 }

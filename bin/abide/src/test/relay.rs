@@ -66,7 +66,7 @@ impl Relay {
         findings: Findings,
     ) -> Result<Self, Failure> {
         let exempt = Vec::from_iter(found.iter().flat_map(|service| {
-            let handlers = service.handlers.iter().filter(|it| !can_replay(&service.metadata, &it.metadata));
+            let handlers = service.handlers.iter().filter(|handler| !can_replay(&service.metadata, &handler.metadata));
             handlers.map(|handler| format!("{}/{}", service.name, handler.name))
         }));
         if !exempt.is_empty() {

@@ -81,7 +81,7 @@ pub(crate) async fn list(node: &Node, at: &str, json: bool) -> Result<String, Fa
             let problem = if backup.unchecked {
                 Some("not checked".to_owned())
             } else {
-                Some(backup.problem).filter(|it| !it.is_empty())
+                Some(backup.problem).filter(|problem| !problem.is_empty())
             };
             vec![
                 backup.id,

@@ -196,7 +196,7 @@ fn complete_copies(cluster: &ClusterStatus, status: &ReplicaStatus) -> Option<St
     let copies = &status.log_copies;
     let is_damaged = |id: u32| {
         let nodes = cluster.nodes.iter().filter(|entry| entry.node == id);
-        let mut logs = nodes.flat_map(|entry| &entry.status).flat_map(|it| &it.logs);
+        let mut logs = nodes.flat_map(|entry| &entry.status).flat_map(|status| &status.logs);
         logs.any(|log| log.partition == status.partition && log.damaged_records > 0)
     };
     let is_complete = |copy: &&LogCopy| copy.behind_ms <= IN_FLIGHT_MS_MAX && !is_damaged(copy.node);

@@ -248,7 +248,7 @@ enum Severity {
 impl ClusterStats {
     /// Describes a cluster.
     pub fn of(cluster: &ClusterStatus) -> Self {
-        let has = |severity| cluster.problems.iter().any(|it| it.severity == severity);
+        let has = |severity| cluster.problems.iter().any(|problem| problem.severity == severity);
         let alive = cluster.nodes.iter().filter(|node| node.liveness == "alive").count();
         let active = cluster
             .partitions

@@ -15,7 +15,7 @@ const VARY: HeaderValue =
 /// The website whose script sent the request, unless it is not `allowed`.
 pub(crate) fn origin(request: &HeaderMap, allowed: &[OriginPattern]) -> Option<HeaderValue> {
     let origin = request.get(header::ORIGIN)?;
-    let matches = |pattern: &OriginPattern| origin.to_str().is_ok_and(|it| pattern.matches(it));
+    let matches = |pattern: &OriginPattern| origin.to_str().is_ok_and(|origin| pattern.matches(origin));
     let is_allowed = allowed.is_empty() || allowed.iter().any(matches);
     is_allowed.then(|| origin.clone())
 }

@@ -96,7 +96,7 @@ impl Continuity {
             let lookup = |times| ask_brokers(&consumer, &topic, times);
             let now = Timestamp::from_system(abide_clock::time_of_day());
             let news = examine(&known, &partitions, now, &lookup)?;
-            let has_mark = |it: &i32| known.contains_key(it) || news.partitions.contains_key(it);
+            let has_mark = |partition: &i32| known.contains_key(partition) || news.partitions.contains_key(partition);
             KafkaResult::Ok((partitions.into_iter().filter(has_mark).collect(), news))
         });
         let (marked, news) = match asked.await {
@@ -150,7 +150,7 @@ impl Marks {
 fn examine(known: &BTreeMap<i32, Mark>, partitions: &[i32], now: Timestamp, lookup: Lookup<'_>) -> KafkaResult<Marks> {
     let time = |at: u64| Offset::Offset(at.try_into().unwrap_or(i64::MAX));
     let ends = lookup(partitions.iter().map(|it| (*it, Offset::End)).collect())?;
-    let marked = || ends.keys().filter_map(|it| Some((*it, known.get(it)?)));
+    let marked = || ends.keys().filter_map(|partition| Some((*partition, known.get(partition)?)));
     let newer = lookup(marked().map(|(it, mark)| (it, time(mark.at))).collect())?;
     let mut news = Marks::default();
     for (partition, mark) in marked() {

@@ -47,7 +47,7 @@ pub(crate) async fn narrow_to_keys(plan: &mut ScanPlan, filters: &[Expr], partit
     let found = found.map_err(|error| DataFusionError::External(Box::new(error)))?;
     for (ranges, ids) in plan.ranges.values_mut().zip(found) {
         if let Some(ids) = ids {
-            let is_scanned = |row: &Range<Bytes>| ranges.iter().any(|it| it.contains(&row.start));
+            let is_scanned = |row: &Range<Bytes>| ranges.iter().any(|range| range.contains(&row.start));
             *ranges = ids.iter().map(range_of).filter(is_scanned).collect();
         }
     }

@@ -245,8 +245,9 @@ fn closes(headers: &HeaderMap) -> bool {
 }
 
 fn text<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Result<Option<&'a str>, StreamError> {
-    let text =
-        |value: &'a HeaderValue| std::str::from_utf8(value.as_bytes()).ok().filter(|it| it.len() <= HEADER_BYTES_MAX);
+    let text = |value: &'a HeaderValue| {
+        std::str::from_utf8(value.as_bytes()).ok().filter(|text| text.len() <= HEADER_BYTES_MAX)
+    };
     let malformed = || invalid(format!("header {name}: use a text of up to {HEADER_BYTES_MAX} bytes"));
     headers.get(name).map(|value| text(value).ok_or_else(malformed)).transpose()
 }

@@ -87,7 +87,8 @@ impl Streams {
     /// # Errors
     /// The link is not valid for this stream, or no longer.
     pub fn check_link(&self, id: &StreamId, request: &Request) -> Result<Option<Duration>, StreamError> {
-        let left = |link| Some(links::expiry(&self.cipher, id, link)?.since(now())).filter(|it| !it.is_zero());
+        let left =
+            |link| Some(links::expiry(&self.cipher, id, link)?.since(now())).filter(|remaining| !remaining.is_zero());
         request.link.as_deref().map(|link| left(link).ok_or(StreamError::InvalidLink)).transpose()
     }
 

@@ -27,7 +27,7 @@ impl Config {
     /// How this node uses `machine`: the value of each option that is set, and otherwise its default.
     pub fn sizing(&self, machine: Machine) -> Sizing {
         let default = Sizing::of(self.share_of(machine));
-        let or = |option: Option<NonZeroU32>, default| option.map_or(default, |it| it.get() as usize);
+        let or = |option: Option<NonZeroU32>, default| option.map_or(default, |count| count.get() as usize);
         let storage = &self.worker.storage;
         let log = &self.log_server;
         let shards = default.cache_shards.min(cache_shards_max(self.rocksdb_total_memory_size));

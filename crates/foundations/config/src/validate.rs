@@ -125,7 +125,7 @@ impl Config {
             check(self.dial_in.bind_port.is_some(), KEY, text, "also set `dial-in.bind-port`")?;
             let url = address::url(text).ok();
             let is_valid =
-                url.is_some_and(|url| url.port().is_some() && url.path_and_query().is_none_or(|it| it == "/"));
+                url.is_some_and(|url| url.port().is_some() && url.path_and_query().is_none_or(|path| path == "/"));
             check(is_valid, KEY, text, "use the format host:port, such as tunnel.example.com:443")?;
         }
         let Some(ip) = self.dial_in_bind().map(|address| address.ip()) else {

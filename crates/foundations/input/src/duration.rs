@@ -201,7 +201,7 @@ mod tests {
 
     #[test]
     fn a_number_alone_has_the_unit_of_its_option() {
-        let parse = |text| or_count_of(Duration::from_millis, text).map(|it| it.as_millis());
+        let parse = |text| or_count_of(Duration::from_millis, text).map(|duration| duration.as_millis());
         assert_eq!((parse("300"), parse("2s")), (Ok(300), Ok(2000)));
     }
 

@@ -79,7 +79,9 @@ pub fn parse_toml<T: DeserializeOwned>(text: &str) -> Result<T, String> {
     toml::from_str(text).map_err(|error| {
         let before = text.get(..error.span().map_or(0, |span| span.start)).unwrap_or_default();
         let line = text.lines().nth(before.matches('\n').count()).unwrap_or_default();
-        let is_invisible = |it: &char| !it.is_ascii() && it.is_whitespace() || matches!(it, '\u{200b}' | '\u{feff}');
+        let is_invisible = |character: &char| {
+            !character.is_ascii() && character.is_whitespace() || matches!(character, '\u{200b}' | '\u{feff}')
+        };
         match line.chars().find(is_invisible).map(u32::from) {
             Some(0xA0) => format!("{error}this line has a no-break space (U+00A0): replace it with a normal one"),
             Some(code) => format!("{error}this line has the invisible character U+{code:04X}: replace it with a space"),

@@ -172,7 +172,7 @@ mod tests {
         let mut second = pin!(large());
         assert!(first.is_some() && second.as_mut().now_or_never().is_none());
         let small = budget.reserve(FREE_BYTES, Parties::only("a")).now_or_never();
-        assert!(small.is_some_and(|it| it.is_ok_and(|it| it.is_empty())));
+        assert!(small.is_some_and(|result| result.is_ok_and(|reservation| reservation.is_empty())));
         drop(first);
         assert!(second.now_or_never().is_some());
     }

@@ -29,8 +29,8 @@ pub fn find_at(urls: &str) -> Option<LocalCluster> {
         return None;
     }
     let suffix = format!(":{port}");
-    let has_port = |it: &LocalCluster| {
-        it.nodes.iter().flat_map(|node| [&node.ingress, &node.admin, &node.node]).any(|url| url.ends_with(&suffix))
+    let has_port = |cluster: &LocalCluster| {
+        cluster.nodes.iter().flat_map(|node| [&node.ingress, &node.admin, &node.node]).any(|url| url.ends_with(&suffix))
     };
     running(&files_folder()?).into_iter().map(|(cluster, _)| cluster).find(has_port)
 }
@@ -47,9 +47,11 @@ fn running(files: &Path) -> Vec<(LocalCluster, SystemTime)> {
 fn choose(files: &Path, current: &Path, default_port: u16) -> Option<LocalCluster> {
     let running = running(files);
     let suffix = format!(":{default_port}");
-    let has_default =
-        |it: &LocalCluster| it.nodes.iter().any(|node| node.admin.ends_with(&suffix) || node.node.ends_with(&suffix));
-    let nearness = |it: &LocalCluster| current.starts_with(&it.folder).then(|| it.folder.components().count());
+    let has_default = |cluster: &LocalCluster| {
+        cluster.nodes.iter().any(|node| node.admin.ends_with(&suffix) || node.node.ends_with(&suffix))
+    };
+    let nearness =
+        |cluster: &LocalCluster| current.starts_with(&cluster.folder).then(|| cluster.folder.components().count());
     let (best, _) = running.into_iter().max_by_key(|(it, started)| (nearness(it), has_default(it), *started))?;
     let is_meant = nearness(&best).is_some() || has_default(&best) || connect(&format!("localhost{suffix}")).is_none();
     is_meant.then_some(best)

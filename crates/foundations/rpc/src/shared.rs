@@ -176,7 +176,7 @@ impl Shared {
         let known = self.nodes.lock().get(&node).cloned();
         known.is_some_and(|known| {
             let inbound = known.inbound.lock();
-            inbound.as_ref().is_some_and(|it| it.outbox.is_open())
+            inbound.as_ref().is_some_and(|connection| connection.outbox.is_open())
         })
     }
 

@@ -38,7 +38,8 @@ impl Lifetimes {
     pub(crate) fn of(chain: &[CertificateDer<'_>], authorities: &[CertificateDer<'_>]) -> Self {
         let chain: Vec<Fields> = chain.iter().flat_map(|it| fields(it)).collect();
         let authorities = authorities.iter().flat_map(|it| fields(it));
-        let signers = authorities.filter(|authority| chain.iter().any(|it| it.issuer == authority.subject));
+        let signers =
+            authorities.filter(|authority| chain.iter().any(|certificate| certificate.issuer == authority.subject));
         Self {
             certificate: chain.iter().map(|it| it.lifetime).min_by_key(|it| it.until),
             authority: signers.map(|it| it.lifetime).min_by_key(|it| it.until),
@@ -54,17 +55,19 @@ struct Fields {
 }
 
 fn fields(certificate: &[u8]) -> ASN1Result<Fields> {
-    let parts = yasna::parse_der(certificate, |it| it.collect_sequence_of(|part| part.read_der()))?;
+    let parts = yasna::parse_der(certificate, |reader| reader.collect_sequence_of(|part| part.read_der()))?;
     yasna::parse_der(parts.first().map_or(&[], Vec::as_slice), |signed| {
         signed.read_sequence(|fields| {
-            let _version = fields.read_optional(|it| it.read_tagged(Tag::context(0), |it| it.read_u8()))?;
+            let _version =
+                fields.read_optional(|field| field.read_tagged(Tag::context(0), |version| version.read_u8()))?;
             let _serial = fields.next().read_der()?;
             let _algorithm = fields.next().read_der()?;
             let issuer = fields.next().read_der()?;
-            let lifetime =
-                fields.next().read_sequence(|it| Ok(Lifetime { from: time(it.next())?, until: time(it.next())? }))?;
+            let lifetime = fields
+                .next()
+                .read_sequence(|times| Ok(Lifetime { from: time(times.next())?, until: time(times.next())? }))?;
             let subject = fields.next().read_der()?;
-            while fields.read_optional(|it| it.read_der())?.is_some() {}
+            while fields.read_optional(|field| field.read_der())?.is_some() {}
             Ok(Fields { issuer, lifetime, subject })
         })
     })

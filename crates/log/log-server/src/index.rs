@@ -202,10 +202,10 @@ impl Extent {
 
     /// The value of [`Key::Sealed`]: partition, epoch, first record, end and size of each extent.
     pub(crate) fn encode_all(file: u32, extents: &[Self]) -> Vec<u8> {
-        let numbers = extents.iter().flat_map(|it| {
-            let (partition, epoch) = it.segment;
-            let Range { start, end } = &it.records;
-            [partition.0.into(), epoch.0, start.0, end.0, it.bytes]
+        let numbers = extents.iter().flat_map(|extent| {
+            let (partition, epoch) = extent.segment;
+            let Range { start, end } = &extent.records;
+            [partition.0.into(), epoch.0, start.0, end.0, extent.bytes]
         });
         encode(Key::Sealed(file), numbers)
     }

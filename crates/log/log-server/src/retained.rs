@@ -238,7 +238,7 @@ impl Retained {
 
     /// The approximate size of some records of a log.
     pub(crate) fn bytes(&self, log: PartitionId, records: &Range<Lsn>) -> u64 {
-        let size = |run: &Run| -> u64 { run.locations(records.clone()).map(|it| it.size()).sum() };
+        let size = |run: &Run| -> u64 { run.locations(records.clone()).map(|location| location.size()).sum() };
         let unsealed: u64 = self.unsealed.lock().of_log(log).map(size).sum();
         unsealed + self.sealed.lock().bytes(log, records)
     }
@@ -327,9 +327,9 @@ impl Retained {
         // Read last, because a trim deletes rows of the index.
         let trimmed = self.trimmed.lock().clone();
         let first = |(log, _): SegmentId| trimmed.get(&log).copied().unwrap_or(Lsn::ZERO);
-        content.unindexed.retain_mut(|it| {
-            it.records.start = it.records.start.max(first(it.segment));
-            it.len() > 0
+        content.unindexed.retain_mut(|range| {
+            range.records.start = range.records.start.max(first(range.segment));
+            range.len() > 0
         });
         let live = runs.iter().flat_map(|run| run.locations(first(run.segment)..run.end()));
         content.records.extend(live);
@@ -383,12 +383,12 @@ impl Retained {
         for span in Span::split(records) {
             let path = self.sealed.lock().path(span.file());
             let mut rows = Vec::new();
-            let visited = self.visit(&path, span, &mut |it, value| {
-                let is_intact = value.is_some_and(|value| it.record(value).is_some());
+            let visited = self.visit(&path, span, &mut |location, value| {
+                let is_intact = value.is_some_and(|value| location.record(value).is_some());
                 match value {
-                    _ if !is_intact && self.row(it.segment, it.lsn).is_some() => {}
+                    _ if !is_intact && self.row(location.segment, location.lsn).is_some() => {}
                     Some(value) if is_intact || damage == Damage::Copy => {
-                        rows.push((it.segment, it.lsn, value.to_vec()));
+                        rows.push((location.segment, location.lsn, value.to_vec()));
                     }
                     _ => return ControlFlow::Break(()),
                 }

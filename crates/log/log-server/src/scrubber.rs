@@ -141,7 +141,7 @@ impl Scrubber {
             let records = span.locations().to_vec();
             let verify = move |server: &LogServer| -> Vec<RecordRange> {
                 let spans = Span::split(&records);
-                spans.flat_map(|it| server.reader.retained.verify(it)).collect()
+                spans.flat_map(|span| server.reader.retained.verify(span)).collect()
             };
             found.extend(self.server.blocking(verify).await.unwrap_or_default());
             self.throttle(span.bytes().end - span.bytes().start, speed).await;
@@ -238,8 +238,8 @@ impl Scrubber {
         let mut in_files: Vec<RecordRange> = self.in_files().into_iter().map(|it| it.1).collect();
         RecordRange::merge(&mut in_files);
         let rest = |range: &RecordRange| {
-            let covered = in_files.iter().filter(|it| it.segment == range.segment);
-            range.without(covered.map(|it| it.records.clone()))
+            let covered = in_files.iter().filter(|other| other.segment == range.segment);
+            range.without(covered.map(|other| other.records.clone()))
         };
         stored.iter().flat_map(rest).collect()
     }

@@ -189,9 +189,9 @@ impl SealedFiles {
     /// The approximate size of the `records` of `log` that are in sealed files.
     pub(crate) fn bytes(&self, log: PartitionId, records: &Range<Lsn>) -> u64 {
         let of_log = |file: &SealedFile| -> u64 {
-            let start = file.extents.partition_point(|it| it.segment.0 < log);
-            let extents = file.extents[start..].iter().take_while(|it| it.segment.0 == log);
-            extents.map(|it| it.bytes_in(records)).sum()
+            let start = file.extents.partition_point(|extent| extent.segment.0 < log);
+            let extents = file.extents[start..].iter().take_while(|extent| extent.segment.0 == log);
+            extents.map(|extent| extent.bytes_in(records)).sum()
         };
         self.files.values().map(of_log).sum()
     }

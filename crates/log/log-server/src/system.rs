@@ -128,7 +128,7 @@ impl Disk for SystemDisk {
         fs::create_dir_all(directory)?;
         let mut options = options(memory_bytes, self.open_files_max);
         // Without its file `CURRENT`, RocksDB would begin an empty database and delete the tables.
-        let is_table = |path: &PathBuf| path.extension().is_some_and(|it| it == "sst");
+        let is_table = |path: &PathBuf| path.extension().is_some_and(|extension| extension == "sst");
         options.create_if_missing(!self.list(directory)?.iter().any(is_table));
         let db = DB::open(&options, directory)?;
         let mut write = WriteOptions::default();

@@ -212,8 +212,9 @@ impl Default for MoveLimits {
 impl Cluster {
     /// Adds what `node` has reported about its disk. The table must be complete.
     pub fn add_space(&mut self, node: NodeId, report: &ReplicaReport) {
-        self.space
-            .add(node, report, |partition| self.table.get(&partition).is_some_and(|it| it.replicas.contains(&node)));
+        self.space.add(node, report, |partition| {
+            self.table.get(&partition).is_some_and(|entry| entry.replicas.contains(&node))
+        });
     }
 
     /// The health of `node`. A node that is not a member is lost.

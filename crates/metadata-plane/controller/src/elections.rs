@@ -98,7 +98,7 @@ impl Elections {
         }
         let health = monitor.health();
         let voters = server.status().voters.into_iter();
-        let voters = voters.filter(|node| health.get(node).is_some_and(|it| it.answers()));
+        let voters = voters.filter(|node| health.get(node).is_some_and(|health| health.answers()));
         let best = voters.map(|node| (monitor.broken_links_of(node, Duration::ZERO, now), node)).min();
         if let Some((_, successor)) = best.filter(|(broken, _)| *broken < own) {
             tracing::info!(%successor, "another metadata server reaches more nodes; handing over");

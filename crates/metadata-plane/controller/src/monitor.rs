@@ -232,7 +232,7 @@ impl Monitor {
         let replication = view.cluster.as_ref()?.replication;
         let serves = |entry: &&PartitionEntry| match entry.leader {
             Some(leader) if leader.node == own => {
-                entry.quorum(replication) <= entry.replicas.iter().filter(|it| reaches(it)).count()
+                entry.quorum(replication) <= entry.replicas.iter().filter(|replica| reaches(replica)).count()
             }
             leader => leader.is_some_and(|leader| reaches(&leader.node)),
         };
@@ -292,7 +292,7 @@ impl Monitor {
     fn living(&self) -> impl Iterator<Item = NodeIncarnation> {
         let health = self.health();
         let contacts = self.contacts.iter();
-        let living = contacts.filter(move |(node, _)| health.get(node).is_some_and(|it| !it.is_dead()));
+        let living = contacts.filter(move |(node, _)| health.get(node).is_some_and(|health| !health.is_dead()));
         living.map(|(node, contact)| NodeIncarnation { node: *node, generation: contact.generation })
     }
 }

@@ -87,7 +87,7 @@ impl VoterSelection<'_> {
     /// How many of `voters` are in the region of `node`, and how many in its zone.
     fn crowd(&self, voters: &BTreeSet<NodeId>, node: NodeId) -> (usize, usize) {
         let place = |node: NodeId| {
-            let zone = self.nodes.get(node).map_or("", |it| &it.location);
+            let zone = self.nodes.get(node).map_or("", |entry| &entry.location);
             (zone.split('.').next(), zone)
         };
         let (region, zone) = place(node);

@@ -302,7 +302,7 @@ impl Schema {
         let deployments = document
             .deployments
             .into_iter()
-            .map(|doc| Deployment::try_from(doc).map(|it| (it.id, it)))
+            .map(|doc| Deployment::try_from(doc).map(|deployment| (deployment.id, deployment)))
             .collect::<Result<_, _>>()?;
         let clusters = document.kafka_clusters.into_iter().map(KafkaCluster::from);
         let clusters = clusters.map(|cluster| (cluster.name.clone(), cluster));

@@ -152,9 +152,9 @@ impl Add for RampCounts {
 
 impl std::iter::Sum for Comparison {
     fn sum<I: Iterator<Item = Self>>(all: I) -> Self {
-        all.fold(Self::default(), |sum, it| Self {
-            candidate: sum.candidate + it.candidate,
-            current: sum.current + it.current,
+        all.fold(Self::default(), |sum, evidence| Self {
+            candidate: sum.candidate + evidence.candidate,
+            current: sum.current + evidence.current,
         })
     }
 }

@@ -64,14 +64,14 @@ impl Evidence {
         let mut pooled = Stages::new();
         // Add up the handlers that both sides have run. Those that only the candidate runs would distort the
         // comparison.
-        let shared = self.0.values().filter(|it| it.values().any(|both| both.current.judged() > 0));
+        let shared = self.0.values().filter(|stages| stages.values().any(|both| both.current.judged() > 0));
         for (stage, both) in shared.flatten() {
             let sum = pooled.entry(*stage).or_default();
             *sum = [*sum, *both].into_iter().sum();
         }
         let named = self.0.iter().map(|(name, stages)| (name.as_str(), stages));
         let samples = named.chain([(POOLED, &pooled)]).flat_map(|(name, stages)| {
-            let firsts = [Some(0), Some(ramp.step).filter(|it| *it > 0)].into_iter().flatten();
+            let firsts = [Some(0), Some(ramp.step).filter(|step| *step > 0)].into_iter().flatten();
             firsts.map(move |first| Sample::new(name, stages, first, ramp))
         });
         let samples: Vec<_> = samples.collect();
@@ -85,13 +85,13 @@ impl Evidence {
             });
         }
         let usual = Sample::new(POOLED, &pooled, 0, ramp).shares(Measure::Errors).current;
-        let doubt = samples.iter().find_map(|it| {
-            let finding = it
+        let doubt = samples.iter().find_map(|sample| {
+            let finding = sample
                 .hidden_results(handlers)
-                .or_else(|| it.missing_success())
-                .or_else(|| it.suspicion(handlers, usual))
-                .or_else(|| it.missing_completions())?;
-            Some(it.state(finding))
+                .or_else(|| sample.missing_success())
+                .or_else(|| sample.suspicion(handlers, usual))
+                .or_else(|| sample.missing_completions())?;
+            Some(sample.state(finding))
         });
         let succeeded = self.succeeded_in(ramp.step);
         let wanted = ramp.plan.invocations_min;

@@ -46,8 +46,9 @@ impl Schema {
 
     /// Like [`Self::resolve`], but also finds a handler that only a candidate or a formerly released deployment has.
     pub fn resolve_retained(&self, service: &str, handler: &str) -> Result<&ResolvedHandler, ResolveError> {
-        self.resolve(service, handler)
-            .or_else(|error| self.best_offer(service, handler, |_, it| it != Preference::NeverReleased).ok_or(error))
+        self.resolve(service, handler).or_else(|error| {
+            self.best_offer(service, handler, |_, preference| preference != Preference::NeverReleased).ok_or(error)
+        })
     }
 
     /// Like [`Self::resolve_retained`], for a call that a handler at the deployment `caller` makes. A handler can

@@ -309,7 +309,8 @@ impl Schema {
         }
         let next = Self::indexed(deployments, self.kafka.clone(), traffic, self.defaults.clone());
         let next = next.keep_private(self, discovered);
-        let current = |schema: &Self, name: &str| schema.latest.get(name).map(|it| (it.deployment, it.revision));
+        let current =
+            |schema: &Self, name: &str| schema.latest.get(name).map(|service| (service.deployment, service.revision));
         let mut traffic = next.traffic().clone();
         for (name, candidate) in &next.candidates {
             if current(self, name) != current(&next, name) {
@@ -327,7 +328,8 @@ impl Schema {
     /// a time in which the service has only deployments on standby.
     fn copy_settings_to(&self, service: &mut ServiceRevision) {
         let current = self.latest.get(&service.name);
-        let Some(source) = current.or_else(|| self.offered.values().find_map(|it| it.get(&service.name))) else {
+        let Some(source) = current.or_else(|| self.offered.values().find_map(|services| services.get(&service.name)))
+        else {
             return;
         };
         service.streams = source.streams;
@@ -416,7 +418,8 @@ impl Schema {
         let mut all = BTreeMap::<_, BTreeSet<_>>::new();
         for (id, name) in &self.runners {
             let services = self.deployments[id].services.values();
-            let handlers = services.flat_map(|it| it.handlers.keys().map(|handler| format!("{}/{handler}", it.name)));
+            let handlers = services
+                .flat_map(|service| service.handlers.keys().map(|handler| format!("{}/{handler}", service.name)));
             all.entry(name.clone()).or_default().extend(handlers);
         }
         all
@@ -560,7 +563,8 @@ impl Schema {
     /// Whether only other services can call the handler of `target`. False for unknown handlers.
     pub fn is_private(&self, target: &InvocationTarget) -> bool {
         let handler = self.resolve_retained(&target.service, &target.handler);
-        handler.is_ok_and(|handler| !handler.public || self.service(&target.service).is_ok_and(|it| !it.public))
+        handler
+            .is_ok_and(|handler| !handler.public || self.service(&target.service).is_ok_and(|service| !service.public))
     }
 
     /// Returns this schema without several deployments.

@@ -92,7 +92,8 @@ fn limits_of_journals(service: &ServiceView) -> BTreeSet<String> {
 
 fn differences(before: &Schema, old: &ServiceView, new: &ServiceView) -> Vec<String> {
     let mut found = Vec::new();
-    let was_public_there = || before.services_of(new.deployment).any(|it| it.name == new.name && it.public);
+    let was_public_there =
+        || before.services_of(new.deployment).any(|service| service.name == new.name && service.public);
     match (old.public, new.public) {
         (false, true) => found.push("it was private and becomes public".to_owned()),
         (true, false) => found.push("it was public and becomes private".to_owned()),

@@ -52,7 +52,7 @@ impl Compactions {
             return;
         }
         let log_server = state.member.get().and_then(|it| it.log_server.clone());
-        let room = move || log_server.as_ref().map_or(u64::MAX, |it| it.room_for_deletions());
+        let room = move || log_server.as_ref().map_or(u64::MAX, |server| server.room_for_deletions());
         if let Err(problem) = self.spawn(database.clone(), room) {
             self.end(name, problem);
         }

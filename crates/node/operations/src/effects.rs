@@ -99,7 +99,7 @@ impl Effects {
     fn copies(&self) -> impl Iterator<Item = Incoming> {
         self.with.shortfalls.incoming.iter().filter_map(|(&node, &bytes)| {
             let before = self.without.shortfalls.incoming.get(&node).copied().unwrap_or_default();
-            let (_, room) = self.with.space.rooms().find(|it| it.0 == node)?;
+            let (_, room) = self.with.space.rooms().find(|room| room.0 == node)?;
             (before < bytes).then_some(Incoming { node, bytes, room })
         })
     }

@@ -172,7 +172,7 @@ fn check_removal(
     let survival = after.layout().survival();
     let held = Vec::from_iter(nodes.iter().map(|node| (*node, Held::of(before, *node))));
     let stored = || held.iter().map(|(_, held)| &held.replicas | &held.logs);
-    let is_at_risk = |id: &PartitionId| survival.partitions.get(id).is_some_and(|it| !it.has_all_records);
+    let is_at_risk = |id: &PartitionId| survival.partitions.get(id).is_some_and(|partition| !partition.has_all_records);
     if let Some(partition) = stored().flatten().find(is_at_risk) {
         let nodes = list_nodes(nodes.iter().copied());
         return Err(OperationError::RecordsAtRisk { nodes, partition });

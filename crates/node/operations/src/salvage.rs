@@ -24,9 +24,9 @@ pub(crate) async fn salvage(member: &Member, partition: PartitionId, is_dry_run:
     let view = member.metadata.view();
     let entry = view.partition_table.partitions.get(&partition);
     let replicas = entry.into_iter().flat_map(|entry| entry.holders()).map(|node| {
-        let replicas = statuses.remove(&node).and_then(Result::ok).map(|it| it.replicas);
+        let replicas = statuses.remove(&node).and_then(Result::ok).map(|status| status.replicas);
         let mut replicas = replicas.into_iter().flatten();
-        (node, replicas.find(|it| it.partition == u32::from(partition.0)))
+        (node, replicas.find(|replica| replica.partition == u32::from(partition.0)))
     });
     let node = choose(&replicas.collect())?;
     let request = Request { partition: partition.0.into(), kind: Some(request::Kind::SalvageDryRun(is_dry_run)) };

@@ -31,7 +31,7 @@ pub async fn follow(parts: Parts, mut schema: watch::Receiver<Arc<Schema>>, lead
     loop {
         pauses.update(&parts.metadata.view());
         let known = schema.borrow_and_update().clone();
-        monitors.retain(|(id, at), _| known.ramp(*id).is_some_and(|it| it.started_at == *at));
+        monitors.retain(|(id, at), _| known.ramp(*id).is_some_and(|ramp| ramp.started_at == *at));
         let mut reviews = Vec::new();
         for (id, ramp) in known.ramps() {
             let monitor =

@@ -21,7 +21,7 @@ pub fn describe(view: &View, partitions: &[u32], statuses: &NodeStatuses) -> Vec
 pub(super) fn lost(view: &View, node: NodeId, storage: StorageId) -> Vec<u32> {
     let is_lost = |partition: &&PartitionId| {
         chain(view, **partition).is_some_and(|chain| {
-            let is_replica = chain.last().is_some_and(|last| last.nodes().any(|it| it == node));
+            let is_replica = chain.last().is_some_and(|last| last.nodes().any(|replica| replica == node));
             is_replica && chain.known_storage(node).is_some_and(|known| known != storage)
         })
     };

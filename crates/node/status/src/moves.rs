@@ -22,7 +22,7 @@ const PLANS_MAX: usize = 32;
 pub(crate) fn of(status: &ClusterStatus, rules: &PartitionRules) -> Moves {
     let mut cluster = planner_input(status, rules);
     let before = cluster.table.clone();
-    let numbers = |partitions: Vec<PartitionId>| partitions.into_iter().map(|it| it.0.into()).collect();
+    let numbers = |partitions: Vec<PartitionId>| partitions.into_iter().map(|partition| partition.0.into()).collect();
     let crowded = numbers(shortfalls(&cluster).crowded);
     settle(&mut cluster);
     let mut moves = Moves { crowded, without_room: numbers(shortfalls(&cluster).without_room), ..Moves::default() };

@@ -113,7 +113,7 @@ impl Figures {
         let ramps = &mut self.book.lock().ramps;
         let key = (candidate, ramp.started_at);
         if !ramps.contains_key(&key) {
-            ramps.retain(|(id, at), _| schema.ramp(*id).is_some_and(|it| it.started_at == *at));
+            ramps.retain(|(id, at), _| schema.ramp(*id).is_some_and(|ramp| ramp.started_at == *at));
         }
         ramps.entry(key).or_default().add(handler, ramp.stage_at(at), side, ramp_counts);
     }

@@ -18,8 +18,8 @@ const PLAIN: [Plain; 7] = [
     ("abide_handler_sent_bytes_total", "Bytes sent to the service.", |it| it.sent_bytes),
     ("abide_handler_state_bytes_total", "Bytes of state sent with the start of attempts.", |it| it.state_bytes),
     ("abide_handler_replayed_bytes_total", "Bytes of journals sent in replays.", |it| it.replayed_bytes),
-    ("abide_handler_largest_journal_bytes", "Size of the largest journal since the node has started.", |it| {
-        it.largest_journal_bytes
+    ("abide_handler_largest_journal_bytes", "Size of the largest journal since the node has started.", |counts| {
+        counts.largest_journal_bytes
     }),
 ];
 

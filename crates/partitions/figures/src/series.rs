@@ -83,7 +83,7 @@ mod tests {
         assert!(series.periods.len() < 230, "{}", series.periods.len());
         assert_eq!(series.total.succeeded, minutes);
         let last = |length: u64, period_ms| series.periods((minutes - length) * MINUTE_MS, period_ms);
-        let counts = |periods: Vec<Period>| periods.iter().map(|it| it.succeeded).collect::<Vec<_>>();
+        let counts = |periods: Vec<Period>| periods.iter().map(|period| period.succeeded).collect::<Vec<_>>();
         assert_eq!(counts(last(60, MINUTE_MS)), [1; 60]);
         assert_eq!(counts(last(24 * 60, COARSE_PERIOD_MS)), [10; 144]);
     }

@@ -92,7 +92,7 @@ pub async fn for_each_invocation(
             .for_each_row(partition, request.clone(), |row| {
                 // The status can change while the page is read.
                 let stored = Stored::read(partition, row, Timestamp(0))?;
-                if let Some(stored) = stored.filter(|it| request.statuses.contains(&it.row.status())) {
+                if let Some(stored) = stored.filter(|stored| request.statuses.contains(&stored.row.status())) {
                     visit(stored);
                 }
                 Ok(ControlFlow::Continue(()))

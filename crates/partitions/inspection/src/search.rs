@@ -283,10 +283,11 @@ fn has_name(stored: &Stored, text: &str) -> bool {
     let info = &stored.info;
     let target = &stored.info.target;
     let is_label = |(name, value): (&str, &str)| {
-        value == text || text.split_once('=').is_some_and(|it| it.0.eq_ignore_ascii_case(name) && it.1 == value)
+        value == text
+            || text.split_once('=').is_some_and(|label| label.0.eq_ignore_ascii_case(name) && label.1 == value)
     };
     let is_key = |key: &str| {
-        let rest = text.strip_prefix(&target.service).and_then(|it| it.strip_prefix('/')?.strip_prefix(key));
+        let rest = text.strip_prefix(&target.service).and_then(|rest| rest.strip_prefix('/')?.strip_prefix(key));
         key == text || rest.is_some_and(|rest| rest.is_empty() || rest.strip_prefix('/') == Some(&target.handler))
     };
     info.idempotency_key.as_deref() == Some(text)

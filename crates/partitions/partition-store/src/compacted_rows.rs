@@ -30,7 +30,7 @@ fn written_rows(statistics: &str) -> Option<u64> {
         let line = statistics.lines().find(|line| line.trim_start().starts_with(name))?;
         Some(line.split_whitespace().rev())
     };
-    let count = |name| number(columns("Priority")?.zip(columns("Low")?).find(|it| it.0 == name)?.1);
+    let count = |name| number(columns("Priority")?.zip(columns("Low")?).find(|column| column.0 == name)?.1);
     Some(count("KeyIn")?.saturating_sub(count("KeyDrop")?))
 }
 

@@ -19,7 +19,7 @@ pub(crate) const CURRENT_FILE: &str = "CURRENT";
 pub(crate) fn restore(dir: &Path) -> Result<(), OpenError> {
     let failed = |source| OpenError::Directory { dir: dir.to_owned(), source };
     let names = fs::read_dir(dir).and_then(|entries| {
-        let names = entries.map(|it| Ok(it?.file_name().to_string_lossy().into_owned()));
+        let names = entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
         names.collect::<io::Result<Vec<_>>>()
     });
     let names = names.map_err(failed)?;

@@ -39,7 +39,7 @@ impl PartitionError {
     /// Whether the cause can go away without an operator, as a shortage of file descriptors or memory can. Rows that
     /// contradict each other do not count: they come from a bug, which a restart would only repeat.
     pub(crate) fn is_temporary(&self) -> bool {
-        let is_bug = |error: &StoreError| error.source.as_ref().is_some_and(|it| it.is::<Contradiction>());
+        let is_bug = |error: &StoreError| error.source.as_ref().is_some_and(|source| source.is::<Contradiction>());
         self.of_store().is_some_and(|error| !is_bug(error)) || matches!(self, Self::Read(_) | Self::SetAside(_))
     }
 

@@ -155,9 +155,9 @@ impl Scheduler {
     /// Moves the cursor of a lane to `unread`. `None` means that all rows were read.
     pub fn on_read(&mut self, id: LaneId, unread: Option<Unread>) {
         let head_min = self.memory_capacity(&self.lanes[id]) / 2;
-        self.lanes.change(id, |it| {
-            it.rows.unread = unread;
-            it.rows.head_min = head_min;
+        self.lanes.change(id, |state| {
+            state.rows.unread = unread;
+            state.rows.head_min = head_min;
         });
     }
 
@@ -182,10 +182,11 @@ impl Scheduler {
     /// a scope with a rule or a paused queue, except for its retries.
     pub fn keeps_order(&self, lane: LaneId) -> bool {
         let description = self.lanes.get(lane).map(|lane| &lane.description);
-        description.is_some_and(|it| {
-            let concurrency_scope = it.concurrency_scope.clone().filter(|_| !it.retries);
-            concurrency_scope
-                .is_some_and(|concurrency_scope| self.rules.restricts_scope(&it.service, &concurrency_scope.into()))
+        description.is_some_and(|description| {
+            let concurrency_scope = description.concurrency_scope.clone().filter(|_| !description.retries);
+            concurrency_scope.is_some_and(|concurrency_scope| {
+                self.rules.restricts_scope(&description.service, &concurrency_scope.into())
+            })
         })
     }
 

@@ -108,7 +108,7 @@ impl Callers {
 
     pub(crate) fn enter(&mut self, id: InvocationId, call: Admitted, handlers: &Handlers, now: Instant) {
         self.leave(&id);
-        let has_few = |key| self.queues.get(&key).is_none_or(|it| it.waiting.len() < self.few);
+        let has_few = |key| self.queues.get(&key).is_none_or(|queue| queue.waiting.len() < self.few);
         self.arrivals += 1;
         let caller = Caller {
             call,

@@ -79,13 +79,13 @@ impl Desertions {
     /// Notes that a call starts while `waiting` calls are in its lane. Returns true if the newest call has to start
     /// instead of the oldest.
     pub(crate) fn on_call(&self, lane: LaneId, waiting: usize, now: Instant) -> bool {
-        self.if_deserted(lane, now, |it| {
-            it.credit = (it.credit + 1).min(SAVED_SENDS_MAX * CALLS_A_SEND);
-            it.started_at = now;
+        self.if_deserted(lane, now, |desertion| {
+            desertion.credit = (desertion.credit + 1).min(SAVED_SENDS_MAX * CALLS_A_SEND);
+            desertion.started_at = now;
             if waiting >= QUEUE_MIN {
-                it.until = now + LASTS;
+                desertion.until = now + LASTS;
             }
-            now < it.departed_at + NEWEST_FIRST_FOR
+            now < desertion.departed_at + NEWEST_FIRST_FOR
         }) == Some(true)
     }
 
@@ -97,10 +97,10 @@ impl Desertions {
     /// Asks whether one send may start. `Some(true)` uses up its credit, and `Some(false)` means that more calls have
     /// to start first. `None` if the lane is not deserted, so that sends need no pass.
     pub(crate) fn take_pass(&self, lane: LaneId, now: Instant) -> Option<bool> {
-        self.if_deserted(lane, now, |it| {
-            let passes = !it.holds_sends(now);
+        self.if_deserted(lane, now, |desertion| {
+            let passes = !desertion.holds_sends(now);
             if passes {
-                it.credit = it.credit.saturating_sub(CALLS_A_SEND);
+                desertion.credit = desertion.credit.saturating_sub(CALLS_A_SEND);
             }
             passes
         })

@@ -55,7 +55,7 @@ impl Scheduler {
     }
 
     fn has_reason(&self, lane: &Lane) -> bool {
-        let has = |fair_queue: &FairQueue, turn| fair_queue.iter().any(|it| it == turn);
+        let has = |fair_queue: &FairQueue, turn| fair_queue.iter().any(|queued| queued == turn);
         let in_turn = || self.fair_queue.iter().map(|turn| &self.lanes[turn.lane]);
         match &lane.lane_state {
             LaneState::Aside => lane.head.is_empty() || self.is_queue_paused(lane),
@@ -84,7 +84,7 @@ impl Scheduler {
             return assert_eq!(entry.stored, row.map(|(lane, _)| lane), "the lane of {id}");
         }
         let will_be_read = row.is_some_and(|(lane, key)| {
-            let unread = self.lanes.get(lane).and_then(|it| it.rows.unread.as_ref());
+            let unread = self.lanes.get(lane).and_then(|lane| lane.rows.unread.as_ref());
             unread.is_some_and(|unread| unread.from[..] <= *key)
         });
         assert!(will_be_read, "{id} is in memory or will be read");

@@ -43,8 +43,9 @@ impl Scheduler {
         self.ranks.advance(now);
         let running = self.lacks_slots.then(|| self.handlers.node.running());
         while self.wants_slot() {
-            let has_slot =
-                |turn: &QueuedLane| running.as_ref().is_none_or(|it| self.may_use_reserve(&self.lanes[turn.lane], it));
+            let has_slot = |turn: &QueuedLane| {
+                running.as_ref().is_none_or(|running| self.may_use_reserve(&self.lanes[turn.lane], running))
+            };
             let turn = self.fair_queue.iter().find(has_slot)?;
             if let Some(lane_state) = self.obstacle(turn) {
                 self.fair_queue.remove(turn);

@@ -123,7 +123,8 @@ impl Rules {
 
     /// The place of an attempt that counts toward these levels. `None` if none of them limits concurrency.
     pub(crate) fn place(&self, levels: &[String]) -> Option<LimitedPlace> {
-        let limited = || levels.iter().filter_map(|name| self.levels.get(name)).filter(|it| it.concurrency().is_some());
+        let limited =
+            || levels.iter().filter_map(|name| self.levels.get(name)).filter(|level| level.concurrency().is_some());
         limited().next().map(|_| LimitedPlace {
             demands: limited().map(|level| level.demand.clone()).collect(),
             counts_callbacks: limited().any(Level::counts_callbacks),

@@ -40,6 +40,6 @@ impl RunnerGates {
     }
 
     pub(crate) fn is_parked(&self, subject: &str, turn: QueuedLane) -> bool {
-        self.parked.get(subject).is_some_and(|parked| parked.iter().any(|it| it == turn))
+        self.parked.get(subject).is_some_and(|parked| parked.iter().any(|queued| queued == turn))
     }
 }

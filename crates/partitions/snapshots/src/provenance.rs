@@ -62,7 +62,7 @@ impl OwnSnapshots {
     pub fn add(&mut self, id: &str, retained: &[SnapshotRef]) {
         self.ids.push(id.to_owned());
         let recent = self.ids.split_off(self.ids.len().saturating_sub(UNPUBLISHED_MAX));
-        self.ids.retain(|id| retained.iter().any(|it| it.id == *id));
+        self.ids.retain(|id| retained.iter().any(|snapshot| snapshot.id == *id));
         self.ids.extend(recent);
     }
 

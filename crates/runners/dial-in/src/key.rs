@@ -55,7 +55,9 @@ impl FromStr for ConnectKey {
         let query = query.ok_or(InvalidKey)?;
         let parameter = |name: &str| {
             let value = query.split('&').find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='));
-            value.filter(|it| !it.is_empty() && it.bytes().all(|byte| byte.is_ascii_graphic())).ok_or(InvalidKey)
+            value
+                .filter(|value| !value.is_empty() && value.bytes().all(|byte| byte.is_ascii_graphic()))
+                .ok_or(InvalidKey)
         };
         Ok(Self {
             environment: parameter("envid")?.to_owned(),

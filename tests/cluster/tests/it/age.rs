@@ -194,7 +194,11 @@ fn add_files(sample: &mut Sample, folder: &Path, prefix: &str) {
 fn kind_of(name: &str) -> String {
     let words = name.split_inclusive(['-', '.', '/']).map(|word| {
         let end = word.trim_end_matches(['-', '.', '/']).len();
-        if word.contains(|it: char| it.is_ascii_digit()) { format!("*{}", &word[end..]) } else { word.to_owned() }
+        if word.contains(|character: char| character.is_ascii_digit()) {
+            format!("*{}", &word[end..])
+        } else {
+            word.to_owned()
+        }
     });
     words.collect()
 }
@@ -203,7 +207,7 @@ fn kind_of(name: &str) -> String {
 fn growing(samples: &[Sample]) -> Vec<String> {
     let names: BTreeMap<_, _> = samples.iter().flatten().map(|(name, (_, noise))| (name, *noise)).collect();
     let audit = |(name, noise): (&String, f64)| {
-        let value = |sample: &Sample| sample.get(name).map_or(0.0, |it| it.0);
+        let value = |sample: &Sample| sample.get(name).map_or(0.0, |measured| measured.0);
         let mut growth = Growth::new([(name.as_str(), noise)]);
         samples.iter().for_each(|sample| growth.add([value(sample)]));
         let problems = growth.audit().expect("the run is long enough");

@@ -327,7 +327,7 @@ async fn stalled_downloads_do_not_block_a_small_read() {
     let finish = async |mut stream: TcpStream| {
         let mut response = Vec::new();
         stream.read_to_end(&mut response).await.unwrap();
-        response.len() - response.windows(4).position(|it| it == b"\r\n\r\n").unwrap() - 4
+        response.len() - response.windows(4).position(|window| window == b"\r\n\r\n").unwrap() - 4
     };
     assert_eq!(join_all(stalled.into_iter().map(finish)).await, [world.size; READERS]);
     world.check_memory("stalled downloads");

@@ -65,8 +65,9 @@ async fn the_tolerance_is_a_metric_and_falls_when_a_node_drops_its_roles() {
         }
         eventually("the gauge", async || {
             let text = cluster.api().get(&format!("http://{}/metrics", cluster.node_address(0))).await.text();
-            let line = text.lines().find(|it| it.starts_with("abide_cluster_tolerance") && it.contains("\"nodes\""));
-            require(line.is_some_and(|it| it.ends_with(&format!(" {tolerance}"))), line)
+            let line =
+                text.lines().find(|line| line.starts_with("abide_cluster_tolerance") && line.contains("\"nodes\""));
+            require(line.is_some_and(|line| line.ends_with(&format!(" {tolerance}"))), line)
         })
         .await;
     }
@@ -94,7 +95,7 @@ async fn credentials_are_announced_before_they_expire() {
     eventually("status announces all four", async || {
         let status = cluster.tool(0, &["--certificates", folder, "status"]).await;
         let announced = ["certificate of N1 (node1)", "authority of N1 (node1)", "operator.pem", "token \"ci\""];
-        require(announced.iter().all(|it| status.stdout.contains(&format!("{it} is valid only until"))), status)
+        require(announced.iter().all(|name| status.stdout.contains(&format!("{name} is valid only until"))), status)
     })
     .await;
 }

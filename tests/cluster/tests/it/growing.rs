@@ -103,7 +103,7 @@ async fn a_node_with_an_empty_disk_replaces_its_former_self() {
     assert!(everywhere.remove(&removed), "{removed} was a member");
     eventually("the new node has all replicas", async || {
         let placed = placement(&drill.cluster).await;
-        require(placed.iter().all(|it| *it == everywhere), placed)
+        require(placed.iter().all(|placement| *placement == everywhere), placed)
     })
     .await;
     drill.wait_for_progress("with the node restarted").await;

@@ -181,7 +181,7 @@ async fn the_good_one_takes_over(shop: &Shop) {
     }
     shop.until("the moved ones have ended", || shop.count("unfinished") == WAITING).await;
     let figures = abide.json("services figures Order");
-    let sum = |field: &str| figures.iter().map(|it| it[field].as_u64().unwrap()).sum::<u64>();
+    let sum = |field: &str| figures.iter().map(|row| row[field].as_u64().unwrap()).sum::<u64>();
     assert!(sum("failed_attempts") >= 9 && sum("succeeded") >= 100, "{figures:?}");
 }
 
@@ -202,7 +202,7 @@ async fn a_ramp_counts_each_of_its_invocations_once() {
     shop.until("none runs", || shop.count("succeeded") + shop.count("paused") == ids.len()).await;
     let ramp = &deployment(&shop.abide, &url)["ramp"];
     let paused = shop.count("paused");
-    let counts = |side: &str| ["attempted", "failing", "succeeded"].map(|it| ramp[side][it].clone());
+    let counts = |side: &str| ["attempted", "failing", "succeeded"].map(|field| ramp[side][field].clone());
     assert_eq!(counts("candidate"), [paused, paused, 0]);
     assert_eq!(counts("current"), [WAITING - paused, 0, WAITING - paused]);
 }

@@ -280,7 +280,7 @@ async fn calls_without_a_key_stay_on_their_node_unless_it_has_too_many() {
         for (through, id) in &calls {
             let partition = usize::from(partition_of(id.partition_key(), 6).0);
             let leader = &stats["partitions"][partition]["leader_name"];
-            let leader = (0..3).position(|it| leader == cluster.name(it));
+            let leader = (0..3).position(|node| leader == cluster.name(node));
             shares[*through][leader.unwrap()] += 1.0 / calls.len() as f64;
         }
         shares
@@ -288,7 +288,7 @@ async fn calls_without_a_key_stay_on_their_node_unless_it_has_too_many() {
     eventually("even load stays local", async || {
         routing.occupy().await;
         let shares = shares(3).await;
-        require((0..3).map(|it| shares[it][it]).sum::<f64>() > 0.9, shares)
+        require((0..3).map(|node| shares[node][node]).sum::<f64>() > 0.9, shares)
     })
     .await;
     eventually("load through one node spreads", async || {

@@ -41,7 +41,7 @@ async fn a_node_logs_and_uses_its_sizing() {
     let threads = fs::read_dir(format!("/proc/{}/task", cluster.id(0).unwrap())).unwrap();
     let names: Vec<_> =
         threads.filter_map(|thread| fs::read_to_string(thread.ok()?.path().join("comm")).ok()).collect();
-    let count = |name| names.iter().filter(|it| it.trim() == name).count();
+    let count = |name| names.iter().filter(|thread| thread.trim() == name).count();
     assert_eq!(["spill", "rocksdb:low", "rocksdb:high"].map(count), [2, 6, 2]);
 }
 

@@ -94,8 +94,8 @@ async fn append_to_stream(cluster: &Cluster, node: usize, number: u64) {
         let enable = json!({"streams": true});
         cluster.ask(node, Method::PATCH, "/services/Dice", &enable).await.success()?;
         let created = api.request(Method::PUT, &url, &[("content-type", "application/json")], "").await;
-        let status = created.map(|it| it.status);
-        observe::require(status.as_ref().is_ok_and(|it| it.is_success()), status)
+        let status = created.map(|answer| answer.status);
+        observe::require(status.as_ref().is_ok_and(|status| status.is_success()), status)
     })
     .await;
     api.post(&url, &json!(number)).await.expect_status(204);

@@ -60,7 +60,7 @@ async fn start(world: &World, target: &str, input: Value) -> String {
 }
 
 async fn wait_for_entry(world: &World, id: &str, kind: &str) {
-    let has_it = || async { journal(world, id).await.iter().any(|it| it == kind) };
+    let has_it = || async { journal(world, id).await.iter().any(|entry| entry == kind) };
     world.eventually(&format!("{id} has {kind}"), has_it).await;
 }
 

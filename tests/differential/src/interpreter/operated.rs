@@ -29,7 +29,7 @@ impl<'a, O: Ops<'a>> Interpreter<'a, O> {
         let id = self.ops.id();
         let label = label.to_owned();
         Box::pin(future.map_ok(move |value| {
-            ledger.history(id, |it| it.passed.insert(label));
+            ledger.history(id, |history| history.passed.insert(label));
             value
         }))
     }

@@ -176,7 +176,7 @@ impl Metadata {
             }
             // Encode and decode the chain, as the metadata plane does.
             let chain = LogChain::from_json(&chain.to_json()).expect("a valid chain");
-            let nodes = |chain: &LogChain| chain.last().map(|it| BTreeSet::from_iter(it.nodes()));
+            let nodes = |chain: &LogChain| chain.last().map(|segment| BTreeSet::from_iter(segment.nodes()));
             documents.moves += u64::from(nodes(&current.1) != nodes(&chain));
             *current = (current.0 + 1, Arc::new(chain));
             outcome = Ok(current.0);

@@ -134,7 +134,7 @@ fn tolerates(cluster: &ControlPlane, parts: &Parts, fault: Lasting, host: HostId
         view.partition_table.partitions.values().all(|entry| {
             let all = entry.replicas.len();
             let quorum = usize::from(entry.write_quorum);
-            let left = entry.replicas.iter().filter(|it| !lost.contains(it));
+            let left = entry.replicas.iter().filter(|node| !lost.contains(node));
             // A takeover also needs a fence quorum.
             quorum < all && quorum > 1 && quorum.max(all - quorum + 1) <= left.count()
         })
@@ -145,7 +145,7 @@ fn cause(cluster: &mut ControlPlane, parts: &Parts, fault: Lasting, host: HostId
     let nodes = cluster.count();
     let others: Vec<HostId> = (1..nodes).map(|step| (host + step) % nodes).collect();
     let other = others[cluster.random().index(others.len())];
-    let links = |others: &[HostId]| others.iter().map(|it| (host.min(*it), host.max(*it))).collect();
+    let links = |others: &[HostId]| others.iter().map(|other| (host.min(*other), host.max(*other))).collect();
     let mut expected = Expected::default();
     match fault {
         Lasting::PartialCut | Lasting::OneWayCut => {

@@ -204,7 +204,8 @@ impl Ledger {
             if before.is_none() && !state.possible.contains(&item) {
                 return Err(format!("list {list} has the unexpected item {token}"));
             }
-            if let Some(Some(before)) = before.filter(|it| it.is_some_and(|it| !seen.contains(&it))) {
+            if let Some(Some(before)) = before.filter(|earlier| earlier.is_some_and(|earlier| !seen.contains(&earlier)))
+            {
                 return Err(format!("list {list} has {token} before {before}"));
             }
             if !seen.insert(token) {

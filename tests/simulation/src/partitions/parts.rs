@@ -142,7 +142,7 @@ impl Parts {
         let version = self.settings().old_version.unwrap_or(STATE_MACHINE_VERSION);
         cluster.wait("the version is not in force", RECOVERY_MAX, |cluster| {
             let document = cluster.view(0).and_then(|view| view.cluster.clone());
-            document.is_some_and(|it| it.state_machine_in_force() == version) && cluster.is_settled()
+            document.is_some_and(|document| document.state_machine_in_force() == version) && cluster.is_settled()
         })?;
         Ok(())
     }

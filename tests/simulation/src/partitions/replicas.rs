@@ -126,7 +126,7 @@ impl Replicas {
     pub(super) fn unfinished(&self, view: &View, expiry: bool) -> Option<String> {
         let mut partitions = view.partition_table.partitions.iter();
         partitions.find_map(|(partition, entry)| {
-            let engine = entry.leader.and_then(|it| self.engine(view, it.node));
+            let engine = entry.leader.and_then(|leader| self.engine(view, leader.node));
             let reader = engine.and_then(|engine| engine.reader(*partition));
             let problem = match reader.as_ref().map(|reader| reader.view()) {
                 Some(Ok(rows)) => unfinished(&rows, expiry)?,

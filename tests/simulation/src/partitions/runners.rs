@@ -177,7 +177,7 @@ fn start_runner(cluster: &ControlPlane, parts: &Parts, number: usize, slots: Opt
     cluster.begin(async move {
         let on_event = |event: Event<'_>| {
             *holder.lock() = match event {
-                Event::Connected(address) => addresses.iter().position(|it| it == address),
+                Event::Connected(address) => addresses.iter().position(|known| known == address),
                 Event::Disconnected(..) => None,
             };
         };

@@ -125,13 +125,13 @@ fn an_overloaded_cluster_keeps_its_metadata_leader_until_that_fails() {
     for (seed, stall_max) in [(0, 1200), (1, 2000)] {
         let scenario = |cluster: &mut ControlPlane| {
             cluster.start_all();
-            cluster.wait("too few voters", RECOVERY_MAX, |it| it.voters() == HOSTS)?;
+            cluster.wait("too few voters", RECOVERY_MAX, |cluster| cluster.voters() == HOSTS)?;
             cluster.settle(RECOVERY_MAX)?;
             let changes = overload(cluster, stall_max, secs(120))?;
             // The servers can change their leader once, before they have noticed their own stalls.
             assert!(changes <= 1, "the leader has changed {changes} times");
 
-            cluster.wait("no leader", secs(10), |it| it.metadata_leader().is_some())?;
+            cluster.wait("no leader", secs(10), |cluster| cluster.metadata_leader().is_some())?;
             let leader = cluster.metadata_leader().unwrap();
             cluster.cut_power(leader);
             let commits = keep_writing(cluster, (leader + 1) % HOSTS);

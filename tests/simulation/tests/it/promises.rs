@@ -30,7 +30,7 @@ fn check(flaw: Flaw, symptoms: &[&str], run: impl Fn(u64) -> Result<(), Violatio
     let found = (0..FLAW_SEEDS).find(|seed| {
         let flawed = flaw::with(Some(flaw), || run(*seed));
         println!("{flaw:?}: seed {seed}: {flawed:?}");
-        flawed.is_err_and(|found| symptoms.iter().any(|it| found.0.contains(it)))
+        flawed.is_err_and(|found| symptoms.iter().any(|symptom| found.0.contains(symptom)))
     });
     let seed = found.unwrap_or_else(|| panic!("no seed finds {flaw:?}"));
     if seed >= CASE_SEEDS {

@@ -71,8 +71,9 @@ pub(super) async fn delete(
 /// Fails if accepted work needs a deployment.
 async fn check_work(context: &Context, schema: &Schema, id: DeploymentId) -> Result<(), AdminError> {
     let deployment = schema.deployment(id).ok_or(AdminError::NoDeploymentToDelete(id))?;
-    let runs_there =
-        |service: &str, handler: &str| schema.resolve_retained(service, handler).is_ok_and(|it| it.deployment == id);
+    let runs_there = |service: &str, handler: &str| {
+        schema.resolve_retained(service, handler).is_ok_and(|resolved| resolved.deployment == id)
+    };
     let refuse = |service: &str, handler: &str, work: String, advice: &str| {
         Err(ReleaseError::HasHandler(id, format!("{service}/{handler}"), work, advice.to_owned()).into())
     };

@@ -34,7 +34,7 @@ pub(super) struct Asked {
 /// Parses the names of doubts, which commas separate.
 pub(super) fn parse_accepted(text: Option<&str>) -> Result<Vec<Reason>, AdminError> {
     let parse = |text: &str| {
-        DOUBTS.into_iter().find(|it| name(*it).as_str() == text.trim()).ok_or_else(|| AdminError::Field {
+        DOUBTS.into_iter().find(|doubt| name(*doubt).as_str() == text.trim()).ok_or_else(|| AdminError::Field {
             field: "accept",
             reason: format!("cannot accept '{text}': use one of {}", names(DOUBTS).join(", ")),
         })

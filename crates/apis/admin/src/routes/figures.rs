@@ -69,7 +69,7 @@ async fn figures(
     let query = FiguresQuery { service, since, period_ms };
     let figures = abide_figures::collect(context.engine.partitions(), &query).await;
     let mut series = figures.report.series;
-    series.retain(|series| selection.handler.as_ref().is_none_or(|it| *it == series.handler));
+    series.retain(|series| selection.handler.as_ref().is_none_or(|handler| *handler == series.handler));
     Ok(Json(ServiceFigures {
         from: time_of(Timestamp(since)),
         to: time_of(now),

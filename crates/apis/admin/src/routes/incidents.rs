@@ -61,7 +61,7 @@ async fn incidents(
     Readable(visible): Readable,
     Query(query): Query<IncidentQuery>,
 ) -> Result<Json<Incidents>, AdminError> {
-    let is_wanted = |service: &str| query.service.as_deref().is_none_or(|it| it == service);
+    let is_wanted = |service: &str| query.service.as_deref().is_none_or(|wanted| wanted == service);
     let is_listed = |service: &str, handler: &str| {
         let handler = Handler { service, handler: Some(handler), scope: None };
         is_wanted(service) && visible.covers(handler)
@@ -195,7 +195,7 @@ fn releases(
                 visible.mask_credentials(&mut address, &mut Default::default());
                 address
             }),
-            revision: deployment.and_then(|it| Some(it.services.get(service)?.revision)),
+            revision: deployment.and_then(|deployment| Some(deployment.services.get(service)?.revision)),
             current: current == Some(*id),
             count: *count,
         }

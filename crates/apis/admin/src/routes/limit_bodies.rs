@@ -190,7 +190,7 @@ impl RuleRequest {
                 .concurrency
                 .or(self.concurrency)
                 .unwrap_or_else(|| kept.and_then(|rule| rule.limits.concurrency)),
-            rate: self.rate().map_or(limits.rate, |written| written.map(|it| it.rate)),
+            rate: self.rate().map_or(limits.rate, |written| written.map(|written| written.rate)),
             burst: self.limits.burst.or(self.burst).unwrap_or(limits.burst),
             priority: self.priority.unwrap_or(limits.priority),
             count_callbacks: self.count_callbacks.unwrap_or(limits.count_callbacks),

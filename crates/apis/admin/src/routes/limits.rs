@@ -90,7 +90,7 @@ async fn change(
             let changes = rules.iter().map(|rule| rule.change(book, missing));
             let changes = changes.collect::<Result<Vec<RuleChange>, _>>()?;
             let next = book.with(&changes, now)?;
-            if !next.features().all(|it| context.engine.has(it)) {
+            if !next.features().all(|feature| context.engine.has(feature)) {
                 return Err(AdminError::RulesUnsupported);
             }
             Ok((next, changes))

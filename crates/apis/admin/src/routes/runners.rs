@@ -38,11 +38,11 @@ async fn list(State(context): State<Arc<Context>>, Readable(visible): Readable) 
     let schema = context.schema();
     let names = report.names.into_iter().filter_map(|(name, found)| {
         let deployment =
-            schema.runners().iter().rfind(|(_, it)| **it == name).and_then(|(id, _)| schema.deployment(*id));
-        let mut services = deployment.into_iter().flat_map(|it| it.services.keys());
+            schema.runners().iter().rfind(|(_, known)| **known == name).and_then(|(id, _)| schema.deployment(*id));
+        let mut services = deployment.into_iter().flat_map(|deployment| deployment.services.keys());
         (!visible.is_limited() || services.any(|service| visible.covers_service(service))).then(|| Name {
             name,
-            deployment: deployment.map(|it| it.id.to_string()),
+            deployment: deployment.map(|deployment| deployment.id.to_string()),
             runners: found.tunnels.into_iter().map(runner).collect(),
             left_at: found.left_at.map(|at| time_of(Timestamp(at))),
         })
@@ -74,7 +74,7 @@ fn runner(tunnel: TunnelReport) -> Runner {
 /// What an invocation that waits for the runners of `name` has to know about them.
 pub(super) fn awaited(report: &Report, name: &str) -> Awaited {
     let found = report.names.get(name);
-    let tunnels = || found.into_iter().flat_map(|it| &it.tunnels);
+    let tunnels = || found.into_iter().flat_map(|runners| &runners.tunnels);
     // A program that computes can be too busy for pings, which does not matter while it has no free slot.
     let is_silent = |it: &TunnelReport| it.state == TunnelState::Silent;
     let is_ready = |it: &&TunnelReport| it.state == TunnelState::Ready || is_silent(it) && it.slots <= it.running;

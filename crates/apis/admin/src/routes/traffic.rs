@@ -143,8 +143,11 @@ async fn change(
     });
     let schema = changed.await?;
     tracing::info!(deployment = %id, "traffic changed");
-    let gains = |it: &&Deployment| {
-        it.services.keys().any(|name| schema.is_current(it.id, name) && !before.is_current(it.id, name))
+    let gains = |deployment: &&Deployment| {
+        deployment
+            .services
+            .keys()
+            .any(|name| schema.is_current(deployment.id, name) && !before.is_current(deployment.id, name))
     };
     if !schema.deployments().any(|it| gains(&it)) && schema.ramps().eq(before.ramps()) {
         warnings.add("the traffic has not changed: new invocations go to the same deployments as before");
@@ -224,7 +227,7 @@ fn share(schema: &Schema, deployment: &Deployment, figures: &Collected, visible:
         revision: service.revision,
         percent: match schema.candidate_of(&service.name) {
             Some((candidate, ramp)) if candidate == id => ramp.percent(),
-            ramp if schema.is_current(id, &service.name) => 100 - ramp.map_or(0, |(_, it)| it.percent()),
+            ramp if schema.is_current(id, &service.name) => 100 - ramp.map_or(0, |(_, ramp)| ramp.percent()),
             _ => 0,
         },
     });
@@ -302,9 +305,9 @@ fn readable(judgement: &str, may_read: impl Fn(&str) -> bool) -> String {
 
 /// The registrations and the changes of the traffic from `since` on that concern a wanted service.
 pub(super) fn releases(schema: &Schema, since: Timestamp, is_wanted: impl Fn(&str) -> bool) -> Vec<Release> {
-    let registered = schema.deployments().filter(|it| it.services.keys().any(|name| is_wanted(name)));
+    let registered = schema.deployments().filter(|deployment| deployment.services.keys().any(|name| is_wanted(name)));
     let registered = registered.map(|it| (it.created_at, it.id, "registered", ""));
-    let changed = schema.releases().iter().filter(|it| it.services.iter().any(|name| is_wanted(name)));
+    let changed = schema.releases().iter().filter(|release| release.services.iter().any(|name| is_wanted(name)));
     let changed = changed.map(|release| {
         let kind = match release.kind {
             ReleaseKind::Promoted => "promoted",

@@ -376,10 +376,12 @@ fn target() -> [Column<Row>; 5] {
 
 fn concurrency_scope() -> [Column<Row>; 4] {
     [
-        Column::new("scope", Ty::Text, |row| row.invocation.concurrency_scope.as_ref().map(|it| &it.scope).into()),
+        Column::new("scope", Ty::Text, |row| {
+            row.invocation.concurrency_scope.as_ref().map(|concurrency| &concurrency.scope).into()
+        }),
         Column::new("limit_key", Ty::Text, |row| {
             let concurrency_scope = row.invocation.concurrency_scope.as_ref();
-            concurrency_scope.and_then(|it| it.limit_key.as_ref()).into()
+            concurrency_scope.and_then(|concurrency| concurrency.limit_key.as_ref()).into()
         }),
         Column::new("idempotency_key", Ty::Text, |row| row.invocation.idempotency_key.as_ref().into()),
         Column::new("invoked_by", Ty::Text, |row| row.invoked_by().into()),

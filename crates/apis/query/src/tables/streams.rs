@@ -75,7 +75,7 @@ fn columns() -> Vec<Column<Row>> {
         Column::new("closed", Ty::Bool, |row| row.stream.is_closed.into()),
         Column::new("owner_id", Ty::Text, |row| {
             let owner = row.stream.owner.as_ref();
-            owner.and_then(|it| InvocationId::from_bytes(&it.invocation)).map(|id| id.to_string()).into()
+            owner.and_then(|owner| InvocationId::from_bytes(&owner.invocation)).map(|id| id.to_string()).into()
         }),
         Column::new("producers", Ty::U32, |row| row.stream.producers.into()),
         Column::new("created_at", Ty::Time, |row| row.stream.created_at.into()),

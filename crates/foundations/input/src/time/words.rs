@@ -125,7 +125,8 @@ impl Parts<'_> {
     fn local(&self, now: DateTime, direction: Direction) -> Result<DateTime, &'static str> {
         let clock = self.clock.unwrap_or_default();
         let after = |days: i8| now.date().saturating_add(i64::from(days).days());
-        let is_weekday = |date: &Date| self.weekday.is_none_or(|it| it == date.weekday().to_sunday_zero_offset());
+        let is_weekday =
+            |date: &Date| self.weekday.is_none_or(|weekday| weekday == date.weekday().to_sunday_zero_offset());
         let date = match (self.year, self.month, self.day, self.days_from_today) {
             (Some(year), Some(month), Some(day), None) => Date::new(year, month, day)
                 .map_err(|_| "the calendar has no such day: use a date such as 2027-01-31")?,

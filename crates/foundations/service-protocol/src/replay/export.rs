@@ -112,7 +112,8 @@ impl Recording {
             Some(RawEntry { ty: entry.code, payload })
         });
         let journal = entries.collect::<Option<Vec<_>>>();
-        let has_input = |journal: &Vec<RawEntry>| journal.first().is_some_and(|it| it.ty == MessageType::Input.code());
+        let has_input =
+            |journal: &Vec<RawEntry>| journal.first().is_some_and(|entry| entry.ty == MessageType::Input.code());
         let parse = |id: &str| id.parse().map_err(|_| ExportError::Damaged("id"));
         Ok(Self {
             id: parse(&export.id)?,

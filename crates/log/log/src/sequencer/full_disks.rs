@@ -11,7 +11,7 @@ impl Sequencer {
     /// Whether a commit needs a log server whose disk is full. While this is true, all appended records go to the
     /// reserve of that disk, so the leader must stop accepting commands that add data.
     pub fn lacks_space(&self) -> bool {
-        let voters = || self.replicas.iter().filter(|it| it.votes() && it.link != Link::Down);
+        let voters = || self.replicas.iter().filter(|replica| replica.votes() && replica.link != Link::Down);
         voters().any(|it| it.is_full) && voters().filter(|it| !it.is_full).count() < self.write_quorum
     }
 

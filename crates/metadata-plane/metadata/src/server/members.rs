@@ -200,7 +200,7 @@ fn draining_with_replicas(core: &Core) -> BTreeSet<u64> {
     let mut draining: Vec<NodeId> = draining.map(|(node, _)| node).collect();
     if !draining.is_empty() {
         let table: PartitionTable = core.document().unwrap_or_default();
-        draining.retain(|node| table.partitions.values().any(|it| it.replicas.contains(node)));
+        draining.retain(|node| table.partitions.values().any(|entry| entry.replicas.contains(node)));
     }
     draining.into_iter().map(|node| node.0.into()).collect()
 }

@@ -148,8 +148,8 @@ impl Trial {
         let random = &mut self.random;
         let mut sum = 0;
         let drawn = random.random_range(0..100);
-        let handler = self.handlers.iter().position(|it| {
-            sum += it.percent;
+        let handler = self.handlers.iter().position(|handler| {
+            sum += handler.percent;
             drawn < sum
         });
         let handler = handler.unwrap();

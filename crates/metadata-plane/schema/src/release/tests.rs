@@ -25,7 +25,7 @@ type Register = fn(&Schema, Discovered, &RegisterOptions<'_>) -> Result<(Schema,
 fn discovered(id: DeploymentId, handlers: &[&str]) -> Discovered {
     let services = handlers.iter().map(|path| {
         let (service, handler) = path.split_once('/').unwrap();
-        let (ty, handler) = handler.strip_prefix("*/").map_or(("SERVICE", handler), |it| ("VIRTUAL_OBJECT", it));
+        let (ty, handler) = handler.strip_prefix("*/").map_or(("SERVICE", handler), |name| ("VIRTUAL_OBJECT", name));
         json!({"name": service, "ty": ty, "handlers": [{"name": handler}]})
     });
     let services: Vec<_> = services.collect();
@@ -215,7 +215,7 @@ fn calls_keep_the_type_of_service_that_their_caller_knows() {
 
 #[test]
 fn a_deployment_is_withdrawn_while_its_traffic_is_back_at_an_earlier_one() {
-    let of_v2 = |names: &[&str]| names.iter().map(|it| (V2, (*it).to_owned())).collect();
+    let of_v2 = |names: &[&str]| names.iter().map(|name| (V2, (*name).to_owned())).collect();
     let promoted = promote(&with_standby(), V2, NOW).unwrap();
     for schema in [&with_standby(), &ramping(), &promoted] {
         assert_eq!(schema.withdrawn(), of_v2(&[]));
@@ -297,7 +297,7 @@ fn no_sequence_of_releases_revives_a_setting_or_drops_one_silently() {
             };
             let Some(next) = next else { continue };
             check_settings(&schema, &next, action < 2 && next.is_current(id, "S"), &place);
-            streams = streams.filter(|_| next.deployments().any(|it| it.services.contains_key("S")));
+            streams = streams.filter(|_| next.deployments().any(|deployment| deployment.services.contains_key("S")));
             if let Ok(service) = next.service("S") {
                 assert_eq!(service.streams, streams.unwrap_or_default(), "{place}");
             }
@@ -326,7 +326,7 @@ fn check_settings(before: &Schema, after: &Schema, is_discovered: bool, place: &
     let said = side_effects(before, after).into_iter().find(|it| it.starts_with("S: ")).unwrap_or_default();
     let old = before.service("S").ok();
     let new = after.service("S").ok();
-    let [old_expiry, new_expiry] = [old, new].map(|it| it.and_then(|it| it.state_limits.expiry));
+    let [old_expiry, new_expiry] = [old, new].map(|service| service.and_then(|service| service.state_limits.expiry));
     // Any other expiry would cover a time in which no uses were recorded.
     assert!(new_expiry.is_none() || new_expiry == old_expiry, "{place}");
     assert_eq!(said.contains("state_retention"), new_expiry != old_expiry, "{place}: {said}");

@@ -47,7 +47,7 @@ fn free_space(server: &Weak<LogServer>, stores: &Weak<PartitionStores>, stop: &C
     while !stop.is_cancelled() {
         if let Some(stores) = stores.upgrade() {
             let server = server.upgrade();
-            let room = || server.as_ref().map_or(u64::MAX, |it| it.room_for_deletions());
+            let room = || server.as_ref().map_or(u64::MAX, |server| server.room_for_deletions());
             // This also tells an idle log server that its disk has become full, or has space again.
             room();
             let is_full = server.as_ref().is_some_and(|it| it.is_full());

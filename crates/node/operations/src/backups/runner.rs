@@ -86,7 +86,7 @@ impl Runner<'_> {
 
     /// Returns when the claim is lost.
     async fn keep_claim(&self, id: &str, mut renewed_at: Instant) {
-        let renew = |it: &mut Schedule| it.claim.iter_mut().for_each(|claim| claim.renewals += 1);
+        let renew = |schedule: &mut Schedule| schedule.claim.iter_mut().for_each(|claim| claim.renewals += 1);
         loop {
             let renewal = async {
                 sleep(RENEW_INTERVAL).await;

@@ -33,7 +33,7 @@ pub(crate) async fn list(backups: &Backups, known: &KnownFiles) -> Result<Vec<Ba
     if summaries.iter().any(|it| !it.problem.is_empty()) {
         // A backup that was deleted meanwhile lacks its files, but is not damaged.
         let remaining = backups.list().await?;
-        summaries.retain(|summary| remaining.iter().any(|it| it.id == summary.id));
+        summaries.retain(|summary| remaining.iter().any(|kept| kept.id == summary.id));
     }
     Ok(summaries)
 }
@@ -69,10 +69,10 @@ pub(crate) async fn verify(
     // Those of the same cluster first, because another one may be a test. Among them older ones first, because a newer
     // one may contain the mistake that the restore is to undo.
     let at = summary.created_at;
-    others.sort_by_key(|it| {
-        let is_own = |it: &BackupManifest| it.cluster.fingerprint == summary.fingerprint;
-        let is_foreign = !it.manifest.as_ref().is_ok_and(is_own);
-        (is_foreign, at < it.created_at, at.abs_diff(it.created_at))
+    others.sort_by_key(|other| {
+        let is_own = |manifest: &BackupManifest| manifest.cluster.fingerprint == summary.fingerprint;
+        let is_foreign = !other.manifest.as_ref().is_ok_and(is_own);
+        (is_foreign, at < other.created_at, at.abs_diff(other.created_at))
     });
     // Its listings must be newer than these backups.
     let check = backups.check(known);

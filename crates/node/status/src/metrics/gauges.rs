@@ -72,7 +72,16 @@ fn cluster(member: &Member, status: &NodeStatus) {
 
 fn credentials(member: &Member, status: &NodeStatus) {
     let token = crate::credentials::tokens(&member.metadata.view()).map(|it| it.expires_at).min();
-    let own = |name| (name, status.credentials.iter().find(|it| it.name == name).map(|it| it.expires_at));
+    let own = |name| {
+        (
+            name,
+            status
+                .credentials
+                .iter()
+                .find(|credential| credential.name == name)
+                .map(|credential| credential.expires_at),
+        )
+    };
     for (kind, at) in [own("certificate"), own("authority"), ("token", token)] {
         gauge!("abide_credential_expiry_timestamp_seconds", "kind" => kind).set(number(at.unwrap_or(0) / 1000));
     }

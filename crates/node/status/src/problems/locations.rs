@@ -55,7 +55,7 @@ fn check_voters(cluster: &ClusterStatus, layout: &Layout, survival: &Survival, r
     };
     let votes = |node: &&NodeEntry| voters.nodes.contains(&NodeId(node.node));
     let servers = || cluster.nodes.iter().filter(|node| has_role(node, Role::MetadataServer));
-    let beside = |node: &NodeEntry| servers().filter(votes).filter(|it| it.location == node.location).count();
+    let beside = |node: &NodeEntry| servers().filter(votes).filter(|server| server.location == node.location).count();
     let Some(crowded) = servers().filter(votes).max_by_key(|node| beside(node)) else {
         return;
     };

@@ -93,7 +93,7 @@ fn check_damage(node: &NodeEntry, report: &mut Report) {
 /// Reports leaders that reach a quorum and still cannot commit.
 pub(super) fn check_commits(cluster: &ClusterStatus, report: &mut Report) {
     let statuses = cluster.nodes.iter().filter(|node| is_reachable(node));
-    let replicas = statuses.flat_map(|node| node.status.iter().flat_map(|it| &it.replicas));
+    let replicas = statuses.flat_map(|node| node.status.iter().flat_map(|status| &status.replicas));
     let stalled = replicas.filter(|it| it.state() == ReplicaState::Active && it.uncommitted_ms > BEHIND_MS_MAX);
     let mut partitions = BTreeSet::new();
     let mut slow = BTreeSet::new();

@@ -130,9 +130,9 @@ fn wait_and_remove(cluster: &ClusterStatus, id: u32, status: Option<&NodeStatus>
         return format!("run {steps}");
     }
     // An operator may have taken the votes of all others. The drain would then wait for ever.
-    let can_succeed = |it: &&NodeEntry| {
-        let is_server = it.status.as_ref().is_some_and(|it| it.metadata_server.is_some());
-        it.state == "active" && is_server
+    let can_succeed = |other: &&NodeEntry| {
+        let is_server = other.status.as_ref().is_some_and(|status| status.metadata_server.is_some());
+        other.state == "active" && is_server
     };
     match cluster.nodes.iter().find(can_succeed) {
         Some(other) => format!(

@@ -174,7 +174,7 @@ impl Layout {
         };
         let has_removed = |nodes: &BTreeSet<NodeId>| nodes.iter().any(|node| !self.nodes.contains_key(node));
         let is_needed = |segment: &ClosedSegment| {
-            let mut voters = partition.write.nodes.iter().filter(|it| self.answers(**it));
+            let mut voters = partition.write.nodes.iter().filter(|node| self.answers(**node));
             voters.any(|node| {
                 let store = partition.stores.get(node);
                 segment.is_missing_on(*node, store.map_or(Lsn::ZERO, |store| store.durable))

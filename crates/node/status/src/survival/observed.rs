@@ -89,7 +89,7 @@ fn node(entry: &NodeEntry) -> Node {
         },
         location: entry.location.clone(),
         roles: entry.roles.iter().filter_map(|role| role.parse().ok()).collect(),
-        is_full: status.is_some_and(|it| it.disk.as_ref().is_some_and(|disk| disk.is_full)),
+        is_full: status.is_some_and(|status| status.disk.as_ref().is_some_and(|disk| disk.is_full)),
     }
 }
 
@@ -152,7 +152,8 @@ impl Observed<'_> {
             self.log(*node).is_some_and(|log| {
                 let mut stored = log.segments.iter();
                 log.damaged_records == 0
-                    && (end.0 <= log.trimmed || stored.any(|it| it.epoch == segment.epoch().0 && end.0 <= it.tail))
+                    && (end.0 <= log.trimmed
+                        || stored.any(|held| held.epoch == segment.epoch().0 && end.0 <= held.tail))
             })
         };
         let members: BTreeSet<NodeId> = segment.nodes().collect();

@@ -35,7 +35,7 @@ fn tolerance_by_trial(layout: &Layout, groups: &[Vec<NodeId>]) -> usize {
     let stops = |failed: &u32| {
         let failed = (0..).zip(groups).filter(|(bit, _)| failed >> bit & 1 == 1);
         let nodes = failed.flat_map(|(_, nodes)| nodes);
-        let layout = nodes.fold(layout.clone(), |it, node| it.with(*node, Liveness::Down));
+        let layout = nodes.fold(layout.clone(), |layout, node| layout.with(*node, Liveness::Down));
         !layout.survival().outage().is_empty()
     };
     let smallest = (0..1 << groups.len()).filter(stops).map(u32::count_ones).min();
@@ -49,7 +49,7 @@ fn the_tolerance_is_the_largest_number_of_failures_that_stop_nothing() {
             let layout = layout(zones, quorum).with(NodeId(down), Liveness::Down);
             let nodes = Vec::from_iter(layout.nodes.keys().map(|node| vec![*node]));
             let in_zone = |zone| {
-                let nodes = layout.nodes.iter().filter(|(_, it)| it.location == zone);
+                let nodes = layout.nodes.iter().filter(|(_, node)| node.location == zone);
                 nodes.map(|(node, _)| *node).collect()
             };
             let by_zone = ["a", "b", "c", "d", "e"].map(in_zone);

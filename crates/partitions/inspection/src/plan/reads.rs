@@ -97,7 +97,7 @@ impl Planner<'_> {
             }
             Subject::Promise(name) => {
                 let row = self.client.row(info.partition, keys::promise(&service, key, name)).await?;
-                row.is_some_and(|row| Promise::decode(row).ok().is_none_or(|it| it.outcome.is_some()))
+                row.is_some_and(|row| Promise::decode(row).ok().is_none_or(|promise| promise.outcome.is_some()))
             }
             Subject::Output(id) => self.read(*id).await?.is_none_or(|it| it.row.status() == Status::Completed),
         };

@@ -60,7 +60,8 @@ impl Planner<'_> {
     /// Whether the handler takes all its steps even if the failed ones have no result yet.
     pub(super) async fn ignores_failures(&self, replayer: &dyn Replayer, stored: &Stored) -> bool {
         let is_kept = |entry: &RawEntry| {
-            let is_failure = entry.is_notification() && Notification::decode(entry).is_ok_and(|it| it.is_failure());
+            let is_failure = entry.is_notification()
+                && Notification::decode(entry).is_ok_and(|notification| notification.is_failure());
             !is_failure && entry.ty != MessageType::Output.code()
         };
         self.replay_part(replayer, stored, is_kept).await == Replay::Same

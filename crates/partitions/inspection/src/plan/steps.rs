@@ -101,7 +101,7 @@ pub(super) enum Kind {
 impl Reaction {
     /// Whether it has another step like the one that has failed, such as `mail 3` after `mail 2`.
     pub(super) fn repeats_cause(&self) -> bool {
-        let without_numbers = |name: &str| name.replace(|it: char| it.is_ascii_digit(), "");
+        let without_numbers = |name: &str| name.replace(|character: char| character.is_ascii_digit(), "");
         self.names.iter().any(|name| without_numbers(name) == without_numbers(&self.cause))
     }
 }

@@ -105,7 +105,7 @@ async fn exchange_probe(
             if verdict.is_none() {
                 verdict = probe.read(piece.map_err(|error| error.to_string())?);
             }
-            if let Some(verdict) = verdict.take_if(|it| has_ended || matches!(it, Verdict::Escaped(_))) {
+            if let Some(verdict) = verdict.take_if(|verdict| has_ended || matches!(verdict, Verdict::Escaped(_))) {
                 return Poll::Ready(Ok(verdict));
             }
         }

@@ -274,7 +274,7 @@ async fn drive<T>(
     poll_fn(|cx| {
         // Tokio runs a woken task next, so each message would get a write of its own. The attempts of the other streams
         // often have theirs ready too, because one commit has answered them all.
-        has_yielded = !has_yielded && shared.upgrade().is_some_and(|it| it.streams() > 1);
+        has_yielded = !has_yielded && shared.upgrade().is_some_and(|connection| connection.streams() > 1);
         if has_yielded {
             ready!(pin!(yield_now()).poll(cx));
         }

@@ -202,7 +202,7 @@ fn runs(block: &[u8]) -> Vec<&[u8]> {
         // The highest four bits are flags.
         let count = (u32::from_le_bytes(*count) & 0x0fff_ffff) as usize;
         let (entries, starts) = rest.split_at(rest.len().checked_sub(count * 4)?);
-        let starts = starts.as_chunks().0.iter().map(|it| u32::from_le_bytes(*it) as usize);
+        let starts = starts.as_chunks().0.iter().map(|bytes| u32::from_le_bytes(*bytes) as usize);
         let ends = starts.clone().skip(1).chain([entries.len()]);
         starts.zip(ends).map(|(start, end)| entries.get(start..end)).collect::<Option<Vec<_>>>()
     };

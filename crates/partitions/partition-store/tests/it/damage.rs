@@ -46,7 +46,7 @@ fn write(store: &mut PartitionStore, numbers: impl Iterator<Item = u32>, bytes: 
 /// The latest file with this extension.
 fn latest(dir: &Path, extension: &str) -> PathBuf {
     let paths = fs::read_dir(dir).unwrap().map(|it| it.unwrap().path());
-    let paths = paths.filter(|it| it.extension().is_some_and(|it| it == extension));
+    let paths = paths.filter(|path| path.extension().is_some_and(|found| found == extension));
     paths.max().unwrap()
 }
 

@@ -65,7 +65,7 @@ impl SlotQueue {
     pub(crate) fn served(&self, leader: PartitionId, now: Instant) {
         self.change(|state| {
             state.queue.served(leader, now);
-            if let Some((_, since)) = state.first.as_mut().filter(|it| it.0 == leader) {
+            if let Some((_, since)) = state.first.as_mut().filter(|first| first.0 == leader) {
                 *since = now;
             }
         });

@@ -54,7 +54,7 @@ impl<'a> WholeRows<'a> {
     pub(super) fn of(&mut self, key: &[u8], row: Bytes) -> Result<Option<Shown>, StoreError> {
         let is = |table: Table| key[0] == table as u8;
         let bytes_max = self.value_bytes_max;
-        let is_wanted = |value: Option<&SharedValue>| value.is_some_and(|it| it.size <= bytes_max);
+        let is_wanted = |value: Option<&SharedValue>| value.is_some_and(|value| value.size <= bytes_max);
         if is(Table::Journal)
             && let Some(entry) = decode::<JournalEntry>(&row).filter(|it| it.shared.is_some())
         {

@@ -185,7 +185,7 @@ fn of_effects(effects: &AttemptEffects) -> Value {
             let mut told = entry("command", command);
             if let Some(sharing) = &effect.sharing {
                 let size = sharing.value.as_ref().map_or(0, |value| value.size);
-                let sent: usize = sharing.pieces.iter().map(|it| it.content.len()).sum();
+                let sent: usize = sharing.pieces.iter().map(|piece| piece.content.len()).sum();
                 told["bytes"] = json!(command.payload.len() as u64 + size);
                 told["bytes_in_log"] = json!(command.payload.len() + sent);
             }

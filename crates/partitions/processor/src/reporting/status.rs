@@ -314,7 +314,7 @@ impl Statuses {
 
     /// The number of partitions that this node leads.
     pub(crate) fn leading(&self) -> usize {
-        let roles = self.0.iter().filter_map(|slot| slot.lock().as_ref().map(|it| it.role));
+        let roles = self.0.iter().filter_map(|slot| slot.lock().as_ref().map(|status| status.role));
         roles.filter(|role| *role == PartitionRole::Leader).count()
     }
 }

@@ -147,9 +147,9 @@ proptest! {
             let mut leader = leader(head_max, 0, 0);
             // Each lane has its place before any is awaited.
             let numbers: Vec<_> = sent.iter().map(|(target, _)| leader.send(target)).collect();
-            let firsts: Vec<_> = TARGETS.iter().filter_map(|it| sent.iter().position(|(target, _)| target == it)).collect();
+            let firsts: Vec<_> = TARGETS.iter().filter_map(|wanted| sent.iter().position(|(target, _)| target == wanted)).collect();
             leader.start();
-            for number in numbers.into_iter().filter(|it| sent[*it as usize].1 && !firsts.contains(&(*it as usize))) {
+            for number in numbers.into_iter().filter(|number| sent[*number as usize].1 && !firsts.contains(&(*number as usize))) {
                 leader.set_awaited(number, true);
             }
             leader.slots = 1;

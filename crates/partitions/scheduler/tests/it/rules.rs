@@ -234,7 +234,7 @@ fn whatever_hangs_leaves_reserved_slots_to_all_that_are_not_part_of_it() {
                 leader.begin(id);
                 free -= 1;
             }
-            let waiting = leader.open.keys().filter(|it| !leader.running.contains(it));
+            let waiting = leader.open.keys().filter(|number| !leader.running.contains(number));
             for number in waiting.copied().collect::<Vec<_>>() {
                 assert_eq!(leader.why(number), Some(Blocked::Slots));
                 leader.end(number);

@@ -77,7 +77,7 @@ impl History {
         let mut surplus = Vec::new();
         let select = |listed: &[ListedBackup]| {
             // An operator may have deleted backups since the check.
-            self.scheduled.retain(|(id, _)| listed.iter().any(|it| it.id == *id));
+            self.scheduled.retain(|(id, _)| listed.iter().any(|backup| backup.id == *id));
             surplus = self.surplus(retention);
             surplus.clone()
         };

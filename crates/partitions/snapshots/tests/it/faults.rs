@@ -314,7 +314,7 @@ async fn four_backups() -> (World, Vec<String>) {
 async fn a_damaged_backup_does_not_count_and_does_not_affect_others() {
     let (mut world, own) = four_backups().await;
     let before = world.bucket.lock().clone();
-    for (key, damage) in own.iter().flat_map(|key| DAMAGES.map(|it| (key, it))) {
+    for (key, damage) in own.iter().flat_map(|key| DAMAGES.map(|damage| (key, damage))) {
         println!("{damage:?} {key}");
         world.reset(&before, 0..0, Fault::Refused);
         world.bucket.lock().damage(key, damage);
@@ -372,7 +372,7 @@ async fn the_next_snapshot_is_usable_whichever_object_was_damaged() {
     let mut world = World::new(0);
     world.publish(1).await.unwrap();
     let before = world.bucket.lock().clone();
-    for (at, damage) in (0..before.objects.len()).flat_map(|at| DAMAGES[..4].iter().map(move |it| (at, *it))) {
+    for (at, damage) in (0..before.objects.len()).flat_map(|at| DAMAGES[..4].iter().map(move |damage| (at, *damage))) {
         world.reset(&before, 0..0, Fault::Refused);
         world.publish(2).await.unwrap();
         let key = &world.keys()[at];

@@ -152,7 +152,7 @@ impl Bucket {
         let Request { method, key, fields, body } = request;
         let has = |name: &str| fields.contains_key(name);
         let object = self.objects.get(key);
-        let is_changed = |tag: &String| object.is_none_or(|it| it.tag.to_string() != *tag);
+        let is_changed = |tag: &String| object.is_none_or(|object| object.tag.to_string() != *tag);
         let mut xml = String::new();
         match (method.as_str(), object) {
             ("GET", _) if has("prefix") => xml = self.list(&fields["prefix"]),

@@ -135,7 +135,7 @@ impl Transaction<'_> {
         let trouble = Trouble::of(row);
         let tally_id = TallyId::of(row, trouble.as_ref());
         let mut tally = self.load_tally(tally_id)?.unwrap_or_else(|| Tally {
-            service: row.target.as_ref().map_or_else(String::new, |it| it.service.clone()),
+            service: row.target.as_ref().map_or_else(String::new, |target| target.service.clone()),
             failures: trouble.as_ref().map(Failures::of),
             has_other_causes: trouble.is_some() && row.tally_kind() == TallyKind::OtherCauses,
             ..Tally::default()

@@ -86,8 +86,10 @@ impl Check<'_> {
             // Journals without `shares_values` are skipped. If the flag were wrong, the counts would not match.
             for index in journal_rows(row).filter(|_| row.shares_values) {
                 let entries = self.store.get(&keys::journal(id, index))?;
-                values
-                    .extend(unpack_entries(id, entries.unwrap_or_default())?.filter_map(|it| it.shared.map(|it| *it)));
+                values.extend(
+                    unpack_entries(id, entries.unwrap_or_default())?
+                        .filter_map(|entry| entry.shared.map(|value| *value)),
+                );
             }
         }
         Ok(values)

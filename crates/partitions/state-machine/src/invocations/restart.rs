@@ -217,9 +217,9 @@ fn refusal(old: &Invocation, restart: &proto::RestartAsNew) -> Option<RestartOut
     let is_workflow = old.target.as_ref().is_some_and(|target| target.service_kind() == proto::ServiceKind::Workflow);
     let plan = restart.continuation.as_ref();
     // Another restart or a dismissal came first.
-    let is_outdated = plan.is_some_and(|it| {
-        it.incarnation != old.incarnation
-            || it.is_repair && (old.is_restarted || old.is_dismissed && !it.accepts_dismissal)
+    let is_outdated = plan.is_some_and(|plan| {
+        plan.incarnation != old.incarnation
+            || plan.is_repair && (old.is_restarted || old.is_dismissed && !plan.accepts_dismissal)
     });
     let has_failed =
         matches!(old.outcome.as_ref().and_then(|it| it.outcome.as_ref()), Some(proto::outcome::Outcome::Failure(_)));

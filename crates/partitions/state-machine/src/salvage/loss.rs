@@ -89,7 +89,7 @@ impl Loss {
     pub(super) fn of_row(key: &[u8]) -> Option<Self> {
         let is = |table: Table| key.first() == Some(&(table as u8));
         let id = || Some(InvocationId::from_bytes(key.get(1..=InvocationId::LENGTH)?)?.to_string());
-        let object = || keys::parse_object(key).map(|it| format!("{}/{}", it.service, it.key));
+        let object = || keys::parse_object(key).map(|object| format!("{}/{}", object.service, object.key));
         let entry = || {
             let name = String::from_utf8_lossy(keys::parse_object(key)?.rest);
             Some(format!("{}: {name}", object()?))

@@ -154,7 +154,7 @@ fn check_other_values(store: &mut dyn Store, findings: &mut Findings) -> Result<
     };
     check(Table::Promise, |row| {
         let promise = Promise::decode(row.clone()).unwrap_or_default();
-        Vec::from_iter(promise.shared_outcome.map(|it| *it))
+        Vec::from_iter(promise.shared_outcome.map(|value| *value))
     })?;
     check(Table::Outbox, |row| Vec::from_iter(value_of_message(row)))?;
     check(Table::Inbox, |row| Waiting::read(row).map(Waiting::values).unwrap_or_default())

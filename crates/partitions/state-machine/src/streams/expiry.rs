@@ -158,7 +158,7 @@ impl Transaction<'_> {
                 return ControlFlow::Break(());
             }
             *rows = rows.saturating_sub(1 + row.len() / BYTES_A_ROW);
-            if rows::is_chunk(key) && StreamChunk::decode(row.clone()).is_ok_and(|it| it.data.is_empty()) {
+            if rows::is_chunk(key) && StreamChunk::decode(row.clone()).is_ok_and(|chunk| chunk.data.is_empty()) {
                 doomed.push(rows::data_of(key));
             }
             doomed.push(Bytes::copy_from_slice(key));

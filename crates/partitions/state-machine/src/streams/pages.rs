@@ -77,7 +77,7 @@ fn chunks_from(store: &dyn Store, incarnation: Incarnation, message: u64) -> Res
     let mut bytes = 0;
     store.scan(&incarnation.chunk(message + 1), &incarnation.producer(""), &mut |_, row| {
         let chunk = decode_row("decode an append", &incarnation.id, row.clone());
-        if chunk.as_ref().is_ok_and(|it| !fits_page(&mut bytes, it)) {
+        if chunk.as_ref().is_ok_and(|chunk| !fits_page(&mut bytes, chunk)) {
             return ControlFlow::Break(());
         }
         let is_damaged = chunk.is_err();

@@ -97,7 +97,7 @@ impl StreamOffset {
     /// Reads the text of an offset.
     pub fn parse(text: &str) -> Option<Self> {
         let mut numbers = text.split('_').map(|number| {
-            let is_hex = number.len() == 16 && number.bytes().all(|it| it.is_ascii_hexdigit());
+            let is_hex = number.len() == 16 && number.bytes().all(|byte| byte.is_ascii_hexdigit());
             u64::from_str_radix(number, 16).ok().filter(|_| is_hex)
         });
         let offset = Self { incarnation: numbers.next()??, messages: numbers.next()??, hash: numbers.next()?? };

@@ -35,7 +35,7 @@ fn replay(partitions: u16, log: impl IntoIterator<Item = (PartitionId, Lsn, Byte
             .or_insert_with(|| (StateMachine::new(partition, partitions), MapStore::default()));
         let bytes = record.len();
         let batch = StateMachine::decode(lsn, record).unwrap();
-        let commands = Vec::from_iter(batch.commands.iter().filter_map(|it| it.kind.clone()));
+        let commands = Vec::from_iter(batch.commands.iter().filter_map(|command| command.kind.clone()));
         count_costs();
         machine.apply(store, lsn, batch).unwrap();
         let costs = take_costs();

@@ -112,7 +112,7 @@ fn a_lost_piece_costs_the_value_that_it_belongs_to() {
     };
     let outcomes: BTreeMap<_, _> = rows(&intact, Table::Piece).iter().map(lose_piece).collect();
     let kinds = |losses: &Vec<String>| {
-        let kinds = losses.iter().filter_map(|it| it.split(' ').next());
+        let kinds = losses.iter().filter_map(|loss| loss.split(' ').next());
         Vec::from_iter(kinds).join(" ")
     };
     let all_kinds = Vec::from_iter(outcomes.keys().map(kinds));

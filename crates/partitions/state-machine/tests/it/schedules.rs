@@ -298,7 +298,8 @@ fn a_backfill_reports_the_result_of_a_workflow_that_already_ran_since_version_7(
         assert_eq!(world.started, [id]);
         let schedule = row(&world).unwrap();
         let history = schedule.history.iter();
-        let results: Vec<_> = history.map(|run| (run.running, run.failure.as_ref().map(|it| it.code))).collect();
+        let results: Vec<_> =
+            history.map(|run| (run.running, run.failure.as_ref().map(|failure| failure.code))).collect();
         assert_eq!(results, [(false, None), (false, failure)]);
         assert_eq!(schedule.backfill.unwrap().running, 0);
     }

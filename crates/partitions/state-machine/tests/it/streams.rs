@@ -338,7 +338,7 @@ fn a_salvage_deletes_a_stream_that_lacks_a_row_and_says_so() {
     for change in [produced("p", 0, 0), append(&"1".repeat(PAGE_BYTES + 1)), append("2")] {
         apply(&mut world, change);
     }
-    let keys = world.stores[0].0.keys().filter(|key| TABLES.iter().any(|it| *it as u8 == key[0]));
+    let keys = world.stores[0].0.keys().filter(|key| TABLES.iter().any(|table| *table as u8 == key[0]));
     assert_eq!(keys.clone().count(), 7);
     for key in keys {
         let mut store = world.stores[0].clone();

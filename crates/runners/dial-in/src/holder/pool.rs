@@ -291,7 +291,10 @@ impl Entry {
 
     /// The rank for [`Presence::newest`]. `None` if the runner gets no control requests.
     fn fitness(&self) -> Option<(bool, u64)> {
-        let handlers = self.handlers.as_ref().filter(|it| it.as_ref().err().is_none_or(|failure| failure.is_denied))?;
+        let handlers = self
+            .handlers
+            .as_ref()
+            .filter(|discovered| discovered.as_ref().err().is_none_or(|failure| failure.is_denied))?;
         let is_reachable = !self.is_silent && !self.is_program_silent && !self.is_draining;
         is_reachable.then_some((handlers.is_ok(), self.report.connected_at))
     }

@@ -278,7 +278,7 @@ async fn discover(sender: Sender, headers: Headers) -> Result<Handlers, Undiscov
     let services = manifest::read(response).map_err(|error| error.to_string())?.services;
     Ok(services
         .iter()
-        .flat_map(|it| it.handlers.iter().map(|handler| format!("{}/{}", it.name, handler.name)))
+        .flat_map(|service| service.handlers.iter().map(|handler| format!("{}/{}", service.name, handler.name)))
         .collect())
 }
 

@@ -190,8 +190,10 @@ impl Follower {
         self.views.send_modify(|View { holders, ample }| {
             change(holders);
             // This node sorts first, and the last holder of a runner wins.
-            let runners =
-                holders.iter().rev().flat_map(|(holder, (_, it))| it.ample.iter().map(|runner| (*runner, *holder)));
+            let runners = holders
+                .iter()
+                .rev()
+                .flat_map(|(holder, (_, report))| report.ample.iter().map(|runner| (*runner, *holder)));
             *ample = BTreeMap::from_iter(runners).into_values().collect();
             self.demand.set(holders.values().any(|(_, presence)| presence.is_needed));
         });

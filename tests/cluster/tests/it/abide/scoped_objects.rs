@@ -29,7 +29,7 @@ async fn commands_change_only_the_scope_that_they_name() {
     let (_services, cluster, abide) = start(1).await;
     abide.rejects("call TsStore/k/add 1 --scope ..", 2, "scope");
     assert_eq!(counts(&abide), ["1", "2", "3"]);
-    let scopes = |command: &str| Value::from_iter(abide.json(command).iter().map(|it| it["scope"].clone()));
+    let scopes = |command: &str| Value::from_iter(abide.json(command).iter().map(|row| row["scope"].clone()));
     assert_eq!(scopes("state get TsStore"), json!([null, "acme", "bolt"]));
     assert_eq!(scopes("state get TsStore --scope bolt"), json!(["bolt"]));
     abide.prints("state set TsStore k count 7 --scope acme");

@@ -196,7 +196,7 @@ async fn a_backup_fails_if_the_disk_of_the_leader_has_damaged_a_file() {
     }
     let intact = back_up(&cluster, &url).await;
     let tables = entries(&cluster.data(0).join("partitions")).into_iter();
-    let tables = tables.filter(|it| it.extension().is_some_and(|it| it == "sst"));
+    let tables = tables.filter(|path| path.extension().is_some_and(|extension| extension == "sst"));
     let table = tables.max_by_key(|it| it.metadata().unwrap().len()).unwrap();
     let file = fs::File::options().write(true).open(table).unwrap();
     file.write_all_at(b"damage", file.metadata().unwrap().len() / 2).unwrap();

@@ -49,9 +49,9 @@ async fn store_document(cluster: &Cluster, node: usize) -> PathBuf {
     // Blob files are allowed shortly after the start.
     let blob = eventually("the document is in a blob file", async || {
         let set = cluster.api().request(Method::PUT, &url, &[], document()).await;
-        require(set.is_ok_and(|it| it.status == 200), "not stored")?;
+        require(set.is_ok_and(|answer| answer.status == 200), "not stored")?;
         tokio::time::sleep(std::time::Duration::from_secs(1)).await;
-        let blobs = files(&cluster.data(node).join("partitions"), |it| it.ends_with(".blob"));
+        let blobs = files(&cluster.data(node).join("partitions"), |name| name.ends_with(".blob"));
         blobs.into_iter().max().ok_or_else(|| "no blob file".to_owned())
     });
     blob.await;

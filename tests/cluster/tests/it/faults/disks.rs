@@ -90,7 +90,7 @@ impl Disks {
         eventually("no other problem is left", async || {
             let problems = observe::status(&self.cluster, 0).await?["problems"].take();
             let mut all = problems.as_array().into_iter().flatten();
-            let is_minor = |it: &Value| it["code"] == "disk-nearly-full" || it["severity"] == "notice";
+            let is_minor = |problem: &Value| problem["code"] == "disk-nearly-full" || problem["severity"] == "notice";
             require(all.all(is_minor), &problems)
         })
         .await;
@@ -143,8 +143,8 @@ async fn a_deleted_file_of_the_log_is_restored() {
         call += 1;
         let echo = cluster.call(0, "Brief/k/echo", &json!(text(call))).await;
         echo.expect_success();
-        let mut files = std::fs::read_dir(&journal).unwrap().map(|it| it.unwrap().path());
-        let sealed = files.find(|path| path.extension().is_some_and(|it| it == "sealed"));
+        let mut files = std::fs::read_dir(&journal).unwrap().map(|entry| entry.unwrap().path());
+        let sealed = files.find(|path| path.extension().is_some_and(|extension| extension == "sealed"));
         sealed.ok_or_else(|| "none".to_owned())
     })
     .await;

@@ -14,8 +14,9 @@ impl Node {
     async fn incidents(&self, expected: &[(&str, usize)]) -> Vec<Value> {
         eventually("the incidents", async || {
             let found = self.abide.json("incidents");
-            let is_expected =
-                |(it, (cause, count)): (&Value, &(&str, usize))| it["cause"] == *cause && it["count"] == *count;
+            let is_expected = |(incident, (cause, count)): (&Value, &(&str, usize))| {
+                incident["cause"] == *cause && incident["count"] == *count
+            };
             let are_expected = found.len() == expected.len() && found.iter().zip(expected).all(is_expected);
             require(are_expected, Value::from(found.clone())).map(|()| found)
         })

@@ -162,8 +162,9 @@ async fn shop(language: Language, seed: u64) {
     let listed = listed.filter(|id| printed.contains(&format!("for a person: {id}")));
     let inputs: String = listed.map(|id| node.abide.prints(&["invocations", "show", &id, "--json"])).collect();
     for (_, Order { name, effects, needs_person, is_cancelled, .. }) in orders {
-        let of =
-            |ledger: &BTreeSet<String>| BTreeSet::from_iter(ledger.iter().filter(|it| it.starts_with(&name)).cloned());
+        let of = |ledger: &BTreeSet<String>| {
+            BTreeSet::from_iter(ledger.iter().filter(|effect| effect.starts_with(&name)).cloned())
+        };
         if needs_person || is_cancelled {
             assert_eq!(of(&after), of(&before), "{name} has gone on\n{printed}");
             assert!(inputs.contains(&name), "{name} is not listed\n{printed}");

@@ -39,7 +39,7 @@ impl Shop {
         self.until(words, || {
             let candidate = self.candidate();
             assert_eq!(candidate["state"], "candidate", "{candidate}");
-            candidate["ramp"]["held"].as_str().is_some_and(|it| it.contains(words))
+            candidate["ramp"]["held"].as_str().is_some_and(|reason| reason.contains(words))
         })
         .await;
     }

@@ -24,7 +24,7 @@ async fn a_rollback_counts_what_remains_and_prints_the_command_that_moves_it() {
     let incidents = async || {
         let is_listed = async || {
             let found = abide.json("incidents");
-            let stranded = found.iter().any(|it| it["kind"] == "stranded");
+            let stranded = found.iter().any(|incident| incident["kind"] == "stranded");
             require(stranded, &found).map(|()| found)
         };
         eventually("the stranded invocations are listed", is_listed).await

@@ -147,7 +147,7 @@ impl Farm {
         eventually(&format!("{count} tunnels are {state}"), async || {
             let names = self.abide.json("runners");
             let all = names.iter().flat_map(|name| name["runners"].as_array().unwrap());
-            let found: Vec<_> = all.filter(|it| it["state"] == state).cloned().collect();
+            let found: Vec<_> = all.filter(|runner| runner["state"] == state).cloned().collect();
             require(found.len() == count, json!(names).to_string()).map(|()| found)
         })
         .await

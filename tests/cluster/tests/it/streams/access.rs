@@ -46,8 +46,8 @@ impl Guarded {
             let api = world.cluster.api();
             let headers = [JSON, ("authorization", &tokens[0])];
             let created = api.request(Method::PUT, &url, &headers, "1").await;
-            let created = created.map(|it| it.status);
-            require(created.as_ref().is_ok_and(|it| it.is_success()), created)
+            let created = created.map(|answer| answer.status);
+            require(created.as_ref().is_ok_and(|status| status.is_success()), created)
         })
         .await;
         Self { world, tokens, url, _certificates: certificates }

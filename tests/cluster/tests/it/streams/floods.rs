@@ -43,7 +43,8 @@ async fn a_token_costs_one_small_record_with_a_thousand_readers() {
     let mut readers = join_all((0..READERS).map(|it| open(&world, it % 3, "offset=-1"))).await;
     let leader = world.leader_of(0, PATH).await;
     let costs = async || {
-        let names = ["total", "bytes_total"].map(|it| format!("restate_bifrost_sequencer_committed_records_{it}"));
+        let names =
+            ["total", "bytes_total"].map(|suffix| format!("restate_bifrost_sequencer_committed_records_{suffix}"));
         (metric(&world.cluster, leader, &names[0]).await, metric(&world.cluster, leader, &names[1]).await)
     };
     let before = costs().await;

@@ -75,7 +75,8 @@ impl World {
         eventually("the stream grows", async || {
             let head = self.cluster.api().request(Method::HEAD, &self.url(node, path), &[], "").await;
             let head = head.map_err(|error| error.to_string())?;
-            let found = head.headers.get("abide-message-count").and_then(|it| it.to_str().ok()?.parse::<u64>().ok());
+            let found =
+                head.headers.get("abide-message-count").and_then(|value| value.to_str().ok()?.parse::<u64>().ok());
             found.filter(|found| count <= *found).ok_or_else(|| format!("{}: {found:?}", head.status))
         })
         .await;

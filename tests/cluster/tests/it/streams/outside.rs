@@ -58,8 +58,8 @@ async fn append_once(api: &Api, urls: &[String], seq: u64) {
     eventually("an append is accepted", async || {
         let url = turns.next().unwrap();
         let answer = api.request(Method::POST, url, &headers, seq.clone()).await;
-        let status = answer.map(|it| it.status);
-        require(status.as_ref().is_ok_and(|it| it.is_success()), status)
+        let status = answer.map(|answer| answer.status);
+        require(status.as_ref().is_ok_and(|status| status.is_success()), status)
     })
     .await;
 }

@@ -41,7 +41,7 @@ async fn the_recipe_counts_what_needs_a_service_while_leaders_move() {
         eventually(&format!("{query} is {expected:?}"), async || {
             let answer = Api::default().json(Method::GET, url.as_str(), &Value::Null).await;
             let result = &answer.map_err(|error| error.to_string())?.json()["data"]["result"];
-            let is_right = result[0]["value"][1] == json!(expected.map(|it| it.to_string()));
+            let is_right = result[0]["value"][1] == json!(expected.map(|number| number.to_string()));
             require(is_right && result.is_array() && result[1].is_null(), result)
         })
         .await;

@@ -83,14 +83,14 @@ impl Trial {
     }
 
     fn noisy(&self, count: usize) -> impl Iterator<Item = Target> {
-        (0..count).map(|it| match (self.party, self.is_varied) {
+        (0..count).map(|number| match (self.party, self.is_varied) {
             (Party::Scope, false) => Target::scoped("noisy", "Job/h0"),
-            (Party::Scope, true) => Target::scoped("noisy", format!("Job/h{}", it % 5)),
+            (Party::Scope, true) => Target::scoped("noisy", format!("Job/h{}", number % 5)),
             (Party::Key, false) => Target::new("Page/hot/read"),
             (Party::Key, true) => Target::new("Page/hot/write"),
             (Party::Handler, false) => Target::new("Job/h0"),
-            (Party::Handler, true) => Target::new(format!("Page/{it}/read")),
-            (Party::Deployment, _) => Target::new(format!("Job/h{}", it % 5)),
+            (Party::Handler, true) => Target::new(format!("Page/{number}/read")),
+            (Party::Deployment, _) => Target::new(format!("Job/h{}", number % 5)),
         })
     }
 

@@ -88,7 +88,7 @@ async fn a_wait_for_an_answer_gives_up_its_place_and_a_sleep_keeps_it() {
     let kinds = ["awakeable", "timeout", "signal"].map(|kind| json!(kind));
     let parents = join_all(kinds.iter().map(|kind| world.call(&parent, kind)));
     let order = async |key| {
-        let [run, approve] = ["run", "approve"].map(|it| Target::new(format!("Order/{key}/{it}")));
+        let [run, approve] = ["run", "approve"].map(|handler| Target::new(format!("Order/{key}/{handler}")));
         let id = world.send(&run, "", &json!({})).await;
         world.send(&approve, "?delay=500ms", &json!({})).await;
         world.cluster.attach(0, &id).await.expect_success()
@@ -116,7 +116,7 @@ async fn a_timer_does_not_wait_for_a_flood_of_earlier_ones() {
         tokio::time::sleep(rest).await;
         let overtaken = eventually("the alarm", async || {
             let starts = world.starts().await;
-            let at = starts.iter().position(|it| *it == format!("{lead} quiet"));
+            let at = starts.iter().position(|start| *start == format!("{lead} quiet"));
             let at = at.ok_or_else(|| format!("{} starts", starts.len()))?;
             Ok(count(&starts[..at], &format!("{lead} noisy")))
         });

@@ -92,7 +92,7 @@ impl Operator {
             let row = self.row(id).await;
             let why = self.why(id).await;
             let added = row["journal_size"].as_u64().unwrap() - before["journal_size"].as_u64().unwrap();
-            let has_passed = passed < self.ledger.history(id, |it| it.passed.len());
+            let has_passed = passed < self.ledger.history(id, |history| history.passed.len());
             require(has_passed || added > 1 || why["advice"] == "change-rule", (row, why))
         })
         .await;

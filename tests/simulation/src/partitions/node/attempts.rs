@@ -138,7 +138,8 @@ impl Attempts {
 
     fn leader(&self, effects: &mpsc::Sender<Effects>) -> LeaderId {
         let leaders = &mut self.state.lock().leaders;
-        let is_it = |known: &mpsc::WeakSender<Effects>| known.upgrade().is_some_and(|it| it.same_channel(effects));
+        let is_it =
+            |known: &mpsc::WeakSender<Effects>| known.upgrade().is_some_and(|sender| sender.same_channel(effects));
         leaders.iter().rposition(is_it).unwrap_or_else(|| {
             leaders.push(effects.downgrade());
             leaders.len() - 1

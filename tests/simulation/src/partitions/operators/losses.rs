@@ -152,7 +152,7 @@ fn wait_until_passed(
     let of_nodes = parts.engines.iter().flat_map(|engine| parts.settings().partition_ids().zip(applied(parts, engine)));
     let applied: Vec<_> = of_nodes.collect();
     wait_for(cluster, what, MOVED_MAX, |_| {
-        let (partition, lsn) = applied.iter().find(|(it, lsn)| position(*it) < *lsn)?;
+        let (partition, lsn) = applied.iter().find(|(partition, lsn)| position(*partition) < *lsn)?;
         Some(format!("partition {partition} is at {} instead of {lsn}", position(*partition)))
     })
 }

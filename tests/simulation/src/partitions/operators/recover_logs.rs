@@ -80,7 +80,7 @@ fn lose_others(cluster: &mut ControlPlane, parts: &Parts, survivor: HostId, loss
     cluster.start_all();
     let engines = &parts.engines[..cluster.count()];
     // The recovery would give up the records of a node that has not started yet.
-    cluster.wait("a node did not start", RECOVERY_MAX, |_| engines.iter().all(|it| it.router().is_some()))?;
+    cluster.wait("a node did not start", RECOVERY_MAX, |_| engines.iter().all(|engine| engine.router().is_some()))?;
     let ctl = cluster.ctl(survivor);
     let partitions = cluster.partitions();
     cluster.operate(survivor, move |metadata| async move {

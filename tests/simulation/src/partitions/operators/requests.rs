@@ -114,7 +114,8 @@ pub(crate) fn wait_for_replication(cluster: &mut ControlPlane, via: HostId) -> R
     let ctl = cluster.ctl(via);
     poll(cluster, "`config set --wait` does not return", || {
         let config = ctl.call(|to| async { OperationsClient::new(to).config(GetConfig {}).await });
-        let left = config.map(|config| config.map(|it| (!it.unreconciled.is_empty()).then(|| format!("{it:?}"))));
+        let left =
+            config.map(|config| config.map(|config| (!config.unreconciled.is_empty()).then(|| format!("{config:?}"))));
         left.boxed()
     })
 }
@@ -129,9 +130,9 @@ pub(crate) fn wait_for_drain(cluster: &mut ControlPlane, via: HostId, node: &str
             OperationsClient::new(to).node_holdings(request).await
         });
         let left = held.map(|held| {
-            held.map(|it| {
-                let has_partitions = [&it.leads, &it.replicas, &it.logs].map(|it| !it.is_empty());
-                (it.votes || has_partitions.contains(&true)).then(|| format!("{it:?}"))
+            held.map(|held| {
+                let has_partitions = [&held.leads, &held.replicas, &held.logs].map(|partitions| !partitions.is_empty());
+                (held.votes || has_partitions.contains(&true)).then(|| format!("{held:?}"))
             })
         });
         left.boxed()
@@ -161,7 +162,7 @@ pub(crate) fn wait_until_healthy(cluster: &mut ControlPlane, via: HostId, zones:
     let find = move |status: ClusterStatus| {
         let mut problems = status.problems.into_iter();
         let found = problems.find(|problem| problem.severity != "notice");
-        let has_spare = status.tolerance.is_some_and(|it| it.nodes > 0 && zones <= it.zones());
+        let has_spare = status.tolerance.is_some_and(|tolerance| tolerance.nodes > 0 && zones <= tolerance.zones());
         found
             .map(|problem| problem.message)
             .or_else(|| (!has_spare).then(|| format!("it allows only {:?}", status.tolerance)))

@@ -93,7 +93,7 @@ pub(super) fn expect_best_tolerance(operator: &mut Operator<'_>) -> Result<(), V
     wait_for(operator.cluster, "replicas did not spread over the zones", MOVED_MAX, |view| {
         view.partition_table.partitions.iter().find_map(|(partition, entry)| {
             let used: BTreeSet<_> =
-                entry.replicas.iter().filter_map(|it| Some(&view.nodes.get(*it)?.location)).collect();
+                entry.replicas.iter().filter_map(|node| Some(&view.nodes.get(*node)?.location)).collect();
             let is_done = entry.next.is_empty() && entry.replicas.len() == 3 && used.len() == zones.min(3);
             (!is_done).then(|| format!("partition {partition} is in {used:?} of {zones} zones: {entry:?}"))
         })

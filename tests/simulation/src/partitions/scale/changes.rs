@@ -56,7 +56,7 @@ impl Changes {
         }));
         // The engines refer to the checks.
         let weak = Arc::downgrade(&state);
-        checks.set_rule(move |view| weak.upgrade().map_or(Ok(()), |it| it.lock().examine(view)));
+        checks.set_rule(move |view| weak.upgrade().map_or(Ok(()), |changes| changes.lock().examine(view)));
         Self(state)
     }
 

@@ -37,7 +37,7 @@ pub(super) fn lose(loaded: &mut Loaded<'_>, lost: &[HostId], loss: Loss) -> Resu
     let leaders = loaded.cluster.leaders().into_values();
     let led = leaders.filter(|host| lost.contains(host)).count();
     let set_cut = |loaded: &mut Loaded<'_>, is_cut| {
-        for (host, other) in lost.iter().flat_map(|it| others.iter().map(|other| (*it, *other))) {
+        for (host, other) in lost.iter().flat_map(|host| others.iter().map(|other| (*host, *other))) {
             loaded.cluster.set_cut(host, other, is_cut);
             loaded.cluster.set_cut(other, host, is_cut);
         }

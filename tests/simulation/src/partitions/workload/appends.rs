@@ -157,8 +157,9 @@ impl Appends {
             let host = host.or_else(|| api.random.pick(&state.lock().entries).copied());
             let host = host.expect("some node is an entry");
             let invocation = invocation.clone();
-            let call =
-                api.ingress.run(host, |client| async move { client.call(invocation).await.map(|it| it.outcome) });
+            let call = api
+                .ingress
+                .run(host, |client| async move { client.call(invocation).await.map(|finished| finished.outcome) });
             match call.await {
                 Some(Ok(Outcome::Value(value))) => return value,
                 // The process has ended, or has not started.

@@ -111,7 +111,7 @@ impl Tools {
         self.read_to_end(id, &mut stalled).await?;
         let texts = Vec::from_iter(live.messages.iter().map(|(text, _)| text));
         let is_there = |(text, end): &Message| {
-            live.messages.iter().any(|it| it.0 == *text && end.is_none_or(|end| Some(end) == it.1))
+            live.messages.iter().any(|message| message.0 == *text && end.is_none_or(|end| Some(end) == message.1))
         };
         let is_right = live == stalled
             && late == StreamStatus::Closed

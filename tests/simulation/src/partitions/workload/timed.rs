@@ -59,7 +59,8 @@ impl Caller {
             .expect("the calls of a service reach each partition");
         let ingress = &tools.api.ingress;
         let begun = now();
-        let call = ingress.run(self.host, |client| async move { client.call(invocation).await.map(|it| it.outcome) });
+        let call = ingress
+            .run(self.host, |client| async move { client.call(invocation).await.map(|finished| finished.outcome) });
         match call.await {
             Some(Ok(Outcome::Value(_))) => {}
             failure => tools.ledger.fail(format!("a call of {path} has failed after {:?}: {failure:?}", now() - begun)),

@@ -46,7 +46,7 @@ fn of_kind(kind: &Value, schema: &Value, indent: &str) -> String {
             let required = schema["required"].as_array();
             let inner = format!("{indent}    ");
             let lines = properties.iter().map(|(name, property)| {
-                let is_required = required.is_some_and(|all| all.iter().any(|it| it == name));
+                let is_required = required.is_some_and(|all| all.iter().any(|field| field == name));
                 let mark = if is_required { "" } else { "?" };
                 format!("{inner}{name}{mark}: {};\n", type_of(property, &inner))
             });

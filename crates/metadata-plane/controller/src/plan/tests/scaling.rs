@@ -60,7 +60,7 @@ impl TestCluster {
     }
 
     fn assert_balanced(&self) {
-        let nodes = || self.cluster.nodes.keys().filter(|it| self.cluster.takes_replicas(**it));
+        let nodes = || self.cluster.nodes.keys().filter(|node| self.cluster.takes_replicas(**node));
         let led: Vec<usize> = nodes().map(|node| self.led()[node]).collect();
         let held: Vec<usize> = nodes().map(|node| self.held(*node)).collect();
         for counts in [led, held] {
@@ -93,7 +93,7 @@ fn learners_grow_a_cluster_in_as_few_rounds_and_with_fewer_epochs() {
         test.cluster.has_learners = has_learners;
         test.grow_to(9, &ZONES);
         let rounds = test.converge().rounds;
-        let epochs = test.cluster.table.values().map(|it| it.epoch.0);
+        let epochs = test.cluster.table.values().map(|entry| entry.epoch.0);
         (rounds, epochs.sum::<u64>())
     });
     assert!(learners.0 <= joint.0 && learners.1 < joint.1, "{learners:?} {joint:?}");

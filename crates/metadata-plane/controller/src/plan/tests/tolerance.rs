@@ -105,7 +105,7 @@ impl History {
             .filter(|node| Some(*node) != drained)
             .collect();
         let share = replicas.div_ceil(self.zones as usize);
-        let in_zone = |zone| homes.iter().filter(|it| *it % self.zones == zone).count();
+        let in_zone = |zone| homes.iter().filter(|home| *home % self.zones == zone).count();
         replicas <= (0..self.zones).map(|zone| in_zone(zone).min(share)).sum()
     }
 

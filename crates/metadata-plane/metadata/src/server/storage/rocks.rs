@@ -41,7 +41,9 @@ impl Disk for LocalDisk {
 /// Whether a directory has tables or a write-ahead log of RocksDB.
 fn has_data(directory: &Path) -> bool {
     let files = std::fs::read_dir(directory).into_iter().flatten().flatten();
-    files.map(|file| file.path()).any(|path| path.extension().is_some_and(|it| it == "sst" || it == "log"))
+    files
+        .map(|file| file.path())
+        .any(|path| path.extension().is_some_and(|extension| extension == "sst" || extension == "log"))
 }
 
 struct RocksDatabase {

@@ -89,8 +89,8 @@ fn partitions_are_too_few_if_leaders_cannot_be_even() {
             ..healthy()
         };
         let problems = super::find::all(&cluster).into_iter();
-        let mut problems = problems.filter(|it| it.code == "too-few-partitions");
-        problems.next().map(|it| it.message).unwrap_or_default()
+        let mut problems = problems.filter(|problem| problem.code == "too-few-partitions");
+        problems.next().map(|problem| problem.message).unwrap_or_default()
     };
     for nodes in 1..=10 {
         assert_eq!(advice(24, nodes), "");

@@ -72,8 +72,8 @@ fn a_recovery_is_advised_only_if_records_may_be_lost() {
         cluster.write_quorum = write_quorum;
         dead.iter().for_each(|id| kill(&mut cluster, *id));
         let problems = find::all(&cluster);
-        assert!(problems.iter().any(|it| it.code == "partitions-without-quorum"));
-        let advises = |command| problems.iter().any(|it| it.advice.contains(command));
+        assert!(problems.iter().any(|problem| problem.code == "partitions-without-quorum"));
+        let advises = |command| problems.iter().any(|problem| problem.advice.contains(command));
         (advises("recover`"), advises("nodes remove N3"))
     };
     assert_eq!(advice(3, &[3]), (false, true));
@@ -89,7 +89,7 @@ fn a_drained_node_is_kept_while_the_metadata_plane_has_no_quorum() {
         status(&mut cluster, 4).replicas.clear();
         dead.iter().for_each(|id| kill(&mut cluster, *id));
         let mut problems = find::all(&cluster).into_iter();
-        problems.find(|it| it.code == "node-draining").unwrap().advice
+        problems.find(|problem| problem.code == "node-draining").unwrap().advice
     };
     assert!(advice(&[3]).contains("`abidectl nodes remove N4`"));
     assert!(advice(&[2, 3]).starts_with("keep it running"));
@@ -156,7 +156,7 @@ fn a_node_counts_only_for_the_roles_that_it_has() {
         |cluster: &super::ClusterStatus| super::Layout::of(cluster, &super::Chains::new()).survival().tolerance().nodes;
     assert_eq!(tolerance(&healthy()), 1);
     let mut one_ingress = healthy();
-    one_ingress.nodes[..2].iter_mut().for_each(|node| node.roles.retain(|it| it != "http-ingress"));
+    one_ingress.nodes[..2].iter_mut().for_each(|node| node.roles.retain(|role| role != "http-ingress"));
     assert_eq!(tolerance(&one_ingress), 0);
     assert_eq!(found(&one_ingress), ["notice too-few-ingresses: cluster"]);
     super::kill(&mut one_ingress, 3);
@@ -172,7 +172,7 @@ fn a_node_counts_only_for_the_roles_that_it_has() {
 #[test]
 fn partitions_without_a_worker_have_no_leader() {
     let mut cluster = healthy();
-    cluster.nodes.iter_mut().for_each(|node| node.roles.retain(|it| it != "worker"));
+    cluster.nodes.iter_mut().for_each(|node| node.roles.retain(|role| role != "worker"));
     let survival = super::Layout::of(&cluster, &super::Chains::new()).survival();
     assert!(survival.partitions.values().all(|it| !it.verdict.serves));
     assert!(found(&cluster).iter().any(|it| it.starts_with("critical partitions-without-leader")));

@@ -18,7 +18,7 @@ pub(crate) fn for_attempt(
     let large_value = shared.map(|value| {
         let rows = store.reader();
         let mut reader = ValueReader::new(&value);
-        let next = move || reader.next(&rows).map_err(|it| error_chain(&it)).transpose();
+        let next = move || reader.next(&rows).map_err(|error| error_chain(&error)).transpose();
         let offset = rest.payload.len().min(value.offset as usize);
         LargeValue {
             size: value.size as usize,

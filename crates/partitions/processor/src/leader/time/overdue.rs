@@ -106,7 +106,7 @@ impl Overdue {
 
     /// Whether a timer is in memory or will be read.
     pub(super) fn has(&self, key: &Bytes) -> bool {
-        let in_rest = |queue: &Queue| queue.rest.as_ref().is_some_and(|it| it.contains(key));
+        let in_rest = |queue: &Queue| queue.rest.as_ref().is_some_and(|rest| rest.contains(key));
         self.parties.values().any(|queue| queue.head.contains(key) || in_rest(queue))
     }
 }

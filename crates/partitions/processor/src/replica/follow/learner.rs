@@ -49,7 +49,7 @@ impl Learner {
         partition: PartitionId,
         assignment: &Assignment,
     ) -> Infallible {
-        let report = |target| context.statuses.report(partition, |it| it.learner = Some(target));
+        let report = |target| context.statuses.report(partition, |status| status.learner = Some(target));
         report(LearnerTarget::default());
         loop {
             let answer = ask(context, partition, assignment).await;

@@ -380,7 +380,7 @@ fn step_schedule(leader: &Proposer) -> Option<Kind> {
         }
     };
     let backfill = schedule.backfill.as_ref().filter(|it| it.running == 0).map(|backfill| {
-        let nominal = Some(backfill.done_until + 500).filter(|it| *it <= backfill.until);
+        let nominal = Some(backfill.done_until + 500).filter(|at| *at <= backfill.until);
         state::BackfillStep { nominal: nominal.unwrap_or(0), run: nominal.map(run) }
     });
     let nominal = leader.one_of([leader.now, leader.now, schedule.queued]);

@@ -25,7 +25,7 @@ pub fn record(seed: u64, versions: &[u32]) -> Vec<Vec<Bytes>> {
         applied: Lsn::ZERO,
         now: 10_000,
     };
-    for (version, number) in versions.iter().flat_map(|it| (0..RECORDS).map(|n| (*it, n))) {
+    for (version, number) in versions.iter().flat_map(|version| (0..RECORDS).map(|n| (*version, n))) {
         proposer.version = version;
         proposer.partition = PartitionId(number % PARTITIONS);
         proposer.applied = Lsn(logs[usize::from(proposer.partition.0)].len() as u64);

@@ -117,7 +117,7 @@ impl World {
             let store = &self.rows;
             let now = index.next_step;
             let mut summary = index.summarize(filter, Known { attempts, store }, Timestamp(self.time), now);
-            summary.counts.sort_by_key(|it| (it.service.clone(), it.status.name()));
+            summary.counts.sort_by_key(|counted| (counted.service.clone(), counted.status.name()));
             let last = summary.latest.last().zip(summary.forgotten.take());
             assert!(last.is_none_or(|(last, forgotten)| filter.compare(last, &forgotten).is_lt()));
             summary
@@ -138,7 +138,7 @@ fn a_new_leader_reads_as_many_rows_whatever_the_history() {
         let read: usize = std::iter::from_fn(|| step(&mut world.new, &world.rows)).sum();
         let [old, new] = world.summaries(100, false);
         assert_eq!(old, new);
-        assert_eq!(new.counts.iter().map(|it| it.count).sum::<u64>(), history);
+        assert_eq!(new.counts.iter().map(|counted| counted.count).sum::<u64>(), history);
         assert_eq!((new.latest.len(), new.troubles.unwrap().counts.len()), (100, 1));
         read
     });
@@ -152,13 +152,13 @@ fn failures_that_contain_names_do_not_make_a_new_leader_read_more() {
         for number in 0..history {
             let id = world.call(number, false);
             // Digits do not count toward a cause.
-            let name = String::from_iter(number.to_string().bytes().map(|it| char::from(it - b'0' + b'k')));
+            let name = String::from_iter(number.to_string().bytes().map(|digit| char::from(digit - b'0' + b'k')));
             world.fail(&id, &format!("no user {name}"));
         }
         let read: usize = std::iter::from_fn(|| step(&mut world.new, &world.rows)).sum();
         let [_, new] = world.summaries(100, false);
         let counts = new.troubles.unwrap().counts;
-        assert_eq!(counts.iter().map(|it| it.1.count).sum::<u64>(), history);
+        assert_eq!(counts.iter().map(|part| part.1.count).sum::<u64>(), history);
         read
     });
     assert!(read.iter().all(|rows| *rows < 2 * LATEST_MAX + 300), "{read:?}");
@@ -203,8 +203,8 @@ fn changes_during_a_walk_over_the_index_count_once() {
     }
     assert!(steps > 10, "{steps}");
     let [old, new] = world.summaries(500, false);
-    let troubles = |it: &PartitionSummary| {
-        let counts = it.troubles.iter().flat_map(|it| &it.counts);
+    let troubles = |summary: &PartitionSummary| {
+        let counts = summary.troubles.iter().flat_map(|troubles| &troubles.counts);
         counts.map(|(part, tally)| (part.clone(), tally.count)).collect::<Vec<_>>()
     };
     assert_eq!(troubles(&old), troubles(&new));

@@ -211,7 +211,7 @@ impl Walk {
                     // An operator may have purged the invocation, and a new invocation may have the same ID.
                     let is_listed = |row: &state::Invocation| {
                         listed_status(row) == Some(Status::Completed)
-                            && row.target.as_ref().is_some_and(|it| it.service == service)
+                            && row.target.as_ref().is_some_and(|target| target.service == service)
                     };
                     if let Some(row) = read_row(store, &id, cost)?.filter(is_listed) {
                         let created_at = Timestamp(row.created_at);
