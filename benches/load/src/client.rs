@@ -61,7 +61,9 @@ impl Server {
 
     /// Sends JSON. Each line of `headers` ends with `\r\n`.
     pub async fn post(&self, path: &str, headers: &str, body: &str) -> io::Result<Response> {
-        let (host, base, length) = (&self.address, &self.base_path, body.len());
+        let host = &self.address;
+        let base = &self.base_path;
+        let length = body.len();
         let request = format!(
             "POST {base}{path} HTTP/1.1\r\nhost: {host}\r\ncontent-type: application/json\r\n\
              content-length: {length}\r\n{headers}\r\n{body}"

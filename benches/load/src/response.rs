@@ -25,7 +25,7 @@ impl Response {
     /// Reads the response to the only request that is in flight on `stream`.
     pub async fn read(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Self> {
         let mut received = Vec::with_capacity(BUFFER_BYTES);
-        while 0 < stream.read_buf(&mut received).await? {
+        while stream.read_buf(&mut received).await? > 0 {
             if let Some(response) = Self::parse(&received)? {
                 return Ok(response);
             }
@@ -42,7 +42,7 @@ impl Response {
             return Ok(None);
         };
         let header = |name: &str| {
-            let found = head.headers.iter().find(|it| it.name.eq_ignore_ascii_case(name))?;
+            let found = head.headers.iter().find(|header| header.name.eq_ignore_ascii_case(name))?;
             str::from_utf8(found.value).ok()
         };
         let length = header("content-length").and_then(|length| length.parse().ok());
@@ -50,7 +50,7 @@ impl Response {
         Ok(received[head_bytes..].get(..length).map(|body| Self {
             status,
             can_retry: header("retry-after").is_some(),
-            closes: header("connection").is_some_and(|it| it.eq_ignore_ascii_case("close")),
+            closes: header("connection").is_some_and(|value| value.eq_ignore_ascii_case("close")),
             body: body.to_vec(),
         }))
     }

@@ -148,7 +148,8 @@ pub async fn run(load: &Load) -> Result<Outcome, Box<dyn Error>> {
             process::usage(&pids)
         })
     };
-    let (before, after) = (usage_at(count_from), usage_at(shared.stop_at));
+    let before = usage_at(count_from);
+    let after = usage_at(shared.stop_at);
     match load.rate {
         Some(rate) => open_loop(&shared, rate).await,
         None => closed_loop(&shared, load.in_flight.unwrap_or(1)).await,
@@ -208,7 +209,8 @@ async fn open_loop(shared: &Arc<Shared>, rate: f64) {
         if shared.impatient.is_some_and(|max| max <= calls.len()) {
             continue;
         }
-        let (shared, permits) = (Arc::clone(shared), Arc::clone(&permits));
+        let shared = Arc::clone(shared);
+        let permits = Arc::clone(&permits);
         calls.spawn(async move {
             let _permit = match shared.impatient {
                 Some(_) => None,
@@ -266,7 +268,8 @@ impl Shared {
             200 | 202 if call.expected.matches(&response.body) => Ok(Answer::Done),
             429 | 503 if response.can_retry => Ok(Answer::Refused),
             status => {
-                let (address, expected) = (&server.address, call.expected);
+                let address = &server.address;
+                let expected = call.expected;
                 let body = String::from_utf8_lossy(&response.body);
                 Err(format!("{address}: expected {expected:?}, received {status}: {body:.500}"))
             }

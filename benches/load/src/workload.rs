@@ -107,7 +107,8 @@ impl Workload {
     pub fn call(self, random: &mut impl RngExt, parameters: Parameters) -> Call {
         use Expected::{Count, Number, Text};
         let number = random.random_range(0..1_000_000u64);
-        let (sleep, bytes) = (parameters.sleep_ms, parameters.bytes as u64);
+        let sleep = parameters.sleep_ms;
+        let bytes = parameters.bytes as u64;
         let steps = Number(3 * number + 6);
         let bench = |handler| format!("/Bench/{handler}");
         let (mut path, input, mut expected) = match self {

@@ -50,7 +50,8 @@ impl Greeter {
     async fn steps(&self, ctx: Context<'_>, order: String) -> HandlerResult<String> {
         let mut done = Vec::new();
         for step in ["reserve", "charge", "ship"] {
-            let (ledger, order) = (self.ledger.clone(), order.clone());
+            let ledger = self.ledger.clone();
+            let order = order.clone();
             let receipt = ctx.run(move || async move { Ok(perform(step, &order, ledger)?) }).name(step).await?;
             done.push(receipt);
             ctx.sleep(self.pause).await?;

@@ -22,7 +22,9 @@ impl Session {
     /// Like [`Self::follow`], but leaves out the blocks of other languages.
     pub async fn follow_in(&self, language: Option<&str>, page: &Page) -> usize {
         let _ = fs::remove_file(self.variables());
-        let (name, mut run, mut terminal) = (&page.name, 0, None);
+        let name = &page.name;
+        let mut run = 0;
+        let mut terminal = None;
         for block in &page.blocks {
             if block.needs.is_some() || language.zip(block.language.as_deref()).is_some_and(|(ours, its)| ours != its) {
                 continue;
@@ -54,7 +56,8 @@ impl Session {
     /// Starts a command, and waits until it has printed what the page shows.
     async fn start(&self, command: &Command) -> Result<Child, String> {
         let child = self.spawn(&command.text, &self.folder().join("terminal"));
-        let (mut child, deadline) = (child.map_err(|error| error.to_string())?, Instant::now() + TRUE_WITHIN);
+        let mut child = child.map_err(|error| error.to_string())?;
+        let deadline = Instant::now() + TRUE_WITHIN;
         while let Some(line) = differs(&command.output, &self.terminal_output()) {
             if !matches!(child.try_wait(), Ok(None)) || deadline < Instant::now() {
                 return Err(format!("it did not print\n    {line}"));

@@ -134,7 +134,8 @@ fn measure(arguments: &Arguments, call: Call, in_flight: usize) -> Result<Measur
         leaders.append(PartitionId(log));
     }
     leaders.run_for(WARM_UP)?;
-    let (begun, cpu_before) = (Instant::now(), writer_cpu_seconds()?);
+    let begun = Instant::now();
+    let cpu_before = writer_cpu_seconds()?;
     let records = leaders.run_for(Duration::from_secs(arguments.duration.into()))?;
     Ok(Measurement {
         records: records as f64,
@@ -161,7 +162,8 @@ impl Leaders {
 
     /// Appends a record for each one that is stored, and returns their number.
     fn run_for(&mut self, duration: Duration) -> Result<u64, Box<dyn Error>> {
-        let (end, mut stored) = (Instant::now() + duration, 0);
+        let end = Instant::now() + duration;
+        let mut stored = 0;
         loop {
             let reply = self.replies.recv_timeout(REPLY_TIMEOUT)?;
             let AppendOutcome::Stored { tail } = reply.outcome else {

@@ -109,14 +109,16 @@ async fn measure(arguments: &Arguments) -> Result<serde_json::Value, io::Error> 
     // The subscribers still receive the instances.
     registry.delay(usize::MAX, arguments.subscribers, &mut arrivals).await;
 
-    let (begun, before) = (Instant::now(), process::usage(&arguments.pids));
+    let begun = Instant::now();
+    let before = process::usage(&arguments.pids);
     let mut delays = Vec::new();
     for second in 0..arguments.duration {
         tokio::time::sleep_until((begun + Duration::from_secs(second as u64)).into()).await;
         let delay = registry.delay(second, arguments.subscribers, &mut arrivals);
         delays.push(delay.await.as_secs_f64() * 1e3);
     }
-    let (took, after) = (begun.elapsed().as_secs_f64(), process::usage(&arguments.pids));
+    let took = begun.elapsed().as_secs_f64();
+    let after = process::usage(&arguments.pids);
     heartbeats.abort();
     delays.sort_by(f64::total_cmp);
     Ok(json!({

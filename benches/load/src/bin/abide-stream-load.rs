@@ -82,7 +82,8 @@ async fn main() -> Result<()> {
 
 /// Returns the accepted and the refused appends.
 async fn write(url: String, from: Instant, until: Instant) -> Result<(u64, u64)> {
-    let (mut connection, body) = (Connection::create(&url).await?, "x".repeat(APPEND_BYTES));
+    let mut connection = Connection::create(&url).await?;
+    let body = "x".repeat(APPEND_BYTES);
     let mut counts = (0, 0);
     while Instant::now() < until {
         let status = connection.request("POST", "", "", &body).await?;
@@ -100,7 +101,8 @@ async fn write(url: String, from: Instant, until: Instant) -> Result<(u64, u64)>
 }
 
 async fn measure_delay(url: impl Fn(usize) -> String, readers: usize, from: Instant, until: Instant) -> Result<Value> {
-    let (begun, mut writer) = (Instant::now(), Connection::create(&url(0)).await?);
+    let begun = Instant::now();
+    let mut writer = Connection::create(&url(0)).await?;
     let mut connections = Vec::new();
     for number in 0..readers {
         let mut reader = Connection::open(&url(number)).await?;
@@ -110,7 +112,8 @@ async fn measure_delay(url: impl Fn(usize) -> String, readers: usize, from: Inst
         }
     }
     let write = async {
-        let (mut appends, mut counted) = (0, 0);
+        let mut appends = 0;
+        let mut counted = 0;
         while Instant::now() < until {
             tokio::time::sleep(TOKEN_INTERVAL).await;
             let sent = Instant::now();
@@ -155,7 +158,8 @@ impl Connection {
     /// Returns the status. Each line of `headers` ends with `\r\n`.
     async fn request(&mut self, method: &str, query: &str, headers: &str, body: &str) -> Result<u16> {
         loop {
-            let (host, path) = (self.uri.authority().ok_or("a URL needs a host")?, self.uri.path());
+            let host = self.uri.authority().ok_or("a URL needs a host")?;
+            let path = self.uri.path();
             let request = format!(
                 "{method} {path}{query} HTTP/1.1\r\nhost: {host}\r\ncontent-type: text/plain\r\ncontent-length: {}\r\n{headers}\r\n{body}",
                 body.len()
@@ -175,8 +179,8 @@ impl Connection {
             let mut response = httparse::Response::new(&mut headers);
             if let httparse::Status::Complete(head) = response.parse(&self.received)? {
                 let header = |name| {
-                    let found = response.headers.iter().find(|it| it.name.eq_ignore_ascii_case(name));
-                    found.map(|it| String::from_utf8_lossy(it.value).into_owned())
+                    let found = response.headers.iter().find(|header| header.name.eq_ignore_ascii_case(name));
+                    found.map(|header| String::from_utf8_lossy(header.value).into_owned())
                 };
                 let length = head + header("content-length").map_or(Ok(0), |it| it.parse())?;
                 if length <= self.received.len() {
@@ -202,7 +206,8 @@ impl Connection {
     async fn read_delays(mut self, begun: Instant, from: Instant) -> Result<Vec<u64>> {
         let mut delays = Vec::new();
         loop {
-            let (now, text) = (begun.elapsed().as_micros(), std::str::from_utf8(&self.received)?);
+            let now = begun.elapsed().as_micros();
+            let text = std::str::from_utf8(&self.received)?;
             for (token, _) in text.split('<').skip(1).filter_map(|it| it.split_once('>')) {
                 let sent: u128 = token.parse()?;
                 delays.extend(((from - begun).as_micros() <= sent).then(|| (now - sent) as u64));

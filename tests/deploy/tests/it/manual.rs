@@ -63,7 +63,8 @@ fn the_pages_and_sections_that_the_code_names_exist() {
 fn each_page_is_in_an_index() {
     for name in tracked(&["docs/*.md", ":!docs/README.md"]) {
         let is_listed = Path::new(&name).ancestors().skip(1).any(|folder| {
-            let (index, link) = (folder.join("README.md"), Path::new(&name).strip_prefix(folder).unwrap());
+            let index = folder.join("README.md");
+            let link = Path::new(&name).strip_prefix(folder).unwrap();
             folder.starts_with("docs")
                 && root().join(&index).exists()
                 && read(index).contains(&format!("({})", link.display()))

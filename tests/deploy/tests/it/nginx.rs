@@ -58,7 +58,8 @@ async fn a_link_to_a_stream_has_the_port_of_nginx() {
     let enable = async || cluster.ask(0, Method::PATCH, "/services/RustBasics", &settings).await.success();
     observe::eventually("streams are enabled", enable).await;
     let front = Nginx::start(&nginx_program(), &cluster).await;
-    let (api, stream) = (Api::default(), format!("{}/api/v1/streams/RustBasics/ada/log", front.url));
+    let api = Api::default();
+    let stream = format!("{}/api/v1/streams/RustBasics/ada/log", front.url);
     let created = api.request(Method::PUT, &stream, &[("content-type", "application/json")], "7").await;
     created.unwrap().expect_status(201);
 

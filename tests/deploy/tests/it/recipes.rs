@@ -126,7 +126,8 @@ fn spawn(session: &Session, language: &Language, command: &str) -> Child {
 
 /// Starts a database, a node and the services.
 async fn start(language: &Language) -> (Session, Child, Postgres) {
-    let (mut session, postgres) = (Session::new(&root()).unwrap(), Postgres::start().await.unwrap());
+    let mut session = Session::new(&root()).unwrap();
+    let postgres = Postgres::start().await.unwrap();
     session.environment.extend(postgres.variables());
     let service = spawn(&session, language, language.serve);
     let create = "psql --set ON_ERROR_STOP=1 --file examples/recipes/schema.sql";
