@@ -48,7 +48,6 @@ pub async fn transcript(list: &str, address: &str) -> String {
             let answer = answer.await.expect("the task does not panic");
             let _ = write!(text, "=== (later) {}\n{answer}\n", request.name);
         } else if request.background {
-            let request = request;
             let variables = variables.clone();
             let address = address.to_owned();
             let name = request.name.clone();

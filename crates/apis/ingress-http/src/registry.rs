@@ -223,7 +223,7 @@ fn check(wanted: &Registration) -> Result<(), &'static str> {
     let labels = labels.into_iter().flatten().map(String::len);
     let metadata = wanted.metadata.iter();
     let metadata = metadata.map(|(name, value)| name.len() + value.len());
-    if labels.chain(metadata).sum() > METADATA_MAX {
+    if labels.chain(metadata).sum::<usize>() > METADATA_MAX {
         return Err("region, zone and metadata can have 4096 bytes together");
     }
     Ok(())

@@ -62,8 +62,8 @@ mod tests {
         let mut worked = Duration::ZERO;
         let mut is_busy_after = |intervals, threads, slots| {
             (0..intervals).fold(false, |_, _| {
-                now = now + INTERVAL;
-                worked = worked + INTERVAL.mul_f64(threads);
+                now += INTERVAL;
+                worked += INTERVAL.mul_f64(threads);
                 utilization.is_busy(now, || Reading { worked, slots })
             })
         };

@@ -22,7 +22,7 @@ impl RecordSizes {
         match self.0.back_mut() {
             Some((last, bytes)) if *bytes < GROUP_BYTES => {
                 *last = lsn;
-                *bytes = *bytes + weight;
+                *bytes += weight;
             }
             _ => self.0.push_back((lsn, weight)),
         }

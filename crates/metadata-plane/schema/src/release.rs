@@ -153,7 +153,7 @@ pub fn advance_ramp(schema: &Schema, id: DeploymentId, at: Timestamp, evidence: 
     let mut traffic = schema.traffic().clone();
     if let Some(ramp) = traffic.ramps.get_mut(&id).filter(|ramp| ramp.next_at().is_some()) {
         ramp.earlier_at.push(ramp.step_at);
-        ramp.step = ramp.step + 1;
+        ramp.step += 1;
         ramp.step_at = at;
         if ramp.percent() == 100 {
             return promote_for(schema, id, at, evidence);

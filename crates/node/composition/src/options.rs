@@ -115,8 +115,8 @@ pub(crate) fn processors(config: &Config) -> ProcessorOptions {
 
 fn scheduler(config: &Config) -> SchedulerLimits {
     let invoker = &config.worker.invoker;
-    let mut limits = SchedulerLimits::default();
-    limits.failing_retries_rate = invoker.failing_retries_per_second;
+    let mut limits =
+        SchedulerLimits { failing_retries_rate: invoker.failing_retries_per_second, ..SchedulerLimits::default() };
     if let Some(limit) = invoker.waiting_calls_limit {
         limits.calls_min = limit.get() as usize;
         limits.call_wait_max = Duration::from_secs(1);

@@ -220,7 +220,7 @@ impl Period {
             if count > 0.0 && rank <= count {
                 return Some(lower + (upper.min(self.longest() as f64) - lower) * rank / count);
             }
-            rank = rank - count;
+            rank -= count;
             lower = upper;
         }
         None

@@ -132,7 +132,7 @@ impl Overlay {
 
     /// Copies the first `rows_max` rows in `[from, to)`. Also returns the first key that was not
     /// copied, if any.
-    pub fn range(&self, from: &[u8], to: &[u8], rows_max: usize) -> (Self, Option<Bytes>) {
+    pub fn copy_range(&self, from: &[u8], to: &[u8], rows_max: usize) -> (Self, Option<Bytes>) {
         let mut copy = Self::default();
         for (key, row) in self.range(from, to) {
             if copy.rows.len() >= rows_max {

@@ -93,11 +93,11 @@ impl PartitionReader {
     /// See [`PartitionReader::view`].
     pub fn range(&self, from: &[u8], to: &[u8], changed_max: usize) -> Result<RowRange<'_>, StoreError> {
         let current = self.settled()?;
-        let (active, mut end) = current.active.range(from, to, changed_max);
+        let (active, mut end) = current.active.copy_range(from, to, changed_max);
         let mut overlays = vec![Arc::new(active)];
         if let Some(frozen) = &current.frozen {
             let to = end.as_deref().unwrap_or(to);
-            let (frozen, nearer) = frozen.overlay.range(from, to, changed_max);
+            let (frozen, nearer) = frozen.overlay.copy_range(from, to, changed_max);
             overlays.push(Arc::new(frozen));
             end = nearer.or(end);
         }

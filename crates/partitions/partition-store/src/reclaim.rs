@@ -82,7 +82,7 @@ impl PartitionStores {
         let search = {
             let mut deleted = self.deleted_pieces.lock();
             deleted.searched_at = Some(now);
-            deleted.searches = deleted.searches + 1;
+            deleted.searches += 1;
             deleted.searches
         };
         let pieces = keys::table_start(Table::Piece)..keys::table_end(Table::Piece);

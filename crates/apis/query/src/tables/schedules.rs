@@ -39,7 +39,6 @@ fn read(mut schedule: Schedule) -> Row {
     Row { schedule, definition, times }
 }
 
-#[expect(clippy::too_many_lines, reason = "a table")]
 fn columns() -> Vec<Column<Row>> {
     vec![
         Column::new("partition_key", Ty::U64, |row| PartitionKey::of_key(&row.schedule.name).0.into()),

@@ -59,7 +59,7 @@ impl Progress {
         assert!(self.has_joined, "only starts that have served are stored");
         let start = self.record.starts.last_mut();
         let start = start.expect("the current start was added");
-        start.count = start.count + 1;
+        start.count += 1;
         start.at_ms = at_ms;
         if is_trusted {
             self.record.last_run_ms = at_ms;

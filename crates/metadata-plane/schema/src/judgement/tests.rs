@@ -131,7 +131,7 @@ impl Trial {
             match self.evidence(now).judge(&self.ramp) {
                 worse @ Judgement::Worse(_) => return Some(worse),
                 sound @ Judgement::Sound(_) if due <= now => {
-                    self.ramp.step = self.ramp.step + 1;
+                    self.ramp.step += 1;
                     due = now + STAGE_SECONDS;
                     if self.ramp.percent() == 100 {
                         return Some(sound);

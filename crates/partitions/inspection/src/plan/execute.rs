@@ -40,7 +40,7 @@ pub enum Repaired {
     LeftOut(Vec<Obstacle>),
     /// The tree cannot be read now.
     Unreadable(ScanError),
-    /// The restart of this invocation has not succeeded, and the tree depends on it. Another repair goes on from there.
+    /// The restart of this invocation has not succeeded, and the tree depends on it. Another repair continues from there.
     Interrupted(InvocationId, Result<RestartOutcome, ResumeError>),
 }
 

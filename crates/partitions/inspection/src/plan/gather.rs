@@ -43,7 +43,7 @@ impl Planner<'_> {
     /// Reads the journals of a tree. Also returns the failed invocations from which [`Self::top`] leads to it, which
     /// excludes callees that it shares with another tree.
     ///
-    /// Gives up at the first of those for which `is_planned` is true, so that a large tree is read for only one page.
+    /// Stops at the first of those for which `is_planned` is true, so that a large tree is read for only one page.
     pub(super) async fn gather(
         &self,
         top: Top,

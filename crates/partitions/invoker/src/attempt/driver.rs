@@ -232,7 +232,7 @@ impl<'a> Driver<'a> {
         !self.plan.can_replay && self.phase == Phase::Open && self.session.awaits_call()
     }
 
-    /// Gives up the slots of a handler that cannot suspend while it only awaits a call, and takes them again afterwards.
+    /// Releases the slots of a handler that cannot suspend while it only awaits a call, and takes them again afterwards.
     /// Otherwise such handlers could fill all slots, and their callees would never start.
     fn update_idle(&mut self) {
         if self.idle.is_none() && self.may_idle() && now() >= self.timeouts.active_at() + QUIET_AFTER {

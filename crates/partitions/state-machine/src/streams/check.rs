@@ -28,7 +28,7 @@ pub(crate) fn is_whole(store: &dyn Store, id: &StreamId, stream: &Stream) -> Res
             let chunk = StreamChunk::decode(row.clone()).unwrap_or_default();
             is_gapless &= end.is_none() || end == chunk.start;
             end = chunk.end;
-            size = size + u64::from(chunk.size);
+            size += u64::from(chunk.size);
             large.extend(chunk.data.is_empty().then(|| rows::data_of(key)));
         } else {
             producers += 1;

@@ -64,7 +64,7 @@ fn nothing_is_deleted_before_its_time_or_while_the_clock_is_in_doubt() {
     world.now += HOUR - 1;
     world.upkeep(1000);
     world.expiry = Some(world.now);
-    world.now = world.now + HOUR;
+    world.now += HOUR;
     world.upkeep(1000);
     assert_eq!(world.journal(&id).len(), 2);
     world.expiry = None;

@@ -128,7 +128,7 @@ impl Attempts {
         let mut state = self.state.lock();
         if matches!(last, Some(Effect::Failed(failure)) if failure.retry == Retry::Policy) && always_fails(service) {
             let (count, at) = state.failures.entry((id, leader)).or_insert((0, now()));
-            *count = *count + 1;
+            *count += 1;
             *at = now();
         } else if service == "Climber" && matches!(last, Some(Effect::Failed(_))) {
             // The connection can break while the handler works, which then fails unnoticed.

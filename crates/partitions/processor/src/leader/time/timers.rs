@@ -136,7 +136,7 @@ impl Timers {
         {
             self.overdue.add(key, store);
             self.overdue_at = now;
-            examined = examined + 1;
+            examined += 1;
         }
         // While further due timers remain to be assigned to parties, parties with a flood of timers get no turn. They
         // would otherwise take the turns of parties that are not found yet.

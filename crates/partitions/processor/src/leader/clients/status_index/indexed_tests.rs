@@ -46,7 +46,7 @@ impl World {
 
     fn apply(&mut self, kind: Kind) {
         self.lsn = self.lsn.next();
-        self.time = self.time + 1;
+        self.time += 1;
         let batch =
             state::Batch { at: self.time, commands: vec![state::Command { kind: Some(kind) }], ..Default::default() };
         let applied = self.machine.apply(&mut self.rows, self.lsn, batch);
