@@ -91,6 +91,8 @@ const TOOLS: [Tool; 18] = [
                 "One of scheduled, pending, ready, running, backing-off, suspended, paused and completed",
                 Kind::Option("--status"),
             ),
+            optional("since", "Earliest time of creation, such as 2h ago", Kind::Option("--since")),
+            optional("until", "Time before which they were created", Kind::Option("--until")),
             optional("limit", "Number of invocations", Kind::Option("--limit")),
             SCOPE,
         ],
