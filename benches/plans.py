@@ -6,6 +6,7 @@ import time
 from applications import Client, Load, registered, run
 from bench import Bench, Round, wait_for
 from figures import Failure
+from usage import processor_seconds
 
 SIZES = (10_000, 100_000)
 # The failed invocations of one tree. Their ids are on different pages of a plan.
@@ -15,12 +16,16 @@ TREE = 10
 def measure_plans(measuring: Round) -> None:
     with measuring.bench() as bench, registered(bench, "Http2"):
         seconds = []
+        cpu = []
         for before, size in zip((0, *SIZES), SIZES, strict=False):
             run(bench, Load("Http2", fail, calls=0, in_flight=32), range((size - before) // TREE))
             wait_for("all failures", lambda: is_idle(bench), 600)
+            used = processor_seconds(bench.cluster.running)
             seconds.append(plan(bench, size))
+            cpu.append(processor_seconds(bench.cluster.running) - used)
             bench.note(f"plan of {size:,} repairs", "s", seconds[-1])
         bench.note("plan of ten times as many repairs", "times as long", seconds[1] / seconds[0])
+        bench.note("plan of ten times as many repairs: CPU of the nodes", "times as much", cpu[1] / cpu[0])
 
 
 def fail(client: Client, _: int) -> bool:
