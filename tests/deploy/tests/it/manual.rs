@@ -29,7 +29,7 @@ fn the_links_of_pages_are_valid() {
         let page = root().join(&name);
         for found in link.captures_iter(&read(&name)) {
             let target = if found[1].is_empty() { page.clone() } else { page.with_file_name(&found[1]) };
-            let has = |wanted: &str| headings(&target).iter().any(|it| anchor(it) == wanted);
+            let has = |wanted: &str| headings(&target).iter().any(|heading| anchor(heading) == wanted);
             assert!(target.exists() && found.get(2).is_none_or(|it| has(it.as_str())), "{name} links to {}", &found[0]);
         }
     }
@@ -46,7 +46,7 @@ fn the_pages_and_sections_that_the_code_names_exist() {
             continue;
         }
         for found in mention.captures_iter(&read(&name)) {
-            let has = |section: &str| headings(&found[2]).iter().any(|it| it == section);
+            let has = |section: &str| headings(&found[2]).iter().any(|heading| heading == section);
             let section = found.get(1).or(found.get(3));
             assert!(
                 root().join(&found[2]).exists() && section.is_none_or(|it| has(it.as_str())),
