@@ -48,6 +48,7 @@ pub(crate) async fn run(server: &Server, options: &Limits, cli: &Cli) -> Result<
             let subject = &pattern(subject)?;
             let rule = json!({ "pattern": subject, "paused": false, "closed_until": null });
             let resumed = change(server, &rule).await?;
+            warn_of_other_pauses(server, subject).await;
             Ok(done(resumed, format!("{} resumed", named(subject)), cli))
         }
         Command::Delete { subject } => delete(server, &pattern(subject)?, cli).await,
@@ -59,12 +60,48 @@ fn pattern(Subject { subject, scope }: &Subject) -> Result<String, Failure> {
     let Some(scope) = scope else {
         return Ok(subject.clone());
     };
-    match subject.strip_prefix("key:").and_then(|name| name.split_once('/')) {
-        Some((service, key)) if !service.contains('@') => Ok(format!("key:{service}@{scope}/{key}")),
+    match KeyPattern::parse(subject) {
+        Some(KeyPattern { service, scope: None, key }) => Ok(format!("key:{service}@{scope}/{key}")),
         _ => Err(Failure::Usage {
             message: format!("cannot use `--scope` with the subject '{}'", inline(subject)),
             hint: format!("use `key:SERVICE/KEY` or `key:SERVICE/*`, or the subject `{scope}` for the whole scope"),
         }),
+    }
+}
+
+/// The parts of a subject such as `key:Cart@acme/1`.
+struct KeyPattern<'a> {
+    service: &'a str,
+    scope: Option<&'a str>,
+    key: &'a str,
+}
+
+impl<'a> KeyPattern<'a> {
+    fn parse(subject: &'a str) -> Option<Self> {
+        let (service, key) = subject.strip_prefix("key:")?.split_once('/')?;
+        Some(match service.split_once('@') {
+            Some((service, scope)) => Self { service, scope: Some(scope), key },
+            None => Self { service, scope: None, key },
+        })
+    }
+}
+
+/// A key can have a rule with a scope and one without. Both apply, so resuming one can leave the key paused.
+async fn warn_of_other_pauses(server: &Server, subject: &str) {
+    let Some(resumed) = KeyPattern::parse(subject) else {
+        return;
+    };
+    let overlaps = |other: KeyPattern<'_>| {
+        other.service == resumed.service
+            && other.scope.is_some() != resumed.scope.is_some()
+            && (other.key == resumed.key || [other.key, resumed.key].contains(&"*"))
+    };
+    // The change has succeeded, so a failed query must not fail the command.
+    for rule in server.rows::<Rule>(QUERY).await.unwrap_or_default() {
+        let is_paused = !rule.disabled && (rule.paused || rule.closed_until > Some(Timestamp::now()));
+        if is_paused && KeyPattern::parse(&rule.pattern).is_some_and(overlaps) {
+            note!("warning: {} is still paused; resume that subject too", inline(&rule.pattern));
+        }
     }
 }
 
@@ -85,8 +122,8 @@ fn moment(at: Timestamp) -> String {
 
 /// Creates or changes a rule. Returns it.
 async fn change(server: &Server, rule: &Value) -> Result<Value, Failure> {
-    let service = rule["pattern"].as_str().and_then(|pattern| pattern.strip_prefix("key:")?.split('/').next());
-    if service.is_some_and(|service| service.contains('@')) {
+    let key = rule["pattern"].as_str().and_then(KeyPattern::parse);
+    if key.is_some_and(|key| key.scope.is_some()) {
         server.require_feature("scoped_key_rules", "limit the key of one scope").await?;
     }
     let body = json!([rule]);
