@@ -116,7 +116,9 @@ scenario("reloading always gives a whole page while a balancer mixes versions", 
     assert.ok(existsSync(programs), `${programs} is missing; run scripts/released-programs d2c59c9`);
     const older = await Cluster.start(1, { programs });
     t.after(() => older.stop());
-    const page = await open(t, "services", { origin: await balance(t, [...cluster.nodes, ...older.nodes]) });
+    const origin = await balance(t, [...cluster.nodes, ...older.nodes]);
+    // The older node rejects queries for newer columns, and the page works without them.
+    const page = await open(t, "services", { origin, expected: /400/ });
     for (let time = 0; time < 50; time++) {
         await page.reload({ waitUntil: "commit" });
         await page.getByRole("heading", { name: "Services" }).waitFor();
