@@ -29,3 +29,13 @@ pub const RESTART_PREFIX: &str = "before the restart: ";
 pub fn failure_before_restart(message: &str) -> Option<&str> {
     message.strip_prefix(RESTART_PREFIX)
 }
+
+/// The code and message with which the state machine ends a killed invocation.
+pub const KILLED: (u32, &str) = (409, "killed");
+/// The code and message with which the state machine ends an invocation that is cancelled before its start.
+pub const CANCELED: (u32, &str) = (409, "canceled");
+
+/// Whether a message is that of a kill or a cancellation. SDKs spell the latter in several ways.
+pub fn is_interruption_message(message: &str) -> bool {
+    ["killed", "canceled", "cancelled"].into_iter().any(|word| message.eq_ignore_ascii_case(word))
+}

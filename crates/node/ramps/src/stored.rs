@@ -7,12 +7,13 @@ use abide_inspection::dependents::for_each_invocation;
 use abide_partition_client::scan::ScanError;
 use abide_partition_client::{Blocked, PartitionClient, Stored, millis};
 use abide_schema::{Deployment, Evidence, Ramp, RampCounts, Schema, Side};
+use abide_service_protocol::legacy;
 use abide_state_machine::proto::{Status, outcome::Outcome};
 use abide_types::{DeploymentId, Timestamp};
 
 /// The code and message of the failures that mean that an invocation was killed or cancelled. They come from the state
 /// machine, not from the handler.
-const INTERRUPTIONS: [(u32, &str); 2] = [(409, "killed"), (409, "canceled")];
+const INTERRUPTIONS: [(u32, &str); 2] = [legacy::KILLED, legacy::CANCELED];
 
 /// What [`stored_evidence`] needs to know about a ramp.
 pub(crate) struct Request {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use abide_access::{Handler, Visible};
 use abide_partition_client::scan::{ScanPage, ScanRequest};
 use abide_schema::Schema;
+use abide_service_protocol::legacy;
 use abide_state_machine::keys::{self, Table};
 use abide_state_machine::proto::{Status, outcome::Outcome};
 use abide_types::{HandlerKind, PartitionId, QueueId};
@@ -74,8 +75,8 @@ fn status(row: &Row) -> &'static str {
     match (row.invocation.status(), row.completed()) {
         (Status::Completed, Some(Outcome::Success(_))) => "succeeded",
         (Status::Completed, Some(Outcome::Failure(failure))) => match (failure.code, failure.message.as_str()) {
-            (409, "killed") => "killed",
-            (409, "canceled") => "cancelled",
+            legacy::KILLED => "killed",
+            legacy::CANCELED => "cancelled",
             _ => "failed",
         },
         (Status::Completed, None) => "unknown",

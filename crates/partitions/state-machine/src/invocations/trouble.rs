@@ -3,6 +3,7 @@
 //! A [`Trouble`] is derived from a row. A transaction remembers it when it loads the row, and reports the
 //! difference when it saves or deletes the row. Start at [`Trouble::of`].
 
+use abide_service_protocol::legacy::is_interruption_message;
 use abide_types::{DeploymentId, Feature, InvocationId, Timestamp};
 
 use crate::action::{Action, OperateOutcome, Trouble, TroubleKind};
@@ -136,11 +137,9 @@ impl Transaction<'_> {
     }
 }
 
-/// Whether the failure is the result of a cancellation or a kill. SDKs spell the message of a cancellation in several
-/// ways.
+/// Whether the failure is the result of a cancellation or a kill.
 pub fn is_interruption(row: &Invocation, failure: &Failure) -> bool {
-    let is_message = |word: &str| failure.message.eq_ignore_ascii_case(word);
-    failure.code == 409 && (row.cancelled || ["killed", "canceled", "cancelled"].into_iter().any(is_message))
+    failure.code == 409 && (row.cancelled || is_interruption_message(&failure.message))
 }
 
 fn first_line(message: &str) -> &str {
