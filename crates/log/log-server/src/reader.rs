@@ -187,8 +187,8 @@ impl Reader {
         drop(unsealed);
         if found.locations.is_empty() {
             let key = |lsn| Key::Record(segment.0, segment.1, lsn).encode();
-            // A run has the key of its last record, which can be beyond the wanted ones.
             let first = key(from);
+            // A run has the key of its last record, which can be beyond the wanted ones.
             let end = key(Lsn(u64::MAX));
             let mut visit = |key: &[u8], value: &[u8]| match found.add_row(key, value) {
                 Some(()) if !found.is_full() => ControlFlow::Continue(()),

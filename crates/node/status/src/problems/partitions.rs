@@ -98,9 +98,9 @@ impl Partitions {
                 continue;
             }
             match leadership(cluster, entry) {
-                LeaderState::Active | LeaderState::HandingOver => {}
-                LeaderState::FailingOver => groups.failing_over.push(partition),
-                LeaderState::None => groups.without_leader.push(partition),
+                LeaderHealth::Active | LeaderHealth::HandingOver => {}
+                LeaderHealth::FailingOver => groups.failing_over.push(partition),
+                LeaderHealth::None => groups.without_leader.push(partition),
             }
             let voters = entry.replicas.iter();
             let reachable = voters.filter(|it| layout.works_as(NodeId(**it), Role::LogServer)).count();
@@ -185,22 +185,22 @@ impl ReplicaTarget {
     }
 }
 
-enum LeaderState {
+enum LeaderHealth {
     Active,
     HandingOver,
     FailingOver,
     None,
 }
 
-fn leadership(cluster: &ClusterStatus, entry: &PartitionEntry) -> LeaderState {
+fn leadership(cluster: &ClusterStatus, entry: &PartitionEntry) -> LeaderHealth {
     let Some(leader) = reachable_leader(cluster, entry).filter(|node| has_role(node, Role::Worker)) else {
-        return LeaderState::None;
+        return LeaderHealth::None;
     };
     match replica(leader, entry.partition) {
         Some(replica) if replica.role() == ReplicaRole::Leader && replica.state() == ReplicaState::Active => {
-            LeaderState::Active
+            LeaderHealth::Active
         }
-        _ if is_handover(cluster, entry, leader) => LeaderState::HandingOver,
-        _ => LeaderState::FailingOver,
+        _ if is_handover(cluster, entry, leader) => LeaderHealth::HandingOver,
+        _ => LeaderHealth::FailingOver,
     }
 }

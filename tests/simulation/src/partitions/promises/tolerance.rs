@@ -77,9 +77,9 @@ pub(super) fn lose_disks_after_wait(
     let via = operator.some_entry()?;
     Command::Replication(replicas, write_quorum).insist(operator.cluster, via)?;
     wait_for_replication(operator.cluster, via)?;
-    // The nodes that had the data before matter most.
     let random = operator.cluster.random();
     let lost = write_quorum as usize - 1;
+    // The nodes that had the data before matter most.
     let victims = if lost <= old.len() { random.sample(old, lost) } else { random.sample(operator.running(), lost) };
     operator.parts.durability.check_all().map_err(Violation)?;
     for host in &victims {

@@ -109,8 +109,8 @@ impl Walk {
         if self.source == Source::Undecided {
             self.source = Source::Rows;
             if is_indexed(store)? {
-                // Skip the tallies at time 0, which count the invocations without a retention.
                 self.source = Source::Index;
+                // Skip the tallies at time 0, which count the invocations without a retention.
                 self.next_tallies = Some(Timestamp(1));
             }
         }
