@@ -159,13 +159,14 @@ async fn summarize_parts(context: &Context, filter: &SummaryFilter, visible: &Vi
 }
 
 fn add(summary: &mut Summary, filter: &SummaryFilter, info: InvocationInfo) {
-    let status = if info.status == InvocationStatus::Ready { InvocationStatus::Running } else { info.status };
+    let counted_as = |status| if status == InvocationStatus::Ready { InvocationStatus::Running } else { status };
+    let status = counted_as(info.status);
     match summary.counts.iter_mut().find(|count| count.status == status && count.service == info.target.service) {
         Some(known) => known.count += 1,
         None => summary.counts.push(StatusCount { service: info.target.service.clone(), status, count: 1 }),
     }
     let follows = |other: Listed| filter.compare(&other, &Listed::from(&info)).is_lt();
-    if filter.status.is_none_or(|wanted| wanted == status) && filter.before.is_none_or(follows) {
+    if filter.status.is_none_or(|wanted| counted_as(wanted) == status) && filter.before.is_none_or(follows) {
         let index = summary.latest.partition_point(|other| follows(Listed::from(other)));
         summary.latest.insert(index, info);
         summary.latest.truncate(filter.limit + 1);
