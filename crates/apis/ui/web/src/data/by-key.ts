@@ -1,7 +1,7 @@
 /** Workflows and objects with one row for each key. These queries read all invocations: never call them on a timer. */
 import { rows, sql } from "../lib/api";
 import { type Period, toParameters } from "../lib/period";
-import type { Summary } from "./invocations";
+import { type Summary, withBlockers } from "./invocations";
 import { type KeyFilter, type ScopedKey, andInScope, findKeys, idOf } from "./state";
 
 const timeout = 30_000;
@@ -46,12 +46,12 @@ export async function findRuns(
     const [found, [totals]] = await Promise.all([
         rows<Run>(
             `select target_service_key as key, scope, id, target, status, created_at, modified_at, scheduled_start_at, last_failure,
- completion_result, completion_failure, blocked_by, waits_for_rule ${from} and ${conditions[filter]} order by created_at desc limit ${maxRows + 1}`,
+ completion_result, completion_failure ${from} and ${conditions[filter]} order by created_at desc limit ${maxRows + 1}`,
             { signal, timeout },
         ),
         rows<Record<RunFilter, number>>(`select ${counts} ${from}`, { signal, timeout }),
     ]);
-    return { rows: found.slice(0, maxRows), isCut: found.length > maxRows, totals };
+    return { rows: await withBlockers(found.slice(0, maxRows), signal), isCut: found.length > maxRows, totals };
 }
 
 export interface KeyedObject extends Partial<Record<RunFilter, number>>, ScopedKey {

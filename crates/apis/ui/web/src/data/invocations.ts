@@ -89,16 +89,17 @@ export function shownStatus(invocation: Summary): ShownStatus {
 
 export async function getInvocations(ids: string[], signal?: AbortSignal): Promise<Invocation[]> {
     if (ids.length === 0) return [];
-    return rows<Invocation>(
+    const found = await rows<Invocation>(
         sql`select id, target, target_service_name, target_service_key, target_handler_name, target_service_ty, status,
  completion_result, completion_failure, created_at, scheduled_start_at, running_at, completed_at, modified_at, retry_count,
  last_start_at, next_retry_at, last_failure, last_failure_error_code, pinned_deployment_id,
  last_attempt_deployment_id, invoked_by, invoked_by_id, invoked_by_target, invoked_by_subscription_id, restarted_from,
- idempotency_key, trace_id, scope, journal_size, client, labels, last_attempt_server, blocked_by, waits_for_rule,
+ idempotency_key, trace_id, scope, journal_size, client, labels, last_attempt_server,
  cast(completion_retention as bigint) as completion_retention_ms, cast(journal_retention as bigint) as journal_retention_ms
  from sys_invocation where id in (${ids})`,
         { signal },
     );
+    return withBlockers(found, signal);
 }
 
 /**
@@ -191,7 +192,7 @@ export async function getSummary(query: SummaryQuery, signal?: AbortSignal): Pro
 /** The statuses in which an invocation waits for its next attempt. */
 export const startable: Status[] = ["pending", "ready", "backing-off"];
 
-/** Adds why invocations do not start, which the summary and the search do not tell. */
+/** Adds why invocations do not start, in a query of its own, because older servers lack the column. */
 export async function withBlockers<Row extends Summary>(listed: Row[], signal?: AbortSignal): Promise<Row[]> {
     const ids = listed.filter(({ status }) => startable.includes(status)).map(({ id }) => id);
     if (ids.length === 0) return listed;
