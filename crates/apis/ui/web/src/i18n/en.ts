@@ -7,6 +7,7 @@ import { enStreams } from "./streams";
 import { enFigures, enJobs, enRepair, enTraffic } from "./releases";
 import { enRunners } from "./runners";
 import { enSchedules } from "./schedules";
+import { enSql } from "./sql";
 
 const plural = (count: number, one: string, many = `${one}s`) =>
     `${count.toLocaleString("en")} ${count === 1 ? one : many}`;
@@ -245,38 +246,7 @@ export const en = {
     jobs: enJobs,
     figures: enFigures,
     repair: enRepair,
-    sql: {
-        title: "SQL",
-        query: "Query",
-        run: "Run",
-        stop: "Stop",
-        running: (duration: string) => `Running for ${duration}`,
-        line: (line: number) => `Line ${line}:`,
-        show: "Show",
-        result: "Result",
-        noResult: "Query invocations, journals, state and the cluster",
-        noResultText: "Write a query or choose an example. Queries cannot change anything.",
-        rows: (count: number, text: string) => `${text} ${count === 1 ? "row" : "rows"}`,
-        moreRows: (limit: string) => `More rows exist. Only the first ${limit} were read.`,
-        incomplete: (reason: string) => `The result is incomplete: ${reason}`,
-        empty: "No rows match",
-        row: "Row",
-        rowNumber: (row: string) => `Row ${row}`,
-        openRow: "Show the whole row",
-        download: (format: string) => `Download as ${format}`,
-        help: "Examples and tables",
-        examplesTitle: "Examples",
-        examples: {
-            counts: "Invocations by service and status",
-            failing: "Invocations that keep failing",
-            slowest: "Slowest completed invocations",
-            queues: "Objects with the longest queues",
-            state: "Largest state values",
-            deployments: "Unfinished work by deployment",
-        },
-        tables: "Tables",
-        filter: "Filter",
-    },
+    sql: enSql,
     status: {
         pending: "Pending",
         scheduled: "Scheduled",

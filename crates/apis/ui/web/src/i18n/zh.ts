@@ -9,6 +9,7 @@ import { zhProblems } from "./problems";
 import { zhFigures, zhJobs, zhRepair, zhTraffic } from "./releases";
 import { zhRunners } from "./runners";
 import { zhSchedules } from "./schedules";
+import { zhSql } from "./sql";
 
 const number = (count: number) => count.toLocaleString("zh-CN");
 
@@ -243,38 +244,7 @@ export const zh: Messages = {
     jobs: zhJobs,
     figures: zhFigures,
     repair: zhRepair,
-    sql: {
-        title: "SQL",
-        query: "查询",
-        run: "运行",
-        stop: "停止",
-        running: (duration) => `已运行 ${duration}`,
-        line: (line) => `第 ${line} 行：`,
-        show: "定位",
-        result: "结果",
-        noResult: "查询调用、执行记录、状态数据和集群",
-        noResultText: "编写查询或选择一个示例。查询不会更改任何数据。",
-        rows: (_count, text) => `${text} 行`,
-        moreRows: (limit) => `还有更多行，仅读取了前 ${limit} 行。`,
-        incomplete: (reason) => `结果不完整：${reason}`,
-        empty: "没有匹配的行",
-        row: "行",
-        rowNumber: (row) => `第 ${row} 行`,
-        openRow: "显示整行",
-        download: (format) => `下载为 ${format}`,
-        help: "示例和表",
-        examplesTitle: "示例",
-        examples: {
-            counts: "按服务和状态统计调用",
-            failing: "持续失败的调用",
-            slowest: "最慢的已完成调用",
-            queues: "队列最长的对象",
-            state: "最大的状态值",
-            deployments: "各部署上未完成的工作",
-        },
-        tables: "表",
-        filter: "筛选",
-    },
+    sql: zhSql,
     status: {
         pending: "排队中",
         scheduled: "已计划",
