@@ -227,7 +227,9 @@ export type DetailedDeploymentResponse = {
     type: "http" | "lambda";
     uri?: string;
 };
+export type ErrorCode = "malformed-request" | "invalid-argument" | "invalid-query" | "invalid-schedule" | "invalid-subscription" | "invalid-service" | "unsuitable-deployment" | "incomplete-steps" | "restart-refused" | "unclear-answer" | "unauthenticated" | "missing-grant" | "cross-site" | "unknown-host" | "unknown-route" | "deployment-not-found" | "service-not-found" | "handler-not-found" | "invocation-not-found" | "payload-not-found" | "stream-not-found" | "schedule-not-found" | "kafka-cluster-not-found" | "subscription-not-found" | "not-found" | "method-not-allowed" | "body-timed-out" | "already-exists" | "version-conflict" | "already-completed" | "not-completed" | "wrong-status" | "service-type-changed" | "deployment-has-traffic" | "deployment-has-invocations" | "deployment-has-handler" | "deployment-in-ramp" | "unsafe-replay" | "conflict" | "journal-deleted" | "body-too-large" | "unsupported-media-type" | "invalid-body" | "restart-unsupported" | "not-started" | "overloaded" | "endpoint-unreachable" | "endpoint-http1-only" | "endpoint-path-unknown" | "endpoint-failed" | "query-failed" | "internal" | "upgrade-needed" | "not-implemented" | "not-provisioned" | "unavailable";
 export type ErrorDescriptionResponse = {
+    code: ErrorCode;
     message: string;
     restate_code?: string | null;
 };
@@ -237,6 +239,7 @@ export type FailedDeploymentDeletion = {
     reason: "not_found";
 };
 export type FailedInvocationOperation = {
+    code?: ErrorCode;
     error: string;
     invocation_id: string;
 };
@@ -564,6 +567,7 @@ export type ReplayResult = {
     invocation_id: string;
     message: string | null;
     moved?: boolean;
+    obstacle?: "no-step" | "running" | "awaits-signal" | "completed" | "changed";
     other_result: boolean;
     reason: string | null;
     step: number | null;

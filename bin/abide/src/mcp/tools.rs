@@ -391,6 +391,7 @@ mod tests {
                 let value = match parameter.kind {
                     Kind::Switch(_) => json!(true),
                     Kind::Json => json!({ "a": 1 }),
+                    Kind::Option("--since" | "--until") => json!("7h"),
                     // Also a valid number, for limits.
                     _ => json!("7"),
                 };

@@ -58,7 +58,7 @@ async fn incidents_cover_the_grant_and_a_search_finds_their_invocations() {
           inc_ed2089e7f964 1 "ship" "[500] order 3 is locked"
         viewer on Mail: complete true
           inc_67cc890007f0 1 "send" "[500] down"
-        viewer on Shop/ship: complete false
+        viewer on Shop/ship: complete true
           inc_ed2089e7f964 1 "ship" "[500] order 3 is locked"
     "#]]
     .assert_eq(&table);

@@ -160,16 +160,24 @@ async fn batch_restarts_report_short_errors() {
         format!(r#"{{"succeeded":[{{"old_invocation_id":"{id}","new_invocation_id":"{new}"}}],"failed":[]}}"#)
     );
     let table = [
-        (Ok(OperateOutcome::AlreadyCompleted), format!("Invocation '{id}' is completed, cannot be resumed")),
-        (Ok(OperateOutcome::CannotMove), format!("Cannot change deployment ID for invocation '{id}'")),
-        (Err(Unsuitable::Unknown), format!("Deployment not found when resuming invocation '{id}'")),
+        (
+            Ok(OperateOutcome::AlreadyCompleted),
+            format!("Invocation '{id}' is completed, cannot be resumed"),
+            "already-completed",
+        ),
+        (Ok(OperateOutcome::CannotMove), format!("Cannot change deployment ID for invocation '{id}'"), "wrong-status"),
+        (
+            Err(Unsuitable::Unknown),
+            format!("Deployment not found when resuming invocation '{id}'"),
+            "unsuitable-deployment",
+        ),
     ];
-    for (operated, error) in table {
+    for (operated, error, code) in table {
         *api.operated.lock().unwrap() = operated;
         let (status, body) = api.ask("POST", &batch("resume"), ids.clone()).await;
         assert_eq!(status, 200);
         let body: Value = serde_json::from_str(&body).unwrap();
-        assert_eq!(body["failed"], json!([{"invocation_id": id, "error": error}]));
+        assert_eq!(body["failed"], json!([{"invocation_id": id, "error": error, "code": code}]));
     }
     let bad = json!({"invocation_ids": [id], "deployment": "bad"});
     for name in ["resume", "restart-as-new"] {
