@@ -9,6 +9,7 @@ use abide_service_protocol::invocation_code::JOURNAL_MISMATCH;
 /// The code that a current server would send with this error, as far as commands depend on it.
 pub(crate) fn code_of(status: u16, message: &str) -> Option<ErrorCode> {
     match status {
+        404 if message.starts_with("The requested invocation") => Some(ErrorCode::InvocationNotFound),
         409 if message.contains("lacks the handler") => Some(ErrorCode::DeploymentHasHandler),
         500 if message.contains("META0014") => Some(ErrorCode::EndpointHttp1Only),
         500 if message.contains("cannot be reached") => Some(ErrorCode::EndpointUnreachable),

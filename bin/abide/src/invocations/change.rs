@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use abide_admin_types::error::ErrorCode;
 use abide_admin_types::invocations::{BatchOperationResult, Succeeded};
 use abide_terminal::{count, inline, json_lines, note, report};
 use abide_types::InvocationId;
@@ -114,7 +115,7 @@ impl Action<'_> {
             }
         };
         let failure = failure.advise(425, format!("run `abide invocations why {id}` to see what it waits for"));
-        if failure.has_status(404) { missing(id) } else { failure }
+        if failure.has_code(ErrorCode::InvocationNotFound) { missing(id) } else { failure }
     }
 }
 

@@ -65,8 +65,7 @@ pub(crate) fn add_to(api: &mut OpenApi) {
     components.schemas.insert(Body::name().into_owned(), Body::schema());
     components.schemas.insert(ErrorCode::name().into_owned(), ErrorCode::schema());
     for (status, name, content_types, description) in ERRORS {
-        let code = Header::new(Ref::from_schema_name(ErrorCode::name()));
-        let mut response = ResponseBuilder::new().description(description).header(CODE_HEADER, code);
+        let mut response = ResponseBuilder::new().description(description).header(CODE_HEADER, code_header());
         for &content_type in content_types {
             let schema = match content_type {
                 JSON => Ref::from_schema_name(Body::name()).into(),
@@ -83,6 +82,18 @@ pub(crate) fn add_to(api: &mut OpenApi) {
         let operations = [&mut item.get, &mut item.put, &mut item.post, &mut item.patch, &mut item.delete];
         for operation in operations.into_iter().flatten() {
             operation.responses.responses.extend(TooManyRequests::responses());
+            // Some routes describe an error themselves.
+            for (status, response) in &mut operation.responses.responses {
+                if let RefOr::T(response) = response
+                    && status.starts_with(['4', '5'])
+                {
+                    response.headers.insert(CODE_HEADER.to_owned(), code_header().into());
+                }
+            }
         }
     }
+}
+
+fn code_header() -> Header {
+    Header::new(Ref::from_schema_name(ErrorCode::name()))
 }
