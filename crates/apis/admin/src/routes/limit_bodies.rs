@@ -139,6 +139,11 @@ impl RuleRequest {
         [self.mismatch(schema), rate, until].into_iter().flatten()
     }
 
+    /// Whether the request ends a pause.
+    pub(super) fn resumes(&self) -> bool {
+        self.paused == Some(false)
+    }
+
     fn rate(&self) -> Option<Option<WrittenRate>> {
         self.limits.rate.or(self.rate)
     }

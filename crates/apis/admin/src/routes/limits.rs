@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use abide_metadata::keys;
-use abide_schema::{Pattern, RuleBook, RuleChange};
+use abide_schema::{Limits, Pattern, RuleBook, RuleChange};
 use abide_types::{QueueId, Timestamp};
 use axum::Extension;
 use axum::extract::{Path, State};
@@ -85,26 +85,43 @@ async fn change(
     missing: Missing,
 ) -> Result<Json<Vec<RuleBody>>, AdminError> {
     let now = Timestamp::from_system(abide_clock::time_of_day());
-    let (book, changes) = context
+    let (_, written) = context
         .change_rules(|book| {
             let changes = rules.iter().map(|rule| rule.change(book, missing));
             let changes = changes.collect::<Result<Vec<RuleChange>, _>>()?;
-            let next = book.with(&changes, now)?;
+            let mut next = book.with(&changes, now)?;
             if !next.features().all(|feature| context.engine.has(feature)) {
                 return Err(AdminError::RulesUnsupported);
             }
-            Ok((next, changes))
+            let body = |change: &RuleChange| Some(RuleBody::new(&change.pattern, next.get(&change.pattern)?));
+            let written: Vec<_> = changes.iter().filter_map(body).collect();
+            for (rule, change) in rules.iter().zip(&changes) {
+                let was_paused =
+                    book.get(&change.pattern).is_some_and(|old| old.limits.paused || old.limits.closed_until.is_some());
+                if matches!(missing, Missing::Keep) && rule.resumes() && was_paused {
+                    next = without_empty_rule(next, change, now)?;
+                }
+            }
+            Ok((next, written))
         })
         .await?;
     let schema = context.schema();
     for warning in rules.iter().flat_map(|rule| rule.warnings(&schema, now)) {
         warnings.add(&warning);
     }
-    let written = changes.iter().filter_map(|change| {
-        let rule = book.get(&change.pattern)?;
-        Some(RuleBody::new(&change.pattern, rule))
-    });
-    Ok(Json(written.collect()))
+    Ok(Json(written))
+}
+
+/// Removes the rule of a resumed subject if it has no limits. It would exempt the subject from less specific rules, so
+/// a tenant that was paused once would escape the limit for `*`. Under a pause of `*`, that exemption is wanted.
+fn without_empty_rule(book: RuleBook, change: &RuleChange, now: Timestamp) -> Result<RuleBook, AdminError> {
+    if change.limits != Limits::default() {
+        return Ok(book);
+    }
+    let (without, _) = book.without(&[(change.pattern.clone(), None)])?;
+    let wider = without.rule(change.pattern.as_str());
+    let would_be_paused = wider.is_some_and(|(_, rule)| rule.limits.paused || rule.limits.closed_until > Some(now));
+    Ok(if would_be_paused { book } else { without })
 }
 
 /// Delete rules atomically

@@ -163,7 +163,8 @@ async fn no_token_reaches_the_state_of_another_scope() {
 async fn the_pause_of_a_key_in_one_scope_spares_the_others() {
     let (_services, _cluster, abide) = start(1).await;
     abide.rejects("limits pause service:TsStore --scope acme", 2, "the whole scope");
-    for subject in ["key:TsStore/*", "key:TsStore/k"] {
+    // In this order, the test also shows that a resumed key is not exempt from the wider rule.
+    for subject in ["key:TsStore/k", "key:TsStore/*"] {
         let paused = abide.run(&["limits", "pause", subject, "--scope", "acme"]);
         assert!(paused.is_success() && paused.stderr.is_empty(), "{paused:?}");
         // Leaders learn of a rule shortly after its change.

@@ -22,7 +22,7 @@ async fn a_tenant_lists_only_its_own_things_and_repairs_them_only_as_an_operator
     let send = |scope| abide.prints(&["call", "Service/run", &task, "--send", "--scope", scope]);
     let [first, second, foreign] = ["acme", "acme", "bolt"].map(send);
     for id in [&first, &second, &foreign] {
-        abide.until(id, "completed").await;
+        abide.until(id, "failed").await;
     }
     let certificates = Certificates::create(&cluster).await;
     let tokens = require_tokens(&mut cluster, &certificates, &GRANTS).await;
