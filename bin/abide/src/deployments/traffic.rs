@@ -85,7 +85,9 @@ impl Shares {
             }));
         }
         if self.all().is_empty() {
-            note!("there are no deployments yet; register one with `abide services register URL`");
+            note!(
+                "there are no deployments yet, or your token covers none; register one with `abide services register URL`"
+            );
             return String::new();
         }
         let rows = self.all().iter().map(|share| {

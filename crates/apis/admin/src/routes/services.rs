@@ -51,9 +51,16 @@ pub(crate) fn router() -> RouteTable {
 )]
 async fn list(State(context): State<Arc<Context>>, Readable(visible): Readable) -> Response {
     let schema = context.schema();
-    let services = schema.services();
-    let services = services.filter(|service| visible.covers_definition(&service.name));
-    let services: Vec<_> = services.filter_map(|view| bodies::service(&schema, view)).collect();
+    let mut services: Vec<_> = schema.services().filter_map(|view| bodies::service(&schema, view)).collect();
+    services.retain_mut(|service| {
+        if visible.covers_definition(&service.name) {
+            return true;
+        }
+        let grants = visible.limited_grants().filter(|grant| grant.service() == Some(&service.name));
+        let granted: Vec<_> = grants.filter_map(|grant| grant.handler()).collect();
+        service.handlers.retain(|handler| granted.contains(&handler.name.as_str()));
+        !service.handlers.is_empty()
+    });
     Json(ListServicesResponse { services }).into_response()
 }
 

@@ -6,7 +6,8 @@ use serde_json::{Value, json};
 
 use super::Abide;
 
-const GRANTS: [&str; 4] = ["viewer in acme", "operator in acme", "viewer on Service in bolt", "viewer on Object"];
+const GRANTS: [&str; 5] =
+    ["viewer in acme", "operator in acme", "viewer on Service in bolt", "viewer on Object", "viewer on Workflow/run"];
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_tenant_lists_only_its_own_things_and_repairs_them_only_as_an_operator() {
@@ -57,6 +58,8 @@ async fn a_tenant_lists_only_its_own_things_and_repairs_them_only_as_an_operator
     assert_eq!(listed(0, "invocations --limit 1", "id"), json!([second]));
     assert_eq!(listed(2, "services", "name"), json!(["Service"]));
     assert_eq!(listed(2, "services show Service", "name"), json!(["Service"]));
+    assert_eq!(listed(4, "services", "name"), json!(["Workflow"]));
+    assert_eq!(listed(4, "services", "handlers")[0].as_array().unwrap().len(), 1);
     assert!(run(2, "services show Object").stderr.contains("needs the grant"));
 
     for change in ["dismiss", "restart --repair --accept went-on"] {
