@@ -120,7 +120,7 @@ fn without_empty_rule(book: RuleBook, change: &RuleChange, now: Timestamp) -> Re
     }
     let (without, _) = book.without(&[(change.pattern.clone(), None)])?;
     let wider = without.rule(change.pattern.as_str());
-    let would_be_paused = wider.is_some_and(|(_, rule)| rule.limits.paused || rule.limits.closed_until > Some(now));
+    let would_be_paused = wider.is_some_and(|(_, rule)| rule.limits.paused || rule.limits.closed_until > Some(now.0));
     Ok(if would_be_paused { book } else { without })
 }
 
