@@ -43,7 +43,10 @@ async fn parallel_steps_survive_two_moves(transport: &str, use_http_11: bool) {
     let second = farm.leader(&jobs[0]).await;
     assert_ne!(first, second);
     farm.use_node(3 - first - second);
-    farm.cluster.kill_and_restart(second).await;
+    farm.cluster.kill(second);
+    farm.cluster.start_node(second);
+    // The first node is stopping, so it no longer serves clients.
+    farm.cluster.wait_until_node_serves(second).await;
     farm.expect_reason(&jobs[0], HELD).await;
     assert!(farm.cluster.is_running(first), "the node waits for its steps");
     hold.release();
