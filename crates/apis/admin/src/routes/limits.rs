@@ -96,9 +96,9 @@ async fn change(
             let body = |change: &RuleChange| Some(RuleBody::new(&change.pattern, next.get(&change.pattern)?));
             let written: Vec<_> = changes.iter().filter_map(body).collect();
             for (rule, change) in rules.iter().zip(&changes) {
-                let was_paused =
-                    book.get(&change.pattern).is_some_and(|old| old.limits.paused || old.limits.closed_until.is_some());
-                if matches!(missing, Missing::Keep) && rule.resumes() && was_paused {
+                // An empty rule that an operator has set stays.
+                let is_exemption = book.get(&change.pattern).is_some_and(|old| old.limits == Limits::default());
+                if matches!(missing, Missing::Keep) && rule.resumes() && !is_exemption {
                     next = without_empty_rule(next, change, now)?;
                 }
             }

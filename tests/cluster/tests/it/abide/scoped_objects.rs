@@ -179,6 +179,7 @@ async fn the_pause_of_a_key_in_one_scope_spares_the_others() {
         assert_ne!(abide.json(&["invocations", "show", &held])[0]["status"], "completed");
         assert!(abide.run("limits resume key:TsStore/k").stderr.contains("warning: key:TsStore@acme/"));
         abide.prints(&["limits", "resume", subject, "--scope", "acme"]);
+        assert_eq!(abide.json("limits"), [] as [Value; 0]);
         assert_eq!(counts(&abide), ["1", "2", "3"]);
     }
 }
