@@ -85,7 +85,9 @@ async fn remembered(
     let (found, count) = latest(server, &Filter { service, status }, limit).await?;
     // Running invocations end between their count and their list all the time.
     let is_short = found.len() < limit && Some(found.len() as u64) < count && status != Some("running");
-    Ok((!is_short).then_some((found, count)))
+    // Leaders list the invocations that wait for a slot or a rule among the running ones.
+    let has_others = status == Some("running") && found.iter().any(|row| row.status == "ready");
+    Ok((!is_short && !has_others).then_some((found, count)))
 }
 
 fn status(row: &SummarizedInvocation) -> &str {
