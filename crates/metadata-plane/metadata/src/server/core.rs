@@ -225,6 +225,11 @@ impl Core {
         tasks.shutdown().await;
         self.leader.send_replace(None);
         self.channels.clear();
+        // A simulation stays on one thread, so that it is deterministic.
+        if abide_clock::simulated::is_active() {
+            self.database.close();
+            return;
+        }
         let database = Arc::clone(&self.database);
         if tokio::task::spawn_blocking(move || database.close()).await.is_err() {
             tracing::error!("closing the metadata store panicked");
