@@ -89,9 +89,9 @@ pub fn issuer_of(token: &str) -> Option<String> {
         iss: String,
     }
     let mut parts = token.split('.');
-    let _ = parts.next()?;
+    let _header = parts.next()?;
     let claims = parts.next()?;
-    let _ = parts.next()?;
+    let _signature = parts.next()?;
     decode_part::<Claims>(claims).map(|claims| claims.iss)
 }
 

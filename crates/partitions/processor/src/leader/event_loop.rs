@@ -396,10 +396,10 @@ impl<'a> Leader<'a> {
     /// Runs the parts that are due, and appends their commands to the log.
     fn work(&mut self) -> Result<(), PartitionError> {
         let now = abide_clock::now();
-        // If the time of day has jumped, the scheduler has to convert its dates to instants again.
         let partition = &mut self.partition;
         let parts = &mut self.parts;
         let time = partition.context.now();
+        // If the time of day has jumped, the scheduler has to convert its dates to instants again.
         if self.jumps.has_jumped(now, time) {
             parts.attempts.scheduler.set_time(now, time);
             partition.deadlines.touch(Deadline::Attempts);

@@ -9,7 +9,7 @@
 //! that they are part of a compensation. A bulk cancellation spares them, even if it reaches them through a caller. A
 //! kill ends them like all others.
 
-use abide_service_protocol::{MessageType, Notification, NotificationResult, RawEntry};
+use abide_service_protocol::{MessageType, Notification, NotificationResult, RawEntry, legacy};
 use abide_types::{Feature, InvocationId, Timestamp};
 use bytes::Bytes;
 
@@ -164,7 +164,8 @@ impl Transaction<'_> {
     fn end_unstarted(&mut self, id: &InvocationId, mut invocation: Invocation) -> Result<OperateOutcome, StoreError> {
         invocation.cancelled |= self.has(Feature::SingleCancellation);
         disable_retention(&mut invocation);
-        self.complete(id, invocation, proto::Outcome::failed(409, "canceled"))?;
+        let (code, message) = legacy::CANCELED;
+        self.complete(id, invocation, proto::Outcome::failed(code, message))?;
         Ok(OperateOutcome::Done)
     }
 
@@ -194,7 +195,8 @@ impl Transaction<'_> {
         if self.has(Feature::Compensations) {
             invocation.set_interruption(Interruption::ById);
         }
-        self.complete(id, invocation, proto::Outcome::failed(409, "killed"))?;
+        let (code, message) = legacy::KILLED;
+        self.complete(id, invocation, proto::Outcome::failed(code, message))?;
         Ok(OperateOutcome::Done)
     }
 
