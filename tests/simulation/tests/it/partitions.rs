@@ -147,12 +147,16 @@ fn deleting_expired_rows_leaves_room_for_requests() {
 
 #[test]
 fn a_seed_always_has_the_same_trace() {
-    let run = || trace::record("debug", || Scenario::Partitions.run(0)).unwrap();
-    let first = run();
-    let second = run();
-    assert!(!first.1.is_empty());
-    let mut lines = first.1.lines().zip(second.1.lines());
-    let difference = lines.find(|(first, second)| first != second);
-    assert_eq!(difference, None, "two runs have different traces");
-    assert!(first == second, "one trace is longer");
+    let mut has_stopped_gracefully = false;
+    for seed in [0, 24] {
+        let run = || trace::record("debug", || Scenario::Partitions.run(seed)).unwrap();
+        let first = run();
+        let second = run();
+        let mut lines = first.1.lines().zip(second.1.lines());
+        let difference = lines.find(|(first, second)| first != second);
+        assert_eq!(difference, None, "two runs of seed {seed} have different traces");
+        assert!(first == second, "one trace of seed {seed} is longer");
+        has_stopped_gracefully |= first.1.contains("it was stopped");
+    }
+    assert!(has_stopped_gracefully, "no seed has stopped a node gracefully");
 }

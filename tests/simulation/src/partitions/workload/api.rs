@@ -1,4 +1,4 @@
-//! Requests of clients. Each one is repeated through random nodes until one answers. Start at [`Api::request`].
+//! Requests of clients. Each one goes from node to node until one answers. Start at [`Api::request`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -96,6 +96,9 @@ impl Api {
     }
 
     /// Runs `request` on nodes until it returns a value. Clients are often impatient.
+    ///
+    /// A retry goes to the next node. With random nodes, a job of many requests could choose an isolated node so often
+    /// that it misses its deadline in a cluster that works.
     pub(super) async fn request<A: Clone + Send + Sync + 'static, T: Send + 'static, F>(
         &self,
         arguments: &A,
@@ -104,14 +107,16 @@ impl Api {
     where
         F: Future<Output = Option<T>> + Send + 'static,
     {
+        let mut host = self.random.index(self.nodes);
         loop {
-            let host = self.random.index(self.nodes);
             let arguments = arguments.clone();
             let answer = self.ingress.run(host, move |client| request(client, arguments));
             let patience = Duration::from_millis(self.random.one_of([100, 1000, 3000]));
             if let Ok(Some(Some(answer))) = timeout(patience, answer).await {
                 return answer;
             }
+            tracing::debug!(host, ?patience, "a request has no answer");
+            host = (host + 1) % self.nodes;
             sleep(self.random.millis(1..100)).await;
         }
     }
