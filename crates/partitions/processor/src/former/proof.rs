@@ -57,10 +57,14 @@ impl End {
         let segment = chain.segment_at(lsn)?;
         let request = ReadRequest { partition: self.partition, epoch, from: lsn, end: Some(lsn.next()), bytes_max: 1 };
         let received = read(context, own, request).await?;
+        // A takeover copies the last records into its own segment, which commits them. The log servers learn that only
+        // with the next record, and a leader that waits for this store writes none.
+        let is_taken_over = epoch < segment.epoch();
+        let end = if is_taken_over { request.end } else { segment.end() };
         // The only copy of a segment is the log by definition.
         let others = segment.nodes().filter(|node| *node != own || segment.members().len() == 1);
         for node in others {
-            let request = ReadRequest { epoch: segment.epoch(), end: segment.end(), ..request };
+            let request = ReadRequest { epoch: segment.epoch(), end, ..request };
             if let Some(committed) = read(context, node, request).await {
                 return Some(committed == received);
             }

@@ -54,6 +54,23 @@ async fn empty_replicas_copy_a_former_store_that_matches_the_log() {
     }
 }
 
+/// The last record of such a store is the last one of the log, which the next takeover moves to its own segment.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_former_store_of_an_idle_partition_is_copied() {
+    for (workers, replication) in [(2, "1"), (6, "2")] {
+        let mut site = Site::start(workers, replication).await;
+        observe::eventually("the store has all records on its disk", async || {
+            let partition = site.partition().await;
+            let durable = partition["durable"].as_u64().unwrap_or_default();
+            observe::require(partition["tail"] == durable + 1, partition)
+        })
+        .await;
+        let former = strand(&mut site).await;
+        site.start_nodes(&former);
+        site.call().await;
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_former_store_without_proof_is_copied_only_after_a_confirmation() {
     let mut site = Site::start(6, "2").await;
