@@ -149,7 +149,8 @@ impl UserCommand {
                 }
             } else if seen_at.is_some_and(|at| at.elapsed() > GONE_AFTER && (sources.is_some() || has_exited)) {
                 return Ok(End::Gone);
-            } else if let (None, Some(expected)) = (seen_at, service.local_port())
+            } else if seen_at.is_none()
+                && let Some(expected) = service.local_port()
                 && let Some(ports) = process.ports_other_than(expected)
             {
                 looks_elsewhere += 1;

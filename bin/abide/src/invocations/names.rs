@@ -98,7 +98,9 @@ pub(super) async fn resolve(
         Some(_) => None,
         None => choice.other_scope.as_ref(),
     };
-    if let (None, Some(needed)) = (scope, needed_scope) {
+    if scope.is_none()
+        && let Some(needed) = needed_scope
+    {
         return Err(Failure::Usage {
             message: format!("cannot change '{name}' without its scope"),
             hint: format!("add a scope, such as `--scope {needed}`; `abide invocations list NAME` shows all"),

@@ -66,7 +66,10 @@ pub(super) async fn run(name: &str, options: &Run, target: &Target) -> Result<u8
         // The service can have left processes behind.
         _ = service.exited() => Ok(Signal::TERM),
     };
-    if let (Some(runner), Ok(_), false) = (&runner, &ended, service.has_exited()) {
+    if let Some(runner) = &runner
+        && ended.is_ok()
+        && !service.has_exited()
+    {
         note!("waiting for the running attempts; send the signal again to stop now");
         tokio::select! {
             () = runner.drain() => {}

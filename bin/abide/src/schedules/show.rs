@@ -36,7 +36,8 @@ pub(super) fn list(schedules: Vec<Schedule>, json: bool) -> String {
 pub(super) fn details(schedule: &Schedule, next: &[Timestamp]) -> String {
     let payload = schedule.payload_text();
     let state = &schedule.state;
-    let (schedule, zone) = (&schedule.fields, zone(&schedule.fields));
+    let schedule = &schedule.fields;
+    let zone = zone(schedule);
     let option = |name: &str| match &schedule[name] {
         Value::Null => None,
         Value::String(text) => Some(text.clone()),

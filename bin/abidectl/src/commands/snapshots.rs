@@ -74,7 +74,9 @@ pub(crate) async fn create(
     let mut answers = node.reply(node.snapshots().create(request).await)?;
     let mut outcomes = Vec::new();
     while let Some(outcome) = answers.message().await.map_err(|status| node.failure(&status))? {
-        if let (Some(Outcome::Failed(reason)), false) = (&outcome.outcome, json) {
+        if let Some(Outcome::Failed(reason)) = &outcome.outcome
+            && !json
+        {
             note!("partition {}: {reason}", outcome.partition);
         }
         outcomes.push(outcome);

@@ -22,7 +22,9 @@ pub(crate) fn check(ty: MessageType, payload: &[u8]) -> Result<(), String> {
     let mut fields = payload;
     while let Some(field) = next_field(&mut fields)? {
         spend(&mut left)?;
-        if let (Some(mut inner), true) = (field.bytes, Some(field.number) == nested) {
+        if let Some(mut inner) = field.bytes
+            && Some(field.number) == nested
+        {
             while next_field(&mut inner)?.is_some() {
                 spend(&mut left)?;
             }

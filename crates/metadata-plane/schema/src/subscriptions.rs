@@ -175,7 +175,9 @@ impl Schema {
             return Err(KafkaClusterError::NothingToRemove(name.to_owned()));
         }
         let user = self.subscriptions().find(|user| user.cluster == name);
-        if let (Some(user), false) = (user, force) {
+        if let Some(user) = user
+            && !force
+        {
             return Err(KafkaClusterError::InUse { cluster: name.to_owned(), subscription: user.id });
         }
         Ok(self.change_kafka(|kafka| {

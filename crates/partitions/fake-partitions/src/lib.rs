@@ -223,7 +223,9 @@ impl FakePartitions {
             unreachable!("there is one node");
         };
         if !waits {
-            return drop(sender.send(response));
+            // The client may have left.
+            let _ = sender.send(response);
+            return;
         }
         let shared = self.shared.clone();
         shared.waiting.send_modify(|waiting| *waiting += 1);

@@ -108,7 +108,9 @@ impl RampCount {
             oldest_ms: self.oldest_ms,
         };
         let side = if self.at_candidate { Side::Candidate } else { Side::Current };
-        if let (Ok(stage), false) = (usize::try_from(self.stage), self.handler.is_empty()) {
+        if let Ok(stage) = usize::try_from(self.stage)
+            && !self.handler.is_empty()
+        {
             evidence.add(self.handler.clone(), stage, side, ramp_counts);
         }
     }

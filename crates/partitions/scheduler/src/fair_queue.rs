@@ -188,7 +188,8 @@ impl FairQueue {
         lanes.remove(&turn);
         self.order.remove(&(*rank, turn.party));
         let Some(next) = lanes.first() else {
-            return drop(party.remove());
+            party.remove();
+            return;
         };
         *rank = new_rank(*rank, next.rank);
         self.order.insert((*rank, turn.party));

@@ -298,7 +298,8 @@ impl Rules {
     /// Releases the first lane that waits at a level if the level has room. Otherwise sets an alarm or schedules a
     /// request to the keeper, if one of these can help. Deletes a level that is not in use.
     fn wake_one(&mut self, name: &str, ranks: &mut RankCounter) {
-        let (Some(level), now) = (self.levels.get_mut(name), ranks.now) else {
+        let now = ranks.now;
+        let Some(level) = self.levels.get_mut(name) else {
             return;
         };
         level.update_demand(now);
@@ -306,7 +307,10 @@ impl Rules {
             self.asking.insert(name.to_owned());
         }
         match level.unused_at(now) {
-            Some(at) if at <= now => return drop(self.levels.remove(name)),
+            Some(at) if at <= now => {
+                self.levels.remove(name);
+                return;
+            }
             Some(at) => {
                 self.alarms.insert((at, name.to_owned()));
                 return;

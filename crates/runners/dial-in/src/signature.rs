@@ -106,7 +106,8 @@ impl Verifier {
 
     /// Whether a request for `path` has a valid signature.
     pub(crate) fn accepts(&self, path: &str, headers: &HeaderMap) -> bool {
-        let (Some(token), now) = (headers.get(TOKEN), seconds()) else {
+        let now = seconds();
+        let Some(token) = headers.get(TOKEN) else {
             return false;
         };
         if self.recent.get(path, now).is_some_and(|known| known == token) {

@@ -143,7 +143,8 @@ impl Checks {
             state.fail(violation);
         }
         for (partition, entry) in &table.partitions {
-            let (epoch, Some(leader)) = (entry.epoch, entry.leader) else {
+            let epoch = entry.epoch;
+            let Some(leader) = entry.leader else {
                 continue;
             };
             let granted = *state.granted.entry((*partition, epoch)).or_insert(leader);

@@ -234,7 +234,9 @@ async fn register(
 
     let schema = context.schema();
     let known = schema.deployment_at(&address, &additional_headers, routing_headers);
-    if let (Some(known), false) = (known, force) {
+    if let Some(known) = known
+        && !force
+    {
         return unchanged(version, &schema, known);
     }
     let stream_http_11 = body.stream_http_11.unwrap_or(known.is_some_and(|known| known.stream_http_11));

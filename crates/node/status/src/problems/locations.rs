@@ -50,7 +50,10 @@ fn check_voters(cluster: &ClusterStatus, layout: &Layout, survival: &Survival, r
     let is_only_limit = survival.metadata.tolerance.zones == Some(0)
         && survival.partitions.values().all(|it| it.verdict.tolerance.zones > Some(0));
     let is_calm = cluster.nodes.iter().all(|node| is_reachable(node) && node.state == "active");
-    let ([voters], true) = (layout.voter_sets(), is_only_limit && is_calm) else {
+    if !is_only_limit || !is_calm {
+        return;
+    }
+    let [voters] = layout.voter_sets() else {
         return;
     };
     let votes = |node: &&NodeEntry| voters.nodes.contains(&NodeId(node.node));

@@ -68,7 +68,8 @@ impl Planner<'_> {
         let mut reads = 0..DEPTH_MAX;
         while let Some((caller, keys)) = open.pop().filter(|_| wave > 1) {
             for step in self.member(caller).await?.steps.unfinished.values() {
-                if let (Kind::Call(id), None) = (step.kind, &step.failure)
+                if let Kind::Call(id) = step.kind
+                    && step.failure.is_none()
                     && reads.next().is_some()
                     && let Some(callee) = self.read(id).await?
                 {

@@ -284,7 +284,9 @@ async fn drive<T>(
             }
             return Poll::Ready(());
         }
-        if let (Some(pings), Some(_)) = (&mut pings, unanswered) {
+        if let Some(pings) = &mut pings
+            && unanswered.is_some()
+        {
             match pings.poll_pong(cx) {
                 Poll::Ready(Ok(_)) => unanswered = None,
                 Poll::Ready(Err(_)) => return Poll::Ready(()),
@@ -311,7 +313,9 @@ async fn drive<T>(
                     return Poll::Ready(());
                 }
             }
-            if let (Some(pings), None, true) = (&mut pings, unanswered, streams > 0)
+            if let Some(pings) = &mut pings
+                && unanswered.is_none()
+                && streams > 0
                 && pings.send_ping(h2::Ping::opaque()).is_ok()
             {
                 unanswered = Some(now());

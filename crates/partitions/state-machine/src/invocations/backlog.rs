@@ -36,7 +36,10 @@ impl Transaction<'_> {
     /// Appends an invocation to a lane.
     pub(crate) fn defer(&mut self, defer: proto::Defer) -> Result<(), StoreError> {
         let found = self.invoked(&defer.id, defer.incarnation, defer.start)?;
-        let (Some((id, mut invocation)), Some(lane), true) = (found, defer.lane, self.has(Feature::Backlog)) else {
+        if !self.has(Feature::Backlog) {
+            return Ok(());
+        }
+        let (Some((id, mut invocation)), Some(lane)) = (found, defer.lane) else {
             return Ok(());
         };
         self.unlist(&id, &mut invocation)?;

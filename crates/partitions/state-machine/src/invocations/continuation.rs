@@ -143,7 +143,10 @@ impl Transaction<'_> {
         old: Invocation,
         new: &mut Invocation,
     ) -> Result<(), StoreError> {
-        let (true, Some(Outcome::Failure(mut failure))) = (is_run(&old), old.outcome.and_then(|it| it.outcome)) else {
+        if !is_run(&old) {
+            return Ok(());
+        }
+        let Some(Outcome::Failure(mut failure)) = old.outcome.and_then(|stored| stored.outcome) else {
             return Ok(());
         };
         failure.message.insert_str(0, RESTART_PREFIX);

@@ -122,7 +122,9 @@ impl Transaction<'_> {
     /// Like [`Self::send`], for a response. A row in the outbox holds a reference to a shared result until the response
     /// is acknowledged.
     pub(crate) fn send_response(&mut self, to: &InvocationId, response: proto::Response) -> Result<(), StoreError> {
-        if let (Some(value), Some(_)) = (&response.shared_outcome, self.other_partition(to)) {
+        if let Some(value) = &response.shared_outcome
+            && self.other_partition(to).is_some()
+        {
             self.retain(value, &[])?;
         }
         self.send(to, Kind::Response(response));

@@ -193,7 +193,8 @@ impl RunAttempts for Watched {
                 if last.is_some_and(Effect::is_terminal) {
                     attempts.ended(leader, id, &service, last);
                     // Without a leader, another one starts the next attempt.
-                    return drop(effects.send(batch).await);
+                    drop(effects.send(batch).await);
+                    return;
                 }
                 drop(effects.send(batch).await);
             }

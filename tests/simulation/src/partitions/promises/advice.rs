@@ -66,7 +66,7 @@ pub(super) fn follow_advice(operator: &mut Operator<'_>) -> Result<(), Violation
             return Ok(());
         }
     }
-    let (Some(via), true) = (operator.entry(), has_changed) else {
+    let Some(via) = operator.entry().filter(|_| has_changed) else {
         return Ok(());
     };
     let ended = problem.clone();

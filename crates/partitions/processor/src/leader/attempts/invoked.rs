@@ -262,7 +262,9 @@ impl Attempts {
     /// Ends the back-off of an invocation early, and resets its count of failures. Does nothing if it does not wait for
     /// a retry.
     pub(crate) fn retry_now(&mut self, id: &InvocationId) {
-        if let (Some(active), Some(_)) = (self.active.get_mut(id), self.scheduler.retry_at(id)) {
+        if let Some(active) = self.active.get_mut(id)
+            && self.scheduler.retry_at(id).is_some()
+        {
             active.failures = 0;
             active.not_started = 0;
             self.scheduler.enqueue(id);

@@ -281,7 +281,9 @@ impl Trimming {
     /// Trims all records before `self.first`. The sequencer tells the log servers, and a background task shortens the
     /// chain.
     fn trim(&self, partition: &Partition<'_>, sequencer: &mut Sequencer, tasks: &mut BackgroundTasks) {
-        let (context, partition, epoch) = (partition.context.clone(), partition.id, partition.epoch);
+        let context = partition.context.clone();
+        let epoch = partition.epoch;
+        let partition = partition.id;
         let first = self.first;
         sequencer.on_trimmed(first);
         tasks.spawn(async move {

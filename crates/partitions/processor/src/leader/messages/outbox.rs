@@ -202,7 +202,8 @@ impl<'a> Outbox<'a> {
         for (to, destination) in &mut self.destinations {
             let mut messages = Vec::new();
             while let Some(next) = destination.window.get_mut(destination.sent) {
-                let (position, Some(message)) = (next.position, next.message(store, memory)?) else {
+                let position = next.position;
+                let Some(message) = next.message(store, memory)? else {
                     self.memory_retry_at = Some(now + MEMORY_WAIT);
                     break;
                 };
