@@ -49,6 +49,44 @@ chart() {
     [[ $(request 8080 /Counter/c0/get) == "$before" ]] || fail "the data is gone"
 }
 
+# Steps of ten seconds run all the time, so each pod that stops has some. The service prints each execution.
+long_steps() {
+    install_chart --set replicaCount=4 --wait
+    settles_with 4
+    register
+    RENDER_ADDRESS=$host PORT=9081 bin/node typescript/render.js http2 v1 >render.log 2>&1 &
+    eventually post 9070 /deployments --data "{\"uri\": \"http://$host:9081\"}"
+    send_jobs &
+    local sender=$! first_pod job repeated
+    eventually grep "^start job12 " render.log
+    step "an upgrade restarts all pods"
+    first_pod=$(pod_ids abide-0)
+    upgrade_chart --set 'config=shutdown-timeout = "5m"' --set terminationGracePeriodSeconds=315 --wait
+    settles_with 4
+    [[ $(pod_ids abide-0) != "$first_pod" ]] || fail "the upgrade has not restarted pod 0"
+    step "a pod is drained and removed"
+    upgrade_chart --set replicaCount=3 --wait
+    settles_with 3
+    touch stop-jobs
+    wait "$sender"
+    while read -r job; do
+        eventually prints "$job by v1" request 8080 "/restate/invocation/Render/job/$job/attach"
+    done <sent-jobs
+    repeated=$(awk '$1 == "start" { print $2 }' render.log | sort | uniq --repeated)
+    [[ -z $repeated ]] || fail "steps have run again: $repeated"
+    step "$(wc -l <sent-jobs) steps have run once"
+}
+
+send_jobs() {
+    local count=0 job
+    until [[ -e stop-jobs ]]; do
+        job=job$((count += 1))
+        eventually post 8080 /Render/job/send --header "idempotency-key: $job" --data "{\"name\": \"$job\", \"ms\": 10000}"
+        echo "$job" >>sent-jobs
+        sleep 0.5
+    done
+}
+
 two_volumes() { lose_volumes 3 abide-0 abide-1; }
 
 three_volumes() { lose_volumes 5 abide-1 abide-2 abide-4; }
@@ -245,7 +283,7 @@ secure() {
 }
 
 bin/abide-example --listen "$host:9080" >example.log 2>&1 &
-(($# > 0)) || set -- chart zones stuck_pod two_volumes three_volumes upgrades rollback manifests secure
+(($# > 0)) || set -- chart long_steps zones stuck_pod two_volumes three_volumes upgrades rollback manifests secure
 for name in "$@"; do
     step "=== $name"
     kubectl create namespace "${name/_/-}" >/dev/null

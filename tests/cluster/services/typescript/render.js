@@ -66,7 +66,8 @@ if (transport === "tunnel") {
     request.headers["x-api-key"] === process.env.API_KEY ? handle(request, response) : response.writeHead(401).end();
   const server = ["http1", "duplex"].includes(transport) ? http.createServer(mounted) : http2.createServer(guarded);
   server.on("request", ({ url }) => url.includes("/invoke/") && console.log(`attempt at ${process.pid}`));
-  server.listen(Number(process.env.PORT), "127.0.0.1", () => console.log(`process ${process.pid}`));
+  const address = process.env.RENDER_ADDRESS ?? "127.0.0.1";
+  server.listen(Number(process.env.PORT), address, () => console.log(`process ${process.pid}`));
   // `abide run` starts this program in a group of its own, which a test does not kill.
   const parent = process.ppid;
   setInterval(() => process.ppid === parent || process.exit(1), 100);
