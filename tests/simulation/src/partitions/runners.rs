@@ -9,12 +9,14 @@ use std::time::Duration;
 
 use abide_dial_in::{Event, Runner, RunnerOptions};
 use parking_lot::Mutex;
+use tokio::task::JoinHandle;
 
 use super::node::tunnels::connect_key;
 use super::operators::commands::drain;
 use super::parts::{self, Parts};
 use super::services::catalogue::RUNNERS;
 use super::services::endpoint::{Endpoint, Load};
+use super::services::handlers::{TOIL_STEP_MILLIS_MAX, TOIL_STEPS};
 use super::settings::Settings;
 use super::workload::clients::Traffic;
 use super::workload::renders::{render, toil};
@@ -122,6 +124,8 @@ pub fn run_planned(seed: u64) -> Result<(), Violation> {
             cluster.settle(RECOVERY_MAX)?;
         }
         drain(cluster, parts, random.index(ZONES.len()))?;
+        let longest_call = Duration::from_millis(TOIL_STEP_MILLIS_MAX) * TOIL_STEPS;
+        cluster.wait("the calls did not end", longest_call, |_| calls.iter().all(JoinHandle::is_finished))?;
         calls.into_iter().try_for_each(|calls| cluster.finish(calls))
     })
 }

@@ -50,7 +50,7 @@ pub(super) async fn run(handler: &str, context: &mut Context) -> Result<Bytes, S
         "Render/run" => render(context, token).await,
         // A node waits four seconds for steps, and those of runners can be longer.
         "Programs/toil" => toil(context, token, [2, 150, 1000, 1500]).await,
-        "Render/toil" => toil(context, token, [2, 150, 1500, 12_000]).await,
+        "Render/toil" => toil(context, token, [2, 150, 1500, TOIL_STEP_MILLIS_MAX]).await,
         "Climber/run" => climb(context, token).await,
         "Limited/run" | "Nested/run" => context.run(token, 0).await.map(|()| encode(token)),
         // A client leaves the note when the handler may succeed.
@@ -122,6 +122,8 @@ async fn render(context: &mut Context, token: Token) -> Result<Bytes, Stop> {
 
 /// The number of steps of `toil`, whose tokens follow that of its call.
 pub(crate) const TOIL_STEPS: u32 = 16;
+/// The longest of these steps.
+pub(crate) const TOIL_STEP_MILLIS_MAX: u64 = 12_000;
 
 async fn toil(context: &mut Context, token: Token, step_millis: [u64; 4]) -> Result<Bytes, Stop> {
     context.step_millis = Some(step_millis);
