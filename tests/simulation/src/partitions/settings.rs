@@ -216,6 +216,15 @@ impl Settings {
         Self { has_snapshots: true, snapshot_options, ..self }
     }
 
+    /// Trims the logs as soon as a snapshot has their records, whatever the replicas have.
+    #[must_use]
+    pub fn with_early_trims(self) -> Self {
+        let mut settings = self.with_snapshots();
+        settings.snapshot_options.durability = DurabilityMode::SnapshotOnly;
+        settings.snapshot_options.trim_delay = Duration::ZERO;
+        settings
+    }
+
     pub(super) fn partition_ids(&self) -> impl Iterator<Item = PartitionId> + use<> {
         (0..self.partitions).map(PartitionId)
     }

@@ -6,7 +6,9 @@ use abide_probe::Probe;
 use abide_simulation::partitions::lasting::{Lasting, survive};
 use abide_simulation::partitions::operators::backups::restore_backup;
 use abide_simulation::partitions::operators::commands::recover_outdated_metadata;
-use abide_simulation::partitions::operators::losses::{lose_all_stores, lose_last_records, wait_until_trimmed};
+use abide_simulation::partitions::operators::losses::{
+    lose_all_stores, lose_last_records, lose_trimmed_records, wait_until_trimmed,
+};
 use abide_simulation::partitions::operators::recover_logs::lose_first_records;
 use abide_simulation::partitions::operators::releases::release;
 use abide_simulation::partitions::scenario::{run_settled, stall_takeovers};
@@ -36,25 +38,30 @@ fn the_seeds_begin_with_each_earlier_version() {
 #[test]
 fn work_continues_after_a_recovery_that_loses_records() {
     let mut lost = 0;
-    let mut has_trimmed = false;
-    // Few seeds reach that case, and each change of the timing chooses others.
-    for seed in 0..64 {
-        if seed >= 8 && has_trimmed {
-            break;
-        }
-        let settings = Settings::sized(seed, 3, 2).with_snapshots();
-        let run = || {
-            run_settled(settings, |cluster, parts| {
-                cluster.run_for(Duration::from_secs(2))?;
-                lose_last_records(cluster, parts).map(|records| lost += records)
-            })
-        };
-        let (outcome, trace) = abide_simulation::trace::record("abide_log_server=warn", run).unwrap();
+    for seed in 0..8 {
+        let outcome = run_settled(Settings::sized(seed, 3, 2).with_snapshots(), |cluster, parts| {
+            cluster.run_for(Duration::from_secs(2))?;
+            lost += lose_last_records(cluster, parts)?;
+            Ok(())
+        });
         assert_eq!(outcome, Ok(()), "seed {seed}");
-        has_trimmed |= trace.contains("lowering its trim point");
     }
     assert!(lost > 100, "{lost} records were lost");
-    assert!(has_trimmed, "no returning node had trimmed lost records");
+}
+
+#[test]
+fn work_continues_after_a_recovery_of_records_that_a_returning_node_has_trimmed() {
+    for seed in 0..4 {
+        let run = || {
+            run_settled(Settings::sized(seed, 3, 2).with_early_trims(), |cluster, parts| {
+                cluster.run_for(Duration::from_secs(2))?;
+                lose_trimmed_records(cluster, parts).map(drop)
+            })
+        };
+        let (outcome, trace) = trace::record("abide_log_server=warn", run).unwrap();
+        assert_eq!(outcome, Ok(()), "seed {seed}");
+        assert!(trace.contains("lowering its trim point"), "seed {seed}");
+    }
 }
 
 #[test]

@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use abide_clock::now;
+use abide_log::LocalLog as _;
 use abide_types::{Lsn, PartitionId};
 
 use super::recover_logs::recover;
@@ -19,6 +21,15 @@ use crate::world::Violation;
 /// After this time, a node that has started answers an operator.
 const STARTED_AFTER: Duration = Duration::from_secs(1);
 
+/// The state of the node that misses a recovery.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Returning {
+    /// The seed decides.
+    AnyState,
+    /// It has trimmed lost records.
+    Trimmed,
+}
+
 /// Recovers the logs of three nodes from one that was cut off. The second node has lost its logs and some partition
 /// stores, so that the other partitions know messages of lost records. The third one returns later, often with all lost
 /// records.
@@ -28,6 +39,19 @@ const STARTED_AFTER: Duration = Duration::from_secs(1);
 /// # Errors
 /// A rule did not hold, for example because earlier results or later messages were lost.
 pub fn lose_last_records(cluster: &mut ControlPlane, parts: &Parts) -> Result<u64, Violation> {
+    lose_records(cluster, parts, Returning::AnyState)
+}
+
+/// Like [`lose_last_records`], but the third node always returns with a log that is trimmed beyond the recovered one.
+/// The cluster must trim without waiting for all replicas.
+///
+/// # Errors
+/// A rule did not hold.
+pub fn lose_trimmed_records(cluster: &mut ControlPlane, parts: &Parts) -> Result<u64, Violation> {
+    lose_records(cluster, parts, Returning::Trimmed)
+}
+
+fn lose_records(cluster: &mut ControlPlane, parts: &Parts, returning: Returning) -> Result<u64, Violation> {
     wait_until_idle(cluster, parts)?;
     wait_until_complete(cluster, parts, RECOVERY_MAX)?;
     wait_for(cluster, "replicas did not catch up", RECOVERY_MAX, |view| parts.replicas.unequal(view))?;
@@ -50,18 +74,21 @@ pub fn lose_last_records(cluster: &mut ControlPlane, parts: &Parts) -> Result<u6
         }
         scatter(cluster, parts)?;
     }
+    if returning == Returning::Trimmed {
+        scatter_until_trimmed(cluster, parts, &parts.engines[absent])?;
+    }
     let written = applied(parts, &parts.engines[absent]);
     parts.durability.check_all().map_err(Violation)?;
     cluster.cut_power(absent);
     damage(cluster, parts, damaged);
     // Otherwise the snapshots would often replace the lost records.
-    parts.durability.repository.set_outage(cluster.random().chance(0.5));
+    parts.durability.repository.set_outage(returning == Returning::Trimmed || cluster.random().chance(0.5));
     cluster.set_isolated(survivor, false);
     let kept = recover_from(cluster, parts, [survivor, damaged])?;
     parts.clients.set_traffic(Traffic::Busy);
     let pause = cluster.random().millis(0..2000);
     cluster.run_for(pause)?;
-    if cluster.random().chance(0.3) {
+    if returning == Returning::AnyState && cluster.random().chance(0.3) {
         parts.engines[absent].wipe();
     }
     cluster.start(absent);
@@ -83,6 +110,19 @@ fn scatter(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), Violation> {
         let (_, call) = parts.clients.call("Programs/scatter", Duration::ZERO);
         cluster.run_for(Duration::from_millis(150))?;
         call.abort();
+    }
+    Ok(())
+}
+
+/// Continues the messages until the log server of `engine` has trimmed the present records of the first partition.
+fn scatter_until_trimmed(cluster: &mut ControlPlane, parts: &Parts, engine: &Engine) -> Result<(), Violation> {
+    let last = applied(parts, engine)[0];
+    let deadline = now() + RECOVERY_MAX;
+    while engine.log_server().is_none_or(|server| server.tail(PartitionId(0)).trimmed <= last) {
+        if now() > deadline {
+            return Err(Violation(format!("{} has not trimmed record {last}", engine.name())));
+        }
+        scatter(cluster, parts)?;
     }
     Ok(())
 }
