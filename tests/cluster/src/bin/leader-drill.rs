@@ -1,13 +1,15 @@
-//! Fails if leaders move without need: not at all under full load, and at most once each time a node pauses.
+//! Fails if leaders move without need. No leader may move under full load. When a node pauses, each leader may move
+//! once, and a second time only if the balance requires it (see [`is_needed`]).
 //!
 //! Prints the slowest call and the moved leaders of each step. Start it with `scripts/leader-drill`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use abide_test_cluster::under_load::UnderLoad;
 use abide_test_cluster::{Cluster, Load, Options};
+use abide_types::NodeId;
 use clap::Parser;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
@@ -22,7 +24,7 @@ struct Arguments {
     /// Minutes of full load, during which no leader may move.
     #[arg(long, default_value_t = 10.0)]
     minutes: f64,
-    /// Number of pauses (`kill -STOP`) between 0.5 and 5 seconds, during each of which a leader may move once.
+    /// Number of pauses (`kill -STOP`) between 0.5 and 5 seconds.
     #[arg(long, default_value_t = 20)]
     pauses: u32,
     /// Number of clients at each node under full load.
@@ -72,7 +74,7 @@ async fn full_load(arguments: &Arguments) -> usize {
     moves.values().map(Vec::len).sum()
 }
 
-/// Returns how often leaders moved more than once in a pause.
+/// Returns how often a leader moved again without need in a pause.
 async fn pauses(arguments: &Arguments) -> usize {
     let mut random = StdRng::seed_from_u64(arguments.seed);
     let drill = UnderLoad::start(Options::default()).await;
@@ -82,13 +84,16 @@ async fn pauses(arguments: &Arguments) -> usize {
         let length = Duration::from_millis(random.random_range(500..=5000));
         let observer = (node + 1) % drill.cluster.len();
         let mut history = History::new(&drill.cluster, observer).await;
+        let before = leaders(&drill.cluster).await;
         drill.clients.expect_down(node);
         drill.cluster.pause(node);
         tokio::time::sleep(length).await;
         drill.cluster.resume(node);
         let moves = history.settled(&drill.cluster, observer).await;
         drill.clients.expect_up(node);
-        too_often += moves.values().filter(|nodes| nodes.len() > 1).count();
+        let unmoved = before.iter().filter(|(partition, _)| !moves.contains_key(partition));
+        let with_unmoved: BTreeSet<NodeId> = unmoved.map(|(_, leader)| *leader).collect();
+        too_often += moves.values().filter(|nodes| !is_needed(nodes, &with_unmoved)).count();
         let (slowest, _) = drill.clients.take_longest_wait();
         println!(
             "node {} paused for {length:?}: slowest call at another node {slowest:?}, moved leaders {moves:?}",
@@ -99,8 +104,34 @@ async fn pauses(arguments: &Arguments) -> usize {
     too_often
 }
 
+/// Whether one pause justifies that the leader of a partition moved to each of `nodes` in turn. The nodes in
+/// `with_unmoved` have led some other partition all the time.
+///
+/// A node that leads too many partitions must first give away those that have not moved, but it may have none. For
+/// example, N3 leads nothing for 30 seconds after its own pause. If N1 pauses in that time, N3 takes all 12 of its
+/// partitions, and later returns four of the same ones.
+fn is_needed(nodes: &[NodeId], with_unmoved: &BTreeSet<NodeId>) -> bool {
+    match nodes {
+        [_] => true,
+        [first, second] => first != second && !with_unmoved.contains(first),
+        _ => false,
+    }
+}
+
+/// The leader of each partition.
+async fn leaders(cluster: &Cluster) -> BTreeMap<u64, NodeId> {
+    let mut leaders = BTreeMap::new();
+    for row in cluster.operator("partitions list").await {
+        let partition = row["partition"].as_u64().expect("a partition");
+        let leader = row["leader"].as_str().expect("a leader");
+        leaders.insert(partition, leader.parse().expect("the id of a node"));
+    }
+    assert!(!leaders.is_empty(), "no partition is listed");
+    leaders
+}
+
 /// The new leaders of each partition, in order.
-type Moves = BTreeMap<u64, Vec<String>>;
+type Moves = BTreeMap<u64, Vec<NodeId>>;
 
 /// The changes of leaders as one node sees them.
 struct History {
@@ -124,7 +155,7 @@ impl History {
             if let (Some(partition), Some(node)) = (event["partition"].as_u64(), event["node"].as_str())
                 && is_leader_change(event)
             {
-                moves.entry(partition).or_default().push(node.to_owned());
+                moves.entry(partition).or_default().push(node.parse().expect("the id of a node"));
             }
         }
         moves

@@ -213,6 +213,33 @@ fn balancing_prefers_leaders_that_have_not_moved() {
 }
 
 #[test]
+fn a_leader_moves_again_if_its_node_has_no_other_to_give() {
+    let mut test = TestCluster::new(6, 3);
+    test.step();
+    test.health(3, Health::Dead);
+    test.step();
+    test.health(3, Health::Alive);
+    test.health(1, Health::Dead);
+    test.check(expect![[r#"
+        0 e2 N3:1 of N1 N2 N3
+        2 e3 N3:1 of N1 N2 N3
+        3 e2 N3:1 of N1 N2 N3
+    "#]]);
+    let now = abide_clock::now();
+    let moved = [0, 2, 3].map(|partition| (PartitionId(partition), now));
+    test.cluster.moved_at = moved.into();
+    test.start(1);
+    test.settled(1);
+    test.cluster.limits.takeovers = 2;
+    test.cluster.balances = true;
+    test.check(expect![[r#"
+        0 e3 N1:2 of N1 N2 N3
+        1 e2 N1:2 of N1 N2 N3
+    "#]]);
+    test.check(expect![""]);
+}
+
+#[test]
 fn balancing_avoids_a_node_that_did_not_take_over() {
     let mut test = TestCluster::new(6, 3);
     test.step();
