@@ -159,6 +159,7 @@ fn a_seed_always_has_the_same_trace() {
         let run = || trace::record("debug", || Scenario::Partitions.run(seed)).unwrap();
         let first = run();
         let second = run();
+        assert!(!first.1.is_empty(), "seed {seed} has no trace");
         let mut lines = first.1.lines().zip(second.1.lines());
         let difference = lines.find(|(first, second)| first != second);
         assert_eq!(difference, None, "two runs of seed {seed} have different traces");
