@@ -81,7 +81,7 @@ async fn wait_for_result(
             never = progress::report(server, call.scope.as_deref(), parts, identity) => match never {},
         }
     };
-    let mut headers = call.headers.iter().flat_map(|it| name_and_value(it));
+    let mut headers = call.headers.iter().flat_map(|header| name_and_value(header));
     let header = headers.find(|(name, _)| name.eq_ignore_ascii_case(IDEMPOTENCY_KEY));
     if let Some(key) = call.idempotency_key.as_deref().or(header.map(|(_, key)| key)) {
         return send(request()?, Identity::IdempotencyKey(key.to_owned())).await;

@@ -61,7 +61,7 @@ pub(crate) async fn run(options: &Dev, json: bool) -> Result<(), Failure> {
 
 /// Keeps the commands running.
 async fn first_failure(commands: &mut [UserCommand], events: Sender<Event>, returned: &Arc<Notify>) -> Failure {
-    let running = commands.iter_mut().map(|it| it.keep_running(events.clone(), Arc::clone(returned)));
+    let running = commands.iter_mut().map(|command| command.keep_running(events.clone(), Arc::clone(returned)));
     match running.collect::<FuturesUnordered<_>>().next().await {
         Some(Err(failure)) => failure,
         None => pending().await,

@@ -82,9 +82,9 @@ pub(crate) async fn after_rollback(server: &Server, id: &str, successors: &[&str
     // The rollback has succeeded, so a failed count must not fail the command.
     let found = server.get::<Incidents>("/api/v1/incidents").await;
     let found = found.unwrap_or_default();
-    let unfinished = found.incidents.iter().filter(|it| ![Kind::Failed, Kind::Waiting].contains(&it.kind));
-    let there = unfinished.flat_map(|it| &it.deployments).filter(|it| it.id == id);
-    let number = there.map(|it| it.count).sum::<u64>() as usize;
+    let unfinished = found.incidents.iter().filter(|incident| ![Kind::Failed, Kind::Waiting].contains(&incident.kind));
+    let there = unfinished.flat_map(|incident| &incident.deployments).filter(|deployment| deployment.id == id);
+    let number = there.map(|deployment| deployment.count).sum::<u64>() as usize;
     let is_exact = found.complete && found.more == 0;
     let remaining = match (number, is_exact) {
         (0, true) => return "no unfinished invocation remains on it".to_owned(),
@@ -105,10 +105,10 @@ pub(crate) async fn after_rollback(server: &Server, id: &str, successors: &[&str
 
 /// The options of this command line that another one needs to reach the same server. A token is not repeated.
 pub(crate) fn target_options(target: &Target) -> String {
-    let authority = target.cacert.as_ref().map(|it| it.display().to_string());
+    let authority = target.cacert.as_ref().map(|path| path.display().to_string());
     let mut options = String::new();
     for (option, value) in [("--admin", Some(&target.admin)), ("--cacert", authority.as_ref())] {
-        let is_given = std::env::args_os().any(|it| it.to_string_lossy().starts_with(option));
+        let is_given = std::env::args_os().any(|argument| argument.to_string_lossy().starts_with(option));
         if let Some(value) = value.filter(|_| is_given) {
             options += &format!(" {option} {}", shell_word(value));
         }
@@ -193,12 +193,14 @@ fn command(incident: &Incident) -> String {
     }
     let Some(id) = &incident.id else {
         let status = if incident.kind == Kind::Failed { "failed" } else { "unfinished" };
-        let [service, handler] = [&incident.service, &incident.handler].map(|it| shell_word(it));
+        let [service, handler] = [&incident.service, &incident.handler].map(|name| shell_word(name));
         return format!("abide invocations list --service {service} --handler {handler} --status {status}");
     };
     let action = incident.action.as_ref();
-    let (verb, option) = match action.map(|it| (&*it.operation, &*it.deployment)) {
-        Some(("resume", "latest")) if action.is_some_and(|it| it.check) => ("resume", " --deployment latest --check"),
+    let (verb, option) = match action.map(|action| (&*action.operation, &*action.deployment)) {
+        Some(("resume", "latest")) if action.is_some_and(|action| action.check) => {
+            ("resume", " --deployment latest --check")
+        }
         Some(("resume", "latest")) => ("resume", " --deployment latest"),
         Some(("resume", _)) => ("resume", ""),
         Some(("repair", _)) => ("restart", " --repair"),

@@ -49,7 +49,7 @@ fn warn(Name { name, deployment, runners, left_at }: &Name) {
     if runners.is_empty() {
         note!("{name} has no runner{}", last_left(left_at.map(|at| at.0), Timestamp::now()));
     }
-    for (runner, problem) in runners.iter().filter_map(|it| Some((&it.id, it.problem.as_ref()?))) {
+    for (runner, problem) in runners.iter().filter_map(|runner| Some((&runner.id, runner.problem.as_ref()?))) {
         note!("cannot use the runner {} of {name}: {}", inline(runner), inline(problem));
     }
 }

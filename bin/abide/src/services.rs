@@ -42,9 +42,11 @@ pub(crate) async fn check_names(server: &Server, service: Option<&str>, handler:
     }
     let services = all(server).await?;
     let wanted = services.iter().filter(|known| service.is_none_or(|name| known.name == name));
-    let handlers = wanted.flat_map(|it| &it.handlers).map(|it| &*it.name);
-    let names: [(_, _, Vec<_>); 2] =
-        [("service", service, services.iter().map(|it| &*it.name).collect()), ("handler", handler, handlers.collect())];
+    let handlers = wanted.flat_map(|service| &service.handlers).map(|handler| &*handler.name);
+    let names: [(_, _, Vec<_>); 2] = [
+        ("service", service, services.iter().map(|service| &*service.name).collect()),
+        ("handler", handler, handlers.collect()),
+    ];
     for (kind, name, known) in names {
         let Some(name) = name.filter(|name| !known.contains(name)) else {
             continue;
@@ -65,7 +67,7 @@ async fn get_of<T: DeserializeOwned>(server: &Server, service: &str, path: &str)
     match server.get(path).await {
         Err(failure) if failure.has_status(404) => {
             let services = all(server).await?;
-            let known = services.iter().map(|it| &*it.name);
+            let known = services.iter().map(|service| &*service.name);
             Err(failure.advise(
                 404,
                 match closest(service, known) {
@@ -167,7 +169,7 @@ async fn register(server: &Server, options: &Register, json: bool) -> Result<Str
     } else if !is_known {
         let was_private = services.iter().filter(|service| former(service).is_some_and(|earlier| !earlier.public));
         // The server warns of those that have become public.
-        for ServiceMetadata { name, .. } in was_private.filter(|it| !it.public) {
+        for ServiceMetadata { name, .. } in was_private.filter(|service| !service.public) {
             note!("{name} stays private");
         }
     }
@@ -213,9 +215,10 @@ async fn figures(server: &Server, service: &str, last: &str, json: bool) -> Resu
     }
     let totals = figures.body.totals;
     let rows = totals.iter().map(|total| {
-        let it = &total.counts;
-        let counts = [it.succeeded, it.failed, it.failed_attempts].map(|count| count.to_string());
-        let times = [it.p50_ms, it.p99_ms].map(|ms| or_dash(ms.map(|millis| short_duration(millis.ceil() as u64))));
+        let figures = &total.counts;
+        let counts = [figures.succeeded, figures.failed, figures.failed_attempts].map(|count| count.to_string());
+        let times =
+            [figures.p50_ms, figures.p99_ms].map(|ms| or_dash(ms.map(|millis| short_duration(millis.ceil() as u64))));
         [&names(total)[..], &counts, &times].concat()
     });
     let times = table(&["HANDLER", "DEPLOYMENT", "SUCCEEDED", "FAILED", "FAILED ATTEMPTS", "MEDIAN", "P99"], rows);
@@ -229,9 +232,9 @@ fn names(total: &HandlerFigures) -> [String; 2] {
 /// What the attempts of each handler have sent to the service.
 fn bytes(totals: &[HandlerFigures]) -> String {
     let rows = totals.iter().map(|total| {
-        let it = &total.counts;
+        let figures = &total.counts;
 let each = |bytes: Option<u64>, per: Option<u64>| bytes?.checked_div(per?);
-let state = each(it.state_bytes, it.attempts);
+let state = each(figures.state_bytes, figures.attempts);
         if let Some(state) = state.filter(|bytes| *bytes >= LARGE_STATE_BYTES) {
             note!(
                 "hint: each attempt of {} receives {} of state; enable lazy state in the SDK to send only the entries that it reads",
@@ -239,8 +242,8 @@ let state = each(it.state_bytes, it.attempts);
                 size(state)
             );
         }
-        let counts = [it.attempts, it.replays].map(or_dash);
-let sizes = [it.sent_bytes, each(it.sent_bytes, it.attempts), state, each(it.replayed_bytes, it.replays), it.largest_journal_bytes];
+        let counts = [figures.attempts, figures.replays].map(or_dash);
+let sizes = [figures.sent_bytes, each(figures.sent_bytes, figures.attempts), state, each(figures.replayed_bytes, figures.replays), figures.largest_journal_bytes];
 [&names(total)[..], &counts, &sizes.map(|bytes| or_dash(bytes.map(size)))].concat()
     });
     table(
@@ -261,7 +264,7 @@ let sizes = [it.sent_bytes, each(it.sent_bytes, it.attempts), state, each(it.rep
 
 /// The names of the handlers of a service, in one line.
 pub(crate) fn handler_names(service: &ServiceMetadata) -> String {
-    let names: Vec<&str> = service.handlers.iter().map(|it| &*it.name).collect();
+    let names: Vec<&str> = service.handlers.iter().map(|handler| &*handler.name).collect();
     names.join(", ")
 }
 

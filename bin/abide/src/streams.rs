@@ -87,7 +87,7 @@ async fn list(server: &Server, [service, key]: [Option<&str>; 2], limit: usize, 
         note!("there may be more streams; raise `--limit` to see them");
     }
     if json {
-        return Ok(json_lines(rows.into_iter().map(|it| it.json)));
+        return Ok(json_lines(rows.into_iter().map(|row| row.json)));
     }
     if rows.is_empty() {
         note!("there are no such streams; a service needs `abide streams enable SERVICE` before it can have any");

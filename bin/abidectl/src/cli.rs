@@ -92,7 +92,7 @@ impl Target {
         let Some(cluster) = cluster else { return };
         self.certificates = self.certificates.take().or(cluster.certificates);
         if has_default_address {
-            self.address = cluster.nodes.into_iter().map(|it| it.node).collect();
+            self.address = cluster.nodes.into_iter().map(|entry| entry.node).collect();
         }
     }
 

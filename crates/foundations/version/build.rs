@@ -11,7 +11,7 @@ fn main() {
             println!("cargo::rerun-if-changed={path}");
         }
     }
-    let given = std::env::var("ABIDE_COMMIT").ok().filter(|it| !it.is_empty());
+    let given = std::env::var("ABIDE_COMMIT").ok().filter(|commit| !commit.is_empty());
     let commit = given.or_else(|| git(&["--short=8", "HEAD"]));
     println!("cargo::rustc-env=ABIDE_COMMIT={}", commit.as_deref().unwrap_or("unknown"));
 }

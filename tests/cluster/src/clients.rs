@@ -152,7 +152,7 @@ impl Clients {
             slowest: Mutex::default(),
         });
         let numbers = 0..shared.ingresses.len() * load.clients;
-        let tasks = numbers.map(|it| Arc::clone(&shared).run(it)).collect();
+        let tasks = numbers.map(|number| Arc::clone(&shared).run(number)).collect();
         Clients { shared, ledger, tasks }
     }
 
@@ -212,11 +212,11 @@ impl Clients {
         assert!(violations.is_empty(), "requests failed:\n{violations}");
 
         let all = std::mem::take(&mut *lock(&self.shared.acknowledged));
-        let orders = all.iter().filter(|(it, _)| it.kind == Kind::Order);
-        let repeated = self.ledger.audit(orders.map(|(it, result)| (it.key.as_str(), result)));
+        let orders = all.iter().filter(|(operation, _)| operation.kind == Kind::Order);
+        let repeated = self.ledger.audit(orders.map(|(operation, result)| (operation.key.as_str(), result)));
         self.audit_counters(&all).await;
         if self.shared.load.profile != Profile::Soak {
-            let calls = all.iter().filter(|(it, _)| matches!(it.kind, Kind::Order | Kind::Call));
+            let calls = all.iter().filter(|(operation, _)| matches!(operation.kind, Kind::Order | Kind::Call));
             let shared = &self.shared;
             stream::iter(calls)
                 .for_each_concurrent(REPEATED_AT_A_TIME, |(call, result)| async move {
@@ -233,8 +233,8 @@ impl Clients {
 
     async fn audit_counters(&self, all: &[(Operation, Value)]) {
         let mut counters: BTreeMap<&str, (Kind, Vec<Option<u64>>)> = BTreeMap::new();
-        for (it, result) in all.iter().filter(|(it, _)| it.kind != Kind::Order) {
-            let (_, results) = counters.entry(&it.counter).or_insert((it.kind, Vec::new()));
+        for (operation, result) in all.iter().filter(|(operation, _)| operation.kind != Kind::Order) {
+            let (_, results) = counters.entry(&operation.counter).or_insert((operation.kind, Vec::new()));
             results.push(result.as_u64());
         }
         let api = self.shared.api.read().await.clone();

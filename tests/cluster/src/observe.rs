@@ -94,7 +94,7 @@ pub async fn shown(cluster: &Cluster, path: &str, condition: impl Fn(&Value) -> 
 /// Waits until an invocation has a status, and returns the invocation.
 pub async fn invocation(cluster: &Cluster, id: &str, status: &str) -> Value {
     let path = format!("/invocations/{id}");
-    shown(cluster, &path, |it| it["status"] == status).await
+    shown(cluster, &path, |invocation| invocation["status"] == status).await
 }
 
 /// The lowest trim point among the replicas in a row of `logs describe`. A replica outside the quorum learns of a trim

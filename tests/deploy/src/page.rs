@@ -143,7 +143,7 @@ fn parse(name: &str, text: &str) -> Vec<Block> {
             blocks.push(block);
         } else if bare == "<!-- Ctrl-C -->" {
             blocks.push(Block { action: Action::CtrlC, ..Block::default() });
-        } else if let Some(comment) = bare.strip_prefix("<!-- ").and_then(|it| it.strip_suffix(" -->")) {
+        } else if let Some(comment) = bare.strip_prefix("<!-- ").and_then(|rest| rest.strip_suffix(" -->")) {
             mark(&mut next, comment, &at);
         } else if !bare.is_empty() {
             assert_eq!(next, Block::default(), "{at}: put the comments directly before their block");
@@ -229,7 +229,7 @@ $ true
     fn files_and_terminals_are_read() {
         let text = "<!-- language: go -->\n<!-- file: a -->\n```go\n x\n```\n<!-- file: a -->\n```diff\n-x\n```\n\
             <!-- runs until Ctrl-C -->\n```console\n$ serve\n```\n<!-- Ctrl-C -->\n";
-        let read = Vec::from_iter(parse("page.md", text).into_iter().map(|it| (it.language, it.action)));
+        let read = Vec::from_iter(parse("page.md", text).into_iter().map(|block| (block.language, block.action)));
         let expected = [
             (Some("go".to_owned()), Action::Save { file: "a".to_owned(), text: " x\n".to_owned() }),
             (None, Action::Edit { file: "a".to_owned(), diff: "-x\n".to_owned() }),

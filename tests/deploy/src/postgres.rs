@@ -66,7 +66,7 @@ impl Postgres {
 fn programs() -> Option<PathBuf> {
     let versions = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
     let path = env::var_os("PATH").unwrap_or_default();
-    let mut folders = versions.map(|it| it.path().join("bin")).chain(env::split_paths(&path));
+    let mut folders = versions.map(|entry| entry.path().join("bin")).chain(env::split_paths(&path));
     let has_programs = |folder: &Path| ["initdb", "postgres"].iter().all(|name| folder.join(name).exists());
     folders.find(|folder| has_programs(folder))
 }

@@ -30,7 +30,7 @@ impl Coverage {
 
     /// The rare paths that were never reached.
     pub fn missed(&self) -> Vec<&'static str> {
-        let missed = Probe::ALL.iter().filter(|it| !self.paths.contains_key(it));
+        let missed = Probe::ALL.iter().filter(|probe| !self.paths.contains_key(probe));
         missed.map(|probe| probe.name()).collect()
     }
 }

@@ -123,7 +123,7 @@ impl Disk {
     pub fn damage_sealed(&self) -> bool {
         let random = &self.0.random;
         let mut state = self.0.state.lock();
-        let sealed: Vec<PathBuf> = state.files.keys().filter(|it| is_sealed(it)).cloned().collect();
+        let sealed: Vec<PathBuf> = state.files.keys().filter(|path| is_sealed(path)).cloned().collect();
         let Some(path) = random.pick(&sealed) else {
             return false;
         };
@@ -146,7 +146,7 @@ impl Disk {
         let databases = state.databases.iter();
         DiskCopy(State {
             files: state.files.clone(),
-            databases: databases.map(|(path, it)| (path.clone(), it.copy())).collect(),
+            databases: databases.map(|(path, database)| (path.clone(), database.copy())).collect(),
             directories: state.directories.clone(),
             ..State::default()
         })
@@ -193,7 +193,7 @@ impl Disk {
 }
 
 fn is_sealed(path: &Path) -> bool {
-    path.extension().is_some_and(|it| it == "sealed")
+    path.extension().is_some_and(|extension| extension == "sealed")
 }
 
 fn flip(content: &mut [u8], random: &Random) {

@@ -76,7 +76,7 @@ struct Arguments {
 }
 
 fn parse_flaw(name: &str) -> Result<Flaw, String> {
-    let found = Flaw::ALL.into_iter().find(|it| format!("{it:?}") == name);
+    let found = Flaw::ALL.into_iter().find(|flaw| format!("{flaw:?}") == name);
     found.ok_or_else(|| format!("use one of {:?}", Flaw::ALL))
 }
 

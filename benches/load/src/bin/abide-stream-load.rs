@@ -70,8 +70,9 @@ async fn main() -> Result<()> {
     let until = from + Duration::from_secs(options.seconds);
     let line = match options.load {
         Load::Appends { writers, streams } => {
-            let counts = try_join_all((0..writers).map(|it| write(url(it, it % streams), from, until))).await?;
-            let (accepted, refused) = counts.iter().fold((0, 0), |sum, it| (sum.0 + it.0, sum.1 + it.1));
+            let counts =
+                try_join_all((0..writers).map(|writer| write(url(writer, writer % streams), from, until))).await?;
+            let (accepted, refused) = counts.iter().fold((0, 0), |sum, count| (sum.0 + count.0, sum.1 + count.1));
             json!({ "rate": accepted / options.seconds, "refused": refused })
         }
         Load::Delay { readers } => measure_delay(|client| url(client, 0), readers, from, until).await?,
@@ -125,7 +126,7 @@ async fn measure_delay(url: impl Fn(usize) -> String, readers: usize, from: Inst
         writer.request("POST", "", "stream-closed: true\r\n", "").await?;
         Result::Ok((appends, counted))
     };
-    let reads = try_join_all(connections.into_iter().map(|it| it.read_delays(begun, from)));
+    let reads = try_join_all(connections.into_iter().map(|connection| connection.read_delays(begun, from)));
     let ((appends, tokens), delays) = tokio::try_join!(write, reads)?;
     let mut all = Histogram::<u64>::new(3)?;
     delays.concat().into_iter().try_for_each(|delay| all.record(delay))?;
@@ -182,7 +183,7 @@ impl Connection {
                     let found = response.headers.iter().find(|header| header.name.eq_ignore_ascii_case(name));
                     found.map(|header| String::from_utf8_lossy(header.value).into_owned())
                 };
-                let length = head + header("content-length").map_or(Ok(0), |it| it.parse())?;
+                let length = head + header("content-length").map_or(Ok(0), |value| value.parse())?;
                 if length <= self.received.len() {
                     let answer = (response.code.unwrap_or_default(), header("location"));
                     self.received.drain(..length);
@@ -208,7 +209,7 @@ impl Connection {
         loop {
             let now = begun.elapsed().as_micros();
             let text = std::str::from_utf8(&self.received)?;
-            for (token, _) in text.split('<').skip(1).filter_map(|it| it.split_once('>')) {
+            for (token, _) in text.split('<').skip(1).filter_map(|part| part.split_once('>')) {
                 let sent: u128 = token.parse()?;
                 delays.extend(((from - begun).as_micros() <= sent).then(|| (now - sent) as u64));
             }

@@ -44,8 +44,8 @@ fn mistake(services: &[ServiceMetadata], parts: &[&str]) -> Option<(String, Stri
         [name, key, handler] => (name, Some(key), handler),
         _ => return None,
     };
-    let Some(service) = services.iter().find(|it| it.name == name) else {
-        let hint = match closest(name, services.iter().map(|it| &*it.name)) {
+    let Some(service) = services.iter().find(|service| service.name == name) else {
+        let hint = match closest(name, services.iter().map(|service| &*service.name)) {
             Some(meant) => format!("did you mean {meant}?"),
             None if services.is_empty() => {
                 "no service is registered yet; start yours with `abide dev -- COMMAND`".to_owned()
@@ -54,7 +54,7 @@ fn mistake(services: &[ServiceMetadata], parts: &[&str]) -> Option<(String, Stri
         };
         return Some((format!("the service '{name}' does not exist"), hint));
     };
-    let handlers: Vec<&str> = service.handlers.iter().map(|it| &*it.name).collect();
+    let handlers: Vec<&str> = service.handlers.iter().map(|handler| &*handler.name).collect();
     let meant = closest(handler, handlers.iter().copied());
     let (message, place) = match (service.ty != ServiceType::Service, key) {
         (true, None) => (format!("{name} needs a key"), "/KEY"),

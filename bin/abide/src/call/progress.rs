@@ -36,7 +36,7 @@ pub(super) async fn report(server: &Server, scope: Option<&str>, parts: &[&str],
     let mut reported = HashSet::new();
     loop {
         let chain = match &id {
-            Ok(id) => explain(server, id).await.map_err(|it| it.to_string()),
+            Ok(id) => explain(server, id).await.map_err(|error| error.to_string()),
             Err(failure) => Err(failure.to_string()),
         };
         let problem = chain.as_ref().ok().and_then(problem);

@@ -76,7 +76,7 @@ pub(super) async fn check(server: &Server, traffic: &Shares, options: &Check, js
     let candidate = traffic.find(&options.deployment)?;
     let status = [(options.completed_only, "completed"), (options.unfinished_only, "unfinished")];
     let filter = Filter {
-        status: status.iter().find(|(is_set, _)| *is_set).map(|(_, it)| (*it).to_owned()),
+        status: status.iter().find(|(is_set, _)| *is_set).map(|(_, name)| (*name).to_owned()),
         on: match &options.from {
             Some(from) => Some(Source::find(server, traffic, from).await?.id),
             None => None,
@@ -165,16 +165,16 @@ async fn replay(server: &Server, path: &str, mut body: Value, all: Vec<Pages>, j
             while let Some(page) = pages.next(server).await? {
                 for batch in page.chunks(BATCH) {
                     // Completed invocations can have outlived their journals.
-                    let matches = batch.iter().filter(|it| it.journal_size > 0);
-                    body["invocation_ids"] = matches.clone().map(|it| it.invocation.id.clone()).collect();
+                    let matches = batch.iter().filter(|found| found.journal_size > 0);
+                    body["invocation_ids"] = matches.clone().map(|found| found.invocation.id.clone()).collect();
                     let ReplayResults { results } = server.persistently(Method::POST, path, Some(&body)).await?;
-                    let results = matches.zip(&results).filter(|(_, it)| it.target.is_some());
+                    let results = matches.zip(&results).filter(|(_, result)| result.target.is_some());
                     for (found, result) in results.clone() {
                         if let Some(verdict) = counts.add(result) {
                             causes.add(&found.invocation, verdict, result);
                         }
                     }
-                    let lines = results.filter(|_| json).map(|(_, it)| json!(it));
+                    let lines = results.filter(|_| json).map(|(_, result)| json!(result));
                     progress.add(batch.len(), &json_lines(lines))?;
                 }
             }

@@ -25,8 +25,9 @@ impl Shares {
     /// The deployment with an id or an address.
     pub(super) fn find(&self, name: &str) -> Result<&DeploymentTraffic, Failure> {
         let url = address::url(name).map_or_else(|_| name.to_owned(), |url| url.to_string());
-        let is_named =
-            |it: &&DeploymentTraffic| it.id == name.trim() || it.address == name || address::is_same(&it.address, &url);
+        let is_named = |deployment: &&DeploymentTraffic| {
+            deployment.id == name.trim() || deployment.address == name || address::is_same(&deployment.address, &url)
+        };
         let found: Vec<_> = self.all().iter().filter(is_named).collect();
         only(&found, &format!("deployment '{name}'"))
     }
@@ -41,7 +42,7 @@ impl Shares {
             self.all().iter().any(|share| share.state == TrafficState::Previous && has(share, &service.name))
         };
         let wanted = self.all().iter().filter(|share| name.is_none_or(|name| has(share, name)));
-        let mut found: Vec<_> = wanted.clone().filter(|it| it.ramp.is_some()).collect();
+        let mut found: Vec<_> = wanted.clone().filter(|deployment| deployment.ramp.is_some()).collect();
         if found.is_empty() {
             let is_current =
                 |service: &&ServiceTraffic| service.percent > 0 && name.is_none_or(|name| name == service.name);
@@ -54,12 +55,12 @@ impl Shares {
 
     /// The ids of the other deployments that get the new invocations of a deployment's services, except for candidates.
     pub(super) fn successors_of(&self, id: &str) -> Vec<&str> {
-        let own = self.all().iter().filter(|it| it.id == id);
-        let own: Vec<_> = own.flat_map(|it| &it.services).map(|it| &it.name).collect();
+        let own = self.all().iter().filter(|deployment| deployment.id == id);
+        let own: Vec<_> = own.flat_map(|deployment| &deployment.services).map(|service| &service.name).collect();
         let serves = |service: &ServiceTraffic| service.percent > 0 && own.contains(&&service.name);
-        let others = self.all().iter().filter(|it| it.id != id && it.ramp.is_none());
-        let successors = others.filter(|it| it.services.iter().any(serves));
-        successors.map(|it| it.id.as_str()).collect()
+        let others = self.all().iter().filter(|other| other.id != id && other.ramp.is_none());
+        let successors = others.filter(|other| other.services.iter().any(serves));
+        successors.map(|successor| successor.id.as_str()).collect()
     }
 
     /// Why the last ramp of a deployment has rolled back.
@@ -73,7 +74,7 @@ impl Shares {
     }
 
     fn last_release_of(&self, id: &str) -> Option<&Release> {
-        self.0.body.releases.iter().rfind(|it| it.deployment == id)
+        self.0.body.releases.iter().rfind(|release| release.deployment == id)
     }
 
     pub(super) fn show(&self, json: bool) -> String {
@@ -125,7 +126,8 @@ fn only<'a>(found: &[&'a DeploymentTraffic], what: &str) -> Result<&'a Deploymen
             hint: "run `abide deployments` to see all deployments".to_owned(),
         }),
         _ => {
-            let named: Vec<_> = found.iter().map(|it| format!("{} ({})", it.id, it.address)).collect();
+            let named: Vec<_> =
+                found.iter().map(|deployment| format!("{} ({})", deployment.id, deployment.address)).collect();
             Err(Failure::Usage {
                 message: "several deployments match".to_owned(),
                 hint: format!("name one by its id: {}", named.join(", ")),

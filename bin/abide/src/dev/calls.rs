@@ -98,7 +98,7 @@ fn change(before: Option<&SummarizedInvocation>, now: &SummarizedInvocation) -> 
             // The attempts of a step with its own policy are not always counted here.
             let is_uncounted = now.retry_count == 0
                 && now.next_retry_at.is_some()
-                && before.is_none_or(|it| it.next_retry_at != now.next_retry_at);
+                && before.is_none_or(|before| before.next_retry_at != now.next_retry_at);
             match failure() {
                 Some(failure) if now.retry_count > attempts || is_uncounted => Some(Change::Retrying {
                     attempts: now.retry_count.max(1).into(),

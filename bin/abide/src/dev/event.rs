@@ -256,7 +256,7 @@ impl fmt::Display for Change {
             Self::Deadlock { reason, .. } => write!(f, "is stuck: {reason}"),
             Self::Nondeterministic { reason } => write!(f, "is not deterministic: {reason}"),
             Self::OpenSteps { steps } => {
-                let steps: Vec<_> = steps.iter().map(|it| format!("'{}'", inline(it))).collect();
+                let steps: Vec<_> = steps.iter().map(|step| format!("'{}'", inline(step))).collect();
                 write!(f, "has ended without waiting for the step {}", steps.join(", "))
             }
             Self::Succeeded { duration_ms } => {

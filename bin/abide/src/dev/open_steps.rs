@@ -48,7 +48,7 @@ pub(crate) async fn find(server: &Server, id: Option<&str>) -> Vec<CallEvent> {
     );
     // This is only advice, so a failed query is not reported.
     let calls: Vec<Call> = server.rows(&query).await.unwrap_or_default();
-    let ids = Vec::from_iter(calls.iter().map(|it| &*it.id));
+    let ids = Vec::from_iter(calls.iter().map(|call| &*call.id));
     let mut found = BTreeMap::new();
     for call in by_ids(server, &ids).await.unwrap_or_default() {
         if call.status == "completed" && call.completion_failure.is_none() {

@@ -42,7 +42,7 @@ impl Plan {
         }
         let mut plan = Self::default();
         if !options.command.is_empty() {
-            let words: Vec<_> = options.command.iter().map(|it| it.to_string_lossy()).collect();
+            let words: Vec<_> = options.command.iter().map(|word| word.to_string_lossy()).collect();
             plan.commands.push(UserCommand::new(options.command.clone(), words.join(" "), first.clone(), options));
         }
         plan.services.push(if options.command.is_empty() { first } else { first.started_here() });

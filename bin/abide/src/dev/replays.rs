@@ -42,7 +42,9 @@ pub(super) async fn check(server: Server, mut calls: Receiver<CallEvent>, events
             let _ = events.send(Event::Replaying { target }).await;
         }
         let reason = match timeout(TIMEOUT, replay(&endpoint, &recording)).await {
-            Ok(Some(Verdict::Incompatible(it) | Verdict::OtherResult(it))) => format!("{it} in a replay"),
+            Ok(Some(Verdict::Incompatible(difference) | Verdict::OtherResult(difference))) => {
+                format!("{difference} in a replay")
+            }
             Ok(Some(Verdict::Escaped(_))) => {
                 escaped.insert(handler);
                 format!("it may have run a step again in a replay; {DECLARE_IT}")
@@ -78,9 +80,9 @@ async fn replay(endpoint: &Endpoint, recording: &Recording) -> Option<Verdict> {
 fn is_worth_replaying(recording: &Recording) -> bool {
     let entries = || recording.journal.iter();
     let count = |ty: MessageType| entries().filter(|entry| entry.ty == ty.code()).count();
-    let mut commands = entries().filter(|it| it.is_command());
+    let mut commands = entries().filter(|entry| entry.is_command());
     let last = commands.next_back();
-    last.is_some_and(|it| it.ty == MessageType::Output.code())
+    last.is_some_and(|entry| entry.ty == MessageType::Output.code())
         && commands.count() > 1
         && count(MessageType::Run) == count(MessageType::RunCompletion)
 }
@@ -97,7 +99,10 @@ async fn has_secret_headers(server: &Server, id: &str) -> Option<bool> {
 /// Where the handler runs now. `None` if it does not replay.
 async fn endpoint(server: &Server, recording: &Recording) -> Option<Endpoint> {
     let service: ServiceMetadata = server.get(&route(&["services", &recording.service])).await.ok()?;
-    service.handlers.iter().find(|it| it.name == recording.handler && can_replay(&service.metadata, &it.metadata))?;
+    service
+        .handlers
+        .iter()
+        .find(|handler| handler.name == recording.handler && can_replay(&service.metadata, &handler.metadata))?;
     let path = route(&["deployments", &service.deployment_id]);
     let DetailedDeploymentResponse { fields, .. } = server.get(&path).await.ok()?;
     Some(Endpoint {

@@ -66,7 +66,7 @@ impl Sources {
     fn version(&self, file: &Path) -> Option<Version> {
         let metadata = fs::metadata(file).ok().filter(fs::Metadata::is_file)?;
         let modified = (metadata.modified().ok()?, metadata.len());
-        let known = self.files.get(file).filter(|it| it.modified == modified).copied();
+        let known = self.files.get(file).filter(|known| known.modified == modified).copied();
         known.or_else(|| {
             let content = BuildHasherDefault::<DefaultHasher>::default().hash_one(fs::read(file).ok()?);
             Some(Version { modified, content })
@@ -95,7 +95,7 @@ fn list(folder: &Path) -> Vec<PathBuf> {
 fn is_source_folder(entry: &DirEntry, is_in_src: bool) -> bool {
     let name = entry.file_name();
     let name = name.to_string_lossy();
-    entry.file_type().is_ok_and(|it| it.is_dir())
+    entry.file_type().is_ok_and(|kind| kind.is_dir())
         && !name.starts_with('.')
         && !SKIPPED.contains(&&*name)
         && (is_in_src || !SKIPPED_OUTSIDE_SRC.contains(&&*name))
@@ -107,7 +107,8 @@ fn is_source_file(entry: &DirEntry) -> bool {
     let name = entry.file_name();
     let name = name.to_string_lossy();
     let is_code = name.rsplit_once('.').is_some_and(|(_, extension)| EXTENSIONS.contains(&extension));
-    let is_test = name.starts_with("test_") || [".test.", ".spec.", "_test."].iter().any(|it| name.contains(it));
+    let is_test =
+        name.starts_with("test_") || [".test.", ".spec.", "_test."].iter().any(|marker| name.contains(marker));
     NAMES.contains(&&*name) || is_code && !name.starts_with('.') && !is_test && !name.ends_with(".d.ts")
 }
 

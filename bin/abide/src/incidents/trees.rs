@@ -56,7 +56,8 @@ impl Trees<'_> {
             return "a person has to decide, because a repair leaves all of them out; to see why and what you can do, run".to_owned();
         }
         let advice = usual(self.repaired_by);
-        match Vec::from_iter(self.linked.iter().map(|it| format!("{}/{}", it.service, it.handler))).join(", ") {
+        match Vec::from_iter(self.linked.iter().map(|other| format!("{}/{}", other.service, other.handler))).join(", ")
+        {
             names if names.is_empty() => advice.to_owned(),
             names => {
                 format!("they have failed together with {names}, and one repair covers each tree of calls\n  {advice}")

@@ -167,7 +167,7 @@ pub(super) async fn change_matches(
     for ids in plan.ids.chunks(BATCH) {
         let batch = send_batch(server, ids, action).await?;
         spared.extend(batch.spared);
-        refused.extend(batch.failed.into_iter().map(|it| (it.invocation_id, it.error)));
+        refused.extend(batch.failed.into_iter().map(|failure| (failure.invocation_id, failure.error)));
         let lines = batch.succeeded.iter().filter(|_| cli.json);
         let lines = lines.map(|done| match done {
             Succeeded::Id(id) => json!({ "id": id, "action": action.name() }),
@@ -267,7 +267,7 @@ async fn report_refusals(
     while !refused.is_empty()
         && let Some(page) = pages.next(server).await?
     {
-        for error in page.iter().filter_map(|it| refused.remove(&it.invocation.id)) {
+        for error in page.iter().filter_map(|found| refused.remove(&found.invocation.id)) {
             failed += 1;
             if failed <= ERRORS_MAX {
                 report(&error, None);
@@ -302,9 +302,11 @@ async fn change_each(
                 invocation.invoked_by_id.as_ref().map(|_| invocation.created_at),
             )
         });
-        let plan: Vec<_> =
-            named.iter().map(|it| format!("{} ({}) {effect}", inline(&it.qualified_target()), it.id)).collect();
-        ids = named.into_iter().map(|it| it.id).collect();
+        let plan: Vec<_> = named
+            .iter()
+            .map(|invocation| format!("{} ({}) {effect}", inline(&invocation.qualified_target()), invocation.id))
+            .collect();
+        ids = named.into_iter().map(|invocation| invocation.id).collect();
         confirm(&plan, cli.yes)?;
     }
     let mut done = String::new();
@@ -368,7 +370,7 @@ async fn cancel_by_name(server: &Server, id: &str) -> Result<bool, Failure> {
         });
     }
     let found = Invocation::find(server, id).await?;
-    Ok(found.is_none_or(|it| it.status == "completed"))
+    Ok(found.is_none_or(|invocation| invocation.status == "completed"))
 }
 
 /// Returns whether the action is complete.

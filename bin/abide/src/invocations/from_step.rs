@@ -38,8 +38,10 @@ pub(super) async fn plan_incident(
     let mut pages = Pages::all(filter);
     let mut failed = Vec::new();
     while let Some(page) = pages.next(server).await? {
-        failed
-            .extend(page.into_iter().map(|it| (it.invocation.modified_at, it.invocation.created_at, it.invocation.id)));
+        failed.extend(
+            page.into_iter()
+                .map(|found| (found.invocation.modified_at, found.invocation.created_at, found.invocation.id)),
+        );
     }
     failed.sort();
     let mut restarts = Vec::new();
@@ -77,7 +79,9 @@ async fn unwanted(server: &Server, filter: &Filter, accepted: &[String]) -> Resu
     loop {
         let plan = page(server, "repair", filter, &[("replay", Some("false")), ("after", after.as_deref())]).await?;
         for doubt in plan.left_out {
-            if let Some(reason) = doubt.accept.into_iter().find(|it| is_decided(it) && !accepted.contains(it)) {
+            if let Some(reason) =
+                doubt.accept.into_iter().find(|reason| is_decided(reason) && !accepted.contains(reason))
+            {
                 unwanted.insert(doubt.id, reason);
             }
         }

@@ -90,7 +90,7 @@ pub(super) async fn load(server: &Server, id: &str) -> Result<Journal, Failure> 
     entries.sort_by_key(|entry| entry.index);
     // The server reads no value above the limit of the first condition.
     let ends = entries.iter().filter(|entry| ENDS.contains(&entry.entry_type.as_str()));
-    let ends = ends.map(|entry| entry.raw_length).filter(|it| *it <= END_BYTES_MAX);
+    let ends = ends.map(|entry| entry.raw_length).filter(|length| *length <= END_BYTES_MAX);
     let bytes_max = ends.fold(ENTRY_BYTES_MAX, u64::max);
     let query = format!(
         "select index, raw from {rows} and raw_length <= {bytes_max} and (raw_length <= {SMALL_BYTES_MAX} \
@@ -130,7 +130,7 @@ fn combine(entries: &[Entry]) -> Journal {
             _ => Outcome::Succeeded(entry.appended_at),
         };
         let completion = notification["id"]["CompletionId"].as_u64();
-        if let Some(position) = completion.and_then(|it| results.get(&it)) {
+        if let Some(position) = completion.and_then(|id| results.get(&id)) {
             steps[*position].outcome = outcome;
             steps[*position].payload = entry.payload();
         } else if let Some((kind, name)) = signal(&notification["id"]) {

@@ -91,7 +91,11 @@ async fn remembered(
 }
 
 fn status(row: &SummarizedInvocation) -> &str {
-    shown_status(&row.status, row.completion_result.as_ref().map(|it| it.as_str()), row.completion_failure.as_deref())
+    shown_status(
+        &row.status,
+        row.completion_result.as_ref().map(|result| result.as_str()),
+        row.completion_failure.as_deref(),
+    )
 }
 
 fn details(row: &SummarizedInvocation) -> String {

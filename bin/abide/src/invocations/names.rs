@@ -152,9 +152,11 @@ async fn begins_with_service(server: &Server, name: &str) -> Result<bool, Failur
 async fn run_handler(server: &Server, service: &str) -> Result<Option<String>, Failure> {
     let path = route(&["services", service]);
     match server.persistently::<ServiceMetadata>(Method::GET, &path, None).await {
-        Ok(service) => {
-            Ok(service.handlers.into_iter().find(|it| it.ty == Some(HandlerType::Workflow)).map(|it| it.name))
-        }
+        Ok(service) => Ok(service
+            .handlers
+            .into_iter()
+            .find(|handler| handler.ty == Some(HandlerType::Workflow))
+            .map(|handler| handler.name)),
         Err(failure) if failure.has_status(404) || failure.has_status(403) => Ok(None),
         Err(failure) => Err(failure),
     }
@@ -242,7 +244,7 @@ impl Choice {
 
     /// Whether all matches belong to the same key of the same service and scope.
     fn has_one_key(&self) -> bool {
-        self.shared.iter().flatten().any(|it| matches!(it, Reading::Target { .. } | Reading::Key { .. }))
+        self.shared.iter().flatten().any(|reading| matches!(reading, Reading::Target { .. } | Reading::Key { .. }))
     }
 
     fn add(&mut self, found: SummarizedInvocation, is_target: bool) {
@@ -255,7 +257,7 @@ impl Choice {
             _ => self.equals = 1,
         }
         let rank = Rank { is_target, is_unfinished, by_age: if is_unfinished { -created } else { created } };
-        if self.best.as_ref().is_none_or(|(best, it)| (best, &it.id) < (&rank, &found.id)) {
+        if self.best.as_ref().is_none_or(|(best, other)| (best, &other.id) < (&rank, &found.id)) {
             self.best = Some((rank, found));
         }
     }

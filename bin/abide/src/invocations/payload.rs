@@ -34,7 +34,7 @@ impl Payload {
         };
         let bytes = hex::decode(digits).ok()?;
         let entry = RawEntry { ty: ty.code(), payload: bytes.into() };
-        let result = Notification::decode(&entry).map(|it| it.result);
+        let result = Notification::decode(&entry).map(|notification| notification.result);
         if let (Ok(NotificationResult::Failure(failure)), _) | (_, Ok(Command::Output(Outcome::Failure(failure)))) =
             (result, Command::decode(&entry))
         {

@@ -83,11 +83,14 @@ impl Summary {
         loop {
             let options = [options, &[("after", after.as_deref())]].concat();
             let mut page = page(server, operation, filter, &options).await?;
-            for command in page.left_out.iter_mut().flat_map(|it| &mut it.commands) {
+            for command in page.left_out.iter_mut().flat_map(|group| &mut group.commands) {
                 command.push_str(target);
             }
-            for it in page.selected.drain(..) {
-                ranks.entry(it.id).and_modify(|rank: &mut u64| *rank = it.rank.min(*rank)).or_insert(it.rank);
+            for selected in page.selected.drain(..) {
+                ranks
+                    .entry(selected.id)
+                    .and_modify(|rank: &mut u64| *rank = selected.rank.min(*rank))
+                    .or_insert(selected.rank);
             }
             progress.add(page.matches as usize, "")?;
             after = page.next.take();
@@ -114,10 +117,10 @@ impl Summary {
             }
             *self.steps.entry(key).or_default() += step.count;
         }
-        for it in page.left_out {
-            let why = match it.reason {
+        for left_out in page.left_out {
+            let why = match left_out.reason {
                 Reason::Cancelled => {
-                    self.cancelled = Some(it);
+                    self.cancelled = Some(left_out);
                     "that had been cancelled or killed, or were dismissed"
                 }
                 Reason::Restarted => {
@@ -125,7 +128,7 @@ impl Summary {
                 }
                 Reason::CallerRestarts => "that a restarted caller calls again",
                 _ => {
-                    self.for_a_person.extend((self.for_a_person.len() < LISTED_MAX).then_some(it));
+                    self.for_a_person.extend((self.for_a_person.len() < LISTED_MAX).then_some(left_out));
                     "that a person has to decide on"
                 }
             };

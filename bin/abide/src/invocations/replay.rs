@@ -55,10 +55,10 @@ async fn send(base: &str, recording: &Recording, mut probe: Probe<'_>) -> reqwes
 async fn replays_at(client: &Client, base: &str, recording: &Recording) -> Option<bool> {
     let response = client.get(format!("{base}/discover")).header(header::ACCEPT, manifest::ACCEPT).send().await.ok()?;
     let found: Value = response.json().await.ok()?;
-    let service = found["services"].as_array()?.iter().find(|it| it["name"] == recording.service)?;
-    let handler = service["handlers"].as_array()?.iter().find(|it| it["name"] == recording.handler)?;
+    let service = found["services"].as_array()?.iter().find(|service| service["name"] == recording.service)?;
+    let handler = service["handlers"].as_array()?.iter().find(|handler| handler["name"] == recording.handler)?;
     let [service, handler] =
-        [service, handler].map(|it| serde_json::from_value(it["metadata"].clone()).unwrap_or_default());
+        [service, handler].map(|described| serde_json::from_value(described["metadata"].clone()).unwrap_or_default());
     Some(can_replay(&service, &handler))
 }
 
@@ -89,11 +89,14 @@ fn report(recording: &Recording, verdict: Verdict, json: bool) -> Result<String,
             ("compatible", None, "the journal has no step, so nothing was sent".to_owned(), None)
         }
         Verdict::Compatible => ("compatible", None, "the handler has repeated all recorded steps".to_owned(), None),
-        Verdict::OtherResult(it) => ("compatible", Some(it.step), it.to_string(), None),
+        Verdict::OtherResult(difference) => ("compatible", Some(difference.step), difference.to_string(), None),
         Verdict::FailsAfterwards(code, message) => ("unknown", None, failed(code, &message), None),
-        Verdict::Incompatible(it) => {
-            ("incompatible", Some(it.step), it.to_string(), Some(it.message).filter(|it| !it.is_empty()))
-        }
+        Verdict::Incompatible(difference) => (
+            "incompatible",
+            Some(difference.step),
+            difference.to_string(),
+            Some(difference.message).filter(|message| !message.is_empty()),
+        ),
         Verdict::Unchecked => ("unknown", None, NO_REPLAY.to_owned(), None),
         Verdict::Unknown(reason) => ("unknown", None, reason, None),
         Verdict::Escaped(message) => {

@@ -61,10 +61,10 @@ pub(super) async fn restart(server: &Server, options: &Restart, cli: &Cli) -> Re
 /// Fails if the invocation only looks failed, because a restart has taken over its work.
 async fn check_successor(server: &Server, id: &str) -> Result<(), Failure> {
     let link = explain(server, id).await?.links.into_iter().next();
-    if link.as_ref().is_some_and(|it| it.dismissed.is_some()) {
+    if link.as_ref().is_some_and(|link| link.dismissed.is_some()) {
         note!("warning: {id} was dismissed or cancelled after its failure");
     }
-    let Some(successor) = link.filter(|it| it.superseded == Some(true)).and_then(|it| it.restarted_as) else {
+    let Some(successor) = link.filter(|link| link.superseded == Some(true)).and_then(|link| link.restarted_as) else {
         return Ok(());
     };
     Err(Failure::Negative {
@@ -105,7 +105,7 @@ async fn restart_incident(
 /// Restarts one invocation, which keeps its entries up to `from`. Returns the id under which it continues.
 async fn send(server: &Server, id: &str, from: Option<u32>, force: bool, terms: Terms<'_>) -> Result<String, Failure> {
     let query = parameters(&[
-        ("from", from.map(|it| it.to_string()).as_deref()),
+        ("from", from.map(|index| index.to_string()).as_deref()),
         ("deployment", terms.deployment),
         ("force", force.then_some("true")),
         ("accept", terms.accept),

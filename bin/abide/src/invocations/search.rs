@@ -38,7 +38,7 @@ async fn get(server: &Server, filter: &Filter, more: &[(&str, Option<&str>)]) ->
     let found: InvocationSearch = server.persistently(Method::GET, &path, None).await?;
     // Otherwise a change would reach all invocations.
     let first = found.invocations.first();
-    if filter.incident.is_some() && first.is_some_and(|it| it.incident.is_none()) {
+    if filter.incident.is_some() && first.is_some_and(|item| item.incident.is_none()) {
         return Err(Failure::Negative {
             message: "cannot select an incident: the server is too old".to_owned(),
             hint: Some("upgrade all nodes of the cluster".to_owned()),
@@ -61,11 +61,11 @@ pub(super) async fn newest(
         let mut pages = Pages::all(filter.clone());
         while let Some(page) = pages.next(server).await? {
             found.invocations.extend(page);
-            found.invocations.sort_by_key(|it| Reverse(it.invocation.created_at));
+            found.invocations.sort_by_key(|item| Reverse(item.invocation.created_at));
             found.invocations.truncate(limit);
         }
     }
-    let newest = found.invocations.into_iter().map(|it| it.invocation);
+    let newest = found.invocations.into_iter().map(|item| item.invocation);
     Ok((newest.collect(), found.count))
 }
 
@@ -90,7 +90,7 @@ impl Pages {
         Ok(Self {
             filter,
             count: found.count.unwrap_or_default(),
-            newest: found.invocations.first().map(|it| it.invocation.created_at.0),
+            newest: found.invocations.first().map(|item| item.invocation.created_at.0),
             after: None,
         })
     }
@@ -104,7 +104,7 @@ impl Pages {
         let mut found = get(server, &self.filter, &more).await?;
         self.newest = found.next.as_ref().and(self.newest);
         self.after = found.next;
-        found.invocations.retain(|it| it.invocation.created_at.0 <= newest);
+        found.invocations.retain(|item| item.invocation.created_at.0 <= newest);
         Ok(Some(found.invocations))
     }
 }

@@ -158,7 +158,7 @@ fn row(step: &Step) -> Vec<String> {
         or_dash(Some(&step.name).filter(|name| !name.is_empty())),
         or_dash(time.map(|(begin, end)| took(begin, end))),
         result.to_owned(),
-        or_dash(step.payload.as_ref().map(|it| it.line(CELL_MAX))),
+        or_dash(step.payload.as_ref().map(|payload| payload.line(CELL_MAX))),
     ]
 }
 

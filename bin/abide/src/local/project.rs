@@ -60,7 +60,7 @@ impl Source {
     /// Reads a port, a URL or a command.
     pub(crate) fn parse(text: String, path: &str) -> Result<Self, Failure> {
         let is_word = !text.contains(char::is_whitespace);
-        let has_port = text.rsplit(':').next().is_some_and(|it| it.parse::<u16>().is_ok());
+        let has_port = text.rsplit(':').next().is_some_and(|port| port.parse::<u16>().is_ok());
         if is_word && (has_port || text.contains("://")) {
             return Ok(Self::Running(Endpoint::parse(&text)?.below(path)));
         }

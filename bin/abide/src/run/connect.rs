@@ -115,7 +115,7 @@ async fn listening(port: Option<u16>, process: u32) -> Result<SocketAddr, Failur
 /// The name of this machine with a random suffix, because containers can share both their name and their process ID.
 fn runner_id() -> String {
     let system = rustix::system::uname();
-    let host = system.nodename().to_string_lossy().replace(|it: char| !it.is_ascii_graphic(), "-");
+    let host = system.nodename().to_string_lossy().replace(|character: char| !character.is_ascii_graphic(), "-");
     format!("{host}-{:06x}", rand::random::<u32>() >> 8)
 }
 

@@ -86,7 +86,7 @@ fn resets(request: &Request, differences: Vec<Difference>) -> Vec<String> {
         let to = shown(&to);
         format!("warning: the {field} was {from}, and is now {to} because the command omits it")
     };
-    let omitted = differences.into_iter().filter(|it| is_omitted(it.field));
+    let omitted = differences.into_iter().filter(|difference| is_omitted(difference.field));
     omitted.map(warning).collect()
 }
 

@@ -41,8 +41,8 @@ impl<S> Schedule<S> {
 
 impl From<Value> for Request {
     fn from(mut fields: Value) -> Self {
-        let payload = fields.as_object_mut().and_then(|it| it.remove("payload"));
-        let payload = payload.and_then(|it| serde_json::value::to_raw_value(&it).ok());
+        let payload = fields.as_object_mut().and_then(|object| object.remove("payload"));
+        let payload = payload.and_then(|value| serde_json::value::to_raw_value(&value).ok());
         Self { fields, payload, state: () }
     }
 }

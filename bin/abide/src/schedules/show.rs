@@ -12,7 +12,7 @@ use crate::format::{ago, ahead, field_lines};
 /// The schedules as a table or as JSON lines.
 pub(super) fn list(schedules: Vec<Schedule>, json: bool) -> String {
     if json {
-        return json_lines(schedules.into_iter().map(|it| it.fields));
+        return json_lines(schedules.into_iter().map(|schedule| schedule.fields));
     }
     if schedules.is_empty() {
         note!("there are no schedules yet; create one with `abide schedules set`");

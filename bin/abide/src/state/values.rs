@@ -32,7 +32,7 @@ impl Object<'_> {
     /// The path of an entry in the admin API, with its query.
     pub(super) fn path(self, name: &str, version: Option<&str>) -> Result<String, Failure> {
         // A URL would lose these segments, and name something else.
-        if name.is_empty() || [self.key, name].iter().any(|it| [".", ".."].contains(it)) {
+        if name.is_empty() || [self.key, name].iter().any(|segment| [".", ".."].contains(segment)) {
             return Err(Failure::Usage {
                 message: format!("cannot address the entry '{}' of {self}", inline(name)),
                 hint: "use a name that is not empty, and a key and a name other than `.` and `..`".to_owned(),

@@ -26,7 +26,7 @@ impl ServiceLog {
     /// Prints the end of the output. The services must have stopped, because they share the position in the file.
     pub(super) fn show(mut self) {
         let mut bytes = Vec::new();
-        let length = self.0.metadata().map_or(0, |it| it.len());
+        let length = self.0.metadata().map_or(0, |metadata| metadata.len());
         let start = self.0.seek(SeekFrom::Start(length.saturating_sub(SHOWN_BYTES)));
         if start.and_then(|_| self.0.read_to_end(&mut bytes)).is_ok_and(|read| read > 0) {
             let part = if length > SHOWN_BYTES { "the end of the output" } else { "the output" };

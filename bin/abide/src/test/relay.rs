@@ -87,7 +87,7 @@ impl Relay {
     /// Serves in one of the `tasks`. Returns the endpoint to register in place of the service.
     pub(super) async fn listen(self, tasks: &mut JoinSet<()>) -> Result<Endpoint, Failure> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await;
-        let listener = listener.and_then(|it| Ok((it.local_addr()?, it)));
+        let listener = listener.and_then(|listener| Ok((listener.local_addr()?, listener)));
         let (address, listener) = listener.map_err(Failure::cannot("find a free port"))?;
         // Frames are small, and the node waits for each.
         let listener = listener.tap_io(|stream| drop(stream.set_nodelay(true)));
@@ -102,7 +102,7 @@ impl Relay {
 async fn pass_on(State(relay): State<Arc<Relay>>, request: Parts, body: Body) -> Response {
     let path = request.uri.path();
     let target = path.strip_prefix("/invoke/");
-    let is_exempt = relay.exempt.iter().any(|it| Some(it.as_str()) == target);
+    let is_exempt = relay.exempt.iter().any(|exempt| Some(exempt.as_str()) == target);
     let body = if is_exempt {
         reqwest::Body::wrap_stream(body.into_data_stream())
     } else {

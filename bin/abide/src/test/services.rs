@@ -42,7 +42,9 @@ pub(super) struct Service {
 pub(super) fn sources(options: &Test) -> Result<Vec<Source>, Failure> {
     let sources = match &options.services[..] {
         [] => listed_services(&options.path)?,
-        services => services.iter().map(|it| Source::parse(it.clone(), &options.path)).collect::<Result<_, _>>()?,
+        services => {
+            services.iter().map(|service| Source::parse(service.clone(), &options.path)).collect::<Result<_, _>>()?
+        }
     };
     if sources.is_empty() {
         let hint = format!("name its command, as in `--service 'npm start'`, or in {FILE}");

@@ -43,7 +43,7 @@ fn is_next_to_wake(chain: &Chain) -> bool {
     let mut timers = chain.links.iter().map(|link| link.actions.contains(&Action::Wake));
     let is_working =
         chain.links.last().is_some_and(|last| matches!(&*last.waits_for, "run" | "running" | "ready" | "retry"));
-    timers.next() == Some(true) && !is_working && (chain.end == "deadlock" || !timers.any(|it| it))
+    timers.next() == Some(true) && !is_working && (chain.end == "deadlock" || !timers.any(|can_wake| can_wake))
 }
 
 #[cfg(test)]

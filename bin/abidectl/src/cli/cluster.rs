@@ -21,7 +21,7 @@ pub(crate) struct Top {
 
 fn interval(text: &str) -> Result<Duration, String> {
     let valid = Duration::from_millis(100)..=Duration::from_hours(1);
-    let interval = Some(super::arguments::millis(text)?).filter(|it| valid.contains(it));
+    let interval = Some(super::arguments::millis(text)?).filter(|millis| valid.contains(millis));
     interval.ok_or_else(|| "use 100ms to 1h".to_owned())
 }
 

@@ -91,12 +91,12 @@ mod tests {
     fn advised(path: &Path, found: &mut Vec<String>) {
         if path.is_dir() && !path.ends_with("node_modules") {
             path.read_dir().unwrap().for_each(|entry| advised(&entry.unwrap().path(), found));
-        } else if path.extension().is_some_and(|it| it == "rs" || it == "ts") {
+        } else if path.extension().is_some_and(|extension| extension == "rs" || extension == "ts") {
             let text = std::fs::read_to_string(path).unwrap();
             let lines = text.lines().filter(|line| !line.trim().starts_with(['/', '*']));
             let quoted = lines.flat_map(|line| line.split('`').skip(1));
-            let commands = quoted.filter(|it| it.starts_with("abidectl ") && !it.contains(" help "));
-            found.extend(commands.map(|it| it.replace('\\', "")));
+            let commands = quoted.filter(|text| text.starts_with("abidectl ") && !text.contains(" help "));
+            found.extend(commands.map(|command| command.replace('\\', "")));
         }
     }
 

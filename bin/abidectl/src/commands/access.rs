@@ -208,7 +208,7 @@ mod tests {
             init_with_nodes("prod", &nodes, true, &path).unwrap();
             copy_for_nodes(&nodes, &path, &copy).unwrap();
         }
-        let mut names = Vec::from_iter(fs::read_dir(&copy).unwrap().map(|it| it.unwrap().file_name()));
+        let mut names = Vec::from_iter(fs::read_dir(&copy).unwrap().map(|entry| entry.unwrap().file_name()));
         names.sort();
         assert_eq!(names, ["ca.pem", "node1.key", "node1.pem", "operator.key", "operator.pem"]);
         assert_eq!(read(&copy, "node1.pem").unwrap(), read(&path, "node1.pem").unwrap());

@@ -177,6 +177,6 @@ fn object(backup: &Backup) -> Value {
         "version": backup.version,
         "has_secrets": backup.has_secrets,
         "scheduled": backup.scheduled,
-        "restored_from": backup.restored_from.as_ref().map(|it| &it.backup),
+        "restored_from": backup.restored_from.as_ref().map(|origin| &origin.backup),
     })
 }

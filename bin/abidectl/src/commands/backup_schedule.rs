@@ -63,7 +63,7 @@ fn deletions(SetBackupScheduleReply { existing, surplus }: SetBackupScheduleRepl
 
 fn object(schedule: &BackupSchedule) -> serde_json::Value {
     let has_last = !schedule.last_id.is_empty();
-    let damaged = schedule.damaged.iter().map(|it| json!({ "id": it.id, "problem": it.problem }));
+    let damaged = schedule.damaged.iter().map(|backup| json!({ "id": backup.id, "problem": backup.problem }));
     json!({
         "to": schedule.url,
         "every_ms": schedule.every_ms,

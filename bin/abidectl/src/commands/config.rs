@@ -50,8 +50,8 @@ pub(crate) async fn set(node: &Node, wanted: &cli::SetConfig, cli: &Cli) -> Resu
         // The cluster enables features in the same document. Only another replication makes the plan outdated.
         while let Err(failure) = send(node, request.clone()).await {
             match fetch(node).await {
-                Ok(it) if it.version != request.expected_version && it.replication == now.replication => {
-                    request.expected_version = it.version;
+                Ok(latest) if latest.version != request.expected_version && latest.replication == now.replication => {
+                    request.expected_version = latest.version;
                 }
                 _ => return Err(failure),
             }

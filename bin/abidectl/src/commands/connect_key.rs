@@ -23,14 +23,15 @@ pub(super) async fn prepare(node: &Node, grants: &[Grant]) -> Result<ConnectKey,
     }
     let cluster = node.describe().await?;
     let nodes = || cluster.nodes.iter().filter_map(|node| node.status.as_ref());
-    let addresses: BTreeSet<_> = nodes().map(|it| it.dial_in_address.clone()).filter(|it| !it.is_empty()).collect();
+    let addresses: BTreeSet<_> =
+        nodes().map(|node| node.dial_in_address.clone()).filter(|address| !address.is_empty()).collect();
     if addresses.is_empty() {
         return Err(refused(
             "no running node accepts runners",
             "set `dial-in.bind-port` on the nodes, and restart them",
         ));
     }
-    let signing_key = nodes().map(|it| it.dial_in_key.clone()).find(|it| !it.is_empty());
+    let signing_key = nodes().map(|node| node.dial_in_key.clone()).find(|key| !key.is_empty());
     let advice = "upgrade all nodes, then run `abidectl upgrade finalize`";
     Ok(ConnectKey {
         environment: format!("env_{:016x}", cluster.fingerprint),

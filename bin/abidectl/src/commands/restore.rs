@@ -38,7 +38,8 @@ pub(crate) struct Restored<'a> {
 impl Restored<'_> {
     /// The options that also apply to another backup, as a user types them.
     fn options(&self) -> String {
-        let replication = self.replication.map(|it| format!(" --replication {}", shell_word(&it.to_string())));
+        let replication =
+            self.replication.map(|replication| format!(" --replication {}", shell_word(&replication.to_string())));
         replication.unwrap_or_default() + if self.is_paused { " --paused" } else { "" }
     }
 }
@@ -141,7 +142,7 @@ async fn latest(node: &Node, from: &Restored<'_>) -> Result<String, Failure> {
         }
     }
     // A backup with an unreadable manifest has no cluster. It is still chosen, so that its damage is reported.
-    if let Some(readable) = backups.iter().rfind(|it| !it.fingerprint.is_empty()) {
+    if let Some(readable) = backups.iter().rfind(|backup| !backup.fingerprint.is_empty()) {
         let Lineage { forks, strangers } = Lineage::of(readable, &backups);
         if !forks.is_empty() {
             return Err(forked(from, [readable].into_iter().chain(forks)));
@@ -178,8 +179,10 @@ fn forked<'a>(from: &Restored<'_>, candidates: impl Iterator<Item = &'a Backup>)
 
 fn described(backup: &Backup) -> String {
     let Backup { id, cluster, fingerprint, .. } = backup;
-    let origin =
-        backup.restored_from.as_ref().map(|it| format!("; that cluster was restored from backup {}", it.backup));
+    let origin = backup
+        .restored_from
+        .as_ref()
+        .map(|origin| format!("; that cluster was restored from backup {}", origin.backup));
     let created_at = time(backup.created_at);
     let origin = origin.unwrap_or_default();
     format!("{id} of cluster {cluster} ({fingerprint}), created at {created_at}{origin}")
@@ -199,7 +202,7 @@ fn has_document(plan: &PlanRestoreReply, key: &str) -> bool {
 /// Whether the new cluster gets the tokens and the secret headers, in words.
 fn secrets(plan: &PlanRestoreReply) -> &'static str {
     let is_restored = SECRETS.iter().any(|key| has_document(plan, key));
-    match (is_restored, plan.backup.as_ref().is_some_and(|it| it.has_secrets)) {
+    match (is_restored, plan.backup.as_ref().is_some_and(|backup| backup.has_secrets)) {
         (true, _) => "restored",
         (false, true) => "lost, unless this node gets the `worker.snapshots.backup-key-file` of the backup",
         (false, false) => "lost, because the backup was created without `worker.snapshots.backup-key-file`",
@@ -212,7 +215,7 @@ pub(crate) async fn resume(node: &Node, json: bool) -> Result<String, Failure> {
     let was_paused = node.reply(reply)?.was_paused;
     // The cluster has resumed, even if its status is unavailable.
     let restored = node.describe().await.ok().and_then(|cluster| cluster.restored);
-    if let Some(restored) = restored.filter(|it| it.lacks_schedule) {
+    if let Some(restored) = restored.filter(|restored| restored.lacks_schedule) {
         remind_of_schedule(&restored.url);
     }
     Ok(match (json, was_paused) {

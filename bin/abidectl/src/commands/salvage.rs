@@ -28,7 +28,8 @@ pub(crate) async fn run(node: &Node, wanted: &Salvage, cli: &Cli) -> Result<Stri
     }
     if cli.json {
         let losses = reply.losses.iter();
-        let losses = losses.map(|it| json!({ "kind": it.kind, "name": it.name, "consequence": it.consequence }));
+        let losses =
+            losses.map(|loss| json!({ "kind": loss.kind, "name": loss.name, "consequence": loss.consequence }));
         return Ok(json_lines([json!({
             "partition": partition,
             "node": output::node(reply.node),
@@ -51,12 +52,12 @@ async fn send(node: &Node, partition: u16, dry_run: bool) -> Result<SalvageReply
     let partition = partition.into();
     let request = SalvageRequest { partition, dry_run };
     let mut replies = node.reply(node.snapshots().salvage(request).await)?;
-    let reply = replies.message().await.map_err(|it| node.failure(&it))?;
+    let reply = replies.message().await.map_err(|status| node.failure(&status))?;
     reply.ok_or_else(|| node.refused("the node closed the connection before the salvage was complete".to_owned()))
 }
 
 fn losses(reply: &SalvageReply) -> String {
-    let rows = reply.losses.iter().map(|it| vec![it.kind.clone(), it.name.clone(), it.consequence.clone()]);
+    let rows = reply.losses.iter().map(|loss| vec![loss.kind.clone(), loss.name.clone(), loss.consequence.clone()]);
     let mut text = match (reply.count, reply.may_lose_more) {
         (0, false) => "nothing is lost\n".to_owned(),
         (0, true) => "no loss is known\n".to_owned(),

@@ -25,7 +25,7 @@ pub(crate) async fn check_own_certificate(
 ) -> Result<(), Failure> {
     let lifetime = load_certificates(folder).await?.lifetimes().certificate;
     let now = jiff::Timestamp::now().as_millisecond().unsigned_abs();
-    if let Some(ending) = lifetime.filter(|it| it.is_ending(now)) {
+    if let Some(ending) = lifetime.filter(|lifetime| lifetime.is_ending(now)) {
         let file = folder.join("operator.pem");
         let until = crate::output::time(ending.until);
         let problem = Problem {
@@ -36,7 +36,7 @@ pub(crate) async fn check_own_certificate(
             advice: "renew it as docs/operate/security.md describes".to_owned(),
             ..Problem::default()
         };
-        cluster.problems.insert(cluster.problems.partition_point(|it| it.severity != "notice"), problem);
+        cluster.problems.insert(cluster.problems.partition_point(|problem| problem.severity != "notice"), problem);
     }
     Ok(())
 }

@@ -18,7 +18,7 @@ const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
 pub(crate) async fn run(node: &Node, command: &Token, json: bool) -> Result<String, Failure> {
     let stored = node.document(KEY.to_owned(), true).await?.document;
-    let (version, value) = stored.map_or((0, Vec::new()), |it| (it.version, it.value.to_vec()));
+    let (version, value) = stored.map_or((0, Vec::new()), |stored| (stored.version, stored.value.to_vec()));
     let mut tokens = Tokens::from_json(&value)
         .map_err(|error| Failure::NotJson { what: "document 'access'", detail: error.to_string() })?;
     let mut created = None;

@@ -84,7 +84,7 @@ fn whole(kind: &str, name: &str, text: &str, range: RangeInclusive<u64>) -> Resu
 /// The error for an unknown name that is a safeguard in a wrong spelling or place.
 fn lost_safeguard(kind: &str, name: &str, value: &str, known: &[&str]) -> Option<String> {
     // Without its scope, a request would reach another object.
-    let meant = closest(name, known.iter().copied()).filter(|it| SAFEGUARDS.contains(it) || *it == "scope");
+    let meant = closest(name, known.iter().copied()).filter(|field| SAFEGUARDS.contains(field) || *field == "scope");
     let shown: String = name.chars().take(WARNING_CHARACTERS_MAX).collect();
     match meant {
         Some(meant) => Some(format!("unknown {kind} `{shown}`; did you mean `{meant}`?")),
@@ -109,7 +109,7 @@ impl Warnings {
     }
 
     fn add_unknown(&self, kind: &str, name: &str, known: &[&str]) {
-        let hint = closest(name, known.iter().copied()).map(|it| format!("; did you mean `{it}`?"));
+        let hint = closest(name, known.iter().copied()).map(|field| format!("; did you mean `{field}`?"));
         self.add(&format!("ignoring the unknown {kind} `{name}`{}", hint.unwrap_or_default()));
     }
 
@@ -196,7 +196,7 @@ impl Corrector {
             Shape::List => self.list(json, &[path, &[ITEM]].concat()),
             Shape::Choices(known) => {
                 let written: &str = serde_json::from_str(json.get()).ok()?;
-                to_raw_value(respell(written, known).filter(|it| *it != written)?).ok()
+                to_raw_value(respell(written, known).filter(|respelled| *respelled != written)?).ok()
             }
             Shape::Whole { min, max } if json.get() != "null" => {
                 let quoted = serde_json::from_str::<String>(json.get());
@@ -204,7 +204,7 @@ impl Corrector {
                 let name = path.join(".").replace(&format!("{ITEM}."), "");
                 let number = whole("field", &name, written, min..=max);
                 let number = number.map_err(|text| self.error.set(text)).ok()?;
-                to_raw_value(&number).ok().filter(|it| it.get() != json.get())
+                to_raw_value(&number).ok().filter(|raw| raw.get() != json.get())
             }
             Shape::Flag => {
                 let written: &str = serde_json::from_str(json.get()).ok()?;

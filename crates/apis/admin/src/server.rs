@@ -223,7 +223,7 @@ async fn limit_concurrency(State(context): State<Arc<Context>>, request: Request
 /// instead.
 async fn require_certificate(State(context): State<Arc<Context>>, request: Request, next: Next) -> Response {
     let client = request.extensions().get::<ClientInfo>();
-    let is_known = client.is_some_and(|it| it.address.is_none() || it.role().is_some());
+    let is_known = client.is_some_and(|client| client.address.is_none() || client.role().is_some());
     // Load balancers check the health without a certificate.
     let is_open = matches!(request.uri().path(), "/health" | "/version");
     if !context.options.require_certificate || is_known || is_open {

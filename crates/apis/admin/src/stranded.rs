@@ -41,10 +41,10 @@ impl StrandedCounts {
     /// The stranded invocations. `None` if a partition does not answer, or if the count takes long.
     pub(crate) async fn get(&self, client: &PartitionClient, schema: &Schema) -> Option<Arc<Stranded>> {
         let withdrawn = schema.withdrawn();
-        let released_at = schema.releases().last().map_or(0, |it| it.at.0);
+        let released_at = schema.releases().last().map_or(0, |release| release.at.0);
         let result = {
             let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-            last.take_if(|it| it.withdrawn != withdrawn || it.released_at != released_at || it.is_outdated());
+            last.take_if(|last| last.withdrawn != withdrawn || last.released_at != released_at || last.is_outdated());
             let count = last.get_or_insert_with(|| Count::begin(client, withdrawn, released_at));
             count.result.clone()
         };

@@ -69,10 +69,10 @@ mod tests {
         let mut stalled = vec![download(LARGE).now_or_never(), download(LARGE).now_or_never()];
         assert!(stalled.iter().all(Option::is_some));
         let mut waiting = [(); 5].map(|()| Box::pin(download(LARGE)));
-        assert!(waiting.iter_mut().all(|it| it.now_or_never().is_none()));
+        assert!(waiting.iter_mut().all(|read| read.now_or_never().is_none()));
         assert!(download(SMALL_BYTES_MAX).now_or_never().is_some());
         assert!(reads.reserve().now_or_never().is_some());
         stalled.pop();
-        assert!(waiting.iter_mut().all(|it| it.now_or_never().is_some()));
+        assert!(waiting.iter_mut().all(|read| read.now_or_never().is_some()));
     }
 }

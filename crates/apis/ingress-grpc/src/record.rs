@@ -49,7 +49,7 @@ pub(crate) fn invocation(
         or_default(record.scope, &defaults.scope),
         or_default(record.limit_key, &defaults.limit_key),
     )?;
-    let scope = concurrency_scope.as_ref().map(|it| it.scope.as_str());
+    let scope = concurrency_scope.as_ref().map(|scoped| scoped.scope.as_str());
     let target = handler.target(key);
     let invocation = NewInvocation {
         id: target.id(keys, scope, idempotency_key.as_deref(), unique),

@@ -238,7 +238,7 @@ where
         let target = Target::Handler(Handler {
             service: &invocation.target.service,
             handler: Some(&invocation.target.handler),
-            scope: invocation.concurrency_scope.as_ref().map(|it| it.scope.as_str()),
+            scope: invocation.concurrency_scope.as_ref().map(|scoped| scoped.scope.as_str()),
         });
         let Context { access, .. } = &*self.context;
         access.allow(&self.client.sender, Action::Call, &target)

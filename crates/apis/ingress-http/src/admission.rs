@@ -99,7 +99,7 @@ impl Admission {
             return Some(Permit { _share: take_connection()?, _stream: None });
         }
         let connection = request.extensions.get::<UnchargedConnection>();
-        if connection.is_some_and(|it| !it.charge(take_connection)) {
+        if connection.is_some_and(|connection| !connection.charge(take_connection)) {
             return None;
         }
         if kind == Kind::Brief {

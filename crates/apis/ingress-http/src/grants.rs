@@ -47,7 +47,7 @@ impl Grants<'_> {
             && let Ok(workflow) = schema.service(&named.service)
         {
             let mut handlers = workflow.handlers();
-            let run = handlers.find(|it| it.handler_kind == HandlerKind::Workflow);
+            let run = handlers.find(|handler| handler.handler_kind == HandlerKind::Workflow);
             named.handler = run.map(|run| run.handler.clone());
         }
         self.allow(&named.target())

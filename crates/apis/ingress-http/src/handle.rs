@@ -193,7 +193,7 @@ impl IngressService {
         named: Option<NamedHandler>,
     ) -> Result<Option<String>, IngressError> {
         let grants = self.grants(sender);
-        let scope = named.as_ref().and_then(|it| it.scope.clone());
+        let scope = named.as_ref().and_then(|invocation| invocation.scope.clone());
         match named {
             _ if !grants.is_limited() => Ok(None),
             Some(named) => grants.allow_handler(named, &self.schema()).map(|()| scope),
@@ -264,10 +264,13 @@ impl IngressService {
             found = self.partitions.get(id).await.ok().flatten();
         }
         let schema = self.schema();
-        let known =
-            found.and_then(|it| Some((schema.resolve_retained(&it.target.service, &it.target.handler).ok()?, it)));
+        let known = found.and_then(|invocation| {
+            Some((schema.resolve_retained(&invocation.target.service, &invocation.target.handler).ok()?, invocation))
+        });
         self.permit(parts, Kind::Attach, |kind| match &known {
-            Some((handler, it)) => parties_of_target(handler, it.scope.as_deref(), it.target.key.as_deref(), kind),
+            Some((handler, invocation)) => {
+                parties_of_target(handler, invocation.scope.as_deref(), invocation.target.key.as_deref(), kind)
+            }
             None => parties_of_id(id, kind),
         })
     }

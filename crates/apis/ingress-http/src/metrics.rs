@@ -107,7 +107,8 @@ impl Metrics {
             services: RwLock::default(),
             unknown: Arc::new(Series::new(UNKNOWN, UNKNOWN)),
             in_progress: metrics::gauge!("abide_ingress_requests_in_progress"),
-            refused: Refusal::ALL.map(|it| metrics::counter!("abide_calls_refused_total", "reason" => it.name())),
+            refused: Refusal::ALL
+                .map(|refusal| metrics::counter!("abide_calls_refused_total", "reason" => refusal.name())),
             connections_created: metrics::counter!(CONNECTIONS_CREATED, "status" => "success"),
             connections_dropped: metrics::counter!(CONNECTIONS_DROPPED, "status" => "success"),
             connections_broken: metrics::counter!(CONNECTIONS_DROPPED, "status" => "incomplete"),

@@ -123,7 +123,7 @@ impl Overloads {
     pub(crate) fn enter(&self, callee: &Callee<'_>) -> Result<Passed<'_>, Refusal> {
         let queues = Queues::of(callee);
         let since = abide_clock::now();
-        queues.map_or(Ok(()), |it| self.admit(it, since))?;
+        queues.map_or(Ok(()), |queue| self.admit(queue, since))?;
         Ok(Passed { overloads: self, queues, since })
     }
 
@@ -178,8 +178,8 @@ impl Overloads {
     /// Lets `change` note a sign of an overload.
     fn note(&self, queue: u64, now: Instant, change: impl FnOnce(&mut Overload)) {
         let mut all = self.queues.lock();
-        if all.get(&queue).is_none_or(|it| it.until <= now) {
-            all.retain(|_, it| now < it.until);
+        if all.get(&queue).is_none_or(|overload| overload.until <= now) {
+            all.retain(|_, overload| now < overload.until);
         }
         self.has_any.store(true, Ordering::Relaxed);
         change(all.entry(queue).or_insert_with(|| Overload {
@@ -226,13 +226,13 @@ impl Overloads {
             return Ok(());
         }
         let mut all = self.queues.lock();
-        if all.values().all(|it| it.until <= now) {
+        if all.values().all(|overload| overload.until <= now) {
             all.clear();
             self.has_any.store(false, Ordering::Relaxed);
         }
         for (queue, refusal) in [(queues.key, Refusal::Key), (Some(queues.handler), Refusal::Handler)] {
-            let overload = queue.and_then(|it| all.get_mut(&it));
-            if overload.is_some_and(|it| now < it.until && !passes(it)) {
+            let overload = queue.and_then(|queue| all.get_mut(&queue));
+            if overload.is_some_and(|overload| now < overload.until && !passes(overload)) {
                 return Err(refusal);
             }
         }

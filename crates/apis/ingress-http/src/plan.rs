@@ -205,7 +205,7 @@ pub(crate) fn new_invocation(
         (target.service_kind != ServiceKind::Workflow)
             .then(|| generated_key(arrival.unique, &mut [0; ULID_LEN]).to_owned())
     });
-    let scope = concurrency_scope.as_ref().map(|it| it.scope.as_str());
+    let scope = concurrency_scope.as_ref().map(|scoped| scoped.scope.as_str());
     Ok(NewInvocation {
         id: target.id(keys, scope, idempotency_key.as_deref(), arrival.unique),
         target,

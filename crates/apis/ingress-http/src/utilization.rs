@@ -25,7 +25,8 @@ impl Reading {
     /// Reads the threads of the current runtime.
     pub(crate) fn with_slots(slots: f64) -> Self {
         let runtime = tokio::runtime::Handle::current().metrics();
-        let worked: Duration = (0..runtime.num_workers()).map(|it| runtime.worker_total_busy_duration(it)).sum();
+        let worked: Duration =
+            (0..runtime.num_workers()).map(|worker| runtime.worker_total_busy_duration(worker)).sum();
         Self { worked: worked.div_f64(runtime.num_workers() as f64), slots }
     }
 }

@@ -158,7 +158,7 @@ impl Context {
         consumer: &BaseConsumer<Self>,
         partitions: &TopicPartitionList,
     ) -> KafkaResult<BTreeMap<i32, i64>> {
-        let mut first: BTreeMap<_, _> = numbers(partitions).into_iter().map(|it| (it, 0)).collect();
+        let mut first: BTreeMap<_, _> = numbers(partitions).into_iter().map(|partition| (partition, 0)).collect();
         if first.is_empty() || self.events.is_closed() {
             return Ok(first);
         }

@@ -127,7 +127,7 @@ impl Continuity {
             marks.partitions.extend(&news.partitions);
             marks.reused = marks.reused.or(news.reused);
             let txn = Txn::new()
-                .expect(&self.key, stored.map_or(0, |it| it.version))
+                .expect(&self.key, stored.map_or(0, |stored| stored.version))
                 .put(&self.key, serde_json::to_vec(&marks).ok()?);
             match self.metadata.commit(txn).await {
                 Err(CommitError::Conflict { .. }) => {}
@@ -140,7 +140,7 @@ impl Continuity {
 impl Marks {
     /// A document that cannot be decoded counts as empty, and is replaced by new marks.
     fn decode(stored: Option<&Versioned>) -> Self {
-        let marks = stored.and_then(|it| serde_json::from_slice(&it.value).ok());
+        let marks = stored.and_then(|stored| serde_json::from_slice(&stored.value).ok());
         marks.unwrap_or_default()
     }
 }
@@ -149,9 +149,9 @@ impl Marks {
 /// mark.
 fn examine(known: &BTreeMap<i32, Mark>, partitions: &[i32], now: Timestamp, lookup: Lookup<'_>) -> KafkaResult<Marks> {
     let time = |at: u64| Offset::Offset(at.try_into().unwrap_or(i64::MAX));
-    let ends = lookup(partitions.iter().map(|it| (*it, Offset::End)).collect())?;
+    let ends = lookup(partitions.iter().map(|partition| (*partition, Offset::End)).collect())?;
     let marked = || ends.keys().filter_map(|partition| Some((*partition, known.get(partition)?)));
-    let newer = lookup(marked().map(|(it, mark)| (it, time(mark.at))).collect())?;
+    let newer = lookup(marked().map(|(partition, mark)| (partition, time(mark.at))).collect())?;
     let mut news = Marks::default();
     for (partition, mark) in marked() {
         let is_rewritten = newer.get(&partition).is_some_and(|first| *first < mark.older_below);
@@ -167,7 +167,7 @@ fn examine(known: &BTreeMap<i32, Mark>, partitions: &[i32], now: Timestamp, look
         Some(mark) => mark.older_below == 0 || (mark.end < **end && is_old(mark)),
         None => **end > 0,
     });
-    let newer = lookup(due.clone().map(|(it, _)| (*it, time(at))).collect())?;
+    let newer = lookup(due.clone().map(|(partition, _)| (*partition, time(at))).collect())?;
     for (partition, &end) in due {
         let older_below = newer.get(partition).map_or(end, |first| end.min(*first));
         // If the clock of a producer is ahead, `older_below` is 0 at first. Such a mark is replaced as soon as that

@@ -126,7 +126,7 @@ mod tests {
         Sample {
             has_coordinator: true,
             is_member: true,
-            silence: silence.map(|it| (it.0, Duration::from_secs(it.1))).collect(),
+            silence: silence.map(|(broker, seconds)| (*broker, Duration::from_secs(*seconds))).collect(),
             ..Sample::default()
         }
     }

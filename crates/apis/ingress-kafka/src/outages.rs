@@ -73,7 +73,7 @@ impl Reporter {
     /// Begins a cause, or changes its reason and keeps its age.
     pub(crate) fn set(&self, cause: Cause, reason: String) {
         let mut causes = lock(&self.0.causes);
-        let since = causes.get(&cause).map_or_else(Instant::now, |it| it.0);
+        let since = causes.get(&cause).map_or_else(Instant::now, |(since, _)| *since);
         causes.insert(cause, (since, reason));
     }
 
@@ -134,7 +134,7 @@ mod tests {
     }
 
     fn reasons(outages: &Outages) -> Vec<String> {
-        outages.list().into_iter().map(|it| it.reason).collect()
+        outages.list().into_iter().map(|outage| outage.reason).collect()
     }
 
     #[test]

@@ -222,8 +222,11 @@ impl<'a> Session<'a> {
 
     fn begin_check(&mut self) {
         self.next_check = Instant::now() + CHECK_INTERVAL;
-        let assignments: BTreeMap<_, _> =
-            self.assigned.iter().map(|(partition, it)| (*partition, (it.assignment, !it.held.is_empty()))).collect();
+        let assignments: BTreeMap<_, _> = self
+            .assigned
+            .iter()
+            .map(|(partition, assigned)| (*partition, (assigned.assignment, !assigned.held.is_empty())))
+            .collect();
         let partitions = assignments.keys().copied().collect();
         let check = self.reader.continuity().check(Arc::clone(&self.consumer), partitions);
         self.checks.push(Box::pin(check.map(|marked| Checked { assignments, marked })));
@@ -246,8 +249,8 @@ impl<'a> Session<'a> {
         for (partition, to) in ready {
             self.send(partition, to);
         }
-        let unchecked = self.assigned.values().filter(|it| !it.is_checked);
-        self.unchecked_bytes = unchecked.flat_map(|it| &it.held).map(Record::bytes).sum();
+        let unchecked = self.assigned.values().filter(|assigned| !assigned.is_checked);
+        self.unchecked_bytes = unchecked.flat_map(|assigned| &assigned.held).map(Record::bytes).sum();
         Ok(())
     }
 

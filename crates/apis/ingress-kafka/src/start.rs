@@ -157,7 +157,7 @@ fn partitions(consumer: &StreamConsumer<impl ConsumerContext>, topic: &str) -> K
     let found = metadata.topics().first();
     let found = found.ok_or(KafkaError::MetadataFetch(RDKafkaErrorCode::UnknownTopic))?;
     match found.error().map(RDKafkaErrorCode::from) {
-        None => Ok(found.partitions().iter().map(|it| it.id()).collect()),
+        None => Ok(found.partitions().iter().map(|partition| partition.id()).collect()),
         Some(RDKafkaErrorCode::UnknownTopicOrPartition) => Ok(Vec::new()),
         Some(code) => Err(KafkaError::MetadataFetch(code)),
     }

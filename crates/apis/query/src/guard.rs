@@ -98,7 +98,8 @@ impl Gate {
         }
         for (id, info) in partitions.describe(&ids, DESCRIBE_TIMEOUT).await {
             let visible = &self.visible;
-            let is_visible = info.is_some_and(|it| visible.covers_invocation(id, &it.target, it.scope.as_deref()));
+            let is_visible =
+                info.is_some_and(|info| visible.covers_invocation(id, &info.target, info.scope.as_deref()));
             self.known.insert(id, is_visible);
         }
     }

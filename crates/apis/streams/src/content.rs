@@ -27,8 +27,10 @@ pub(crate) fn add_body(change: &mut ChangeStream, body: &Bytes) -> Result<(), St
     let Ok(text) = std::str::from_utf8(body.trim_ascii()) else {
         return invalid("the body is not UTF-8");
     };
-    let parsed = match text.strip_prefix('[').and_then(|it| it.strip_suffix(']')) {
-        Some(messages) => serde_json::from_str(text).map(|it: Vec<IgnoredAny>| (messages.trim_ascii(), it.len())),
+    let parsed = match text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
+        Some(messages) => {
+            serde_json::from_str(text).map(|values: Vec<IgnoredAny>| (messages.trim_ascii(), values.len()))
+        }
         None => serde_json::from_str(text).map(|_: IgnoredAny| (text, 1)),
     };
     match parsed {
@@ -62,7 +64,7 @@ pub(crate) fn separator(page: &StreamPage) -> &'static [u8] {
 }
 
 fn data_of(page: &StreamPage) -> Vec<u8> {
-    Vec::from_iter(page.chunks.iter().map(|it| &it.data[..])).join(separator(page))
+    Vec::from_iter(page.chunks.iter().map(|chunk| &chunk.data[..])).join(separator(page))
 }
 
 #[cfg(test)]

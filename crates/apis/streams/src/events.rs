@@ -23,7 +23,7 @@ const LINE: &[u8] = b"data:";
 /// Whether events have the data of such a stream as it is. Others have it in Base64.
 pub(crate) fn is_text(content_type: &str) -> bool {
     is_same_type(content_type, JSON)
-        || content_type.get(.."text/".len()).is_some_and(|it| it.eq_ignore_ascii_case("text/"))
+        || content_type.get(.."text/".len()).is_some_and(|prefix| prefix.eq_ignore_ascii_case("text/"))
 }
 
 /// The most bytes that [`encode`] adds for data of this size. Each byte can end a line.
@@ -57,7 +57,7 @@ pub(crate) fn encode(page: &StreamPage, cursor: u64, events: &mut Vec<u8>) {
 /// feed.
 fn add_lines(mut text: &[u8], events: &mut Vec<u8>) {
     loop {
-        let length = text.iter().position(|it| matches!(it, b'\r' | b'\n')).unwrap_or(text.len());
+        let length = text.iter().position(|byte| matches!(byte, b'\r' | b'\n')).unwrap_or(text.len());
         let (line, rest) = text.split_at(length);
         events.extend(LINE);
         // Readers remove one space.

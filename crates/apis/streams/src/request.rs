@@ -87,7 +87,7 @@ impl Request {
         let query = Query(parts.uri.query().unwrap_or_default());
         let mut link = query.get("link")?.map(Cow::into_owned);
         let encoding = text(headers, &header::CONTENT_ENCODING)?;
-        if encoding.is_some_and(|it| !it.eq_ignore_ascii_case("identity")) {
+        if encoding.is_some_and(|encoding| !encoding.eq_ignore_ascii_case("identity")) {
             return Err(StreamError::Compressed);
         }
         let change = |change| Operation::Change(Box::new(change));
@@ -110,7 +110,7 @@ impl Request {
 
     /// Whether it deletes the stream.
     pub fn is_deletion(&self) -> bool {
-        matches!(&self.operation, Operation::Change(it) if it.operation() == StreamOperation::Delete)
+        matches!(&self.operation, Operation::Change(change) if change.operation() == StreamOperation::Delete)
     }
 
     /// Whether it can stay open until the stream grows.
@@ -124,9 +124,9 @@ struct Query<'a>(&'a str);
 
 impl<'a> Query<'a> {
     fn get(self, name: &str) -> Result<Option<Cow<'a, str>>, StreamError> {
-        let pairs = self.0.split('&').map(|it| it.split_once('=').unwrap_or((it, "")));
+        let pairs = self.0.split('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
         let mut values =
-            pairs.filter(|(it, _)| *it == name).map(|(_, value)| percent_decode_str(value).decode_utf8_lossy());
+            pairs.filter(|(key, _)| *key == name).map(|(_, value)| percent_decode_str(value).decode_utf8_lossy());
         match (values.next(), values.next()) {
             (value, None) => Ok(value),
             (_, Some(_)) => Err(invalid(format!("query: '{name}' is given twice"))),
@@ -178,7 +178,7 @@ fn read(headers: &HeaderMap, query: Query<'_>) -> Result<Operation, StreamError>
     Ok(Operation::Read(Read {
         from,
         live,
-        cursor: query.get("cursor")?.and_then(|it| number(&it, "cursor").ok()),
+        cursor: query.get("cursor")?.and_then(|text| number(&text, "cursor").ok()),
         known_tags: headers.get(header::IF_NONE_MATCH).cloned(),
     }))
 }
@@ -202,7 +202,7 @@ fn create(headers: &HeaderMap, path: &StreamPath) -> Result<ChangeStream, Stream
         }
         (None, None) => None,
     };
-    let content_type = text(headers, &header::CONTENT_TYPE)?.filter(|it| !without_parameters(it).is_empty());
+    let content_type = text(headers, &header::CONTENT_TYPE)?.filter(|value| !without_parameters(value).is_empty());
     Ok(ChangeStream {
         operation: StreamOperation::Create as i32,
         path: Some(path.clone()),
@@ -241,7 +241,7 @@ fn append(headers: &HeaderMap) -> Result<ChangeStream, StreamError> {
 
 /// The protocol ignores all other values.
 fn closes(headers: &HeaderMap) -> bool {
-    headers.get(headers::CLOSED).is_some_and(|it| it.as_bytes().eq_ignore_ascii_case(b"true"))
+    headers.get(headers::CLOSED).is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"true"))
 }
 
 fn text<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Result<Option<&'a str>, StreamError> {
@@ -292,9 +292,9 @@ mod tests {
         };
         for query in ["offset=-1&live=sse", "offset=now&live=sse", "message=7&live=sse"] {
             let read = read_with(query, &offset.to_string());
-            assert!(matches!(read, Operation::Read(it) if it.from == Some(Start::Offset(offset))));
+            assert!(matches!(read, Operation::Read(read) if read.from == Some(Start::Offset(offset))));
             assert!(matches!(read_with(query, LAST_ID), Operation::ReadAfterClose));
         }
-        assert!(matches!(read_with("offset=-1", LAST_ID), Operation::Read(it) if it.from.is_none()));
+        assert!(matches!(read_with("offset=-1", LAST_ID), Operation::Read(read) if read.from.is_none()));
     }
 }

@@ -102,7 +102,7 @@ pub(crate) fn of_description(page: &StreamPage) -> Response {
     let headers = response.headers_mut();
     describe(headers, page);
     headers.insert(headers::MESSAGE_COUNT, page.end().messages.into());
-    match page.expiry.and_then(|it| it.kind) {
+    match page.expiry.and_then(|expiry| expiry.kind) {
         Some(ExpiryKind::IdleMs(idle)) => set(headers, headers::TTL, idle / 1000),
         Some(ExpiryKind::At(at)) => set(headers, headers::EXPIRES_AT, civil(Timestamp(at))),
         None => {}
@@ -115,7 +115,7 @@ pub(crate) fn of_page(read: &Read, page: &StreamPage, memory: HeldMemory) -> Res
     let start = page.start.unwrap_or_default();
     let tag = format!("\"{}:{}{}\"", start.messages, page.end(), tag_suffix(page));
     let has_tag = !matches!(read.from, Some(Start::Now(_)));
-    let known = read.known_tags.as_ref().and_then(|it| it.to_str().ok());
+    let known = read.known_tags.as_ref().and_then(|tags| tags.to_str().ok());
     let mut response = if read.live == Some(Live::LongPoll) && page.chunks.is_empty() {
         complete(StatusCode::NO_CONTENT, Bytes::new())
     } else if has_tag && known.is_some_and(|known| known.contains(&tag)) {

@@ -130,7 +130,7 @@ impl Streams {
         let sent = Sent {
             operation: change.operation(),
             has_data: !change.data.is_empty(),
-            producer_seq: change.producer.as_ref().map(|it| it.seq),
+            producer_seq: change.producer.as_ref().map(|producer| producer.seq),
         };
         let created_type = (sent.operation == StreamOperation::Create).then(|| change.content_type.clone());
         let reply = self.partitions.change_stream(exchange.id, change).await;
@@ -159,7 +159,7 @@ impl Streams {
             id: exchange.id,
             parties: exchange.parties,
             drain: exchange.drain.clone(),
-            until: abide_clock::now() + valid_for.map_or(lasts, |it| it.min(lasts)),
+            until: abide_clock::now() + valid_for.map_or(lasts, |valid_for| valid_for.min(lasts)),
         };
         let reader = || Reader::new(&self.tails, exchange.id, read.from);
         let page = match read.live {
@@ -203,7 +203,7 @@ impl Pages {
         let mut reserved = self.reserve(COPIES * JOINED_BYTES_MAX).await?;
         let mut page = self.with_data(first).await?;
         let separator = content::separator(&page).len();
-        let mut bytes: usize = page.chunks.iter().map(|it| it.data.len() + separator).sum();
+        let mut bytes: usize = page.chunks.iter().map(|chunk| chunk.data.len() + separator).sum();
         let mut is_full = false;
         while !page.is_up_to_date && !is_full {
             let mut next = found(self.read(Some(Start::Offset(page.end()))).await?)?;
@@ -331,7 +331,7 @@ fn requested_ttl(change: &ChangeStream) -> Option<Duration> {
 
 /// The size of an append whose data is not part of its page.
 fn large_append(page: &StreamPage) -> Option<usize> {
-    page.chunks.iter().find(|it| it.data.is_empty()).map(|it| it.size as usize)
+    page.chunks.iter().find(|chunk| chunk.data.is_empty()).map(|chunk| chunk.size as usize)
 }
 
 fn found(page: StreamPage) -> Result<StreamPage, StreamError> {

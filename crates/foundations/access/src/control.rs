@@ -132,8 +132,8 @@ impl AccessControl {
         name: &str,
     ) -> Result<Sender, Denied> {
         // A runner gives up for good when its token is invalid, so this node must be sure of that.
-        let is_unknown =
-            credentials_in(headers).is_some_and(|it| is_token(&it) && !self.known.read().contains_key(&hash(&it)));
+        let is_unknown = credentials_in(headers)
+            .is_some_and(|credentials| is_token(&credentials) && !self.known.read().contains_key(&hash(&credentials)));
         let identity = match &self.refresh {
             Some(refresh) if is_unknown && !refresh.refresh().await => Identity::Unknown(Denied::Unchecked),
             _ => self.identify_at(headers, now()).await,

@@ -179,7 +179,7 @@ mod tests {
             let parsed: Grant = grant.parse().unwrap();
             let allowed = ["render", "render-v1", "pay"]
                 .into_iter()
-                .filter(|it| parsed.allows(Action::Serve, &Target::Runners(it)));
+                .filter(|name| parsed.allows(Action::Serve, &Target::Runners(name)));
             assert_eq!(Vec::from_iter(allowed).join(" "), covered, "{grant}");
         }
     }

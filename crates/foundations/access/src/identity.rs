@@ -99,7 +99,7 @@ impl Sender {
     /// meant for them.
     pub fn remove_token(&self, headers: &mut HeaderMap) {
         let is_valid = matches!(self.identity, Identity::Token(_));
-        if is_valid || credentials_in(headers).is_some_and(|it| is_token(&it)) {
+        if is_valid || credentials_in(headers).is_some_and(|credentials| is_token(&credentials)) {
             headers.remove(header::AUTHORIZATION);
         }
     }
@@ -119,7 +119,7 @@ impl Sender {
         match &self.identity {
             Identity::Trusted(_) => true,
             Identity::Token(owner) => {
-                let mut services = owner.grants.iter().filter(|it| it.is_for_services()).map(Grant::service);
+                let mut services = owner.grants.iter().filter(|grant| grant.is_for_services()).map(Grant::service);
                 services.any(|named| named.is_none_or(|named| named == service))
             }
             Identity::Unknown(_) => false,

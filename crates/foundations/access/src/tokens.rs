@@ -89,7 +89,7 @@ impl Tokens {
         let secret = format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(random));
         self.tokens.push(Token {
             name: name.to_owned(),
-            roles: grants.into_iter().map(|it| it.into().to_string()).collect(),
+            roles: grants.into_iter().map(|grant| grant.into().to_string()).collect(),
             sha256: hex::encode(hash(&secret)),
             created_at_ms,
             expires_at_ms,

@@ -44,7 +44,7 @@ pub fn compare(members: usize, others: &[Reading]) {
 
 /// Waits until a node that starts has compared its clock, but not for nodes that do not answer.
 pub async fn compared() {
-    let waits = |it: &Agreement| it.is_starting(now(), FIRST_READING.0);
+    let waits = |agreement: &Agreement| agreement.is_starting(now(), FIRST_READING.0);
     while inspect(waits) == Some(true) {
         sleep(FIRST_READING.1).await;
     }

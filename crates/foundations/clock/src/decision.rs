@@ -160,13 +160,13 @@ impl Agreement {
     /// Compares the clocks of a cluster with this number of `members`. Call it at least once a second.
     pub fn compare(&mut self, now: Instant, own: SystemTime, members: usize, others: &[Reading]) {
         let own = self.line(now, own);
-        let is_recent = |it: &&Reading| now.saturating_duration_since(it.at) < READING_AGE_MAX;
+        let is_recent = |reading: &&Reading| now.saturating_duration_since(reading.at) < READING_AGE_MAX;
         let others: Vec<&Reading> = others.iter().filter(is_recent).collect();
         let vote =
             |reading: &Reading, time| Vote { line: self.line(reading.at, time), error: micros(reading.round_trip / 2) };
-        let votes = others.iter().filter_map(|it| Some(vote(it, it.clock?)));
+        let votes = others.iter().filter_map(|reading| Some(vote(reading, reading.clock?)));
         let votes: Vec<Vote> = votes.collect();
-        let agreed = others.iter().find_map(|it| Some(vote(it, it.agreed?)));
+        let agreed = others.iter().find_map(|reading| Some(vote(reading, reading.agreed?)));
         let voters = members.saturating_sub(others.len() - votes.len());
         self.jump.take_if(|jump| jump.until <= now);
         if voters <= 1 {
@@ -225,7 +225,7 @@ impl Agreement {
         if let Basis::Alone(line) | Basis::Agreed(line) = self.basis
             && self.differ(line, own)
         {
-            let (from, earliest) = self.jump.map_or((line, line), |it| (it.from, it.earliest));
+            let (from, earliest) = self.jump.map_or((line, line), |jump| (jump.from, jump.earliest));
             let earliest = earliest.min(own);
             // A clock that was ahead has left nothing that could expire early.
             let is_corrected = !self.differ(from, own) && !self.differ(from, earliest);

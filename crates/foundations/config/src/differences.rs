@@ -9,10 +9,10 @@ use crate::root::Config;
 impl Config {
     /// The keys of the options that have another value in `other`, such as `ingress.bind-port`.
     pub fn differences(&self, other: &Self) -> Vec<String> {
-        let [one, another] = [self, other].map(|it| Table::try_from(it).unwrap_or_default());
+        let [one, another] = [self, other].map(|config| Table::try_from(config).unwrap_or_default());
         let mut keys = differences("", &one, &another);
         // Secrets are never serialized.
-        let [one, another] = [self, other].map(|it| &it.worker.snapshots);
+        let [one, another] = [self, other].map(|config| &config.worker.snapshots);
         if one.aws_secret_access_key != another.aws_secret_access_key {
             keys.push("worker.snapshots.aws-secret-access-key".to_owned());
         }

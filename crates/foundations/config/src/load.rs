@@ -163,7 +163,7 @@ impl ValueSources<'_> {
 
     fn error(&self, key: Option<String>, problem: String) -> ConfigError {
         // Such an error has the key of the section.
-        let unknown = problem.strip_prefix("unknown field `").and_then(|it| it.split('`').next());
+        let unknown = problem.strip_prefix("unknown field `").and_then(|rest| rest.split('`').next());
         let path: Vec<&str> = key.as_deref().into_iter().chain(unknown).collect();
         let origin = self.of(&path.join(".")).unwrap_or_else(|| match &self.file {
             Some((path, _)) => path.display().to_string(),
@@ -186,7 +186,7 @@ impl ValueSources<'_> {
             reading,
         };
         let doubts = spelling::doubts(&written, &stored);
-        let commented = self.variables.iter().filter(|(_, it)| it.has_comment());
+        let commented = self.variables.iter().filter(|(_, variable)| variable.has_comment());
         let commented = commented.map(|(key, _)| (key.clone(), "is read with that comment".to_owned()));
         doubts.into_iter().chain(commented).map(warning).collect()
     }

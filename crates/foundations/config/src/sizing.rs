@@ -129,8 +129,14 @@ impl Sizing {
 
     /// The descriptors that the other shares leave to the ingress.
     pub fn ingress_files(&self) -> usize {
-        let it = self.files;
-        let others = it.store + it.log + it.services + it.node_port + it.admin + it.tunnels + it.reserved;
+        let shares = self.files;
+        let others = shares.store
+            + shares.log
+            + shares.services
+            + shares.node_port
+            + shares.admin
+            + shares.tunnels
+            + shares.reserved;
         open_files(self.machine).saturating_sub(others).max(24)
     }
 }

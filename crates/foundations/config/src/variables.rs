@@ -55,7 +55,7 @@ pub(crate) fn sort(
         let meant = option_of(&[], &words).filter(|meant| *meant != key);
         let section = key.split('.').next().unwrap_or_default();
         let value = unquoted(&value).to_owned();
-        let replacement = if let Some(obsolete) = OBSOLETE_KEYS.iter().find(|it| it.key == key) {
+        let replacement = if let Some(obsolete) = OBSOLETE_KEYS.iter().find(|obsolete| obsolete.key == key) {
             warnings.push(Warning::obsolete(name.clone(), *obsolete));
             obsolete.replacement.map(str::to_owned)
         } else if let Some(key) = &meant {

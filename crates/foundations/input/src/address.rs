@@ -53,8 +53,8 @@ pub fn is_same(one: &str, other: &str) -> bool {
 
 /// Checks the name under which the runners of a deployment connect.
 pub fn runner_name(text: &str) -> Result<String, AddressError> {
-    let is_valid =
-        (1..=128).contains(&text.len()) && text.chars().all(|it| it.is_ascii_alphanumeric() || "-_.".contains(it));
+    let is_valid = (1..=128).contains(&text.len())
+        && text.chars().all(|character| character.is_ascii_alphanumeric() || "-_.".contains(character));
     let advice = || AddressError("use up to 128 letters, digits, '-', '_' and '.' for the name of runners".to_owned());
     is_valid.then(|| text.to_owned()).ok_or_else(advice)
 }
@@ -92,7 +92,7 @@ pub fn store(text: &str) -> Result<String, AddressError> {
     let folder = match in_home {
         Some((rest, home)) => Some(home.join(rest)),
         // Another name can also be a bucket without its scheme.
-        None if ["/", ".", ".."].iter().any(|it| written.starts_with(it)) || written.is_dir() => {
+        None if ["/", ".", ".."].iter().any(|prefix| written.starts_with(prefix)) || written.is_dir() => {
             path::absolute(written).ok()
         }
         None => None,

@@ -63,7 +63,7 @@ impl ByteBudget {
 
     fn try_take(&self, bytes: usize, parties: Parties) -> Option<(Reservation, Share)> {
         // A body that is larger than the pool needs the permit to exceed it.
-        let reservation = self.pool.try_reserve(Some(bytes).filter(|it| *it <= self.pool.size())?)?;
+        let reservation = self.pool.try_reserve(Some(bytes).filter(|bytes| *bytes <= self.pool.size())?)?;
         Some((reservation, self.room.enter(bytes, self.pool.free(), || parties)?))
     }
 }
@@ -105,7 +105,7 @@ impl BodyMemory {
 
     /// Whether a body can grow to `bytes` without more memory.
     pub(crate) fn covers(&self, bytes: usize) -> bool {
-        let suffices = |it: &Reserved| it.excess.is_some() || bytes <= it.bytes();
+        let suffices = |reserved: &Reserved| reserved.excess.is_some() || bytes <= reserved.bytes();
         bytes <= FREE_BYTES || self.0.as_deref().is_some_and(suffices)
     }
 
@@ -143,7 +143,7 @@ impl BodyMemory {
 
 impl Reserved {
     fn bytes(&self) -> usize {
-        self.parts.iter().map(|(it, _)| it.bytes()).sum()
+        self.parts.iter().map(|(reserved, _)| reserved.bytes()).sum()
     }
 }
 

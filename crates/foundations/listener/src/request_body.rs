@@ -73,7 +73,7 @@ where
         }
         if !reservation.covers(length) {
             // All at once if possible: bodies that hold a part of their memory can block each other.
-            let wanted = announced.and_then(|it| usize::try_from(it).ok());
+            let wanted = announced.and_then(|length| usize::try_from(length).ok());
             let wanted = wanted.unwrap_or(length + length / 2).clamp(length, bytes_max);
             let asked = Instant::now();
             // The client cannot send more than the window of the connection while this waits.

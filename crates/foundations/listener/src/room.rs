@@ -156,9 +156,9 @@ mod tests {
         // For each flood, whether another key, another handler and another deployment can enter.
         let floods: [(Flood, _); 4] = [
             (|_| [0, 0, 0], [true, true, true]),
-            (|it| [it % 2, 0, 0], [true, true, true]),
-            (|it| [it, 0, 0], [false, true, true]),
-            (|it| [it, it, 0], [false, false, true]),
+            (|number| [number % 2, 0, 0], [true, true, true]),
+            (|number| [number, 0, 0], [false, true, true]),
+            (|number| [number, number, 0], [false, false, true]),
         ];
         for (number, (parties, expected)) in floods.into_iter().enumerate() {
             let room = Room::new(SIZE);
@@ -188,6 +188,6 @@ mod tests {
     #[test]
     fn one_amount_cannot_take_all() {
         let enter = |amount| Room::new(SIZE).enter(amount, SIZE - amount, || Parties::only(0));
-        assert_eq!([1280, 1290].map(|it| enter(it).is_some()), [true, false]);
+        assert_eq!([1280, 1290].map(|number| enter(number).is_some()), [true, false]);
     }
 }

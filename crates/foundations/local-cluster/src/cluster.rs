@@ -46,7 +46,7 @@ impl LocalCluster {
     /// The user has no home folder, or cannot write to it.
     pub fn announce(&self, admin_port: u16) -> io::Result<Announcement> {
         let folder = files_folder().ok_or(io::ErrorKind::NotFound)?;
-        let line = |it: &LocalNode| format!("node {} {} {}\n", it.ingress, it.admin, it.node);
+        let line = |node: &LocalNode| format!("node {} {} {}\n", node.ingress, node.admin, node.node);
         let nodes: String = self.nodes.iter().map(line).collect();
         let path = folder.join(admin_port.to_string());
         fs::create_dir_all(&folder)?;
@@ -82,7 +82,7 @@ impl Drop for Announcement {
 
 /// The folder with the files of this user's clusters.
 pub(crate) fn files_folder() -> Option<PathBuf> {
-    let chosen = env::var_os("XDG_STATE_HOME").filter(|it| !it.is_empty()).map(PathBuf::from);
+    let chosen = env::var_os("XDG_STATE_HOME").filter(|value| !value.is_empty()).map(PathBuf::from);
     let state = chosen.or_else(|| Some(env::home_dir()?.join(".local/state")))?;
     Some(state.join("abide/clusters"))
 }

@@ -52,7 +52,8 @@ fn choose(files: &Path, current: &Path, default_port: u16) -> Option<LocalCluste
     };
     let nearness =
         |cluster: &LocalCluster| current.starts_with(&cluster.folder).then(|| cluster.folder.components().count());
-    let (best, _) = running.into_iter().max_by_key(|(it, started)| (nearness(it), has_default(it), *started))?;
+    let (best, _) =
+        running.into_iter().max_by_key(|(cluster, started)| (nearness(cluster), has_default(cluster), *started))?;
     let is_meant = nearness(&best).is_some() || has_default(&best) || connect(&format!("localhost{suffix}")).is_none();
     is_meant.then_some(best)
 }

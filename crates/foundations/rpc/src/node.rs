@@ -47,7 +47,7 @@ impl Node {
     /// connection if the metadata of this node is outdated.
     pub fn connectable(&self) -> Generation {
         let inbound = self.inbound.lock();
-        let open = inbound.as_ref().filter(|it| it.outbox.is_open());
+        let open = inbound.as_ref().filter(|connection| connection.outbox.is_open());
         open.map_or(self.generation(), |open| open.generation.max(self.generation()))
     }
 

@@ -369,7 +369,7 @@ impl Outbox {
 
     /// When the ping with this correlation ID was sent.
     pub fn pinged_at(&self, correlation: u64) -> Option<Instant> {
-        let since = Some(Duration::from_micros(correlation)).filter(|it| !it.is_zero())?;
+        let since = Some(Duration::from_micros(correlation)).filter(|time| !time.is_zero())?;
         self.created.checked_add(since)
     }
 }

@@ -47,7 +47,7 @@ impl ReplicaState {
     /// The state with this name.
     pub fn named(name: &str) -> Self {
         let known = [Self::Active, Self::TakingOver, Self::NoQuorum, Self::CatchingUp, Self::Rebuilding, Self::Stopped];
-        known.into_iter().find(|it| it.name() == name).unwrap_or(Self::Unknown)
+        known.into_iter().find(|state| state.name() == name).unwrap_or(Self::Unknown)
     }
 
     /// The name on the wire and in listings.
@@ -81,7 +81,7 @@ impl ReplicaStatus {
     /// The parsed role.
     pub fn role(&self) -> ReplicaRole {
         let known = [ReplicaRole::Leader, ReplicaRole::Follower];
-        known.into_iter().find(|it| it.name() == self.role).unwrap_or(ReplicaRole::Unknown)
+        known.into_iter().find(|role| role.name() == self.role).unwrap_or(ReplicaRole::Unknown)
     }
 
     /// The parsed state.

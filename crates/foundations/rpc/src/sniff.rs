@@ -37,7 +37,9 @@ pub async fn sniff<S: AsyncRead + Unpin>(mut stream: S, deadline: Duration) -> i
     let mut start = [0; PREFACE.len()];
     let mut length = 0;
     let telling = async {
-        while length < PREFACE.len() && [PREFACE, TUNNELS_PREFACE].iter().any(|it| it.starts_with(&start[..length])) {
+        while length < PREFACE.len()
+            && [PREFACE, TUNNELS_PREFACE].iter().any(|preface| preface.starts_with(&start[..length]))
+        {
             let count = stream.read(&mut start[length..]).await?;
             if count == 0 {
                 return Err(io::Error::from(io::ErrorKind::UnexpectedEof));

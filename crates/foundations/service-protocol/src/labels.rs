@@ -50,7 +50,7 @@ pub fn of_input(mut input: &[u8]) -> Vec<(String, String)> {
             name.and_then(|name| name.bytes).is_some_and(has_prefix)
         };
         let header = field.bytes.filter(|bytes| field.number == 1 && is_label(bytes));
-        if let Some(proto::Header { key, value }) = header.and_then(|it| proto::Header::decode(it).ok())
+        if let Some(proto::Header { key, value }) = header.and_then(|bytes| proto::Header::decode(bytes).ok())
             && let Some(name) = name_of(&key).filter(|name| fits(name, &value))
         {
             labels.push((name.to_ascii_lowercase(), value));

@@ -28,7 +28,7 @@ impl RawEntry {
         let mut rest = &self.payload[..];
         while let Some(field) = next_field(&mut rest).ok()? {
             if let Some(value) = field.bytes
-                && numbers.iter().any(|it| u64::from(*it) == field.number)
+                && numbers.iter().any(|number| u64::from(*number) == field.number)
             {
                 let end = self.payload.len() - rest.len();
                 return Some(end - value.len()..end);

@@ -63,7 +63,9 @@ impl FromStr for Endpoint {
         let host = host.ok_or_else(bad)?;
         let (collector_port, path) = match protocol {
             Protocol::Grpc => (4317, given.path().trim_end_matches('/')),
-            Protocol::HttpProtobuf | Protocol::HttpJson => (4318, given.path_and_query().map_or("", |it| it.as_str())),
+            Protocol::HttpProtobuf | Protocol::HttpJson => {
+                (4318, given.path_and_query().map_or("", |path| path.as_str()))
+            }
         };
         let at = |port: u16| {
             let uri = format!("{scheme}://{host}:{port}{path}");

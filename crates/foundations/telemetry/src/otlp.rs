@@ -192,7 +192,7 @@ impl Grpc {
 fn retry_delay(status: &tonic::Status, retries: usize) -> Option<Duration> {
     use Code::{Aborted, Cancelled, DataLoss, DeadlineExceeded, OutOfRange, Unavailable};
     let backoff = FIRST_DELAY * (1 << retries);
-    let wanted = status.get_details_retry_info().and_then(|it| it.retry_delay);
+    let wanted = status.get_details_retry_info().and_then(|info| info.retry_delay);
     let wanted = wanted.map(|wanted| wanted.clamp(backoff, BATCH_TIMEOUT));
     match status.code() {
         _ if retries >= RETRIES => None,

@@ -36,13 +36,13 @@ impl Lifetime {
 
 impl Lifetimes {
     pub(crate) fn of(chain: &[CertificateDer<'_>], authorities: &[CertificateDer<'_>]) -> Self {
-        let chain: Vec<Fields> = chain.iter().flat_map(|it| fields(it)).collect();
-        let authorities = authorities.iter().flat_map(|it| fields(it));
+        let chain: Vec<Fields> = chain.iter().flat_map(|certificate| fields(certificate)).collect();
+        let authorities = authorities.iter().flat_map(|certificate| fields(certificate));
         let signers =
             authorities.filter(|authority| chain.iter().any(|certificate| certificate.issuer == authority.subject));
         Self {
-            certificate: chain.iter().map(|it| it.lifetime).min_by_key(|it| it.until),
-            authority: signers.map(|it| it.lifetime).min_by_key(|it| it.until),
+            certificate: chain.iter().map(|certificate| certificate.lifetime).min_by_key(|lifetime| lifetime.until),
+            authority: signers.map(|signer| signer.lifetime).min_by_key(|lifetime| lifetime.until),
         }
     }
 }

@@ -146,7 +146,7 @@ mod tests {
                 keys[usize::from(partition_of(key, count).0)] += 1;
             }
             let least = (1 << MANY_KEYS_BITS) / count;
-            assert!(keys.iter().all(|it| (least..=least + 1).contains(it)));
+            assert!(keys.iter().all(|count| (least..=least + 1).contains(count)));
         }
         assert_eq!(ServiceKeys::of_new_cluster(24), ServiceKeys::Few);
     }

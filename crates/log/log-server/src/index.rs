@@ -88,7 +88,7 @@ impl Run {
         Extent {
             segment: self.segment,
             records: self.first..self.end(),
-            bytes: self.values.iter().map(|it| it.end - it.start).sum(),
+            bytes: self.values.iter().map(|value| value.end - value.start).sum(),
         }
     }
 
@@ -181,7 +181,7 @@ impl RecordRange {
 
     /// Sorts ranges, and joins those that touch or overlap.
     pub(crate) fn merge(ranges: &mut Vec<Self>) {
-        ranges.sort_unstable_by_key(|it| (it.segment, it.records.start));
+        ranges.sort_unstable_by_key(|range| (range.segment, range.records.start));
         ranges.dedup_by(|next, last| {
             let joins = next.segment == last.segment && next.records.start <= last.records.end;
             if joins {

@@ -74,7 +74,7 @@ proptest! {
         if let Some(run) = Run::from_row(key, &encode(key, numbers.clone())) {
             prop_assert!(run.contains(Lsn(last)));
             let locations: Vec<_> = run.locations(wanted.clone()).collect();
-            for span in Span::split(&locations).filter(|it| it.bytes().end - it.bytes().start < 4096) {
+            for span in Span::split(&locations).filter(|span| span.bytes().end - span.bytes().start < 4096) {
                 prop_assert_eq!(span.records(vec![1; span.bytes().count()]), []);
             }
         }

@@ -162,7 +162,7 @@ impl Reader {
         };
         let (lsn, committed) = match Key::decode(&key) {
             Some(Key::Record(log, epoch, lsn)) if (log, epoch) == segment => {
-                (lsn, read_record(log, epoch, lsn, &value).map(|it| it.1))
+                (lsn, read_record(log, epoch, lsn, &value).map(|(_, record)| record))
             }
             Some(key @ Key::Run(log, epoch, lsn)) if (log, epoch) == segment => {
                 (lsn, Run::from_row(key, &value).map(|run| run.committed))

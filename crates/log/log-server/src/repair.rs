@@ -63,7 +63,7 @@ impl Repair {
 
     /// Whether a record is known to be damaged.
     pub(crate) fn knows(&self, segment: SegmentId, lsn: Lsn) -> bool {
-        self.damaged.iter().any(|it| it.segment == segment && it.records.contains(&lsn))
+        self.damaged.iter().any(|range| range.segment == segment && range.records.contains(&lsn))
     }
 
     /// Verifies the suspected damage in `found`, and remembers the records that are still needed and really cannot be
@@ -187,7 +187,7 @@ impl Repair {
         };
         let segment = self.segment(range.segment);
         let others = segment.iter().flat_map(Segment::nodes);
-        let others = others.filter(|it| *it != self.client.node() && !self.silent.contains(it));
+        let others = others.filter(|node| *node != self.client.node() && !self.silent.contains(node));
         let mut sources: Vec<Option<NodeId>> = others.map(Some).collect();
         sources.insert(0, None);
         let mut fetched = Fetched::Nothing;
@@ -225,7 +225,7 @@ impl Repair {
     /// Writes restored records to the database. Returns true if the write succeeded.
     async fn store(&self, segment: SegmentId, records: Vec<Record>, committed: Lsn) -> bool {
         let bytes = weight(&records);
-        let write = move |it: &LogServer| it.reader.retained.restore(segment, &records, committed);
+        let write = move |server: &LogServer| server.reader.retained.restore(segment, &records, committed);
         let written = self.server.blocking(write).await;
         if let Some(Err(error)) = &written {
             tracing::error!(partition = %segment.0, %error, "cannot store restored records of the log");
@@ -236,7 +236,7 @@ impl Repair {
 
     fn segment(&self, (log, epoch): SegmentId) -> Option<Segment> {
         let chain = (self.chain_of)(log)?;
-        chain.segments().iter().find(|it| it.epoch() == epoch).cloned()
+        chain.segments().iter().find(|segment| segment.epoch() == epoch).cloned()
     }
 }
 

@@ -179,7 +179,7 @@ impl Retained {
         for span in Span::split(records).take(SPANS_MAX) {
             let path = self.sealed.lock().path(span.file());
             let cached = self.disk.read_cached(&path, span.bytes());
-            let mut intact = cached.map_or_else(|_| Vec::new(), |it| span.records(it));
+            let mut intact = cached.map_or_else(|_| Vec::new(), |content| span.records(content));
             if intact.len() < span.len() {
                 intact.clear();
                 let _ = self.visit(&path, span, &mut |location, value| {
@@ -254,7 +254,7 @@ impl Retained {
         let few_bytes = file.bytes() / FEW_DIVISOR;
         let mut batch = WriteBatch::default();
         batch.put(Key::Applied.encode(), last.to_le_bytes());
-        let bytes: u64 = unsealed.of_file(number).map(|it| it.extent().bytes).sum();
+        let bytes: u64 = unsealed.of_file(number).map(|run| run.extent().bytes).sum();
         drop(unsealed);
         let copy = |damage| self.copy(&self.content_of(number).records, damage);
         let seals = match sealing {
@@ -333,7 +333,7 @@ impl Retained {
         });
         let live = runs.iter().flat_map(|run| run.locations(first(run.segment)..run.end()));
         content.records.extend(live);
-        content.records.sort_unstable_by_key(|it| it.bytes.start);
+        content.records.sort_unstable_by_key(|location| location.bytes.start);
         content
     }
 
@@ -420,13 +420,13 @@ impl Retained {
     /// file must not hide the records beside it.
     fn visit<'a>(&self, path: &Path, span: Span<'a>, visit: &mut Visit<'a, '_>) -> ControlFlow<()> {
         match (self.disk.read_range(path, span.bytes()), span.halves()) {
-            (Ok(content), _) => span.values(&content).try_for_each(|(it, value)| visit(it, Some(value))),
+            (Ok(content), _) => span.values(&content).try_for_each(|(location, value)| visit(location, Some(value))),
             (Err(error), Some(halves)) if error.kind() != ErrorKind::NotFound => {
                 halves.into_iter().try_for_each(|half| self.visit(path, half, visit))
             }
             (Err(error), _) => {
                 tracing::debug!(file = %path.display(), %error, "cannot read the write-ahead log");
-                span.locations().iter().try_for_each(|it| visit(it, None))
+                span.locations().iter().try_for_each(|location| visit(location, None))
             }
         }
     }

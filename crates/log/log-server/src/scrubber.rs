@@ -70,7 +70,7 @@ impl Scrubber {
         let stored = if suspects.is_empty() { Vec::new() } else { self.in_files() };
         for (segment, lsn) in suspects {
             if !self.repair.knows(segment, lsn) {
-                let has = |it: &&(u32, RecordRange)| it.1.segment == segment && it.1.records.contains(&lsn);
+                let has = |(_, range): &&(u32, RecordRange)| range.segment == segment && range.records.contains(&lsn);
                 files.extend(stored.iter().find(has).map(|(file, _)| *file));
                 others.push(RecordRange::of(segment, lsn));
             }
@@ -218,7 +218,7 @@ impl Scrubber {
         drop(unsealed);
         for (file, extents) in retained.sealed.lock().iter() {
             let extents = extents.iter();
-            found.extend(extents.map(|it| (file, range(it.segment, it.records.clone()))));
+            found.extend(extents.map(|extent| (file, range(extent.segment, extent.records.clone()))));
         }
         found
     }
@@ -232,10 +232,10 @@ impl Scrubber {
                     .tail(log)
                     .segments
                     .iter()
-                    .map(|it| RecordRange { segment: (log, it.epoch), records: it.base..it.tail }),
+                    .map(|segment| RecordRange { segment: (log, segment.epoch), records: segment.base..segment.tail }),
             );
         }
-        let mut in_files: Vec<RecordRange> = self.in_files().into_iter().map(|it| it.1).collect();
+        let mut in_files: Vec<RecordRange> = self.in_files().into_iter().map(|(_, range)| range).collect();
         RecordRange::merge(&mut in_files);
         let rest = |range: &RecordRange| {
             let covered = in_files.iter().filter(|other| other.segment == range.segment);

@@ -125,7 +125,11 @@ impl SealedFiles {
     /// The current path of a file of the write-ahead log, whether it is sealed or not.
     pub(crate) fn path(&self, file: u32) -> PathBuf {
         let path = wal::path_of(&self.directory, file);
-        if self.files.get(&file).is_some_and(|it| it.is_renamed) { path.with_extension(EXTENSION) } else { path }
+        if self.files.get(&file).is_some_and(|sealed| sealed.is_renamed) {
+            path.with_extension(EXTENSION)
+        } else {
+            path
+        }
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -134,23 +138,23 @@ impl SealedFiles {
 
     /// The extents of a file that were not trimmed at the last call of [`Self::sparse`].
     pub(crate) fn extents(&self, file: u32) -> Vec<Extent> {
-        self.files.get(&file).map_or_else(Vec::new, |it| it.extents.clone())
+        self.files.get(&file).map_or_else(Vec::new, |sealed| sealed.extents.clone())
     }
 
     pub(crate) fn mark_damaged(&mut self, file: u32) {
-        self.files.entry(file).and_modify(|it| it.health = Health::Damaged);
+        self.files.entry(file).and_modify(|sealed| sealed.health = Health::Damaged);
     }
 
     /// Makes [`Self::sparse`] return the damaged files again. Call it after a repair, which may have restored all their
     /// damaged records.
     pub(crate) fn retry_damaged(&mut self) {
-        for file in self.files.values_mut().filter(|it| it.health == Health::Damaged) {
+        for file in self.files.values_mut().filter(|sealed| sealed.health == Health::Damaged) {
             file.health = Health::Restored;
         }
     }
 
     pub(crate) fn is_damaged(&self, file: u32) -> bool {
-        self.files.get(&file).is_some_and(|it| it.health != Health::Intact)
+        self.files.get(&file).is_some_and(|sealed| sealed.health != Health::Intact)
     }
 
     /// Each file with its extents, as of the last call of [`Self::sparse`].

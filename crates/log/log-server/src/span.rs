@@ -61,7 +61,9 @@ impl<'a> Span<'a> {
     /// The value of each record in `content`, which was read from [`Self::bytes`].
     pub(crate) fn values(self, content: &[u8]) -> impl Iterator<Item = (&'a Location, &[u8])> {
         let offset = move |position| (position - self.0[0].bytes.start) as usize;
-        self.0.iter().map(move |it| (it, &content[offset(it.bytes.start)..offset(it.bytes.end)]))
+        self.0
+            .iter()
+            .map(move |location| (location, &content[offset(location.bytes.start)..offset(location.bytes.end)]))
     }
 
     /// The records in `content` before the first damaged one.
@@ -69,8 +71,11 @@ impl<'a> Span<'a> {
         // A large record is alone in its span, and a copy would double its memory. The others are copied, because they
         // would keep the records of other logs between them in memory.
         if let [Location { segment: (partition, epoch), lsn, .. }] = *self.0 {
-            return read_shared_record(partition, epoch, lsn, &content.into()).into_iter().map(|it| it.0).collect();
+            return read_shared_record(partition, epoch, lsn, &content.into())
+                .into_iter()
+                .map(|(record, _)| record)
+                .collect();
         }
-        self.values(&content).map_while(|(it, value)| it.record(value)).collect()
+        self.values(&content).map_while(|(location, value)| location.record(value)).collect()
     }
 }

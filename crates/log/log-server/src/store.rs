@@ -125,7 +125,7 @@ impl Store {
         let path = directory.join("journal");
         let stored = SealedFiles::stored(&*db).map_err(failed)?;
         let found = SealedFiles::open(&**disk, &path, stored)?;
-        let start = start_of(&*db, identity, &found).map_err(|it| found_in(directory, it))?;
+        let start = start_of(&*db, identity, &found).map_err(|error| found_in(directory, error))?;
         let retained = Retained::new(disk.clone(), db.clone(), found.sealed, metrics.clone());
         let retained = Arc::new(retained);
         let opened = Wal::open(platform, &path, options.wal.clone(), start, |frame| {

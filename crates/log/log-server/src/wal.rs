@@ -283,7 +283,7 @@ impl Wal {
     pub(crate) async fn rotate(&mut self, file: Option<WalFile>, payload: usize) -> Result<FullFile, WalError> {
         let needed = HEAD as u64 + self.frame_bytes(payload);
         // Frames that are written to a deleted file would be lost at the next start.
-        let exists = |it: &WalFile| self.platform.disk.size(&it.path).ok() == Some(it.bytes);
+        let exists = |file: &WalFile| self.platform.disk.size(&file.path).ok() == Some(file.bytes);
         let mut file = match file {
             Some(file) if needed <= file.bytes && exists(&file) => file,
             unusable => {

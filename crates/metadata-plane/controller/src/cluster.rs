@@ -251,7 +251,7 @@ impl Cluster {
     /// How many of `nodes` are in the zone of `node`. Nodes without a location count as one zone.
     pub(crate) fn in_zone_of(&self, node: NodeId, nodes: &[NodeId]) -> usize {
         let zone = |node: NodeId| self.nodes.get(&node).map(|member| &member.location);
-        nodes.iter().filter(|it| zone(**it) == zone(node)).count()
+        nodes.iter().filter(|other| zone(**other) == zone(node)).count()
     }
 
     /// The largest number of `nodes` that share a zone.

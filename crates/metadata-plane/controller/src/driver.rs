@@ -152,8 +152,9 @@ impl Driver {
         cluster.moved_at = self.moves.latest().clone();
         cluster.limits = self.options.move_limits;
         // A finalization cannot be undone, so it needs all members and a clock that is not in doubt.
-        let is_calm =
-            health.values().all(|it| it.answers()) && abide_clock::agreement::fault().is_none() && !view.is_paused();
+        let is_calm = health.values().all(|health| health.answers())
+            && abide_clock::agreement::fault().is_none()
+            && !view.is_paused();
         let time = Timestamp::from_system(abide_clock::time_of_day());
         let document = view.cluster.as_ref()?;
         if features::may_be_due(document, &view.nodes)

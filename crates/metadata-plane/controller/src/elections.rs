@@ -63,7 +63,7 @@ impl Elections {
         if 2 * answering.len() <= voters.len() {
             return None;
         }
-        let since = failed.filter(|it| it.0 == leader).map_or(now, |it| it.1);
+        let since = failed.filter(|(node, _)| *node == leader).map_or(now, |(_, since)| since);
         self.failed = Some((leader, since));
         let earlier = answering.iter().position(|node| *node == monitor.own())?;
         let election = ELECTION_TIME + monitor.longest_round_trip() * 2;

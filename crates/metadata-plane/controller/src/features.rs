@@ -10,7 +10,9 @@ use abide_types::Timestamp;
 /// Whether each member supports something that is not enabled. This is cheap enough for each event, unlike [`due`].
 pub(crate) fn may_be_due(cluster: &ClusterDocument, nodes: &Nodes) -> bool {
     let mut supports = nodes.members().map(|(_, entry)| &entry.supports);
-    supports.all(|it| cluster.state_machine_in_force() < it.state_machine || !it.features.is_subset(&cluster.features))
+    supports.all(|supported| {
+        cluster.state_machine_in_force() < supported.state_machine || !supported.features.is_subset(&cluster.features)
+    })
 }
 
 /// Returns both documents as they should be at `now`; `None` if neither changes. The time of an upgrade passes in any
@@ -71,7 +73,7 @@ mod tests {
     fn finalized(cluster: &ClusterDocument, nodes: &Nodes) -> Option<ClusterDocument> {
         let mut upgrade = Upgrade::default();
         upgrade.finalize(&members(&[(8, "abc")]));
-        due(cluster, &upgrade, nodes, Timestamp(0), true).map(|it| it.0)
+        due(cluster, &upgrade, nodes, Timestamp(0), true).map(|(document, _)| document)
     }
 
     /// The hour at which two upgraded nodes enable version 9. `event` changes them, and says whether all are alive.

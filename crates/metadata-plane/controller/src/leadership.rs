@@ -200,9 +200,9 @@ impl<'a> LeaderSelection<'a> {
             .iter()
             .filter(|(node, member)| member.eligible && !member.health.is_dead() && self.unfit(**node).is_none());
         let share = self.leaders.len().div_ceil(expected.count().max(1));
-        let takers = loads.clone().filter(|it| it.0 < share && self.has_room(it.1));
+        let takers = loads.clone().filter(|(load, node)| *load < share && self.has_room(*node));
         let (least, _) = takers.min()?;
-        let mut busiest: Vec<(usize, NodeId)> = loads.filter(|it| least + 2 <= it.0).collect();
+        let mut busiest: Vec<(usize, NodeId)> = loads.filter(|(load, _)| least + 2 <= *load).collect();
         busiest.sort_unstable_by(|left, right| right.cmp(left));
         busiest.into_iter().find_map(|(load, node)| self.relief(node, share.min(load - 1), touched))
     }
@@ -319,7 +319,7 @@ impl<'a> LeaderSelection<'a> {
     fn assign(&mut self, partition: PartitionId, leader: NodeIncarnation) {
         self.leaders.insert(partition, leader);
         *self.load.entry(leader.node).or_default() += 1;
-        let current = self.cluster.table.get(&partition).and_then(|it| it.leader);
+        let current = self.cluster.table.get(&partition).and_then(|placement| placement.leader);
         if current != Some(leader) || self.cluster.taking_over.contains(&partition) {
             *self.takeovers.entry(leader.node).or_default() += 1;
         }

@@ -62,7 +62,7 @@ impl Links {
         round_trip: Duration,
     ) -> (BrokenLinks, Option<Instant>) {
         self.alive_since.retain(|node, _| living.contains(node));
-        let stayed: BTreeSet<NodeId> = self.alive_since.keys().map(|it| it.node).collect();
+        let stayed: BTreeSet<NodeId> = self.alive_since.keys().map(|incarnation| incarnation.node).collect();
         self.outages.retain(|(one, other), outage| {
             let is_over = outage.last_down + RECOVERY_TIME <= now && !down.contains(&(*one, *other));
             stayed.contains(one) && stayed.contains(other) && !is_over
@@ -193,7 +193,7 @@ mod tests {
             let broken: Vec<(u32, u32)> = broken.map(|(_, link)| *link).collect();
             let unfit = unfit_with(5, &broken);
             let is_cut_off = |node| unfit.contains(&(node, Unfit::CutOff));
-            assert!(broken.iter().all(|it| is_cut_off(it.0) || is_cut_off(it.1)));
+            assert!(broken.iter().all(|(one, other)| is_cut_off(*one) || is_cut_off(*other)));
             assert!(!(1..=5).all(is_cut_off));
         }
     }

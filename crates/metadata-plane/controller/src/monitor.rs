@@ -148,7 +148,7 @@ impl Monitor {
 
     /// Returns the running nodes that should not lead, because their clock is wrong or their links are broken.
     pub(crate) fn unfit(&self, view: &View) -> BTreeMap<NodeId, Unfit> {
-        let mut led: BTreeMap<NodeId, usize> = self.living().map(|it| (it.node, 0)).collect();
+        let mut led: BTreeMap<NodeId, usize> = self.living().map(|incarnation| (incarnation.node, 0)).collect();
         let entries = view.partition_table.partitions.values();
         for leader in entries.filter_map(|entry| entry.leader) {
             led.entry(leader.node).and_modify(|count| *count += 1);
@@ -212,7 +212,7 @@ impl Monitor {
         let living = self.living().collect();
         let round_trip = self.longest_round_trip();
         let (broken, due) = self.links.assess(now, &living, &down.collect(), round_trip);
-        for (one, other) in broken.keys().filter(|it| !self.broken.contains_key(it)) {
+        for (one, other) in broken.keys().filter(|link| !self.broken.contains_key(link)) {
             tracing::info!(%one, %other, "the link between two nodes is broken");
         }
         let ends = broken.keys().flat_map(|(one, other)| [*one, *other]);
@@ -238,7 +238,7 @@ impl Monitor {
         };
         let entries = view.partition_table.partitions.values();
         let unserved: Vec<&PartitionEntry> = entries.filter(|entry| !serves(entry)).collect();
-        let reached = health.keys().filter(|it| reaches(it)).count();
+        let reached = health.keys().filter(|node| reaches(node)).count();
         let members = health.len();
         let serves_none = unserved.len() == view.partition_table.partitions.len();
         let is_minority = 2 * reached < members || 2 * reached == members && serves_none;
@@ -286,7 +286,7 @@ impl Monitor {
 
     fn others(&self) -> impl Iterator<Item = NodeId> {
         let own = self.own();
-        self.contacts.keys().copied().filter(move |it| *it != own)
+        self.contacts.keys().copied().filter(move |node| *node != own)
     }
 
     fn living(&self) -> impl Iterator<Item = NodeIncarnation> {

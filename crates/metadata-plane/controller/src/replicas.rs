@@ -68,7 +68,7 @@ impl<'a> Replicas<'a> {
             incoming: BTreeMap::new(),
         };
         for partition in (0..cluster.partitions).map(PartitionId) {
-            let goal = cluster.table.get(&partition).map_or(&[][..], |it| it.goal());
+            let goal = cluster.table.get(&partition).map_or(&[][..], |placement| placement.goal());
             goal.iter().for_each(|node| replicas.add(partition, *node));
             // `add` sorts the set. Restore the order of the table, because a different order would count as a change.
             replicas.sets.insert(partition, goal.to_vec());

@@ -92,7 +92,7 @@ impl Upgrade {
     /// start that was not seen with these formats: after generation 4, generation 6 resets the time, and 5 does not.
     pub fn observe(&mut self, nodes: &Nodes, now: Timestamp) -> Timestamp {
         let formats = Formats::of_members(nodes);
-        let generations: BTreeMap<_, _> = nodes.members().map(|(node, it)| (node.0, it.generation.0)).collect();
+        let generations: BTreeMap<_, _> = nodes.members().map(|(node, entry)| (node.0, entry.generation.0)).collect();
         let continues = |trial: &Trial| {
             let next = |node| trial.generations.get(node).map_or(1, |seen| seen.saturating_add(1));
             trial.formats == formats && generations.iter().all(|(node, generation)| *generation <= next(node))
@@ -111,14 +111,14 @@ impl Upgrade {
 
     fn allowed(&self, cluster: &ClusterDocument) -> Formats {
         let enabled = Formats { state_machine: cluster.state_machine_in_force(), features: cluster.features.clone() };
-        Formats::of(|it| !it.needs_finalization()).or(&self.finalized).or(&enabled)
+        Formats::of(|feature| !feature.needs_finalization()).or(&self.finalized).or(&enabled)
     }
 }
 
 impl Formats {
     /// What all members support. A member that has not reported since its start supports nothing.
     pub fn of_members(nodes: &Nodes) -> Self {
-        let each = nodes.members().map(|(_, it)| Self::of_node(&it.supports));
+        let each = nodes.members().map(|(_, entry)| Self::of_node(&entry.supports));
         each.reduce(|all, one| all.and(&one)).unwrap_or_default()
     }
 
@@ -128,7 +128,7 @@ impl Formats {
     }
 
     fn of(includes: fn(Feature) -> bool) -> Self {
-        let features = Feature::ALL.iter().copied().filter(|it| includes(*it));
+        let features = Feature::ALL.iter().copied().filter(|feature| includes(*feature));
         Self {
             state_machine: features.clone().filter_map(Feature::version).max().unwrap_or_default(),
             features: features.filter_map(Feature::name).map(str::to_owned).collect(),

@@ -92,6 +92,6 @@ impl VoterSelection<'_> {
         };
         let (region, zone) = place(node);
         let places = || voters.iter().map(|voter| place(*voter));
-        (places().filter(|it| it.0 == region).count(), places().filter(|it| it.1 == zone).count())
+        (places().filter(|(other, _)| *other == region).count(), places().filter(|(_, other)| *other == zone).count())
     }
 }

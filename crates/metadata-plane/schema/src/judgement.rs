@@ -76,8 +76,8 @@ impl Evidence {
         });
         let samples: Vec<_> = samples.collect();
         let handlers = self.0.len().max(1) as f64;
-        if let Some((sample, defect)) = samples.iter().find_map(|it| Some((it, it.defect(handlers)?))) {
-            let parts = samples.iter().filter(|it| it.name != POOLED && it.first == sample.first);
+        if let Some((sample, defect)) = samples.iter().find_map(|sample| Some((sample, sample.defect(handlers)?))) {
+            let parts = samples.iter().filter(|part| part.name != POOLED && part.first == sample.first);
             let worst = parts.max_by(|one, other| one.excess().total_cmp(&other.excess()));
             return Judgement::Worse(match worst.filter(|_| sample.name == POOLED) {
                 Some(worst) => format!("{}, and {}", worst.state("does worst"), sample.state(defect)),
@@ -106,7 +106,7 @@ impl Evidence {
 
     /// The number of invocations of a stage that have succeeded at the candidate.
     pub fn succeeded_in(&self, stage: usize) -> u64 {
-        let sum: Comparison = self.0.values().filter_map(|it| it.get(&stage).copied()).sum();
+        let sum: Comparison = self.0.values().filter_map(|stages| stages.get(&stage).copied()).sum();
         sum.candidate.succeeded
     }
 
@@ -147,7 +147,7 @@ impl<'a> Sample<'a> {
 
     /// How many more bad invocations the candidate has had than it would have had at the current deployment's rate.
     fn excess(&self) -> f64 {
-        let [errors, outcomes] = [Measure::Errors, Measure::FailedOrHanging].map(|it| self.shares(it));
+        let [errors, outcomes] = [Measure::Errors, Measure::FailedOrHanging].map(|measure| self.shares(measure));
         errors.difference().max(outcomes.difference()) * errors.candidate.all
     }
 

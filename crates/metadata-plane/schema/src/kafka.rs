@@ -107,10 +107,10 @@ pub enum RefusedProperty {
 /// Checks that this build supports the authentication mechanism, and that no property runs foreign
 /// code.
 pub(crate) fn check_properties(properties: &KafkaProperties) -> Result<(), RefusedProperty> {
-    if let Some(property) = RUNS_CODE.iter().find(|it| properties.contains_key(**it)) {
+    if let Some(property) = RUNS_CODE.iter().find(|name| properties.contains_key(**name)) {
         return Err(RefusedProperty::RunsCode(property));
     }
-    let protocol = properties.get(PROTOCOL).map(|it| it.to_lowercase());
+    let protocol = properties.get(PROTOCOL).map(|value| value.to_lowercase());
     // The client validates all other values.
     if !matches!(protocol.as_deref(), Some("sasl_plaintext" | "sasl_ssl")) {
         return Ok(());

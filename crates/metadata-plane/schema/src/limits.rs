@@ -360,7 +360,7 @@ mod tests {
         for (subject, expected) in table {
             assert_eq!(found(subject).as_deref(), expected, "{subject}");
         }
-        assert!(book.has_subjects() && book.features().any(|it| it == Feature::ExtendedRules));
+        assert!(book.has_subjects() && book.features().any(|feature| feature == Feature::ExtendedRules));
         assert!(!RuleBook::default().has_subjects());
     }
 

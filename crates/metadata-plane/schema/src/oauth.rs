@@ -52,7 +52,7 @@ pub(crate) fn check(properties: &BTreeMap<String, String>) -> Result<(), OauthEr
     {
         return Err(OauthError::Method(method.clone()));
     }
-    if let Some(name) = UNSUPPORTED.iter().find(|it| properties.contains_key(**it)) {
+    if let Some(name) = UNSUPPORTED.iter().find(|name| properties.contains_key(**name)) {
         return Err(OauthError::Unsupported(name));
     }
     let mut required = [ENDPOINT, CLIENT_ID, CLIENT_SECRET].into_iter();

@@ -17,12 +17,12 @@ impl RuleBook {
         }
         for service in schema.services_of(candidate) {
             let name = &service.name;
-            let handlers = service.handlers().map(|it| format!("service:{name}/{}", it.handler));
+            let handlers = service.handlers().map(|handler| format!("service:{name}/{}", handler.handler));
             let mut subjects = handlers.chain([format!("service:{name}")]);
             if subjects.any(|subject| self.pauses(&subject, now)) {
                 return Some("a rule pauses a service or a handler of the candidate");
             }
-            if schema.service(name).is_ok_and(|it| self.pauses_deployment(it.deployment, now)) {
+            if schema.service(name).is_ok_and(|current| self.pauses_deployment(current.deployment, now)) {
                 return Some("a rule pauses the current deployment");
             }
         }

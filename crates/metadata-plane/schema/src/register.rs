@@ -278,7 +278,7 @@ pub fn update_deployment(
         for (name, service) in &mut services {
             // This must not redirect new requests, so a service that the deployment did not offer before gets revision
             // 1. The later deployment wins a tie, so it gets revision 0 if an earlier one serves revision 1.
-            let would_win = schema.service(name).is_ok_and(|it| it.revision <= 1 && it.deployment < id);
+            let would_win = schema.service(name).is_ok_and(|current| current.revision <= 1 && current.deployment < id);
             service.revision = old.services.get(name).map_or(u32::from(!would_win), |recorded| recorded.revision);
         }
         services

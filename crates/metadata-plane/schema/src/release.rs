@@ -95,7 +95,7 @@ pub fn roll_back(schema: &Schema, id: DeploymentId, at: Timestamp, reason: &str)
         let others = others.filter(|other| !schema.traffic().is_standby(other.id, name));
         let earlier = others.filter_map(|other| other.services.get(name));
         // The state of an object does not fit a service of another kind.
-        if earlier.max_by_key(|other| other.revision).is_some_and(|it| it.kind == service.kind) {
+        if earlier.max_by_key(|other| other.revision).is_some_and(|latest| latest.kind == service.kind) {
             traffic.standby.insert((id, name.clone()));
         }
     }
@@ -123,13 +123,13 @@ pub fn start_ramp(schema: &Schema, id: DeploymentId, plan: &RampPlan, at: Timest
             let service = name.clone();
             return Err(TrafficError::Ramping { service, candidate });
         }
-        let Some(current) = schema.service(name).ok().filter(|it| it.deployment != id) else {
+        let Some(current) = schema.service(name).ok().filter(|current| current.deployment != id) else {
             continue;
         };
         for wanted in current.handlers() {
             let offered = schema.resolve_at(id, name, &wanted.handler);
             let kinds = (wanted.service_kind, wanted.handler_kind);
-            if !offered.is_ok_and(|it| (it.service_kind, it.handler_kind) == kinds) {
+            if !offered.is_ok_and(|offered| (offered.service_kind, offered.handler_kind) == kinds) {
                 return Err(TrafficError::LacksHandler(id, format!("{name}/{}", wanted.handler)));
             }
         }

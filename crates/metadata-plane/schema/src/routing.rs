@@ -34,9 +34,9 @@ impl Schema {
             offer.service_kind == target.service_kind
                 && [target.handler_kind, HandlerKind::Shared].contains(&offer.handler_kind)
         };
-        let Some(current) = self.resolve(service, handler).ok().filter(|it| fits(it)) else {
+        let Some(current) = self.resolve(service, handler).ok().filter(|current| fits(current)) else {
             let other = self.best_offer(service, handler, |offer, _| fits(offer));
-            return other.map(|it| it.deployment).or_else(|| Some(self.service(service).ok()?.deployment));
+            return other.map(|other| other.deployment).or_else(|| Some(self.service(service).ok()?.deployment));
         };
         let candidate = self
             .candidate_of(service)
@@ -62,7 +62,7 @@ impl Schema {
         let own = || self.offer(caller, service, handler);
         match self.resolve_retained(service, handler) {
             Ok(found) if found.deployment == caller => Ok(found),
-            Ok(found) => Ok(own().filter(|it| it.service_kind != found.service_kind).unwrap_or(found)),
+            Ok(found) => Ok(own().filter(|own| own.service_kind != found.service_kind).unwrap_or(found)),
             Err(error) => own().ok_or(error),
         }
     }
@@ -72,7 +72,7 @@ impl Schema {
     /// included.
     pub fn withdrawn(&self) -> BTreeSet<(DeploymentId, String)> {
         let mut found = BTreeSet::new();
-        for deployment in self.deployments().filter(|it| self.ramp(it.id).is_none()) {
+        for deployment in self.deployments().filter(|deployment| self.ramp(deployment.id).is_none()) {
             let id = deployment.id;
             let is_withdrawn = |name: &&String| match self.preference(id, name) {
                 Preference::RolledBack => true,
@@ -100,9 +100,11 @@ impl Schema {
         handler: &str,
         is_wanted: impl Fn(&ResolvedHandler, Preference) -> bool,
     ) -> Option<&ResolvedHandler> {
-        let supported = self.deployments().filter(|it| it.is_supported());
+        let supported = self.deployments().filter(|deployment| deployment.is_supported());
         supported
-            .filter_map(|it| Some((self.offer(it.id, service, handler)?, self.preference(it.id, service))))
+            .filter_map(|deployment| {
+                Some((self.offer(deployment.id, service, handler)?, self.preference(deployment.id, service)))
+            })
             .filter(|(offer, preference)| is_wanted(offer, *preference))
             .max_by_key(|(offer, preference)| (*preference, offer.revision))
             .map(|(offer, _)| offer)
@@ -113,7 +115,7 @@ impl Schema {
             Preference::Previous
         } else if self.ramp(deployment).is_some() {
             Preference::Candidate
-        } else if self.releases().iter().any(|it| it.deployment == deployment) {
+        } else if self.releases().iter().any(|release| release.deployment == deployment) {
             Preference::RolledBack
         } else {
             Preference::NeverReleased

@@ -282,14 +282,17 @@ impl Schema {
             for service in deployment.services.values() {
                 let view = Arc::new(view(deployment, service, &defaults));
                 // Deployments are ordered by id, so the later one of two equal revisions is used.
-                let is_newest = latest.get(&service.name).is_none_or(|it| it.revision <= view.revision);
+                let is_newest = latest.get(&service.name).is_none_or(|known| known.revision <= view.revision);
                 if is_newest && !traffic.is_standby(deployment.id, &service.name) {
                     latest.insert(service.name.clone(), view.clone());
                 }
                 offered.entry(deployment.id).or_default().insert(service.name.clone(), view);
             }
         }
-        let runners = deployments.values().filter_map(|it| Some((it.id, runners_at(&it.uri)?.ok()?))).collect();
+        let runners = deployments
+            .values()
+            .filter_map(|deployment| Some((deployment.id, runners_at(&deployment.uri)?.ok()?)))
+            .collect();
         Self { deployments, kafka, traffic: Arc::new(traffic), defaults, candidates, offered, latest, runners }
     }
 
@@ -304,7 +307,7 @@ impl Schema {
         traffic: Traffic,
         discovered: Option<DeploymentId>,
     ) -> Self {
-        for service in deployments.values_mut().flat_map(|it| it.services.values_mut()) {
+        for service in deployments.values_mut().flat_map(|deployment| deployment.services.values_mut()) {
             self.copy_settings_to(service);
         }
         let next = Self::indexed(deployments, self.kafka.clone(), traffic, self.defaults.clone());
@@ -345,8 +348,9 @@ impl Schema {
     #[must_use]
     pub fn keep_private(mut self, before: &Self, except: Option<DeploymentId>) -> Self {
         let mut is_changed = false;
-        for old in before.services().filter(|it| !it.public) {
-            if let Some(new) = self.latest.get(&old.name).filter(|it| it.public && Some(it.deployment) != except)
+        for old in before.services().filter(|service| !service.public) {
+            if let Some(new) =
+                self.latest.get(&old.name).filter(|service| service.public && Some(service.deployment) != except)
                 && let Some(deployment) = self.deployments.get_mut(&new.deployment)
                 && let Some(service) = deployment.services.get_mut(&old.name)
             {
@@ -463,7 +467,7 @@ impl Schema {
 
     /// A revision number that is higher than all registered revisions of a service.
     pub(crate) fn next_revision(&self, service: &str) -> u32 {
-        let offers = self.deployments().filter_map(|it| it.services.get(service));
+        let offers = self.deployments().filter_map(|deployment| deployment.services.get(service));
         1 + offers.map(|offer| offer.revision).max().unwrap_or(0)
     }
 
@@ -486,7 +490,7 @@ impl Schema {
     /// revision decides.
     pub fn can_replay(&self, at: Option<DeploymentId>, service: &str, handler: &str) -> bool {
         let found = at.and_then(|at| self.offer(at, service, handler));
-        found.or_else(|| self.resolve_retained(service, handler).ok()).is_none_or(|it| it.settings.can_replay)
+        found.or_else(|| self.resolve_retained(service, handler).ok()).is_none_or(|handler| handler.settings.can_replay)
     }
 
     /// Like [`Self::resolve_at`], without allocating an error.

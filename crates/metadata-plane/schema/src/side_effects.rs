@@ -23,11 +23,11 @@ pub fn side_effects(before: &Schema, after: &Schema) -> Vec<String> {
             Ok(new) => differences(before, old, new),
             Err(_) => vec!["no deployment serves it, so check all its settings when one does".to_owned()],
         };
-        let remaining = after.deployments().find_map(|it| it.services.get(&old.name));
-        let limits = after.service(&old.name).ok().map(|it| it.state_limits);
-        let size_max = limits.or(remaining.map(|it| it.state_limits)).and_then(|it| it.size_max);
+        let remaining = after.deployments().find_map(|deployment| deployment.services.get(&old.name));
+        let limits = after.service(&old.name).ok().map(|service| service.state_limits);
+        let size_max = limits.or(remaining.map(|service| service.state_limits)).and_then(|limits| limits.size_max);
         let dropped = [
-            ("state_retention is removed", old.state_limits.expiry != limits.and_then(|it| it.expiry)),
+            ("state_retention is removed", old.state_limits.expiry != limits.and_then(|limits| limits.expiry)),
             ("state_size_limit is removed", old.state_limits.size_max != size_max),
             ("the settings of streams are removed", remaining.is_none() && old.streams != StreamSettings::default()),
         ];
@@ -60,8 +60,8 @@ pub fn caveats(schema: &Schema, name: &str, changes: &ServiceChanges) -> Vec<Str
             "The candidate {candidate} has its own timeouts and retentions. Repeat this after its ramp."
         ));
     }
-    let service = schema.latest_deployment_of(name).and_then(|it| it.services.get(name));
-    for handler in service.into_iter().flat_map(|it| it.handlers.values()) {
+    let service = schema.latest_deployment_of(name).and_then(|deployment| deployment.services.get(name));
+    for handler in service.into_iter().flat_map(|service| service.handlers.values()) {
         let own = &handler.overrides;
         for (setting, is_overridden) in [
             ("public", changes.public == Some(true) && handler.public == Some(false)),
@@ -111,9 +111,9 @@ fn differences(before: &Schema, old: &ServiceView, new: &ServiceView) -> Vec<Str
 /// The timeouts and retentions that an operator can set.
 fn durations(service: &ServiceView) -> [(&'static str, Duration); 5] {
     let settings = &service.settings;
-    let run = service.handlers().find(|it| it.handler_kind == HandlerKind::Workflow);
+    let run = service.handlers().find(|handler| handler.handler_kind == HandlerKind::Workflow);
     [
-        ("workflow_completion_retention", run.map_or(settings, |it| &it.settings).workflow_completion_retention),
+        ("workflow_completion_retention", run.map_or(settings, |run| &run.settings).workflow_completion_retention),
         ("idempotency_retention", settings.idempotency_retention),
         ("journal_retention", settings.journal_retention),
         ("inactivity_timeout", settings.inactivity_timeout),

@@ -190,7 +190,7 @@ impl Schema {
         &'a self,
         subscription: &'a Subscription,
     ) -> impl Iterator<Item = &'a Subscription> {
-        self.subscriptions().filter(|it| it.id != subscription.id && it.has_ends_of(subscription))
+        self.subscriptions().filter(|other| other.id != subscription.id && other.has_ends_of(subscription))
     }
 
     /// Returns this schema with an additional subscription. The consumer group and client id get

@@ -158,9 +158,11 @@ pub(crate) fn snapshots(config: &Config) -> SnapshotOptions {
         },
         interval: snapshots.snapshot_interval.or(default_interval),
         records: snapshots.snapshot_interval_num_records.map(Into::into),
-        num_retained: snapshots.num_retained.map_or(defaults.num_retained, |it| it.get() as usize),
+        num_retained: snapshots.num_retained.map_or(defaults.num_retained, |count| count.get() as usize),
         cleanup: snapshots.enable_cleanup.unwrap_or(defaults.cleanup),
-        concurrent_max: snapshots.export_concurrency_limit.map_or(defaults.concurrent_max, |it| it.get() as usize),
+        concurrent_max: snapshots
+            .export_concurrency_limit
+            .map_or(defaults.concurrent_max, |limit| limit.get() as usize),
         staging: config.node_dir().join("exports"),
         durability: match worker.durability_mode.unwrap_or(default) {
             abide_config::DurabilityMode::Balanced => DurabilityMode::Balanced,

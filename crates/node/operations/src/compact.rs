@@ -51,7 +51,7 @@ impl Compactions {
         if !self.begin(name, database.bytes()) {
             return;
         }
-        let log_server = state.member.get().and_then(|it| it.log_server.clone());
+        let log_server = state.member.get().and_then(|member| member.log_server.clone());
         let room = move || log_server.as_ref().map_or(u64::MAX, |server| server.room_for_deletions());
         if let Err(problem) = self.spawn(database.clone(), room) {
             self.end(name, problem);

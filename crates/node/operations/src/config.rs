@@ -34,7 +34,7 @@ pub(crate) fn show(cluster: &ClusterSnapshot) -> ClusterConfig {
         replication: Some(to_wire(document.replication)),
         state_machine: document.state_machine_in_force(),
         features: document.features.iter().cloned().collect(),
-        unreconciled: unreconciled.iter().map(|it| it.0.into()).collect(),
+        unreconciled: unreconciled.iter().map(|partition| partition.0.into()).collect(),
         problems,
         version: document.version,
     }
@@ -268,7 +268,7 @@ mod tests {
             replication: Some(wire::Replication { replicas, write_quorum, ..wire::Replication::default() }),
             ..SetConfig::default()
         };
-        plan(cluster, &request).map_or_else(|error| error.to_string(), |it| it.reply.notes.join("\n"))
+        plan(cluster, &request).map_or_else(|error| error.to_string(), |plan| plan.reply.notes.join("\n"))
     }
 
     #[test]

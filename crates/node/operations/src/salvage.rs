@@ -95,7 +95,7 @@ mod tests {
             ("intact", "no damage is known on N1"),
             ("empty", "no replica has a damaged store"),
         ] {
-            assert!(chosen(replicas).is_err_and(|it| it.starts_with(reason)), "{replicas}");
+            assert!(chosen(replicas).is_err_and(|error| error.starts_with(reason)), "{replicas}");
         }
     }
 }

@@ -89,7 +89,7 @@ pub(crate) fn place(cluster: &mut ClusterSnapshot, replicas: &[u32], segments: &
 }
 
 fn log(chain: &LogChain, node: NodeId) -> LogStatus {
-    let stored = chain.segments().iter().filter(|it| it.storage(node).is_some());
+    let stored = chain.segments().iter().filter(|segment| segment.storage(node).is_some());
     let stored = stored.map(|segment| SegmentStatus {
         epoch: segment.epoch().0,
         base: segment.base().0,

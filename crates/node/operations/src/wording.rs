@@ -15,7 +15,7 @@ pub(crate) fn counted(count: usize, noun: &str) -> String {
 
 /// `partition 3`, `partitions 1, 2`, `40 partitions`.
 pub(crate) fn list_partitions(partitions: impl IntoIterator<Item = PartitionId>) -> String {
-    let numbers: Vec<String> = partitions.into_iter().map(|it| it.to_string()).collect();
+    let numbers: Vec<String> = partitions.into_iter().map(|partition| partition.to_string()).collect();
     match numbers.len() {
         1 => format!("partition {}", numbers[0]),
         count if count <= MAX_LISTED => format!("partitions {}", numbers.join(", ")),

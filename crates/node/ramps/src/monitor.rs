@@ -172,7 +172,8 @@ impl Monitor {
         let may_lack_counts = self.may_lack_counts(parts);
         let Inspections { silent_since, contacted_at, .. } = self.inspections;
         self.obstacle = self.find_obstacle(&figures, may_lack_counts && !self.retains_all(schema));
-        let is_inspected = inspection.is_some_and(|it| it.was_due && (it.with_completed || !may_lack_counts));
+        let is_inspected =
+            inspection.is_some_and(|inspection| inspection.was_due && (inspection.with_completed || !may_lack_counts));
         let is_silent = silent_since.zip(contacted_at).is_some_and(|(first, last)| first + SILENCE_MAX <= last);
         match self.evidence.judge(&self.ramp) {
             Judgement::Worse(evidence) => Some(Change::RollBack(evidence)),
@@ -228,9 +229,10 @@ impl Monitor {
     /// Whether the partitions still store every invocation of the ramp, because the retention of none has passed.
     fn retains_all(&self, schema: &Schema) -> bool {
         // Check the current deployment too, because it decides the retention of the handlers that it has.
-        let services = schema.services_of(self.candidate).flat_map(|it| [Some(it), schema.service(&it.name).ok()]);
-        let mut handlers = services.flatten().flat_map(|it| it.handlers());
-        handlers.all(|it| age(&self.ramp) < it.retention(false).completion)
+        let services =
+            schema.services_of(self.candidate).flat_map(|service| [Some(service), schema.service(&service.name).ok()]);
+        let mut handlers = services.flatten().flat_map(|service| service.handlers());
+        handlers.all(|handler| age(&self.ramp) < handler.retention(false).completion)
     }
 
     fn begin_inspection(&mut self, parts: &Parts, schema: &Arc<Schema>) {
@@ -257,7 +259,7 @@ impl Monitor {
             }
             let began = now();
             let stored = stored_evidence(&client, &schema, &candidate, &request).boxed().await;
-            let stored = stored.ok().map(|it| (it, now().saturating_duration_since(began)));
+            let stored = stored.ok().map(|stored| (stored, now().saturating_duration_since(began)));
             Inspection { was_due, with_completed, has_answered, stored }
         };
         *running = Some(AbortOnDropHandle::new(tokio::spawn(inspect)));

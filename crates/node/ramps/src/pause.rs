@@ -27,7 +27,7 @@ impl Pauses {
     pub(crate) fn update(&mut self, view: &View) {
         self.is_cluster_paused = view.is_paused();
         let stored = view.raw(keys::LIMITS);
-        let version = stored.map_or(0, |it| it.version);
+        let version = stored.map_or(0, |stored| stored.version);
         if self.rules.is_none() || self.rules_version != version {
             self.rules_version = version;
             self.rules = match stored {

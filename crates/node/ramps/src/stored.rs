@@ -68,9 +68,11 @@ fn begun_at(Stored { row, .. }: &Stored) -> u64 {
 fn counts_of(stored: &Stored, age_ms: u64) -> RampCounts {
     let Stored { row, info, .. } = stored;
     let mut ramp_counts = RampCounts { attempted: 1, ..RampCounts::default() };
-    match row.outcome.as_ref().and_then(|it| it.outcome.as_ref()) {
+    match row.outcome.as_ref().and_then(|stored| stored.outcome.as_ref()) {
         _ if row.cancelled => ramp_counts.interrupted = 1,
-        Some(Outcome::Failure(it)) if INTERRUPTIONS.contains(&(it.code, &it.message)) => ramp_counts.interrupted = 1,
+        Some(Outcome::Failure(failure)) if INTERRUPTIONS.contains(&(failure.code, &failure.message)) => {
+            ramp_counts.interrupted = 1
+        }
         Some(Outcome::Failure(_)) => {
             ramp_counts.failed = 1;
             ramp_counts.failing = 1;
@@ -120,7 +122,7 @@ fn place_of<'a>(
     let has_changed_sides = row.pinned.is_none()
         && (ramp_counts.failing > 0 || stored.deployment().is_none())
         && !ramp.includes(stage, candidate, id, target.key.as_deref())
-        && schema.resolve(&target.service, &target.handler).is_ok_and(|it| it.deployment != candidate);
+        && schema.resolve(&target.service, &target.handler).is_ok_and(|current| current.deployment != candidate);
     let side = if has_changed_sides { Side::Current } else { side };
     // A held invocation that has had no attempt counts even if it is older than the ramp, which will still choose its
     // deployment.

@@ -115,7 +115,7 @@ impl Schedule {
 
     /// Changes the settings. The first backup at a new destination is due at once.
     pub fn set(&mut self, settings: Option<Settings>, now: Timestamp) {
-        if settings.as_ref().map(|it| &it.url) != self.url() {
+        if settings.as_ref().map(|settings| &settings.url) != self.url() {
             *self = Self {
                 version: self.version,
                 claim: self.claim.take(),
@@ -132,7 +132,7 @@ impl Schedule {
 
     /// The number of backups that the schedule keeps, or kept before it was turned off.
     pub fn keep(&self) -> Option<u32> {
-        self.settings.as_ref().map(|it| it.keep).or(self.former_keep)
+        self.settings.as_ref().map(|settings| settings.keep).or(self.former_keep)
     }
 
     /// Notes what an operator has done with a backup at `url`. Returns whether the document has changed.
@@ -293,7 +293,7 @@ mod tests {
     #[test]
     fn daily_backups_are_checked_each_hour() {
         let mut schedule = Schedule::default();
-        schedule.set(hourly("a").map(|it| Settings { every_ms: 24 * HOUR, ..it }), Timestamp(0));
+        schedule.set(hourly("a").map(|settings| Settings { every_ms: 24 * HOUR, ..settings }), Timestamp(0));
         run(&mut schedule, "a", 0, None);
         assert!(!schedule.is_due(Timestamp(HOUR - 1)));
         assert!(schedule.is_due(Timestamp(HOUR)) && !schedule.needs_backup(Timestamp(HOUR)));

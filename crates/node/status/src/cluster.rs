@@ -60,7 +60,7 @@ pub fn describe(state: &NodeState, member: &Member, statuses: NodeStatuses) -> C
     let now = Timestamp::from_system(abide_clock::time_of_day());
     let schedule = Schedule::of(&view).unwrap_or_default();
     let origin = RestoreSource::of(&view, PartitionId(0));
-    let backed_up_at = schedule.last_backup_at().or(origin.as_ref().map(|it| it.snapshot.created_at));
+    let backed_up_at = schedule.last_backup_at().or(origin.as_ref().map(|origin| origin.snapshot.created_at));
     ClusterStatus {
         node: member.joined.node.0,
         fingerprint: member.joined.fingerprint,
@@ -73,7 +73,7 @@ pub fn describe(state: &NodeState, member: &Member, statuses: NodeStatuses) -> C
             lacks_schedule: schedule.is_undecided(),
         }),
         upgrade: Some(crate::upgrade::status(&Upgrade::of(&view), &document, &view.nodes)),
-        ending_tokens: crate::credentials::tokens(&view).filter(|it| it.is_ending).collect(),
+        ending_tokens: crate::credentials::tokens(&view).filter(|token| token.is_ending).collect(),
         backups: schedule.status(now),
         paused: view.raw(keys::PAUSED).is_some(),
         broken_links: member

@@ -11,13 +11,14 @@ use crate::state::NodeState;
 /// The certificate of this node and its authority, if the node uses TLS.
 pub(crate) fn of_node(state: &NodeState) -> Vec<Credential> {
     let lifetimes = state.tls.iter().map(|tls| tls.certificates().lifetimes());
-    let named = lifetimes.flat_map(|it| [("certificate", it.certificate), ("authority", it.authority)]);
+    let named =
+        lifetimes.flat_map(|lifetimes| [("certificate", lifetimes.certificate), ("authority", lifetimes.authority)]);
     named.filter_map(|(name, lifetime)| Some(credential(name, lifetime?))).collect()
 }
 
 /// The tokens that are still valid, but not for ever.
 pub(crate) fn tokens(view: &View) -> impl Iterator<Item = Credential> {
-    let stored = view.raw(keys::ACCESS).and_then(|it| Tokens::from_json(&it.value).ok());
+    let stored = view.raw(keys::ACCESS).and_then(|stored| Tokens::from_json(&stored.value).ok());
     stored.unwrap_or_default().tokens.into_iter().filter_map(|token| {
         let until = token.expires_at_ms.filter(|until| now() < *until)?;
         Some(credential(&token.name, Lifetime { from: token.created_at_ms, until }))

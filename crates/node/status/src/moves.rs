@@ -28,7 +28,7 @@ pub(crate) fn of(status: &ClusterStatus, rules: &PartitionRules) -> Moves {
     let mut moves = Moves { crowded, without_room: numbers(shortfalls(&cluster).without_room), ..Moves::default() };
     let is_draining = |id: &NodeId| status.nodes.iter().any(|node| node.node == id.0 && node.state == "draining");
     // The first placement of a partition copies nothing.
-    for (partition, before) in before.iter().filter(|(_, it)| !it.replicas.is_empty()) {
+    for (partition, before) in before.iter().filter(|(_, placement)| !placement.replicas.is_empty()) {
         let after = &cluster.table[partition];
         let new = after.replicas.iter().filter(|node| !before.holds(**node));
         moves.replicas_waiting += new.count() as u32;
@@ -38,7 +38,7 @@ pub(crate) fn of(status: &ClusterStatus, rules: &PartitionRules) -> Moves {
             moves.stranded.push(partition.0.into());
         }
     }
-    for entry in status.partitions.iter().filter(|it| !it.next.is_empty()) {
+    for entry in status.partitions.iter().filter(|entry| !entry.next.is_empty()) {
         let learners = placement(entry).learners().count();
         let replaced = entry.replicas.len().saturating_sub(entry.next.len());
         moves.replicas_copying += learners.max(replaced).max(1) as u32;
@@ -75,14 +75,14 @@ pub(crate) fn planner_input(status: &ClusterStatus, rules: &PartitionRules) -> C
         spread: Spread { zones: status.zones as usize, regions: status.regions as usize },
         partitions: status.partitions_count as u16,
         nodes: nodes.map(|node| (NodeId(node.node), member(status, node))).collect(),
-        table: table.map(|it| (PartitionId(it.partition as u16), placement(it))).collect(),
-        rules: rules.map(|(partition, it)| (*partition, rule(it))).collect(),
+        table: table.map(|entry| (PartitionId(entry.partition as u16), placement(entry))).collect(),
+        rules: rules.map(|(partition, stored)| (*partition, rule(stored))).collect(),
         limits: MoveLimits { copies: usize::MAX, takeovers: usize::MAX },
         balances: true,
         has_learners: status.features.iter().any(|name| Feature::Learners.name() == Some(name)),
         ..Cluster::default()
     };
-    for (node, own) in status.nodes.iter().filter_map(|it| Some((NodeId(it.node), it.status.as_ref()?))) {
+    for (node, own) in status.nodes.iter().filter_map(|entry| Some((NodeId(entry.node), entry.status.as_ref()?))) {
         cluster.add_space(node, &space(own));
     }
     cluster
@@ -90,10 +90,10 @@ pub(crate) fn planner_input(status: &ClusterStatus, rules: &PartitionRules) -> C
 
 /// What a node with this status reports to the controller about its disk.
 fn space(status: &NodeStatus) -> ReplicaReport {
-    let replicas = status.replicas.iter().map(|it| (PartitionId(it.partition as u16), it));
+    let replicas = status.replicas.iter().map(|replica| (PartitionId(replica.partition as u16), replica));
     ReplicaReport {
-        behind: replicas.clone().filter(|(_, it)| !it.state().is_current()).map(|(id, _)| id).collect(),
-        sizes: replicas.map(|(id, it)| (id, it.store_bytes)).collect(),
+        behind: replicas.clone().filter(|(_, replica)| !replica.state().is_current()).map(|(id, _)| id).collect(),
+        sizes: replicas.map(|(id, replica)| (id, replica.store_bytes)).collect(),
         room: status.disk.and_then(|disk| disk.room()),
         ..ReplicaReport::default()
     }
@@ -178,7 +178,7 @@ mod tests {
     fn frozen(partitions: u16) -> PartitionRules {
         let rule = PartitionRule { placement_frozen: Some("test".to_owned()), ..PartitionRule::default() };
         let mut rules = PartitionRules::default();
-        rules.partitions.extend((0..partitions).map(|it| (PartitionId(it), rule.clone())));
+        rules.partitions.extend((0..partitions).map(|partition| (PartitionId(partition), rule.clone())));
         rules
     }
 

@@ -40,10 +40,10 @@ pub fn describe(state: &NodeState) -> NodeStatus {
         clock: agreement::fault().map(clock),
         outages: member.map(outages).unwrap_or_default(),
         credentials: crate::credentials::of_node(state),
-        duplicate: incarnation.and_then(|it| state.duplicates.of(it.node)),
+        duplicate: incarnation.and_then(|own| state.duplicates.of(own.node)),
         files: Some(file_status(state)),
         dial_in_address: dial_in.map(|bound| bound.advertised.clone()).unwrap_or_default(),
-        dial_in_key: runners.and_then(|it| it.holder().public_key()).unwrap_or_default().to_owned(),
+        dial_in_key: runners.and_then(|runners| runners.holder().public_key()).unwrap_or_default().to_owned(),
     }
 }
 
@@ -63,7 +63,7 @@ fn file_status(state: &NodeState) -> FileStatus {
 }
 
 fn outages(member: &Member) -> Vec<Outage> {
-    let deployments = member.invoker.get().into_iter().flat_map(|it| it.outages());
+    let deployments = member.invoker.get().into_iter().flat_map(|invoker| invoker.outages());
     let deployments = deployments.map(|outage| Outage {
         kind: outage::Kind::Deployment.into(),
         id: outage.deployment.to_string(),
@@ -71,7 +71,7 @@ fn outages(member: &Member) -> Vec<Outage> {
         reason: outage.reason,
         age_ms: replicas::millis(outage.age),
     });
-    let subscriptions = member.kafka.get().into_iter().flat_map(|it| it.list());
+    let subscriptions = member.kafka.get().into_iter().flat_map(|outages| outages.list());
     let subscriptions = subscriptions.map(|outage| Outage {
         kind: outage::Kind::Subscription.into(),
         id: outage.subscription,
@@ -112,7 +112,7 @@ fn metadata_server(server: &MetadataServer) -> MetadataServerStatus {
     let ids = |nodes: &[NodeId]| nodes.iter().map(|node| node.0).collect();
     // Reads the log of the server, which is needed only during a change.
     let changing = status.changing.then(|| server.holdings().ok()).flatten();
-    let sets = changing.map_or_else(|| vec![status.voters.clone()], |it| it.voter_sets);
+    let sets = changing.map_or_else(|| vec![status.voters.clone()], |holdings| holdings.voter_sets);
     MetadataServerStatus {
         state: metadata_server_state(status.state).to_owned(),
         term: status.term,
@@ -145,5 +145,5 @@ fn logs(member: &Member) -> Vec<LogStatus> {
         return Vec::new();
     };
     let partitions = (0..member.partition_count()).map(PartitionId);
-    partitions.map(|it| server.log_status(it)).collect()
+    partitions.map(|partition| server.log_status(partition)).collect()
 }

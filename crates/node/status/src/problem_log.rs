@@ -63,7 +63,10 @@ pub async fn run(state: Arc<NodeState>, stop: CancellationToken) {
 }
 
 fn show_tolerance(tolerance: Option<Tolerance>) {
-    for (unit, count) in [("nodes", tolerance.map(|it| it.nodes)), ("zones", tolerance.and_then(|it| it.zones))] {
+    for (unit, count) in [
+        ("nodes", tolerance.map(|tolerance| tolerance.nodes)),
+        ("zones", tolerance.and_then(|tolerance| tolerance.zones)),
+    ] {
         gauge!("abide_cluster_tolerance", "unit" => unit).set(count.map_or(-1.0, f64::from));
     }
 }
@@ -99,7 +102,7 @@ fn log(problem: &Problem, resolved: bool) {
 fn count(former: &[Problem], problems: &[Problem]) {
     for problem in former.iter().chain(problems) {
         let Problem { severity, code, advice, .. } = problem.clone();
-        let same = |it: &Problem| it.severity == severity && it.code == code && it.advice == advice;
+        let same = |problem: &Problem| problem.severity == severity && problem.code == code && problem.advice == advice;
         let exists = problems.iter().any(same);
         gauge!("abide_cluster_problem", "severity" => severity, "code" => code, "advice" => advice)
             .set(f64::from(u8::from(exists)));

@@ -13,7 +13,7 @@ pub(crate) fn unready_reason(state: &NodeState) -> Option<String> {
     let member = match state.joined() {
         Ok(member) => member,
         Err(blocker) => {
-            let obstacle = state.server.get().and_then(|it| it.provisioning_obstacle());
+            let obstacle = state.server.get().and_then(|server| server.provisioning_obstacle());
             let reason = obstacle.unwrap_or_else(|| blocker.to_string());
             return Some(format!("the node has not joined a cluster: {reason}"));
         }

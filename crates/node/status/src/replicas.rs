@@ -67,7 +67,7 @@ fn stalled(member: &Member, partition: PartitionId, status: &PartitionStatus) ->
         // It was idle until a moment ago.
         PartitionRole::Leader | PartitionRole::Follower if has_new_epoch => Duration::ZERO,
         PartitionRole::Rebuilding => {
-            let fetched = member.processors.get().and_then(|it| it.since_last_fetch());
+            let fetched = member.processors.get().and_then(|processors| processors.since_last_fetch());
             (now() - status.advanced_at).min(fetched.unwrap_or(Duration::MAX))
         }
         _ => now() - status.advanced_at,
@@ -76,7 +76,8 @@ fn stalled(member: &Member, partition: PartitionId, status: &PartitionStatus) ->
 
 /// The replicas of this node that lag, those that have caught up, and the room for further ones.
 pub fn report(state: &NodeState, member: &Member) -> ReplicaReport {
-    let mut report = ReplicaReport { room: disk(state, member).and_then(|it| it.room()), ..ReplicaReport::default() };
+    let mut report =
+        ReplicaReport { room: disk(state, member).and_then(|disk| disk.room()), ..ReplicaReport::default() };
     let Some(processors) = member.processors.get() else {
         return report;
     };
@@ -117,7 +118,7 @@ fn committed(member: &Member, partition: PartitionId) -> Option<Lsn> {
 /// `committed` is the end of the committed records that this node's log server knows of.
 fn replica(partition: PartitionId, status: PartitionStatus, committed: Option<Lsn>) -> ReplicaStatus {
     // The log server of a learner stores none of the records.
-    let committed = status.learner.map(|it| it.committed).or(committed).unwrap_or(Lsn::ZERO);
+    let committed = status.learner.map(|learner| learner.committed).or(committed).unwrap_or(Lsn::ZERO);
     let is_learning = status.learner.is_some_and(|target| !target.is_reached(status.applied));
     let tail = match status.role {
         PartitionRole::Leader => status.tail,

@@ -364,7 +364,7 @@ impl State {
             }
             let status = InvocationStatus::of_stored(row.status());
             let service = row.target.unwrap_or_default().service;
-            let is_same = |it: &&mut StatusCount| it.status == status && it.service == service;
+            let is_same = |count: &&mut StatusCount| count.status == status && count.service == service;
             match counts.iter_mut().find(is_same) {
                 Some(same) => same.count += 1,
                 None => counts.push(StatusCount { service, status, count: 1 }),

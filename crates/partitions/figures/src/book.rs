@@ -105,7 +105,8 @@ impl Figures {
     /// Adds `ramp_counts` to the counts of a ramp, in the stage that was current at `at`. Does nothing if the subject's
     /// deployment is on neither side of a ramp.
     pub fn count_for_ramp(&self, schema: &Schema, subject: SeriesKey<'_>, at: Timestamp, ramp_counts: RampCounts) {
-        let Some((candidate, ramp, side)) = subject.deployment.and_then(|it| schema.side_of(it, subject.service))
+        let Some((candidate, ramp, side)) =
+            subject.deployment.and_then(|deployment| schema.side_of(deployment, subject.service))
         else {
             return;
         };
@@ -148,7 +149,7 @@ impl Figures {
                 handler: &saved.handler,
                 deployment: saved.deployment.parse().ok(),
             };
-            for period in saved.periods.iter().filter(|it| now.0.abs_diff(it.at) <= KEPT_MS) {
+            for period in saved.periods.iter().filter(|period| now.0.abs_diff(period.at) <= KEPT_MS) {
                 let periods = &mut book.series_of(subject, now).periods;
                 let sum = periods.entry(period.at).or_default();
                 sum.at = period.at;
@@ -292,7 +293,7 @@ mod tests {
             }
         });
         let periods = figures.book().series[0].1.periods(0, 1);
-        let counts = periods.iter().map(|it| (Timestamp(it.at), it.succeeded));
+        let counts = periods.iter().map(|period| (Timestamp(period.at), period.succeeded));
         assert_eq!(Vec::from_iter(counts), [(minute(0), 80), (minute(1), 40)]);
     }
 

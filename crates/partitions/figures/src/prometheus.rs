@@ -12,12 +12,12 @@ const DURATION: &str = "abide_handler_duration_seconds";
 type Plain = (&'static str, &'static str, fn(&Period) -> u64);
 
 const PLAIN: [Plain; 7] = [
-    ("abide_handler_failed_attempts_total", "Failed attempts.", |it| it.failed_attempts),
-    ("abide_handler_attempts_total", "Attempts that have reached their service.", |it| it.attempts),
-    ("abide_handler_replays_total", "Attempts whose journal had more than the input.", |it| it.replays),
-    ("abide_handler_sent_bytes_total", "Bytes sent to the service.", |it| it.sent_bytes),
-    ("abide_handler_state_bytes_total", "Bytes of state sent with the start of attempts.", |it| it.state_bytes),
-    ("abide_handler_replayed_bytes_total", "Bytes of journals sent in replays.", |it| it.replayed_bytes),
+    ("abide_handler_failed_attempts_total", "Failed attempts.", |totals| totals.failed_attempts),
+    ("abide_handler_attempts_total", "Attempts that have reached their service.", |totals| totals.attempts),
+    ("abide_handler_replays_total", "Attempts whose journal had more than the input.", |totals| totals.replays),
+    ("abide_handler_sent_bytes_total", "Bytes sent to the service.", |totals| totals.sent_bytes),
+    ("abide_handler_state_bytes_total", "Bytes of state sent with the start of attempts.", |totals| totals.state_bytes),
+    ("abide_handler_replayed_bytes_total", "Bytes of journals sent in replays.", |totals| totals.replayed_bytes),
     ("abide_handler_largest_journal_bytes", "Size of the largest journal since the node has started.", |counts| {
         counts.largest_journal_bytes
     }),

@@ -118,7 +118,7 @@ impl RampCount {
 
 pub(crate) fn evidence_of(counts: &[RampCount], candidate: DeploymentId, ramp: &Ramp) -> Evidence {
     let mut evidence = Evidence::default();
-    for count in counts.iter().filter(|it| it.ramp() == Some((candidate, ramp.started_at))) {
+    for count in counts.iter().filter(|count| count.ramp() == Some((candidate, ramp.started_at))) {
         count.add_to(&mut evidence);
     }
     evidence

@@ -130,8 +130,10 @@ impl Report {
     /// review, if there is one.
     pub fn reviewed(&self, candidate: DeploymentId, ramp: &Ramp) -> (Evidence, Option<&Review>) {
         let mut evidence = self.counted(candidate, ramp);
-        let review =
-            self.reviews.iter().find(|it| it.candidate == candidate.to_string() && it.started_at == ramp.started_at.0);
+        let review = self
+            .reviews
+            .iter()
+            .find(|review| review.candidate == candidate.to_string() && review.started_at == ramp.started_at.0);
         if let Some(review) = review {
             evidence.complement(&evidence_of(&review.stored, candidate, ramp));
         }
@@ -246,7 +248,7 @@ mod tests {
         slow.add_completion(true, u64::MAX);
         period.add(&slow);
         assert_eq!((period.succeeded, period.failed), (98, 2));
-        assert!(period.quantile(0.5).is_some_and(|it| (5.0..=10.0).contains(&it)));
+        assert!(period.quantile(0.5).is_some_and(|median| (5.0..=10.0).contains(&median)));
         assert_eq!(period.quantile(0.99), Some(500.0));
         assert_eq!(period.quantile(1.0), Some(21_600_000.0));
     }

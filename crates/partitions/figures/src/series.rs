@@ -78,7 +78,7 @@ mod tests {
         let mut series = Series::default();
         let minutes = 3 * 24 * 60;
         for minute in 0..minutes {
-            series.count(Timestamp(minute * MINUTE_MS), |it| it.add_completion(false, 1));
+            series.count(Timestamp(minute * MINUTE_MS), |period| period.add_completion(false, 1));
         }
         assert!(series.periods.len() < 230, "{}", series.periods.len());
         assert_eq!(series.total.succeeded, minutes);

@@ -63,7 +63,7 @@ async fn stored_dependents(
     deployment: &Deployment,
 ) -> Result<Dependents, ScanError> {
     let mut found = Dependents::default();
-    let unfinished = STATUSES.into_iter().filter(|it| *it != Status::Completed);
+    let unfinished = STATUSES.into_iter().filter(|status| *status != Status::Completed);
     let services = deployment.services.keys().cloned().collect();
     for_each_invocation(client, services, unfinished.collect(), |stored| {
         let info = &stored.info;

@@ -128,7 +128,7 @@ pub async fn explain(client: &PartitionClient, id: InvocationId) -> Result<Chain
         let needs_repair = cause.needs_repair(&inspected);
         path.truncate(depth);
         path.push((inspected, cause));
-        if path.iter().any(|(it, _)| Some(it.stored.info.id) == next) {
+        if path.iter().any(|(inspected, _)| Some(inspected.stored.info.id) == next) {
             return Ok(Chain { links: path, end: ChainEnd::Deadlock, is_complete: true });
         }
         let mut further = Vec::new();
@@ -138,7 +138,7 @@ pub async fn explain(client: &PartitionClient, id: InvocationId) -> Result<Chain
                 further = links_of(client, next, path.len()).await?;
             }
         }
-        let is_better = best.last().is_none_or(|(it, cause)| needs_repair && !cause.needs_repair(it));
+        let is_better = best.last().is_none_or(|(inspected, cause)| needs_repair && !cause.needs_repair(inspected));
         if further.is_empty() && is_better {
             best.clone_from(&path);
         }

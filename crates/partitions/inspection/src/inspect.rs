@@ -122,8 +122,8 @@ impl Inspected {
             // A journal with only the input fits each version.
             protocol: protocol.and_then(ProtocolVersion::from_number).unwrap_or(ProtocolVersion::MIN),
             random_seed: row.random_seed,
-            scope: row.concurrency_scope.as_ref().map(|it| it.scope.clone()),
-            limit_key: row.concurrency_scope.as_ref().and_then(|it| it.limit_key.clone()),
+            scope: row.concurrency_scope.as_ref().map(|scoped| scoped.scope.clone()),
+            limit_key: row.concurrency_scope.as_ref().and_then(|scoped| scoped.limit_key.clone()),
             idempotency_key: row.idempotency_key.clone(),
             journal: self.journal.clone(),
         })
@@ -176,7 +176,8 @@ impl Inspected {
     /// Whether the last attempt may have ended while the handler waited for something that the SDK had not reported.
     fn hides_wait(&self) -> bool {
         let Stored { info, row, .. } = &self.stored;
-        let has_trees = row.pinned.as_ref().is_some_and(|it| u32::from(ProtocolVersion::V7.number()) <= it.protocol);
+        let has_trees =
+            row.pinned.as_ref().is_some_and(|pinned| u32::from(ProtocolVersion::V7.number()) <= pinned.protocol);
         match &info.last_failure {
             _ if self.awaited.is_some() => false,
             // The attempt ended because the handler threw an error, so it was not waiting.

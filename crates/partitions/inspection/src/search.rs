@@ -257,7 +257,7 @@ fn between(ranges: Vec<Range<Bytes>>, after: Option<InvocationId>, until: Option
     let behind = |id: InvocationId| only_key(keys::invocation(&id)).end;
     let start = after.map_or(Bytes::new(), behind);
     let end = until.map_or(keys::table_end(Table::Invocation), behind);
-    let ranges = ranges.into_iter().map(|it| it.start.max(start.clone())..it.end.min(end.clone()));
+    let ranges = ranges.into_iter().map(|range| range.start.max(start.clone())..range.end.min(end.clone()));
     ranges.filter(|range| range.start < range.end).collect()
 }
 
@@ -273,9 +273,9 @@ impl Search {
             && self.status.is_none_or(|status| status.matches(info))
             && self.since.is_none_or(|since| info.created_at >= since)
             && self.until.is_none_or(|until| info.created_at < until)
-            && self.deployment.is_none_or(|it| stored.deployment() == Some(it))
+            && self.deployment.is_none_or(|wanted| stored.deployment() == Some(wanted))
             && self.name.as_deref().is_none_or(|name| has_name(stored, name))
-            && self.incident.is_none_or(|it| incident_of(stored) == Some(it))
+            && self.incident.is_none_or(|wanted| incident_of(stored) == Some(wanted))
     }
 }
 

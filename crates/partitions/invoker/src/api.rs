@@ -186,7 +186,7 @@ pub struct Effects {
 impl Attempt {
     /// The size of the attempt's journal in bytes, including its large values.
     pub fn journal_bytes(&self) -> u64 {
-        let entries = self.journal.iter().map(|it| it.payload.len());
+        let entries = self.journal.iter().map(|entry| entry.payload.len());
         let values = self.large_values.values().map(LargeValue::added_bytes);
         entries.chain(values).map(|bytes| bytes as u64).sum()
     }

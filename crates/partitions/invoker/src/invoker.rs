@@ -196,7 +196,7 @@ impl Invoker {
     }
 
     fn spawn(&self, task: Task, mut attempt: Attempt, effects: mpsc::Sender<Effects>) -> AttemptHandle {
-        let at = attempt.pinned.map(|it| it.deployment);
+        let at = attempt.pinned.map(|pinned| pinned.deployment);
         let target = &attempt.target;
         let can_replay = self.shared.schema.borrow().can_replay(at, &target.service, &target.handler);
         // An overflow suspends the handler. Without a replay, it would make all its calls again, and overflow again.
@@ -212,7 +212,7 @@ impl Invoker {
             let invocation = attempt.invocation;
             let reporter = Reporter { invocation, attempt: attempt.attempt, sender: effects };
             let task = if attempt.may_have_orphan { Box::pin(task.or_hold(&shared, &attempt)).await } else { task };
-            let tails = attempt.large_values.values_mut().map(|it| &mut it.tail);
+            let tails = attempt.large_values.values_mut().map(|value| &mut value.tail);
             let entries = attempt.journal.iter_mut().chain(tails);
             let decrypted = shared.options.secret_headers.decrypt(entries);
             let error = if decrypted.is_ok() {

@@ -220,7 +220,7 @@ impl Outages {
 /// Removes the user, the password and the query.
 fn without_credentials(uri: &str) -> String {
     let parsed = uri.parse::<http::Uri>().unwrap_or_default();
-    let authority = parsed.authority().map_or("", |it| it.as_str());
+    let authority = parsed.authority().map_or("", |authority| authority.as_str());
     let uri = uri.split(['?', '#']).next().unwrap_or_default();
     match authority.rfind('@') {
         Some(end) => uri.replacen(&authority[..=end], "", 1),

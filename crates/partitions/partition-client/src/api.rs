@@ -331,7 +331,7 @@ impl InvocationInfo {
     pub fn may_lack_failure_text(&self) -> bool {
         let kept = abide_state_machine::MESSAGE_BYTES_KEPT;
         let lengths = kept - (char::MAX_LEN_UTF8 - 1)..=kept;
-        matches!(&self.outcome, Some(Outcome::Failure(it)) if lengths.contains(&it.message.len()))
+        matches!(&self.outcome, Some(Outcome::Failure(failure)) if lengths.contains(&failure.message.len()))
     }
 }
 

@@ -466,7 +466,7 @@ fn into_command(invocation: NewInvocation) -> state::Invoke {
         sink: None,
         invoked_by: Bytes::new(),
         request_id: request_id(),
-        concurrency_scope: invocation.concurrency_scope.map(|it| Box::new(it.into())),
+        concurrency_scope: invocation.concurrency_scope.map(|scoped| Box::new(scoped.into())),
         trace: invocation.trace.map(|trace| Box::new(trace.as_ref().into())),
         client: invocation.client.unwrap_or_default(),
         ..Default::default()

@@ -48,7 +48,7 @@ impl Request {
                 new_id: restart.new_id.into(),
                 from: restart.from,
                 force: restart.force,
-                continuation: restart.continuation.map(|it| it.encode_to_vec().into()),
+                continuation: restart.continuation.map(|continuation| continuation.encode_to_vec().into()),
                 deployment: Some(deployment_choice_to_wire(restart.deployment)),
             }),
             Self::ChangeInstance(change) => Kind::ChangeInstance(change),
@@ -194,7 +194,7 @@ impl Response {
             Kind::NotLeader(_) => Self::NotLeader,
             Kind::Overloaded(_) => Self::Overloaded,
             Kind::Refused(wire::Refused { reason }) => {
-                let known = Refusal::ALL.into_iter().find(|it| it.name() == reason);
+                let known = Refusal::ALL.into_iter().find(|refusal| refusal.name() == reason);
                 Self::Refused(known.unwrap_or(Refusal::Handler))
             }
             Kind::Stopped(reason) => Self::Stopped(reason),
@@ -382,7 +382,7 @@ pub fn describe(
         id,
         partition,
         target: InvocationTarget::from(&target),
-        scope: invocation.concurrency_scope.as_ref().map(|it| it.scope.clone()),
+        scope: invocation.concurrency_scope.as_ref().map(|scoped| scoped.scope.clone()),
         status,
         idempotency_key: invocation.idempotency_key.clone(),
         invoked_by: InvocationId::from_bytes(&invocation.invoked_by),

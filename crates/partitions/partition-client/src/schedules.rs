@@ -170,7 +170,7 @@ impl PartitionClient {
     async fn report_stuck_runs(&self, schedules: &mut [state::Schedule]) {
         let ids: Vec<InvocationId> = schedules.iter().flat_map(unfinished_runs).collect();
         let known = self.describe(&ids, DESCRIBE_TIMEOUT).await;
-        for schedule in schedules.iter_mut().filter(|it| it.problem.is_empty()) {
+        for schedule in schedules.iter_mut().filter(|schedule| schedule.problem.is_empty()) {
             let problem = unfinished_runs(schedule).into_iter().find_map(|id| {
                 let trouble = match known.get(&id)?.as_ref()?.status {
                     InvocationStatus::Paused => "is paused",

@@ -150,7 +150,7 @@ impl FromStr for IncidentId {
     type Err = InvalidIncidentId;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let digits = text.strip_prefix("inc_").filter(|it| it.len() == 12);
+        let digits = text.strip_prefix("inc_").filter(|digits| digits.len() == 12);
         let number = digits.and_then(|digits| u64::from_str_radix(digits, 16).ok());
         number.map(Self).ok_or(InvalidIncidentId)
     }

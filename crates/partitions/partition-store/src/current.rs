@@ -30,7 +30,7 @@ pub(crate) fn restore(dir: &Path) -> Result<(), OpenError> {
     let manifests = names.iter().filter(|name| name.starts_with("MANIFEST-"));
     let contents: Vec<_> = manifests.map(|name| format!("{name}\n")).collect();
     let has_tables = names.iter().any(|name| name.ends_with(".sst"));
-    if !has_tables || contents.iter().any(|it| it.as_bytes() == current) {
+    if !has_tables || contents.iter().any(|content| content.as_bytes() == current) {
         return Ok(());
     }
     let [content] = &contents[..] else {

@@ -49,7 +49,7 @@ mod tests {
                 let quarter = usize::try_from(wait.as_secs() / 15).expect("it is small");
                 quarters[quarter.min(3)] += 1;
             }
-            assert!(quarters.iter().all(|it| *it >= 5), "{quarters:?}");
+            assert!(quarters.iter().all(|count| *count >= 5), "{quarters:?}");
         }
     }
 }

@@ -187,7 +187,7 @@ impl PartitionStore {
     /// As for [`Self::get`].
     pub fn preload(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         let value = self.get(key)?;
-        if let Some(value) = value.as_ref().filter(|it| it.len() < BLOB_BYTES_MIN) {
+        if let Some(value) = value.as_ref().filter(|value| value.len() < BLOB_BYTES_MIN) {
             let active = &mut self.shared.current.lock().active;
             Arc::make_mut(active).put(key, value.clone(), Below::Likely);
         }

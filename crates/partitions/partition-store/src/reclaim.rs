@@ -58,9 +58,9 @@ impl PartitionStores {
     pub fn reclaim(&self, room: &dyn Fn() -> u64) -> Result<(), u64> {
         let _running = self.full_disk.reclaiming.lock();
         let names = self.intact_partitions().map(family_name);
-        let mut families: Vec<_> = names.filter_map(|it| self.db().cf_handle(&it)).collect();
+        let mut families: Vec<_> = names.filter_map(|name| self.db().cf_handle(&name)).collect();
         families.sort_by_cached_key(|family| self.step_bytes(family));
-        let results = families.iter().map(|it| self.reclaim_family(it, &EVERYTHING, room));
+        let results = families.iter().map(|family| self.reclaim_family(family, &EVERYTHING, room));
         results.filter_map(Result::err).min().map_or(Ok(()), Err)
     }
 
@@ -160,9 +160,9 @@ impl PartitionStores {
                 tracing::warn!(%error, "cannot change the options of a compaction");
             }
         };
-        set(overrides.iter().map(|it| (it.0, it.1)).collect());
+        set(overrides.iter().map(|(name, temporary, _)| (*name, *temporary)).collect());
         self.db().compact_range_cf_opt(family, Some(&keys.start), Some(&keys.end), options);
-        set(overrides.iter().map(|it| (it.0, it.2)).collect());
+        set(overrides.iter().map(|(name, _, usual)| (*name, *usual)).collect());
     }
 
     /// The most space that a compaction of the table files needs at one time.

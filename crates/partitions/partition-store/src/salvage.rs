@@ -194,7 +194,7 @@ impl Store for LoadedRows<'_> {
         let stores = &self.shared.stores;
         let family = stores.family(self.shared.replacement_name());
         let value = family.and_then(|family| stores.db().get_cf(&family, key));
-        let value = value.map_err(|it| self.shared.other_error("read a replacement", it))?;
+        let value = value.map_err(|error| self.shared.other_error("read a replacement", error))?;
         Ok(value.map(Bytes::from))
     }
 

@@ -55,7 +55,7 @@ fn run(job: &Job, throttle: &mut dyn FnMut(u64)) {
             return;
         }
         throttle(OPEN_BYTES);
-        failures.extend(files::check(file, throttle).err().map(|it| (file.clone(), it)));
+        failures.extend(files::check(file, throttle).err().map(|error| (file.clone(), error)));
     }
     if let Some(result) = job.failures.upgrade() {
         result.get_or_init(|| failures);

@@ -162,7 +162,7 @@ impl Shared {
         let mut files = self.table_files(&self.family)?;
         if let Some(family) = self.family() {
             let described = self.stores.db().property_value_cf(&family, FILES_PROPERTY)?;
-            files.extend(blob_files(described).iter().map(|it| self.stores.dir().join(it)));
+            files.extend(blob_files(described).iter().map(|name| self.stores.dir().join(name)));
         }
         Ok(files)
     }

@@ -289,7 +289,7 @@ impl PartitionStores {
     /// RocksDB cannot write the files.
     pub fn copy(&self, to: &Path) -> Result<(), OpenError> {
         let checkpoint = rocksdb::checkpoint::Checkpoint::new(&self.db);
-        checkpoint.and_then(|it| it.create_checkpoint(to)).map_err(|source| open_error(to, source))
+        checkpoint.and_then(|checkpoint| checkpoint.create_checkpoint(to)).map_err(|source| open_error(to, source))
     }
 
     /// The approximate bytes that a copy of a partition needs.
@@ -356,7 +356,7 @@ impl PartitionStores {
 
     /// Whether a failure has stopped all writes. RocksDB recovers by itself only from a full disk.
     pub(crate) fn is_read_only(&self) -> bool {
-        self.try_write().is_err_and(|it| it.kind() == rocksdb::ErrorKind::IOError && !is_no_space(&it))
+        self.try_write().is_err_and(|error| error.kind() == rocksdb::ErrorKind::IOError && !is_no_space(&error))
     }
 
     /// Whether damage has stopped all writes.

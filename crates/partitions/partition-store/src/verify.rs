@@ -63,7 +63,7 @@ impl Verifier {
         let health = &shared.health;
         let list = || shared.files().ok();
         let scrubber = shared.stores.scrubber();
-        match scrubber.and_then(|it| self.scrub.advance(it, list, health.findings(), now)) {
+        match scrubber.and_then(|scrubber| self.scrub.advance(scrubber, list, health.findings(), now)) {
             Some(Finding::Damaged(reason)) => health.note_damage(reason),
             Some(Finding::Intact(findings)) => health.note_intact(findings),
             None => {}

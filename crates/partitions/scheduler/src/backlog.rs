@@ -130,7 +130,7 @@ impl Scheduler {
     /// Notes that the row of an invocation was deleted from a lane of the backlog.
     pub fn on_undeferred(&mut self, id: &InvocationId, lane: LaneId) {
         self.set_stored(id, None);
-        self.lanes.change(lane, |it| it.rows.length = it.rows.length.saturating_sub(1));
+        self.lanes.change(lane, |lane| lane.rows.length = lane.rows.length.saturating_sub(1));
         self.settle(lane);
     }
 
@@ -212,7 +212,7 @@ impl Scheduler {
 
     /// For each lane of retries, its service and the number of its invocations that are only on disk.
     pub fn retries_on_disk(&self) -> impl Iterator<Item = (&str, u64)> {
-        let lanes = self.lanes.iter().filter(|(_, it)| it.description.retries);
+        let lanes = self.lanes.iter().filter(|(_, lane)| lane.description.retries);
         lanes.map(|(_, lane)| (lane.description.service.as_str(), lane.on_disk()))
     }
 

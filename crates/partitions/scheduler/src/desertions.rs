@@ -59,8 +59,8 @@ impl Desertions {
     /// `departures_min` departures.
     pub(crate) fn on_departure(&self, lane: LaneId, departures_min: usize, now: Instant) -> bool {
         let mut lanes = self.lanes.lock();
-        if lanes.get(&lane).is_none_or(|it| it.until <= now) {
-            lanes.retain(|_, it| now < it.until);
+        if lanes.get(&lane).is_none_or(|desertion| desertion.until <= now) {
+            lanes.retain(|_, desertion| now < desertion.until);
         }
         self.has_any.store(true, Ordering::Relaxed);
         let desertion = lanes.entry(lane).or_insert(Desertion {
@@ -91,7 +91,7 @@ impl Desertions {
 
     /// Whether more calls have to start before the next send.
     pub(crate) fn holds_sends(&self, lane: LaneId, now: Instant) -> bool {
-        self.if_deserted(lane, now, |it| it.holds_sends(now)) == Some(true)
+        self.if_deserted(lane, now, |desertion| desertion.holds_sends(now)) == Some(true)
     }
 
     /// Asks whether one send may start. `Some(true)` uses up its credit, and `Some(false)` means that more calls have
@@ -111,10 +111,10 @@ impl Desertions {
             return None;
         }
         let mut lanes = self.lanes.lock();
-        match lanes.get_mut(&lane).filter(|it| now < it.until) {
+        match lanes.get_mut(&lane).filter(|desertion| now < desertion.until) {
             Some(desertion) => (desertion.missing == 0).then(|| act(desertion)),
             None => {
-                if lanes.values().all(|it| it.until <= now) {
+                if lanes.values().all(|desertion| desertion.until <= now) {
                     lanes.clear();
                     self.has_any.store(false, Ordering::Relaxed);
                 }

@@ -31,23 +31,23 @@ impl Scheduler {
                 EntryState::Held(_) | EntryState::Deferring(_) => entry.holds > 0,
                 EntryState::BackingOff(at) => self.backing_off.contains(&(at, *id)),
                 EntryState::Running(_) => {
-                    lane.levels.iter().for_each(|it| *levels.entry(it).or_default() += 1);
+                    lane.levels.iter().for_each(|level| *levels.entry(level).or_default() += 1);
                     true
                 }
             };
             assert!(is_right, "{id} waits for something that will come: {entry:?}");
         }
-        let counted = self.rules.levels.iter().filter(|(_, it)| it.running > 0);
+        let counted = self.rules.levels.iter().filter(|(_, level)| level.running > 0);
         let counted = counted.map(|(name, level)| (name.as_str(), level.running));
         assert_eq!(levels, counted.collect(), "the levels count the running attempts");
         let is_running = |entry_state: &&EntryState| matches!(entry_state, EntryState::Running(_));
         assert_eq!(self.running, members.values().flatten().filter(is_running).count());
-        let alone = self.handlers.iter().map(|(_, it)| it.running_alone.own());
+        let alone = self.handlers.iter().map(|(_, handler)| handler.running_alone.own());
         let for_holders = self.running_of.values().copied();
         assert_eq!(self.running, alone.chain(for_holders).sum::<usize>());
         for (id, lane) in self.lanes.iter() {
             let stages = members.remove(&id).unwrap_or_default();
-            let ready = stages.iter().filter(|it| matches!(it, EntryState::Ready(_)));
+            let ready = stages.iter().filter(|state| matches!(state, EntryState::Ready(_)));
             assert_eq!((lane.members, lane.head.len()), (stages.len(), ready.count()));
             assert!(!lane.can_be_forgotten(), "empty lanes are forgotten");
             assert!(self.has_reason(lane), "a lane waits for a reason: {lane:?}");
@@ -64,12 +64,13 @@ impl Scheduler {
             LaneState::AtGate(turn, gate) => {
                 has(&self.handlers[lane.handler].parked[*gate as usize], *turn)
                     && (self.gates.contains_key(&(lane.handler, *gate))
-                        || in_turn().any(|it| it.handler == lane.handler && it.meets(*gate)))
+                        || in_turn().any(|other| other.handler == lane.handler && other.meets(*gate)))
             }
             LaneState::AtRunners(turn, subject) => self.runners.is_parked(subject, *turn),
             LaneState::AtLevel(turn, level, _) => {
                 has(&self.rules.levels[level].blocked, *turn)
-                    && (!self.rules.has_room(level, self.ranks.now) || in_turn().any(|it| it.levels.contains(level)))
+                    && (!self.rules.has_room(level, self.ranks.now)
+                        || in_turn().any(|other| other.levels.contains(level)))
             }
         }
     }

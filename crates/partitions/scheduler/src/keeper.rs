@@ -318,7 +318,7 @@ impl SubjectCounters {
             _ => true,
         };
         let runs = self.running.values().any(|running| *running > 0);
-        is_full && !runs && self.queue.leaders.values().all(|it| it.note.until <= now)
+        is_full && !runs && self.queue.leaders.values().all(|leader| leader.note.until <= now)
     }
 
     /// The number of starts that are set aside for the leaders ahead of `leader` in the queue.

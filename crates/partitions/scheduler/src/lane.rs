@@ -153,7 +153,7 @@ impl Lane {
             description.subjects.iter().cloned().partition(|subject| subject.starts_with(RUNNERS));
         Self {
             runners: runners.pop(),
-            queue: concurrency_scope.as_ref().map(|it| it.queue(&description.service)),
+            queue: concurrency_scope.as_ref().map(|scoped| scoped.queue(&description.service)),
             levels: subjects.into_iter().chain(concurrency_scope.iter().flat_map(levels_of)).collect(),
             description,
             stored,

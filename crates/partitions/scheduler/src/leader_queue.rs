@@ -65,7 +65,7 @@ impl<T> LeaderQueue<T> {
     /// Adds a leader to the queue, or replaces its note. It keeps its rank as long as it waits for the same party with
     /// the same priority.
     pub fn join(&mut self, leader: PartitionId, claim: Claim, note: T, now: Instant) {
-        let is_same = |it: &&QueuedLeader<T>| (it.party, it.head_start) == (claim.party, claim.head_start);
+        let is_same = |queued: &&QueuedLeader<T>| (queued.party, queued.head_start) == (claim.party, claim.head_start);
         let known = self.leaders.get(&leader).filter(is_same).map(QueuedLeader::rank);
         self.numbers += 1;
         let (since, number) = known.unwrap_or((before(now, claim.waited), self.numbers));
@@ -82,7 +82,7 @@ impl<T> LeaderQueue<T> {
         self.numbers += 1;
         queued.number = self.numbers;
         let party = queued.party;
-        for queued in self.leaders.values_mut().filter(|it| it.party == party) {
+        for queued in self.leaders.values_mut().filter(|queued| queued.party == party) {
             queued.since = before(now, queued.head_start);
         }
     }

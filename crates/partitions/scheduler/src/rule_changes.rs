@@ -40,12 +40,12 @@ impl Scheduler {
 
     /// Counts a running attempt toward `subjects`, whose rules may have been created after it started.
     pub fn count_toward(&mut self, id: &InvocationId, mut subjects: Vec<String>) {
-        let Some((former, EntryState::Running(_))) = self.entries.get(id).and_then(|it| it.in_lane) else {
+        let Some((former, EntryState::Running(_))) = self.entries.get(id).and_then(|entry| entry.in_lane) else {
             return;
         };
         // The attempt still counts toward the subjects whose rules were deleted.
         let known = self.lanes[former].description.subjects.iter();
-        let deleted: Vec<_> = known.filter(|it| !subjects.contains(it)).cloned().collect();
+        let deleted: Vec<_> = known.filter(|subject| !subjects.contains(subject)).cloned().collect();
         subjects.extend(deleted);
         self.change(id, |entry| entry.subjects = subjects);
         if let Some(lane) = self.lane_for(id, false).filter(|lane| *lane != former) {
@@ -73,7 +73,7 @@ impl Scheduler {
     /// Pauses or resumes the queue of a scope and limit key. Running attempts continue.
     pub fn pause_queue(&mut self, queue: QueueId, is_paused: bool) {
         self.rules.pause(queue, is_paused);
-        let lanes = self.lanes.iter().filter(|(_, it)| it.queue == Some(queue));
+        let lanes = self.lanes.iter().filter(|(_, lane)| lane.queue == Some(queue));
         for lane in lanes.map(|(id, _)| id).collect::<Vec<_>>() {
             self.settle(lane);
         }

@@ -112,7 +112,7 @@ impl Rules {
 
     /// Whether a queue is paused, or a rule applies to one of the levels.
     pub(crate) fn restricts(&self, queue: Option<QueueId>, levels: &[String]) -> bool {
-        self.is_paused(queue) || levels.iter().any(|it| self.book().rule(it).is_some())
+        self.is_paused(queue) || levels.iter().any(|level| self.book().rule(level).is_some())
     }
 
     /// Like [`Self::restricts`], but considers only the scope and limit key, and no other subjects.
@@ -143,7 +143,7 @@ impl Rules {
     /// The head start of a lane with these levels: their highest priority, in seconds.
     pub(crate) fn head_start(&self, levels: &[String]) -> Duration {
         let levels = levels.iter().filter(|_| self.has_priorities);
-        let priorities = levels.filter_map(|it| Some(self.book().rule(it)?.1.limits.priority));
+        let priorities = levels.filter_map(|level| Some(self.book().rule(level)?.1.limits.priority));
         Duration::from_secs(priorities.max().unwrap_or(0).into())
     }
 

@@ -290,7 +290,7 @@ impl Scheduler {
         // A limited scope has one lane for each service and limit key. Applications rely on its order, whichever
         // handlers they call and whether or not a client waits.
         let concurrency_scope = entry.concurrency_scope.as_deref();
-        if concurrency_scope.is_some_and(|it| self.rules.restricts_scope(&description.service, it)) {
+        if concurrency_scope.is_some_and(|scoped| self.rules.restricts_scope(&description.service, scoped)) {
             description.handler = String::new();
             clients = Clients::None;
         }

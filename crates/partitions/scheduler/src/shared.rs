@@ -54,7 +54,7 @@ impl NodeLoad {
     /// deployment at which it last ran.
     pub(crate) fn running(&self) -> HashMap<Option<DeploymentId>, usize> {
         let mut running = HashMap::default();
-        for load in self.handlers.lock().values().filter(|it| it.running() > 0) {
+        for load in self.handlers.lock().values().filter(|load| load.running() > 0) {
             *running.entry(*load.deployment.lock()).or_default() += load.running();
         }
         running

@@ -131,6 +131,6 @@ impl Scheduler {
             backlogs.entry(&handler.service).or_default().running += running as u64;
         }
         backlogs.retain(|_, backlog| *backlog != Backlog::default());
-        backlogs.into_iter().map(|(name, it)| (name.to_owned(), it)).collect()
+        backlogs.into_iter().map(|(name, backlog)| (name.to_owned(), backlog)).collect()
     }
 }

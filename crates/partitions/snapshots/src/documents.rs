@@ -207,10 +207,10 @@ pub(crate) fn decode<T: DeserializeOwned>(path: &str, bytes: &[u8]) -> Result<T,
     let damaged =
         |error: serde_json::Error| RepositoryError::Damaged { path: path.to_owned(), problem: error.to_string() };
     let mut document: Value = serde_json::from_slice(bytes).map_err(damaged)?;
-    if let Some(expected) = document.as_object_mut().and_then(|it| it.remove(CHECKSUM)) {
+    if let Some(expected) = document.as_object_mut().and_then(|object| object.remove(CHECKSUM)) {
         compare_checksum(path, expected.as_str().unwrap_or_default(), &checksum(&mut document))?;
     }
-    if let Some(format) = document["format"].as_u64().filter(|it| *it > u64::from(FORMAT)) {
+    if let Some(format) = document["format"].as_u64().filter(|format| *format > u64::from(FORMAT)) {
         return Err(RepositoryError::Malformed {
             path: path.to_owned(),
             reason: format!("unsupported format {format}, this version supports up to {FORMAT}"),

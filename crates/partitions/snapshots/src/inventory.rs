@@ -81,7 +81,7 @@ impl Inventory {
             return Ok(());
         }
         let found = files::stored_checksum(&self.destination, &path).await;
-        let is_intact = found.as_ref().is_ok_and(|it| *it == file.sha256);
+        let is_intact = found.as_ref().is_ok_and(|checksum| *checksum == file.sha256);
         known.set_intact(version, is_intact);
         // A failed read also counts as damage: a store with its own checksums returns an error instead of decayed
         // content.

@@ -29,9 +29,9 @@ pub struct Queue {
 impl Queue {
     /// The queue of an invocation. `None` if it only waits with the other calls of its handler.
     pub fn of(invocation: &crate::proto::Invocation, subjects: Vec<String>) -> Option<Self> {
-        let concurrency_scope = invocation.concurrency_scope.as_deref().map(|it| it.clone().into());
+        let concurrency_scope = invocation.concurrency_scope.as_deref().map(|scoped| scoped.clone().into());
         Some(Self { concurrency_scope, tenant: invocation.tenant.clone(), subjects })
-            .filter(|it| *it != Self::default())
+            .filter(|described| *described != Self::default())
     }
 }
 

@@ -226,7 +226,7 @@ impl Check<'_> {
             ensure!(wait.is_some(), "{id} is suspended and awaits nothing");
         }
         let mut completed = BTreeSet::new();
-        for (index, entry) in (0..).zip(&journal).filter(|(_, it)| it.is_notification()) {
+        for (index, entry) in (0..).zip(&journal).filter(|(_, entry)| entry.is_notification()) {
             let Ok(notification) = Notification::decode(entry) else {
                 continue;
             };

@@ -90,7 +90,7 @@ mod tests {
 
     #[test]
     fn a_record_is_plain_for_version_7_or_if_it_is_tiny_large_or_random() {
-        let random = (0..1000_u64).flat_map(|it| xxhash_rust::xxh3::xxh3_64(&it.to_le_bytes()).to_le_bytes());
+        let random = (0..1000_u64).flat_map(|number| xxhash_rust::xxh3::xxh3_64(&number.to_le_bytes()).to_le_bytes());
         for (id, version) in
             [(vec![7; 300], 7), (vec![7; 200], 8), (vec![7; BATCH_BYTES_MAX], 8), (random.collect(), 8)]
         {

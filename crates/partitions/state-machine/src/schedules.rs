@@ -45,8 +45,8 @@ impl proto::ScheduleDefinition {
     /// Returns the headers for a run: those of the schedule, and one with the nominal `time` if that is given.
     pub fn headers_of_run(&self, time: Option<String>) -> Vec<(String, String)> {
         let is_replaced = |name: &str| time.is_some() && name.eq_ignore_ascii_case(TIME_HEADER);
-        let own = self.headers.iter().filter(|it| !is_replaced(&it.key));
-        let mut headers: Vec<_> = own.map(|it| (it.key.clone(), it.value.clone())).collect();
+        let own = self.headers.iter().filter(|header| !is_replaced(&header.key));
+        let mut headers: Vec<_> = own.map(|header| (header.key.clone(), header.value.clone())).collect();
         headers.extend(time.map(|time| (TIME_HEADER.to_owned(), time)));
         headers
     }
@@ -226,7 +226,7 @@ impl Transaction<'_> {
             return;
         };
         let definition = schedule.definition.clone().unwrap_or_default();
-        let time = Some(run.time).filter(|it| self.has(Feature::ScheduledTime) && !it.is_empty());
+        let time = Some(run.time).filter(|time| self.has(Feature::ScheduledTime) && !time.is_empty());
         let headers = definition.headers_of_run(time);
         let invoke = proto::Invoke {
             id: run.id.clone(),

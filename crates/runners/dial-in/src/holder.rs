@@ -124,7 +124,8 @@ impl Holder {
         let state = self.state.lock();
         let registered = state.registered.keys().map(|name| (name, NameReport::default()));
         let connected = state.pools.iter().map(|(name, pool)| (name, pool.report()));
-        let connected = connected.filter(|(name, it)| !it.tunnels.is_empty() || state.registered.contains_key(*name));
+        let connected =
+            connected.filter(|(name, report)| !report.tunnels.is_empty() || state.registered.contains_key(*name));
         let wanted = registered.chain(connected).filter(|(name, _)| only.is_none_or(|only| only == *name));
         wanted.map(|(name, report)| (name.clone(), report)).collect()
     }

@@ -113,7 +113,7 @@ impl Verifier {
         if self.recent.get(path, now).is_some_and(|known| known == token) {
             return true;
         }
-        let claims = self.claims(token).filter(|it| it.aud == path && (it.nbf..it.exp).contains(&now));
+        let claims = self.claims(token).filter(|claims| claims.aud == path && (claims.nbf..claims.exp).contains(&now));
         claims.inspect(|claims| self.recent.put(path, token.clone(), claims.exp.min(now + USED_FOR))).is_some()
     }
 

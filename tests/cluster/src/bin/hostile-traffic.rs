@@ -30,7 +30,7 @@ struct Arguments {
 }
 
 fn attack(name: &str) -> Result<Attack, String> {
-    let found = Attack::ALL.into_iter().find(|it| it.name() == name);
+    let found = Attack::ALL.into_iter().find(|attack| attack.name() == name);
     found.ok_or_else(|| format!("use {}", Attack::ALL.map(Attack::name).join(", ")))
 }
 
@@ -44,7 +44,7 @@ async fn main() -> ExitCode {
         cores: arguments.cores,
         memory_mib: arguments.memory_mib,
         patience: Duration::from_secs_f64(arguments.patience),
-        attacks: arguments.only.map_or(Attack::ALL.to_vec(), |it| vec![it]),
+        attacks: arguments.only.map_or(Attack::ALL.to_vec(), |attack| vec![attack]),
     };
     println!("the first attack has the seed {}", settings.seed);
     match Trial::start().await.attack(&settings).await {

@@ -29,7 +29,7 @@ async fn all_times_of_overlapping_backfills_run() {
         };
         eventually("the backfill is accepted", backfill).await;
     }
-    observe::shown(&cluster, "/schedules/nap", |it| it["backfill"].is_null()).await;
+    observe::shown(&cluster, "/schedules/nap", |schedule| schedule["backfill"].is_null()).await;
     assert_eq!(drill::count(&cluster, 0, "k").await, 9);
 }
 

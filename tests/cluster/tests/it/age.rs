@@ -54,7 +54,7 @@ fn config(snapshots: &Path) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_grows_under_a_constant_load() {
-    let minutes = std::env::var("ABIDE_TEST_MINUTES").map_or(15, |it| it.parse().unwrap());
+    let minutes = std::env::var("ABIDE_TEST_MINUTES").map_or(15, |text| text.parse().unwrap());
     let place = TempDir::new().unwrap();
     let services = Services::start(Language::Age).await;
     let options = Options::small().with_partitions(PARTITIONS).with_config(config(&place.path().join("snapshots")));
@@ -132,7 +132,7 @@ async fn shop(ingress: String) {
             called.unwrap();
         }
         // Letters, because digits do not count toward the cause of a failure.
-        let name: String = number.to_string().bytes().map(|it| char::from(it - b'0' + b'k')).collect();
+        let name: String = number.to_string().bytes().map(|digit| char::from(digit - b'0' + b'k')).collect();
         let (path, status) = match number % 4 {
             0 => ("Shop/find".to_owned(), 404),
             1 => ("Shop/fetch".to_owned(), 200),

@@ -36,7 +36,7 @@ impl Node {
 
     /// Makes concurrent calls. `#` in the target stands for their numbers.
     async fn call_many(&self, count: usize, target: &str) {
-        join_all((0..count).map(async |it| self.call(&target.replace('#', &it.to_string()), 1).await)).await;
+        join_all((0..count).map(async |number| self.call(&target.replace('#', &number.to_string()), 1).await)).await;
     }
 
     fn count(&self, name: &str) -> usize {
@@ -187,6 +187,7 @@ async fn nested_callees_take_the_turns_of_their_tenant_also_after_a_crash() {
     node.cluster.kill_and_restart(0).await;
     node.abide.prints("limits resume service:Mail/deliver");
     until("the quiet tenant's call runs", async || node.count("quiet") == 1).await;
-    let ahead = node.services.output().lines().take_while(|it| *it != "quiet").filter(|it| *it == "noisy").count();
+    let ahead =
+        node.services.output().lines().take_while(|line| *line != "quiet").filter(|line| *line == "noisy").count();
     assert!(ahead < 100, "{ahead}");
 }

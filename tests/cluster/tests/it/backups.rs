@@ -36,7 +36,7 @@ async fn status(cluster: &Cluster, is_wanted: impl Fn(&str) -> bool) -> String {
 
 /// Waits for a successful run with another backup than that in `schedule`.
 async fn next_backup(cluster: &Cluster, schedule: &Value) -> Value {
-    let is_new = |it: &Value| it["last_backup"] != schedule["last_backup"] && it["failure"].is_null();
+    let is_new = |shown: &Value| shown["last_backup"] != schedule["last_backup"] && shown["failure"].is_null();
     printed(cluster, "backup schedule", is_new).await
 }
 
@@ -70,7 +70,7 @@ async fn scheduled_backups_survive_their_node_and_their_store() {
         let _ = fs::remove_dir_all(&moved);
         fs::rename(&marks, &moved).unwrap();
     }
-    let failed = printed(&cluster, "backup schedule", |it| it["failure"].is_string()).await;
+    let failed = printed(&cluster, "backup schedule", |shown| shown["failure"].is_string()).await;
     let status = cluster.tool((leader + 1) % 3, &["status"]).await;
     assert!(status.stdout.contains("[backup-failed]"), "{status:?}");
     cluster.operator("backup schedule --off").await;

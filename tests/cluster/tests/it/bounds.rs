@@ -54,7 +54,7 @@ impl World {
     /// Calls a handler of many objects or workflows at once, and checks all results.
     async fn call_many(&self, target: impl Fn(usize) -> String, input: Value, expected: &Value) {
         let targets = Vec::from_iter((0..READERS).map(target));
-        let results = join_all(targets.iter().map(|it| self.call(it, input.clone()))).await;
+        let results = join_all(targets.iter().map(|target| self.call(target, input.clone()))).await;
         assert_eq!(results, vec![expected.clone(); READERS]);
     }
 
@@ -97,7 +97,7 @@ impl World {
             (answer.status.is_success(), answer.body.len())
         };
         assert_eq!(request(0, "").await, (true, self.size));
-        assert!(join_all((0..150).map(|node| request(node, "/send"))).await.iter().all(|it| it.0));
+        assert!(join_all((0..150).map(|node| request(node, "/send"))).await.iter().all(|(is_success, _)| *is_success));
         let calls = join_all((0..READERS).map(|node| request(node, ""))).await;
         assert_eq!(calls, [(true, self.size); READERS]);
         self.replay("results").await;
@@ -131,7 +131,7 @@ impl World {
             let answer = self.cluster.ask(0, Method::GET, path, &Value::Null);
             answer.await.expect_success()
         };
-        let length = |it: &Value| it["completion_failure"].as_str().map(str::len);
+        let length = |item: &Value| item["completion_failure"].as_str().map(str::len);
         let whole = Some("[422] ".len() + self.size);
         assert_eq!(length(&read(&format!("/invocations/{id}")).await), whole);
         let url = format!("{}/restate/status/{id}", self.cluster.ingress(0));
@@ -150,7 +150,7 @@ impl World {
         ] {
             let list = read(path).await;
             let items = list[field].as_array().unwrap().iter();
-            let found = items.filter(|it| length(it) == whole).count();
+            let found = items.filter(|item| length(item) == whole).count();
             assert_eq!((found, &list["complete"]), (FAILURES, &json!(true)), "{path}");
         }
     }

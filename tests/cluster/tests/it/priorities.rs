@@ -25,5 +25,5 @@ async fn only_compactions_have_a_lower_priority() {
     found.sort();
     let low = ("rocksdb:low", 19.min(usual + 10));
     let expected = [("rocksdb:high", usual), low, low, low];
-    assert_eq!(found, expected.map(|(name, it)| (name.to_owned(), it)));
+    assert_eq!(found, expected.map(|(name, value)| (name.to_owned(), value)));
 }

@@ -196,7 +196,7 @@ async fn a_call_waits_for_a_proxy_that_is_down() {
     let sent = cluster.api().request(Method::POST, &url, &headers, "\"late\"");
     let sent = sent.await.unwrap().expect_success();
     let id = sent["invocationId"].as_str().unwrap();
-    let has_retried = |it: &Value| it["retry_count"].as_u64() >= Some(2);
+    let has_retried = |invocation: &Value| invocation["retry_count"].as_u64() >= Some(2);
     observe::shown(&cluster, &format!("/invocations/{id}"), has_retried).await;
     proxy.start_again().await;
     assert_eq!(cluster.attach(0, id).await.expect_success(), "late");

@@ -117,9 +117,9 @@ impl Upload {
     /// Sends the request in both versions of HTTP.
     async fn expect<S: Io>(&self, status: u16, connect: impl AsyncFn() -> S) {
         let found = timeout(DEADLINE, self.send_http1(connect().await)).await;
-        assert!(matches!(found, Ok(Ok(it)) if it == status), "{self:?} in HTTP/1.1: {found:?}");
+        assert!(matches!(found, Ok(Ok(answered)) if answered == status), "{self:?} in HTTP/1.1: {found:?}");
         let found = timeout(DEADLINE, self.send_http2(connect().await)).await;
-        assert!(matches!(found, Ok(Ok(it)) if it == status), "{self:?} in HTTP/2: {found:?}");
+        assert!(matches!(found, Ok(Ok(answered)) if answered == status), "{self:?} in HTTP/2: {found:?}");
     }
 
     async fn send_http1(&self, mut stream: impl Io) -> io::Result<u16> {

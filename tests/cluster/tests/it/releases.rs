@@ -81,7 +81,7 @@ impl Shop {
 
 fn deployment(abide: &Abide, url: &str) -> Value {
     let mut all = abide.json("deployments").into_iter();
-    all.find(|it| it["address"].as_str().unwrap().starts_with(url)).unwrap()
+    all.find(|deployment| deployment["address"].as_str().unwrap().starts_with(url)).unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -222,7 +222,7 @@ async fn invocations_are_found_by_name_and_repaired() {
     assert!(forced.contains("2 unfinished invocations. Run `abide deployments check dp_"), "{forced}");
     for name in ["A-1042", "Order/A-1042", "o'brien %", "customer=o'brien %"] {
         let found = abide.json(&["invocations", name]);
-        assert_eq!(found.iter().map(|it| &it["id"]).collect::<Vec<_>>(), [&sleeping], "{name}");
+        assert_eq!(found.iter().map(|item| &item["id"]).collect::<Vec<_>>(), [&sleeping], "{name}");
     }
     assert_eq!(abide.json("invocations A-104").len(), 0);
     labels_are_limited(&shop).await;
@@ -257,7 +257,7 @@ async fn invocations_are_found_by_name_and_repaired() {
 
 async fn labels_are_limited(shop: &Shop) {
     let url = format!("{}/Order/labelled/run/send", shop.cluster.ingress(0));
-    let names: Vec<_> = (0..9).map(|it| format!("x-abide-label-n{it}")).collect();
+    let names: Vec<_> = (0..9).map(|number| format!("x-abide-label-n{number}")).collect();
     let many = names.iter().map(|name| (name.as_str(), "v"));
     let long = "v".repeat(129);
     for mut headers in [many.collect(), vec![("x-abide-label-n", long.as_str())]] {

@@ -87,7 +87,7 @@ async fn start_nodes(nodes: usize, partitions: u16, config: &str) -> (Cluster, J
 /// Lets one attempt of a subject run at a time.
 async fn limit(cluster: &Cluster, pattern: &str) {
     let url = format!("{}/limits/rules", cluster.admin(0));
-    let rules = [pattern, "service:Unused"].map(|it| json!({"pattern": it, "limits": {"concurrency": 1}}));
+    let rules = [pattern, "service:Unused"].map(|pattern| json!({"pattern": pattern, "limits": {"concurrency": 1}}));
     eventually("the rule is set", async || {
         let headers = [("content-type", "application/json")];
         let set = cluster.api().request(Method::PATCH, &url, &headers, json!(rules).to_string());
@@ -187,7 +187,7 @@ async fn a_parent_that_awaits_its_child_gives_up_its_place() {
     let known = "select count(*) as found from sys_rules where pattern = 'service:Job'";
     wait_for(&cluster, 0, known, json!(1)).await;
     let walk = async |_| cluster.call(0, "Job/walk", &json!(2)).await.expect_success();
-    assert_eq!(join_all((0..3).map(walk)).await, [2; 3].map(|it| json!(it)));
+    assert_eq!(join_all((0..3).map(walk)).await, [2; 3].map(|value| json!(value)));
 }
 
 /// Three nodes that all lead, and a handler that never ends.
@@ -227,7 +227,8 @@ impl Routing {
         let url = format!("http://{}/metrics", self.cluster.node_address(0));
         let metrics = self.cluster.api().get(&url).await.text();
         let label = format!("leader=\"{leader}\"");
-        let line = metrics.lines().find(|it| it.starts_with("abide_invocations_routed_total") && it.contains(&label));
+        let line =
+            metrics.lines().find(|line| line.starts_with("abide_invocations_routed_total") && line.contains(&label));
         line.unwrap().rsplit(' ').next().unwrap().parse().unwrap()
     }
 }

@@ -21,7 +21,7 @@ async fn a_node_logs_and_uses_its_sizing() {
     let cluster = Cluster::start(1, Options::small().with_config(CONFIG)).await;
 
     let output = cluster.output(0);
-    let lines: Vec<_> = output.lines().filter(|it| it.contains("sized the node")).collect();
+    let lines: Vec<_> = output.lines().filter(|line| line.contains("sized the node")).collect();
     assert_eq!(lines.len(), 1, "{output}");
     let line: Value = serde_json::from_str(lines[0]).unwrap();
     let expected = json!({
@@ -35,7 +35,7 @@ async fn a_node_logs_and_uses_its_sizing() {
 
     let options = newest_options(&cluster.data(0).join("partitions"));
     for option in ["max_background_jobs=8", "max_subcompactions=4", "max_open_files=200"] {
-        assert!(options.lines().any(|it| it.trim() == option), "{option} in {options}");
+        assert!(options.lines().any(|line| line.trim() == option), "{option} in {options}");
     }
 
     let threads = fs::read_dir(format!("/proc/{}/task", cluster.id(0).unwrap())).unwrap();

@@ -14,7 +14,7 @@ const DEPTH_MAX: usize = 16;
 pub(super) fn add_routes(list: &mut List, document: &Value) -> Vec<String> {
     let mut routes = Vec::new();
     for (path, item) in fields(&document["paths"]) {
-        let segments = path.split('/').map(|it| if it.starts_with('{') { "{}" } else { it });
+        let segments = path.split('/').map(|segment| if segment.starts_with('{') { "{}" } else { segment });
         let path = segments.collect::<Vec<_>>().join("/");
         for (method, operation) in fields(item).filter(|(name, _)| METHODS.contains(&name.as_str())) {
             let route = format!("{} {path}", method.to_uppercase());
@@ -49,7 +49,7 @@ pub(super) fn schema_entries(document: &Value, schema: &Value) -> BTreeSet<Strin
             continue;
         }
         let values = items(&schema["enum"]).chain(schema.get("const"));
-        entries.extend(values.filter(|it| !it.is_null()).map(|value| format!("{path} = {value}")));
+        entries.extend(values.filter(|value| !value.is_null()).map(|value| format!("{path} = {value}")));
         for (name, field) in fields(&schema["properties"]) {
             entries.insert(format!("{path}.{name}"));
             open.push((format!("{path}.{name}"), field, depth + 1));

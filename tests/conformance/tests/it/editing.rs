@@ -66,7 +66,7 @@ fn dev(project: &Path, command: &[&str]) -> Process {
     let [ingress, admin, node, services] = [0, 1, 2, 3].map(|index| (first + index).to_string());
     let mut dev = abide(project, &["dev", "--ingress-port", &ingress, "--admin-port", &admin, "--node-port", &node]);
     dev.args(command).env("PORT", services);
-    dev.envs(["INITIAL", "MAX"].map(|it| (format!("ABIDE_DEFAULT_RETRY_POLICY__{it}_INTERVAL"), "1h")));
+    dev.envs(["INITIAL", "MAX"].map(|bound| (format!("ABIDE_DEFAULT_RETRY_POLICY__{bound}_INTERVAL"), "1h")));
     Process::start("abide dev", &mut dev, &project.join("dev.log")).unwrap()
 }
 

@@ -132,7 +132,7 @@ fn translated_pages_have_the_same_steps() {
 fn the_pages_need_only_a_clone() {
     let root = root();
     let readme = Page::read(&root, "README.md");
-    let first: Vec<_> = readme.commands().take(2).map(|it| &it.text).collect();
+    let first: Vec<_> = readme.commands().take(2).map(|block| &block.text).collect();
     assert_eq!(first, ["./cluster.sh demo", "scripts/test"]);
     let unpublished = Regex::new(r"@abide/|(ghcr\.io|oci://)\S*abide|releases/download").unwrap();
     for name in pages() {

@@ -18,7 +18,7 @@ fn headings(page: impl AsRef<Path>) -> Vec<String> {
 }
 
 fn anchor(heading: &str) -> String {
-    let kept = heading.chars().filter(|it| it.is_alphanumeric() || " -_".contains(*it));
+    let kept = heading.chars().filter(|character| character.is_alphanumeric() || " -_".contains(*character));
     String::from_iter(kept).to_lowercase().replace(' ', "-")
 }
 
@@ -30,7 +30,11 @@ fn the_links_of_pages_are_valid() {
         for found in link.captures_iter(&read(&name)) {
             let target = if found[1].is_empty() { page.clone() } else { page.with_file_name(&found[1]) };
             let has = |wanted: &str| headings(&target).iter().any(|heading| anchor(heading) == wanted);
-            assert!(target.exists() && found.get(2).is_none_or(|it| has(it.as_str())), "{name} links to {}", &found[0]);
+            assert!(
+                target.exists() && found.get(2).is_none_or(|anchor| has(anchor.as_str())),
+                "{name} links to {}",
+                &found[0]
+            );
         }
     }
 }
@@ -49,7 +53,7 @@ fn the_pages_and_sections_that_the_code_names_exist() {
             let has = |section: &str| headings(&found[2]).iter().any(|heading| heading == section);
             let section = found.get(1).or(found.get(3));
             assert!(
-                root().join(&found[2]).exists() && section.is_none_or(|it| has(it.as_str())),
+                root().join(&found[2]).exists() && section.is_none_or(|anchor| has(anchor.as_str())),
                 "{name}: {}",
                 &found[0]
             );

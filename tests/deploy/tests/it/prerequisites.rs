@@ -29,7 +29,7 @@ impl Machine {
         fs::create_dir(home.path().join("bin")).unwrap();
         let path = env::var_os("PATH").unwrap();
         for name in BASIC.split(' ') {
-            let program = env::split_paths(&path).map(|it| it.join(name)).find(|it| it.exists());
+            let program = env::split_paths(&path).map(|folder| folder.join(name)).find(|file| file.exists());
             symlink(program.unwrap(), home.path().join("bin").join(name)).unwrap();
         }
         let machine = Machine { home, checkout };
@@ -60,7 +60,9 @@ impl Machine {
             .env_clear()
             .envs([("HOME", self.home.path()), ("PATH", &self.home.path().join("bin"))])
             .envs([("LIBCLANG_PATH", "/"), ("APPLICATIONS", "/absent")])
-            .envs(["INGRESS", "ADMIN", "NODE"].map(|it| (format!("ABIDE_{it}_BASE_PORT"), free_ports(3).to_string())))
+            .envs(
+                ["INGRESS", "ADMIN", "NODE"].map(|kind| (format!("ABIDE_{kind}_BASE_PORT"), free_ports(3).to_string())),
+            )
             .output()
             .unwrap();
         let text = String::from_utf8_lossy(&output.stdout);

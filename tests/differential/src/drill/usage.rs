@@ -13,7 +13,7 @@ impl Usage {
 
     pub(super) fn sample(&mut self, cluster: &Cluster) {
         let processes = || (0..cluster.len()).filter_map(|node| cluster.id(node));
-        let memory = processes().map(|it| memory_mib(it, "RssAnon")).max();
+        let memory = processes().map(|process| memory_mib(process, "RssAnon")).max();
         let descriptors = processes().map(descriptors).max();
         self.0.add([memory.unwrap_or(0) as f64, descriptors.unwrap_or(0) as f64]);
     }

@@ -37,7 +37,7 @@ impl<'a, O: Ops<'a>> Interpreter<'a, O> {
     /// Whether a step that fails some `times` does so now.
     pub(super) fn is_broken(&self, label: &str, times: u8) -> bool {
         if self.ledger.is_operated() {
-            !self.ledger.history(self.ops.id(), |it| it.is_repaired)
+            !self.ledger.history(self.ops.id(), |history| history.is_repaired)
         } else {
             self.ledger.attempt(&self.run, label) <= u32::from(times)
         }
@@ -52,7 +52,7 @@ impl<'a, O: Ops<'a>> Interpreter<'a, O> {
         }
         // Its caller cancels it as well, which is a second intent.
         if !matches!(finale, Finale::TellAndWait(..)) {
-            self.ledger.history(self.ops.id(), |it| it.compensates = true);
+            self.ledger.history(self.ops.id(), |history| history.compensates = true);
             self.sleep(0, "compensation").await?;
             let counter = RequestTarget::object("DiffCounter", self.ops.id(), "add");
             drop(self.ops.send(counter, json!(1), None));

@@ -517,7 +517,7 @@ impl ControlPlane {
     /// A request takes too long, or a rule did not hold.
     pub fn finish_commands(&mut self) -> Result<(), Violation> {
         let requests = std::mem::take(&mut self.requests);
-        requests.into_iter().try_for_each(|it| self.finish(it))
+        requests.into_iter().try_for_each(|request| self.finish(request))
     }
 
     /// Interrupts the commands that still run. Their last request can still take effect.
@@ -599,7 +599,7 @@ impl ControlPlane {
     pub fn has_spare_voter(&self) -> bool {
         let leader = self.metadata_leader().and_then(|host| self.server(host));
         let status = leader.map(|server| server.status());
-        status.is_some_and(|it| it.voters.len() >= 3 && !it.changing && it.applied == it.last_log)
+        status.is_some_and(|status| status.voters.len() >= 3 && !status.changing && status.applied == status.last_log)
     }
 
     /// The leader of each partition according to the newest view, if it has taken over and runs.

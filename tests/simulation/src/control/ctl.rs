@@ -71,7 +71,7 @@ impl Ctl {
         async move {
             let survey = ctl.survey_metadata().await?;
             let mut servers = survey.servers.iter();
-            let best = servers.find(|it| it.node != 0 && it.node == survey.best);
+            let best = servers.find(|server| server.node != 0 && server.node == survey.best);
             let best = best.ok_or_else(|| Status::aborted("no server has data of a cluster"))?;
             let order = RecoverMetadata { node: best.node, fingerprint: best.fingerprint, last: best.last };
             let recovered =

@@ -136,7 +136,7 @@ impl Program {
         config.auto_provision = self.auto_provision && self.host == 0;
         config.default_num_partitions = self.partitions;
         let listed = self.addresses[..self.listed].iter();
-        config.metadata_client.addresses = listed.map(|it| format!("http://{it}")).collect();
+        config.metadata_client.addresses = listed.map(|address| format!("http://{address}")).collect();
         let connector = self.grpc.connector(self.host);
         state::node_state(config, &self.addresses[self.host], connector)
     }

@@ -102,7 +102,7 @@ async fn connect(member: &Member) {
     loop {
         let view = Arc::clone(&views.borrow_and_update());
         let registered = view.nodes.nodes.get(&own.node);
-        if registered.is_some_and(|it| own.generation < it.generation || it.state == Membership::Removed) {
+        if registered.is_some_and(|entry| own.generation < entry.generation || entry.state == Membership::Removed) {
             return;
         }
         let peer = |entry: &NodeEntry| Peer { address: entry.address.clone(), generation: entry.generation };

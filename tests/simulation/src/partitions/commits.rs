@@ -91,7 +91,8 @@ impl Timed<'_> {
     /// # Errors
     /// As [`Self::single_calls`].
     pub fn load(&mut self, nodes: usize, rate: u64, warm_up: Duration) -> Result<Vec<Duration>, Violation> {
-        let loads = join_all(self.callers[..nodes].iter().map(|it| it.clone().at_rate(rate, warm_up, MEASURED)));
+        let loads =
+            join_all(self.callers[..nodes].iter().map(|caller| caller.clone().at_rate(rate, warm_up, MEASURED)));
         Ok(self.finish(nodes, loads)?.concat())
     }
 
@@ -112,7 +113,7 @@ impl Timed<'_> {
     ) -> Result<T, Violation> {
         let result = self.cluster.ask(load)?;
         let leaders = self.cluster.leaders();
-        match self.callers[..nodes].iter().find(|it| leaders.get(&it.partition) != Some(&it.host)) {
+        match self.callers[..nodes].iter().find(|caller| leaders.get(&caller.partition) != Some(&caller.host)) {
             Some(caller) => Err(Violation(format!("the leader of partition {} has moved", caller.partition))),
             None => Ok(result),
         }

@@ -105,8 +105,10 @@ impl Durability {
             let mut earlier = past.remove(partition).unwrap_or_default();
             let mut own = earlier.retained().to_vec();
             let present = log.retained();
-            earlier.abandoned.extend(present.iter().filter(|it| !own.contains(it)).map(|it| it.id.clone()));
-            own.retain(|it| present.contains(it));
+            earlier
+                .abandoned
+                .extend(present.iter().filter(|snapshot| !own.contains(snapshot)).map(|snapshot| snapshot.id.clone()));
+            own.retain(|snapshot| present.contains(snapshot));
             earlier.published.push((now(), own));
             *log = earlier;
         }
@@ -114,7 +116,7 @@ impl Durability {
 
     /// The last record of the latest snapshot of this history.
     pub(super) fn in_snapshot(&self, partition: PartitionId) -> Lsn {
-        Lsn(self.logs.lock().entry(partition).or_default().retained().last().map_or(0, |it| it.lsn))
+        Lsn(self.logs.lock().entry(partition).or_default().retained().last().map_or(0, |snapshot| snapshot.lsn))
     }
 
     /// Forgets a cluster that was lost, and deletes its snapshots.
@@ -153,7 +155,7 @@ impl Durability {
 
     fn read_repository(&self, partition: PartitionId, log: &mut Log) -> Result<(), Box<dyn Error>> {
         let mut retained = self.repository.retained(partition)?;
-        retained.retain(|it| !log.abandoned.contains(&it.id));
+        retained.retain(|snapshot| !log.abandoned.contains(&snapshot.id));
         if retained == log.retained() {
             return Ok(());
         }
@@ -162,7 +164,8 @@ impl Durability {
         let count = retained.len();
         let wanted = self.settings.snapshot_options.num_retained;
         // Recovered metadata can lack its record of the last snapshots, which the next one then replaces.
-        let is_recovered = former.last().map(|it| &it.cluster) != retained.last().map(|it| &it.cluster);
+        let is_recovered =
+            former.last().map(|snapshot| &snapshot.cluster) != retained.last().map(|snapshot| &snapshot.cluster);
         let discarded: Vec<_> = former.iter().filter(|old| !log.continues(old) && !retained.contains(old)).collect();
         discarded.iter().try_for_each(|snapshot| self.repository.check_set_aside(snapshot))?;
         let least = if is_recovered || !discarded.is_empty() { 1 } else { wanted.min(former.len() + 1) };
@@ -180,7 +183,7 @@ impl Durability {
     }
 
     fn read_chains(&self, partition: PartitionId, log: &mut Log) {
-        for chain in self.engines.iter().filter_map(|it| it.chain(partition)) {
+        for chain in self.engines.iter().filter_map(|engine| engine.chain(partition)) {
             log.bases.extend(chain.segments().iter().map(Segment::base));
             for mark in chain.recoveries() {
                 if log.recoveries.insert(mark.epoch, mark.at).is_none() {
@@ -195,7 +198,7 @@ impl Durability {
         let trimmed = log.trimmed;
         let disks = self.disks(partition);
         for (engine, disk) in self.engines.iter().zip(&disks) {
-            if let Some(status) = engine.statuses().get(&partition).filter(|it| *disk < it.durable) {
+            if let Some(status) = engine.statuses().get(&partition).filter(|status| *disk < status.durable) {
                 let name = engine.name();
                 let durable = status.durable;
                 return Err(format!("{name} reports {durable} as durable, and has {disk}"));
@@ -220,7 +223,7 @@ impl Durability {
     }
 
     fn disks(&self, partition: PartitionId) -> Vec<Lsn> {
-        self.engines.iter().map(|it| it.on_disk(partition)).collect()
+        self.engines.iter().map(|engine| engine.on_disk(partition)).collect()
     }
 }
 

@@ -144,7 +144,7 @@ impl Faults {
     fn inject(&mut self, fault: Fault, cluster: &mut ControlPlane, parts: &Parts) {
         let random = &self.random;
         let nodes = cluster.count();
-        let started: Vec<HostId> = (0..nodes).filter(|it| cluster.is_started(*it)).collect();
+        let started: Vec<HostId> = (0..nodes).filter(|host| cluster.is_started(*host)).collect();
         let Some(&host) = random.pick(&started) else {
             return;
         };
@@ -162,7 +162,7 @@ impl Faults {
             Fault::Blackout => cluster.cut_all_power(),
             Fault::GracefulRestart => engine.restart_gracefully(),
             Fault::CrashInWrite => {
-                disk.set_faults(|it| it.crash_at_writes = [random.number(1..8) as u32].into());
+                disk.set_faults(|faults| faults.crash_at_writes = [random.number(1..8) as u32].into());
             }
             Fault::FailedWrite => disk.set_faults(|faults| faults.fail_write = true),
             Fault::Freeze => cluster.freeze(host, duration),
@@ -176,7 +176,7 @@ impl Faults {
             Fault::EndpointCut => self.cut(links(host, outside..outside + 1), duration, cluster),
             Fault::EndpointReset => streams.reset(host, outside),
             Fault::StalledMetadataDisk => cluster.stall_disk(host, duration),
-            Fault::SlowLogDisk => disk.set_faults(|it| it.slow = random.millis(10..300)),
+            Fault::SlowLogDisk => disk.set_faults(|faults| faults.slow = random.millis(10..300)),
             Fault::FullLogDisk => disk.set_faults(|faults| faults.is_full = true),
             Fault::ClockJump => {
                 let share = random.one_of([0.0, 0.5, 1.0]);

@@ -129,7 +129,7 @@ fn tolerates(cluster: &ControlPlane, parts: &Parts, fault: Lasting, host: HostId
         Lasting::OldDisks if !parts.settings().has_operators => return false,
         _ => vec![host],
     };
-    let lost: Vec<NodeId> = lost.iter().filter_map(|it| cluster.node(*it)).collect();
+    let lost: Vec<NodeId> = lost.iter().filter_map(|host| cluster.node(*host)).collect();
     cluster.newest_view().is_some_and(|view| {
         view.partition_table.partitions.values().all(|entry| {
             let all = entry.replicas.len();
@@ -189,9 +189,9 @@ fn cause(cluster: &mut ControlPlane, parts: &Parts, fault: Lasting, host: HostId
             expected.wrong_clock = Some(host);
         }
         Lasting::SlowDisk => {
-            parts.engines[host].disk().set_faults(|it| it.slow = Duration::from_secs(3));
+            parts.engines[host].disk().set_faults(|faults| faults.slow = Duration::from_secs(3));
         }
-        Lasting::FullDisk => parts.engines[host].disk().set_faults(|it| it.is_full = true),
+        Lasting::FullDisk => parts.engines[host].disk().set_faults(|faults| faults.is_full = true),
         Lasting::OldDisks => {
             restore_old_disks(cluster, parts, host)?;
             expected.affected = vec![host];
@@ -255,7 +255,7 @@ fn check_service(cluster: &mut ControlPlane, parts: &Parts, expected: &Expected)
     let round_trip = expected.round_trip.max(parts.settings().latency * 2);
     let deadline = now() + REQUEST_TIME + round_trip * REQUEST_ROUND_TRIPS;
     let leaders = cluster.leaders();
-    while now() < deadline && !requests.iter().all(|it| it.2.is_finished()) {
+    while now() < deadline && !requests.iter().all(|(_, _, request)| request.is_finished()) {
         cluster.run_for(Duration::from_millis(50))?;
     }
     // The controller can move a running leader for balance at any time. Only its requests get more time.

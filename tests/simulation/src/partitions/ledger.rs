@@ -211,7 +211,7 @@ impl Ledger {
             if !seen.insert(token) {
                 return Err(format!("list {list} has {token} twice"));
             }
-            if let Some(returned) = state.results.get(&token).filter(|it| **it != position) {
+            if let Some(returned) = state.results.get(&token).filter(|returned| **returned != position) {
                 return Err(format!("list {list} has {token} at {position}, but {returned} was returned"));
             }
         }

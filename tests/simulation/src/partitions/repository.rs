@@ -75,7 +75,7 @@ impl Repository {
 
     /// Begins or ends an outage, during which all uploads and downloads of files fail.
     pub(super) fn set_outage(&self, is_on: bool) {
-        for folder in (0..self.partitions).map(|it| self.folder(PartitionId(it))) {
+        for folder in (0..self.partitions).map(|partition| self.folder(PartitionId(partition))) {
             let files = folder.join(FILES);
             let hidden = folder.join(HIDDEN);
             let changed = match (hidden.exists(), is_on) {
@@ -91,7 +91,7 @@ impl Repository {
 
     /// Deletes all snapshots, so that another cluster can use the directory.
     pub(super) fn clear(&self) {
-        let folders = (0..self.partitions).map(|it| self.folder(PartitionId(it)));
+        let folders = (0..self.partitions).map(|partition| self.folder(PartitionId(partition)));
         for folder in folders.filter(|folder| folder.exists()) {
             fs::remove_dir_all(folder).expect("the directory belongs to this run");
         }

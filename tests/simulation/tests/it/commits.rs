@@ -17,7 +17,8 @@ const ADAPTS_WITHIN: Duration = Duration::from_secs(15);
 #[test]
 fn a_single_call_takes_the_fewest_commits_possible() {
     for setup in [SLOW_LINKS, SLOW_DISKS] {
-        let (echo, steps) = run(setup, |it| Ok((it.single_calls("Echo/run")?, it.single_calls("Steps/run")?))).unwrap();
+        let (echo, steps) =
+            run(setup, |cluster| Ok((cluster.single_calls("Echo/run")?, cluster.single_calls("Steps/run")?))).unwrap();
         for (name, latencies, needed) in [("echo", echo, 2.0), ("three steps", steps, 5.0)] {
             let least = commits(&latencies, 0, setup);
             let median = commits(&latencies, 50, setup);

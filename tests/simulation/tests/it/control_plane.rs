@@ -92,7 +92,7 @@ fn overload(cluster: &mut ControlPlane, stall_max: u64, time: Duration) -> Resul
     let mut leader = cluster.metadata_leader();
     let mut changes = 0;
     while now() < end {
-        for (host, at) in stalls_at.iter_mut().enumerate().filter(|it| *it.1 <= now()) {
+        for (host, at) in stalls_at.iter_mut().enumerate().filter(|(_, at)| **at <= now()) {
             let stall = cluster.random().millis(0..stall_max);
             cluster.freeze(host, stall);
             *at = now() + stall + cluster.random().millis(100..600);

@@ -31,7 +31,7 @@ fn all_work_is_done_once_and_the_cluster_recovers() {
 fn the_seeds_begin_with_each_earlier_version() {
     for version in 2..abide_state_machine::VERSION {
         let mut seeds = (0..SEEDS).map(Settings::new);
-        assert!(seeds.any(|it| it.old_version == Some(version)), "{version}");
+        assert!(seeds.any(|settings| settings.old_version == Some(version)), "{version}");
     }
 }
 
@@ -129,7 +129,7 @@ fn all_partitions_serve_while_a_fault_lasts() {
             let partitions = if fault == Lasting::LeaderInMinority { 1 } else { 3 };
             let settings = Settings::sized(seed, nodes, partitions);
             let outcome = run_settled(settings, |cluster, parts| survive(cluster, parts, fault));
-            failures.extend(outcome.err().map(|it| format!("seed {seed}, {fault:?}: {it}")));
+            failures.extend(outcome.err().map(|failure| format!("seed {seed}, {fault:?}: {failure}")));
             caused += coverage::take().faults;
         }
         assert!(caused > 0, "no cluster tolerated {fault:?}");

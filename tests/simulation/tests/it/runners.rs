@@ -9,14 +9,15 @@ const LOSSES: [Loss; 4] = [Loss::Kill, Loss::Restart, Loss::Freeze, Loss::Isolat
 #[test]
 fn runners_with_slots_lose_no_call_and_keep_their_limit_when_holders_fail() {
     for seed in 0..4 {
-        run(seed, NonZeroU32::new(1 + seed as u32 % 2), &LOSSES).unwrap_or_else(|it| panic!("seed {seed}: {it:?}"));
+        run(seed, NonZeroU32::new(1 + seed as u32 % 2), &LOSSES)
+            .unwrap_or_else(|failure| panic!("seed {seed}: {failure:?}"));
     }
 }
 
 #[test]
 fn runners_without_slots_lose_no_call_when_holders_fail() {
     for seed in 4..6 {
-        run(seed, None, &LOSSES).unwrap_or_else(|it| panic!("seed {seed}: {it:?}"));
+        run(seed, None, &LOSSES).unwrap_or_else(|failure| panic!("seed {seed}: {failure:?}"));
     }
 }
 

@@ -23,8 +23,8 @@ impl<'a> Lineage<'a> {
     /// Compares `latest` with `backups`, which are sorted by their time. Backups without a readable manifest are
     /// ignored.
     pub(super) fn of(latest: &Backup, backups: &'a [Backup]) -> Self {
-        let readable = backups.iter().filter(|it| !it.fingerprint.is_empty());
-        let last: BTreeMap<_, _> = readable.map(|it| (&*it.fingerprint, it)).collect();
+        let readable = backups.iter().filter(|backup| !backup.fingerprint.is_empty());
+        let last: BTreeMap<_, _> = readable.map(|backup| (&*backup.fingerprint, backup)).collect();
         let ancestors = ancestors_of(latest, backups);
         let mut lineage = Self::default();
         for (fingerprint, other) in last {
@@ -36,11 +36,12 @@ impl<'a> Lineage<'a> {
                 Some(restored) if *other.id <= **restored => continue,
                 Some(_) => true,
                 None => {
-                    let is_shared = |it: &&str| *it == latest.fingerprint || ancestors.contains_key(it);
+                    let is_shared =
+                        |fingerprint: &&str| *fingerprint == latest.fingerprint || ancestors.contains_key(fingerprint);
                     // A recovery of the metadata gives the cluster that was backed up a new fingerprint.
                     let may_be_recovered = other.cluster == latest.cluster
                         && other.restored_from.is_none()
-                        && latest.restored_from.as_ref().is_some_and(|it| it.backup < other.id);
+                        && latest.restored_from.as_ref().is_some_and(|origin| origin.backup < other.id);
                     may_be_recovered || ancestors_of(other, backups).keys().any(is_shared)
                 }
             };
@@ -57,8 +58,8 @@ fn ancestors_of<'a>(backup: &'a Backup, backups: &'a [Backup]) -> BTreeMap<&'a s
     while let Some(restored) = origin
         && ancestors.insert(&*restored.fingerprint, &*restored.backup).is_none()
     {
-        let of_ancestor = backups.iter().filter(|it| it.fingerprint == restored.fingerprint);
-        origin = of_ancestor.filter_map(|it| it.restored_from.as_ref()).next();
+        let of_ancestor = backups.iter().filter(|backup| backup.fingerprint == restored.fingerprint);
+        origin = of_ancestor.filter_map(|backup| backup.restored_from.as_ref()).next();
     }
     ancestors
 }
@@ -83,8 +84,8 @@ mod tests {
         };
         let backups: Vec<_> = backups.split(' ').map(parse).collect();
         let found = Lineage::of(&backups[backups.len() - 1], &backups);
-        let forks = found.forks.iter().map(|it| format!("fork {}", it.id));
-        let strangers = found.strangers.iter().map(|it| format!("stranger {}", it.id));
+        let forks = found.forks.iter().map(|backup| format!("fork {}", backup.id));
+        let strangers = found.strangers.iter().map(|backup| format!("stranger {}", backup.id));
         forks.chain(strangers).collect::<Vec<_>>().join(", ")
     }
 

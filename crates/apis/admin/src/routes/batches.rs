@@ -259,7 +259,7 @@ async fn repair(context: &Context, sender: &Sender, ids: Vec<InvocationId>, aske
             Repaired::Interrupted(at, outcome) => {
                 // Its callees may have been restarted.
                 audit(context, sender, id, &asked.accepted);
-                restart_result(at, outcome.map(|it| (None, it)))
+                restart_result(at, outcome.map(|result| (None, result)))
             }
         };
         results.push((id, result));

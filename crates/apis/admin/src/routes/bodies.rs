@@ -237,7 +237,7 @@ fn offered_service(view: &ServiceView, offer: Offer<'_>) -> ServiceMetadata {
             ServiceKind::VirtualObject => ServiceType::VirtualObject,
             ServiceKind::Workflow => ServiceType::Workflow,
         },
-        handlers: service.handlers.values().map(|it| handler(offer, it)).collect(),
+        handlers: service.handlers.values().map(|entry| handler(offer, entry)).collect(),
         documentation: service.documentation.clone(),
         metadata: service.metadata.clone(),
         deployment_id: view.deployment.to_string(),

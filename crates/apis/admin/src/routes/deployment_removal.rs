@@ -77,19 +77,23 @@ async fn check_work(context: &Context, schema: &Schema, id: DeploymentId) -> Res
     let refuse = |service: &str, handler: &str, work: String, advice: &str| {
         Err(ReleaseError::HasHandler(id, format!("{service}/{handler}"), work, advice.to_owned()).into())
     };
-    if let Some(it) = schema.subscriptions().find(|it| runs_there(&it.service, &it.handler)) {
+    if let Some(subscription) =
+        schema.subscriptions().find(|subscription| runs_there(&subscription.service, &subscription.handler))
+    {
         return refuse(
-            &it.service,
-            &it.handler,
-            format!("the invocations of subscription {}", it.id),
+            &subscription.service,
+            &subscription.handler,
+            format!("the invocations of subscription {}", subscription.id),
             "delete the subscription",
         );
     }
     // Also paused and ended schedules, which can be resumed and backfilled.
     for schedule in context.engine.schedules().await? {
-        if let Some(it) = schedule.definition.filter(|it| runs_there(&it.service, &it.handler)) {
+        if let Some(definition) =
+            schedule.definition.filter(|definition| runs_there(&definition.service, &definition.handler))
+        {
             let work = format!("the invocations of schedule '{}'", schedule.name);
-            return refuse(&it.service, &it.handler, work, "change or delete the schedule");
+            return refuse(&definition.service, &definition.handler, work, "change or delete the schedule");
         }
     }
     let found = dependents(context.engine.partitions(), schema, deployment).await?;

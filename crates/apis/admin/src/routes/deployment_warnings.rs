@@ -35,7 +35,7 @@ pub(super) fn warn_of_settings(warnings: &Warnings, prefix: &str, before: &Schem
 /// A note about the invocations that have begun at a deployment whose code is replaced. `None` if there are none.
 pub(super) async fn unfinished_at(context: &Context, schema: &Schema, replaced: &Deployment) -> Option<SchemaInfo> {
     let found = tokio::time::timeout(COUNT_TIMEOUT, dependents(context.engine.partitions(), schema, replaced)).await;
-    let invocations = match found.ok().and_then(Result::ok).map(|it| it.started) {
+    let invocations = match found.ok().and_then(Result::ok).map(|dependents| dependents.started) {
         Some(0) => return None,
         Some(1) => "1 unfinished invocation".to_owned(),
         Some(count) => format!("{count} unfinished invocations"),

@@ -52,10 +52,10 @@ pub(super) fn audit(context: &Context, sender: &Sender, id: InvocationId, accept
 
 impl Asked {
     pub(super) fn left_out(&self, id: InvocationId, target: String, obstacles: &[Obstacle]) -> LeftOut {
-        let messages: Vec<_> = obstacles.iter().map(|it| it.message.as_str()).collect();
+        let messages: Vec<_> = obstacles.iter().map(|obstacle| obstacle.message.as_str()).collect();
         let mut accept = Vec::new();
-        if obstacles.iter().all(|it| it.is_doubt) {
-            accept = names(self.accepted.iter().copied().chain(obstacles.iter().map(|it| it.reason)));
+        if obstacles.iter().all(|obstacle| obstacle.is_doubt) {
+            accept = names(self.accepted.iter().copied().chain(obstacles.iter().map(|obstacle| obstacle.reason)));
         }
         LeftOut {
             id: id.to_string(),
@@ -82,12 +82,13 @@ impl Asked {
             commands.push(restart(id, "--repair"));
         }
         // Only the earliest step of an invocation gets around all its doubts.
-        let steps = obstacles.iter().filter_map(|it| it.restart_from);
+        let steps = obstacles.iter().filter_map(|obstacle| obstacle.restart_from);
         if let Some((id, step)) = steps.reduce(|first, next| if next.0 == first.0 { first.min(next) } else { first }) {
             commands.push(restart(id, &format!("--from {step} --dry-run")));
         }
         // With these two, the restart would get stuck or fail again.
-        let is_futile = obstacles.iter().any(|it| matches!(it.reason, Reason::OtherSteps | Reason::RetainedFailure));
+        let is_futile =
+            obstacles.iter().any(|obstacle| matches!(obstacle.reason, Reason::OtherSteps | Reason::RetainedFailure));
         if !accept.is_empty() && !is_futile {
             let mode = if self.is_repair { "--repair " } else { "" };
             commands.push(restart(id, &format!("{mode}--accept {}", accept.join(","))));
@@ -101,7 +102,7 @@ impl Asked {
 
 /// Each name once, in the order of the alphabet.
 fn names(reasons: impl IntoIterator<Item = Reason>) -> Vec<String> {
-    let mut names: Vec<_> = reasons.into_iter().map(|it| name(it).as_str().to_owned()).collect();
+    let mut names: Vec<_> = reasons.into_iter().map(|reason| name(reason).as_str().to_owned()).collect();
     names.sort();
     names.dedup();
     names

@@ -82,20 +82,22 @@ async fn incidents(
     };
     visit_all(client, &scopes, count).await?;
     let found = incidents.found;
-    let has_all_causes = found.keys().all(|it| it.cause.is_some());
-    let (waiting, found): (Vec<_>, Vec<_>) = found.into_iter().partition(|(it, _)| it.waits_for_runner());
+    let has_all_causes = found.keys().all(|signature| signature.cause.is_some());
+    let (waiting, found): (Vec<_>, Vec<_>) = found.into_iter().partition(|(signature, _)| signature.waits_for_runner());
     let mut all: Vec<_> =
         found.into_iter().map(|(signature, incident)| body(&schema, &visible, signature, incident)).collect();
     if !waiting.is_empty() {
         let report = context.engine.runners().await;
-        all.extend(waiting.into_iter().filter_map(|it| waiting_body(&schema, &visible, &report, it)));
+        all.extend(waiting.into_iter().filter_map(|incident| waiting_body(&schema, &visible, &report, incident)));
     }
-    for ((service, handler, id), trouble_sum) in stranded.iter().flat_map(|it| it.iter()) {
+    for ((service, handler, id), trouble_sum) in stranded.iter().flat_map(|sums| sums.iter()) {
         if is_listed(service, handler) {
             all.push(stranded_body(&schema, &visible, [service, handler], *id, trouble_sum));
         }
     }
-    all.sort_by_key(|it| (it.kind == Kind::Failed, it.kind == Kind::Stranded, Reverse(it.count)));
+    all.sort_by_key(|incident| {
+        (incident.kind == Kind::Failed, incident.kind == Kind::Stranded, Reverse(incident.count))
+    });
     let more = all.len().saturating_sub(INCIDENTS_MAX);
     all.truncate(INCIDENTS_MAX);
     Ok(Json(Incidents { more, complete: incidents.complete && stranded.is_some() && has_all_causes, incidents: all }))
@@ -110,7 +112,7 @@ fn stranded_body(
     trouble_sum: &TroubleSum,
 ) -> Incident {
     let current = schema.resolve_retained(service, handler).ok();
-    let move_to = current.map(|it| it.deployment).filter(|it| *it != id);
+    let move_to = current.map(|current| current.deployment).filter(|deployment| *deployment != id);
     Incident {
         kind: Kind::Stranded,
         service: service.to_owned(),
@@ -120,7 +122,7 @@ fn stranded_body(
         latest: time_of(trouble_sum.latest),
         deployments: releases(schema, visible, [service, handler], &[(id, trouble_sum.count)].into()),
         advice: move_to.map(|_| Advice::Move),
-        move_to: move_to.map(|it| it.to_string()),
+        move_to: move_to.map(|deployment| deployment.to_string()),
         ..Incident::default()
     }
 }
@@ -164,13 +166,13 @@ fn body(schema: &Schema, visible: &Visible, signature: Signature, incident: Grou
         kind: if signature.has_failed { Kind::Failed } else { Kind::Stuck },
         service: signature.service,
         handler: signature.handler,
-        error_code: Some(signature.documented_code).filter(|it| !it.is_empty()),
+        error_code: Some(signature.documented_code).filter(|code| !code.is_empty()),
         count: incident.trouble_sum.count,
         retrying: count(TroubleKind::Retrying),
         paused: count(TroubleKind::Paused),
         since: time_of(incident.trouble_sum.since),
         latest: time_of(incident.trouble_sum.latest),
-        cause: incident.trouble_sum.message.or(signature.cause).filter(|it| !it.is_empty()),
+        cause: incident.trouble_sum.message.or(signature.cause).filter(|cause| !cause.is_empty()),
         deployments,
         action: advice.as_ref().and_then(action),
         move_to: None,

@@ -95,7 +95,7 @@ async fn list(
     Readable(visible): Readable,
     Query(query): Query<ListQuery>,
 ) -> Result<Response, AdminError> {
-    let limit = query.limit.filter(|it| *it > 0).unwrap_or(LIST_DEFAULT).min(LIST_MAX);
+    let limit = query.limit.filter(|limit| *limit > 0).unwrap_or(LIST_DEFAULT).min(LIST_MAX);
     let filter = InvocationFilter {
         service: query.service,
         key: query.key,

@@ -35,7 +35,7 @@ impl LargeFailures {
             return Json(body).into_response();
         }
         let mut others = json!(body);
-        let list = others.as_object_mut().and_then(|it| it.remove(name));
+        let list = others.as_object_mut().and_then(|object| object.remove(name));
         let Some(Value::Array(list)) = list else {
             unreachable!("the body has no list {name}");
         };

@@ -162,7 +162,7 @@ impl RuleRequest {
         let similar = closest(name, schema.services().map(|service| &*service.name));
         let hint = |kind: &str, name: &str, rest: &str| format!("; did you mean `{kind}:{name}{rest}`?");
         match (kind, schema.service(name).ok()) {
-            ("", _) => similar.filter(|it| it.eq_ignore_ascii_case(name)).map(|service| {
+            ("", _) => similar.filter(|similar| similar.eq_ignore_ascii_case(name)).map(|service| {
                 let hint = hint("service", service, rest);
                 format!("`{pattern}` is a scope, and matches only invocations that are sent with it{hint}")
             }),

@@ -79,7 +79,7 @@ async fn plan_operation(
     let found = search_page(context.engine.partitions(), &search, &may_read, after, limit).await?;
     let matches = found.len() as u64;
     let next = found.get(limit - 1).map(|last| last.info.id.to_string());
-    let scopes = found.iter().filter_map(|it| it.info.scope.clone()).collect();
+    let scopes = found.iter().filter_map(|stored| stored.info.scope.clone()).collect();
     let asked = Asked {
         is_repair: operation == "repair",
         deployment: in_body(options.continue_on.as_deref(), DeploymentChoice::Latest)?,
@@ -92,12 +92,12 @@ async fn plan_operation(
     let page = match &*operation {
         "repair" => planner.repairs(found, &is_match, replayer).await?,
         "dismiss" => {
-            let open = found.iter().filter(|it| incident_of(it).is_some());
-            Page { selected: open.map(|it| (it.info.id, 0)).collect(), ..Page::default() }
+            let open = found.iter().filter(|stored| incident_of(stored).is_some());
+            Page { selected: open.map(|stored| (stored.info.id, 0)).collect(), ..Page::default() }
         }
         "restart-as-new" => planner.restarts(found, &is_match).await?,
         "cancel" | "kill" => Page { selected: planner.order(found, &is_match).await?, ..Page::default() },
-        _ => Page { selected: found.iter().map(|it| (it.info.id, 0)).collect(), ..Page::default() },
+        _ => Page { selected: found.iter().map(|stored| (stored.info.id, 0)).collect(), ..Page::default() },
     };
     Ok(Json(Plan { status, matches, scopes, next, ..body(page, &asked) }))
 }

@@ -96,7 +96,7 @@ async fn complete(
     let invalid = |reason| AdminError::Field { field: "awakeable_id", reason };
     let foreign = || invalid(format!("use the id of an awakeable of {id}, which starts with sign_"));
     // Other signals include the cancellation.
-    let is_awakeable = |it: &AwakeableId| NotificationId::Signal(it.signal).awakeable().is_some();
+    let is_awakeable = |id: &AwakeableId| NotificationId::Signal(id.signal).awakeable().is_some();
     let awakeable = awakeable.parse().ok().filter(is_awakeable).ok_or_else(foreign)?;
     let inspected = inspect(context.engine.partitions(), id, Detail::Waits).await?;
     let inspected = inspected.ok_or(AdminError::InvocationNotFound(id))?;
@@ -125,7 +125,9 @@ async fn complete(
 async fn unfinished(context: &Context, id: InvocationId) -> Result<Inspected, AdminError> {
     match inspect(context.engine.partitions(), id, Detail::Waits).await? {
         None => Err(AdminError::InvocationNotFound(id)),
-        Some(it) if it.stored.info.status == InvocationStatus::Completed => Err(AdminError::AlreadyCompleted(id)),
+        Some(inspected) if inspected.stored.info.status == InvocationStatus::Completed => {
+            Err(AdminError::AlreadyCompleted(id))
+        }
         Some(inspected) => Ok(inspected),
     }
 }

@@ -125,7 +125,7 @@ async fn move_to(
     }
     let id = id_in_path("deployment", id)?;
     let moves = run(&context, id, &body.invocation_ids, Some(&body)).await?;
-    if moves.0.results.iter().any(|it| it.moved == Some(true)) {
+    if moves.0.results.iter().any(|result| result.moved == Some(true)) {
         warnings.add(RANDOM_VALUES_UNCHECKED);
     }
     Ok(moves)
@@ -390,7 +390,9 @@ impl Check<'_> {
         let protocols = deployment.min_protocol_version..=deployment.max_protocol_version;
         match self.schema.resolve_at(deployment.id, &target.service, &target.handler) {
             Err(_) => Some(format!("the deployment lacks the handler {}/{}", target.service, target.handler)),
-            Ok(it) if (it.service_kind, it.handler_kind) != (target.service_kind, target.handler_kind) => {
+            Ok(offered)
+                if (offered.service_kind, offered.handler_kind) != (target.service_kind, target.handler_kind) =>
+            {
                 Some("the handler has another type".to_owned())
             }
             Ok(_) if stored.info.deployment.is_some() && !protocols.contains(&protocol) => {
@@ -445,5 +447,5 @@ fn set_difference(result: &mut ReplayResult, verdict: VerdictName, difference: D
     result.verdict = verdict;
     result.step = Some(difference.step);
     result.reason = Some(difference.to_string());
-    result.message = Some(difference.message).filter(|it| !it.is_empty());
+    result.message = Some(difference.message).filter(|message| !message.is_empty());
 }

@@ -76,17 +76,19 @@ pub(super) fn awaited(report: &Report, name: &str) -> Awaited {
     let found = report.names.get(name);
     let tunnels = || found.into_iter().flat_map(|runners| &runners.tunnels);
     // A program that computes can be too busy for pings, which does not matter while it has no free slot.
-    let is_silent = |it: &TunnelReport| it.state == TunnelState::Silent;
-    let is_ready = |it: &&TunnelReport| it.state == TunnelState::Ready || is_silent(it) && it.slots <= it.running;
+    let is_silent = |tunnel: &TunnelReport| tunnel.state == TunnelState::Silent;
+    let is_ready = |tunnel: &&TunnelReport| {
+        tunnel.state == TunnelState::Ready || is_silent(tunnel) && tunnel.slots <= tunnel.running
+    };
     let is_deadlocked = |tunnel: &TunnelReport| tunnel.slots > 0 && tunnel.idle >= tunnel.slots;
     let deadlock = || tunnels().any(is_deadlocked).then(|| DEADLOCK.to_owned());
     let ready: BTreeSet<_> =
-        tunnels().filter(|tunnel| is_ready(tunnel) && !is_deadlocked(tunnel)).map(|it| &it.runner).collect();
+        tunnels().filter(|tunnel| is_ready(tunnel) && !is_deadlocked(tunnel)).map(|tunnel| &tunnel.runner).collect();
     let silence = || tunnels().any(is_silent).then(|| "it answers no pings".to_owned());
     Awaited {
         name: name.to_owned(),
         ready: ready.len(),
-        left_at: found.and_then(|it| it.left_at).map(|at| time_of(Timestamp(at))),
-        problem: tunnels().find_map(|it| runner(it.clone()).problem).or_else(silence).or_else(deadlock),
+        left_at: found.and_then(|found| found.left_at).map(|at| time_of(Timestamp(at))),
+        problem: tunnels().find_map(|tunnel| runner(tunnel.clone()).problem).or_else(silence).or_else(deadlock),
     }
 }

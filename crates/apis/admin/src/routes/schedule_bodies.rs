@@ -165,7 +165,7 @@ impl DefinitionBody {
 
     /// The definition that replaces `existing`. The error is the reason why it is invalid.
     pub(super) fn definition(self, existing: Option<&Schedule>) -> Result<ScheduleDefinition, String> {
-        let former = existing.and_then(|it| it.definition.as_ref()?.times.as_ref());
+        let former = existing.and_then(|schedule| schedule.definition.as_ref()?.times.as_ref());
         let times = self.times(former.map_or(&[], |times| &times.cron))?;
         let headers = self.headers.into_iter();
         let mut headers: BTreeMap<_, _> = headers.map(|(name, value)| (name.to_ascii_lowercase(), value)).collect();

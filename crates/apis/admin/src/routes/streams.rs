@@ -79,16 +79,16 @@ async fn messages(
 }
 
 fn describe(page: &StreamPage) -> StreamMessages {
-    let appends = page.chunks.iter().map(|it| &it.data[..]);
+    let appends = page.chunks.iter().map(|chunk| &chunk.data[..]);
     let texts: Result<Vec<_>, _> = appends.clone().map(std::str::from_utf8).collect();
     let messages = match &texts {
         Ok(texts) if is_same_type(&page.content_type, JSON) => {
             let array = format!("[{}]", texts.join(","));
             let messages: Vec<&RawValue> = serde_json::from_str(&array).unwrap_or_default();
-            messages.iter().map(|it| it.get().to_owned()).collect()
+            messages.iter().map(|message| message.get().to_owned()).collect()
         }
-        Ok(texts) => texts.iter().map(|it| (*it).to_owned()).collect(),
-        Err(_) => appends.map(|it| STANDARD.encode(it)).collect(),
+        Ok(texts) => texts.iter().map(|text| (*text).to_owned()).collect(),
+        Err(_) => appends.map(|bytes| STANDARD.encode(bytes)).collect(),
     };
     StreamMessages {
         content_type: page.content_type.clone(),

@@ -100,7 +100,7 @@ async fn create(
         created_at: Some(Timestamp::from_system(abide_clock::time_of_day())),
     };
     // Also finds the result of an earlier attempt of this request whose acknowledgement was lost.
-    let is_wanted = |it: &&Subscription| it.fulfills(&wanted) && (!has_id || it.id == wanted.id);
+    let is_wanted = |existing: &&Subscription| existing.fulfills(&wanted) && (!has_id || existing.id == wanted.id);
     let schema = context
         .change_schema(|schema| match schema.subscriptions().find(is_wanted) {
             Some(_) => Ok(schema.clone()),

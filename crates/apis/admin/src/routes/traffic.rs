@@ -55,7 +55,7 @@ async fn show(State(context): State<Arc<Context>>, Readable(visible): Readable) 
     let figures = figures_of_ramps(&context, &schema).await;
     let shares = schema.deployments().map(|deployment| share(&schema, deployment, &figures, &visible));
     Json(Traffic {
-        deployments: shares.filter(|it| !visible.is_limited() || !it.services.is_empty()).collect(),
+        deployments: shares.filter(|share| !visible.is_limited() || !share.services.is_empty()).collect(),
         releases: releases(&schema, Timestamp(0), |service| visible.covers_service(service)),
     })
 }
@@ -149,7 +149,7 @@ async fn change(
             .keys()
             .any(|name| schema.is_current(deployment.id, name) && !before.is_current(deployment.id, name))
     };
-    if !schema.deployments().any(|it| gains(&it)) && schema.ramps().eq(before.ramps()) {
+    if !schema.deployments().any(|deployment| gains(&deployment)) && schema.ramps().eq(before.ramps()) {
         warnings.add("the traffic has not changed: new invocations go to the same deployments as before");
     }
     if schema.ramp(id).is_some() {
@@ -239,7 +239,7 @@ fn share(schema: &Schema, deployment: &Deployment, figures: &Collected, visible:
         created_at: time_of(deployment.created_at),
         state: match schema.ramp(id) {
             Some(_) => TrafficState::Candidate,
-            None if deployment.services.keys().any(|it| schema.is_standby(id, it)) => TrafficState::Standby,
+            None if deployment.services.keys().any(|service| schema.is_standby(id, service)) => TrafficState::Standby,
             None if schema.has_traffic(deployment) => TrafficState::Current,
             None => TrafficState::Previous,
         },
@@ -250,7 +250,7 @@ fn share(schema: &Schema, deployment: &Deployment, figures: &Collected, visible:
 
 fn ramp_body(id: DeploymentId, ramp: &Ramp, figures: &Collected, visible: &Visible) -> RampStatus {
     let (evidence, review) = figures.report.reviewed(id, ramp);
-    let obstacle = review.and_then(|it| it.obstacle.as_deref());
+    let obstacle = review.and_then(|review| review.obstacle.as_deref());
     let may_read = |service: &str| visible.covers_service(service);
     let handlers = || evidence.handlers().filter(|(name, _)| service_in(name).is_some_and(may_read));
     let total: Comparison = handlers().map(|(_, both)| both).sum();
@@ -270,7 +270,7 @@ fn ramp_body(id: DeploymentId, ramp: &Ramp, figures: &Collected, visible: &Visib
         handlers: handlers.collect(),
         min_invocations: ramp.plan.invocations_min,
         held: match evidence.judge(ramp) {
-            _ if review.is_some_and(|it| it.is_paused) => obstacle.map(str::to_owned),
+            _ if review.is_some_and(|review| review.is_paused) => obstacle.map(str::to_owned),
             Judgement::Sound(_) => obstacle.or(missing).map(str::to_owned),
             Judgement::Doubtful(text) | Judgement::Worse(text) => Some(readable(&text, may_read)),
         },
@@ -306,7 +306,7 @@ fn readable(judgement: &str, may_read: impl Fn(&str) -> bool) -> String {
 /// The registrations and the changes of the traffic from `since` on that concern a wanted service.
 pub(super) fn releases(schema: &Schema, since: Timestamp, is_wanted: impl Fn(&str) -> bool) -> Vec<Release> {
     let registered = schema.deployments().filter(|deployment| deployment.services.keys().any(|name| is_wanted(name)));
-    let registered = registered.map(|it| (it.created_at, it.id, "registered", ""));
+    let registered = registered.map(|deployment| (deployment.created_at, deployment.id, "registered", ""));
     let changed = schema.releases().iter().filter(|release| release.services.iter().any(|name| is_wanted(name)));
     let changed = changed.map(|release| {
         let kind = match release.kind {

@@ -48,7 +48,7 @@ async fn why(
     let id = parse_id(&id)?;
     let mut chain = explain(context.engine.partitions(), id).await?;
     let is_hidden = |info: &InvocationInfo| !visible.covers_invocation(info.id, &info.target, info.scope.as_deref());
-    if let Some(hidden) = chain.links.iter().position(|(it, _)| is_hidden(&it.stored.info)) {
+    if let Some(hidden) = chain.links.iter().position(|(inspected, _)| is_hidden(&inspected.stored.info)) {
         chain.links.truncate(hidden);
         chain.end = ChainEnd::Cause;
     }
@@ -61,7 +61,7 @@ async fn why(
         ChainEnd::Deadlock => ("deadlock", Some(Advice::Cancel)),
         ChainEnd::Cut => ("cut", None),
     };
-    let mut links: Vec<_> = chain.links.iter().map(|(it, cause)| link(&schema, it, cause)).collect();
+    let mut links: Vec<_> = chain.links.iter().map(|(inspected, cause)| link(&schema, inspected, cause)).collect();
     if let Some((name, link)) = awaited_runners(&schema, last, cause).zip(links.last_mut()) {
         link.runners = Some(runners::awaited(&context.engine.runners().await, name));
         advice = Some(Advice::StartRunner);
@@ -100,7 +100,7 @@ fn link(schema: &Schema, inspected: &Inspected, cause: &Cause) -> Link {
         id: info.id.to_string(),
         target: info.target.to_string(),
         waits_for: name(cause).to_owned(),
-        blocked_by: inspected.stored.attempt.blocked.map(|it| it.name().to_owned()),
+        blocked_by: inspected.stored.attempt.blocked.map(|blocked| blocked.name().to_owned()),
         next: cause.next().map(|id| id.to_string()),
         deployment: inspected.stored.deployment().map(|id| id.to_string()),
         latest_deployment: other_deployment(schema, info).map(|id| id.to_string()),
@@ -147,7 +147,8 @@ fn link(schema: &Schema, inspected: &Inspected, cause: &Cause) -> Link {
 
 /// The failure with which the invocation has completed, unless it was cancelled, killed or restarted.
 fn open_failure(inspected: &Inspected) -> Option<String> {
-    let (code, message) = Trouble::of(&inspected.stored.row).filter(|it| it.kind == TroubleKind::Failed)?.failure?;
+    let (code, message) =
+        Trouble::of(&inspected.stored.row).filter(|trouble| trouble.kind == TroubleKind::Failed)?.failure?;
     // A handler can answer its cancellation with a failure of its own.
     (!inspected.is_cancelled()).then(|| format!("[{code}] {message}"))
 }
@@ -203,7 +204,8 @@ fn advice(schema: &Schema, inspected: &Inspected, cause: &Cause) -> Option<Advic
     let info = &inspected.stored.info;
     let current = schema.resolve_retained(&info.target.service, &info.target.handler).ok();
     // Its next attempt goes to the current deployment.
-    let has_left = info.deployment.is_none() && inspected.stored.deployment() != current.map(|it| it.deployment);
+    let has_left =
+        info.deployment.is_none() && inspected.stored.deployment() != current.map(|current| current.deployment);
     Some(match (cause, &info.last_failure) {
         (Cause::LostCallee(_), _) if inspected.is_cancelled() => Advice::Kill,
         (Cause::LostCallee(_), _) => Advice::Cancel,

@@ -140,6 +140,6 @@ impl IngressService {
 fn origin(parts: &Parts, port: &Port) -> String {
     let text = |name: &str| parts.headers.get(name)?.to_str().ok();
     let is_secure = text("x-forwarded-proto").map_or(port.has_tls, |scheme| scheme == "https");
-    let host = parts.uri.authority().map(|it| it.as_str()).or_else(|| text(header::HOST.as_str()));
+    let host = parts.uri.authority().map(|authority| authority.as_str()).or_else(|| text(header::HOST.as_str()));
     host.map_or_else(String::new, |host| format!("http{}://{host}", if is_secure { "s" } else { "" }))
 }

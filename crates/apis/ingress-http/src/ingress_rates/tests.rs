@@ -72,7 +72,7 @@ impl Cluster {
     }
 
     fn deliver(&mut self) {
-        while let Some((_, from, report)) = self.reports.pop_front_if(|it| it.0 <= self.now) {
+        while let Some((_, from, report)) = self.reports.pop_front_if(|(due, ..)| *due <= self.now) {
             for to in (0..self.leaders.len()).filter(|to| *to != from) {
                 self.ingresses[to].add_report(report.clone(), self.now);
             }

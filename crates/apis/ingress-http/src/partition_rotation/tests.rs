@@ -13,7 +13,7 @@ const SERVICES: [&str; 4] = ["S", "greeter", "Checkout", "mail.Sender"];
 
 fn leaders(nodes: u16, partitions: u16) -> Leaders {
     let leader = |partition: u16| Leader { node: NodeId((partition % nodes).into()), epoch: Epoch(1) };
-    (0..partitions).map(|it| (PartitionId(it), leader(it))).collect()
+    (0..partitions).map(|partition| (PartitionId(partition), leader(partition))).collect()
 }
 
 fn random(number: u32) -> u128 {

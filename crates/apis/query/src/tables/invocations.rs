@@ -103,7 +103,7 @@ pub(super) fn is_visible(row: &mut Row, visible: &Visible) -> bool {
     visible.covers(Handler {
         service: &row.target.service,
         handler: Some(&row.target.handler),
-        scope: row.invocation.concurrency_scope.as_ref().map(|it| it.scope.as_str()),
+        scope: row.invocation.concurrency_scope.as_ref().map(|scoped| scoped.scope.as_str()),
     })
 }
 

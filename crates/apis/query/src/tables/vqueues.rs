@@ -266,8 +266,8 @@ impl Queue {
         if self.service.is_none() {
             let concurrency_scope = invocation.concurrency_scope.as_deref();
             self.service = Some(row.target.service.clone());
-            self.scope = concurrency_scope.map(|it| it.scope.clone());
-            self.limit_key = concurrency_scope.and_then(|it| it.limit_key.clone());
+            self.scope = concurrency_scope.map(|scoped| scoped.scope.clone());
+            self.limit_key = concurrency_scope.and_then(|scoped| scoped.limit_key.clone());
             self.created_at = invocation.created_at;
         }
         self.created_at = self.created_at.min(invocation.created_at);

@@ -170,7 +170,7 @@ impl Issuer {
         }
         let is_for_this_cluster = match claim("aud") {
             Value::String(audience) => *audience == self.audience,
-            Value::Array(audiences) => audiences.iter().any(|it| *it == self.audience),
+            Value::Array(audiences) => audiences.iter().any(|audience| *audience == self.audience),
             _ => return Err(invalid("aud")),
         };
         if !is_for_this_cluster {

@@ -32,7 +32,7 @@ impl Node {
     }
 
     fn compare(&mut self, members: usize, others: &[i64]) {
-        let others: Vec<Reading> = others.iter().map(|it| self.reading(*it)).collect();
+        let others: Vec<Reading> = others.iter().map(|node| self.reading(*node)).collect();
         self.receive(members, &others);
     }
 

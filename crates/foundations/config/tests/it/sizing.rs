@@ -26,24 +26,24 @@ fn sizing(machine: Machine, variables: &[(&str, &str)]) -> Sizing {
 
 /// Workers, queries, log readers, spills, background jobs, subcompactions, cache shards, width of turns and table
 /// files.
-fn counts(it: &Sizing) -> [usize; 9] {
+fn counts(sizing: &Sizing) -> [usize; 9] {
     [
-        it.worker_threads,
-        it.query_threads,
-        it.log_reader_threads,
-        it.spill_threads,
-        it.background_jobs,
-        it.sub_compactions,
-        it.cache_shards,
-        it.turn_width,
-        it.files.store,
+        sizing.worker_threads,
+        sizing.query_threads,
+        sizing.log_reader_threads,
+        sizing.spill_threads,
+        sizing.background_jobs,
+        sizing.sub_compactions,
+        sizing.cache_shards,
+        sizing.turn_width,
+        sizing.files.store,
     ]
 }
 
 /// For databases, invocations, queries, requests and recent records.
 fn budgets_mib(sizing: &Sizing) -> [u64; 5] {
-    let it = sizing.budgets;
-    [it.databases, it.invoker, it.queries, it.ingress, it.records].map(|budget| budget.0 >> 20)
+    let budgets = sizing.budgets;
+    [budgets.databases, budgets.invoker, budgets.queries, budgets.ingress, budgets.records].map(|budget| budget.0 >> 20)
 }
 
 #[test]
@@ -51,10 +51,10 @@ fn the_defaults_follow_cores_and_memory() {
     let mut table = String::new();
     for cores in CORES {
         for mib in MEMORY_MIB {
-            let it = sizing(machine(cores, mib), &[]);
-            let counts = counts(&it);
-            let budgets = budgets_mib(&it);
-            let running = it.budgets.invocations;
+            let sized = sizing(machine(cores, mib), &[]);
+            let counts = counts(&sized);
+            let budgets = budgets_mib(&sized);
+            let running = sized.budgets.invocations;
             writeln!(table, "{cores} cores, {mib} MiB: {counts:?} {budgets:?} {running}").unwrap();
         }
     }
@@ -139,11 +139,11 @@ fn an_option_replaces_each_value() {
         ("LOG_SERVER__RECORD_CACHE_MEMORY_SIZE", "105 MiB"),
         ("WORKER__INVOKER__CONCURRENT_INVOCATIONS_LIMIT", "300"),
     ];
-    let it = sizing(machine(32, 128 << 10), &options);
-    assert_eq!(counts(&it), [3, 5, 6, 7, 9, 10, 16, 12, 100]);
-    assert_eq!(budgets_mib(&it), [101, 102, 103, 104, 105]);
-    assert_eq!((it.files.log, it.budgets.invocations), (200, 300));
-    assert_eq!(it.compaction_threads(), 7);
+    let sized = sizing(machine(32, 128 << 10), &options);
+    assert_eq!(counts(&sized), [3, 5, 6, 7, 9, 10, 16, 12, 100]);
+    assert_eq!(budgets_mib(&sized), [101, 102, 103, 104, 105]);
+    assert_eq!((sized.files.log, sized.budgets.invocations), (200, 300));
+    assert_eq!(sized.compaction_threads(), 7);
 }
 
 #[test]

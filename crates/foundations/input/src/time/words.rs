@@ -34,7 +34,7 @@ pub(super) fn read(text: &str, context: &Context) -> Result<(DateTime, TimeZone)
     let mut words = words.filter(|word| !word.is_empty()).peekable();
     let mut parts = Parts::default();
     while let Some(word) = words.next() {
-        let half = words.next_if(|it| ["am", "pm"].contains(&&*it.to_ascii_lowercase()));
+        let half = words.next_if(|word| ["am", "pm"].contains(&&*word.to_ascii_lowercase()));
         let lower = [word, half.unwrap_or_default()].concat().to_ascii_lowercase();
         if has_year_after_slashes(&lower) {
             return Err("the day or the month can be first: begin with the year, such as 2027-01-31");

@@ -62,7 +62,7 @@ impl Recording {
     /// A legitimate wait after the last command and a new wait before it cause the same error. The first request
     /// therefore shows that the handler reaches that command, and the second that its arguments are the same.
     pub fn probes(&self) -> Vec<Probe<'_>> {
-        let commands: Vec<_> = self.journal.iter().filter(|it| it.is_command()).collect();
+        let commands: Vec<_> = self.journal.iter().filter(|entry| entry.is_command()).collect();
         let kinds: &[bool] = match commands[..] {
             [] | [_] => &[],
             [.., last] if last.ty == MessageType::Output.code() => &[false],
@@ -197,7 +197,7 @@ impl Probe<'_> {
             Ok(Command::OneWayCall(call)) => format!("{}/{}", call.service, call.handler),
             _ => entry.command_name(),
         };
-        let mut indexes = (0..).zip(&self.recording.journal).filter(|(_, it)| it.is_command());
+        let mut indexes = (0..).zip(&self.recording.journal).filter(|(_, entry)| entry.is_command());
         Difference {
             step: indexes.nth(step as usize).map_or(0, |(index, _)| index),
             recorded: entry.message_type().map_or(name.clone(), |ty| title(ty, &name)),

@@ -15,7 +15,7 @@ pub fn is_tested(sdk_version: &str) -> bool {
         return false;
     };
     let numbers = version.trim_start_matches('v').split(|c: char| !c.is_ascii_digit());
-    let numbers: Vec<u32> = numbers.take(3).map_while(|it| it.parse().ok()).collect();
+    let numbers: Vec<u32> = numbers.take(3).map_while(|part| part.parse().ok()).collect();
     let mut tested = TESTED_SDKS.iter();
     numbers.len() == 3 && tested.any(|(name, oldest)| *name == sdk && oldest[..] <= numbers[..])
 }

@@ -45,7 +45,7 @@ fn each_request_has_a_barrier_among_its_announced_entries() {
         decoder.push(probe.body());
         let mut frames = std::iter::from_fn(|| decoder.next_frame().unwrap());
         let start = proto::Start::decode(frames.next().unwrap().payload).unwrap();
-        let types: Vec<_> = frames.filter_map(|it| MessageType::from_code(it.ty)).collect();
+        let types: Vec<_> = frames.filter_map(|frame| MessageType::from_code(frame.ty)).collect();
         assert_eq!((start.known_entries as usize, &types[..]), (expected.len(), expected));
     }
 }

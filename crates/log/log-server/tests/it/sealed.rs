@@ -91,7 +91,7 @@ impl Node {
     fn files(&self, extension: &str) -> Vec<PathBuf> {
         let entries = fs::read_dir(self.directory.path().join("journal")).unwrap();
         let paths = entries.map(|entry| entry.unwrap().path());
-        paths.filter(|it| it.extension().unwrap() == extension).collect()
+        paths.filter(|path| path.extension().unwrap() == extension).collect()
     }
 
     /// As [`Self::files`], while none is being deleted.
@@ -464,7 +464,7 @@ fn no_record_is_written_to_a_spare_file_that_was_deleted() {
     let mut spare = node.oldest_first("journal");
     spare.pop();
     assert!(!spare.is_empty());
-    spare.iter().for_each(|it| fs::remove_file(it).unwrap());
+    spare.iter().for_each(|path| fs::remove_file(path).unwrap());
     node.fill(&server, 5..8);
     drop(server);
     assert_readable(&node.start(), LOG, 1, 8);
@@ -476,7 +476,7 @@ struct Counted<T>(T, Arc<Counts>);
 impl Counted<Arc<dyn Disk>> {
     fn count(&self, content: io::Result<Vec<u8>>) -> io::Result<Vec<u8>> {
         self.1.reads.fetch_add(1, Relaxed);
-        let count = |it: &Vec<u8>| _ = self.1.read_bytes.fetch_add(it.len() as u64, Relaxed);
+        let count = |content: &Vec<u8>| _ = self.1.read_bytes.fetch_add(content.len() as u64, Relaxed);
         content.inspect(count)
     }
 }

@@ -50,7 +50,7 @@ pub fn append(server: &LogServer, log: PartitionId, lsn: u64, bytes: u64, trimme
         records: Arc::new([record]),
     };
     let (reply, answer) = channel();
-    server.append(request, Box::new(move |it| reply.send(it).unwrap()));
+    server.append(request, Box::new(move |response| reply.send(response).unwrap()));
     answer.recv().unwrap().outcome
 }
 

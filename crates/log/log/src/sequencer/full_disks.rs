@@ -12,7 +12,7 @@ impl Sequencer {
     /// reserve of that disk, so the leader must stop accepting commands that add data.
     pub fn lacks_space(&self) -> bool {
         let voters = || self.replicas.iter().filter(|replica| replica.votes() && replica.link != Link::Down);
-        voters().any(|it| it.is_full) && voters().filter(|it| !it.is_full).count() < self.write_quorum
+        voters().any(|voter| voter.is_full) && voters().filter(|voter| !voter.is_full).count() < self.write_quorum
     }
 
     /// Whether the next append to `replica` may use the reserve of its disk. A replica that is catching up from a log
@@ -25,7 +25,7 @@ impl Sequencer {
     /// that they have space again.
     pub(super) fn probe_full_disks(&mut self) {
         if self.lacks_space() {
-            for replica in self.replicas.iter_mut().filter(|it| it.is_full) {
+            for replica in self.replicas.iter_mut().filter(|replica| replica.is_full) {
                 replica.probe = true;
             }
         }

@@ -633,5 +633,5 @@ fn unfit_nodes_lead_only_if_no_fitter_replica_can() {
     assert_eq!(led_with(&[(1, Unfit::WrongClock)]), [0, 3, 3]);
     let partial = [(2, Unfit::PartlyReachable), (3, Unfit::CutOff)];
     assert_eq!(led_with(&partial), [6, 0, 0]);
-    assert_eq!(led_with(&[1, 2, 3].map(|it| (it, Unfit::WrongClock))), [6, 0, 0]);
+    assert_eq!(led_with(&[1, 2, 3].map(|node| (node, Unfit::WrongClock))), [6, 0, 0]);
 }

@@ -24,7 +24,7 @@ impl Replicas<'_> {
             table.get(partition).is_none_or(|placement| placement.replicas != **set)
         };
         let mut moving = Moving {
-            partitions: self.sets.iter().filter(changes).map(|it| *it.0).collect(),
+            partitions: self.sets.iter().filter(changes).map(|(partition, _)| *partition).collect(),
             copies: Copies::of(self.cluster),
         };
         for partition in (0..self.cluster.partitions).map(PartitionId) {
@@ -67,9 +67,10 @@ impl Replicas<'_> {
         let cluster = self.cluster;
         let loads = self.load.iter().map(|(node, load)| (*load, *node));
         // Only responding nodes give up replicas. A dead node keeps its replicas, because it will probably return.
-        let mut nodes: Vec<_> = loads.filter(|it| cluster.health(it.1).answers()).collect();
+        let mut nodes: Vec<_> = loads.filter(|(_, node)| cluster.health(*node).answers()).collect();
         nodes.sort_unstable();
-        let takers: Vec<(usize, NodeId)> = nodes.iter().filter(|it| self.receives(it.1, moving)).copied().collect();
+        let takers: Vec<(usize, NodeId)> =
+            nodes.iter().filter(|(_, node)| self.receives(*node, moving)).copied().collect();
         nodes.iter().rev().find_map(|&(most, from)| {
             let takers = takers.iter().take_while(|(least, _)| least + 2 <= most);
             // While other moves are in progress, the best nodes may have no room. A move to the next best node might
@@ -90,13 +91,13 @@ impl Replicas<'_> {
             .load
             .iter()
             .filter(|(node, _)| locations.contains(&self.location(**node)) && self.cluster.health(**node).answers());
-        let (count, sum) = compared.fold((0, 0), |(count, sum), it| (count + 1, sum + it.1));
+        let (count, sum) = compared.fold((0, 0), |(count, sum), (_, load)| (count + 1, sum + load));
         self.load[&to] * count < sum && sum < self.load[&from] * count
     }
 
     /// The partitions whose replica on `from` may move now.
     fn offered_by(&self, from: NodeId, moving: &Moving<'_>) -> Vec<PartitionId> {
-        let stored = self.sets.iter().filter(|(_, set)| set.contains(&from)).map(|it| *it.0);
+        let stored = self.sets.iter().filter(|(_, set)| set.contains(&from)).map(|(partition, _)| *partition);
         stored.filter(|partition| self.may_move(*partition, from, moving)).collect()
     }
 

@@ -190,7 +190,7 @@ impl Metadata {
         if !found.has_further {
             let reads: Vec<Read> = further.iter().map(|key| Read::new(key, &[])).collect();
             let each = futures::future::try_join_all(reads.iter().map(|read| self.find(read))).await?;
-            found.further = each.into_iter().filter_map(|it| it.document).collect();
+            found.further = each.into_iter().filter_map(|reply| reply.document).collect();
         }
         Ok(found.document.into_iter().chain(found.further).map(versioned).collect())
     }

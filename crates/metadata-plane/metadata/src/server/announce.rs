@@ -135,7 +135,7 @@ async fn look_for_other_cluster(core: &Core, address: &str) {
     check(core, &reply);
     // Another cluster may have taken over the former address of a member, for example that of a pod. This is harmless,
     // unless the address is configured or the server there has the member's name.
-    let is_configured = core.options.addresses.iter().any(|it| host_and_port(it) == address);
+    let is_configured = core.options.addresses.iter().any(|configured| host_and_port(configured) == address);
     if is_configured || member.is_some_and(|(_, entry)| entry.name == reply.name) {
         core.note_server(address, reply.fingerprint, reply.node);
     }

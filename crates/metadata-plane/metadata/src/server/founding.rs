@@ -45,7 +45,7 @@ impl Core {
             let replies = self.ask_all_addresses(silence).await?;
             // Ignore this server's own flag: a configured address can be another name for this server.
             let rivals = replies.iter().filter(|reply| ![0, own.1].contains(&reply.founder));
-            let first_rival = rivals.map(|it| (it.name.as_str(), it.founder)).min();
+            let first_rival = rivals.map(|rival| (rival.name.as_str(), rival.founder)).min();
             match first_rival {
                 None if had_flag => return Ok(turn),
                 None => turn.0.store(true, Ordering::SeqCst),

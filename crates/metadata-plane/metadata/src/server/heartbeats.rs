@@ -50,7 +50,7 @@ pub(super) async fn run(core: Arc<Core>, raft: Raft) {
         let leads = *core.leader.borrow() == core.node();
         let confirmed = leads.then(|| confirmed_at(&raft));
         unconfirmed = confirmed.map(|at| Unconfirmed::after_round(unconfirmed, at));
-        let is_silent = unconfirmed.is_some_and(|it| it.is_silent(options, patience));
+        let is_silent = unconfirmed.is_some_and(|unconfirmed| unconfirmed.is_silent(options, patience));
         core.is_silent.store(is_silent, Relaxed);
         if leads && raft.trigger().heartbeat().await.is_err() {
             return;

@@ -38,7 +38,7 @@ pub(super) fn load(database: &Database, directory: u64) -> io::Result<Progress> 
 
 /// Increases and stores this server's counter periodically, from its registration until it stops.
 pub(super) async fn count(core: Arc<Core>) {
-    let _ = core.registered.subscribe().wait_for(|it| *it).await.map(drop);
+    let _ = core.registered.subscribe().wait_for(|is_registered| *is_registered).await.map(drop);
     let mut stored_at = abide_clock::now();
     loop {
         abide_clock::sleep(MARK_INTERVAL).await;

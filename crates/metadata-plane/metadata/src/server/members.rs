@@ -196,7 +196,7 @@ fn members(core: &Core, raft: &Raft) -> Members {
 /// because it is large and changes often.
 fn draining_with_replicas(core: &Core) -> BTreeSet<u64> {
     let nodes = core.nodes();
-    let draining = nodes.members().filter(|(_, it)| it.state == NodeState::Draining);
+    let draining = nodes.members().filter(|(_, entry)| entry.state == NodeState::Draining);
     let mut draining: Vec<NodeId> = draining.map(|(node, _)| node).collect();
     if !draining.is_empty() {
         let table: PartitionTable = core.document().unwrap_or_default();
@@ -323,7 +323,7 @@ mod tests {
     /// The change of five voters and any further learners while the servers `down` do not answer.
     fn change_without(states: &str, down: &[u64]) -> Option<Change> {
         let all = 1..=states.len() as u64;
-        let answering: BTreeSet<u64> = all.clone().filter(|it| !down.contains(it)).collect();
+        let answering: BTreeSet<u64> = all.clone().filter(|node| !down.contains(node)).collect();
         let learners: BTreeSet<u64> = all.skip(5).collect();
         let members = Members {
             leader: 1,
@@ -363,7 +363,7 @@ mod tests {
                 }
             }
         }
-        let mut found: Vec<&str> = voters.iter().map(|it| locations[*it as usize - 1]).collect();
+        let mut found: Vec<&str> = voters.iter().map(|node| locations[*node as usize - 1]).collect();
         found.sort_unstable();
         found.join(" ")
     }

@@ -138,7 +138,7 @@ impl Progress {
         if let Some(mark) = marks.own.filter(|mark| mark.node == peer) {
             self.remember(mark, marks.memory() == Memory::Complete);
         }
-        let seen = marks.seen.iter().find(|it| it.directory == self.directory);
+        let seen = marks.seen.iter().find(|seen| seen.directory == self.directory);
         let memory = seen.map_or(Memory::Complete, |mark| self.memory_of(mark));
         self.record.diverged_from.retain(|node| *node != peer);
         match memory {
@@ -155,7 +155,7 @@ impl Progress {
     /// evidence. It is accepted only if `is_confirmed`, which means that the server has confirmed that it reached the
     /// mark known so far.
     fn remember(&mut self, mark: pb::Mark, is_confirmed: bool) {
-        match self.record.seen.iter_mut().find(|it| it.node == mark.node) {
+        match self.record.seen.iter_mut().find(|seen| seen.node == mark.node) {
             None => self.record.seen.push(mark),
             Some(known) if known.start == mark.start => {
                 if known.count < mark.count {

@@ -238,7 +238,7 @@ fn first_documents(core: &Core, spec: &pb::ProvisionSpec) -> Txn {
 fn service_keys(partitions: u16, documents: &[pb::FirstDocument]) -> ServiceKeys {
     if documents.is_empty() {
         ServiceKeys::of_new_cluster(partitions)
-    } else if documents.iter().any(|it| it.key == keys::MANY_SERVICE_KEYS) {
+    } else if documents.iter().any(|document| document.key == keys::MANY_SERVICE_KEYS) {
         ServiceKeys::Many
     } else {
         ServiceKeys::Few

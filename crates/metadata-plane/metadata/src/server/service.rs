@@ -102,7 +102,7 @@ impl Service {
         };
         let entries = append.entries.iter().map(|entry| entry.log_id);
         let mut positions = append.prev_log_id.into_iter().chain(entries);
-        if positions.any(|it| it.index <= applied.index && applied.leader_id < it.leader_id)
+        if positions.any(|position| position.index <= applied.index && applied.leader_id < position.leader_id)
             && raft.server_metrics().borrow_watched().vote.leader_id <= append.vote.leader_id
         {
             let node = NodeId(u32::try_from(append.vote.leader_id.node_id).unwrap_or(0));

@@ -154,7 +154,7 @@ async fn a_founder_with_a_new_directory_does_not_elect_itself_while_it_replays_t
             client.commit(txn).await.unwrap();
         }
     }
-    let has_three_voters = |it: &abide_metadata::ServerStatus| it.voters.len() == 3 && !it.changing;
+    let has_three_voters = |status: &abide_metadata::ServerStatus| status.voters.len() == 3 && !status.changing;
     until("three voters", &nodes, has_three_voters).await;
     nodes.remove(0).kill().await;
 
@@ -176,7 +176,7 @@ async fn a_founder_with_a_new_directory_does_not_elect_itself_while_it_replays_t
     nodes.push(founder.await);
     let server = nodes[2].server.clone();
     let joining = tokio::spawn(async move { server.join().await.map(drop) });
-    until("the first entries", &nodes[2..], |it| it.voters == [NodeId(1)]).await;
+    until("the first entries", &nodes[2..], |status| status.voters == [NodeId(1)]).await;
     let term = nodes[2].server.status().term;
     tokio::time::sleep(4 * timeout).await;
     assert_eq!(nodes[2].server.status().term, term);

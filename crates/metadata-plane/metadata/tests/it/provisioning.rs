@@ -119,7 +119,7 @@ async fn no_cluster_is_created_while_a_configured_address_is_silent() {
     let tool = options(&[]);
     let provision = || Metadata::provision(&addresses[0], "", ProvisionSettings::default(), &tool);
     let refused = provision().await;
-    let names_it = matches!(&refused, Err(ProvisionError::Waiting(it)) if it.contains(&addresses[1]));
+    let names_it = matches!(&refused, Err(ProvisionError::Waiting(reason)) if reason.contains(&addresses[1]));
     assert!(names_it, "{refused:?}");
     let _second = Node::start("n2", directories[1].path(), second, options(&addresses)).await;
     provision().await.unwrap();
@@ -173,14 +173,14 @@ async fn founders_that_start_together_create_one_cluster() {
     let ports = ports::<3>().await;
     // Each server also reaches itself under a second name.
     let mut seeds = addresses(&ports);
-    seeds.extend(addresses(&ports).iter().map(|it| it.replace("127.0.0.1", "localhost")));
+    seeds.extend(addresses(&ports).iter().map(|address| address.replace("127.0.0.1", "localhost")));
     let directories = [(); 3].map(|()| TempDir::new().unwrap());
     let mut nodes = Vec::new();
     for ((name, port), directory) in ["n1", "n2", "n3"].into_iter().zip(ports).zip(&directories) {
         nodes.push(Node::start(name, directory.path(), port, founding(&seeds)).await);
     }
     let joined = futures::future::join_all(nodes.iter().map(Node::join)).await;
-    let fingerprints: Vec<u64> = joined.iter().map(|(_, it)| it.fingerprint).collect();
+    let fingerprints: Vec<u64> = joined.iter().map(|(_, identity)| identity.fingerprint).collect();
     assert_eq!(fingerprints, [fingerprints[0]; 3]);
 }
 

@@ -170,7 +170,7 @@ impl Trial {
 
     fn evidence(&mut self, now: u64) -> Evidence {
         let mut all = self.ended.clone();
-        let patience: Vec<_> = self.handlers.iter().map(|it| all.patience(&it.name, &self.ramp)).collect();
+        let patience: Vec<_> = self.handlers.iter().map(|handler| all.patience(&handler.name, &self.ramp)).collect();
         self.open.retain(|call| {
             let name = &self.handlers[call.handler].name;
             let age = now - call.at;
@@ -196,7 +196,7 @@ fn a_candidate_with_one_broken_handler_is_never_promoted_after_ten_calls() {
         if trial.defective_calls >= 10 || matches!(judgement, Some(Judgement::Worse(_))) {
             assert!(!matches!(judgement, Some(Judgement::Sound(_))), "seed {seed}: {judgement:?}");
             exposed += 1;
-            named += u32::from(matches!(judgement, Some(Judgement::Worse(it)) if it.starts_with("S/h0 ")));
+            named += u32::from(matches!(judgement, Some(Judgement::Worse(reason)) if reason.starts_with("S/h0 ")));
         }
     }
     println!("{named} of {exposed} were rolled back, naming the handler");

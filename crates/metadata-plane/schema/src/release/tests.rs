@@ -133,7 +133,7 @@ fn a_ramp_ends_with_the_promotion() {
     assert!((450..550).contains(&share(&schema, V2)));
     let schema = advance_ramp(&schema, V2, NOW, "").unwrap();
     assert_eq!((share(&schema, V2), schema.ramp(V2)), (1000, None));
-    let kinds: Vec<_> = schema.releases().iter().map(|it| it.kind).collect();
+    let kinds: Vec<_> = schema.releases().iter().map(|release| release.kind).collect();
     assert_eq!(kinds, [ReleaseKind::RampStarted, ReleaseKind::Promoted]);
 }
 
@@ -193,7 +193,7 @@ fn a_dropped_handler_runs_where_it_was_released() {
         schema = promote(&add(&schema, other, register_standby, &["Other/h"]), other, NOW).unwrap();
     }
     assert_eq!(schema.releases().len(), 51);
-    assert_eq!([V1, V2].map(|it| callee(&schema, it, "new")), [Some(V2); 2]);
+    assert_eq!([V1, V2].map(|caller| callee(&schema, caller, "new")), [Some(V2); 2]);
     assert!(schema.resolve("S", "new").is_err());
 }
 
@@ -201,7 +201,7 @@ fn a_dropped_handler_runs_where_it_was_released() {
 fn only_its_own_invocations_reach_an_unreleased_deployment() {
     let schema = add(&Schema::default(), V1, register, &["Other/h"]);
     let schema = add(&schema, V2, register_standby, &["S/h"]);
-    assert_eq!([V1, V2].map(|it| callee(&schema, it, "h")), [None, Some(V2)]);
+    assert_eq!([V1, V2].map(|caller| callee(&schema, caller, "h")), [None, Some(V2)]);
     let grown = update_deployment(&schema, V2, discovered(V2, &["S/h", "Other/h"]), true).unwrap();
     assert!(grown.is_current(V1, "Other"));
 }
@@ -210,7 +210,7 @@ fn only_its_own_invocations_reach_an_unreleased_deployment() {
 fn calls_keep_the_type_of_service_that_their_caller_knows() {
     let schema = add(&Schema::default(), V1, register, &["S/*/h"]);
     let schema = add(&schema, V2, register, &["S/h"]);
-    assert_eq!([V1, V2].map(|it| callee(&schema, it, "h")), [Some(V1), Some(V2)]);
+    assert_eq!([V1, V2].map(|caller| callee(&schema, caller, "h")), [Some(V1), Some(V2)]);
 }
 
 #[test]
@@ -290,7 +290,7 @@ fn no_sequence_of_releases_revives_a_setting_or_drops_one_silently() {
                 1 => update_deployment(&schema, id, discovered(id, handlers), true).ok(),
                 2 => try_add(&schema, id, register_standby, handlers).ok(),
                 3 => start_ramp(&schema, id, &plan(&[5, 100]), at).ok(),
-                4 => advance_ramp(&schema, schema.ramps().next().map_or(id, |it| it.0), at, "").ok(),
+                4 => advance_ramp(&schema, schema.ramps().next().map_or(id, |(candidate, _)| candidate), at, "").ok(),
                 5 => promote(&schema, id, at).ok(),
                 6 => roll_back(&schema, id, at, "").ok(),
                 _ => schema.without_deployment(id),
@@ -323,7 +323,7 @@ fn random_settings(random: &mut SmallRng, at: Timestamp) -> ServiceChanges {
 
 /// Checks what a change of deployments has done to the settings of `S`.
 fn check_settings(before: &Schema, after: &Schema, is_discovered: bool, place: &str) {
-    let said = side_effects(before, after).into_iter().find(|it| it.starts_with("S: ")).unwrap_or_default();
+    let said = side_effects(before, after).into_iter().find(|line| line.starts_with("S: ")).unwrap_or_default();
     let old = before.service("S").ok();
     let new = after.service("S").ok();
     let [old_expiry, new_expiry] = [old, new].map(|service| service.and_then(|service| service.state_limits.expiry));

@@ -50,7 +50,7 @@ fn free_space(server: &Weak<LogServer>, stores: &Weak<PartitionStores>, stop: &C
             let room = || server.as_ref().map_or(u64::MAX, |server| server.room_for_deletions());
             // This also tells an idle log server that its disk has become full, or has space again.
             room();
-            let is_full = server.as_ref().is_some_and(|it| it.is_full());
+            let is_full = server.as_ref().is_some_and(|server| server.is_full());
             stores.set_disk_full(is_full);
             let begun = Instant::now();
             if !is_full {

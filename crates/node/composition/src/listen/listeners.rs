@@ -127,7 +127,7 @@ impl Listeners {
         let local = |listener: Option<&TcpListener>| listener?.local_addr().ok();
         // The configuration decides whether runners need TLS, so a scheme in their address does not count.
         let for_runners =
-            config.dial_in.advertised_address.as_deref().and_then(|it| abide_input::address::url(it).ok());
+            config.dial_in.advertised_address.as_deref().and_then(|address| abide_input::address::url(address).ok());
         let for_runners =
             for_runners.and_then(|url| Some(format!("{}://{}", scheme(config, Port::DialIn), url.authority()?)));
         let listed = [

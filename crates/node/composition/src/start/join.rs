@@ -69,7 +69,7 @@ async fn register(state: &NodeState) -> Result<(Metadata, Joined), NodeError> {
 fn timed_out(state: &NodeState) -> NodeError {
     let config = &state.config;
     let waited = state.config.initialization_timeout;
-    let obstacle = state.server.get().and_then(|it| it.provisioning_obstacle());
+    let obstacle = state.server.get().and_then(|server| server.provisioning_obstacle());
     let reason = match obstacle {
         Some(obstacle) => obstacle,
         None if !data_dir::is_claimed(&config.node_dir()) => {

@@ -101,7 +101,7 @@ pub(crate) fn hold(path: &Path) -> Result<fs::File, DataDirError> {
 /// Whether a process [holds](hold) the directory.
 pub(super) fn is_held(path: &Path) -> bool {
     let directory = fs::File::open(path);
-    directory.is_ok_and(|it| matches!(it.try_lock(), Err(fs::TryLockError::WouldBlock)))
+    directory.is_ok_and(|directory| matches!(directory.try_lock(), Err(fs::TryLockError::WouldBlock)))
 }
 
 /// Whether a node has ever started with this directory.

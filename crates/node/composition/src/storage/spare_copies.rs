@@ -58,7 +58,7 @@ fn databases(node: &Path) -> [Database; 3] {
 /// Repairs the files in the directory of a node. Call it before the databases are opened.
 pub(crate) fn repair_all(node: &Path) {
     for database in &mut databases(node) {
-        database.run(|it| it.repair(true));
+        database.run(|copies| copies.repair(true));
     }
 }
 
@@ -71,7 +71,7 @@ pub(crate) fn follow(node: &Path, stop: &CancellationToken) {
         for database in &mut databases {
             database.run(Database::update);
             if checks {
-                database.run(|it| it.repair(false));
+                database.run(|copies| copies.repair(false));
                 checked = Instant::now();
             }
         }
@@ -95,9 +95,9 @@ impl Database {
     }
 
     fn names(&self, dir: &Path) -> io::Result<Vec<String>> {
-        let names = fs::read_dir(dir)?.map(|it| Ok(it?.file_name().to_string_lossy().into_owned()));
+        let names = fs::read_dir(dir)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
         let names: Vec<String> = names.collect::<io::Result<_>>()?;
-        Ok(names.into_iter().filter(|it| (self.is_copied)(it)).collect())
+        Ok(names.into_iter().filter(|name| (self.is_copied)(name)).collect())
     }
 
     /// Copies the bytes that were added to the files, and deletes the copies of deleted files.
@@ -107,7 +107,7 @@ impl Database {
         if !names.is_empty() && !spare.exists() {
             fs::create_dir(&spare)?;
         }
-        for name in self.names(&spare)?.iter().filter(|it| !names.contains(it)) {
+        for name in self.names(&spare)?.iter().filter(|name| !names.contains(name)) {
             fs::remove_file(spare.join(name))?;
         }
         self.copies.retain(|name, _| names.contains(name));
@@ -120,7 +120,7 @@ impl Database {
         let mut file = File::open(self.dir.join(&name))?;
         let stored = copy.metadata()?.len();
         // The size differs after a failed write, and if the directory was replaced.
-        let known = self.copies.remove(&name).filter(|it| it.stored == stored);
+        let known = self.copies.remove(&name).filter(|copy| copy.stored == stored);
         let mut extent = known.map_or_else(|| read_blocks(&copy, |_, _| Ok(())), Ok)?;
         if extent.stored < stored {
             copy.set_len(extent.stored)?;
@@ -257,7 +257,7 @@ mod tests {
         fs::create_dir(&copies.dir).unwrap();
         let file = copies.dir.join("7.sst");
         let copy = copies.dir.join("spare/7.sst");
-        let content: Vec<u8> = (0..3 * BLOCK_BYTES_MAX).map(|it| (it % 251) as u8 + 1).collect();
+        let content: Vec<u8> = (0..3 * BLOCK_BYTES_MAX).map(|index| (index % 251) as u8 + 1).collect();
         for length in [100, content.len()] {
             fs::write(&file, &content[..length]).unwrap();
             copies.update().unwrap();

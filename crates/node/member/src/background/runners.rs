@@ -43,5 +43,7 @@ fn apply(router: &Router, own: NodeId, view: &View) {
     };
     router.holder().enable(|| Signer::derived_from(&secret.value));
     let others = view.nodes.members().filter(|(node, _)| *node != own);
-    router.set_peers(others.map(|(node, it)| (node, Peer { address: it.address.clone(), generation: it.generation })));
+    router.set_peers(
+        others.map(|(node, entry)| (node, Peer { address: entry.address.clone(), generation: entry.generation })),
+    );
 }

@@ -78,7 +78,7 @@ impl Runner<'_> {
                 biased;
                 () = self.keep_claim(&id, begun.0).boxed() => tracing::warn!(id, "a scheduled backup has lost its claim"),
                 outcome = self.work(&id, &schedule, &settings, abandoned).boxed() => {
-                    self.change_claimed(&id, |it| it.finish(begun.1, &outcome)).await;
+                    self.change_claimed(&id, |schedule| schedule.finish(begun.1, &outcome)).await;
                 }
             }
         }
@@ -172,14 +172,14 @@ impl Runner<'_> {
         let created_at = made.map_err(|error| error_chain(&error))?.created_at;
         tracing::info!(id, "created a scheduled backup");
         // At once, so that the next leader does not repeat the backup if this one fails.
-        self.change_claimed(id, |it| it.backed_up(created_at)).await;
+        self.change_claimed(id, |schedule| schedule.backed_up(created_at)).await;
         Ok(())
     }
 
     async fn prune(&self, backups: &Backups, history: &mut History, url: &str) -> Result<(), String> {
         // An operator may have changed the schedule during the run, in order to keep the old backups.
-        let settings = Schedule::of(&self.metadata.view()).and_then(|it| it.settings);
-        let Some(Settings { keep, every_ms, .. }) = settings.filter(|it| it.url == url) else {
+        let settings = Schedule::of(&self.metadata.view()).and_then(|schedule| schedule.settings);
+        let Some(Settings { keep, every_ms, .. }) = settings.filter(|settings| settings.url == url) else {
             return Ok(());
         };
         let retention = Retention { keep: keep as usize, every_ms };

@@ -27,10 +27,10 @@ pub(crate) async fn list(backups: &Backups, known: &KnownFiles) -> Result<Vec<Ba
             && let Ok(checked) = timeout_at(deadline, check.backup(manifest, Depth::Noted)).await
         {
             summary.unchecked = false;
-            summary.problem = checked.err().map(|it| error_chain(&it)).unwrap_or_default();
+            summary.problem = checked.err().map(|error| error_chain(&error)).unwrap_or_default();
         }
     }
-    if summaries.iter().any(|it| !it.problem.is_empty()) {
+    if summaries.iter().any(|summary| !summary.problem.is_empty()) {
         // A backup that was deleted meanwhile lacks its files, but is not damaged.
         let remaining = backups.list().await?;
         summaries.retain(|summary| remaining.iter().any(|kept| kept.id == summary.id));

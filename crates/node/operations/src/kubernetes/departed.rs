@@ -48,11 +48,11 @@ pub async fn follow(state: Arc<NodeState>, set: StatefulSet, stop: CancellationT
 
 /// One at a time, because each removal changes what is safe for the next.
 async fn remove_one(state: &NodeState, member: &Member, set: &StatefulSet) {
-    let has_dead = member.controller.health().borrow().values().any(|it| it.is_dead());
+    let has_dead = member.controller.health().borrow().values().any(|health| health.is_dead());
     if !has_dead {
         return;
     }
-    let Some(ordinals) = set.ordinals().await.ok().filter(|it| !it.is_empty()) else {
+    let Some(ordinals) = set.ordinals().await.ok().filter(|ordinals| !ordinals.is_empty()) else {
         return;
     };
     let Ok(pods) = commit::load::<Pods>(&member.metadata).await else {
@@ -61,7 +61,7 @@ async fn remove_one(state: &NodeState, member: &Member, set: &StatefulSet) {
     let cluster = ClusterSnapshot::take(state, member).await;
     for (node, entry) in cluster.nodes.members() {
         let ordinal = set.ordinal_of(&entry.name).filter(|_| pods.is_in(node, set) == Some(true));
-        if cluster.is_alive(node) || ordinal.is_none_or(|it| ordinals.contains(&it)) {
+        if cluster.is_alive(node) || ordinal.is_none_or(|ordinal| ordinals.contains(&ordinal)) {
             continue;
         }
         let request = ChangeNode {

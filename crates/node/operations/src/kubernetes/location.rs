@@ -44,7 +44,7 @@ async fn of_machine(name: &str) -> Result<String, ApiError> {
         labels: BTreeMap<String, String>,
     }
     let machine = api::get::<Machine>(&format!("api/v1/nodes/{name}")).await?;
-    let labels = machine.map(|it| it.metadata.labels).unwrap_or_default();
+    let labels = machine.map(|machine| machine.metadata.labels).unwrap_or_default();
     let label = |name| labels.get(name).map_or("", String::as_str);
     Ok(join(label(REGION_LABEL), label(ZONE_LABEL)))
 }

@@ -72,7 +72,7 @@ impl StatefulSet {
         let Some(set) = api::get::<Set>(&format!("apis/apps/v1/{path}")).await? else {
             return Ok(0..0);
         };
-        let start = set.spec.ordinals.and_then(|it| it.start).unwrap_or(0);
+        let start = set.spec.ordinals.and_then(|ordinals| ordinals.start).unwrap_or(0);
         let replicas = set.metadata.deletion_timestamp.map_or(set.spec.replicas, |_| 0);
         Ok(start..start.saturating_add(replicas))
     }

@@ -103,7 +103,7 @@ fn a_drain_of_several_nodes_is_judged_and_written_as_one_change() {
     assert_eq!(run(&cluster(5), Change::Drain, &[2, 9], false), "error: node '9' does not exist\n");
     let planned = plan(&cluster(5), &request(Change::Drain, &[2, 3, 2], false)).unwrap();
     let after = planned.after.unwrap();
-    let draining = after.nodes.members().filter(|(_, it)| it.state == NodeState::Draining);
+    let draining = after.nodes.members().filter(|(_, entry)| entry.state == NodeState::Draining);
     assert_eq!(Vec::from_iter(draining.map(|(node, _)| node.0)), [2, 3]);
     assert_eq!(planned.reply.nodes.len(), 2);
 }

@@ -63,7 +63,8 @@ impl Cluster for ClusterService {
         let (node, entry) = found.ok_or_else(|| Status::not_found("no such node in this cluster"))?;
         let is_here = node == member.joined.node;
         if is_here {
-            let caller: String = caller.chars().filter(|it| !it.is_control()).take(CALLER_CHARS_MAX).collect();
+            let caller: String =
+                caller.chars().filter(|character| !character.is_control()).take(CALLER_CHARS_MAX).collect();
             tracing::warn!(duplicate = caller, "a second process tried to start as this node");
             self.state.duplicates.record(node, caller);
         }

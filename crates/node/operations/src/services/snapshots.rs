@@ -157,7 +157,7 @@ impl Snapshots for SnapshotsService {
         let backups = self.backups(&url)?;
         let state = Arc::clone(&self.state);
         let summary = verify::summary(&found);
-        let is_restored_from_it = found.manifest.is_ok_and(|it| self.is_restored_from(&it));
+        let is_restored_from_it = found.manifest.is_ok_and(|manifest| self.is_restored_from(&manifest));
         Ok(run_with_progress(move |progress| {
             Box::pin(async move {
                 let notify = async |text: String| {
@@ -265,7 +265,7 @@ impl SnapshotsService {
     /// The number of backups at `url` that this cluster's schedule may delete.
     async fn count_scheduled(&self, url: &str) -> Result<u32, Status> {
         let view = self.state.joined()?.metadata.view();
-        let cluster = view.cluster.as_ref().map(|it| ClusterId::new(&it.name, it.fingerprint));
+        let cluster = view.cluster.as_ref().map(|cluster| ClusterId::new(&cluster.name, cluster.fingerprint));
         let cluster = cluster.ok_or_else(|| Status::unavailable("the node is starting"))?;
         let count = self.backups(url)?.count_scheduled(&cluster).await;
         let count = count.map_err(|error| to_status(&error))?;

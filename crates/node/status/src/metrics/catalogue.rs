@@ -306,7 +306,7 @@ pairs of a handler and a deployment. Further ones are added up under the name `(
             page.push_str(&format!(
                 "\n## {heading}\n\n| metric | type | labels | meaning |\n| --- | --- | --- | --- |\n"
             ));
-            for Family { name, kind, labels, help, .. } in FAMILIES.iter().filter(|it| it.when == condition) {
+            for Family { name, kind, labels, help, .. } in FAMILIES.iter().filter(|family| family.when == condition) {
                 let labels: Vec<_> = labels.iter().map(|label| format!("`{label}`")).collect();
                 page.push_str(&format!("| `{name}` | {} | {} | {help} |\n", kind.name(), labels.join(", ")));
             }

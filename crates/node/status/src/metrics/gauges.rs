@@ -71,7 +71,7 @@ fn cluster(member: &Member, status: &NodeStatus) {
 }
 
 fn credentials(member: &Member, status: &NodeStatus) {
-    let token = crate::credentials::tokens(&member.metadata.view()).map(|it| it.expires_at).min();
+    let token = crate::credentials::tokens(&member.metadata.view()).map(|token| token.expires_at).min();
     let own = |name| {
         (
             name,

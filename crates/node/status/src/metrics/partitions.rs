@@ -57,7 +57,7 @@ fn invocations(statuses: &BTreeMap<PartitionId, PartitionStatus>) {
     gauge!("abide_invocations_backing_off").set(sum(|status| status.load.backing_off));
     gauge!("abide_invocations_on_disk").set(sum(|status| status.load.on_disk));
     for (index, reason) in Blocked::ALL.into_iter().enumerate() {
-        let blocked = statuses.values().map(|it| it.load.blocked[index] as usize);
+        let blocked = statuses.values().map(|status| status.load.blocked[index] as usize);
         gauge!("abide_invocations_blocked", "reason" => reason.name()).set(count(blocked.sum()));
     }
     gauge!("abide_timers_in_memory").set(sum(|status| status.load.timers));

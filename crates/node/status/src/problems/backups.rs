@@ -16,7 +16,7 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
         let message = "the cluster was restored with `--paused`, and calls no service".to_owned();
         add(Severity::Warning, "cluster-paused", message, "run `abidectl backup resume`", "");
     }
-    if let Some(restored) = cluster.restored.as_ref().filter(|it| it.lacks_schedule) {
+    if let Some(restored) = cluster.restored.as_ref().filter(|restored| restored.lacks_schedule) {
         let message = "no backups are scheduled since the cluster was restored".to_owned();
         let advice = format!(
             "run `abidectl backup schedule --every 1h --to {}`, or `abidectl backup schedule --off` if this cluster needs none",

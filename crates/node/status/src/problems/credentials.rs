@@ -8,7 +8,9 @@ use super::report::{Report, Severity, node_name, node_subject, time};
 
 pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
     for node in &cluster.nodes {
-        for ending in node.status.iter().flat_map(|it| &it.credentials).filter(|it| it.is_ending) {
+        for ending in
+            node.status.iter().flat_map(|status| &status.credentials).filter(|credential| credential.is_ending)
+        {
             let until = time(ending.expires_at);
             let message = format!("the TLS {} of {} is valid only until {until}", ending.name, node_name(node));
             let advice =

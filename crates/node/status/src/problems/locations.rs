@@ -48,7 +48,7 @@ fn check_spread(cluster: &ClusterStatus, layout: &Layout, report: &mut Report) {
 /// one zone. Fewer voters survive fewer nodes, so that choice is the operator's.
 fn check_voters(cluster: &ClusterStatus, layout: &Layout, survival: &Survival, report: &mut Report) {
     let is_only_limit = survival.metadata.tolerance.zones == Some(0)
-        && survival.partitions.values().all(|it| it.verdict.tolerance.zones > Some(0));
+        && survival.partitions.values().all(|partition| partition.verdict.tolerance.zones > Some(0));
     let is_calm = cluster.nodes.iter().all(|node| is_reachable(node) && node.state == "active");
     if !is_only_limit || !is_calm {
         return;
@@ -86,7 +86,7 @@ fn check_known(cluster: &ClusterStatus, report: &mut Report) {
     let stores_data =
         |node: &&NodeEntry| can_hold_replicas(node) || node.roles.iter().any(|role| role == "metadata-server");
     let nodes: Vec<&NodeEntry> = cluster.nodes.iter().filter(stores_data).collect();
-    let unknown = nodes.iter().copied().filter(|it| it.location.is_empty());
+    let unknown = nodes.iter().copied().filter(|entry| entry.location.is_empty());
     let unknown: Vec<&NodeEntry> = unknown.collect();
     // Up to three nodes on one machine are a trial. Each of them has all data, so locations would change nothing.
     let is_trial =
@@ -104,7 +104,7 @@ fn check_known(cluster: &ClusterStatus, report: &mut Report) {
         .add(
             Severity::Notice,
             "locations-unknown",
-            unknown.iter().map(|it| node_subject(it.node)).collect(),
+            unknown.iter().map(|entry| node_subject(entry.node)).collect(),
             format!("{named} no location, so the loss of one zone can stop the cluster"),
             "set `location` to region.zone on each node and restart it; if all nodes are in one zone, give them the same location",
         )

@@ -31,7 +31,7 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
     // Copies on dead nodes are covered by the problem of the node.
     for node in cluster.nodes.iter().filter(|node| is_reachable(node)) {
         check_damage(node, report);
-        let lost = node.status.as_ref().map_or(&[][..], |it| &it.lost_logs);
+        let lost = node.status.as_ref().map_or(&[][..], |status| &status.lost_logs);
         let lacks = match behind.remove(&node.node) {
             _ if !lost.is_empty() => {
                 format!("has a new disk and still copies {}", list_partitions(lost))
@@ -57,7 +57,7 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
 
 /// Reports the records that a log server cannot read, or else those that it has restored recently.
 fn check_damage(node: &NodeEntry, report: &mut Report) {
-    let logs = node.status.as_ref().map_or(&[][..], |it| &it.logs);
+    let logs = node.status.as_ref().map_or(&[][..], |status| &status.logs);
     let affected = |count: fn(&LogStatus) -> u64| {
         let logs = logs.iter().filter(|log| count(log) > 0);
         let partitions: Vec<u32> = logs.clone().map(|log| log.partition).collect();
@@ -94,7 +94,8 @@ fn check_damage(node: &NodeEntry, report: &mut Report) {
 pub(super) fn check_commits(cluster: &ClusterStatus, report: &mut Report) {
     let statuses = cluster.nodes.iter().filter(|node| is_reachable(node));
     let replicas = statuses.flat_map(|node| node.status.iter().flat_map(|status| &status.replicas));
-    let stalled = replicas.filter(|it| it.state() == ReplicaState::Active && it.uncommitted_ms > BEHIND_MS_MAX);
+    let stalled =
+        replicas.filter(|replica| replica.state() == ReplicaState::Active && replica.uncommitted_ms > BEHIND_MS_MAX);
     let mut partitions = BTreeSet::new();
     let mut slow = BTreeSet::new();
     for leader in stalled {
@@ -144,7 +145,7 @@ mod tests {
         let mut report = Report::default();
         check(&cluster, &mut report);
         let problems = report.into_problems().into_iter();
-        problems.map(|it| format!("{} {}: {}", it.severity, it.code, it.message)).collect()
+        problems.map(|problem| format!("{} {}: {}", problem.severity, problem.code, problem.message)).collect()
     }
 
     #[test]

@@ -36,7 +36,8 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
         |partitions| format!("the replicas could be spread over zones and regions better: {partitions}"),
         "wait until they have moved; that needs disk space on the other nodes, and a placement that is not frozen",
     );
-    let stranded: Vec<u32> = moves.stranded.iter().copied().filter(|it| !moves.without_room.contains(it)).collect();
+    let stranded: Vec<u32> =
+        moves.stranded.iter().copied().filter(|partition| !moves.without_room.contains(partition)).collect();
     let absent = cluster.nodes.iter().filter(|node| can_hold_replicas(node) && !is_reachable(node));
     let absent = absent.map(node_name).collect::<Vec<_>>().join(", ");
     let (cause, advice) = if absent.is_empty() {
@@ -50,20 +51,28 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
             "start the nodes that do not answer, or remove them if they are lost; `abidectl partitions placement show` lists frozen partitions",
         )
     };
-    report.add_partitions(Severity::Notice, "drain-blocked", &stranded, |it| format!("{cause}: {it}"), advice);
+    report.add_partitions(
+        Severity::Notice,
+        "drain-blocked",
+        &stranded,
+        |partitions| format!("{cause}: {partitions}"),
+        advice,
+    );
 }
 
 /// Whether a partition that moves has enough replicas without those that are still copying.
 pub(super) fn has_spare_replica(cluster: &ClusterStatus, survival: &Survival, partition: u32) -> bool {
     let judged = survival.partitions.get(&PartitionId(partition as u16));
-    let copies = judged.map_or(0, |it| it.verdict.copies);
+    let copies = judged.map_or(0, |partition| partition.verdict.copies);
     cluster.partitions.iter().any(|entry| entry.partition == partition && (1..=copies).contains(&entry.next.len()))
 }
 
 /// Whether the takeover by `leader` has just begun, while the cluster balances itself and no node has failed.
 pub(super) fn is_handover(cluster: &ClusterStatus, entry: &PartitionEntry, leader: &NodeEntry) -> bool {
-    let is_balancing =
-        cluster.moves.as_ref().is_some_and(|it| it.replicas_copying + it.replicas_waiting + it.leaders_waiting > 0);
+    let is_balancing = cluster
+        .moves
+        .as_ref()
+        .is_some_and(|moves| moves.replicas_copying + moves.replicas_waiting + moves.leaders_waiting > 0);
     let has_other_table =
         leader.status.as_ref().is_some_and(|status| status.metadata_version != cluster.metadata_version);
     let is_recent = |replica: &ReplicaStatus| match replica.state() {
@@ -78,7 +87,7 @@ pub(super) fn is_handover(cluster: &ClusterStatus, entry: &PartitionEntry, leade
 fn check_copies(cluster: &ClusterStatus, node: &NodeEntry, report: &mut Report) {
     let awaited = cluster.partitions.iter().filter(|entry| entry.next.contains(&node.node));
     let copies = awaited.filter_map(|entry| replica(node, entry.partition));
-    let copies: Vec<_> = copies.filter(|it| it.stalled_ms.is_some()).collect();
+    let copies: Vec<_> = copies.filter(|copy| copy.stalled_ms.is_some()).collect();
     let stalled = copies.iter().filter_map(|copy| copy.stalled_ms).min();
     let Some(stalled) = stalled.filter(|stalled| *stalled > STALLED_MS_MAX) else {
         return;

@@ -17,7 +17,7 @@ pub(super) fn check(cluster: &ClusterStatus, survival: &Survival, report: &mut R
     // A partition that was never placed has no records to lose.
     let mut placed =
         cluster.partitions.iter().filter_map(|entry| survival.partitions.get(&PartitionId(entry.partition as u16)));
-    let allows_removal = survival.metadata.serves && placed.all(|it| it.has_all_records);
+    let allows_removal = survival.metadata.serves && placed.all(|partition| partition.has_all_records);
     for node in &cluster.nodes {
         check_reachability(node, allows_removal, report);
         let status = node.status.as_ref().filter(|_| node.liveness != "dead");
@@ -61,7 +61,7 @@ fn check_reachability(node: &NodeEntry, allows_removal: bool, report: &mut Repor
                 message,
                 restart_or_remove(node, allows_removal),
             )
-            .with("cause", node.failure.as_ref().map_or("", |it| &it.reason));
+            .with("cause", node.failure.as_ref().map_or("", |failure| &failure.reason));
     } else if node.status.is_none() {
         report.add(
             Severity::Warning,
@@ -125,8 +125,8 @@ fn restart_or_remove(node: &NodeEntry, allows_removal: bool) -> String {
 /// The advice for a node without replicas. Its logs and its vote move after them.
 fn wait_and_remove(cluster: &ClusterStatus, id: u32, status: Option<&NodeStatus>) -> String {
     let steps = format!("`abidectl nodes drain N{id} --wait`, then `abidectl nodes remove N{id}`");
-    let server = status.and_then(|it| it.metadata_server.as_ref());
-    if server.is_none_or(|it| it.voters != [id]) {
+    let server = status.and_then(|status| status.metadata_server.as_ref());
+    if server.is_none_or(|server| server.voters != [id]) {
         return format!("run {steps}");
     }
     // An operator may have taken the votes of all others. The drain would then wait for ever.
@@ -188,14 +188,15 @@ fn check_failure(node: &NodeEntry, report: &mut Report) {
 /// Reports a process that was refused because its node already runs. It would succeed during a restart of that node.
 fn check_duplicate(node: &NodeEntry, report: &mut Report) {
     let duplicate = node.status.as_ref().and_then(|status| status.duplicate.as_ref());
-    if let Some(it) = duplicate.filter(|it| it.age_ms <= FAILURE_REPORTED_MS) {
+    if let Some(duplicate) = duplicate.filter(|duplicate| duplicate.age_ms <= FAILURE_REPORTED_MS) {
         let name = node_name(node);
-        let age = duration(it.age_ms);
-        let message = format!("a second process tried to start as {name} {age} ago, and was refused: {}", it.reason);
+        let age = duration(duplicate.age_ms);
+        let message =
+            format!("a second process tried to start as {name} {age} ago, and was refused: {}", duplicate.reason);
         let advice = "keep it from starting again, or give it its own `node-name` and an empty data directory";
         report
             .add(Severity::Notice, "node-duplicate", vec![node_subject(node.node)], message, advice)
-            .with("cause", &it.reason);
+            .with("cause", &duplicate.reason);
     }
 }
 
@@ -242,7 +243,8 @@ pub(super) fn check_versions(cluster: &ClusterStatus, report: &mut Report) {
 
 /// Reports an upgrade that all nodes have, and that can still be undone.
 pub(super) fn check_upgrade(cluster: &ClusterStatus, report: &mut Report) {
-    let Some(upgrade) = cluster.upgrade.as_ref().filter(|it| !it.waiting.is_empty() && it.outdated_nodes.is_empty())
+    let Some(upgrade) =
+        cluster.upgrade.as_ref().filter(|upgrade| !upgrade.waiting.is_empty() && upgrade.outdated_nodes.is_empty())
     else {
         return;
     };

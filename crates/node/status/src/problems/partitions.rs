@@ -21,11 +21,12 @@ const DEFAULT_REPLICAS: usize = 3;
 pub(crate) fn correct_states(cluster: &mut ClusterStatus, layout: &Layout, survival: &Survival) {
     for entry in &cluster.partitions {
         let id = PartitionId(entry.partition as u16);
-        let has_quorum = survival.partitions.get(&id).is_none_or(|it| it.has_quorum);
+        let has_quorum = survival.partitions.get(&id).is_none_or(|partition| partition.has_quorum);
         let borrowers = layout.borrowers(id);
         for node in &mut cluster.nodes {
-            let mut replicas = node.status.iter_mut().flat_map(|it| &mut it.replicas);
-            let active = replicas.find(|it| it.partition == entry.partition && it.state() == ReplicaState::Active);
+            let mut replicas = node.status.iter_mut().flat_map(|status| &mut status.replicas);
+            let active = replicas
+                .find(|replica| replica.partition == entry.partition && replica.state() == ReplicaState::Active);
             let Some(replica) = active else {
                 continue;
             };
@@ -103,7 +104,7 @@ impl Partitions {
                 LeaderHealth::None => groups.without_leader.push(partition),
             }
             let voters = entry.replicas.iter();
-            let reachable = voters.filter(|it| layout.works_as(NodeId(**it), Role::LogServer)).count();
+            let reachable = voters.filter(|voter| layout.works_as(NodeId(**voter), Role::LogServer)).count();
             if reachable < entry.replicas.len() && judged.verdict.tolerance.nodes == 0 {
                 groups.at_risk.push(partition);
             } else if reachable < target {

@@ -56,7 +56,7 @@ pub(super) fn check(cluster: &ClusterStatus, survival: &Survival, report: &mut R
 fn report_damage(cluster: &ClusterStatus, node: &NodeEntry, damaged: &ReplicaStatus, report: &mut Report) {
     let partition = damaged.partition;
     let cause = &damaged.damage;
-    let is_intact = |it: &ReplicaStatus| it.damage.is_empty() && it.state().has_usable_store();
+    let is_intact = |replica: &ReplicaStatus| replica.damage.is_empty() && replica.state().has_usable_store();
     let mut reachable = cluster.nodes.iter().filter(|node| is_reachable(node));
     let has_source = reachable.any(|node| replica(node, partition).is_some_and(is_intact));
     let (severity, code, advice) = if has_source {

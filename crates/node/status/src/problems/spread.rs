@@ -69,7 +69,7 @@ fn check_hot_spots(cluster: &ClusterStatus, report: &mut Report) {
     });
     let mut leaders: Vec<(u32, &Throughput)> = leaders.collect();
     leaders.sort_by_key(|(_, throughput)| Reverse(throughput.per_second));
-    let total: u64 = leaders.iter().map(|(_, it)| it.per_second).sum();
+    let total: u64 = leaders.iter().map(|(_, throughput)| throughput.per_second).sum();
     let others = (leaders.len() as u64).saturating_sub(1).max(1);
     let saturated = leaders.iter().filter_map(|(partition, throughput)| {
         let spot = throughput.hot_spot.as_ref()?;

@@ -95,7 +95,7 @@ fn found(cluster: &ClusterStatus) -> Vec<String> {
     for problem in &problems {
         assert!(!problem.advice.is_empty(), "{problem:?}");
         let subjects = problem.subjects.iter();
-        let partitions = Vec::from_iter(subjects.filter_map(|it| it.strip_prefix("partition ")));
+        let partitions = Vec::from_iter(subjects.filter_map(|subject| subject.strip_prefix("partition ")));
         let value = |name| problem.values.get(name).map_or("", String::as_str);
         assert_eq!(value("partitions"), partitions.join(","));
         assert!(problem.message.ends_with(value("cause")), "{problem:?}");
@@ -363,7 +363,7 @@ fn nodes_that_anyone_can_control_are_reported_once() {
 }
 
 fn messages(cluster: &ClusterStatus) -> Vec<String> {
-    problems(cluster).into_iter().map(|it| it.message).collect()
+    problems(cluster).into_iter().map(|problem| problem.message).collect()
 }
 
 #[test]

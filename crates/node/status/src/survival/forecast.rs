@@ -109,7 +109,7 @@ impl Forecast {
                 break;
             }
             for (id, placement) in changes {
-                if cluster.table.get(&id).map(|it| it.epoch) != Some(placement.epoch) {
+                if cluster.table.get(&id).map(|placement| placement.epoch) != Some(placement.epoch) {
                     self.begin_epoch(id, &placement.replicas, placement.write_quorum);
                 }
                 cluster.table.insert(id, placement);

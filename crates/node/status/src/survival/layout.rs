@@ -112,14 +112,14 @@ impl Layout {
         Survival {
             metadata: self.judge_metadata(),
             ingress: self.judge_ingress(),
-            partitions: partitions.map(|(id, it)| (*id, self.judge(it))).collect(),
+            partitions: partitions.map(|(id, partition)| (*id, self.judge(partition))).collect(),
         }
     }
 
     /// The layout if `node` had another liveness.
     #[must_use]
     pub fn with(mut self, node: NodeId, liveness: Liveness) -> Self {
-        self.nodes.entry(node).and_modify(|it| it.liveness = liveness);
+        self.nodes.entry(node).and_modify(|entry| entry.liveness = liveness);
         self
     }
 
@@ -139,7 +139,7 @@ impl Layout {
     /// The voters of `partition` that answer.
     pub fn live_voters(&self, partition: PartitionId) -> BTreeSet<NodeId> {
         let voters = self.partitions.get(&partition).into_iter();
-        let voters = voters.flat_map(|it| it.write.nodes.iter().copied());
+        let voters = voters.flat_map(|partition| partition.write.nodes.iter().copied());
         voters.filter(|node| self.works_as(*node, Role::LogServer)).collect()
     }
 
@@ -269,7 +269,9 @@ impl Layout {
     fn tolerance(&self, serves: bool, quorums: &[Quorum], role: Role) -> Tolerance {
         let reserves = quorums.iter().map(|quorum| self.reserve(quorum, role));
         let reserve = reserves.reduce(Tolerance::and);
-        reserve.filter(|_| serves).unwrap_or(Tolerance { nodes: 0, zones: reserve.and_then(|it| it.zones).map(|_| 0) })
+        reserve
+            .filter(|_| serves)
+            .unwrap_or(Tolerance { nodes: 0, zones: reserve.and_then(|reserve| reserve.zones).map(|_| 0) })
     }
 
     /// The failures that leave `quorum` met, if they hit the zones with the most of its nodes.
@@ -331,7 +333,7 @@ impl Partition {
             self.fence = fence;
         }
         let complete = Store { applied: Lsn::ZERO, durable: Lsn::ZERO, condition: Condition::Current };
-        self.stores = self.write.nodes.iter().map(|it| (*it, complete)).collect();
+        self.stores = self.write.nodes.iter().map(|node| (*node, complete)).collect();
         self.closed.clear();
         self.stalled.clear();
     }
@@ -343,7 +345,7 @@ impl Partition {
 
     /// Whether each closed segment with records after `last` has a holder that works.
     fn is_readable_after(&self, last: Lsn, works: impl Fn(NodeId) -> bool) -> bool {
-        let mut needed = self.closed.iter().filter(|it| last.next() < it.end);
+        let mut needed = self.closed.iter().filter(|segment| last.next() < segment.end);
         needed.all(|segment| segment.holders.iter().any(|node| works(*node)))
     }
 }

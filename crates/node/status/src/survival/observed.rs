@@ -35,7 +35,7 @@ pub fn chains(view: &View) -> Chains {
 pub fn voter_sets<'a>(statuses: impl IntoIterator<Item = &'a NodeStatus>) -> Vec<Quorum> {
     let servers = statuses.into_iter().filter_map(|status| status.metadata_server.as_ref());
     let servers = servers.filter(|server| !server.voters.is_empty());
-    let latest = servers.max_by_key(|it| (it.applied, it.last_log, it.voter_sets.len()));
+    let latest = servers.max_by_key(|server| (server.applied, server.last_log, server.voter_sets.len()));
     let majority = |voters: &[u32]| Quorum::majority(voters.iter().copied().map(NodeId));
     match latest {
         None => Vec::new(),
@@ -67,7 +67,7 @@ impl Layout {
             partitions.insert(id, observed.partition(write_quorum(cluster, entry)));
         }
         Self {
-            nodes: nodes.map(|it| (NodeId(it.node), node(it))).collect(),
+            nodes: nodes.map(|entry| (NodeId(entry.node), node(entry))).collect(),
             broken_links: cluster.broken_links.iter().map(|link| (NodeId(link.one), NodeId(link.other))).collect(),
             voter_sets: voter_sets(reports.values().copied()),
             partitions,
@@ -118,10 +118,11 @@ impl Observed<'_> {
             partition.fence = partition.next_fence.take().unwrap_or_default();
             let leader = NodeId(self.entry.leader);
             let replica = self.replica(leader);
-            let leads =
-                replica.is_some_and(|it| it.role() == ReplicaRole::Leader && it.state() != ReplicaState::TakingOver);
+            let leads = replica.is_some_and(|replica| {
+                replica.role() == ReplicaRole::Leader && replica.state() != ReplicaState::TakingOver
+            });
             partition.leader = leads.then_some(leader);
-            let copies = replica.iter().flat_map(|it| &it.log_copies);
+            let copies = replica.iter().flat_map(|replica| &replica.log_copies);
             let stalled = copies.filter(|copy| copy.behind_ms > STALLED_MS);
             partition.stalled = stalled.map(|copy| NodeId(copy.node)).collect();
         }
@@ -130,7 +131,7 @@ impl Observed<'_> {
             // The acknowledgements of a new disk count only after the chain has recorded it.
             partition.write.nodes.retain(|node| !self.has_other_disk(*node, chain.known_storage(*node)));
             let segments = chain.segments().iter();
-            partition.closed = segments.filter_map(|it| self.closed(it)).collect();
+            partition.closed = segments.filter_map(|segment| self.closed(segment)).collect();
         }
         partition.is_trimmed = voters.iter().any(|node| self.first_lsn(*node) > Lsn::FIRST);
         let stores = voters.iter().filter_map(|node| Some((*node, self.store(*node)?)));

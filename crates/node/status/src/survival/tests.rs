@@ -45,7 +45,7 @@ fn tolerance_by_trial(layout: &Layout, groups: &[Vec<NodeId>]) -> usize {
 #[test]
 fn the_tolerance_is_the_largest_number_of_failures_that_stop_nothing() {
     for zones in ["a", "ab", "abc", "aab", "abca", "abcab", "aaabc", "abcde", "abcabc"] {
-        for (quorum, down) in (1..=zones.len()).flat_map(|it| [(it, 0), (it, 1), (it, 2)]) {
+        for (quorum, down) in (1..=zones.len()).flat_map(|quorum| [(quorum, 0), (quorum, 1), (quorum, 2)]) {
             let layout = layout(zones, quorum).with(NodeId(down), Liveness::Down);
             let nodes = Vec::from_iter(layout.nodes.keys().map(|node| vec![*node]));
             let in_zone = |zone| {

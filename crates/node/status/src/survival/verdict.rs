@@ -65,13 +65,13 @@ pub struct Outage {
 impl Survival {
     /// What the cluster as a whole survives, which is what its weakest part survives.
     pub fn tolerance(&self) -> Tolerance {
-        let partitions = self.partitions.values().map(|it| it.verdict.tolerance);
+        let partitions = self.partitions.values().map(|partition| partition.verdict.tolerance);
         partitions.chain(self.ingress).fold(self.metadata.tolerance, Tolerance::and)
     }
 
     /// The parts that do not serve.
     pub fn outage(&self) -> Outage {
-        let stopped = self.partitions.iter().filter(|(_, it)| !it.verdict.serves);
+        let stopped = self.partitions.iter().filter(|(_, partition)| !partition.verdict.serves);
         Outage { metadata: !self.metadata.serves, partitions: stopped.map(|(partition, _)| *partition).collect() }
     }
 }

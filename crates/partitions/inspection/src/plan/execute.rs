@@ -112,7 +112,7 @@ impl Planner<'_> {
         refused: &BTreeMap<InvocationId, Refusal>,
     ) -> Option<(InvocationId, Refusal)> {
         let id = restart.member.stored.info.id;
-        if let Some(cause) = earlier.iter().find_map(|it| refused.get(it)) {
+        if let Some(cause) = earlier.iter().find_map(|id| refused.get(id)) {
             return Some((id, cause.clone()));
         }
         match self.client.restart_as_new(id, restart.options).await {
@@ -124,7 +124,7 @@ impl Planner<'_> {
 
 /// Groups restarts so that each depends only on those of earlier groups.
 fn waves(mut restarts: Vec<Restart>) -> Vec<Vec<Scheduled>> {
-    restarts.sort_by_key(|it| (it.rank, it.member.stored.row.incarnation));
+    restarts.sort_by_key(|restart| (restart.rank, restart.member.stored.row.incarnation));
     let mut last_of_key = BTreeMap::new();
     let mut wave_of = BTreeMap::new();
     let mut waves = BTreeMap::<usize, Vec<_>>::new();

@@ -27,7 +27,7 @@ impl Planner<'_> {
     pub(super) async fn top(&self, failed: &Stored) -> Result<Top, ScanError> {
         let mut top = Top { root: failed.clone(), callers: Vec::new() };
         for _ in 0..=DEPTH_MAX {
-            let callee = top.callers.last().map_or(&top.root, |it| &it.stored);
+            let callee = top.callers.last().map_or(&top.root, |caller| &caller.stored);
             let Some(caller) = self.caller_of(callee).await? else {
                 break;
             };
@@ -93,7 +93,8 @@ impl Planner<'_> {
         if facts.is_too_large() {
             return Ok(());
         }
-        let members: Vec<_> = facts.members().filter(|it| can_restart(it, &self.terms).is_ok()).cloned().collect();
+        let members: Vec<_> =
+            facts.members().filter(|member| can_restart(member, &self.terms).is_ok()).cloned().collect();
         let checks = stream::iter(members).map(|member| async move {
             Ok::<_, ScanError>((member.stored.info.id, self.check_one(&member, replayer).await?))
         });

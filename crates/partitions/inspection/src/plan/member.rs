@@ -33,7 +33,7 @@ impl TreeMember {
     /// one-way call is known to have no receiver.
     pub(super) fn awaits(&self, callee: &Stored) -> bool {
         let completion = self.call_of(callee).and_then(|call| call.completion);
-        completion.is_some_and(|it| self.steps.unfinished.contains_key(&it)) || !self.has_journal && !callee.row.is_sent
+        completion.is_some_and(|id| self.steps.unfinished.contains_key(&id)) || !self.has_journal && !callee.row.is_sent
     }
 
     /// The index of the step that has called or sent `callee`. After several restarts, only its partition key is left
@@ -64,7 +64,7 @@ pub(super) fn failure(stored: &Stored) -> Option<&Failure> {
 
 /// Whether an invocation was cancelled or killed, whatever its handler has made of that.
 pub(super) fn is_cancelled(stored: &Stored) -> bool {
-    stored.row.cancelled || failure(stored).is_some_and(|it| is_interruption(&stored.row, it))
+    stored.row.cancelled || failure(stored).is_some_and(|failure| is_interruption(&stored.row, failure))
 }
 
 /// The `new_id` of an invocation's repair. It is derived, so that all who repair a tree create the same invocations,

@@ -35,7 +35,7 @@ impl Planner<'_> {
         let earlier = std::mem::replace(&mut *waiting, later);
         let ended = async {
             for id in earlier.into_values().flatten() {
-                while self.read(id).await.ok().flatten().is_some_and(|it| waits(&it)) {
+                while self.read(id).await.ok().flatten().is_some_and(|stored| waits(&stored)) {
                     abide_clock::sleep(POLL_INTERVAL).await;
                 }
             }
@@ -50,7 +50,7 @@ impl Planner<'_> {
         matches: Vec<Stored>,
         is_match: IsMatch<'_>,
     ) -> Result<BTreeMap<InvocationId, u64>, ScanError> {
-        let mut chains = stream::iter(matches).map(|it| self.chain(it, is_match)).buffered(CONCURRENCY);
+        let mut chains = stream::iter(matches).map(|stored| self.chain(stored, is_match)).buffered(CONCURRENCY);
         let mut ranks = BTreeMap::new();
         while let Some((wave, chain)) = chains.try_next().await? {
             for (rank, id) in (wave * RANKS..).zip(chain.into_iter().rev()) {
@@ -91,7 +91,7 @@ impl Planner<'_> {
         let mut chain = vec![found.info.id];
         let mut keys = keys_of(&found);
         for _ in 0..DEPTH_MAX {
-            let Some(caller) = self.caller_of(&callee).await?.filter(|it| it.awaits(&callee)) else {
+            let Some(caller) = self.caller_of(&callee).await?.filter(|caller| caller.awaits(&callee)) else {
                 break;
             };
             callee = caller.stored.clone();

@@ -56,7 +56,7 @@ impl<'a> Planner<'a> {
 
     async fn follow(&self, id: InvocationId, next: fn(&Stored) -> InvocationId) -> Result<Option<Stored>, ScanError> {
         let mut found = self.read(id).await?;
-        while let Some(old) = found.as_ref().filter(|it| it.row.is_restarted)
+        while let Some(old) = found.as_ref().filter(|stored| stored.row.is_restarted)
             && let Some(repair) = self.read(next(old)).await?
         {
             found = Some(repair);

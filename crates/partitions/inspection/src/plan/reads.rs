@@ -82,7 +82,7 @@ impl Planner<'_> {
         let is_completed = match subject {
             Subject::State(name) => {
                 let value = self.client.row(info.partition, keys::state(&service, key, name)).await?;
-                return Ok(value.map_or(Value::Absent, |it| Value::of(&it)));
+                return Ok(value.map_or(Value::Absent, |value| Value::of(&value)));
             }
             Subject::Names => {
                 let prefix = keys::state_of(&service, key);
@@ -99,7 +99,7 @@ impl Planner<'_> {
                 let row = self.client.row(info.partition, keys::promise(&service, key, name)).await?;
                 row.is_some_and(|row| Promise::decode(row).ok().is_none_or(|promise| promise.outcome.is_some()))
             }
-            Subject::Output(id) => self.read(*id).await?.is_none_or(|it| it.row.status() == Status::Completed),
+            Subject::Output(id) => self.read(*id).await?.is_none_or(|stored| stored.row.status() == Status::Completed),
         };
         Ok(if is_completed { Value::Completed } else { Value::Absent })
     }
@@ -158,7 +158,7 @@ impl Reads {
             }
             Ok(Command::GetEagerStateKeys) => {
                 let read = GetEagerStateKeysCommand::decode(entry.payload.clone()).unwrap_or_default();
-                self.saw(Subject::Names, Value::Names(read.value.into_iter().flat_map(|it| it.keys).collect()));
+                self.saw(Subject::Names, Value::Names(read.value.into_iter().flat_map(|names| names.keys).collect()));
             }
             Ok(Command::GetLazyState { key, completion }) => self.ask(completion, Subject::state(&key)),
             Ok(Command::GetLazyStateKeys { completion }) => self.ask(completion, Subject::Names),

@@ -25,14 +25,16 @@ impl Planner<'_> {
         is_match: IsMatch<'_>,
         replayer: Option<&dyn Replayer>,
     ) -> Result<Page, ScanError> {
-        let kept = matches.iter().filter(|it| failure(it).is_some() && it.row.journal_length > 0);
-        let mut page = Page { expires_at: kept.map(|it| journal_expires_at(&it.row)).min(), ..Page::default() };
-        let first = matches.first().map(|it| it.info.id);
-        let is_wanted = |it: &Stored| is_match(it) && (self.terms.may_read)(&it.info) && self.settled(it).is_none();
-        let is_planned = &|it: &Stored| Some(it.info.id) < first && is_wanted(it);
+        let kept = matches.iter().filter(|stored| failure(stored).is_some() && stored.row.journal_length > 0);
+        let mut page = Page { expires_at: kept.map(|stored| journal_expires_at(&stored.row)).min(), ..Page::default() };
+        let first = matches.first().map(|stored| stored.info.id);
+        let is_wanted =
+            |stored: &Stored| is_match(stored) && (self.terms.may_read)(&stored.info) && self.settled(stored).is_none();
+        let is_planned = &|stored: &Stored| Some(stored.info.id) < first && is_wanted(stored);
 
         let mut trees = BTreeMap::new();
-        let mut tops = stream::iter(matches).map(|it| async { (self.top(&it).await, it) }).buffered(CONCURRENCY);
+        let mut tops =
+            stream::iter(matches).map(|stored| async { (self.top(&stored).await, stored) }).buffered(CONCURRENCY);
         while let Some((top, found)) = tops.next().await {
             if let Some(obstacle) = self.settled(&found) {
                 page.leave_out(&found, vec![obstacle]);
@@ -60,7 +62,7 @@ impl Planner<'_> {
                 add_tree(&mut page, &facts.root.stored, &plan);
                 continue;
             }
-            for member in own.iter().filter(|it| is_wanted(&it.stored)) {
+            for member in own.iter().filter(|member| is_wanted(&member.stored)) {
                 found.insert(member.stored.info.id, member.stored.clone());
             }
             for stored in found.values() {
@@ -82,8 +84,11 @@ impl Planner<'_> {
 
 fn add_tree(page: &mut Page, root: &Stored, plan: &Plan) {
     // The calls of one key run again in the order in which they have failed, also if they are in different batches.
-    let keyed = plan.restarts.values().filter(|it| it.member.stored.info.target.handler_kind == HandlerKind::Exclusive);
-    page.select(root, keyed.map(|it| it.rank.0).min().unwrap_or(root.row.completed_at));
+    let keyed = plan
+        .restarts
+        .values()
+        .filter(|restart| restart.member.stored.info.target.handler_kind == HandlerKind::Exclusive);
+    page.select(root, keyed.map(|restart| restart.rank.0).min().unwrap_or(root.row.completed_at));
     for restart in plan.restarts.values() {
         let stored = &restart.member.stored;
         page.restarts += 1;

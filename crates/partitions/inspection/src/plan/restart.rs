@@ -18,7 +18,7 @@ use super::steps::Kind;
 impl Planner<'_> {
     /// Plans restarts from the beginning. A caller makes its calls again, so each tree gets only one.
     pub async fn restarts(&self, matches: Vec<Stored>, is_match: IsMatch<'_>) -> Result<Page, ScanError> {
-        let planned = stream::iter(matches).map(|it| async { (self.repeated(&it, is_match).await, it) });
+        let planned = stream::iter(matches).map(|stored| async { (self.repeated(&stored, is_match).await, stored) });
         let mut page = Page::default();
         let mut planned = planned.buffered(CONCURRENCY);
         while let Some((repeated, found)) = planned.next().await {
@@ -34,7 +34,7 @@ impl Planner<'_> {
             page.restarts += 1;
             page.keeps_state |= found.info.target.service_kind != ServiceKind::Service;
             for TreeMember { stored, steps, .. } in
-                members.iter().map(Arc::as_ref).filter(|it| (self.terms.may_read)(&it.stored.info))
+                members.iter().map(Arc::as_ref).filter(|member| (self.terms.may_read)(&member.stored.info))
             {
                 steps.finished.iter().for_each(|(name, count)| page.add_step(stored, name, true, *count));
                 let unfinished = steps.unfinished.values().filter(|step| step.has_effect());
@@ -73,7 +73,7 @@ impl Planner<'_> {
     }
 
     pub(super) fn check_wanted(&self, stored: &Stored, reasons: [Reason; 2]) -> Result<(), Obstacle> {
-        self.terms.unwanted(stored, reasons).filter(|it| !self.terms.accepts(it)).map_or(Ok(()), Err)
+        self.terms.unwanted(stored, reasons).filter(|obstacle| !self.terms.accepts(obstacle)).map_or(Ok(()), Err)
     }
 
     async fn check_callers(&self, found: &Stored, is_match: IsMatch<'_>) -> Result<(), NoPlan> {
@@ -82,7 +82,7 @@ impl Planner<'_> {
             // The caller of a refund is cancelled, and the refund is wanted all the same.
             let is_refund = !callee.row.compensating_caller.is_empty();
             let caller = self.caller_of(&callee).await?;
-            let Some(caller) = caller.filter(|it| !(is_refund && is_cancelled(&it.stored))) else {
+            let Some(caller) = caller.filter(|caller| !(is_refund && is_cancelled(&caller.stored))) else {
                 break;
             };
             callee = caller.stored.clone();

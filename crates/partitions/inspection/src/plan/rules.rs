@@ -90,7 +90,7 @@ impl Facts {
     }
 
     pub(super) fn is_too_large(&self) -> bool {
-        self.members().filter(|it| failure(&it.stored).is_some()).count() > TREE_MAX
+        self.members().filter(|member| failure(&member.stored).is_some()).count() > TREE_MAX
     }
 }
 
@@ -214,7 +214,7 @@ impl<'a> Planning<'a> {
             Kind::Call(id) => Some(self.callee(id).ok_or_else(|| self.terms.callee_gone(&member.stored, step))?),
             Kind::Run | Kind::Sleep | Kind::Other => None,
         };
-        if let Some((reason, text)) = doubt_of_step(member, step, callee.map(|it| &it.stored)) {
+        if let Some((reason, text)) = doubt_of_step(member, step, callee.map(|callee| &callee.stored)) {
             self.doubt(reason, member, step.index, &text);
         }
         if step.kind == Kind::Run {
@@ -362,7 +362,7 @@ impl<'a> Planning<'a> {
             Kind::Call(id) => self.callee(id),
             _ => None,
         });
-        match callees.find(|it| can_restart(it, self.terms).is_ok() && !it.stored.row.is_dismissed) {
+        match callees.find(|callee| can_restart(callee, self.terms).is_ok() && !callee.stored.row.is_dismissed) {
             Some(callee) => doubt.with_restart(&callee.stored, callee.steps.first_unfinished()),
             None => doubt,
         }
@@ -374,7 +374,7 @@ impl<'a> Planning<'a> {
             if !accepted.contains(&doubt.reason) {
                 accepted.push(doubt.reason);
             }
-        } else if obstacles.iter().filter(|it| it.reason == doubt.reason).count() < NAMED_MAX {
+        } else if obstacles.iter().filter(|obstacle| obstacle.reason == doubt.reason).count() < NAMED_MAX {
             obstacles.push(doubt);
         }
     }
@@ -389,7 +389,7 @@ fn kept_part<'a>(member: &'a TreeMember, checks: &Checks) -> Kept<'a> {
         return all;
     };
     let has_failed_again = steps.unfinished.values().any(|step| reaction.index <= step.index && step.failure.is_some());
-    let is_fixed_later = matches!(&checks.replay, Replay::Differs(it) if all.last_entry < it.step);
+    let is_fixed_later = matches!(&checks.replay, Replay::Differs(difference) if all.last_entry < difference.step);
     let with_reaction =
         Kept { last_entry: all.last_entry.max(reaction.index - 1), failures_before: reaction.index, ..all };
     if has_failed_again || is_fixed_later || steps.output.is_none() {
@@ -419,7 +419,7 @@ fn doubt_of_step(member: &TreeMember, step: &Step, callee: Option<&Stored>) -> O
     });
     // Without an output, the only open run is the step whose attempts were used up.
     let is_open_run = step.kind == Kind::Run && step.failure.is_none();
-    let runs_again = step.has_effect() && callee.is_none_or(|it| failure(it).is_some());
+    let runs_again = step.has_effect() && callee.is_none_or(|callee| failure(callee).is_some());
     if is_retained {
         Some((Reason::RetainedFailure, format!("would get the failure of '{name}' again")))
     } else if is_open_run && (member.steps.output.is_some() || member.open_runs() > 1) {

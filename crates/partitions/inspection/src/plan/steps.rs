@@ -209,7 +209,7 @@ impl Steps {
         if let Some((cause, _)) = self.last_failure.as_ref().filter(|(_, index)| previous < *index) {
             self.reaction = Some(Reaction { cause: cause.clone(), previous, index: self.length, names: Vec::new() });
         }
-        if let Some(reaction) = self.reaction.as_mut().filter(|it| it.names.len() < NAMES_MAX) {
+        if let Some(reaction) = self.reaction.as_mut().filter(|reaction| reaction.names.len() < NAMES_MAX) {
             reaction.names.push(name.to_owned());
         }
     }
@@ -228,7 +228,7 @@ impl Steps {
 
     fn add_callee(&mut self, call: Call, id: InvocationId) {
         self.callees.insert(id, call);
-        if let Some(step) = call.completion.and_then(|it| self.unfinished.get_mut(&it)) {
+        if let Some(step) = call.completion.and_then(|id| self.unfinished.get_mut(&id)) {
             step.kind = Kind::Call(id);
         }
     }

@@ -139,7 +139,7 @@ fn checks(journal: &str) -> Checks {
 
 /// The reasons against a repair. Without any, each restart with its last kept entry and the steps that run again.
 fn planned(tree: &str, accepted: &[Reason]) -> String {
-    let journals: BTreeMap<_, _> = tree.split("; ").map(|it| it.split_once(" = ").unwrap()).collect();
+    let journals: BTreeMap<_, _> = tree.split("; ").map(|pair| pair.split_once(" = ").unwrap()).collect();
     let find = |name| journals.get(name).map(|journal| member(name, journal));
     let facts = Facts {
         root: find("a").unwrap(),
@@ -150,7 +150,7 @@ fn planned(tree: &str, accepted: &[Reason]) -> String {
     let may_read = |info: &InvocationInfo| info.idempotency_key.is_none();
     let terms = Terms { accepted: accepted.to_vec(), ..Terms::new(&may_read, !tree.contains("OLD"), Arc::default()) };
     let plan = plan(&facts, &terms);
-    let mut parts: Vec<_> = plan.obstacles.iter().map(|it| format!("{:?}", it.reason)).collect();
+    let mut parts: Vec<_> = plan.obstacles.iter().map(|obstacle| format!("{:?}", obstacle.reason)).collect();
     parts.dedup();
     for restart in plan.restarts.values().filter(|_| plan.obstacles.is_empty()) {
         let repeated: String = restart.repeated.iter().flat_map(|(name, _)| [" ", name]).collect();

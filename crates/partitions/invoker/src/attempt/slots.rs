@@ -168,7 +168,7 @@ impl Slots {
     pub(crate) fn claim(&self, slot: OwnedSemaphorePermit, attempt: &Attempt) -> Claim {
         let journal: usize = attempt.journal.iter().map(|entry| entry.payload.len()).sum();
         let state: usize = attempt.state.iter().map(|(key, value)| key.len() + value.len()).sum();
-        let values: usize = attempt.large_values.values().map(|it| it.size).sum();
+        let values: usize = attempt.large_values.values().map(|value| value.size).sum();
         // Large values are sent piece by piece, except to a Lambda function, whose event is built in memory. The state
         // counts twice, because the Start message is a second copy of it.
         self.claim_bytes(slot, journal + 2 * state + values.min(EVENT_BYTES_MAX))

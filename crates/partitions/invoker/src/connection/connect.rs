@@ -56,7 +56,7 @@ pub(crate) async fn open_socket(address: &Address) -> Result<QuickAckStream, Con
     let host = address.host();
     let port = address.port();
     let stream = match &address.proxy {
-        None => connect_tcp(host, port, address.next_turn()).await.map_err(|it| it.to_string()),
+        None => connect_tcp(host, port, address.next_turn()).await.map_err(|error| error.to_string()),
         Some(proxy) => proxy.tunnel(host, port).await,
     };
     QuickAckStream::new(stream.map_err(failed)?).map_err(|error| failed(error.to_string()))

@@ -250,7 +250,7 @@ impl EndpointRequest<'_> {
         }
         if !response.status.is_success() {
             // The markup of a web page would bury the message, and can differ in each response.
-            let is_page = text("content-type").is_some_and(|it| it.starts_with("text/html"));
+            let is_page = text("content-type").is_some_and(|value| value.starts_with("text/html"));
             let shown = if is_page { b"a web page" } else { &response.body[..response.body.len().min(BODY_SHOWN_MAX)] };
             return Err(DiscoverError::Status {
                 uri: self.uri.to_owned(),

@@ -130,9 +130,9 @@ impl Connections {
 
     /// The number of connections, and of their streams.
     pub(crate) fn counts(&self) -> (usize, usize) {
-        let open = self.open.iter().map(|it| (it.is_closed(), it.streams()));
+        let open = self.open.iter().map(|connection| (connection.is_closed(), connection.streams()));
         let draining = self.draining.iter().filter_map(Weak::upgrade);
-        open.chain(draining.map(|it| (true, it.streams())))
+        open.chain(draining.map(|connection| (true, connection.streams())))
             .filter(|(is_closed, streams)| !is_closed || *streams > 0)
             .fold((0, 0), |sum, (_, streams)| (sum.0 + 1, sum.1 + streams))
     }

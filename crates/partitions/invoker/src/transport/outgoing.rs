@@ -51,7 +51,7 @@ impl Outgoing {
     /// Adds an entry. With a `large_value`, its frame is incomplete until [`Self::read_value`] has read all of it.
     pub(crate) fn put_entry(&mut self, entry: RawEntry, large_value: Option<Box<LargeValue>>) {
         assert!(!self.has_unread(), "the last frame is complete");
-        let more = large_value.as_ref().map_or(0, |it| it.added_bytes());
+        let more = large_value.as_ref().map_or(0, |value| value.added_bytes());
         frame::put_entry_header(entry.ty, entry.payload.len() + more, &mut self.open);
         self.put_bytes(entry.payload);
         self.unread = large_value;

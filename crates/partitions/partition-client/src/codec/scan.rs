@@ -113,7 +113,7 @@ impl AttemptInfo {
                 Some(state::AttemptFailure::decode(attempt.failure).map_err(|_| Malformed("failure"))?)
             },
             awaiting: Bytes::copy_from_slice(&attempt.awaiting),
-            blocked: Blocked::ALL.into_iter().find(|it| it.name() == attempt.blocked),
+            blocked: Blocked::ALL.into_iter().find(|blocked| blocked.name() == attempt.blocked),
             waits_for_rule: attempt.waits_for_rule,
             retries_limited: attempt.retries_limited,
             is_retried: attempt.is_retried,

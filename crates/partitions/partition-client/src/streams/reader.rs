@@ -49,7 +49,7 @@ impl Reader {
                     Some(page)
                 }
             };
-            match (page.filter(|it| !it.is_idle()), &mut self.tail) {
+            match (page.filter(|page| !page.is_idle()), &mut self.tail) {
                 (Some(page), _) => return Ok(page),
                 // A tail is marked as abandoned before it is dropped.
                 (None, Some(tail)) => drop(tail.changed().await),
@@ -72,7 +72,7 @@ impl Reader {
     }
 
     fn has_answer_after(&self, since: Instant) -> bool {
-        self.tail.as_ref().is_some_and(|it| since < it.borrow().answered_at)
+        self.tail.as_ref().is_some_and(|tail| since < tail.borrow().answered_at)
     }
 
     fn find(&mut self) -> Found {

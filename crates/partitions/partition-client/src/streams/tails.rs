@@ -65,14 +65,14 @@ impl Tails {
     /// asks the leader and would not notice a deletion.
     pub(super) fn find(&self, id: &StreamId) -> Option<watch::Receiver<Tail>> {
         let tails = self.tails.lock();
-        tails.get(id).filter(|it| !it.borrow().last.is_closed).map(watch::Sender::subscribe)
+        tails.get(id).filter(|tail| !tail.borrow().last.is_closed).map(watch::Sender::subscribe)
     }
 
     /// Returns the tail of a stream. If this incarnation of the stream has none, starts one at the end of `page`.
     pub(super) fn follow(&self, id: StreamId, page: &StreamPage) -> watch::Receiver<Tail> {
         let mut tails = self.tails.lock();
         let end = page.end();
-        if let Some(tail) = tails.get(&id).filter(|it| it.borrow().end.incarnation == end.incarnation) {
+        if let Some(tail) = tails.get(&id).filter(|tail| tail.borrow().end.incarnation == end.incarnation) {
             return tail.subscribe();
         }
         let (tail, receiver) = watch::channel(Tail {
@@ -101,11 +101,11 @@ impl Tails {
             () = unused => {}
         }
         let mut tails = self.tails.lock();
-        if tails.get(&id).is_some_and(|it| it.same_channel(&tail)) {
+        if tails.get(&id).is_some_and(|known| known.same_channel(&tail)) {
             tails.remove(&id);
         }
         drop(tails);
-        tail.send_modify(|it| it.is_abandoned = true);
+        tail.send_modify(|tail| tail.is_abandoned = true);
     }
 
     /// Adds the appends of a stream to its tail, until the stream is closed or cannot be read.
@@ -114,7 +114,7 @@ impl Tails {
             let read =
                 ReadStream { from: Some(Start::Offset(tail.borrow().end)), waits: true, ..ReadStream::default() };
             match self.partitions.read_stream(id, read).await {
-                Ok(page) if page.status() == StreamStatus::Done => tail.send_modify(|it| it.add(page)),
+                Ok(page) if page.status() == StreamStatus::Done => tail.send_modify(|tail| tail.add(page)),
                 _ => return,
             }
         }
@@ -142,14 +142,14 @@ impl Tail {
     pub(super) fn after(&self, offset: StreamOffset) -> Found {
         let is_earlier = |chunk: &StreamChunk| chunk.start.unwrap_or_default().messages < offset.messages;
         let later = self.chunks.range(self.chunks.partition_point(is_earlier)..);
-        let start = later.clone().next().and_then(|it| it.start).unwrap_or(self.end);
+        let start = later.clone().next().and_then(|chunk| chunk.start).unwrap_or(self.end);
         if self.is_abandoned || start != offset {
             let is_behind = self.end.incarnation == offset.incarnation && self.end.messages < offset.messages;
             return if is_behind && !self.is_abandoned { Found::Behind } else { Found::Nothing };
         }
         let count = later.len();
         let mut bytes = 0;
-        let chunks = Vec::from_iter(later.take_while(|it| fits_page(&mut bytes, it)).cloned());
+        let chunks = Vec::from_iter(later.take_while(|chunk| fits_page(&mut bytes, chunk)).cloned());
         let has_all = chunks.len() == count;
         Found::Page(StreamPage {
             start: Some(offset),

@@ -17,7 +17,7 @@ pub(crate) fn check(path: &Path, throttle: &mut dyn FnMut(u64)) -> io::Result<()
     // The page cache can have an intact copy of a file that is damaged on the disk. The check fills the cache again.
     #[cfg(target_os = "linux")]
     rustix::fs::fadvise(std::fs::File::open(path)?, 0, None, rustix::fs::Advice::DontNeed)?;
-    if path.extension().is_some_and(|it| it == "blob") {
+    if path.extension().is_some_and(|extension| extension == "blob") {
         return blob::check(path, throttle);
     }
     match TableFile::open(path) {

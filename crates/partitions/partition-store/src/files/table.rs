@@ -293,13 +293,13 @@ mod tests {
     fn a_compressed_file_is_checked_and_its_keys_are_listed() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("000001.sst");
-        let keys = (0..5_000).map(|it| format!("a long key with the number {it:05}").into_bytes());
+        let keys = (0..5_000).map(|number| format!("a long key with the number {number:05}").into_bytes());
         let keys: Vec<_> = keys.collect();
         write_compressed(&path, &keys, 6);
         let mut table = TableFile::open(&path).expect("an intact file");
         assert!(table.length < 5_000 * 100, "the values are compressed");
         table.check(&mut |_| ()).expect("an intact file");
-        let rows = (0..table.block_count()).flat_map(|it| table.rows(it).expect("a block").0);
+        let rows = (0..table.block_count()).flat_map(|block| table.rows(block).expect("a block").0);
         assert_eq!(Vec::from_iter(rows.map(|row| row.key)), keys);
 
         write_compressed(&path, &keys, 5);

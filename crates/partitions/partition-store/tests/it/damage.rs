@@ -45,7 +45,7 @@ fn write(store: &mut PartitionStore, numbers: impl Iterator<Item = u32>, bytes: 
 
 /// The latest file with this extension.
 fn latest(dir: &Path, extension: &str) -> PathBuf {
-    let paths = fs::read_dir(dir).unwrap().map(|it| it.unwrap().path());
+    let paths = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
     let paths = paths.filter(|path| path.extension().is_some_and(|found| found == extension));
     paths.max().unwrap()
 }
@@ -78,7 +78,7 @@ fn is_export_intact(store: &mut PartitionStore, dir: &Path) -> bool {
     let (sender, receiver) = mpsc::channel();
     let done = move |export| sender.send(export).unwrap();
     store.begin_export(dir.join("export"), done).unwrap();
-    receiver.recv().unwrap().is_ok_and(|it| it.is_intact())
+    receiver.recv().unwrap().is_ok_and(|report| report.is_intact())
 }
 
 /// Salvages the store, and returns the numbers of the rows that are reported as lost, and whether others may be.
@@ -219,7 +219,7 @@ fn the_loss_of_the_name_of_the_manifest_deletes_no_rows() {
     write(&mut open(dir.path()).partition(P1).unwrap(), 0..10, 16);
     let current = dir.path().join("CURRENT");
     for content in [None, Some("MANIF\0\0\0")] {
-        content.map_or_else(|| fs::remove_file(&current), |it| fs::write(&current, it)).unwrap();
+        content.map_or_else(|| fs::remove_file(&current), |content| fs::write(&current, content)).unwrap();
         let store = open(dir.path()).partition(P1).unwrap();
         assert_eq!(store.get(&key(3)).unwrap(), Some(noise(3, 16)));
     }

@@ -201,7 +201,7 @@ fn the_manifest_in_an_export_does_not_grow_with_the_flushes() {
         store.flush().unwrap();
     }
     let export = export(&mut store, &dir.path().join("export")).recv().unwrap().unwrap();
-    let manifest = export.files.iter().find(|it| it.starts_with("MANIFEST")).unwrap();
+    let manifest = export.files.iter().find(|name| name.starts_with("MANIFEST")).unwrap();
     let bytes = fs::metadata(export.dir.join(manifest)).unwrap().len();
     assert!(bytes < 140_000, "{bytes}");
 }

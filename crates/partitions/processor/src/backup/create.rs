@@ -178,7 +178,7 @@ async fn one_attempt(
     let documents = reading.await?;
     let mut secrets = Vec::new();
     if let Some(key) = &order.key {
-        let reading: Reading<'_> = Box::pin(read(metadata, &SECRETS, |name, it| key.encrypt(name, it)));
+        let reading: Reading<'_> = Box::pin(read(metadata, &SECRETS, |name, value| key.encrypt(name, value)));
         secrets = reading.await?;
     }
     let snapshots = wait_for_uploads(router, cuts, progress).await?;

@@ -76,10 +76,10 @@ pub fn summary(manifest: &BackupManifest) -> Backup {
         version: manifest.version.clone(),
         has_secrets: !manifest.secrets.is_empty(),
         scheduled: manifest.scheduled,
-        restored_from: manifest
-            .restored_from
-            .as_ref()
-            .map(|it| RestoredFrom { backup: it.backup.clone(), fingerprint: it.cluster.fingerprint.clone() }),
+        restored_from: manifest.restored_from.as_ref().map(|origin| RestoredFrom {
+            backup: origin.backup.clone(),
+            fingerprint: origin.cluster.fingerprint.clone(),
+        }),
         ..Backup::default()
     }
 }

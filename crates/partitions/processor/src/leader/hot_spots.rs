@@ -38,12 +38,12 @@ impl HotSpots {
     pub(crate) fn completed(&mut self, of: PartitionKey, target: &InvocationTarget, took: Duration) {
         self.completed += 1;
         self.vote.cast(&of);
-        let Some(candidate) = self.candidate.as_mut().filter(|it| it.partition_key == of) else {
+        let Some(candidate) = self.candidate.as_mut().filter(|candidate| candidate.partition_key == of) else {
             return;
         };
         if candidate.completed == 0 {
             let key = target.key.as_deref();
-            candidate.key = key.filter(|it| PartitionKey::of_key(it) == of).map(excerpt);
+            candidate.key = key.filter(|key| PartitionKey::of_key(key) == of).map(excerpt);
         }
         candidate.completed += 1;
         candidate.service.cast(&target.service);
@@ -56,7 +56,7 @@ impl HotSpots {
     /// Notes the scope of an invocation that is ready for an attempt, if its partition key is the candidate. The name
     /// has to be learned here, because a completion does not include it.
     pub(crate) fn started_in(&mut self, of: PartitionKey, scope: &str) {
-        if let Some(candidate) = self.candidate.as_mut().filter(|it| it.partition_key == of) {
+        if let Some(candidate) = self.candidate.as_mut().filter(|candidate| candidate.partition_key == of) {
             candidate.scope.get_or_insert_with(|| excerpt(scope));
         }
     }
@@ -74,11 +74,11 @@ impl HotSpots {
         }
         let window = std::mem::replace(self, Self::new(now));
         self.candidate = (window.vote.lead > 0).then(|| Candidate::new(window.vote.winner));
-        let majority = window.candidate.filter(|it| window.completed < 2 * it.completed);
+        let majority = window.candidate.filter(|candidate| window.completed < 2 * candidate.completed);
         Some(Throughput {
             per_second: per_second(window.completed, length),
             committing_percent: (window.committing * 100).div_duration_f64(length) as u64,
-            hot_spot: majority.and_then(|it| it.into_hot_spot(length)),
+            hot_spot: majority.and_then(|candidate| candidate.into_hot_spot(length)),
         })
     }
 }
@@ -226,7 +226,7 @@ mod tests {
     fn a_long_key_is_shortened() {
         let key = "键".repeat(1000);
         let found = lasting(|spots, _| call(spots, "Cart", &key));
-        assert_eq!(found.map(|it| it.name.chars().count()), Some(101));
+        assert_eq!(found.map(|hot_spot| hot_spot.name.chars().count()), Some(101));
     }
 
     #[test]

@@ -56,7 +56,7 @@ impl<'a> Partition<'a> {
 
     /// Returns how many more timers may fire now. Firings that are proposed but not yet applied count toward the limit.
     pub(crate) fn timers_allowed(&self) -> usize {
-        let firing = self.proposals.commands().filter(|it| matches!(it, Kind::FireTimer(_)));
+        let firing = self.proposals.commands().filter(|command| matches!(command, Kind::FireTimer(_)));
         self.context.options.timers_fired_max.saturating_sub(firing.count())
     }
 

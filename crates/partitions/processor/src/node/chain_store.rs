@@ -161,13 +161,14 @@ async fn publish_all(metadata: &Metadata, mut waiting: Vec<Publication>) {
         waiting.retain(|publication| !publication.answer.is_closed());
         // A transaction can write each key only once, so further requests for a key wait for the next one.
         let mut keys = BTreeSet::new();
-        let first = waiting.extract_if(.., |it| keys.insert(it.key.clone()));
+        let first = waiting.extract_if(.., |write| keys.insert(write.key.clone()));
         let combined: Vec<Publication> = first.collect();
         if combined.is_empty() {
             return;
         }
-        let txn =
-            combined.iter().fold(Txn::new(), |txn, it| txn.expect(&it.key, it.expected).put(&it.key, it.chain.clone()));
+        let txn = combined
+            .iter()
+            .fold(Txn::new(), |txn, write| txn.expect(&write.key, write.expected).put(&write.key, write.chain.clone()));
         let committed = metadata.commit(txn).await;
         for publication in combined {
             let outcome = match &committed {

@@ -131,14 +131,14 @@ impl Inbox {
     pub(crate) fn post(&self, from: NodeId, post: wire::Post) {
         use wire::post::Kind;
         match post.kind {
-            Some(Kind::Deliveries(it)) => self.post_event(it.to, Event::Deliveries(it)),
-            Some(Kind::DeliveryAcks(it)) => self.post_event(it.from, Event::DeliveryAcks(it)),
-            Some(Kind::Progress(it)) => self.post_notice(it.partition, Notice::Progress(from, it)),
-            Some(Kind::AskForStarts(it)) => self.post_notice(0, Notice::AskForStarts(it)),
-            Some(Kind::GrantStarts(it)) => self.post_notice(it.to, Notice::GrantStarts(it)),
-            Some(Kind::Departure(it)) => {
-                if let Some(id) = InvocationId::from_bytes(&it.invocation) {
-                    self.post_notice(it.to, Notice::Departure(id));
+            Some(Kind::Deliveries(deliveries)) => self.post_event(deliveries.to, Event::Deliveries(deliveries)),
+            Some(Kind::DeliveryAcks(acks)) => self.post_event(acks.from, Event::DeliveryAcks(acks)),
+            Some(Kind::Progress(progress)) => self.post_notice(progress.partition, Notice::Progress(from, progress)),
+            Some(Kind::AskForStarts(request)) => self.post_notice(0, Notice::AskForStarts(request)),
+            Some(Kind::GrantStarts(grant)) => self.post_notice(grant.to, Notice::GrantStarts(grant)),
+            Some(Kind::Departure(departure)) => {
+                if let Some(id) = InvocationId::from_bytes(&departure.invocation) {
+                    self.post_notice(departure.to, Notice::Departure(id));
                 }
             }
             None => {}

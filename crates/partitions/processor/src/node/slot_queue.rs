@@ -45,7 +45,7 @@ impl SlotQueue {
             state.first = first.map(|leader| (leader, now()));
             self.is_in_use.store(first.is_some(), Ordering::Relaxed);
             let changed = former.iter().chain(&first);
-            changed.filter_map(|it| state.wakers.remove(it)).for_each(Waker::wake);
+            changed.filter_map(|partition| state.wakers.remove(partition)).for_each(Waker::wake);
         }
         state.first
     }

@@ -56,7 +56,7 @@ impl<'a> WholeRows<'a> {
         let bytes_max = self.value_bytes_max;
         let is_wanted = |value: Option<&SharedValue>| value.is_some_and(|value| value.size <= bytes_max);
         if is(Table::Journal)
-            && let Some(entry) = decode::<JournalEntry>(&row).filter(|it| it.shared.is_some())
+            && let Some(entry) = decode::<JournalEntry>(&row).filter(|entry| entry.shared.is_some())
         {
             return if is_wanted(entry.shared.as_deref()) { self.entry(key) } else { Ok(Some(outline(entry))) };
         }
@@ -66,12 +66,14 @@ impl<'a> WholeRows<'a> {
         // Only failures are resolved, because no SQL table shows the result of a successful invocation.
         if is(Table::Invocation)
             && bytes_max > 0
-            && decode::<SharedOutcome>(&row).is_some_and(|it| is_wanted(it.value.as_ref()))
+            && decode::<SharedOutcome>(&row).is_some_and(|outcome| is_wanted(outcome.value.as_ref()))
             && has_failed(&row)
         {
             return self.read_again::<Invocation>(key);
         }
-        if is(Table::Promise) && decode::<Promise>(&row).is_some_and(|it| is_wanted(it.shared_outcome.as_deref())) {
+        if is(Table::Promise)
+            && decode::<Promise>(&row).is_some_and(|promise| is_wanted(promise.shared_outcome.as_deref()))
+        {
             return self.read_again::<Promise>(key);
         }
         Ok(Some(Shown::new(row)))
@@ -118,12 +120,12 @@ fn decode<Row: Message + Default>(row: &Bytes) -> Option<Row> {
 }
 
 fn has_failed(row: &Bytes) -> bool {
-    decode::<Invocation>(row).and_then(|mut it| it.take_outcome()).is_some_and(|it| it.is_failure())
+    decode::<Invocation>(row).and_then(|mut row| row.take_outcome()).is_some_and(|outcome| outcome.is_failure())
 }
 
 /// Returns a journal entry with an empty value in place of its shared one, and counts the omitted bytes.
 fn outline(entry: JournalEntry) -> Shown {
-    let whole_bytes = entry.payload.len() as u64 + entry.shared.as_ref().map_or(0, |it| it.size);
+    let whole_bytes = entry.payload.len() as u64 + entry.shared.as_ref().map_or(0, |shared| shared.size);
     let at = entry.at;
     let outline = StoredEntry::from(entry).outline();
     Shown { omitted_bytes: whole_bytes.saturating_sub(outline.payload.len() as u64), ..entry_row(outline, at) }

@@ -197,7 +197,8 @@ struct Schedule {
 impl Schedule {
     fn new(context: &Context, assignment: Option<&Assignment>, led: Epoch) -> Self {
         let now = abide_clock::now();
-        let has_failed_to_lead = assignment.is_some_and(|it| it.leader == Some(context.node) && it.epoch == led);
+        let has_failed_to_lead =
+            assignment.is_some_and(|assignment| assignment.leader == Some(context.node) && assignment.epoch == led);
         Self {
             progress_at: now + context.options.progress_interval,
             busy_until: now,

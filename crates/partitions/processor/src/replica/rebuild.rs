@@ -243,7 +243,7 @@ fn sources(context: &Context, partition: PartitionId) -> Vec<NodeId> {
 }
 
 fn other_voters(context: &Context, partition: PartitionId) -> Vec<NodeId> {
-    Assignment::of(context, partition).map_or_else(Vec::new, |it| it.others(context.node.node))
+    Assignment::of(context, partition).map_or_else(Vec::new, |assignment| assignment.others(context.node.node))
 }
 
 /// Whether another replica can send a state after which the records from `first` on can be applied.

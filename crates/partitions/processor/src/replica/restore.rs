@@ -105,7 +105,7 @@ async fn sources(
         let retained = retained.map_err(|error| failures.push(format!("the latest snapshot: {}", error_chain(&error))));
         let retained = retained.unwrap_or_default().snapshots;
         // The download of a proven snapshot may have failed only for the moment.
-        if wanted == Provenance::Unproven && retained.iter().any(|it| it.1 == Provenance::Own) {
+        if wanted == Provenance::Unproven && retained.iter().any(|(_, provenance)| *provenance == Provenance::Own) {
             return sources;
         }
         for (snapshot, provenance) in retained.into_iter().rev() {

@@ -164,7 +164,7 @@ fn of_invoke(invoke: &Invoke) -> Value {
         "idempotency_key": invoke.idempotency_key,
         "execute_at": (invoke.execute_at > 0).then_some(invoke.execute_at),
         "invoked_by": (!invoke.invoked_by.is_empty()).then(|| invocation(&invoke.invoked_by)),
-        "scope": invoke.concurrency_scope.as_ref().map(|it| &it.scope),
+        "scope": invoke.concurrency_scope.as_ref().map(|scoped| &scoped.scope),
         "subscription": invoke.producer.as_ref().map(|producer| &producer.subscription),
     })
 }

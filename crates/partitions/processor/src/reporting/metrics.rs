@@ -139,7 +139,7 @@ impl Metrics {
             takeovers_failed: counter!("abide_partition_takeovers_total", "outcome" => "failed"),
             takeover: histogram!("abide_partition_takeover_duration_seconds"),
             timers_fired: counter!("abide_timers_fired_total"),
-            refused: Refusal::ALL.map(|it| counter!("abide_calls_refused_total", "reason" => it.name())),
+            refused: Refusal::ALL.map(|refusal| counter!("abide_calls_refused_total", "reason" => refusal.name())),
             outbox_sent: counter!("restate_partition_shuffle_message_total"),
             rebuilds: counter!("abide_partition_rebuilds_total"),
             copied_bytes: counter!("abide_partition_copied_bytes_total"),

@@ -332,7 +332,7 @@ mod tests {
         });
         assert_eq!((statuses.all().len(), statuses.leading()), (2, 1));
         statuses.remove(PartitionId(0));
-        let left = statuses.all().into_iter().map(|(id, it)| (id, it.applied));
+        let left = statuses.all().into_iter().map(|(id, status)| (id, status.applied));
         assert_eq!(Vec::from_iter(left), [(PartitionId(2), Lsn(7))]);
     }
 

@@ -25,7 +25,7 @@ impl RecordSnapshots for SnapshotRecords {
             if table.partitions.get(&partition).is_none_or(|entry| entry.epoch != epoch) {
                 return Err(RepositoryError::NotRecorded("the partition has a new leader".to_owned()));
             }
-            let version = stored.get(&key).map_or(0, |it| it.version);
+            let version = stored.get(&key).map_or(0, |stored| stored.version);
             let mut own = parse(stored.get(&key));
             own.add(id, retained);
             let txn = Txn::new().expect(&key, version).put(&key, serde_json::to_vec(&own).map_err(failed)?);

@@ -207,7 +207,7 @@ pub(crate) async fn read_retained(
     partition: PartitionId,
 ) -> Result<Retained, SnapshotError> {
     let own = own_snapshots(view, partition);
-    let epoch = view.partition_table.partitions.get(&partition).map(|it| it.epoch).unwrap_or_default();
+    let epoch = view.partition_table.partitions.get(&partition).map(|entry| entry.epoch).unwrap_or_default();
     let read = async {
         let Some(pointer) = snapshots.pointer().await? else {
             return Ok(Retained::default());

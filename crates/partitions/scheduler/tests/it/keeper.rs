@@ -69,7 +69,7 @@ impl Cluster {
                 leader.now = self.now;
                 leader.scheduler.wake(false, self.now);
             }
-            while let Some((_, leader, number)) = self.running.pop_front_if(|it| it.0 <= self.now) {
+            while let Some((_, leader, number)) = self.running.pop_front_if(|(ends_at, ..)| *ends_at <= self.now) {
                 self.leaders[leader].end(number);
             }
             for message in std::mem::take(&mut self.network) {
@@ -121,7 +121,7 @@ impl Cluster {
     }
 
     fn starts_of(&self, leader: usize) -> usize {
-        self.starts.iter().filter(|it| it.1 == leader).count()
+        self.starts.iter().filter(|(_, started_by, ..)| *started_by == leader).count()
     }
 
     fn open(&self) -> usize {
@@ -199,7 +199,7 @@ fn a_binding_limit_is_used_as_fully_and_fairly_as_without_standing_grants() {
         for with in [starts(0..0), starts(0..1)] {
             let sum: usize = with.iter().sum();
             assert!(without * 95 / 100 <= sum, "{with:?} of {without}");
-            assert!(with.iter().all(|it| sum / 4 <= *it), "{with:?}");
+            assert!(with.iter().all(|count| sum / 4 <= *count), "{with:?}");
         }
     }
 }

@@ -293,7 +293,7 @@ impl Leader {
         let mut found = Vec::new();
         let mut unread = None;
         let rows = self.rows_of(read.lane, read.from);
-        for (key, number, due) in rows.filter(|(_, it, _)| !self.in_memory.contains(it)) {
+        for (key, number, due) in rows.filter(|(_, number, _)| !self.in_memory.contains(number)) {
             if self.now < due || found.len() == read.count {
                 let from = key.clone();
                 unread = Some(Unread { from, due });

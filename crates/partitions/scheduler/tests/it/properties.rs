@@ -22,7 +22,7 @@ fn leader(head_max: usize, slots: usize, book: usize) -> Leader {
 }
 
 fn set_book(leader: &mut Leader, book: usize) {
-    let rules = BOOKS[book].iter().map(|(it, count)| (*it, at_most(*count)));
+    let rules = BOOKS[book].iter().map(|(pattern, count)| (*pattern, at_most(*count)));
     leader.set_rules(&rules.collect::<Vec<_>>());
 }
 
@@ -34,7 +34,7 @@ fn levels(concurrency_scope: &ConcurrencyScope) -> Vec<String> {
 }
 
 fn running_at_levels(leader: &Leader) -> BTreeMap<String, u32> {
-    let concurrency_scopes = leader.running.iter().filter_map(|it| leader.open[it].concurrency_scope.as_ref());
+    let concurrency_scopes = leader.running.iter().filter_map(|number| leader.open[number].concurrency_scope.as_ref());
     let mut counts = BTreeMap::new();
     concurrency_scopes.flat_map(levels).for_each(|level| *counts.entry(level).or_default() += 1);
     counts
@@ -84,7 +84,7 @@ proptest! {
             for (number, entry) in &leader.open {
                 let is_true = match leader.why(*number) {
                     None => leader.running.contains(number),
-                    Some(Blocked::Rule) => lacks_slots || entry.concurrency_scope.iter().flat_map(levels).any(|it| is_full(&it)),
+                    Some(Blocked::Rule) => lacks_slots || entry.concurrency_scope.iter().flat_map(levels).any(|level| is_full(&level)),
                     Some(Blocked::Slots) => lacks_slots,
                     Some(Blocked::BackOff | Blocked::RetryBudget) => entry.has_run,
                     Some(_) => false,
@@ -131,7 +131,7 @@ proptest! {
         }
         // The budget allows 30 in a second.
         for _ in 0..50 + 8 {
-            for number in leader.after(ms(10)).into_iter().filter(|it| *it != other) {
+            for number in leader.after(ms(10)).into_iter().filter(|number| *number != other) {
                 leader.fail(number, ms(0));
             }
         }

@@ -152,7 +152,7 @@ fn a_call_whose_client_has_left_runs_as_a_send() {
     let mut leader = Leader::new(limits());
     leader.slots = 0;
     let calls = [(); 4].map(|()| leader.call(None).unwrap());
-    calls[..3].iter().for_each(|it| leader.depart(*it));
+    calls[..3].iter().for_each(|number| leader.depart(*number));
     assert!(leader.scheduler.waiting_calls().eq([&id(3)]));
     leader.slots = 1;
     assert_eq!(leader.drain(), [3, 0, 1, 2]);
@@ -177,12 +177,12 @@ fn overload(scope: Option<&str>) {
             leader.depart(number);
         }
         for number in leader.after(ms(100)) {
-            let is_in_time = clients.remove(&number).is_some_and(|it| step + 2 < it);
+            let is_in_time = clients.remove(&number).is_some_and(|deadline| step + 2 < deadline);
             successes[step / 100] += usize::from(is_in_time);
             leader.end(number);
         }
     }
-    assert!(successes.iter().all(|it| *it >= 1600), "{successes:?}");
+    assert!(successes.iter().all(|count| *count >= 1600), "{successes:?}");
     // The others still run.
     leader.after(ms(2000));
     leader.drain();
@@ -212,6 +212,6 @@ fn calls_that_wait_for_a_rule_are_not_an_overload() {
             has_run: false,
         });
         leader.scheduler.enqueue(&id(number));
-        assert_eq!(leader.scheduler.waiting_calls().any(|it| *it == id(number)), counts);
+        assert_eq!(leader.scheduler.waiting_calls().any(|waiting| *waiting == id(number)), counts);
     }
 }

@@ -31,7 +31,7 @@ fn a_successful_retry_allows_several_others() {
     let mut leader = Leader::new(one_a_second());
     fail(&mut leader, 99);
     assert_eq!(leader.after(ms(1000)), [0]);
-    assert_eq!([1, 98].map(|it| leader.why(it)), [Some(Blocked::RetryBudget); 2]);
+    assert_eq!([1, 98].map(|number| leader.why(number)), [Some(Blocked::RetryBudget); 2]);
     assert_eq!(leader.scheduler.next_wake(), Some(leader.now + ms(1000)));
     leader.end(0);
     assert_eq!(leader.start(), [1, 2, 3, 4, 5]);

@@ -39,7 +39,7 @@ fn no_more_run_than_the_deepest_and_the_widest_level_allow() {
     }
     assert_eq!(leader.start(), [0, 2, 3]);
     let levels = leader.scheduler.report(PartitionId(0), leader.now).levels;
-    let mut blocked: Vec<_> = levels.iter().map(|it| (&*it.name, it.blocked)).collect();
+    let mut blocked: Vec<_> = levels.iter().map(|level| (&*level.name, level.blocked)).collect();
     blocked.sort_unstable();
     assert_eq!(blocked, [("s", 2), ("s/a", 1), ("s/b", 1), ("s/b/x", 1)]);
     leader.end(0);
@@ -179,16 +179,16 @@ fn a_priority_is_a_head_start() {
 fn only_an_attempt_under_a_limit_on_concurrency_has_to_yield_to_its_callees() {
     let rate = Limits { rate: Some("10/s".parse().unwrap()), ..Limits::default() };
     let mut leader = leader(&[("few/*", at_most(1)), ("slow", rate)]);
-    let targets = ["S/h in few/a", "S/h in slow", "S/h"].map(|it| leader.send(it));
+    let targets = ["S/h in few/a", "S/h in slow", "S/h"].map(|target| leader.send(target));
     leader.after(ms(1000));
-    let yields = targets.map(|it| leader.scheduler.limited_place(&id(it)).is_some());
+    let yields = targets.map(|number| leader.scheduler.limited_place(&id(number)).is_some());
     assert_eq!(yields, [true, false, false]);
 }
 
 #[test]
 fn a_place_is_needed_only_while_the_limit_keeps_an_invocation_waiting() {
     let mut leader = leader(&[("few", at_most(2))]);
-    let [first, _] = ["S/h in few"; 2].map(|it| leader.send(it));
+    let [first, _] = ["S/h in few"; 2].map(|target| leader.send(target));
     leader.after(ms(1000));
     let place = leader.scheduler.limited_place(&id(first)).unwrap();
     assert!(!place.is_needed());
@@ -208,9 +208,9 @@ fn whatever_hangs_leaves_reserved_slots_to_all_that_are_not_part_of_it() {
     let floods: [(Flood, _); 4] = [
         (|_| "S/hang0 in noisy".to_owned(), [0, 10, 10, 10]),
         (|_| "S/hang0".to_owned(), [0, 10, 10, 10]),
-        (|it| format!("S/hang0 in s{it}"), [10, 0, 10, 10]),
+        (|number| format!("S/hang0 in s{number}"), [10, 0, 10, 10]),
         // The deployment of a handler is known only from its first attempt on.
-        (|it| format!("S/hang{}", it % 5), [20, 0, 1, 9]),
+        (|number| format!("S/hang{}", number % 5), [20, 0, 1, 9]),
     ];
     for (flood, expected) in floods {
         let mut leader = leader(&[]);
@@ -249,7 +249,7 @@ fn whatever_hangs_leaves_reserved_slots_to_all_that_are_not_part_of_it() {
 fn each_wait_for_capacity_has_its_reason() {
     let mut leader = Leader::new(abide_scheduler::Limits { recent_min: 3, unanswered_min: 1, ..limits() });
     leader.answers = false;
-    let sent = ["S/a", "S/a", "S/a", "S/b", "S/c"].map(|it| leader.send(it));
+    let sent = ["S/a", "S/a", "S/a", "S/b", "S/c"].map(|target| leader.send(target));
     leader.scheduler.is_paused = true;
     assert_eq!((leader.start(), leader.why(0)), (vec![], Some(Blocked::ClusterPaused)));
     leader.scheduler.is_paused = false;
@@ -259,5 +259,5 @@ fn each_wait_for_capacity_has_its_reason() {
     leader.end(4);
     assert_eq!((leader.start(), leader.why(sent[2])), (vec![], Some(Blocked::Service)));
     // The limit for a service that is only silent doubles ten times a second.
-    assert_eq!([100, 100].map(|it| leader.after(ms(it))), [[1], [2]]);
+    assert_eq!([100, 100].map(|millis| leader.after(ms(millis))), [[1], [2]]);
 }

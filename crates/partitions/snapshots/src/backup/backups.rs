@@ -115,8 +115,8 @@ impl Backups {
     /// # Errors
     /// The store cannot list its objects.
     pub async fn count_scheduled(&self, cluster: &ClusterId) -> Result<usize, RepositoryError> {
-        let manifests = self.list().await?.into_iter().flat_map(|it| it.manifest);
-        Ok(manifests.filter(|it| it.scheduled && it.cluster == *cluster).count())
+        let manifests = self.list().await?.into_iter().flat_map(|backup| backup.manifest);
+        Ok(manifests.filter(|manifest| manifest.scheduled && manifest.cluster == *cluster).count())
     }
 
     /// Returns a backup, or the latest one if `id` is `None`, even if it is damaged.

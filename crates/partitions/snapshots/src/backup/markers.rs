@@ -159,7 +159,7 @@ async fn refuse_if_running(
             continue;
         };
         // A damaged marker can still belong to a running operation.
-        let marker = stored.and_then(|it| decode::<MarkerDocument>(&path, &it.bytes));
+        let marker = stored.and_then(|stored| decode::<MarkerDocument>(&path, &stored.bytes));
         let age = now.since(marker.map_or(object.modified_at, |marker| Timestamp(marker.at)));
         if age < operation.expires_after() {
             return Err(RepositoryError::Busy {

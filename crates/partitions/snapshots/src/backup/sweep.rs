@@ -50,7 +50,7 @@ impl<'a> Sweep<'a> {
 
     /// Adds a deleted backup, with its manifest if that was readable.
     pub(super) fn release(&mut self, manifest: Option<&BackupManifest>) {
-        let root = manifest.map_or_else(|| DATA.to_owned(), |it| data_path(&it.cluster));
+        let root = manifest.map_or_else(|| DATA.to_owned(), |manifest| data_path(&manifest.cluster));
         self.roots.insert(root);
         let documents = manifest.into_iter().flat_map(documents);
         self.released.extend(documents.map(|(path, _)| path));

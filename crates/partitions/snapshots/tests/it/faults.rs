@@ -209,7 +209,7 @@ async fn a_failed_backup_and_its_retry_do_not_shorten_the_history() {
         // The shared file, and three objects of each backup.
         assert_eq!(world.keys().len(), 10, "{:?}", world.keys());
     };
-    world.at_each_request(&FAULTS, async |it| it.create(72).await, check).await;
+    world.at_each_request(&FAULTS, async |world| world.create(72).await, check).await;
 }
 
 #[tokio::test]
@@ -224,7 +224,7 @@ async fn a_failed_pruning_keeps_the_history_and_the_next_one_cleans_up() {
         assert_eq!(world.restorable().await, (vec![48, 72, 96], 0));
         assert_eq!(world.keys().len(), 10, "{:?}", world.keys());
     };
-    world.at_each_request(&FAULTS, async |it| it.prune(72).await, check).await;
+    world.at_each_request(&FAULTS, async |world| world.prune(72).await, check).await;
 }
 
 #[tokio::test]
@@ -256,7 +256,7 @@ async fn a_failed_snapshot_leaves_a_usable_one() {
         world.publish(3).await.unwrap();
         assert_eq!((world.fetch_snapshot().await, world.keys().len()), (Some(3), 4));
     };
-    world.at_each_request(&FAULTS, async |it| it.publish(2).await, check).await;
+    world.at_each_request(&FAULTS, async |world| world.publish(2).await, check).await;
 }
 
 #[tokio::test]
@@ -267,7 +267,9 @@ async fn a_failed_upload_in_parts_leaves_no_incomplete_file() {
         world.create(1).await.unwrap();
         assert_eq!(world.restorable().await, (vec![1], 0));
     };
-    world.at_each_request(&[(Fault::Refused, 1), (Fault::ErrorReply, 1)], async |it| it.upload(0).await, check).await;
+    world
+        .at_each_request(&[(Fault::Refused, 1), (Fault::ErrorReply, 1)], async |world| world.upload(0).await, check)
+        .await;
 }
 
 #[tokio::test]
@@ -353,8 +355,8 @@ async fn a_damaged_shared_file_is_uploaded_again_and_an_intact_one_is_read_once(
     for damage in DAMAGES {
         let world = World::with_backups(&[0, 24, 48]).await;
         let bucket = world.bucket.lock().clone();
-        let (key, _) = bucket.objects.iter().find(|(_, it)| it.content.starts_with(b"shared")).unwrap();
-        let requests: Vec<_> = bucket.requests.iter().filter_map(|it| it.strip_suffix(key)).collect();
+        let (key, _) = bucket.objects.iter().find(|(_, object)| object.content.starts_with(b"shared")).unwrap();
+        let requests: Vec<_> = bucket.requests.iter().filter_map(|request| request.strip_suffix(key)).collect();
         assert_eq!(requests, ["PUT ", "GET "]);
         world.bucket.lock().damage(key, damage);
         if matches!(damage, Damage::Decayed | Damage::Unreadable) {

@@ -93,7 +93,7 @@ fn read(stream: &mut BufReader<TcpStream>) -> Option<Request> {
     let mut fields: BTreeMap<_, _> = url.query_pairs().into_owned().collect();
     let headers = head.iter().filter_map(|line| line.split_once(": "));
     fields.extend(headers.map(|(name, value)| (name.to_owned(), value.to_owned())));
-    let mut body = vec![0; fields.get("content-length").map_or(0, |it| it.parse().unwrap())];
+    let mut body = vec![0; fields.get("content-length").map_or(0, |length| length.parse().unwrap())];
     stream.read_exact(&mut body).ok()?;
     let key = url.path().strip_prefix("/abide/").unwrap_or_default().to_owned();
     Some(Request { method, key, fields, body })
@@ -107,7 +107,7 @@ fn serve(stream: &mut BufReader<TcpStream>, bucket: &Mutex<Bucket>) -> Option<()
     bucket.requests.push(format!("{} {}", request.method, request.key));
     let answer = (fault != Some(Fault::Refused)).then(|| bucket.answer(&request));
     let (status, body) = answer.filter(|_| fault != Some(Fault::ErrorReply)).unwrap_or((500, Vec::new()));
-    let tag = bucket.objects.get(&request.key).map_or(0, |it| it.tag);
+    let tag = bucket.objects.get(&request.key).map_or(0, |object| object.tag);
     let length = body.len();
     drop(bucket);
     let head = format!(
@@ -142,7 +142,7 @@ impl Bucket {
             Damage::Truncated => object.content.truncate(10),
             // A digit stays a digit, so that a document can still be parsed.
             Damage::Flipped | Damage::Decayed => {
-                *object.content.iter_mut().rfind(|it| it.is_ascii_digit()).unwrap() ^= 1
+                *object.content.iter_mut().rfind(|byte| byte.is_ascii_digit()).unwrap() ^= 1
             }
             Damage::Unreadable => object.is_readable = false,
         }

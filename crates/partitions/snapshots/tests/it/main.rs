@@ -30,7 +30,7 @@ impl RecordSnapshots for Leader {
         retained: &'a [SnapshotRef],
     ) -> BoxFuture<'a, Result<OwnSnapshots, RepositoryError>> {
         Box::pin(std::future::ready(match self {
-            Self::Current => Ok(OwnSnapshots { ids: retained.iter().map(|it| it.id.clone()).collect() }),
+            Self::Current => Ok(OwnSnapshots { ids: retained.iter().map(|snapshot| snapshot.id.clone()).collect() }),
             Self::PutBack => Ok(OwnSnapshots::default()),
             Self::Deposed => Err(RepositoryError::NotRecorded("deposed".to_owned())),
         }))

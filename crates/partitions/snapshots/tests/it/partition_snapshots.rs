@@ -194,7 +194,7 @@ async fn a_snapshot_stays_proven_while_it_is_retained() {
     own.add("next", &[]);
     assert_eq!(own.judge(&metadata, Epoch(4)), Provenance::Foreign);
     metadata.recorded = false;
-    assert_eq!([4, 3].map(|it| own.judge(&metadata, Epoch(it))), [Provenance::Unproven, Provenance::Foreign]);
+    assert_eq!([4, 3].map(|epoch| own.judge(&metadata, Epoch(epoch))), [Provenance::Unproven, Provenance::Foreign]);
 }
 
 #[tokio::test]
@@ -360,7 +360,7 @@ async fn pruning_keeps_the_latest_backup_and_those_of_operators() {
     backups.abandon(&cluster(), None).await.unwrap();
     history.prune(&backups, retention, 2000).await.unwrap();
     let left = listed(&backups).await;
-    let ids: Vec<&str> = left.iter().map(|it| &*it.id).collect();
+    let ids: Vec<&str> = left.iter().map(|snapshot| &*snapshot.id).collect();
     assert_eq!(ids, ["latest", "manual", "kept"]);
     for manifest in left {
         let snapshots = backups.shelf(&manifest.cluster, PartitionId(0));

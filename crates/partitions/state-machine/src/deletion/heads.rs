@@ -93,6 +93,6 @@ impl Head {
 
     /// Whether `key` is beyond the table, or has a number greater than `until`.
     fn is_later(&self, key: &[u8], until: u64) -> bool {
-        key[0] != self.table as u8 || keys::number_in(key).is_some_and(|it| until < it)
+        key[0] != self.table as u8 || keys::number_in(key).is_some_and(|number| until < number)
     }
 }

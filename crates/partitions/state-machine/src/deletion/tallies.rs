@@ -36,7 +36,8 @@ impl TallyId {
         let until = listed_status(row).map_or(Timestamp(0), |_| counted_until(row));
         let service = row.target.as_ref().map_or("", |target| &target.service);
         let mut group = [&until.0.to_be_bytes(), service.as_bytes()].concat();
-        let Some((trouble, (code, message))) = trouble.and_then(|it| Some((it, it.failure.as_ref()?))) else {
+        let Some((trouble, (code, message))) = trouble.and_then(|trouble| Some((trouble, trouble.failure.as_ref()?)))
+        else {
             let hash = xxh3_128(&group);
             return Self { until, hash };
         };

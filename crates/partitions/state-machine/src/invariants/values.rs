@@ -29,7 +29,7 @@ impl Check<'_> {
             ensure!(size == Some(value.size), "the pieces of {value:?} have the size {size:?}");
             *references.entry(value.root).or_default() += 1;
         }
-        for child in pieces.values().flat_map(|it| &it.children) {
+        for child in pieces.values().flat_map(|piece| &piece.children) {
             *references.entry(Bytes::copy_from_slice(child)).or_default() += 1;
         }
         let mut garbage = BTreeSet::new();
@@ -64,19 +64,19 @@ impl Check<'_> {
         let mut values = Vec::new();
         for (key, row) in self.rows(Table::StateValue)? {
             let entry = self.store.get(&[&[Table::State as u8], &key[1..]].concat())?;
-            ensure!(entry.is_some_and(|it| it.is_empty()), "the reference {key:x?} belongs to no state entry");
+            ensure!(entry.is_some_and(|inline| inline.is_empty()), "the reference {key:x?} belongs to no state entry");
             values.push(SharedValue::decode(row).map_err(|error| CheckError::Violated(error.to_string()))?);
         }
         for row in self.rows(Table::Promise)?.into_values() {
-            let promise = Promise::decode(row).map_err(|it| CheckError::Violated(it.to_string()))?;
-            values.extend(promise.shared_outcome.map(|it| *it));
+            let promise = Promise::decode(row).map_err(|error| CheckError::Violated(error.to_string()))?;
+            values.extend(promise.shared_outcome.map(|shared| *shared));
         }
         values.extend(self.rows(Table::Outbox)?.values().filter_map(value_of_message));
         let inboxes = self.rows(Table::Inbox)?;
         values.extend(inboxes.values().filter_map(Waiting::read).flat_map(Waiting::values));
         for (id, row) in &self.invocations {
             if let Some(value) = &row.shared_outcome {
-                let outcome = row.outcome.as_ref().and_then(|it| it.outcome.as_ref());
+                let outcome = row.outcome.as_ref().and_then(|stored| stored.outcome.as_ref());
                 ensure!(
                     !matches!(outcome, Some(Outcome::Success(inline)) if !inline.is_empty()),
                     "{id} has two results"

@@ -151,7 +151,7 @@ pub(crate) fn answers_to_copy(
         return answers;
     }
     let mentions = first_mentions(journal, length, awakeable(0));
-    let last_command = journal.iter().rposition(|it| it.rest.is_command());
+    let last_command = journal.iter().rposition(|entry| entry.rest.is_command());
     let has_copied_run = journal.iter().take(length).any(is_opaque);
     let repeated_run = first_repeated_run(journal, length);
     for (position, signal) in later {

@@ -138,7 +138,8 @@ impl Transaction<'_> {
         mut row: Invocation,
         canceller: Canceller<'_>,
     ) -> Result<(), StoreError> {
-        while let Some(proto::outcome::Outcome::Failure(_)) = row.outcome.as_ref().and_then(|it| it.outcome.as_ref())
+        while let Some(proto::outcome::Outcome::Failure(_)) =
+            row.outcome.as_ref().and_then(|stored| stored.outcome.as_ref())
             && let Some(next) = InvocationId::from_bytes(&row.restarted_as)
             && let Some(successor) = self.load(&next)?
         {

@@ -30,7 +30,7 @@ pub(super) type Wait = (Command, Option<InvocationId>);
 
 impl Reopened {
     pub(super) fn of(restart: &proto::RestartAsNew) -> Self {
-        let steps = restart.continuation.iter().flat_map(|it| &it.reopened);
+        let steps = restart.continuation.iter().flat_map(|continuation| &continuation.reopened);
         Self(steps.map(|step| (step.completion, InvocationId::from_bytes(&step.callee))).collect())
     }
 

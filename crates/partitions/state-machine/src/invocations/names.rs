@@ -34,7 +34,7 @@ pub(crate) fn lacks_name(invocation: &Invocation) -> bool {
 
 pub(crate) fn names_of(invocation: &Invocation) -> BTreeSet<&str> {
     let scoped = invocation.target.as_ref().filter(|_| invocation.concurrency_scope.is_some());
-    let keys = [invocation.idempotency_key.as_deref(), scoped.and_then(|it| it.key.as_deref())];
+    let keys = [invocation.idempotency_key.as_deref(), scoped.and_then(|scoped| scoped.key.as_deref())];
     let values = invocation.labels.iter().map(|label| label.value.as_str());
     let names = keys.into_iter().flatten().chain(values);
     names.filter(|name| is_name(name)).collect()

@@ -65,7 +65,7 @@ impl Transaction<'_> {
         // The completions of the copied commands can be anywhere in the journal. The input has none.
         let needed = if keeps_identity(restart) { old.journal_length } else { 1 };
         let mut journal = Vec::new();
-        visit_journal(self.store, id, &old, 0..needed, &mut |it| journal.push(it))?;
+        visit_journal(self.store, id, &old, 0..needed, &mut |entry| journal.push(entry))?;
         let length = (restart.from as usize).saturating_add(1);
         let owner =
             (keeps_identity(restart) && self.has(Feature::RestartedAwakeables)).then(|| awakeable_owner(id, &old));
@@ -139,7 +139,7 @@ impl Transaction<'_> {
             // The copied commands, and the key of a payment that has failed, can be derived from the seed.
             new.random_seed = old.random_seed;
         }
-        if let Some(plan) = restart.continuation.as_ref().filter(|it| it.is_repair || is_run(old)) {
+        if let Some(plan) = restart.continuation.as_ref().filter(|plan| plan.is_repair || is_run(old)) {
             new.invoked_by = if plan.caller.is_empty() { old.invoked_by.clone() } else { plan.caller.clone() };
             new.invoked_by_target = old.invoked_by_target.clone();
             new.is_sent = old.is_sent;
@@ -157,7 +157,7 @@ impl Transaction<'_> {
         if let Some(input) = copied.first() {
             self.add_names(id, new, &input.outline().payload);
         }
-        let mut shared_outcome = old.take_outcome().filter(|it| it.shared.is_some() && !it.is_failure());
+        let mut shared_outcome = old.take_outcome().filter(|outcome| outcome.shared.is_some() && !outcome.is_failure());
         for entry in copied {
             new.command_count += u32::from(entry.rest.is_command());
             let is_output = entry.rest.ty == MessageType::Output.code();
@@ -166,7 +166,7 @@ impl Transaction<'_> {
                 // copied. Any other large output has to be read.
                 let outcome = shared_outcome.take_if(|_| is_output);
                 if !is_output || outcome.is_some() {
-                    outcome.map_or(Ok(()), |it| self.refer_to_outcome(new, it))?;
+                    outcome.map_or(Ok(()), |outcome| self.refer_to_outcome(new, outcome))?;
                     self.append_shared(id, new, &entry, &[])?;
                     continue;
                 }
@@ -182,7 +182,7 @@ impl Transaction<'_> {
 }
 
 fn is_repair(restart: &proto::RestartAsNew) -> bool {
-    restart.continuation.as_ref().is_some_and(|it| it.is_repair)
+    restart.continuation.as_ref().is_some_and(|plan| plan.is_repair)
 }
 
 /// Whether the restart has the random values and the awakeables of its original.
@@ -192,7 +192,8 @@ fn keeps_identity(restart: &proto::RestartAsNew) -> bool {
 
 fn is_named_signal(entry: &StoredEntry) -> bool {
     entry.rest.ty == MessageType::Signal.code()
-        && Notification::decode(&entry.outline()).is_ok_and(|it| matches!(it.id, NotificationId::NamedSignal(_)))
+        && Notification::decode(&entry.outline())
+            .is_ok_and(|signal| matches!(signal.id, NotificationId::NamedSignal(_)))
 }
 
 /// Copies the marks of a compensation to a restart. For example, the restart of a failed refund is a refund too.
@@ -221,8 +222,10 @@ fn refusal(old: &Invocation, restart: &proto::RestartAsNew) -> Option<RestartOut
         plan.incarnation != old.incarnation
             || plan.is_repair && (old.is_restarted || old.is_dismissed && !plan.accepts_dismissal)
     });
-    let has_failed =
-        matches!(old.outcome.as_ref().and_then(|it| it.outcome.as_ref()), Some(proto::outcome::Outcome::Failure(_)));
+    let has_failed = matches!(
+        old.outcome.as_ref().and_then(|stored| stored.outcome.as_ref()),
+        Some(proto::outcome::Outcome::Failure(_))
+    );
     match old.status() {
         Status::Scheduled | Status::Inboxed => Some(RestartOutcome::NotStarted),
         Status::Invoked | Status::Suspended | Status::Paused => Some(RestartOutcome::StillRunning),
@@ -248,7 +251,7 @@ fn prefix(
         return None;
     }
     let mut missing: BTreeSet<u32> =
-        journal[..length].iter().flat_map(completions).filter(|it| !reopened.has(*it)).collect();
+        journal[..length].iter().flat_map(completions).filter(|id| !reopened.has(*id)).collect();
     let mut copied = Vec::with_capacity(length);
     for (index, entry) in journal.into_iter().enumerate() {
         let result = completion(&entry);

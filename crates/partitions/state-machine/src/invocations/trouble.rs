@@ -33,7 +33,7 @@ impl Trouble {
                 let failure = last.and_then(|last| last.failure.as_ref());
                 let trouble = Self::new(row, TroubleKind::Paused, failure);
                 Some(Self {
-                    documented_code: last.map(|it| it.documented_code.clone()).unwrap_or_default(),
+                    documented_code: last.map(|failure| failure.documented_code.clone()).unwrap_or_default(),
                     // An invocation that fails before its first step is not pinned, so use the attempt's deployment.
                     deployment: trouble.deployment.or_else(|| DeploymentId::from_bytes(&last?.deployment)),
                     ..trouble
@@ -84,9 +84,9 @@ impl Trouble {
             service: target.service,
             handler: target.handler,
             kind,
-            failure: failure.map(|it| (it.code, first_line(&it.message).to_owned())),
+            failure: failure.map(|failure| (failure.code, first_line(&failure.message).to_owned())),
             documented_code: String::new(),
-            deployment: row.pinned.as_ref().and_then(|it| DeploymentId::from_bytes(&it.deployment)),
+            deployment: row.pinned.as_ref().and_then(|pinned| DeploymentId::from_bytes(&pinned.deployment)),
             since: Timestamp(row.modified_at),
             until: Timestamp(u64::MAX),
         }

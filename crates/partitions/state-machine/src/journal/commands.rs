@@ -290,7 +290,7 @@ impl Transaction<'_> {
         let is_compensation =
             self.has(Feature::Compensations) && calls_compensation(invocation, callee.target.as_ref());
         // The callee refers to the large parameter that the caller's journal has stored.
-        let shared = entry.shared.filter(|it| it.size == request.parameter.len() as u64);
+        let shared = entry.shared.filter(|shared| shared.size == request.parameter.len() as u64);
         let input = match &shared {
             Some(value) => RawEntry::input_head(request.headers, value.size).payload,
             None => RawEntry::input(request.headers, request.parameter).payload,
@@ -298,7 +298,7 @@ impl Transaction<'_> {
         let offset = input.len() as u32;
         let shared = shared.map(|value| Box::new(proto::SharedValue { offset, ..*value }));
         let inherits = concurrency_scope.is_none() && self.has(Feature::InheritedTenants);
-        let tenant = invocation.concurrency_scope.as_ref().map_or(&invocation.tenant, |it| &it.scope);
+        let tenant = invocation.concurrency_scope.as_ref().map_or(&invocation.tenant, |scoped| &scoped.scope);
         let invoke = proto::Invoke {
             id: Bytes::from(callee_id),
             target: callee.target,
@@ -473,7 +473,7 @@ fn callee_id(
     if is_plain && concurrency_scope.is_none() && index < LOCAL_CALLS_MAX {
         return InvocationId::new(id.partition_key(), random.to_be_bytes());
     }
-    let scope = concurrency_scope.map(|it| it.scope.as_str());
+    let scope = concurrency_scope.map(|scoped| scoped.scope.as_str());
     // Without an idempotency key, the id is never derived again, so the callee can have any of the many partition keys.
     let keys = idempotency_key.map_or(ServiceKeys::Many, |_| term.service_keys);
     id_in((term.version, keys), &target, scope, idempotency_key, random)

@@ -58,7 +58,7 @@ pub fn read_journal(
 ) -> Result<Vec<StoredEntry>, StoreError> {
     let length = invocation.journal_length;
     let mut entries = Vec::with_capacity(length as usize);
-    visit_journal(store, id, invocation, 0..length, &mut |it| entries.push(it))?;
+    visit_journal(store, id, invocation, 0..length, &mut |entry| entries.push(entry))?;
     Ok(entries)
 }
 

@@ -34,7 +34,7 @@ impl Transaction<'_> {
         mut rest: RawEntry,
     ) -> Result<(u32, StoredEntry), StoreError> {
         let value = self.is_large(rest.payload.len()).then(|| rest.value_range());
-        let shared = value.flatten().filter(|it| self.is_large(it.len())).map(|range| {
+        let shared = value.flatten().filter(|value| self.is_large(value.len())).map(|range| {
             let value = self.store_value(&rest.payload[range.clone()]);
             let around = [&rest.payload[..range.start], &rest.payload[range.end..]];
             rest.payload = around.concat().into();

@@ -132,7 +132,7 @@ impl Transaction<'_> {
     }
 
     fn other_partition(&self, id: &InvocationId) -> Option<PartitionId> {
-        Some(partition_of(id.partition_key(), self.partitions)).filter(|it| *it != self.partition)
+        Some(partition_of(id.partition_key(), self.partitions)).filter(|partition| *partition != self.partition)
     }
 
     pub(crate) fn deliver_local(&mut self) -> Result<(), StoreError> {

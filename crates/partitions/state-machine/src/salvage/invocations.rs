@@ -79,7 +79,7 @@ impl Findings {
         }
         let mut journal = read_entries(store, id, row)?;
         if let Some(entries) = &journal {
-            let values = entries.iter().filter_map(|it| it.shared.as_deref().cloned());
+            let values = entries.iter().filter_map(|entry| entry.shared.as_deref().cloned());
             if !self.references.add_all(store, &Vec::from_iter(values))? {
                 journal = None;
             }
@@ -122,7 +122,7 @@ impl Findings {
     /// Adds an invocation to the indexes, the queues and the locks that its row implies.
     fn list(&mut self, store: &mut dyn Store, id: &InvocationId, row: &mut Invocation) -> Result<(), StoreError> {
         let names = names_of(row).into_iter().filter(|_| row.is_named);
-        for key in names.map(|it| keys::name(it, id)).chain(restart_key(id, row)) {
+        for key in names.map(|name| keys::name(name, id)).chain(restart_key(id, row)) {
             store.put(key, Bytes::new());
         }
         if let Some(deferred) = &row.deferred {
@@ -145,7 +145,7 @@ impl Findings {
         }
         let needs_lock = row.status() != Status::Scheduled;
         if let Some((service, key)) = exclusive_object(row).filter(|_| needs_lock) {
-            let place = row.inbox.as_ref().map(|it| keys::inbox(&service, &key, Lsn(it.lsn), it.index));
+            let place = row.inbox.as_ref().map(|place| keys::inbox(&service, &key, Lsn(place.lsn), place.index));
             store.put(place.unwrap_or_else(|| keys::lock(&service, &key)), Bytes::from(id));
         }
         Ok(())
@@ -174,7 +174,8 @@ fn arm_sleeps(store: &mut dyn Store, id: &InvocationId, row: &Invocation, journa
     for entry in journal.iter().filter(|entry| entry.shared.is_none()) {
         let entry = RawEntry { ty: entry.ty as u16, payload: entry.payload.clone() };
         if entry.is_notification() {
-            if let Ok(NotificationId::Completion(id)) = Notification::decode(&entry).map(|it| it.id) {
+            if let Ok(NotificationId::Completion(id)) = Notification::decode(&entry).map(|notification| notification.id)
+            {
                 sleeps.remove(&id);
             }
         } else if let Ok(Command::Sleep { wake_up_at, completion }) = Command::decode(&entry) {

@@ -48,7 +48,9 @@ impl Waiting {
     pub(crate) fn values(self) -> Vec<SharedValue> {
         match self {
             Self::Invocation(_) => Vec::new(),
-            Self::Mutation(it) => Vec::from_iter(it.entries.into_iter().filter_map(|it| it.shared_value)),
+            Self::Mutation(mutation) => {
+                Vec::from_iter(mutation.entries.into_iter().filter_map(|entry| entry.shared_value))
+            }
             Self::Entry(change) => Vec::from_iter(change.shared_value),
         }
     }
@@ -69,7 +71,7 @@ impl Transaction<'_> {
             return Ok(());
         }
         // Only a mutation that waits in an inbox refers to shared values. Ignore references in a command.
-        mutation.entries.iter_mut().for_each(|it| it.shared_value = None);
+        mutation.entries.iter_mut().for_each(|entry| entry.shared_value = None);
         if let Some(scope) = &mutation.scope {
             let concurrency_scope = proto::ConcurrencyScope { scope: scope.clone(), limit_key: None };
             mutation.service = keys::service_in(Some(&concurrency_scope), &mutation.service).into_owned();
@@ -104,7 +106,7 @@ impl Transaction<'_> {
             return Ok(outcome);
         }
         if self.must_wait(kind, service, key)? {
-            change.shared_value = change.value.as_mut().and_then(|it| self.store_if_large(it));
+            change.shared_value = change.value.as_mut().and_then(|value| self.store_if_large(value));
             self.enqueue_mutation(service, key, waiting_value(&ENTRY_TAG, &change));
             return Ok(OperateOutcome::Appended);
         }
@@ -245,7 +247,7 @@ impl Transaction<'_> {
 }
 
 fn state_value(inline: &Bytes, shared: Option<&SharedValue>) -> StateValue {
-    shared.map_or_else(|| StateValue::Inline(inline.clone()), |it| StateValue::Shared(it.clone()))
+    shared.map_or_else(|| StateValue::Inline(inline.clone()), |shared| StateValue::Shared(shared.clone()))
 }
 
 /// Computes the version of one entry, which equals the version of a state with only this entry. A missing entry has the

@@ -114,7 +114,7 @@ impl Transaction<'_> {
     ) -> Result<(), StoreError> {
         let mut promise = self.load_promise(id, invocation, name)?.unwrap_or_default();
         let outcome = self.promise_outcome(invocation, name, &mut promise)?;
-        let outcome = outcome.map(|it| (outcome_from_stored(it.inline), it.shared));
+        let outcome = outcome.map(|outcome| (outcome_from_stored(outcome.inline), outcome.shared));
         let (inline, shared) = outcome.unzip();
         let notification = Notification::promise_peeked(completion, inline);
         self.notify_shared(id, invocation, notification, shared.flatten())

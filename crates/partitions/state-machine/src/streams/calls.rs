@@ -34,7 +34,7 @@ impl Transaction<'_> {
         }
         let handler = call.handler();
         let path = StreamPath {
-            scope: caller.concurrency_scope.as_ref().map(|it| it.scope.clone()),
+            scope: caller.concurrency_scope.as_ref().map(|scoped| scoped.scope.clone()),
             ..call.path.unwrap_or_default()
         };
         let id = path.id();

@@ -108,7 +108,7 @@ impl Transaction<'_> {
         change: &ChangeStream,
     ) -> Result<StreamReply, StoreError> {
         let incarnation = Incarnation::of(id, &stream);
-        let key = change.producer.as_ref().map(|it| incarnation.producer(&it.id));
+        let key = change.producer.as_ref().map(|producer| incarnation.producer(&producer.id));
         let row = key.as_ref().map(|key| self.store.get(key)).transpose()?.flatten();
         let mut last = row.map(|row| decode_row("decode a producer", id, row)).transpose()?;
         let status = judge(&stream, change, last.as_ref());
@@ -130,7 +130,7 @@ impl Transaction<'_> {
             stream.limits = change.limits;
             self.save_changed_stream(id, &mut stream);
         }
-        Ok(StreamReply { producer: last, ..reply(status, Some(&stream).filter(|it| it.due > 0)) })
+        Ok(StreamReply { producer: last, ..reply(status, Some(&stream).filter(|stream| stream.due > 0)) })
     }
 
     fn add_chunk(&mut self, incarnation: Incarnation, stream: &mut Stream, change: &ChangeStream) {
@@ -171,7 +171,8 @@ impl Transaction<'_> {
 /// A repeated append is recognized first, even if the stream was closed since. Otherwise its writer would be told that
 /// an accepted append has failed.
 fn judge(stream: &Stream, change: &ChangeStream, last: Option<&StreamProducer>) -> StreamStatus {
-    let of_producer = change.producer.as_ref().map_or(StreamStatus::Done, |it| judge_producer(it, last, stream));
+    let of_producer =
+        change.producer.as_ref().map_or(StreamStatus::Done, |producer| judge_producer(producer, last, stream));
     let only_closes = change.closes && change.data.is_empty();
     let size_max = change.limits.unwrap_or_default().size_max;
     match of_producer {
@@ -206,8 +207,8 @@ fn judge_producer(next: &StreamProducer, last: Option<&StreamProducer>, stream: 
 fn reply(status: StreamStatus, stream: Option<&Stream>) -> StreamReply {
     StreamReply {
         status: status as i32,
-        end: stream.and_then(|it| it.end),
-        is_closed: stream.is_some_and(|it| it.is_closed),
+        end: stream.and_then(|stream| stream.end),
+        is_closed: stream.is_some_and(|stream| stream.is_closed),
         producer: None,
     }
 }

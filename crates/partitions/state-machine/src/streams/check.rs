@@ -56,7 +56,7 @@ pub(crate) fn has_owner(store: &dyn Store, key: &[u8]) -> Result<bool, StoreErro
     };
     let stream = rows::load(store, &incarnation.id)?;
     let part = [&[Table::StreamPart as u8], &key[1..]].concat();
-    Ok(match stream.filter(|it| Incarnation::of(&incarnation.id, it) == incarnation) {
+    Ok(match stream.filter(|stream| Incarnation::of(&incarnation.id, stream) == incarnation) {
         Some(stream) => !is_expiry || key == incarnation.expiry(stream.due),
         None if is_expiry => key == incarnation.expiry(0),
         // The upkeep finds large data only through its chunk, so the chunk must exist too.

@@ -38,17 +38,17 @@ impl Stream {
 
     /// How long the stream may be unused before it expires. `None` if it expires at a fixed time, or not at all.
     fn idle_ms(&self) -> Option<u64> {
-        match self.expiry.and_then(|it| it.kind) {
+        match self.expiry.and_then(|expiry| expiry.kind) {
             Some(stream_expiry::Kind::IdleMs(idle)) => Some(idle),
             Some(stream_expiry::Kind::At(_)) => None,
             // An open stream with an owner does not expire, because the owner can wait for days between appends.
             None if self.owner.is_some() && !self.is_closed => None,
-            None => self.limits.map(|it| it.retention_ms).filter(|idle| *idle > 0),
+            None => self.limits.map(|limits| limits.retention_ms).filter(|idle| *idle > 0),
         }
     }
 
     fn expiry_after_use(&self, at: Timestamp) -> u64 {
-        match (self.expiry.and_then(|it| it.kind), self.idle_ms()) {
+        match (self.expiry.and_then(|expiry| expiry.kind), self.idle_ms()) {
             (Some(stream_expiry::Kind::At(at)), _) => at,
             (_, Some(idle)) => at.0.saturating_add(idle).saturating_add(idle / MARGIN_ONE_OF),
             (_, None) => u64::MAX,
@@ -60,7 +60,7 @@ impl Transaction<'_> {
     /// Loads a stream. If it has expired but the upkeep has not reached it yet, deletes it now and returns `None`.
     pub(super) fn load_stream(&mut self, id: &StreamId) -> Result<Option<Stream>, StoreError> {
         let mut stream = rows::load(self.store, id)?;
-        if let Some(expired) = stream.take_if(|it| it.expires_at <= self.expiry_cutoff().0) {
+        if let Some(expired) = stream.take_if(|stream| stream.expires_at <= self.expiry_cutoff().0) {
             self.retire_stream(id, &expired);
         }
         Ok(stream)

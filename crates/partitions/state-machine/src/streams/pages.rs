@@ -37,7 +37,7 @@ pub fn fits_page(bytes: &mut usize, chunk: &StreamChunk) -> bool {
 /// # Errors
 /// A row cannot be read.
 pub fn read(store: &dyn Store, id: &StreamId, request: &ReadStream, time: Timestamp) -> Result<Read, StoreError> {
-    let stream = rows::load(store, id)?.filter(|it| time.0 < it.expires_at);
+    let stream = rows::load(store, id)?.filter(|stream| time.0 < stream.expires_at);
     let page = match &stream {
         Some(stream) => page_of(store, id, stream, request.from)?,
         None => failed(StreamStatus::UnknownStream),
@@ -55,11 +55,11 @@ fn page_of(store: &dyn Store, id: &StreamId, stream: &Stream, from: Option<From>
     };
     let chunks =
         if message < end.messages { chunks_from(store, Incarnation::of(id, stream), message)? } else { Vec::new() };
-    let start = chunks.first().and_then(|it| it.start).unwrap_or(end);
+    let start = chunks.first().and_then(|chunk| chunk.start).unwrap_or(end);
     if matches!(from, Some(From::Offset(offset)) if offset != start) {
         return Ok(failed(StreamStatus::UnknownOffset));
     }
-    let is_up_to_date = chunks.last().is_none_or(|it| it.end == Some(end));
+    let is_up_to_date = chunks.last().is_none_or(|chunk| chunk.end == Some(end));
     Ok(StreamPage {
         status: StreamStatus::Done as i32,
         content_type: stream.content_type.clone(),
@@ -94,7 +94,7 @@ fn failed(status: StreamStatus) -> StreamPage {
 impl StreamPage {
     /// The offset at which the next page begins.
     pub fn end(&self) -> StreamOffset {
-        self.chunks.last().map_or(self.start, |it| it.end).unwrap_or_default()
+        self.chunks.last().map_or(self.start, |chunk| chunk.end).unwrap_or_default()
     }
 
     /// Whether the page has nothing new for its reader: the stream is open and has no further appends. The reader can

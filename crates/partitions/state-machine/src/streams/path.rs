@@ -62,10 +62,10 @@ impl StreamPath {
             return Err(PathError::TooLong);
         }
         let name = || path.name.split('/');
-        if name().chain([&*path.key]).any(|it| matches!(it, "." | "..")) {
+        if name().chain([&*path.key]).any(|segment| matches!(segment, "." | "..")) {
             return Err(PathError::Dots);
         }
-        if name().any(|it| it == "__ds") {
+        if name().any(|segment| segment == "__ds") {
             return Err(PathError::Reserved);
         }
         path.scope.as_deref().map_or(Ok(()), check_name).map_err(PathError::Scope)?;
@@ -88,7 +88,7 @@ impl StreamPath {
 /// The text that [`StreamPath::parse`] reads, without the scope.
 impl fmt::Display for StreamPath {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let [service, key] = [&self.service, &self.key].map(|it| utf8_percent_encode(it, SEGMENT));
+        let [service, key] = [&self.service, &self.key].map(|segment| utf8_percent_encode(segment, SEGMENT));
         write!(formatter, "{service}/{key}/{}", utf8_percent_encode(&self.name, SEGMENTS))
     }
 }
@@ -158,7 +158,7 @@ mod tests {
         #[test]
         fn offsets_sort_as_their_texts(one: (u64, u64, u64), other: (u64, u64, u64)) {
             let offsets = [one, other].map(|(incarnation, messages, hash)| StreamOffset { incarnation, messages, hash });
-            let texts = offsets.map(|it| it.to_string());
+            let texts = offsets.map(|offset| offset.to_string());
             prop_assert_eq!(texts[0].cmp(&texts[1]), one.cmp(&other));
             prop_assert_eq!(StreamOffset::parse(&texts[0]), Some(offsets[0]));
             prop_assert_eq!(StreamOffset::parse(&texts.join("_")), None);

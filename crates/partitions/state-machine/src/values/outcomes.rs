@@ -36,7 +36,7 @@ impl StoredOutcome {
 
     /// The size of the shared value, which [`Self::read`] has to read. 0 if there is none.
     pub fn shared_size(&self) -> usize {
-        self.shared.as_ref().map_or(0, |it| it.size as usize)
+        self.shared.as_ref().map_or(0, |shared| shared.size as usize)
     }
 
     /// Returns the whole result, and reads its shared value if it has one.

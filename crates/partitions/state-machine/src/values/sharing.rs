@@ -47,7 +47,7 @@ impl<'a> Sharer<'a> {
         is_keyed: bool,
         earlier: impl Iterator<Item = &'e AttemptEffect>,
     ) -> Self {
-        let pieces = earlier.filter_map(|it| it.sharing.as_ref()).flat_map(|it| &it.pieces);
+        let pieces = earlier.filter_map(|effect| effect.sharing.as_ref()).flat_map(|sharing| &sharing.pieces);
         Self { store, applied, is_keyed, sent: pieces.map(|piece| piece.id.clone()).collect() }
     }
 
@@ -65,7 +65,7 @@ impl<'a> Sharer<'a> {
         let Some(Kind::Command(entry)) = &mut effect.kind else {
             return Ok(false);
         };
-        let Some((name, value)) = value_in(entry).filter(|(_, it)| it.len() >= SHARED_BYTES_MIN) else {
+        let Some((name, value)) = value_in(entry).filter(|(_, value)| value.len() >= SHARED_BYTES_MIN) else {
             return Ok(false);
         };
         // The decoder returns slices of its input, so the address of the value gives its offset in the payload.
@@ -160,9 +160,11 @@ fn value_in(entry: &Entry) -> Option<(Bytes, Bytes)> {
 fn split(value: &Bytes, by_content: bool) -> (PieceId, BTreeMap<PieceId, Bytes>) {
     let [least, usual, most] = LEAF_BYTES;
     let leaves: Vec<Bytes> = if by_content {
-        FastCDC::new(value, least, usual, most).map(|it| value.slice(it.offset..it.offset + it.length)).collect()
+        FastCDC::new(value, least, usual, most)
+            .map(|chunk| value.slice(chunk.offset..chunk.offset + chunk.length))
+            .collect()
     } else {
-        value.chunks(LEAF_BYTES_MAX).map(|it| value.slice_ref(it)).collect()
+        value.chunks(LEAF_BYTES_MAX).map(|chunk| value.slice_ref(chunk)).collect()
     };
     let mut pieces = BTreeMap::new();
     let mut add = |id, content| {

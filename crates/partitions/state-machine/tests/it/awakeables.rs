@@ -34,7 +34,7 @@ fn answer(world: &mut World, awakeable: AwakeableId, text: &'static str) {
 /// The answers in a journal.
 fn answers(world: &World, id: &InvocationId) -> Vec<Bytes> {
     let journal = world.entries(id);
-    let signals = journal.iter().filter(|it| it.ty == MessageType::Signal.code());
+    let signals = journal.iter().filter(|entry| entry.ty == MessageType::Signal.code());
     let values = signals.map(|entry| match Notification::decode(entry).unwrap().result {
         NotificationResult::Value(value) => value,
         other => panic!("{other:?}"),

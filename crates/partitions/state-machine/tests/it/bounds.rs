@@ -55,8 +55,8 @@ fn assert_bounded(mut world: World) {
     world.deliver(1);
     world.pass_time(3 * HOUR);
     let partitions = world.stores.len() as u16;
-    for partition in (0..partitions).flat_map(|it| [PartitionId(it); 4]) {
-        let seen = world.log.iter().filter(|it| it.0 == partition).count() as u64;
+    for partition in (0..partitions).flat_map(|number| [PartitionId(number); 4]) {
+        let seen = world.log.iter().filter(|(owner, ..)| *owner == partition).count() as u64;
         let cleanup = state::Cleanup { rows_max: 1000, seen, ..Default::default() };
         world.apply(partition, Kind::Cleanup(cleanup));
     }
@@ -91,7 +91,7 @@ fn finish(world: &mut World, id: &InvocationId, mut effects: Vec<AttemptEffect>)
 /// The result in the last notification of a journal.
 fn received(world: &World, id: &InvocationId) -> NotificationResult {
     let entries = world.entries(id);
-    let last = entries.iter().rfind(|it| it.is_notification()).unwrap();
+    let last = entries.iter().rfind(|entry| entry.is_notification()).unwrap();
     Notification::decode(last).unwrap().result
 }
 
@@ -113,15 +113,15 @@ fn waiters_and_repeated_requests_get_references_to_a_large_result() {
         let report = target("Report", None, "make");
         let (id, _) = world.invoke_as(&report, 1, 0, HOUR);
         let waiters: Vec<_> = (0..6).map(|key| start(&mut world, "Obj", Some(&key.to_string()), "go")).collect();
-        let partitions: BTreeSet<_> = waiters.iter().map(|it| world.partition(it)).collect();
+        let partitions: BTreeSet<_> = waiters.iter().map(|waiter| world.partition(waiter)).collect();
         assert_eq!(partitions.len(), 2);
         let (early, late) = waiters.split_at(3);
-        early.iter().for_each(|it| world.effects(it, vec![attach(&id, 1)]));
+        early.iter().for_each(|waiter| world.effects(waiter, vec![attach(&id, 1)]));
         world.deliver(1);
         let effects = world.share(&id, vec![output_of(&outcome)]);
         world.effects(&id, effects);
         world.effects(&id, vec![end()]);
-        late.iter().for_each(|it| world.effects(it, vec![attach(&id, 1)]));
+        late.iter().for_each(|waiter| world.effects(waiter, vec![attach(&id, 1)]));
         world.deliver(2);
         world.invoke_as(&report, 1, 0, HOUR);
         world.operate(&id, Operation::Purge);
@@ -221,7 +221,7 @@ fn operations_on_a_journal_read_none_of_its_values() {
     world.operate(&id, Operation::Cancel);
     world.operate(&id, Operation::Kill);
     let journal = world.entries(&id);
-    assert_eq!(journal.iter().filter(|it| it.payload.len() >= LARGE).count(), 4);
+    assert_eq!(journal.iter().filter(|entry| entry.payload.len() >= LARGE).count(), 4);
     for from in [0, 6] {
         let new = world.id_beside(&id, from as u8 + 1);
         assert_eq!(world.restart(&id, &new, from, false), RestartOutcome::Done);
@@ -247,7 +247,7 @@ fn a_large_result_of_version_7_is_read_only_once_more() {
     world.invoke_as(&report, 1, 0, HOUR);
     world.effects(&waiter, vec![attach(&id, 1)]);
     assert!(received(&world, &waiter) == NotificationResult::Value(text.into()));
-    assert!(replay(1, world.log)[before..].iter().all(|it| it.costs.read_bytes <= SLACK_BYTES));
+    assert!(replay(1, world.log)[before..].iter().all(|record| record.costs.read_bytes <= SLACK_BYTES));
 }
 
 /// The costs of the records that wait for, kill and delete invocations with journals of this length.
@@ -276,7 +276,9 @@ fn costs_with_journals(entries: u32) -> BTreeMap<String, (usize, usize)> {
     for Measured { command, costs, .. } in &replay(1, world.log)[before..] {
         let label = match command {
             Kind::Operate(operate) => format!("{:?}", operate.operation()),
-            Kind::AttemptEffects(it) if matches!(it.effects[0].kind, Some(attempt_effect::Kind::Suspended(_))) => {
+            Kind::AttemptEffects(reported)
+                if matches!(reported.effects[0].kind, Some(attempt_effect::Kind::Suspended(_))) =>
+            {
                 "Suspend".to_owned()
             }
             other => name(other),
@@ -307,13 +309,18 @@ fn no_kind_of_command_reads_a_large_row() {
     let mut kinds = BTreeSet::new();
     for (partition, records) in logs.flat_map(|logs| (0..).map(PartitionId).zip(logs)) {
         let log = (1..).map(Lsn).zip(records).map(|(lsn, record)| (partition, lsn, record));
-        for it in replay(2, log) {
-            assert!(it.costs.largest_read < 4500, "{} has read {} bytes", name(&it.command), it.costs.largest_read);
-            kinds.insert(name(&it.command));
+        for record in replay(2, log) {
+            assert!(
+                record.costs.largest_read < 4500,
+                "{} has read {} bytes",
+                name(&record.command),
+                record.costs.largest_read
+            );
+            kinds.insert(name(&record.command));
         }
     }
     let proto = include_str!("../../proto/state.proto");
     let declared = proto.split_once("message Command {").unwrap().1.split_once('}').unwrap().0;
-    let declared = declared.lines().filter(|it| it.contains('=')).filter_map(|it| it.split_whitespace().next());
+    let declared = declared.lines().filter(|line| line.contains('=')).filter_map(|line| line.split_whitespace().next());
     assert_eq!(kinds, declared.map(str::to_owned).collect());
 }

@@ -20,7 +20,7 @@ fn complete(world: &mut World, number: u128, retention: u64) -> InvocationId {
 /// Only the rows that mark the tables are left.
 fn assert_empty(world: &World) {
     let tables: Vec<_> = world.stores[0].0.keys().map(|key| key.to_vec()).collect();
-    assert_eq!(tables, [Table::Term, Table::Name, Table::Unfinished, Table::Lineage].map(|it| vec![it as u8]));
+    assert_eq!(tables, [Table::Term, Table::Name, Table::Unfinished, Table::Lineage].map(|table| vec![table as u8]));
 }
 
 #[test]
@@ -80,7 +80,7 @@ fn a_result_outlives_its_journal_also_if_an_operator_has_deleted_that() {
     world.operate(&ids[0], Operation::PurgeJournal);
     world.now += 5000;
     world.upkeep(1000);
-    assert_eq!([Table::Invocation, Table::Journal].map(|it| world.rows(it)), [2, 0]);
+    assert_eq!([Table::Invocation, Table::Journal].map(|table| world.rows(table)), [2, 0]);
     world.now += 55_000;
     world.upkeep(1000);
     assert_empty(&world);
@@ -117,7 +117,7 @@ fn the_expiry_of_a_deleted_invocation_spares_the_next_one_with_its_id() {
     world.now += HOUR - 15_000;
     world.upkeep(1000);
     let tables = [Table::Invocation, Table::State, Table::Expiry];
-    assert_eq!(tables.map(|it| world.rows(it)), [1, 1, 1]);
+    assert_eq!(tables.map(|table| world.rows(table)), [1, 1, 1]);
     world.now += 5000;
     world.upkeep(1000);
     assert_empty(&world);

@@ -449,7 +449,7 @@ impl World {
         let store = &self.stores[usize::from(self.partition(id).0)];
         let row = self.invocation(id).unwrap_or_default();
         let entries = abide_state_machine::read_journal(store, id, &row).unwrap();
-        Vec::from_iter(entries.into_iter().map(|it| it.read(store).unwrap()))
+        Vec::from_iter(entries.into_iter().map(|entry| entry.read(store).unwrap()))
     }
 
     /// The events of an invocation, one per line.

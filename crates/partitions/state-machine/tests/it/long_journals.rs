@@ -68,7 +68,7 @@ fn a_journal_without_a_retention_cannot_be_restarted_while_it_is_deleted() {
     let new = world.id_beside(&id, 1);
     assert_eq!(world.restart(&id, &new, 0, false), RestartOutcome::NoInput);
     world.upkeep(10_000);
-    let rows = [Table::Journal, Table::Notification, Table::Invocation].map(|it| world.rows(it));
+    let rows = [Table::Journal, Table::Notification, Table::Invocation].map(|table| world.rows(table));
     assert_eq!(rows, [0, 0, 1]);
 }
 
@@ -99,7 +99,7 @@ fn a_record_copies_only_one_long_journal() {
     let commands = [restart(1, 1), restart(2, 1), restart(3, 0)];
     let batch = state::Batch {
         at: world.now,
-        commands: Vec::from(commands.map(|it| state::Command { kind: Some(it) })),
+        commands: Vec::from(commands.map(|kind| state::Command { kind: Some(kind) })),
         ..Default::default()
     };
     let applied = StateMachine::new(PartitionId(0), 1).apply(&mut world.stores[0], Lsn(100), batch);

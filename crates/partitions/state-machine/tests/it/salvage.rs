@@ -16,7 +16,7 @@ const HOUR: u64 = 3_600_000;
 
 /// Text that does not compress.
 fn noise(bytes: usize) -> String {
-    let word = |it: usize| format!("{:016x}", xxhash_rust::xxh3::xxh3_64(&it.to_be_bytes()));
+    let word = |number: usize| format!("{:016x}", xxhash_rust::xxh3::xxh3_64(&number.to_be_bytes()));
     (0..bytes / 16).map(word).collect()
 }
 
@@ -63,7 +63,7 @@ pub fn lose(store: &mut MapStore, unreadable: &BTreeSet<Bytes>) -> Vec<String> {
     };
     let losses = salvage(&mut StateMachine::new(PartitionId(0), 1), store, &order).unwrap();
     assert_eq!(store.check(), Ok(()), "without {unreadable:x?}");
-    let losses = losses.iter().map(|it| format!("{} {}", it.kind.name(), it.name));
+    let losses = losses.iter().map(|loss| format!("{} {}", loss.kind.name(), loss.name));
     losses.collect()
 }
 
@@ -87,7 +87,7 @@ proptest! {
     fn the_rows_are_consistent_without_any_set_of_them(lost in prop::collection::vec(any::<prop::sample::Index>(), 2..30)) {
         let mut store = shop().world.stores[0].clone();
         let all: Vec<_> = store.0.keys().cloned().collect();
-        lose(&mut store, &lost.iter().map(|it| it.get(&all).clone()).collect());
+        lose(&mut store, &lost.iter().map(|index| index.get(&all).clone()).collect());
     }
 }
 

@@ -75,7 +75,7 @@ fn read(world: &World, from: Option<From>) -> StreamPage {
 }
 
 fn texts(page: &StreamPage) -> Vec<&str> {
-    page.chunks.iter().map(|it| std::str::from_utf8(&it.data).unwrap()).collect()
+    page.chunks.iter().map(|chunk| std::str::from_utf8(&chunk.data).unwrap()).collect()
 }
 
 fn rows(world: &World) -> usize {
@@ -165,7 +165,7 @@ fn a_higher_epoch_fences_the_lower_one_and_a_repeat_succeeds_after_the_close() {
 
 /// Applies commands as one record, without the harness's check after each of them.
 fn apply_together(world: &mut World, changes: impl Iterator<Item = ChangeStream>) -> Vec<Reply> {
-    let commands = changes.map(|it| state::Command { kind: Some(Kind::ChangeStream(Box::new(it))) });
+    let commands = changes.map(|change| state::Command { kind: Some(Kind::ChangeStream(Box::new(change))) });
     let batch = state::Batch { at: world.now, commands: commands.collect(), ..Default::default() };
     let applied = StateMachine::new(PartitionId(0), 1).apply(&mut world.stores[0], Lsn(100), batch);
     assert_eq!(world.stores[0].check(), Ok(()));
@@ -175,7 +175,7 @@ fn apply_together(world: &mut World, changes: impl Iterator<Item = ChangeStream>
 #[test]
 fn a_full_stream_and_one_with_all_its_producers_reject_only_what_exceeds_the_limit() {
     let mut world = with_stream();
-    apply_together(&mut world, (0..10_000).map(|it| produced(&it.to_string(), 0, 0)));
+    apply_together(&mut world, (0..10_000).map(|number| produced(&number.to_string(), 0, 0)));
     assert_eq!(apply(&mut world, produced("new", 0, 0)).status(), Status::TooManyProducers);
     let limited = |change| ChangeStream { limits: Some(state::StreamLimits { size_max: 30_005, ..LIMITS }), ..change };
     assert_eq!(apply(&mut world, limited(produced("7", 0, 1))).status(), Status::Done);
@@ -270,7 +270,7 @@ fn a_killed_owner_closes_its_stream_after_its_last_append() {
     let mut world = World::new(8);
     let callers = (0..).map(|key| world.invoke("Obj", Some(&key.to_string()), "go"));
     let callers = Vec::from_iter(callers.take(4));
-    let caller = *callers.iter().find(|it| world.partition(it) != world.partition(&path().id())).unwrap();
+    let caller = *callers.iter().find(|caller| world.partition(caller) != world.partition(&path().id())).unwrap();
     let calls = [(StreamHandler::Own, ""), (StreamHandler::AppendMessage, "[1]"), (StreamHandler::AppendMessage, "2")];
     world.effects(&caller, calls.map(|(handler, text)| call(handler, text, None)).into());
     kill(&mut world, &caller);

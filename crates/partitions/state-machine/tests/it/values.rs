@@ -229,7 +229,7 @@ fn a_missing_or_short_piece_is_a_contradiction() {
         for replacement in [None, Some(content.slice(24..))] {
             let mut store = world.stores[0].clone();
             store.0.remove(key);
-            store.0.extend(replacement.map(|it| (key.clone(), it)));
+            store.0.extend(replacement.map(|value| (key.clone(), value)));
             let error = read_state(&store, &keys::state("Obj", "k", b"v")).unwrap_err();
             assert!(error.source.unwrap().is::<Contradiction>());
             assert!(store.check().is_err());

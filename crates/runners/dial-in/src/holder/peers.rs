@@ -88,7 +88,7 @@ impl Holder {
             verbs::FOLLOW => drop(follow(&self.pool(name), respond).await),
             verbs::REPORT => {
                 if let Ok(mut body) = respond.send_response(Response::new(()), false) {
-                    let _ = http2::send_line(&mut body, &self.report(Some(name).filter(|it| !it.is_empty()))).await;
+                    let _ = http2::send_line(&mut body, &self.report(Some(name).filter(|name| !name.is_empty()))).await;
                     let _ = body.send_data(Bytes::new(), true);
                 }
             }

@@ -88,7 +88,7 @@ impl Route {
                 biased;
                 Some(granted) = claims.next() => match granted {
                     Ok((way, promise)) => return self.slot(way, promise),
-                    Err(holder) => asked.retain(|it| *it != holder),
+                    Err(holder) => asked.retain(|other| *other != holder),
                 },
                 Ok(()) = view.changed() => {}
                 // The node stops.
@@ -105,8 +105,8 @@ impl Route {
                 .borrow_and_update()
                 .holders
                 .values()
-                .filter_map(|(way, it)| Some((it.newest?, way.clone())))
-                .max_by_key(|it| it.0);
+                .filter_map(|(way, report)| Some((report.newest?, way.clone())))
+                .max_by_key(|(newest, _)| *newest);
             if let Some((_, way)) = newest {
                 return self.slot(way, Promise::Control);
             }

@@ -66,7 +66,8 @@ impl Session {
             reason = replaced.recv() => return Err(Rejection::Temporary(reason.unwrap_or_default())),
         };
         let status = wire::text(&trailers, &wire::STATUS);
-        let reason = trailers.get(wire::REASON).map_or(status.into(), |it| String::from_utf8_lossy(it.as_bytes()));
+        let reason =
+            trailers.get(wire::REASON).map_or(status.into(), |value| String::from_utf8_lossy(value.as_bytes()));
         match status {
             wire::ACCEPTED => drop(guard.disarm()),
             wire::UNAUTHORIZED | wire::INVALID_NAME => return Err(Rejection::Final(reason.into_owned())),

@@ -30,7 +30,7 @@ pub(super) async fn empty_cluster() -> Cluster {
     let mut options = Options::small();
     options.unprovisioned = true;
     let cluster = Cluster::start(1, options).await;
-    status(&cluster, |it| it.contains("has not joined")).await;
+    status(&cluster, |text| text.contains("has not joined")).await;
     cluster
 }
 
@@ -63,7 +63,7 @@ pub(super) async fn back_up(cluster: &Cluster, url: &str) -> String {
 }
 
 fn entries(folder: &Path) -> Vec<PathBuf> {
-    fs::read_dir(folder).unwrap().map(|it| it.unwrap().path()).collect()
+    fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect()
 }
 
 fn files(place: &TempDir) -> Vec<PathBuf> {
@@ -77,7 +77,7 @@ fn flip(file: &Path) {
 
 /// Runs the first command about backups in `text` in a shell. Returns whether it has succeeded, and its messages.
 pub(super) async fn follow_advice(cluster: &Cluster, text: &str) -> (bool, String) {
-    let command = text.split('`').find_map(|it| it.strip_prefix("abidectl backup ")).expect(text);
+    let command = text.split('`').find_map(|part| part.strip_prefix("abidectl backup ")).expect(text);
     let mut shell = tokio::process::Command::new("sh");
     shell.args(["-c", &format!("\"$0\" --address \"$1\" --yes backup {command}")]);
     shell.arg(beside_the_test("abidectl")).arg(cluster.node_address(0));
@@ -95,7 +95,7 @@ async fn a_restore_names_the_damaged_file_and_an_intact_backup() {
     back_up(&old, &url).await;
     old.kill(0);
     fs::write(place.path().join(format!("backups/{unreadable}/manifest.json")), "{").unwrap();
-    let file = files(&place).into_iter().find(|it| !shared.contains(it)).unwrap();
+    let file = files(&place).into_iter().find(|file| !shared.contains(file)).unwrap();
     let name = file.file_name().unwrap().to_str().unwrap();
     flip(&file);
 
@@ -105,31 +105,31 @@ async fn a_restore_names_the_damaged_file_and_an_intact_backup() {
     let refused = new.tool(0, &paused).await;
     assert!(refused.code == Some(1) && refused.stderr.contains(name), "{refused:?}");
     let listed = new.operator(&["backup", "list", "--at", &url]).await;
-    let problems: Vec<_> = listed.iter().map(|it| it["problem"].is_string()).collect();
+    let problems: Vec<_> = listed.iter().map(|backup| backup["problem"].is_string()).collect();
     assert_eq!(problems, [false, true, true]);
     assert!(follow_advice(&new, &refused.stderr).await.0);
-    let paused = status(&new, |it| it.contains("[cluster-paused]")).await;
+    let paused = status(&new, |text| text.contains("[cluster-paused]")).await;
     assert!(paused.contains("[backups-off]") && paused.contains("last backup "), "{paused}");
     assert_eq!(reason_of_a_send(&new).await, "cluster-paused");
     let (_, reminder) = follow_advice(&new, &paused).await;
-    status(&new, |it| it.contains("is healthy")).await;
+    status(&new, |text| text.contains("is healthy")).await;
     assert_eq!(add(&new).await, 2);
 
     let hasty = empty_cluster().await;
     let unverified = [&restore[..], &["--no-verify"]].concat();
     hasty.operator(&unverified).await;
-    let failed = status(&hasty, |it| it.contains("[restore-failed]") && it.contains(name)).await;
+    let failed = status(&hasty, |text| text.contains("[restore-failed]") && text.contains(name)).await;
     let (_, verified) = follow_advice(&hasty, &failed).await;
     assert!(verified.contains(&format!("use the intact backup {intact}")), "{verified}");
     flip(&file);
     hasty.operator("backup schedule --off").await;
-    status(&hasty, |it| it.contains("is healthy") && !it.contains("[backups-off]")).await;
+    status(&hasty, |text| text.contains("is healthy") && !text.contains("[backups-off]")).await;
     assert_eq!(add(&hasty).await, 4);
 
     assert!(follow_advice(&new, &reminder).await.0);
-    let damaged = status(&new, |it| it.contains("[backup-damaged]")).await;
+    let damaged = status(&new, |text| text.contains("[backup-damaged]")).await;
     assert!(follow_advice(&new, &damaged).await.0);
-    status(&new, |it| it.contains("is healthy") && !it.contains("[backups-off]")).await;
+    status(&new, |text| text.contains("is healthy") && !text.contains("[backups-off]")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -138,7 +138,7 @@ async fn damaged_files_are_uploaded_again_and_the_schedule_replaces_a_damaged_ba
     let cluster = counting_cluster(String::new()).await;
     back_up(&cluster, &url).await;
     back_up(&cluster, &url).await;
-    status(&cluster, |it| it.contains("last backup ")).await;
+    status(&cluster, |text| text.contains("last backup ")).await;
     files(&place).iter().for_each(|file| flip(file));
     cluster.operator(&["backup", "schedule", "--every", "1d", "--keep", "1", "--to", &url]).await;
     let first = next_backup(&cluster, &Value::Null).await;
@@ -148,7 +148,7 @@ async fn damaged_files_are_uploaded_again_and_the_schedule_replaces_a_damaged_ba
     files(&place).iter().for_each(|file| fs::write(file, "short").unwrap());
     // Finds the damage, unless a check of the schedule was faster.
     cluster.tool(0, &verify).await;
-    let is_new = |it: &Value| it["last_backup"].is_string() && it["last_backup"] != first["last_backup"];
+    let is_new = |shown: &Value| shown["last_backup"].is_string() && shown["last_backup"] != first["last_backup"];
     let second = printed(&cluster, "backup schedule", is_new).await;
     assert_eq!(cluster.operator(&verify).await[0]["id"], second["last_backup"]);
 }
@@ -164,7 +164,7 @@ async fn a_replica_falls_back_on_an_older_snapshot_and_a_damaged_pointer_is_repl
     let mut cluster = counting_cluster(config).await;
     add(&cluster).await;
     cluster.operator("snapshots create --trim-log").await;
-    printed(&cluster, "logs describe", |it| it["trimmed"].as_u64() > Some(0)).await;
+    printed(&cluster, "logs describe", |row| row["trimmed"].as_u64() > Some(0)).await;
     add(&cluster).await;
     cluster.operator("snapshots create").await;
     cluster.terminate(0).await;
@@ -181,7 +181,7 @@ async fn a_replica_falls_back_on_an_older_snapshot_and_a_damaged_pointer_is_repl
     let interval = ("ABIDE_WORKER__SNAPSHOTS__SNAPSHOT_INTERVAL".to_owned(), "1s".to_owned());
     cluster.set_environment(0, vec![interval]);
     cluster.start_node(0);
-    printed(&cluster, "snapshots list", |it| it["snapshots"][0].is_object() && it["problem"].is_null()).await;
+    printed(&cluster, "snapshots list", |row| row["snapshots"][0].is_object() && row["problem"].is_null()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -197,7 +197,7 @@ async fn a_backup_fails_if_the_disk_of_the_leader_has_damaged_a_file() {
     let intact = back_up(&cluster, &url).await;
     let tables = entries(&cluster.data(0).join("partitions")).into_iter();
     let tables = tables.filter(|path| path.extension().is_some_and(|extension| extension == "sst"));
-    let table = tables.max_by_key(|it| it.metadata().unwrap().len()).unwrap();
+    let table = tables.max_by_key(|path| path.metadata().unwrap().len()).unwrap();
     let file = fs::File::options().write(true).open(table).unwrap();
     file.write_all_at(b"damage", file.metadata().unwrap().len() / 2).unwrap();
 

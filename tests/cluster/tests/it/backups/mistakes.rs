@@ -48,14 +48,14 @@ async fn a_restore_does_not_take_the_backup_of_a_test_in_silence() {
     test.wait_until_serving().await;
     let wanted = back_up(&live, &url).await;
     assert!(follow_advice(&test, &restored.stderr).await.0);
-    printed(&test, "backup schedule", |it| it["last_backup"].is_string()).await;
+    printed(&test, "backup schedule", |shown| shown["last_backup"].is_string()).await;
     live.kill(0);
     test.kill(0);
 
     let mut new = empty_cluster().await;
     let refused = new.tool(0, &restore).await;
     assert!(refused.code == Some(1) && refused.stderr.contains(&wanted), "{refused:?}");
-    status(&new, |it| it.contains("has not joined")).await;
+    status(&new, |text| text.contains("has not joined")).await;
     let chosen = new.tool(0, &[&restore[..], &[&wanted]].concat()).await;
     assert_eq!(chosen.code, Some(0), "{chosen:?}");
     new.wait_until_serving().await;

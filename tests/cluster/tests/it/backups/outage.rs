@@ -54,7 +54,7 @@ async fn forward(mut client: TcpStream, address: String, link: Arc<Mutex<Link>>)
         tokio::select! {
             read = client.read(&mut request) => {
                 let link = *link.lock().unwrap();
-                let read = &request[..read.ok().filter(|it| *it > 0 && link != Link::Down)?];
+                let read = &request[..read.ok().filter(|length| *length > 0 && link != Link::Down)?];
                 is_last |= matches!(link, Link::UpUntil(last) if read.starts_with(last.as_bytes()));
                 server.write_all(read).await.ok()?;
             }
@@ -63,7 +63,7 @@ async fn forward(mut client: TcpStream, address: String, link: Arc<Mutex<Link>>)
                     *link.lock().unwrap() = Link::Down;
                     return None;
                 }
-                client.write_all(&reply[..read.ok().filter(|it| *it > 0)?]).await.ok()?;
+                client.write_all(&reply[..read.ok().filter(|length| *length > 0)?]).await.ok()?;
             }
         }
     }
@@ -89,7 +89,7 @@ async fn make_due(cluster: &Cluster) {
 
 /// Waits until the current run has ended.
 async fn idle(cluster: &Cluster) {
-    printed(cluster, "metadata get backups", |it| it.to_string().contains("\"claim\":null")).await;
+    printed(cluster, "metadata get backups", |shown| shown.to_string().contains("\"claim\":null")).await;
 }
 
 /// Returns the schedule during the outage and after it.
@@ -110,14 +110,14 @@ async fn outage_after(request: &'static str) -> (Value, Value) {
         }
         make_due(&cluster).await;
     }
-    status(&cluster, |it| it.contains("[backup-failed]")).await;
+    status(&cluster, |text| text.contains("[backup-failed]")).await;
     let during = cluster.operator("backup schedule").await.remove(0);
     *link.lock().unwrap() = Link::Up;
 
     let after = next_backup(&cluster, &schedule).await;
-    status(&cluster, |it| it.contains("is healthy")).await;
+    status(&cluster, |text| text.contains("is healthy")).await;
     let listed = cluster.operator(&["backup", "list", "--at", URL]).await;
-    let ids: Vec<_> = listed.iter().map(|it| &it["id"]).collect();
+    let ids: Vec<_> = listed.iter().map(|backup| &backup["id"]).collect();
     // The oldest one stays, because the others are younger than two days.
     assert_eq!((ids.len(), ids[0], ids[2]), (3, &old[0], &after["last_backup"]));
     for id in ids {

@@ -63,7 +63,7 @@ async fn store_document(cluster: &Cluster, node: usize) -> PathBuf {
         require(tail < observe::trimmed_everywhere(&logs[0]), &logs)
     })
     .await;
-    let blobs = files(&cluster.data(node).join("partitions"), |it| it.ends_with(".blob"));
+    let blobs = files(&cluster.data(node).join("partitions"), |name| name.ends_with(".blob"));
     blobs.into_iter().max().unwrap()
 }
 
@@ -112,7 +112,7 @@ async fn a_last_copy_that_cannot_start_keeps_its_files_and_is_salvaged() {
     store_document(&cluster, 0).await;
     cluster.terminate(0).await;
     // The first block of the latest file has the position of the store, followed by rows of invocations.
-    let tables = files(&cluster.data(0).join("partitions"), |it| it.ends_with(".sst"));
+    let tables = files(&cluster.data(0).join("partitions"), |name| name.ends_with(".sst"));
     let latest = tables.iter().max().unwrap();
     let file = File::options().write(true).open(latest).unwrap();
     file.write_all_at(b"8 bytes!", 64).unwrap();
@@ -134,8 +134,8 @@ async fn a_salvage_names_a_table_file_that_has_lost_its_end_and_keeps_the_old_fi
     let mut cluster = start(1, "").await;
     store_document(&cluster, 0).await;
     cluster.terminate(0).await;
-    let old = files(&cluster.data(0).join("partitions"), |it| it.ends_with(".sst") || it.ends_with(".blob"));
-    let table = old.iter().filter(|it| it.extension().unwrap() == "sst").min().unwrap();
+    let old = files(&cluster.data(0).join("partitions"), |name| name.ends_with(".sst") || name.ends_with(".blob"));
+    let table = old.iter().filter(|path| path.extension().unwrap() == "sst").min().unwrap();
     // A later file has the position of the store.
     cluster.start_nodes().await;
     assert_eq!(drill::add(&cluster, 0, "other", 1).await, 1);
@@ -150,8 +150,8 @@ async fn a_salvage_names_a_table_file_that_has_lost_its_end_and_keeps_the_old_fi
     assert_eq!(first["kind"], "file");
     assert!(table.ends_with(first["name"].as_str().unwrap()), "{first}");
     observe::healthy(&cluster).await;
-    let aside = files(&cluster.data(0), |it| it.contains("partitions.salvaged-"));
-    assert!(old.iter().all(|it| aside[0].join(it.file_name().unwrap()).exists()));
+    let aside = files(&cluster.data(0), |name| name.contains("partitions.salvaged-"));
+    assert!(old.iter().all(|path| aside[0].join(path.file_name().unwrap()).exists()));
 }
 
 #[tokio::test(flavor = "multi_thread")]

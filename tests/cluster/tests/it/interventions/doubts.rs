@@ -25,7 +25,7 @@ impl Node {
         assert_eq!(doubt["reason"], reason, "{plan:?}");
         self.abide.rejects(&["invocations", "restart", name, "--repair"], 1, fact);
         let mut commands = doubt["commands"].as_array().unwrap().iter().filter_map(Value::as_str);
-        self.follow(commands.find(|it| it.contains(choice)).unwrap());
+        self.follow(commands.find(|command| command.contains(choice)).unwrap());
     }
 
     fn follow(&self, command: &str) {
@@ -126,7 +126,7 @@ async fn the_advised_resume_names_the_way_forward_for_a_journal_that_does_not_fi
     let incident = node.abide.json("incidents").remove(0);
     let advice = incident["command"].as_str().unwrap().split(' ').skip(1);
     let said = node.abide.run(&advice.chain(["--yes"]).collect::<Vec<_>>()).stderr;
-    for command in said.split('`').filter(|it| it.starts_with("abide invocations")) {
+    for command in said.split('`').filter(|part| part.starts_with("abide invocations")) {
         node.follow(command);
     }
     node.ends_with("fee fits submit translate").await;

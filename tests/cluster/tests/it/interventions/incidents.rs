@@ -122,11 +122,11 @@ async fn values_and_bytes_are_shown() {
     let figures = node.shows(path, "/totals/1/failed_attempts", 2).await;
     let number = |handler: usize, field: &str| figures["totals"][handler][field].as_u64().unwrap();
     let state = ("history".len() + 300_002) as u64;
-    assert_eq!(["attempts", "replays", "state_bytes"].map(|it| number(0, it)), [2, 0, state]);
+    assert_eq!(["attempts", "replays", "state_bytes"].map(|field| number(0, field)), [2, 0, state]);
     for field in ["sent_bytes", "largest_journal_bytes"] {
         assert!((state..state + 2000).contains(&number(0, field)), "{figures}");
     }
-    assert_eq!(["attempts", "replays"].map(|it| number(1, it)), [2, 1]);
+    assert_eq!(["attempts", "replays"].map(|field| number(1, field)), [2, 1]);
     for field in ["replayed_bytes", "largest_journal_bytes"] {
         assert_eq!(steps["journal_bytes"], number(1, field), "{field}");
     }

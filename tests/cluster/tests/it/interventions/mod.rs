@@ -63,7 +63,7 @@ impl Node {
     /// Waits until a field in the answer of the admin API has a value.
     async fn shows(&self, path: &str, field: &str, value: impl Into<Value>) -> Value {
         let value = value.into();
-        let has_value = |it: &Value| it.pointer(field) == Some(&value);
+        let has_value = |shown: &Value| shown.pointer(field) == Some(&value);
         observe::shown(&self.cluster, &format!("/{path}"), has_value).await
     }
 

@@ -141,7 +141,7 @@ async fn attempts_and_back_offs_continue_after_a_kill() {
     node.has(&step, "status", "completed").await;
     for name in ["deliver", "step"] {
         let times = node.notes(name).await;
-        let times: Vec<u64> = times.iter().map(|it| it.parse().unwrap()).collect();
+        let times: Vec<u64> = times.iter().map(|time| time.parse().unwrap()).collect();
         assert_eq!(times.len(), 3, "{name}: {times:?}");
         assert!(times.is_sorted_by(|a, b| a + 2000 <= *b), "{name}: {times:?}");
     }

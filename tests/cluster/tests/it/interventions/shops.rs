@@ -115,7 +115,8 @@ impl Node {
     /// Runs each advised command twice, in any order. Returns what they have printed.
     fn follow_advice(&self, random: &mut StdRng) -> String {
         let incidents = self.abide.json("incidents --limit 100");
-        let mut commands = Vec::from_iter(incidents.iter().flat_map(|it| [it["command"].as_str().unwrap(); 2]));
+        let mut commands =
+            Vec::from_iter(incidents.iter().flat_map(|incident| [incident["command"].as_str().unwrap(); 2]));
         commands.shuffle(random);
         let run = |command: &&str| {
             let output = self.abide.run(&Vec::from_iter(command.split(' ').skip(1).chain(["--yes"])));
@@ -296,7 +297,7 @@ async fn a_repair_respects_timeouts_refunds_restarts_and_the_order_of_a_key() {
     assert!(said.contains("may have gone on without") && said.contains("without a name"), "{said}");
     node.settle(0).await;
     let (writes, mut others): (Vec<_>, Vec<_>) =
-        node.notes("done").await.into_iter().partition(|it| it.starts_with("write"));
+        node.notes("done").await.into_iter().partition(|note| note.starts_with("write"));
     others.sort();
     assert_eq!(others, ["awaited", "dropped", "refund", "ship-awaited", "unknown"]);
     assert!(writes.len() == 6 && writes.is_sorted(), "{writes:?}");

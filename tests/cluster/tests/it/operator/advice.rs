@@ -14,7 +14,7 @@ async fn start() -> Cluster {
 /// The arguments of the commands that the status at `node` advises for a problem.
 async fn advised(cluster: &Cluster, node: usize, code: &str) -> Vec<String> {
     let advice = super::text(&observe::problem(cluster, node, code).await["advice"]);
-    let commands = advice.split('`').filter_map(|it| it.strip_prefix("abidectl "));
+    let commands = advice.split('`').filter_map(|part| part.strip_prefix("abidectl "));
     commands.map(str::to_owned).collect()
 }
 

@@ -77,7 +77,7 @@ async fn a_wrong_signing_key_and_a_missing_handler_get_no_attempts() {
 
     let _runner = farm.runner("v1", 1);
     farm.expect_results(&jobs, "v1").await;
-    assert_eq!(unusable.each_ref().map(|it| steps(it).len()), [0, 0]);
+    assert_eq!(unusable.each_ref().map(|runner| steps(runner).len()), [0, 0]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -140,7 +140,7 @@ async fn no_port_listens_without_the_option() {
     let owner = format!("pid={},", cluster.id(0).unwrap());
     let found = sockets.lines().filter(|line| line.contains(&owner)).filter_map(|line| line.split_whitespace().nth(3));
     let expected = [cluster.ingress(0), cluster.admin(0), cluster.node_address(0)];
-    assert_eq!(BTreeSet::from_iter(found), expected.iter().map(|it| it.trim_start_matches("http://")).collect());
+    assert_eq!(BTreeSet::from_iter(found), expected.iter().map(|url| url.trim_start_matches("http://")).collect());
 
     let create = ["access", "token", "create", "gpu", "--grant", "runner on render-*", "--connect-key"];
     let error = cluster.try_operator(&create).await.unwrap_err();

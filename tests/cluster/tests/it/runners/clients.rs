@@ -114,13 +114,13 @@ async fn serves_through_haproxy(client: fn(&Remote, &Farm) -> Process) {
     let mut runners = [(); 3].map(|()| client(&remote, &farm));
     farm.register(3).await;
     let tunnels = farm.tunnels("ready", 3).await;
-    assert_eq!(BTreeSet::from_iter(tunnels.iter().map(|it| text(&it["node"]))).len(), 3, "{tunnels:?}");
+    assert_eq!(BTreeSet::from_iter(tunnels.iter().map(|tunnel| text(&tunnel["node"]))).len(), 3, "{tunnels:?}");
     farm.expect_large_echo().await;
 
     let hold = farm.hold();
     let mut jobs = farm.send(60, &hold.input()).await;
     until("all jobs run", async || runners.iter().flat_map(steps).count() == jobs.len()).await;
-    let shares = runners.each_ref().map(|it| steps(it).len());
+    let shares = runners.each_ref().map(|runner| steps(runner).len());
     assert!(!shares.contains(&0), "{shares:?}");
     runners[0].signal("TERM");
     // These arrive while the node learns about the stop.

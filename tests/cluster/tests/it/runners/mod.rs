@@ -193,7 +193,7 @@ impl Farm {
 
     /// Sends several megabytes to a handler, which records and returns them.
     async fn expect_large_echo(&self) {
-        let large = json!((0..1_000_000).map(|it| it.to_string()).collect::<String>());
+        let large = json!((0..1_000_000).map(|number| number.to_string()).collect::<String>());
         assert!(self.cluster.call(self.node, "Render/echo", &large).await.expect_success() == large);
     }
 }

@@ -40,7 +40,7 @@ async fn a_token_costs_one_small_record_with_a_thousand_readers() {
     const TOKENS: u32 = 20;
     let world = World::start(3, Options::small()).await;
     world.create(PATH).await;
-    let mut readers = join_all((0..READERS).map(|it| open(&world, it % 3, "offset=-1"))).await;
+    let mut readers = join_all((0..READERS).map(|number| open(&world, number % 3, "offset=-1"))).await;
     let leader = world.leader_of(0, PATH).await;
     let costs = async || {
         let names =
@@ -100,10 +100,14 @@ async fn stalled_readers_and_a_flood_of_appends_hurt_no_other_party() {
     drop(readers);
 
     world.create("Chat/ada/flood").await;
-    let flood = join_all((0..800).map(|it| world.append("Chat/ada/flood", it)));
+    let flood = join_all((0..800).map(|number| world.append("Chat/ada/flood", number)));
     let (answers, _) = tokio::join!(flood, join_all((20..30).map(quiet)));
-    let accepted = answers.iter().filter(|it| it.status == 204).count();
-    assert!(answers.iter().all(|it| it.status == 204 || it.status == 429 && it.headers.contains_key("retry-after")));
+    let accepted = answers.iter().filter(|answer| answer.status == 204).count();
+    assert!(
+        answers
+            .iter()
+            .all(|answer| answer.status == 204 || answer.status == 429 && answer.headers.contains_key("retry-after"))
+    );
     let stored = world.request(Method::HEAD, "Chat/ada/flood", &[], "").await;
     assert_eq!(stored.headers["abide-message-count"], accepted.to_string());
 }
@@ -118,8 +122,8 @@ async fn a_stream_has_only_64_appends_on_their_way() {
     followers.iter().for_each(|node| world.cluster.pause(*node));
     let api = world.cluster.api();
     let url = world.url(leader, PATH);
-    let appends = (0..100).map(|it| api.request(Method::POST, &url, &[JSON], format!("{it}")));
-    let mut appends = futures::stream::FuturesUnordered::from_iter(appends).map(|it| it.unwrap().status);
+    let appends = (0..100).map(|number| api.request(Method::POST, &url, &[JSON], format!("{number}")));
+    let mut appends = futures::stream::FuturesUnordered::from_iter(appends).map(|answer| answer.unwrap().status);
     assert_eq!(appends.by_ref().take(36).collect::<Vec<_>>().await, [429; 36]);
     followers.iter().for_each(|node| world.cluster.resume(*node));
     assert_eq!(appends.collect::<Vec<_>>().await, [204; 64]);

@@ -58,7 +58,7 @@ async fn the_recipe_counts_what_needs_a_service_while_leaders_move() {
     world.send(&job, "?delay=1h", &input).await;
     world.send(&Target::new("Calm/work"), "", &work("any", "fail")).await;
     // A scope has one partition, so most of these wait on disk.
-    let spread = (0..100).map(|it| Target::scoped(format!("tenant{it}"), "Job/h0"));
+    let spread = (0..100).map(|number| Target::scoped(format!("tenant{number}"), "Job/h0"));
     let busy = repeat_n(Target::scoped("busy", "Job/h1"), 400);
     world.send_all(busy.chain(spread), "", &input).await;
     shows(&recipe, 500).await;

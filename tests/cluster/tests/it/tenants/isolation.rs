@@ -192,7 +192,7 @@ impl Trial {
             let accepted_at = world.starts().await.len();
             loop {
                 let starts = world.starts().await;
-                if let Some(at) = starts.iter().position(|it| *it == who) {
+                if let Some(at) = starts.iter().position(|start| *start == who) {
                     return count(&starts[accepted_at.min(at)..at], "noisy");
                 }
                 if Self::competes(self.misdeed) {

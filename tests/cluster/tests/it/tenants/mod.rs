@@ -77,7 +77,7 @@ impl World {
         let shared = cluster.register(&(services.uri() + "/shared")).await;
         cluster.register(&(services.uri() + "/other")).await;
         let output = services.output();
-        let control = output.lines().find_map(|it| it.strip_prefix("control "));
+        let control = output.lines().find_map(|line| line.strip_prefix("control "));
         let world = Self {
             cluster,
             shared: shared["id"].as_str().unwrap().to_owned(),
@@ -195,5 +195,5 @@ fn work(who: &str, does: &str) -> Value {
 }
 
 fn count(starts: &[String], who: &str) -> usize {
-    starts.iter().filter(|it| *it == who).count()
+    starts.iter().filter(|start| *start == who).count()
 }

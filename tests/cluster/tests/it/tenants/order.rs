@@ -19,7 +19,7 @@ impl World {
         };
         let free = Target::scoped("free", "Job/h0");
         let (partition, node) = place(&free).await;
-        for gold in (0..).map(|it| Target::scoped(format!("gold{it}"), "Job/h0")) {
+        for gold in (0..).map(|number| Target::scoped(format!("gold{number}"), "Job/h0")) {
             let other = place(&gold).await;
             if other.0 != partition && (other.1 == node) == on_one_node {
                 return [free, gold];
@@ -40,7 +40,7 @@ impl World {
         self.rule("service:Job", json!({"paused": false})).await;
         // The leaders learn of the change one after the other.
         let starts = self.until_starts(200).await;
-        let first = starts.iter().position(|it| it == "gold").unwrap();
+        let first = starts.iter().position(|start| start == "gold").unwrap();
         count(&starts[first..first + 80], "gold")
     }
 }
@@ -64,7 +64,7 @@ async fn a_priority_works_across_partitions_for_the_slots_of_a_node() {
 async fn a_deployment_that_hangs_leaves_slots_to_others_on_each_node() {
     let world = World::start(1024, "").await;
     let handlers = ["Job/h0", "Job/h1", "Job/h2", "Job/h3", "Job/h4"];
-    let flood = (0..3900).map(|it| Target::new(handlers[it % 5]));
+    let flood = (0..3900).map(|number| Target::new(handlers[number % 5]));
     world.send_all(flood, "", &work("noisy", "hold")).await;
     let hanging = world.until_starts(3 * 960).await.len();
     // They run at the same time, and each node has at most 21 of them.

@@ -57,7 +57,7 @@ async fn only_new_calls_of_a_limited_tenant_are_refused() {
         require(statuses.len() == 300, statuses.len())
     })
     .await;
-    let succeeded = flood.statuses().iter().filter(|it| **it == 200).count();
+    let succeeded = flood.statuses().iter().filter(|status| **status == 200).count();
     assert!((140..=170).contains(&succeeded), "{succeeded}");
 }
 

@@ -29,7 +29,7 @@ impl Operator {
 
     async fn has_compensated(&mut self) -> bool {
         for id in self.seen.clone() {
-            if self.ledger.history(&id, |it| it.compensates) {
+            if self.ledger.history(&id, |history| history.compensates) {
                 assert_eq!(self.row(&id).await["completion_result"], "success", "{id}");
                 let url = format!("{}/DiffCounter/{id}/get", self.cluster.ingress(0));
                 let count = self.cluster.api().post_empty(&url).await.expect_success();
@@ -52,7 +52,7 @@ impl Operator {
         let id = text(&last["id"]);
         let advice = text(&why["advice"]);
         let before = self.row(id).await;
-        let passed = self.ledger.history(id, |it| it.passed.len());
+        let passed = self.ledger.history(id, |history| history.passed.len());
         if self.why(of).await != why || self.row(id).await != before {
             return;
         }
@@ -65,7 +65,7 @@ impl Operator {
             }
             ("resume", _) => self.resume(id, "keep").await,
             ("release" | "resume-on-latest", _) => {
-                self.ledger.history(id, |it| it.is_repaired = true);
+                self.ledger.history(id, |history| history.is_repaired = true);
                 self.resume(id, "latest").await
             }
             ("change-rule", _) => self.abide(&["limits", "resume", RULE]).await,

@@ -70,7 +70,7 @@ async fn run(nodes: usize, seeds: Range<u64>) -> BTreeMap<String, usize> {
     println!("{counts:?}");
     for done in ["pause", "resume", "cancel", "wake", "check", "move", "rollback", "remove", "advised", "compensation"]
     {
-        assert!(counts.keys().any(|it| it.starts_with(done)), "no {done}");
+        assert!(counts.keys().any(|name| name.starts_with(done)), "no {done}");
     }
     counts
 }

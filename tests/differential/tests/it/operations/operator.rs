@@ -177,7 +177,7 @@ impl Operator {
         if is_done {
             let path = format!("api/v1/invocations?status=unfinished&deployment={deployment}");
             assert_eq!(self.get(&path).await["invocations"], json!([]));
-            self.deployments.retain(|it| it != deployment);
+            self.deployments.retain(|other| other != deployment);
         }
         is_done
     }
@@ -189,7 +189,7 @@ impl Operator {
     pub(super) async fn unfinished(&mut self) -> Vec<String> {
         let found = self.get("api/v1/invocations?status=unfinished&limit=1000").await;
         let rows = found["invocations"].as_array().unwrap_or_else(|| panic!("{found}"));
-        let ids: Vec<_> = rows.iter().map(|it| text(&it["id"]).to_owned()).collect();
+        let ids: Vec<_> = rows.iter().map(|row| text(&row["id"]).to_owned()).collect();
         self.seen.extend(ids.clone());
         ids
     }

@@ -214,7 +214,7 @@ fn limits(attempt: &Attempt) -> Vec<(String, u32)> {
     match &*attempt.target.service {
         service @ ("Scoped" | "Limited") => vec![(service.to_owned(), CONCURRENCY)],
         "Nested" => {
-            let token = attempt.idempotency_key.as_ref().and_then(|it| it.parse().ok());
+            let token = attempt.idempotency_key.as_ref().and_then(|key| key.parse().ok());
             let [team, user] = limit_key(token.expect("the key is the token"));
             let subjects = ["Nested".to_owned(), team.clone(), format!("{team}/{user}")];
             subjects.into_iter().zip(NESTED_CONCURRENCY).collect()

@@ -123,7 +123,7 @@ fn change_leaders_before_cuts(
     coordinator: HostId,
     via: HostId,
 ) -> Result<(), Violation> {
-    let others: Vec<HostId> = (0..cluster.count()).filter(|it| *it != coordinator).collect();
+    let others: Vec<HostId> = (0..cluster.count()).filter(|host| *host != coordinator).collect();
     let [first, second] = [(); 2].map(|()| cluster.random().millis(DELAY_MS));
     let late = others[cluster.random().index(others.len())];
     for other in &others {

@@ -108,7 +108,7 @@ fn recover_metadata(cluster: &mut ControlPlane, parts: &Parts, survivor: HostId)
     cluster.settle(MOVED_MAX)?;
     end_drains(cluster)?;
     wait_until_complete(cluster, parts, MOVED_MAX)?;
-    wait_for_status(cluster, survivor, |it| it.code.starts_with("metadata-"))
+    wait_for_status(cluster, survivor, |problem| problem.code.starts_with("metadata-"))
 }
 
 /// Moves everything away from a node, and then lets it participate again.

@@ -57,7 +57,7 @@ fn lose_records(cluster: &mut ControlPlane, parts: &Parts, returning: Returning)
     wait_for(cluster, "replicas did not catch up", RECOVERY_MAX, |view| parts.replicas.unequal(view))?;
     let view = cluster.newest_view().unwrap_or_default();
     let mut entries = view.partition_table.partitions.values();
-    if cluster.count() != 3 || entries.any(|it| (it.replicas.len(), it.write_quorum) != (3, 2)) {
+    if cluster.count() != 3 || entries.any(|entry| (entry.replicas.len(), entry.write_quorum) != (3, 2)) {
         return Ok(0);
     }
     let first = cluster.random().index(3);
@@ -163,7 +163,7 @@ fn recover_from(cluster: &mut ControlPlane, parts: &Parts, hosts: [HostId; 2]) -
 
 fn applied(parts: &Parts, engine: &Engine) -> Vec<Lsn> {
     let of = |partition: PartitionId| Some(engine.reader(partition)?.view().ok()?.applied());
-    parts.settings().partition_ids().map(|it| of(it).unwrap_or_default()).collect()
+    parts.settings().partition_ids().map(|partition| of(partition).unwrap_or_default()).collect()
 }
 
 /// Waits until the logs have lost the records that exist now.

@@ -92,7 +92,7 @@ fn lose_others(cluster: &mut ControlPlane, parts: &Parts, survivor: HostId, loss
         }
     })?;
     wait_until_complete(cluster, parts, MOVED_MAX)?;
-    wait_for_status(cluster, survivor, |it| it.advice.contains("`abidectl recover`"))?;
+    wait_for_status(cluster, survivor, |problem| problem.advice.contains("`abidectl recover`"))?;
     parts.clients.set_traffic(Traffic::Slow);
     Ok(())
 }

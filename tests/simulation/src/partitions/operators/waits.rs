@@ -51,7 +51,7 @@ fn moving(view: &View) -> Option<String> {
     // Every simulated cluster has at least three nodes.
     let wanted = usize::from(replication.effective(3).0);
     let mut entries = view.partition_table.partitions.iter();
-    let found = entries.find(|(_, it)| !it.next.is_empty() || it.replicas.len() != wanted);
+    let found = entries.find(|(_, entry)| !entry.next.is_empty() || entry.replicas.len() != wanted);
     found.map(|(partition, entry)| format!("partition {partition} has {entry:?}"))
 }
 

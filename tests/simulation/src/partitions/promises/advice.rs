@@ -70,7 +70,9 @@ pub(super) fn follow_advice(operator: &mut Operator<'_>) -> Result<(), Violation
         return Ok(());
     };
     let ended = problem.clone();
-    wait_for_status(operator.cluster, via, move |it| (&it.code, &it.subjects) == (&ended.code, &ended.subjects))
+    wait_for_status(operator.cluster, via, move |problem| {
+        (&problem.code, &problem.subjects) == (&ended.code, &ended.subjects)
+    })
 }
 
 /// Repeats a step while status advises it. Returns `false` if the advice has changed before the step was accepted.
@@ -84,7 +86,7 @@ fn insist(operator: &mut Operator<'_>, problem: &Problem, step: &Advised) -> Res
         }
         operator.cluster.run_for(NOTICED_AFTER)?;
         let problems = operator.status()?.unwrap_or_default().problems;
-        let is_same = |it: &Problem| (&it.code, &it.advice) == (&problem.code, &problem.advice);
+        let is_same = |other: &Problem| (&other.code, &other.advice) == (&problem.code, &problem.advice);
         if !problems.iter().any(is_same) {
             return Ok(false);
         }

@@ -72,7 +72,8 @@ pub(super) fn expect_restorable(operator: &mut Operator<'_>) -> Result<(), Viola
     let failed = |error: tonic::Status| Violation(format!("a backup cannot be restored: {}", error.message()));
     let request = ListBackupsRequest { url: url.clone(), manifests_only: true };
     let listed = ctl.call(|to| async { SnapshotsClient::new(to).list_backups(request).await });
-    let listed = Vec::from_iter(operator.cluster.ask(listed)?.map_err(failed)?.backups.into_iter().map(|it| it.id));
+    let listed =
+        Vec::from_iter(operator.cluster.ask(listed)?.map_err(failed)?.backups.into_iter().map(|backup| backup.id));
     if let Some(id) = operator.backups.iter().find(|id| !listed.contains(id)) {
         return Err(Violation(format!("the backup {id} is not among {listed:?}")));
     }

@@ -99,8 +99,8 @@ impl Settings {
     fn of(view: &View) -> Self {
         let nodes = view.nodes.nodes.iter();
         Self {
-            nodes: nodes.map(|(id, it)| (*id, (it.state, it.never_votes))).collect(),
-            replication: view.cluster.as_ref().map(|it| it.replication),
+            nodes: nodes.map(|(id, entry)| (*id, (entry.state, entry.never_votes))).collect(),
+            replication: view.cluster.as_ref().map(|cluster| cluster.replication),
         }
     }
 }
@@ -117,7 +117,7 @@ fn random_command(operator: &Operator<'_>) -> Command {
     };
     let draining = view.nodes.members();
     let draining = draining.filter(|(_, entry)| entry.state == NodeState::Draining);
-    let draining: Vec<_> = draining.filter_map(|it| operator.host_of(it.0)).collect();
+    let draining: Vec<_> = draining.filter_map(|(node, _)| operator.host_of(node)).collect();
     let drained = random.pick(&draining).copied().unwrap_or(host);
     let partitions = vec![random.index(operator.cluster.partitions().into()) as u32];
     match random.index(14) {

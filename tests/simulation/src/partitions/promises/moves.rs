@@ -39,7 +39,7 @@ pub(super) fn fail_newcomer(operator: &mut Operator<'_>) -> Result<(), Violation
     let pause = operator.cluster.random().one_of([0, 30, 100]);
     operator.cluster.run_for(Duration::from_millis(pause))?;
     // A replica that has caught up may have replaced the only other one.
-    if parts.settings().partition_ids().any(|it| engine.has_caught_up(it)) {
+    if parts.settings().partition_ids().any(|partition| engine.has_caught_up(partition)) {
         return Ok(());
     }
     operator.fail(&[host])?;
@@ -81,7 +81,7 @@ fn duties(view: &View) -> BTreeSet<(PartitionId, NodeId, bool)> {
     for (partition, entry) in &view.partition_table.partitions {
         let holders = entry.replicas.iter().chain(&entry.next);
         duties.extend(holders.map(|node| (*partition, *node, false)));
-        duties.extend(entry.leader.map(|it| (*partition, it.node, true)));
+        duties.extend(entry.leader.map(|leader| (*partition, leader.node, true)));
     }
     duties
 }

@@ -62,7 +62,7 @@ impl<'a> Operator<'a> {
             return Ok(());
         }
         let problems = self.status()?.unwrap_or_default().problems;
-        let problems: Vec<_> = problems.into_iter().map(|it| it.message).collect();
+        let problems: Vec<_> = problems.into_iter().map(|problem| problem.message).collect();
         let state = self.cluster.describe();
         Err(Violation(format!("{stopped:?} stopped after {after}\n  status: {problems:?}{state}")))
     }
@@ -79,14 +79,14 @@ impl<'a> Operator<'a> {
         left.push(Service::Metadata);
         let deadline = now() + patience;
         loop {
-            let probes: Vec<_> = left.drain(..).map(|it| (it, self.probe(it))).collect();
+            let probes: Vec<_> = left.drain(..).map(|partition| (partition, self.probe(partition))).collect();
             let end = now() + PROBE_TIMEOUT;
             for (service, probe) in probes {
                 let is_done = || probe.as_ref().is_some_and(JoinHandle::is_finished);
                 while !is_done() && now() < end {
                     self.cluster.run_for(Duration::from_millis(20))?;
                 }
-                if !matches!(probe.and_then(|it| it.now_or_never()), Some(Ok(true))) {
+                if !matches!(probe.and_then(|probe| probe.now_or_never()), Some(Ok(true))) {
                     left.push(service);
                 }
             }
@@ -128,7 +128,7 @@ impl<'a> Operator<'a> {
         };
         let status = self.cluster.ask(self.cluster.ctl(host).status())?.ok();
         if let Some(status) = &status {
-            let codes: Vec<_> = status.problems.iter().map(|it| &it.code).collect();
+            let codes: Vec<_> = status.problems.iter().map(|problem| &problem.code).collect();
             tracing::info!(host, ?codes, "status");
         }
         Ok(status)
@@ -147,7 +147,7 @@ impl<'a> Operator<'a> {
     /// The nodes that run and have joined.
     pub(super) fn running(&self) -> Vec<HostId> {
         let hosts = 0..self.cluster.count();
-        hosts.filter(|it| self.cluster.node(*it).is_some()).collect()
+        hosts.filter(|host| self.cluster.node(*host).is_some()).collect()
     }
 
     /// The newest metadata that a node has ever received.

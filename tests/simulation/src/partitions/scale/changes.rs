@@ -49,7 +49,7 @@ impl Changes {
     /// Examines all versions after `first`.
     pub(super) fn follow(checks: &Checks, engines: &[Engine], first: &View) -> Self {
         let state = Arc::new(Mutex::new(State {
-            engines: engines.iter().map(|it| (it.name(), it.clone())).collect(),
+            engines: engines.iter().map(|engine| (engine.name(), engine.clone())).collect(),
             last: first.clone(),
             copying: BTreeSet::new(),
             counts: Counts::default(),
@@ -81,7 +81,7 @@ impl State {
         let mut begun = Vec::new();
         for (partition, entry) in &view.partition_table.partitions {
             let before = &last.partition_table.partitions[partition];
-            let [stored, new] = [before, entry].map(|it| Vec::from_iter(it.holders()));
+            let [stored, new] = [before, entry].map(|entry| Vec::from_iter(entry.holders()));
             for node in new.iter().filter(|node| !stored.contains(node)) {
                 self.copying.insert((*partition, *node));
                 begun.push((*partition, *node));
@@ -108,7 +108,7 @@ impl State {
         let counts = &mut self.counts;
         counts.transactions += view.version - last.version;
         for key in view.keys() {
-            let Some(stored) = view.raw(key).filter(|it| last.version < it.version) else {
+            let Some(stored) = view.raw(key).filter(|stored| last.version < stored.version) else {
                 continue;
             };
             counts.keys += 1;
@@ -125,8 +125,8 @@ impl State {
         let (partition, to) = copy;
         let sender = |partition| last.partition_table.partitions[&partition].leader;
         let copies = || self.copying.iter();
-        let received = copies().filter(|it| it.1 == to).count();
-        let sent = copies().filter(|it| sender(it.0) == sender(partition)).count();
+        let received = copies().filter(|(_, receiver)| *receiver == to).count();
+        let sent = copies().filter(|(copied, _)| sender(*copied) == sender(partition)).count();
         let most = received.max(sent);
         self.counts.copies_at_once = self.counts.copies_at_once.max(most);
         if MoveLimits::default().copies < most {

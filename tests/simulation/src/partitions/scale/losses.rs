@@ -33,7 +33,7 @@ pub(super) struct Failover {
 /// Loses nodes until all partitions have answered, and waits until the nodes have returned.
 pub(super) fn lose(loaded: &mut Loaded<'_>, lost: &[HostId], loss: Loss) -> Result<Failover, Violation> {
     tracing::info!(?lost, ?loss, "nodes are lost");
-    let others: Vec<HostId> = loaded.hosts().filter(|it| !lost.contains(it)).collect();
+    let others: Vec<HostId> = loaded.hosts().filter(|host| !lost.contains(host)).collect();
     let leaders = loaded.cluster.leaders().into_values();
     let led = leaders.filter(|host| lost.contains(host)).count();
     let set_cut = |loaded: &mut Loaded<'_>, is_cut| {

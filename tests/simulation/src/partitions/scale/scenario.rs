@@ -126,7 +126,7 @@ fn lose_zone(loaded: &mut Loaded<'_>, zone: Zone, loss: Loss, print: Print<'_>) 
     let of_leader = locations[metadata_leader(loaded)?];
     let (name, location) = match zone {
         Zone::OfLeader => ("zone of the metadata leader", Some(of_leader)),
-        Zone::Other => ("another zone", ZONES.into_iter().find(|it| *it != of_leader)),
+        Zone::Other => ("another zone", ZONES.into_iter().find(|zone| *zone != of_leader)),
     };
     let lost = loaded.hosts().filter(|host| Some(locations[*host]) == location);
     let failover = lose(loaded, &lost.collect::<Vec<_>>(), loss)?;

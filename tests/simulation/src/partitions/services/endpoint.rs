@@ -97,8 +97,9 @@ impl Endpoint {
         if request.uri().path() == "/discover" {
             let head = Response::builder().header("content-type", MANIFEST_TYPE).body(()).expect("it is constant");
             // The node may have died.
-            let _ =
-                respond.send_response(head, false).and_then(|mut it| it.send_data(manifest_of_runners().into(), true));
+            let _ = respond
+                .send_response(head, false)
+                .and_then(|mut body| body.send_data(manifest_of_runners().into(), true));
             return;
         }
         self.run(request, respond).await;
@@ -110,7 +111,7 @@ impl Endpoint {
         let context = Context::open(request, respond, self.ledger.clone(), self.random.clone());
         if let Some(mut context) = context.await {
             let handler = path.split_once("/invoke/").unwrap_or_default().1;
-            if let Some(mut load) = self.load.as_ref().map(|it| it.lock()) {
+            if let Some(mut load) = self.load.as_ref().map(|load| load.lock()) {
                 *load =
                     Load { running: load.running + 1, most: load.most.max(load.running + 1), begun: load.begun + 1 };
             }

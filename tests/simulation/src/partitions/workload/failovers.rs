@@ -76,7 +76,7 @@ pub fn cancel_during_failover(cluster: &mut ControlPlane, parts: &Parts) -> Resu
     cluster.finish_commands()?;
     cluster.set_cut(leader, entry, false);
     cluster.start(leader);
-    let outcome = ask(cluster, parts, move |tools| tools.result(id).boxed())?.and_then(|it| returns(it, token));
+    let outcome = ask(cluster, parts, move |tools| tools.result(id).boxed())?.and_then(|result| returns(result, token));
     outcome.map_err(|problem| Violation(format!("the compensation was interrupted: {problem}")))
 }
 

@@ -118,7 +118,7 @@ impl Tools {
             && live.messages.last().is_some_and(|(_, end)| *end == closed.end)
             && acknowledged.iter().all(is_there)
             && BTreeSet::from_iter(&texts).len() == texts.len()
-            && texts.iter().filter(|it| it.starts_with("epoch")).is_sorted();
+            && texts.iter().filter(|text| text.starts_with("epoch")).is_sorted();
         if !is_right {
             return Err(format!(
                 "after {acknowledged:?}, {closed:?} and {late:?}, readers have seen {live:?} and {stalled:?}"
@@ -154,7 +154,7 @@ impl Tools {
         self.read_to_end(id, &mut seen).await?;
         let count = if is_killed { seen.messages.len().min(NARRATED) } else { NARRATED };
         let texts = seen.messages.iter().map(|(text, _)| text.clone());
-        if texts.eq((0..count).map(|it| it.to_string())) {
+        if texts.eq((0..count).map(|number| number.to_string())) {
             Ok(())
         } else {
             Err(format!("the stream of a handler has {seen:?}"))
@@ -200,7 +200,8 @@ impl Tools {
             let text = format!("plain {number}");
             let change = append(&text);
             let reply = self.api.once(move |client| async move { client.change_stream(id, change).await.ok() }).await;
-            acknowledged.extend(reply.filter(|it| it.status() == StreamStatus::Done).map(|it| (text, it.end)));
+            acknowledged
+                .extend(reply.filter(|reply| reply.status() == StreamStatus::Done).map(|reply| (text, reply.end)));
         }
         acknowledged
     }
@@ -233,7 +234,8 @@ impl Tools {
                 status => return Err(format!("a reader that has seen {seen:?} gets {status:?}")),
             }
             seen.is_closed = page.is_closed;
-            seen.messages.extend(page.chunks.iter().map(|it| (String::from_utf8_lossy(&it.data).into_owned(), it.end)));
+            seen.messages
+                .extend(page.chunks.iter().map(|chunk| (String::from_utf8_lossy(&chunk.data).into_owned(), chunk.end)));
         }
         Ok(())
     }

@@ -55,7 +55,7 @@ impl Caller {
         let tools = self.clients.tools();
         let invocation = repeat_with(|| tools.api.invocation(path, key, tools.ledger.next_token()))
             .take(TOKENS_MAX)
-            .find(|it| self.owns(it.id.partition_key()))
+            .find(|invocation| self.owns(invocation.id.partition_key()))
             .expect("the calls of a service reach each partition");
         let ingress = &tools.api.ingress;
         let begun = now();

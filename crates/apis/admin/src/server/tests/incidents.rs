@@ -41,12 +41,12 @@ async fn incidents_cover_the_grant_and_a_search_finds_their_invocations() {
         };
         let found = get("/api/v1/incidents").await;
         table += &format!("{grant}: complete {}\n", found["complete"]);
-        for it in found["incidents"].as_array().unwrap() {
-            let id = it["id"].as_str().unwrap();
+        for incident in found["incidents"].as_array().unwrap() {
+            let id = incident["id"].as_str().unwrap();
             let members = get(&format!("/api/v1/invocations?incident={id}")).await;
-            assert_eq!(members["count"], it["count"], "{it}");
+            assert_eq!(members["count"], incident["count"], "{incident}");
             assert_eq!(members["invocations"][0]["incident"], id);
-            table += &format!("  {id} {} {} {}\n", it["count"], it["handler"], it["cause"]);
+            table += &format!("  {id} {} {} {}\n", incident["count"], incident["handler"], incident["cause"]);
         }
     }
     // The ids must not change, because nodes of different versions have to agree on them.

@@ -35,7 +35,7 @@ fn type_of(schema: &Value, indent: &str) -> String {
 
 fn of_kind(kind: &Value, schema: &Value, indent: &str) -> String {
     let properties = schema["properties"].as_object();
-    match (kind.as_str(), properties.filter(|it| !it.is_empty())) {
+    match (kind.as_str(), properties.filter(|properties| !properties.is_empty())) {
         (Some("integer"), _) => "number".to_owned(),
         (Some("array"), _) => format!("Array<{}>", type_of(&schema["items"], indent)),
         (Some("object"), None) => {

@@ -23,7 +23,7 @@ impl TestCluster {
 
 #[test]
 fn the_only_replica_keeps_its_epoch_when_the_learner_is_killed_or_stopped() {
-    let ends: [fn(&mut ClusterNode); 2] = [|it| it.health = Health::Dead, |it| it.leaving = true];
+    let ends: [fn(&mut ClusterNode); 2] = [|member| member.health = Health::Dead, |member| member.leaving = true];
     for end in ends {
         let mut test = draining(1, 2);
         // Its last report says that it has caught up.

@@ -11,13 +11,13 @@ fn finish_moves(test: &mut TestCluster) {
 
 /// Each partition has 100 bytes.
 fn report_room(test: &mut TestCluster, node: u32, room: u64) {
-    let held = test.cluster.table.iter().filter(|(_, it)| it.holds(id(node)));
+    let held = test.cluster.table.iter().filter(|(_, placement)| placement.holds(id(node)));
     let sizes = held.map(|(partition, _)| (*partition, 100)).collect();
     test.cluster.add_space(id(node), &ReplicaReport { sizes, room: Some(room), ..ReplicaReport::default() });
 }
 
 fn replicas_on(test: &TestCluster, node: u32) -> usize {
-    test.cluster.table.values().filter(|it| it.holds(id(node))).count()
+    test.cluster.table.values().filter(|placement| placement.holds(id(node))).count()
 }
 
 #[test]
@@ -29,7 +29,10 @@ fn replicas_spread_over_zones_that_nodes_get_late() {
         (1..=nodes).for_each(|node| test.member(node).location = format!("eu.z{}", node % 3));
         assert_ne!(shortfalls(&test.cluster).crowded, []);
         finish_moves(&mut test);
-        assert!(test.cluster.table.values().all(|it| test.cluster.most_in_a_zone(&it.replicas) == most), "{test:?}");
+        assert!(
+            test.cluster.table.values().all(|placement| test.cluster.most_in_a_zone(&placement.replicas) == most),
+            "{test:?}"
+        );
         assert_eq!(shortfalls(&test.cluster).crowded, []);
     }
 }
@@ -48,7 +51,7 @@ fn a_node_receives_only_what_it_has_room_for() {
         report_room(&mut test, 4, 250);
         finish_moves(&mut test);
         assert_eq!(replicas_on(&test, 4), 2);
-        assert!(test.cluster.table.values().all(|it| it.replicas.len() == 3));
+        assert!(test.cluster.table.values().all(|placement| placement.replicas.len() == 3));
         assert_eq!(shortfalls(&test.cluster).without_room.len(), if is_drain { 6 } else { 0 });
         report_room(&mut test, 4, 600);
         finish_moves(&mut test);

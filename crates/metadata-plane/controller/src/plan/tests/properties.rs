@@ -74,7 +74,8 @@ impl TestCluster {
         prop_assert_eq!(&changes, &plan(&self.cluster), "equal states have equal plans");
         for (partition, placement) in &changes {
             let before = self.cluster.table.get(partition).cloned().unwrap_or_default();
-            let segment = |it: &Placement| (it.leader, it.replicas.clone(), it.write_quorum);
+            let segment =
+                |placement: &Placement| (placement.leader, placement.replicas.clone(), placement.write_quorum);
             let epoch = if segment(&before) == segment(placement) { before.epoch } else { before.epoch.next() };
             prop_assert_eq!(placement.epoch, epoch, "each segment has its own epoch");
             let distinct: BTreeSet<_> = placement.replicas.iter().collect();

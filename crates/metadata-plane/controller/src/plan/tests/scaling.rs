@@ -41,7 +41,7 @@ impl TestCluster {
             for (partition, after) in &self.cluster.table {
                 let before = &before[partition];
                 assert!(after.replicas.len() >= 3, "{after:?}");
-                for node in after.goal().iter().filter(|it| !before.holds(**it)) {
+                for node in after.goal().iter().filter(|node| !before.holds(**node)) {
                     *sent.entry(before.leader.unwrap().node).or_insert(0) += 1;
                     *received.entry(*node).or_insert(0) += 1;
                     effort.copies += 1;
@@ -56,7 +56,7 @@ impl TestCluster {
 
     fn held(&self, node: NodeId) -> usize {
         let placements = self.cluster.table.values();
-        placements.filter(|it| it.holds(node)).count()
+        placements.filter(|placement| placement.holds(node)).count()
     }
 
     fn assert_balanced(&self) {
@@ -124,7 +124,7 @@ fn shrinking_keeps_a_replica_in_each_zone() {
         drained.for_each(|node| test.member(node).eligible = false);
         test.converge();
         for placement in test.cluster.table.values() {
-            let zones: BTreeSet<u32> = placement.replicas.iter().map(|it| it.0 % 3).collect();
+            let zones: BTreeSet<u32> = placement.replicas.iter().map(|node| node.0 % 3).collect();
             assert_eq!(zones.len(), 3, "{placement:?}");
         }
     }
@@ -235,7 +235,7 @@ fn a_node_gets_no_more_leaders_while_it_takes_others_over() {
     test.step();
     assert_eq!(test.led()[&id(1)], 4);
     let table = test.cluster.table.iter();
-    let moved = table.filter(|(_, it)| it.leader.unwrap().node == id(1));
+    let moved = table.filter(|(_, placement)| placement.leader.unwrap().node == id(1));
     test.cluster.taking_over = moved.map(|(partition, _)| *partition).collect();
     test.step();
     assert_eq!(test.led()[&id(1)], 4);

@@ -82,7 +82,7 @@ impl History {
             }
             Event::Undrain(node) if is_member(node) => self.test.member(node).eligible = true,
             Event::Copy(node) if !is_dead(node) => {
-                let held = cluster.table.iter().filter(|(_, it)| it.holds(id(node)));
+                let held = cluster.table.iter().filter(|(_, placement)| placement.holds(id(node)));
                 self.complete.extend(held.map(|(partition, _)| (*partition, id(node))));
             }
             Event::Replicate if self.can_hold(self.replicas() + 2, None) => {
@@ -119,7 +119,7 @@ impl History {
             let incomplete: Vec<u32> = (1..=NODES).filter(is_incomplete).collect();
             // The second case is the death of all nodes that still copy the partition.
             for failed in [&[][..], &incomplete] {
-                let [old, new] = [before, &after].map(|it| self.survives(partition, it, failed));
+                let [old, new] = [before, &after].map(|placement| self.survives(partition, placement, failed));
                 let old = self.limit_to_configured(old);
                 prop_assert!(
                     old.0 <= new.0 && old.1 <= new.1,

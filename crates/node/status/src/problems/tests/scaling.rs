@@ -75,8 +75,8 @@ fn replicas_that_cannot_leave_a_draining_node_are_named() {
     cluster.moves = Some(Moves { stranded: vec![1], ..Moves::default() });
     assert_eq!(found(&cluster), ["notice drain-blocked: partition 1"]);
     kill(&mut cluster, 3);
-    let blocked = super::problems(&cluster).into_iter().find(|it| it.code == "drain-blocked");
-    assert!(blocked.is_some_and(|it| it.message.contains("without N3 (n3)")));
+    let blocked = super::problems(&cluster).into_iter().find(|problem| problem.code == "drain-blocked");
+    assert!(blocked.is_some_and(|problem| problem.message.contains("without N3 (n3)")));
 }
 
 #[test]

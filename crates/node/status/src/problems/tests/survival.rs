@@ -46,9 +46,9 @@ fn with_old_segment(old: &[u32], progress: (u64, u64)) -> (Vec<String>, usize) {
     let survival = layout.survival();
     correct_states(&mut cluster, &layout, &survival);
     let problems = find::problems(&cluster, &layout, &survival).into_iter();
-    let warnings = problems.filter(|it| it.severity != "notice");
+    let warnings = problems.filter(|problem| problem.severity != "notice");
     let copies = survival.partitions[&PartitionId(0)].verdict.copies;
-    (warnings.map(|it| it.code).collect(), copies)
+    (warnings.map(|problem| problem.code).collect(), copies)
 }
 
 #[test]
@@ -106,7 +106,7 @@ fn the_drain_of_the_only_voter_is_advised_to_allow_a_successor() {
         server.unwrap().voters = vec![4];
     }
     let mut problems = find::all(&cluster).into_iter();
-    let problem = problems.find(|it| it.code == "node-draining").unwrap();
+    let problem = problems.find(|problem| problem.code == "node-draining").unwrap();
     let steps = "`abidectl metadata-server add-node N1`, then `abidectl nodes drain N4 --wait`";
     assert!(problem.advice.contains(steps), "{problem:?}");
 }
@@ -163,7 +163,7 @@ fn a_node_counts_only_for_the_roles_that_it_has() {
     assert!(found(&one_ingress).contains(&"critical too-few-ingresses: cluster".to_owned()));
     for role in ["log-server", "metadata-server"] {
         let mut cluster = healthy();
-        cluster.nodes[2].roles.retain(|it| it != role);
+        cluster.nodes[2].roles.retain(|other| other != role);
         assert_eq!(tolerance(&cluster), 0, "{role}");
         assert_eq!(found(&cluster).contains(&"warning role-missing: N3".to_owned()), role == "log-server");
     }
@@ -174,8 +174,8 @@ fn partitions_without_a_worker_have_no_leader() {
     let mut cluster = healthy();
     cluster.nodes.iter_mut().for_each(|node| node.roles.retain(|role| role != "worker"));
     let survival = super::Layout::of(&cluster, &super::Chains::new()).survival();
-    assert!(survival.partitions.values().all(|it| !it.verdict.serves));
-    assert!(found(&cluster).iter().any(|it| it.starts_with("critical partitions-without-leader")));
+    assert!(survival.partitions.values().all(|partition| !partition.verdict.serves));
+    assert!(found(&cluster).iter().any(|line| line.starts_with("critical partitions-without-leader")));
 }
 
 fn problem(cluster: &ClusterStatus, code: &str) -> Problem {

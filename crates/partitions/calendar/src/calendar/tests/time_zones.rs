@@ -55,7 +55,7 @@ fn is_due(at: DateTime<Tz>, is_fixed: bool, matches: Matches) -> bool {
     let is_repeated = at.timezone().from_local_datetime(&local).earliest() != Some(at);
     let previous = (at - QUARTER).naive_local();
     let skipped = (1..).map(|n| previous + QUARTER * n);
-    (matches(&local) && !is_repeated) || skipped.take_while(|it| *it < local).any(|it| matches(&it))
+    (matches(&local) && !is_repeated) || skipped.take_while(|time| *time < local).any(|time| matches(&time))
 }
 
 /// The first time in the window after which the calendar has another next run than the reference.
@@ -90,7 +90,7 @@ fn all_time_zones_equal_the_reference_when_their_clocks_change() {
             let local: Vec<_> = window.iter().map(DateTime::naive_local).collect();
             if !seen.contains(&local) && window.iter().all(has_same_offset) {
                 seen.insert(local);
-                differences.extend(EXPRESSIONS.iter().filter_map(|it| difference(&window, *it)));
+                differences.extend(EXPRESSIONS.iter().filter_map(|expression| difference(&window, *expression)));
             }
         }
     }

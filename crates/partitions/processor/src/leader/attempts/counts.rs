@@ -24,7 +24,7 @@ pub(super) fn attempt_started(
     deployment: Option<DeploymentId>,
 ) {
     let schema = context.schema.borrow();
-    let Some((_, ramp, _)) = deployment.and_then(|it| schema.side_of(it, &target.service)) else {
+    let Some((_, ramp, _)) = deployment.and_then(|id| schema.side_of(id, &target.service)) else {
         return;
     };
     let is_first = active.started == 0 && row.starts <= 1 && row.pinned.is_none();
@@ -58,25 +58,25 @@ pub(crate) struct Completion<'a> {
 }
 
 pub(crate) fn completed(context: &Context, active: Option<&ActiveInvocation>, completion: &Completion<'_>) {
-    let deployment = completion.pinned.or(active.and_then(|it| it.deployment));
+    let deployment = completion.pinned.or(active.and_then(|active| active.deployment));
     let subject = subject(completion.target, deployment);
     let has_failed = matches!(completion.outcome.outcome, Some(Outcome::Failure(_)));
     let now = context.now();
-    let usage = active.map(|it| it.usage).unwrap_or_default();
+    let usage = active.map(|active| active.usage).unwrap_or_default();
     context.figures.completed(subject, has_failed, completion.took, usage, now);
-    let attempted = active.filter(|it| it.started > 0);
-    if attempted.is_some_and(|it| !it.is_in_ramp) {
+    let attempted = active.filter(|active| active.started > 0);
+    if attempted.is_some_and(|active| !active.is_in_ramp) {
         return;
     }
     let schema = context.schema.borrow();
-    let Some((_, ramp, _)) = deployment.and_then(|it| schema.side_of(it, subject.service)) else {
+    let Some((_, ramp, _)) = deployment.and_then(|id| schema.side_of(id, subject.service)) else {
         return;
     };
     let due = Timestamp(now.0.saturating_sub(millis(completion.took)));
     let mut ramp_counts = RampCounts::default();
     // The phase tells whether the handler itself ended the invocation, because a kill does not wait for the attempt to
     // end. The failure's code cannot tell, because a handler can return 409, as a kill does.
-    match attempted.filter(|it| matches!(it.phase, Phase::Ending) && !it.is_cancelled) {
+    match attempted.filter(|active| matches!(active.phase, Phase::Ending) && !active.is_cancelled) {
         Some(active) if has_failed => {
             ramp_counts.failed = 1;
             ramp_counts.failing = active.last_failure.is_none().into();

@@ -484,7 +484,7 @@ mod tests {
         let phase = &attempts.get(&id).unwrap().phase;
         assert!(matches!(phase, Phase::Running { .. }));
         let queued = std::iter::from_fn(|| messages.try_recv().ok());
-        let overflows: Vec<_> = queued.map(|it| matches!(it, ToAttempt::Overflow)).collect();
+        let overflows: Vec<_> = queued.map(|message| matches!(message, ToAttempt::Overflow)).collect();
         assert_eq!(overflows, [false, false, false, true]);
     }
 }

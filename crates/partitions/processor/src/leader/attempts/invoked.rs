@@ -191,7 +191,7 @@ impl Attempts {
     /// The invocations whose attempts run now.
     pub(crate) fn attempted(&self) -> Vec<InvocationId> {
         let active = self.active.iter();
-        let attempted = active.filter(|(_, it)| matches!(it.phase, Phase::Running { .. }));
+        let attempted = active.filter(|(_, active)| matches!(active.phase, Phase::Running { .. }));
         attempted.map(|(id, _)| *id).collect()
     }
 
@@ -287,7 +287,7 @@ impl Attempts {
             return;
         };
         if let ToAttempt::Notification { entry, large_value, .. } = &message {
-            let more = large_value.as_ref().map_or(0, |it| it.added_bytes());
+            let more = large_value.as_ref().map_or(0, |value| value.added_bytes());
             active.usage.journal_bytes += (entry.payload.len() + more) as u64;
         }
         if let Phase::Running { handle, .. } = &active.phase {

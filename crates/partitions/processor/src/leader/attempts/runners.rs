@@ -35,7 +35,7 @@ pub(super) fn subject_of(schema: &Schema, deployment: DeploymentId, service: Opt
     let Some(service) = service else {
         return Some(format!("{RUNNERS}{deployment}"));
     };
-    let current = schema.service(service).map_or(deployment, |it| it.deployment);
+    let current = schema.service(service).map_or(deployment, |current| current.deployment);
     let ramp = schema.candidate_of(service).map(|(id, ramp)| format!(" {id} {}", ramp.plan.steps[ramp.step]));
     Some(format!("{RUNNERS}{deployment} {service} {current}{}", ramp.unwrap_or_default()))
 }

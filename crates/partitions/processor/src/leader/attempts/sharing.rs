@@ -24,10 +24,11 @@ pub(super) fn share(
     let store = &*partition.store;
     let target = read_invocation(store, id)?.and_then(|row| row.target);
     let earlier = partition.proposals.commands().flat_map(|command| match command {
-        Kind::AttemptEffects(it)
-            if (it.incarnation, it.start) == (start.incarnation, start.number) && it.id == id.to_bytes()[..] =>
+        Kind::AttemptEffects(reported)
+            if (reported.incarnation, reported.start) == (start.incarnation, start.number)
+                && reported.id == id.to_bytes()[..] =>
         {
-            &it.effects[..]
+            &reported.effects[..]
         }
         _ => &[],
     });

@@ -71,7 +71,7 @@ pub(crate) fn resume(
 fn keeps_failing(partition: &Partition<'_>, attempts: &Attempts, id: &InvocationId, row: &state::Invocation) -> bool {
     let attempt = attempts.describe(id, row.deferred.as_deref(), partition.context.now());
     let is_retried = attempts.get(id).is_some_and(ActiveInvocation::is_retried);
-    row.status() == Status::Invoked && (is_retried || attempt.is_some_and(|it| it.next_retry_at.is_some()))
+    row.status() == Status::Invoked && (is_retried || attempt.is_some_and(|attempt| attempt.next_retry_at.is_some()))
 }
 
 /// Starts a new invocation with the input and a part of the journal of a completed one.
@@ -130,7 +130,8 @@ fn pin(
             .and_then(|handler| schema.deployment(handler.deployment)),
         DeploymentChoice::Deployment(id) => schema.deployment(id),
     };
-    let has_handler = |it: &&Deployment| schema.resolve_at(it.id, &target.service, &target.handler).is_ok();
+    let has_handler =
+        |deployment: &&Deployment| schema.resolve_at(deployment.id, &target.service, &target.handler).is_ok();
     let deployment = deployment.filter(has_handler).ok_or(Unsuitable::Unknown)?;
     let protocol = match &row.pinned {
         Some(pinned) => check_protocol(deployment, pinned.protocol)?,

@@ -65,7 +65,7 @@ pub(crate) fn on_applied(
             queries::answer(partition, attempts, waiters, *request, responder, LeaderCertainty::Confirmed)?;
         }
         (Callback::Effects(id, start, _), _) => {
-            if attempts.get(&id).is_some_and(|it| it.start == start) {
+            if attempts.get(&id).is_some_and(|attempt| attempt.start == start) {
                 attempts.scheduler.release(&id);
             }
         }

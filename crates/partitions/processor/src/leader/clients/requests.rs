@@ -150,7 +150,7 @@ fn admit(
     let kind = target.handler_kind();
     let call = Call {
         handler: scheduler.handler(&target.name()),
-        scope: invoke.concurrency_scope.as_deref().map(|it| it.scope.as_str()),
+        scope: invoke.concurrency_scope.as_deref().map(|scoped| scoped.scope.as_str()),
         // A workflow runs once, so its key has no queue.
         key: target.key.as_deref().filter(|_| kind != state::HandlerKind::Run),
         is_shared: kind != state::HandlerKind::Exclusive,
@@ -197,7 +197,7 @@ fn prepare(partition: &Partition<'_>, attempts: &Attempts, command: &mut Kind) -
         }
         Kind::FireTimer(fire) => {
             let timer = keys::parse_timer(&fire.key);
-            return timer.is_some_and(|it| matches!(it.kind, TimerKind::Sleep | TimerKind::Start));
+            return timer.is_some_and(|timer| matches!(timer.kind, TimerKind::Sleep | TimerKind::Start));
         }
         Kind::Signal(_) | Kind::PauseQueue(_) | Kind::ChangeSchedule(_) => {}
         _ => return false,
@@ -232,7 +232,8 @@ pub(crate) fn describe_attempts(
     question: Question<Invoked, AttemptInfo>,
 ) {
     let now = partition.context.now();
-    let known = question.about.iter().map(|it| attempts.describe(&it.id, it.deferred.as_deref(), now));
+    let known =
+        question.about.iter().map(|invocation| attempts.describe(&invocation.id, invocation.deferred.as_deref(), now));
     // A scan that has been cancelled needs no answer.
     let _ = question.answer.send(Ok(known.collect()));
 }

@@ -102,7 +102,9 @@ impl StatusIndex {
     /// Updates the counts of stuck and failed invocations when the trouble of one changes. `None` means no trouble.
     pub(crate) fn change_trouble(&mut self, id: &InvocationId, from: Option<&Trouble>, to: Option<&Trouble>) {
         if let Some(walk) = &mut self.walk {
-            let is_counted = |it: &&Trouble| walk.has_passed(id, (it.kind == TroubleKind::Failed).then_some(it.until));
+            let is_counted = |trouble: &&Trouble| {
+                walk.has_passed(id, (trouble.kind == TroubleKind::Failed).then_some(trouble.until))
+            };
             let from = from.filter(is_counted);
             let to = to.filter(is_counted);
             walk.troubles.change(from, to);

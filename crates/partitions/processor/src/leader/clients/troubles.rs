@@ -126,8 +126,9 @@ impl Troubles {
 
     fn has_room(&self, new: &Signature) -> bool {
         let signatures = self.0.keys().map(|part| &part.signature);
-        let alike = signatures.filter(|it| it.has_failed == new.has_failed);
-        let is_of_handler = |it: &&Signature| it.service == new.service && it.handler == new.handler;
+        let alike = signatures.filter(|signature| signature.has_failed == new.has_failed);
+        let is_of_handler =
+            |signature: &&Signature| signature.service == new.service && signature.handler == new.handler;
         alike.clone().count() < PARTS_MAX && alike.filter(is_of_handler).count() < HANDLER_PARTS_MAX
     }
 
@@ -265,12 +266,12 @@ mod tests {
     fn the_causes_of_one_handler_leave_room_for_those_of_others() {
         let mut troubles = Troubles::default();
         let noisy: Vec<_> = (1..=100).map(|length| Trouble::of(&deferred("noisy", &"x".repeat(length)))).collect();
-        noisy.iter().for_each(|it| troubles.change(None, it.as_ref()));
+        noisy.iter().for_each(|trouble| troubles.change(None, trouble.as_ref()));
         troubles.change(None, Trouble::of(&deferred("quiet", "down")).as_ref());
         let (lines, ..) = report(&troubles, 0, 0);
         assert_eq!(lines.len(), HANDLER_PARTS_MAX + 2);
         assert_eq!(lines[0], "noisy others: 68");
-        noisy.iter().for_each(|it| troubles.change(it.as_ref(), None));
+        noisy.iter().for_each(|trouble| troubles.change(trouble.as_ref(), None));
         assert_eq!(report(&troubles, 0, 0).0, ["quiet [500] down: 1"]);
     }
 

@@ -60,7 +60,7 @@ impl Waiters {
             return false;
         };
         let is_alone = waiting.len() == 1;
-        let may_be_gone = |(_, it): &mut (u64, Responder)| is_alone || it.is_known_to_be_gone();
+        let may_be_gone = |(_, responder): &mut (u64, Responder)| is_alone || responder.is_known_to_be_gone();
         for (number, responder) in waiting.extract_if(.., may_be_gone) {
             self.by_age.remove(&number);
             responder.answer(Response::Pending);

@@ -70,7 +70,7 @@ impl SnapshotSchedule {
     /// The last record that all retained snapshots contain.
     pub(super) fn snapshot_lsn(&self) -> Option<Lsn> {
         // Take the minimum, not the first: after a recovery of the log, an older snapshot can have a higher LSN.
-        let known = self.retained.as_ref()?.iter().map(|it| Lsn(it.lsn));
+        let known = self.retained.as_ref()?.iter().map(|snapshot| Lsn(snapshot.lsn));
         known.chain(self.oldest).min()
     }
 
@@ -324,9 +324,13 @@ impl SnapshotSchedule {
     }
 
     pub(super) fn describe(&self, partition: &Partition<'_>) -> Answer {
-        let unproven = self.unusable.iter().filter(|it| it.1 == Provenance::Unproven).map(|it| &it.0);
+        let unproven = self
+            .unusable
+            .iter()
+            .filter(|(_, provenance)| *provenance == Provenance::Unproven)
+            .map(|(snapshot, _)| snapshot);
         let mut listed: Vec<_> = unproven.chain(self.retained.iter().flatten()).cloned().collect();
-        listed.sort_by_key(|it| it.lsn);
+        listed.sort_by_key(|snapshot| snapshot.lsn);
         Answer::Status(SnapshotStatus {
             destination: partition.context.snapshots.url().unwrap_or_default().to_owned(),
             retained: to_json(&listed),

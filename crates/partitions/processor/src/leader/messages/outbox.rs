@@ -224,11 +224,11 @@ impl<'a> Outbox<'a> {
     pub(crate) fn receive(&mut self, acks: &wire::DeliveryAcks, proposals: &mut Proposals<'_>) {
         let delivered = self.on_acks(acks, abide_clock::now());
         if !delivered.is_empty() {
-            let with_values = delivered.iter().filter(|it| it.value_bytes.is_some());
+            let with_values = delivered.iter().filter(|message| message.value_bytes.is_some());
             let acked = OutboxAcked {
                 to_partition: acks.to,
-                positions: delivered.iter().map(|it| it.position.into()).collect(),
-                with_values: with_values.map(|it| it.position.into()).collect(),
+                positions: delivered.iter().map(|message| message.position.into()).collect(),
+                with_values: with_values.map(|message| message.position.into()).collect(),
             };
             proposals.propose_lazily(Kind::OutboxAcked(acked), Callback::None, Laziness::Long);
         }
@@ -285,7 +285,7 @@ impl<'a> Outbox<'a> {
 
     /// Returns when the next messages count as lost, or when to try again to get memory for a large one.
     pub(crate) fn next_resend(&self) -> Option<Instant> {
-        let progress = self.destinations.values().filter_map(|it| it.last_progress);
+        let progress = self.destinations.values().filter_map(|destination| destination.last_progress);
         let lost_at = progress.map(|at| at + self.options.outbox_resend_after);
         lost_at.chain(self.memory_retry_at).min()
     }
@@ -297,7 +297,7 @@ impl<'a> Outbox<'a> {
                 probe::reached(Probe::OutboxResent);
                 // Release the large values, so that a partition that is down does not keep their memory from all
                 // others.
-                destination.window.iter_mut().for_each(|it| it.whole = None);
+                destination.window.iter_mut().for_each(|message| message.whole = None);
                 destination.sent = 0;
                 destination.last_progress = None;
             }
@@ -379,7 +379,7 @@ mod tests {
     }
 
     fn acked(outbox: &mut Outbox<'_>, acks: &wire::DeliveryAcks, now: Instant) -> Vec<OutboxPosition> {
-        Vec::from_iter(outbox.on_acks(acks, now).iter().map(|it| it.position))
+        Vec::from_iter(outbox.on_acks(acks, now).iter().map(|message| message.position))
     }
 
     fn outbox<'a>(options: &'a ProcessorOptions, lsns: &[u64]) -> Outbox<'a> {

@@ -128,7 +128,7 @@ impl Service {
         let silent = self.instances.values();
         let silent = silent.filter(|lease| silent_for(lease, SILENT_AFTER)).count();
         let all = self.instances.len();
-        let has_expired = self.instances.values().any(|it| silent_for(it, LEASE));
+        let has_expired = self.instances.values().any(|instance| silent_for(instance, LEASE));
         let most_are_silent = has_expired && all >= PRESERVED_MIN && all < 2 * silent;
         let preserved = self.preserves_until.is_some_and(|until| now < until);
         if most_are_silent && !preserved {

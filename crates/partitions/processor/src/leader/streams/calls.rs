@@ -20,10 +20,12 @@ pub(crate) fn check_call(schema: &Schema, entry: &RawEntry) -> StreamCall {
 
 fn checked(schema: &Schema, entry: &RawEntry) -> Result<StreamCall, (u32, String)> {
     let (key, handler, parameter, has_options) = match Command::decode(entry) {
-        Ok(Command::Call(it)) => (it.key, it.handler, it.parameter, it.idempotency_key.or(it.scope).is_some()),
-        Ok(Command::OneWayCall(it)) => {
-            let has_options = it.idempotency_key.or(it.scope).is_some() || it.invoke_at != Timestamp(0);
-            (it.key, it.handler, it.parameter, has_options)
+        Ok(Command::Call(call)) => {
+            (call.key, call.handler, call.parameter, call.idempotency_key.or(call.scope).is_some())
+        }
+        Ok(Command::OneWayCall(call)) => {
+            let has_options = call.idempotency_key.or(call.scope).is_some() || call.invoke_at != Timestamp(0);
+            (call.key, call.handler, call.parameter, has_options)
         }
         _ => return Err((400, "invalid call of a stream".to_owned())),
     };
@@ -32,8 +34,9 @@ fn checked(schema: &Schema, entry: &RawEntry) -> Result<StreamCall, (u32, String
         return Err((400, reason.to_owned()));
     }
     let path = StreamPath::parse(None, &key).map_err(|error| (400, error.to_string()))?;
-    let settings = schema.service(&path.service).map(|it| it.streams);
-    let settings = settings.ok().filter(|it| it.enabled).ok_or_else(|| (404, not_enabled(&path.service)))?;
+    let settings = schema.service(&path.service).map(|service| service.streams);
+    let settings =
+        settings.ok().filter(|settings| settings.enabled).ok_or_else(|| (404, not_enabled(&path.service)))?;
     let handler = match handler.as_str() {
         "append" if parameter.len() > APPEND_BYTES_MAX => {
             return Err((413, "cannot append: the message is larger than 4 MiB".to_owned()));

@@ -46,7 +46,7 @@ impl Readers {
             Err(reason) => return responder.answer(Response::Stopped(reason)),
         };
         let now = partition.context.now();
-        let renews = !request.only_describes && stream.as_ref().is_some_and(|it| it.needs_renewal(now));
+        let renews = !request.only_describes && stream.as_ref().is_some_and(|stream| stream.needs_renewal(now));
         let is_final = page.status() != StreamStatus::Done || page.is_up_to_date && !request.waits;
         if is_final && flaw::is_planted(Flaw::UnconfirmedStreamRead) {
             return Self::answer(partition, &request, responder);
@@ -62,7 +62,7 @@ impl Readers {
         }
         // Wait for at most half of the stream's remaining lifetime. The next read then renews the stream in time, or
         // notices its expiry.
-        let left = Timestamp(stream.map_or(0, |it| it.expires_at)).since(now);
+        let left = Timestamp(stream.map_or(0, |stream| stream.expires_at)).since(now);
         let until = abide_clock::now() + (left / 2).clamp(WAIT_MIN, STREAM_WAIT_MAX);
         self.next += 1;
         self.ends.insert((until, (id, self.next)));
@@ -81,9 +81,9 @@ impl Readers {
 
     /// Answers all reads that wait for the stream `id`, which has just changed.
     pub(crate) fn on_change(&mut self, partition: &Partition<'_>, id: StreamId) {
-        for (key, it) in self.waiting.extract_if((id, 0)..=(id, u64::MAX), |_, _| true) {
-            self.ends.remove(&(it.until, key));
-            Self::answer(partition, &it.request, it.responder);
+        for (key, reader) in self.waiting.extract_if((id, 0)..=(id, u64::MAX), |_, _| true) {
+            self.ends.remove(&(reader.until, key));
+            Self::answer(partition, &reader.request, reader.responder);
         }
     }
 
@@ -95,10 +95,10 @@ impl Readers {
     /// Ends the waits whose time is up. Each of these reads is answered after a commit has confirmed the leadership.
     pub(crate) fn expire(&mut self, partition: &mut Partition<'_>, now: Instant) {
         while self.next_expiry().is_some_and(|until| until <= now)
-            && let Some(it) = self.ends.pop_first().and_then(|(_, key)| self.waiting.remove(&key))
+            && let Some(reader) = self.ends.pop_first().and_then(|(_, key)| self.waiting.remove(&key))
         {
-            if !it.responder.is_known_to_be_gone() {
-                confirm(partition, it.request, it.responder, false);
+            if !reader.responder.is_known_to_be_gone() {
+                confirm(partition, reader.request, reader.responder, false);
             }
         }
     }

@@ -137,7 +137,7 @@ impl Queue {
 /// Returns the party of a timer. A missing or damaged invocation gives [`UNKNOWN`]; the damage stops the partition only
 /// when the timer is applied.
 fn party_of(key: &[u8], store: &dyn Store) -> u64 {
-    let Some(timer) = keys::parse_timer(key).filter(|it| it.kind != TimerKind::Schedule) else {
+    let Some(timer) = keys::parse_timer(key).filter(|timer| timer.kind != TimerKind::Schedule) else {
         return SCHEDULES;
     };
     let row = store.get(&keys::invocation(&timer.invocation));

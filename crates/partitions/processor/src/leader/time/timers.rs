@@ -258,7 +258,7 @@ mod tests {
         assert!(order.iter().position(|due| *due == 20_000).unwrap() <= 12);
         assert_eq!(order.len(), 20_001);
         for party in [0, 1] {
-            let own = order.iter().filter(|it| **it < 20_000 && *it % 2 == party);
+            let own = order.iter().filter(|number| **number < 20_000 && *number % 2 == party);
             assert!(own.copied().eq((party..20_000).step_by(2)));
         }
     }

@@ -167,7 +167,7 @@ fn acknowledge(leader: &Proposer) -> Option<Kind> {
     let sent = leader.rows(leader.partition, Table::Outbox);
     let sent = sent.map(|(key, _)| keys::parse_outbox(key).unwrap().1);
     let store = &leader.stores[usize::from(leader.partition.0)];
-    Some(store.acknowledge(leader.other_partition(), sent.filter(|it| *it <= last)))
+    Some(store.acknowledge(leader.other_partition(), sent.filter(|position| *position <= last)))
 }
 
 fn failure(leader: &Proposer) -> state::AttemptFailure {
@@ -259,7 +259,7 @@ fn mutate_state(leader: &Proposer) -> Option<Kind> {
         service: target.service,
         key: target.key?,
         service_kind: target.service_kind,
-        scope: row.concurrency_scope.map(|it| it.scope),
+        scope: row.concurrency_scope.map(|scoped| scoped.scope),
         entries: vec![state::StateEntry { shared_value: None, key: leader.name().to_owned(), value: "set".into() }],
         version: leader.one_in(3).then(|| state_version(&[])),
         expires: leader.one_in(2),
@@ -379,7 +379,7 @@ fn step_schedule(leader: &Proposer) -> Option<Kind> {
             time: String::new(),
         }
     };
-    let backfill = schedule.backfill.as_ref().filter(|it| it.running == 0).map(|backfill| {
+    let backfill = schedule.backfill.as_ref().filter(|backfill| backfill.running == 0).map(|backfill| {
         let nominal = Some(backfill.done_until + 500).filter(|at| *at <= backfill.until);
         state::BackfillStep { nominal: nominal.unwrap_or(0), run: nominal.map(run) }
     });
@@ -463,7 +463,7 @@ fn defer(leader: &Proposer) -> Option<Kind> {
             service: target.service,
             handler: target.handler,
             retries,
-            concurrency_scope: row.concurrency_scope.map(|it| *it),
+            concurrency_scope: row.concurrency_scope.map(|scoped| *scoped),
             tenant: row.tenant,
             ..Default::default()
         }),

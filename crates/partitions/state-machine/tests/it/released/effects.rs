@@ -55,7 +55,7 @@ pub fn attempt(leader: &Proposer) -> Option<Kind> {
     if Feature::SharedValues.is_in(leader.version) {
         let store = &leader.stores[usize::from(leader.partition.0)];
         let mut sharer = Sharer::new(store, leader.applied, service != "Svc", [].iter());
-        effects.iter_mut().for_each(|it| _ = sharer.share(it).unwrap());
+        effects.iter_mut().for_each(|effect| _ = sharer.share(effect).unwrap());
     }
     Some(Kind::AttemptEffects(state::AttemptEffects {
         id: id.into(),

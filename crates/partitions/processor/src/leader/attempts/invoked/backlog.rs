@@ -53,7 +53,7 @@ impl Attempts {
         let due = abide_clock::now() + wait;
         let lane = self.scheduler.add_rows(stored, Unread { from, due });
         if self.scheduler.on_deferred(id, lane)
-            && let Some(outage_waiter) = self.active.remove(id).and_then(|it| it.outage_waiter)
+            && let Some(outage_waiter) = self.active.remove(id).and_then(|active| active.outage_waiter)
         {
             self.outage_waiters.insert(lane, outage_waiter);
         }
@@ -100,7 +100,7 @@ impl Attempts {
             if may_be_on_disk
                 && is_awaited(&id)
                 && let Some(row) = read_invocation(store, &id)?
-                && row.deferred.as_ref().is_some_and(|it| !self.scheduler.keeps_order(it.lane_id()))
+                && row.deferred.as_ref().is_some_and(|deferred| !self.scheduler.keeps_order(deferred.lane_id()))
             {
                 self.recall(id, row, now, time);
             }

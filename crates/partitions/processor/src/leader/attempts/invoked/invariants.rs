@@ -69,23 +69,23 @@ impl Unapplied {
         let mut unapplied = Self::default();
         for command in commands {
             match command {
-                Kind::AttemptEffects(it) => {
-                    if let Some(id) = current(&it.id, it.incarnation, it.start) {
+                Kind::AttemptEffects(reported) => {
+                    if let Some(id) = current(&reported.id, reported.incarnation, reported.start) {
                         *unapplied.effects.entry(id).or_default() += 1;
                     }
                 }
-                Kind::Defer(it) => {
-                    if let Some(id) = current(&it.id, it.incarnation, it.start) {
+                Kind::Defer(defer) => {
+                    if let Some(id) = current(&defer.id, defer.incarnation, defer.start) {
                         *unapplied.effects.entry(id).or_default() += 1;
                     }
                 }
-                Kind::RecordEvent(it) if it.retry.is_some() => {
-                    if let Some(id) = current(&it.id, it.incarnation, it.start) {
+                Kind::RecordEvent(event) if event.retry.is_some() => {
+                    if let Some(id) = current(&event.id, event.incarnation, event.start) {
                         *unapplied.effects.entry(id).or_default() += 1;
                     }
                 }
-                Kind::Pause(it) => unapplied.endings.extend(current(&it.id, it.incarnation, it.start)),
-                Kind::Fail(it) => unapplied.endings.extend(current(&it.id, it.incarnation, it.start)),
+                Kind::Pause(pause) => unapplied.endings.extend(current(&pause.id, pause.incarnation, pause.start)),
+                Kind::Fail(fail) => unapplied.endings.extend(current(&fail.id, fail.incarnation, fail.start)),
                 _ => {}
             }
         }

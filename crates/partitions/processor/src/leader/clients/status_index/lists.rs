@@ -109,7 +109,7 @@ impl Services {
     /// Returns the IDs of all invocations with the status `Invoked`. `None` if there are more than [`INVOKED_MAX`], or
     /// if some are counted but not listed.
     pub(super) fn invoked(&self) -> Option<Vec<InvocationId>> {
-        let services = self.0.values().map(|it| &it[Status::Invoked as usize]);
+        let services = self.0.values().map(|by_status| &by_status[Status::Invoked as usize]);
         let count: u64 = services.clone().map(|invoked| invoked.count).sum();
         if count > INVOKED_MAX {
             return None;
@@ -141,7 +141,7 @@ impl Services {
                 let status = InvocationStatus::of_stored(status);
                 let runs = status == InvocationStatus::Running;
                 let elsewhere = if runs { retrying_count } else { 0 };
-                let expired: u64 = invocations.expiring.range(..=time).map(|(_, it)| it).sum();
+                let expired: u64 = invocations.expiring.range(..=time).map(|(_, count)| count).sum();
                 let left = invocations.count.saturating_sub(elsewhere + expired);
                 count(status, left);
                 if filter.status.is_none_or(|wanted| wanted == status) || runs && wants_running {

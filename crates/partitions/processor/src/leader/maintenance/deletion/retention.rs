@@ -55,7 +55,7 @@ impl<'a> Retention<'a> {
         let upkeep = machine.upkeep(partition.store)?;
         self.lag = upkeep.expires_at.map_or(Duration::ZERO, |at| time.since(at));
         partition.context.metrics.expiry_lag(partition.id, self.lag);
-        let deletes = |command: &Kind| matches!(command, Kind::Cleanup(it) if it.rows_max > 0);
+        let deletes = |command: &Kind| matches!(command, Kind::Cleanup(cleanup) if cleanup.rows_max > 0);
         if partition.proposals.commands().any(deletes) {
             return Ok(());
         }
