@@ -27,7 +27,8 @@ pub(crate) fn fit(config: &Config, file: Option<&Path>) {
     }
     // Most of a huge page would be unused. The setting survives the restart.
     if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
-        tracing::warn!(%error, "cannot turn off huge pages; allow the system call prctl, or the node can exceed its memory limit");
+        tracing::warn!(%error, "cannot turn off huge pages; allow the system call prctl, \
+            or the node can exceed its memory limit");
     }
     // The other variable cannot tell whether this is the restart: glibc hides it from programs with capabilities.
     if env::var_os(PURGE_DELAY).is_some() {

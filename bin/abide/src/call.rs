@@ -50,7 +50,8 @@ pub(crate) async fn run(server: &Server, call: &Call, json: bool) -> Result<Stri
         if sent["status"] == "PreviouslyAccepted" {
             note!("nothing has started: this key was used before, by {id}");
             note!(
-                "hint: run `abide invocations show {id}` to see its status and its steps; for another input, use another key, which repeats all steps"
+                "hint: run `abide invocations show {id}` to see its status and its steps; for another input, \
+                 use another key, which repeats all steps"
             );
         }
         return Ok(if json { format!("{sent}\n") } else { format!("{id}\n") });

@@ -82,7 +82,8 @@ async fn serve(
     let announcement = local.announce(options.admin_port);
     if let Err(error) = &announcement {
         note!(
-            "warning: cannot record the ports of this server, so other commands find it only at the default ones: {error}"
+            "warning: cannot record the ports of this server, so other commands find it only at the default ones: \
+             {error}"
         );
     }
     let ready = Event::Ready {

@@ -123,7 +123,8 @@ impl Failure {
         let hint = match self {
             Self::Usage { hint, .. } | Self::NotFound { hint, .. } => hint.clone(),
             Self::Unreachable { cause, .. } if cause.contains("certificate") => format!(
-                "set `--cacert` or {AUTHORITY_VARIABLE} to the authority of the cluster, and use a host name of its certificate"
+                "set `--cacert` or {AUTHORITY_VARIABLE} to the authority of the cluster, \
+                 and use a host name of its certificate"
             ),
             Self::Unreachable { api, .. } => {
                 let (option, variable) = match api {

@@ -36,7 +36,8 @@ pub(crate) async fn run(server: &Server, options: &Options, cli: &Cli) -> Result
     let mut incidents = body.incidents;
     if !body.complete {
         note!(
-            "the list is incomplete: a partition is down or is still counting its invocations, a handler fails for too many different causes, or the token covers only a part of a service"
+            "the list is incomplete: a partition is down or is still counting its invocations, \
+             a handler fails for too many different causes, or the token covers only a part of a service"
         );
     }
     if incidents.is_empty() {
@@ -150,7 +151,8 @@ fn cause(incident: &Incident) -> &str {
 
 fn expiry(incident: &Incident, at: Time) -> String {
     format!(
-        "  they begin to expire at {}; to keep later failures longer, raise `journal_retention` with `PATCH /services/{}`\n",
+        "  they begin to expire at {}; to keep later failures longer, \
+         raise `journal_retention` with `PATCH /services/{}`\n",
         at.0.strftime("%F %R UTC"),
         incident.service
     )

@@ -152,7 +152,11 @@ fn advise(failure: Failure) -> Failure {
     if legacy::field_in(&failure.to_string(), &[]) != Some("pattern") {
         return failure;
     }
-    failure.advise(422, "use a subject such as `service:Shop`, `service:Shop/order`, `key:Shop/ada`, `client:shop` or the name of a scope")
+    failure.advise(
+        422,
+        "use a subject such as `service:Shop`, `service:Shop/order`, `key:Shop/ada`, \
+         `client:shop` or the name of a scope",
+    )
 }
 
 fn done(response: Value, text: String, cli: &Cli) -> String {

@@ -233,18 +233,25 @@ fn names(total: &HandlerFigures) -> [String; 2] {
 fn bytes(totals: &[HandlerFigures]) -> String {
     let rows = totals.iter().map(|total| {
         let figures = &total.counts;
-let each = |bytes: Option<u64>, per: Option<u64>| bytes?.checked_div(per?);
-let state = each(figures.state_bytes, figures.attempts);
+        let each = |bytes: Option<u64>, per: Option<u64>| bytes?.checked_div(per?);
+        let state = each(figures.state_bytes, figures.attempts);
         if let Some(state) = state.filter(|bytes| *bytes >= LARGE_STATE_BYTES) {
             note!(
-                "hint: each attempt of {} receives {} of state; enable lazy state in the SDK to send only the entries that it reads",
+                "hint: each attempt of {} receives {} of state; \
+                 enable lazy state in the SDK to send only the entries that it reads",
                 total.handler,
                 size(state)
             );
         }
         let counts = [figures.attempts, figures.replays].map(or_dash);
-let sizes = [figures.sent_bytes, each(figures.sent_bytes, figures.attempts), state, each(figures.replayed_bytes, figures.replays), figures.largest_journal_bytes];
-[&names(total)[..], &counts, &sizes.map(|bytes| or_dash(bytes.map(size)))].concat()
+        let sizes = [
+            figures.sent_bytes,
+            each(figures.sent_bytes, figures.attempts),
+            state,
+            each(figures.replayed_bytes, figures.replays),
+            figures.largest_journal_bytes,
+        ];
+        [&names(total)[..], &counts, &sizes.map(|bytes| or_dash(bytes.map(size)))].concat()
     });
     table(
         &[

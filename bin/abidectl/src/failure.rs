@@ -107,7 +107,8 @@ impl Failure {
             Self::Address { .. } => "use http://HOST:PORT of a node port",
             Self::Unreachable { .. } => "set `--address` or ABIDECTL_ADDRESS to a node port; the default port is 5122",
             Self::NotJoined { .. } => {
-                "run `abidectl provision` to create a cluster, or start the other nodes of an existing one; if their disks are lost, run `abidectl recover`"
+                "run `abidectl provision` to create a cluster, or start the other nodes of an existing one; \
+                 if their disks are lost, run `abidectl recover`"
             }
             Self::NotReady { .. } => "run `abidectl status` to see the problems of the cluster",
             Self::InvocationId { .. } => "copy the complete id, which starts with inv_",
@@ -129,7 +130,8 @@ impl Failure {
                 return Some(format!("start {name} again unless a supervisor does so, then run `abidectl status`"));
             }
             Self::NoMetadata => {
-                "start a metadata server that still has its disk. If none is left, restore a backup to empty nodes, as docs/operate/backup.md describes"
+                "start a metadata server that still has its disk. If none is left, restore a backup to empty nodes, \
+                 as docs/operate/backup.md describes"
             }
             Self::NothingToRecover { .. } => "`abidectl recover --dry-run` examines the whole cluster",
             Self::NotConfirmed => "use `--yes` to skip the confirmation",

@@ -121,7 +121,8 @@ pub(super) async fn move_all(server: &Server, traffic: &Shares, options: &Move, 
     let pages = Pages::count(server, filter).await?;
     let invocations = count(pages.count as usize, "unfinished invocation");
     note!("checking {invocations} of {} against {}", from.address.as_ref().unwrap_or(&from.id), to.address);
-    let plan = "invocations that wait for an awakeable or a signal will move too, although the check cannot detect inserted awakeables or renamed signals";
+    let plan = "invocations that wait for an awakeable or a signal will move too, \
+                although the check cannot detect inserted awakeables or renamed signals";
     if options.force && !options.dry_run {
         confirm(&[plan.to_owned()], cli.yes)?;
     }
@@ -151,7 +152,8 @@ fn force_hint(from: &str, to: &str, options: &Move, cli: &Cli) -> String {
     let flags = [(options.interrupt, " --interrupt"), (options.resume, " --resume"), (options.dry_run, " --dry-run")];
     let flags = String::from_iter(flags.into_iter().filter_map(|(is_set, flag)| is_set.then_some(flag)));
     format!(
-        "keep their deployment running; if both versions use the same signal names and create the same awakeables in the same order, run `{command} --force{flags}{target}`"
+        "keep their deployment running; if both versions use the same signal names and create the same awakeables in \
+         the same order, run `{command} --force{flags}{target}`"
     )
 }
 

@@ -87,7 +87,8 @@ impl Shares {
         }
         if self.all().is_empty() {
             note!(
-                "there are no deployments yet, or your token covers none; register one with `abide services register URL`"
+                "there are no deployments yet, or your token covers none; \
+                 register one with `abide services register URL`"
             );
             return String::new();
         }

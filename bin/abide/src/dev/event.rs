@@ -139,22 +139,21 @@ impl Event {
     /// What the user can do about it.
     fn hint(&self) -> Option<String> {
         match self {
-            Self::CommandExited {
-                restart_ms: Some(_),
-                ..
-            } => Some("see its output above; calls wait until it is back".to_owned()),
+            Self::CommandExited { restart_ms: Some(_), .. } => {
+                Some("see its output above; calls wait until it is back".to_owned())
+            }
             Self::OtherPort { .. } => Some(
                 "listen on the port in the variable PORT, or name the port, as in `abide dev PORT -- COMMAND`"
                     .to_owned(),
             ),
             Self::Restarting { file: Some(file), .. } if file.as_os_str() == project::FILE => Some(
-                "the list of services is read only at the start; run `abide dev` again, or start a new service yourself and run `abide services register URL`"
+                "the list of services is read only at the start; run `abide dev` again, \
+                 or start a new service yourself and run `abide services register URL`"
                     .to_owned(),
             ),
-            Self::Replaying { .. } => Some(
-                "code outside of steps runs again, as after a crash; `--no-replay` turns this off"
-                    .to_owned(),
-            ),
+            Self::Replaying { .. } => {
+                Some("code outside of steps runs again, as after a crash; `--no-replay` turns this off".to_owned())
+            }
             Self::Call(call) => call.hint(),
             _ => None,
         }

@@ -70,7 +70,8 @@ fn signature(call: &CallEvent) -> String {
 /// The names of the steps without a result.
 async fn open_steps(server: &Server, id: &str) -> Vec<String> {
     let query = format!(
-        "select entry_json from sys_journal where id = {} and entry_type in ('Command: Run', 'Notification: Run') order by index",
+        "select entry_json from sys_journal where id = {} and entry_type in ('Command: Run', 'Notification: \
+         Run') order by index",
         quote(id)
     );
     let mut open = BTreeMap::new();

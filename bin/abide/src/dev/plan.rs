@@ -34,7 +34,8 @@ impl Plan {
             if !listed.is_empty() {
                 if first.connect().await.is_some() {
                     note!(
-                        "port {port} is in use, so the services get other ports; to register the one there instead, run `abide dev {port}`"
+                        "port {port} is in use, so the services get other ports; to register the one there instead, \
+                         run `abide dev {port}`"
                     );
                 }
                 return Self::of_list(listed, port, options);

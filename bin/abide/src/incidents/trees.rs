@@ -53,7 +53,9 @@ impl Trees<'_> {
     /// `usual` gives the advice for an incident by itself.
     pub(super) fn advice(&self, usual: fn(&Incident) -> &'static str) -> String {
         if self.needs_person {
-            return "a person has to decide, because a repair leaves all of them out; to see why and what you can do, run".to_owned();
+            return "a person has to decide, because a repair leaves all of them out; to see why and what you can do, \
+                    run"
+            .to_owned();
         }
         let advice = usual(self.repaired_by);
         match Vec::from_iter(self.linked.iter().map(|other| format!("{}/{}", other.service, other.handler))).join(", ")

@@ -74,7 +74,9 @@ fn clause(link: &Link, now: Timestamp) -> String {
             (None, Some(runners)) => crate::runners::waits_for(runners, now),
             (None, None) => blocked(link.blocked_by.as_deref()).to_owned(),
         },
-        "call" if link.result_lost == Some(true) => "waits in vain, because a recovery has lost the result of ".to_owned(),
+        "call" if link.result_lost == Some(true) => {
+            "waits in vain, because a recovery has lost the result of ".to_owned()
+        }
         "call" => "waits for the result of ".to_owned(),
         "sleep" => format!("sleeps and continues {when}"),
         "schedule" => format!("is scheduled to start {when}"),
@@ -84,7 +86,8 @@ fn clause(link: &Link, now: Timestamp) -> String {
         "step" => format!("waits for the result of '{name}'"),
         "run" => format!("runs the step '{name}'{again}"),
         "retry" if link.retries_limited == Some(true) => {
-            "keeps failing and waits for its turn: many invocations of this handler fail, so it gets a limited share of attempts"
+            "keeps failing and waits for its turn: many invocations of this handler fail, \
+             so it gets a limited share of attempts"
                 .to_owned()
         }
         "retry" if matches!(link.blocked_by.as_deref(), Some("service" | "capacity" | "slots")) => {
@@ -130,12 +133,14 @@ pub(crate) fn advice(chain: &Chain) -> Option<String> {
         Some(end @ (Advice::Cancel | Advice::Kill)) => format!("{} to end it", run(end.as_str())),
         Some(Advice::Resume) => format!("{} to continue it", run("resume")),
         Some(Advice::ResumeOnLatest) => format!(
-            "it is pinned to an old deployment; run `abide deployments move {} --to {} --resume` to move all compatible invocations, or {on_latest} for this one",
+            "it is pinned to an old deployment; run `abide deployments move {} --to {} --resume` to move all \
+             compatible invocations, or {on_latest} for this one",
             link.deployment.as_ref()?,
             link.latest_deployment.as_ref()?,
         ),
         Some(Advice::Release) => format!(
-            "if the code is at fault, register a fix or run `abide deployments rollback`, and then {on_latest}; otherwise remove the cause and {}",
+            "if the code is at fault, register a fix or run `abide deployments rollback`, and then {on_latest}; \
+             otherwise remove the cause and {}",
             run("resume")
         ),
         Some(Advice::StartService) => {
@@ -146,7 +151,8 @@ pub(crate) fn advice(chain: &Chain) -> Option<String> {
         }
         Some(Advice::RaiseKeepAlive) => format!("{KEEP_ALIVE_ADVICE} `abide invocations resume {}`", link.id),
         Some(Advice::Restart) => format!(
-            "remove the cause or register a fix, then run `abide invocations restart {} --repair` to continue its tree of calls from the failed steps",
+            "remove the cause or register a fix, \
+             then run `abide invocations restart {} --repair` to continue its tree of calls from the failed steps",
             link.id
         ),
         Some(Advice::StartRunner) => format!(

@@ -83,7 +83,8 @@ async fn earlier_failures(server: &Server, invocation: &Invocation) -> Result<Ve
         return Ok(Vec::new());
     }
     let query = format!(
-        "select event_json from sys_journal_events where id = {} and event_type = 'TransientError' order by appended_at",
+        "select event_json from sys_journal_events where id = {} and event_type = 'TransientError' order by \
+         appended_at",
         quote(&invocation.id)
     );
     let rows: Vec<Value> = server.rows(&query).await?;

@@ -99,7 +99,8 @@ const TOOLS: [Tool; 18] = [
     },
     Tool {
         name: "list_incidents",
-        description: "Groups stuck and failed invocations by handler and cause, with the command that repairs each group.",
+        description: "Groups stuck and failed invocations by handler and cause, \
+            with the command that repairs each group.",
         command: &["incidents"],
         effect: Effect::Read,
         parameters: &[optional("service", "Name of a service", Kind::Option("--service"))],
@@ -192,7 +193,8 @@ const TOOLS: [Tool; 18] = [
     },
     Tool {
         name: "plan_repair",
-        description: "Says which steps repair_invocation would run again, or why a person has to decide and what they can do.",
+        description: "Says which steps repair_invocation would run again, \
+            or why a person has to decide and what they can do.",
         command: &["invocations", "restart", "--repair", "--dry-run"],
         effect: Effect::Read,
         parameters: &[ID, ACCEPT],

@@ -114,7 +114,8 @@ async fn holder(server: &Server, object: Object<'_>) -> Result<Option<String>, F
     let queries = [
         // On an older node, this table has no column `scope`.
         format!(
-            "select *, invocation_id as id from sys_keyed_service_status where service_name = {service} and service_key = {key}"
+            "select *, invocation_id as id from sys_keyed_service_status where service_name = {service} and \
+             service_key = {key}"
         ),
         format!(
             "select id, scope from sys_invocation_status where target_service_name = {service} and target_service_key = {key} \

@@ -37,9 +37,8 @@ pub(crate) enum Partitions {
         scope: Option<String>,
     },
     /// Transfer leadership to another replica
-    #[command(
-        after_help = "Balancing and failures can move the leader again. To prevent this, use `partitions leadership pin`."
-    )]
+    #[command(after_help = "Balancing and failures can move the leader again. To prevent this, \
+        use `partitions leadership pin`.")]
     Move {
         #[command(flatten)]
         which: SomePartitions,

@@ -53,7 +53,9 @@ fn plan(address: &str, settings: &cli::Provision) -> Vec<String> {
         format!("The node at {address} will create a cluster:"),
         format!("  partitions:  {partitions} (cannot be changed later)"),
         format!("  replication: {replication}"),
-        "Nodes with data of another cluster cannot join it. If this node has lost its disk, start the other nodes of its cluster instead.".to_owned(),
+        "Nodes with data of another cluster cannot join it. If this node has lost its disk, \
+         start the other nodes of its cluster instead."
+            .to_owned(),
     ]
 }
 

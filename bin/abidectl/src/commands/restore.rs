@@ -87,7 +87,8 @@ pub(crate) async fn restore(node: &Node, from: &Restored<'_>, yes: bool, json: b
     };
     if needed > 1 {
         note!(
-            "no partition serves until {needed} nodes have joined, because of the replication; start the other nodes, or run `abidectl config set --replication 1` to serve with this one alone"
+            "no partition serves until {needed} nodes have joined, because of the replication; \
+             start the other nodes, or run `abidectl config set --replication 1` to serve with this one alone"
         );
     }
     remind_of_schedule(from.url);
@@ -152,7 +153,8 @@ async fn latest(node: &Node, from: &Restored<'_>) -> Result<String, Failure> {
         }
         if let Some(origin) = &readable.restored_from {
             note!(
-                "the latest backup belongs to a cluster that was restored from backup {0}; if that was a test, restore {0} instead",
+                "the latest backup belongs to a cluster that was restored from backup {0}; if that was a test, \
+                 restore {0} instead",
                 origin.backup
             );
         }
@@ -165,11 +167,13 @@ fn forked<'a>(from: &Restored<'_>, candidates: impl Iterator<Item = &'a Backup>)
     let candidates: Vec<_> = candidates.map(described).collect();
     Failure::Operation {
         detail: format!(
-            "cannot choose the latest backup: the history has forked, for example because of a test restore. Each of these backups lacks changes that another has:\n  {}",
+            "cannot choose the latest backup: the history has forked, for example because of a test restore. \
+             Each of these backups lacks changes that another has:\n  {}",
             candidates.join("\n  ")
         ),
         hint: format!(
-            "name the backup of the cluster that has served your clients: run `abidectl backup restore BACKUP --from {}{}`",
+            "name the backup of the cluster that has served your clients: \
+             run `abidectl backup restore BACKUP --from {}{}`",
             shell_word(from.url),
             from.options()
         ),

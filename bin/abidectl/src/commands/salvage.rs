@@ -18,7 +18,8 @@ pub(crate) async fn run(node: &Node, wanted: &Salvage, cli: &Cli) -> Result<Stri
     let is_planned = wanted.dry_run && !reply.is_repaired;
     if !reply.is_repaired && !wanted.dry_run {
         let plan = format!(
-            "{} will replace the damaged store of partition {partition} with its readable rows, and keep the old files in `partitions.salvaged-<time>`.\n{}",
+            "{} will replace the damaged store of partition {partition} with its readable rows, \
+             and keep the old files in `partitions.salvaged-<time>`.\n{}",
             output::node(reply.node),
             losses(&reply)
         );

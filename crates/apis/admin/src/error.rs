@@ -98,7 +98,8 @@ pub(crate) enum AdminError {
     #[error("The given deployment was not found when trying to restart as new the invocation '{0}'.")]
     NoDeploymentToRestart(InvocationId),
     #[error(
-        "The invocation '{id}' is running on protocol version '{bound}', while the chosen deployment '{deployment}' supports the range {min}..={max}."
+        "The invocation '{id}' is running on protocol version '{bound}', \
+         while the chosen deployment '{deployment}' supports the range {min}..={max}."
     )]
     ProtocolOutside { id: InvocationId, bound: u32, deployment: DeploymentId, min: u32, max: u32 },
     #[error("The invocation '{0}' is still running.")]
@@ -106,11 +107,13 @@ pub(crate) enum AdminError {
     #[error("The invocation '{0}' cannot be restarted because it's not running yet.")]
     RestartTooEarly(InvocationId),
     #[error(
-        "The invocation '{0}' cannot be restarted because the input is not available. This indicates that the journal was already purged, or not retained at all."
+        "The invocation '{0}' cannot be restarted because the input is not available. \
+         This indicates that the journal was already purged, or not retained at all."
     )]
     NoInput(InvocationId),
     #[error(
-        "Restarting the invocation '{0}' is not supported. Restarting workflows is not supported, and restarting invocations created using the old service protocol."
+        "Restarting the invocation '{0}' is not supported. Restarting workflows is not supported, \
+         and restarting invocations created using the old service protocol."
     )]
     CannotRestart(InvocationId),
     #[error(
@@ -123,7 +126,9 @@ pub(crate) enum AdminError {
     #[error("{0}")]
     Unchanged(String),
     #[error(
-        "cannot restart invocation {0} from this step: the awakeable {1} was answered later, and the journal does not show whether a copied step has asked for that answer. Restart from a step after the answer to keep it, or use `force` to wait for a new one"
+        "cannot restart invocation {0} from this step: the awakeable {1} was answered later, and the journal does \
+         not show whether a copied step has asked for that answer. Restart from a step after the answer to keep it, \
+         or use `force` to wait for a new one"
     )]
     UnclearAnswer(InvocationId, AwakeableId),
     #[error("Cannot modify state for service type {0}")]
@@ -131,15 +136,18 @@ pub(crate) enum AdminError {
     #[error(transparent)]
     Rules(#[from] PreconditionFailed),
     #[error(
-        "the rule needs a newer version on some nodes: upgrade all nodes of the cluster, then run `abidectl upgrade finalize`"
+        "the rule needs a newer version on some nodes: upgrade all nodes of the cluster, \
+         then run `abidectl upgrade finalize`"
     )]
     RulesUnsupported,
     #[error(
-        "limits on state need a newer version on some nodes: upgrade all nodes of the cluster, then run `abidectl upgrade finalize`"
+        "limits on state need a newer version on some nodes: upgrade all nodes of the cluster, \
+         then run `abidectl upgrade finalize`"
     )]
     StateLimitsUnsupported,
     #[error(
-        "streams need a newer version on some nodes: upgrade all nodes of the cluster, then run `abidectl upgrade finalize`"
+        "streams need a newer version on some nodes: upgrade all nodes of the cluster, \
+         then run `abidectl upgrade finalize`"
     )]
     StreamsUnsupported,
     #[error("cannot change the state of a scope: upgrade all nodes, then run `abidectl upgrade finalize`")]
@@ -205,7 +213,8 @@ pub(crate) enum ScheduleError {
     #[error("schedule '{0}' cannot queue another backfill: try again when the earlier ones have ended")]
     Busy(String),
     #[error(
-        "schedules need a newer version on some nodes: upgrade all nodes of the cluster, then run `abidectl upgrade finalize`"
+        "schedules need a newer version on some nodes: upgrade all nodes of the cluster, \
+         then run `abidectl upgrade finalize`"
     )]
     Unsupported,
 }
@@ -214,13 +223,15 @@ pub(crate) enum ScheduleError {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ReleaseError {
     #[error(
-        "standby, rollbacks, ramps and moves need a newer version on some nodes: upgrade all nodes of the cluster, then run `abidectl upgrade finalize`"
+        "standby, rollbacks, ramps and moves need a newer version on some nodes: upgrade all nodes of the cluster, \
+         then run `abidectl upgrade finalize`"
     )]
     Unsupported,
     #[error("cannot delete deployment {0} during its ramp: promote it or roll it back first")]
     IsCandidate(DeploymentId),
     #[error(
-        "cannot delete deployment {0}: it receives the new invocations of service '{1}'; promote another one, or use `force`"
+        "cannot delete deployment {0}: it receives the new invocations of service '{1}'; promote another one, \
+         or use `force`"
     )]
     HasTraffic(DeploymentId, String),
     #[error(
@@ -228,7 +239,8 @@ pub(crate) enum ReleaseError {
     )]
     HasInvocations(DeploymentId, u64),
     #[error(
-        "cannot delete deployment {0}: {2} will run on it, because the current deployment lacks the handler {1}; {3}, or use `force`"
+        "cannot delete deployment {0}: {2} will run on it, because the current deployment lacks the handler {1}; \
+         {3}, or use `force`"
     )]
     HasHandler(DeploymentId, String, String, String),
     #[error("cannot ramp {0}: {1}")]

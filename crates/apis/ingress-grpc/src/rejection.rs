@@ -36,7 +36,8 @@ pub(crate) enum RecordError {
     #[error("invalid scope: {0}")]
     Scope(#[from] NameError),
     #[error(
-        "a virtual object cannot be called within a scope until the upgrade is finalized: run `abidectl upgrade finalize`"
+        "a virtual object cannot be called within a scope until the upgrade is finalized: \
+         run `abidectl upgrade finalize`"
     )]
     ScopedObject,
     #[error("invalid limit key: {0}")]

@@ -25,7 +25,8 @@ impl Attempted {
     const fn advice(self) -> &'static str {
         match self {
             Self::Invoke => {
-                "If the request has an 'idempotency-key', it can be safely retried, otherwise submitting it again may result in executing the invocation twice."
+                "If the request has an 'idempotency-key', it can be safely retried, \
+                 otherwise submitting it again may result in executing the invocation twice."
             }
             Self::Read => "You may safely retry the request.",
             Self::Awakeable => "Submitting the request again may result in executing the operation twice.",
@@ -44,15 +45,20 @@ pub(crate) enum IngressError {
     #[error("bad path, expected either /:service-name/:handler or /:object-name/:object-key/:handler")]
     ExpectedOldPath,
     #[error(
-        "bad path, expected /restate/call/:service/:handler, /restate/send/:service/:handler, /restate/scope/:scope/call/:service/:handler, /restate/attach/:invocation_id, /restate/output/:invocation_id, or /restate/lookup"
+        "bad path, expected /restate/call/:service/:handler, /restate/send/:service/:handler, \
+         /restate/scope/:scope/call/:service/:handler, /restate/attach/:invocation_id, \
+         /restate/output/:invocation_id, or /restate/lookup"
     )]
     ExpectedNewPath,
     #[error(
-        "bad path, expected either /restate/invocation/:invocation_id/output or /restate/invocation/:invocation_id/attach or /restate/invocation/:invocation_target/:idempotency_key/output or /restate/invocation/:invocation_target/:idempotency_key/attach"
+        "bad path, expected either /restate/invocation/:invocation_id/output or \
+         /restate/invocation/:invocation_id/attach or /restate/invocation/:invocation_target/:idempotency_key/output \
+         or /restate/invocation/:invocation_target/:idempotency_key/attach"
     )]
     ExpectedInvocationPath,
     #[error(
-        "bad path, expected either /restate/workflow/:workflow_name/:workflow_key/output or /restate/workflow/:workflow_name/:workflow_key/attach"
+        "bad path, expected either /restate/workflow/:workflow_name/:workflow_key/output or \
+         /restate/workflow/:workflow_name/:workflow_key/attach"
     )]
     ExpectedWorkflowPath,
     #[error("bad path, expected either /restate/awakeables/:id/resolve or /restate/awakeables/:id/reject")]
@@ -70,11 +76,13 @@ pub(crate) enum IngressError {
     )]
     Deprecated { service: String, deployment: DeploymentId },
     #[error(
-        "cannot use the idempotency key with workflow handlers. The handler invocation will already be idempotent by the workflow key itself."
+        "cannot use the idempotency key with workflow handlers. \
+         The handler invocation will already be idempotent by the workflow key itself."
     )]
     IdempotencyKeyOnWorkflow,
     #[error(
-        "scope is not supported for Virtual Object targets until the upgrade is finalized: run `abidectl upgrade finalize`"
+        "scope is not supported for Virtual Object targets until the upgrade is finalized: \
+         run `abidectl upgrade finalize`"
     )]
     ScopedObject,
     #[error("bad scope value: {0}")]

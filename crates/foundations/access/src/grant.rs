@@ -94,7 +94,8 @@ impl fmt::Display for Grant {
 /// A text that is not a grant.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "invalid grant '{0}': use '<role> [on <service>[/<handler>]] [in <scope>]' with the role caller, viewer, developer, operator or admin, or 'runner [on <name or prefix*>]'"
+    "invalid grant '{0}': use '<role> [on <service>[/<handler>]] [in <scope>]' with the role caller, viewer, \
+     developer, operator or admin, or 'runner [on <name or prefix*>]'"
 )]
 pub struct InvalidGrant(pub String);
 

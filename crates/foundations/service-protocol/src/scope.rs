@@ -11,7 +11,8 @@ pub enum ScopeError {
     Scope(String),
     /// The limit key is too long or has invalid characters.
     #[error(
-        "invalid limit key '{0}': use one part, or two joined by '/', each of 1 to {PART_MAX} of a-z, A-Z, 0-9, '_', '.', '-'"
+        "invalid limit key '{0}': use one part, or two joined by '/', each of 1 to {PART_MAX} of a-z, A-Z, 0-9, '_', \
+         '.', '-'"
     )]
     LimitKey(String),
     /// A limit key requires a scope.

@@ -154,7 +154,8 @@ impl Files {
                 Ok(file) => retired.push(file),
                 Err(error) => {
                     self.retained.sealed.lock().mark_damaged(file);
-                    tracing::error!(file, %error, "cannot copy the records of a sealed log file; keeping it until they are restored or trimmed");
+                    tracing::error!(file, %error, "cannot copy the records of a sealed log file; \
+                        keeping it until they are restored or trimmed");
                 }
             }
         }

@@ -149,7 +149,8 @@ impl Scrubber {
         if !found.is_empty() && self.repair.add(found).await {
             let mut sealed = self.server.reader.retained.sealed.lock();
             if !sealed.is_damaged(file) {
-                tracing::error!(file = %sealed.path(file).display(), "a file of the log is damaged; restoring its records from other replicas");
+                tracing::error!(file = %sealed.path(file).display(), "a file of the log is damaged; restoring its \
+                    records from other replicas");
             }
             sealed.mark_damaged(file);
         }

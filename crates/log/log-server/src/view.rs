@@ -73,7 +73,8 @@ impl Views {
                     positions.eq((first.0..end.0).map(|lsn| (*epoch, lsn)))
                         && state.trimmed <= first
                         && Some(end) == state.durable_tail(*epoch),
-                    "the records of log {partition} in memory, [{first}, {end}) of {epoch}, are the last ones on disk: {replica:?}"
+                    "the records of log {partition} in memory, [{first}, {end}) of {epoch}, \
+                     are the last ones on disk: {replica:?}"
                 );
             }
         }

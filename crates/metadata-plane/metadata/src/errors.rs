@@ -165,7 +165,8 @@ pub enum JoinError {
     },
     /// A node with this name is registered with another data directory.
     #[error(
-        "the name '{name}' belongs to {node}, which has another data directory; if that directory is lost, remove {node} first, as `abidectl status` advises"
+        "the name '{name}' belongs to {node}, which has another data directory; if that directory is lost, \
+         remove {node} first, as `abidectl status` advises"
     )]
     NameTaken {
         /// The name.

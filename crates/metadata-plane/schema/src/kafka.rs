@@ -86,7 +86,8 @@ pub(crate) struct Kafka {
 pub enum RefusedProperty {
     /// This build does not support the authentication mechanism: it is not linked with Kerberos.
     #[error(
-        "unsupported value '{value}' of the property '{property}'. With the security.protocol 'sasl_plaintext' or 'sasl_ssl', set sasl.mechanism to 'PLAIN', 'SCRAM-SHA-256', 'SCRAM-SHA-512' or 'OAUTHBEARER'."
+        "unsupported value '{value}' of the property '{property}'. With the security.protocol 'sasl_plaintext' or \
+         'sasl_ssl', set sasl.mechanism to 'PLAIN', 'SCRAM-SHA-256', 'SCRAM-SHA-512' or 'OAUTHBEARER'."
     )]
     Mechanism {
         /// The property.

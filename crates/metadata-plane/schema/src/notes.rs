@@ -15,7 +15,8 @@ use crate::settings::{Defaults, Overrides};
 pub enum Note {
     /// The endpoint supports only protocol versions that the engine no longer supports.
     #[error(
-        "The deployment supports only the service protocol versions {min} to {max}, which this server no longer supports: new requests are rejected. Upgrade its SDK and register it again."
+        "The deployment supports only the service protocol versions {min} to {max}, \
+         which this server no longer supports: new requests are rejected. Upgrade its SDK and register it again."
     )]
     DeprecatedProtocol {
         /// The lowest version.
@@ -25,7 +26,8 @@ pub enum Note {
     },
     /// In request-response mode, the engine cannot detect inactivity.
     #[error(
-        "The configured inactivity_timeout {} will not be applied because the {exposed} is exposed in Request/Response mode.",
+        "The configured inactivity_timeout {} will not be applied because the {exposed} is exposed in \
+         Request/Response mode.",
         duration::format(*timeout)
     )]
     NoInactivityTimeout {

@@ -79,7 +79,8 @@ impl Registered {
 pub enum RegisterError {
     /// The kind of a service changed, which would orphan its state.
     #[error(
-        "detected a new service revision for '{0}' changing the service type from previous revision. Service type cannot be changed across revisions."
+        "detected a new service revision for '{0}' changing the service type from previous revision. \
+         Service type cannot be changed across revisions."
     )]
     KindChanged(String),
     /// A deployment that receives invocations cannot be replaced by one on standby.
@@ -128,7 +129,8 @@ pub enum UpdateDeploymentError {
     /// The protocol versions differ. Running invocations may be pinned to a version that the new
     /// endpoint does not support.
     #[error(
-        "the new endpoint supports the service protocol versions {found_min} to {found_max}, but the deployment was registered with {min} to {max}: the versions must match"
+        "the new endpoint supports the service protocol versions {found_min} to {found_max}, \
+         but the deployment was registered with {min} to {max}: the versions must match"
     )]
     ProtocolRange {
         /// The lowest registered version.

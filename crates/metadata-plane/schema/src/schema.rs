@@ -146,7 +146,8 @@ pub enum ResolveError {
     ServiceNotFound(String),
     /// The latest revision, or the requested one, does not have the handler.
     #[error(
-        "the service '{service}' exists, but the handler '{handler}' was not found, check that the handler exists in the latest registered service version."
+        "the service '{service}' exists, but the handler '{handler}' was not found, \
+         check that the handler exists in the latest registered service version."
     )]
     HandlerNotFound {
         /// The service.

@@ -25,12 +25,14 @@ pub enum KafkaClusterError {
     Exists(String),
     /// The name is used in the configuration file.
     #[error(
-        "kafka cluster '{0}' conflicts with static configuration. Cluster names in schema registry cannot override statically configured clusters."
+        "kafka cluster '{0}' conflicts with static configuration. \
+         Cluster names in schema registry cannot override statically configured clusters."
     )]
     Hidden(String),
     /// The cluster is defined in the configuration file.
     #[error(
-        "kafka cluster '{0}' cannot be updated, because it was defined in the restate configuration file. Update the configuration file directly, or remove the configuration file"
+        "kafka cluster '{0}' cannot be updated, because it was defined in the restate configuration file. \
+         Update the configuration file directly, or remove the configuration file"
     )]
     Configured(String),
     /// No property names the brokers.
@@ -52,7 +54,8 @@ pub enum KafkaClusterError {
     NothingToRemove(String),
     /// A subscription uses the cluster.
     #[error(
-        "Removing the kafka cluster '{cluster}' leads to subscription '{subscription}' being orphan. Remove the subscription first, or use the 'force' flag."
+        "Removing the kafka cluster '{cluster}' leads to subscription '{subscription}' being orphan. \
+         Remove the subscription first, or use the 'force' flag."
     )]
     InUse {
         /// The cluster.

@@ -78,7 +78,8 @@ pub enum NodeError {
     },
     /// The node has not joined in time, and a new cluster would not solve that.
     #[error(
-        "cannot join the cluster within {waited:?}: {reason}; start the other nodes, check `metadata-client.addresses`, or raise `initialization-timeout`"
+        "cannot join the cluster within {waited:?}: {reason}; start the other nodes, \
+         check `metadata-client.addresses`, or raise `initialization-timeout`"
     )]
     NotJoined {
         /// How long the node waited.
@@ -114,7 +115,8 @@ pub enum NodeError {
     },
     /// Another process runs as this node.
     #[error(
-        "the node '{name}' already runs at {address}, so this process would be its duplicate; for a further node, set another `node-name`"
+        "the node '{name}' already runs at {address}, so this process would be its duplicate; for a further node, \
+         set another `node-name`"
     )]
     Duplicate {
         /// The name in the data directory.
@@ -124,7 +126,8 @@ pub enum NodeError {
     },
     /// Another process has registered as this node, so the other nodes reject this one.
     #[error(
-        "another start of {node} was registered after this one, at {address}; stop that process if it uses a copy of the data directory, then start the node again"
+        "another start of {node} was registered after this one, at {address}; \
+         stop that process if it uses a copy of the data directory, then start the node again"
     )]
     LaterStart {
         /// The node port of the later start.

@@ -218,7 +218,8 @@ fn problems(cluster: &ClusterSnapshot, layout: &Layout) -> Vec<String> {
     let (wanted, count) = replica_counts(cluster, replication);
     if replication.replicas > 0 && count < wanted {
         problems.push(format!(
-            "Only {count} nodes can hold replicas, so each partition has {count} replicas instead of {wanted}. Start more nodes with the roles worker and log-server."
+            "Only {count} nodes can hold replicas, so each partition has {count} replicas instead of {wanted}. \
+             Start more nodes with the roles worker and log-server."
         ));
     }
     let available = layout.spread(cluster.replica_nodes().map(|(node, _)| node));
@@ -229,7 +230,8 @@ fn problems(cluster: &ClusterSnapshot, layout: &Layout) -> Vec<String> {
     for (what, wanted, there) in spreads {
         if there < wanted {
             problems.push(format!(
-                "Replicas should be in {wanted} {what}, but the nodes are in {there}. Set `location` to region.zone on each node, or start nodes in other {what}."
+                "Replicas should be in {wanted} {what}, but the nodes are in {there}. \
+                 Set `location` to region.zone on each node, or start nodes in other {what}."
             ));
         }
     }

@@ -125,20 +125,19 @@ impl OperationError {
     #[allow(clippy::too_many_lines, reason = "a flat match")]
     fn hint(&self) -> String {
         match self {
-            Self::UnknownNode(_) => {
-                "use an id, such as N1 or 1, or a name; `abidectl nodes list` shows them".into()
-            }
+            Self::UnknownNode(_) => "use an id, such as N1 or 1, or a name; `abidectl nodes list` shows them".into(),
             Self::AmbiguousNode { node, named } => {
                 format!("use only the number of the id: {} or {}", node.0, named.0)
             }
-            Self::Removed { .. } => {
-                "start the machine with an empty data directory to join as a new node".into()
+            Self::Removed { .. } => "start the machine with an empty data directory to join as a new node".into(),
+            Self::UnknownPartition { partitions, .. } => {
+                format!("run `abidectl partitions list` to see the {partitions} partitions")
             }
-            Self::UnknownPartition { partitions, .. } => format!(
-                "run `abidectl partitions list` to see the {partitions} partitions"
-            ),
             Self::TooFewNodes { forcible: true, left, .. } => {
-                format!("start another node first, lower the replication with `abidectl config set --replication {left}`, or use `--force` to continue with fewer replicas")
+                format!(
+                    "start another node first, lower the replication with \
+                     `abidectl config set --replication {left}`, or use `--force` to continue with fewer replicas"
+                )
             }
             Self::TooFewNodes { .. } => "start another node first".into(),
             Self::NotDrained { node } => {
@@ -148,7 +147,8 @@ impl OperationError {
                 format!("run `abidectl nodes drain {node} --wait` and wait until the drain is complete")
             }
             Self::StillHolds { node, .. } => format!(
-                "run `abidectl nodes drain {node} --wait` to replace its replicas first, or use `--force` to remove it now and replace them afterwards; other nodes have every record"
+                "run `abidectl nodes drain {node} --wait` to replace its replicas first, \
+                 or use `--force` to remove it now and replace them afterwards; other nodes have every record"
             ),
             Self::NotUpgraded { .. } => "upgrade and start each node, or remove those that are lost".into(),
             Self::NoRoom(_) => "free or add disk space, or start another node".into(),
@@ -162,34 +162,30 @@ impl OperationError {
             }
             Self::NotPlaced { .. } => "start more nodes with the roles worker and log-server".into(),
             Self::NoReplica { partition, .. } => format!(
-                "run `abidectl partitions placement show {partition}` to see its replicas, and `abidectl partitions placement set {partition} --replicas NODES` to change them"
+                "run `abidectl partitions placement show {partition}` to see its replicas, \
+                 and `abidectl partitions placement set {partition} --replicas NODES` to change them"
             ),
             Self::MissingRoles { .. } => "run `abidectl nodes list` to see the roles of each node".into(),
             Self::NotActive { node, .. } => {
                 format!("run `abidectl nodes undrain {node}` to use a draining node again")
             }
             Self::Unreachable { .. } => "run `abidectl nodes list` to see which nodes are alive".into(),
-            Self::NotCaughtUp { .. } => {
-                "run `abidectl partitions list --replicas` to see its progress".into()
-            }
+            Self::NotCaughtUp { .. } => "run `abidectl partitions list --replicas` to see its progress".into(),
             Self::Pinned { partition, .. } => {
                 format!("run `abidectl partitions leadership unpin {partition}` first")
             }
             Self::TrimBeyond { .. } => "run `abidectl logs find-tail` to see where each log ends".into(),
-            Self::TrimUnsafe { .. } => {
-                "wait until the replicas have flushed, run `abidectl snapshots create` if `worker.snapshots.destination` is set, or use `--force` to trim records whose effects are only on the leader's disk"
-                    .into()
-            }
+            Self::TrimUnsafe { .. } => "wait until the replicas have flushed, run `abidectl snapshots create` if \
+                `worker.snapshots.destination` is set, or use `--force` to trim records whose effects are only on \
+                the leader's disk"
+                .into(),
             Self::Leader { .. } => "check the log of the node that leads the partition".into(),
-            Self::NoLeader { .. } => {
-                "try again; `abidectl status` shows whether the partition has a leader".into()
-            }
+            Self::NoLeader { .. } => "try again; `abidectl status` shows whether the partition has a leader".into(),
             Self::TooFewNodesForQuorum { .. } => "start more nodes first, or lower the write quorum".into(),
             Self::Version { .. } => "check the current version and repeat the change if it still applies".into(),
-            Self::Missing(_)
-            | Self::Invalid { .. }
-            | Self::InvalidDocument { .. }
-            | Self::Fixed { .. } => "see `--help`".into(),
+            Self::Missing(_) | Self::Invalid { .. } | Self::InvalidDocument { .. } | Self::Fixed { .. } => {
+                "see `--help`".into()
+            }
             Self::PlanChanged(_) => "repeat the command to see the new plan".into(),
             Self::Contended | Self::Metadata(_) | Self::Commit(_) => {
                 "try again; `abidectl status` shows whether the metadata servers have a leader".into()

@@ -157,7 +157,8 @@ fn check_replicas_left(
     let (wanted, _) = replication.effective(active.len());
     Ok((count < usize::from(wanted)).then(|| {
         format!(
-            "Only {count} other nodes can hold replicas, so each partition will have {count} replicas instead of {wanted}."
+            "Only {count} other nodes can hold replicas, \
+             so each partition will have {count} replicas instead of {wanted}."
         )
     }))
 }
@@ -240,7 +241,8 @@ fn plan_removal(cluster: &ClusterSnapshot, node: NodeId, entry: &NodeEntry) -> R
     }
     if has_data {
         lines.push(format!(
-            "It still has {held}. Other nodes have every record, and the cluster replaces the lost replicas where nodes are available."
+            "It still has {held}. Other nodes have every record, \
+             and the cluster replaces the lost replicas where nodes are available."
         ));
     }
     Ok(Plan { lines, nothing_to_do: false })
@@ -257,7 +259,8 @@ fn plan_vote(cluster: &ClusterSnapshot, node: NodeId, entry: &NodeEntry, votes: 
         }
         return Ok(Plan {
             lines: vec![format!(
-                "{node} ({name}) can vote on metadata changes again. It gets a vote when that makes the number of voters odd."
+                "{node} ({name}) can vote on metadata changes again. \
+                 It gets a vote when that makes the number of voters odd."
             )],
             nothing_to_do: false,
         });
@@ -270,7 +273,8 @@ fn plan_vote(cluster: &ClusterSnapshot, node: NodeId, entry: &NodeEntry, votes: 
     }
     Ok(Plan {
         lines: vec![format!(
-            "{node} ({name}) keeps a copy of the metadata but loses its vote. Another metadata server gets the vote, if there is one."
+            "{node} ({name}) keeps a copy of the metadata but loses its vote. Another metadata server gets the vote, \
+             if there is one."
         )],
         nothing_to_do: false,
     })

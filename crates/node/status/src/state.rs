@@ -79,14 +79,28 @@ pub enum JoinBlocker {
 impl std::fmt::Display for JoinBlocker {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
-            Self::Cluster => {
-                "waiting for a cluster to be provisioned or found at the metadata addresses"
+            Self::Cluster => "waiting for a cluster to be provisioned or found at the metadata addresses",
+            Self::OwnCluster => {
+                "waiting for the cluster that owns the data directory, which has no metadata; start the other nodes, \
+                 or put the folder `metadata` back"
             }
-            Self::OwnCluster => "waiting for the cluster that owns the data directory, which has no metadata; start the other nodes, or put the folder `metadata` back",
-            Self::Majority => "waiting for a majority of the cluster's metadata servers; if their disks are lost for good, run `abidectl recover`",
-            Self::Outdated => "the data directory is older than the state that another node has seen; waiting for a majority without it",
+            Self::Majority => {
+                "waiting for a majority of the cluster's metadata servers; if their disks are lost for good, \
+                 run `abidectl recover`"
+            }
+            Self::Outdated => {
+                "the data directory is older than the state that another node has seen; \
+                 waiting for a majority without it"
+            }
             Self::Server => "waiting for a metadata server at the metadata addresses",
-            Self::FormerSelf(node) => return write!(f, "waiting until its former self {node} can be removed without losing data; `abidectl nodes remove {node} --force` shows the obstacle; if several volumes are lost, run `abidectl recover`"),
+            Self::FormerSelf(node) => {
+                return write!(
+                    f,
+                    "waiting until its former self {node} can be removed without losing data; \
+                     `abidectl nodes remove {node} --force` shows the obstacle; if several volumes are lost, run \
+                     `abidectl recover`"
+                );
+            }
         })
     }
 }

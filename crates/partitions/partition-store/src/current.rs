@@ -39,7 +39,8 @@ pub(crate) fn restore(dir: &Path) -> Result<(), OpenError> {
             reason: format!("the file {CURRENT_FILE} names no manifest"),
         });
     };
-    tracing::warn!(directory = %dir.display(), "the file {CURRENT_FILE} of the partition stores is missing or damaged; writing it again");
+    tracing::warn!(directory = %dir.display(), "the file {CURRENT_FILE} of the partition stores is missing or \
+        damaged; writing it again");
     let mut file = File::create(dir.join(CURRENT_FILE)).map_err(failed)?;
     let written = file.write_all(content.as_bytes());
     written.and_then(|()| file.sync_all()).map_err(failed)

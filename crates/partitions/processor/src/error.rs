@@ -18,7 +18,8 @@ pub(crate) enum PartitionError {
     #[error("the partition store was rebuilt {0} times and is damaged again: check the disk")]
     DamagedAgain(u32),
     #[error(
-        "the partition store ends before record {first}, where the log begins, and there is no other replica; `abidectl recover` shows the remaining copies"
+        "the partition store ends before record {first}, where the log begins, and there is no other replica; \
+         `abidectl recover` shows the remaining copies"
     )]
     Lost { first: Lsn },
     #[error("cannot continue with record {next}: the last applied record is {applied}")]

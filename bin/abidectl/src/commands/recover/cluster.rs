@@ -56,7 +56,9 @@ fn failure(stop: Stop<Failure>) -> Failure {
         Stop::NoMetadata => Failure::NoMetadata,
         Stop::Repository(detail) => Failure::Operation {
             detail,
-            hint: "make the repository readable and repeat the command, because a snapshot may be the best copy. If it is lost too, run `abidectl recover --without-snapshots`".to_owned(),
+            hint: "make the repository readable and repeat the command, because a snapshot may be the best copy. \
+                   If it is lost too, run `abidectl recover --without-snapshots`"
+                .to_owned(),
             misused: false,
         },
         Stop::NotConfirmed => Failure::ConfirmationMismatch,

@@ -156,7 +156,8 @@ pub(super) fn progress(progress: &Progress) -> String {
         }
         Progress::PlanChanged => "the plan has changed, and needs another confirmation".to_owned(),
         Progress::Restarting(names) => format!(
-            "waiting for the restart of {}; start each node when it has exited, unless a supervisor does so. If this command is interrupted, run it again",
+            "waiting for the restart of {}; start each node when it has exited, unless a supervisor does so. \
+             If this command is interrupted, run it again",
             names.join(", ")
         ),
         Progress::Preparing => "preparing the recovery of the partitions".to_owned(),
@@ -203,7 +204,9 @@ pub(super) fn lost_calls(calls: &[LostCall]) -> Vec<String> {
         return Vec::new();
     }
     let mut lines = vec![
-        "These invocations wait for a call or a result that is lost. Their callees may have had effects. To end them, run:".to_owned(),
+        "These invocations wait for a call or a result that is lost. Their callees may have had effects. \
+         To end them, run:"
+            .to_owned(),
     ];
     let commands =
         calls.iter().map(|call| format!("  abide invocations cancel {}  # {}", call.caller, inline(&call.target)));

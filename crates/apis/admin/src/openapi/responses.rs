@@ -18,7 +18,8 @@ const ERRORS: [(u16, &str, &[&str], &str); 12] = [
     (409, "Conflict", &[JSON], "The request conflicts with the current state."),
     (410, "Gone", &[JSON], "The required data is no longer retained."),
     (415, "UnsupportedMediaType", &[TEXT], "The content type of the body is not JSON."),
-    (422, "UnprocessableEntity", &[JSON, TEXT], "The JSON of the body does not match the schema (plain text), or the operation is not supported for this invocation."),
+    (422, "UnprocessableEntity", &[JSON, TEXT], "The JSON of the body does not match the schema (plain text), \
+        or the operation is not supported for this invocation."),
     (425, "TooEarly", &[JSON], "The invocation has not started yet."),
     (429, "TooManyRequests", &[JSON], "Too many concurrent requests."),
     (500, "InternalServerError", &[JSON], "Internal error, or failure of an endpoint."),

@@ -365,7 +365,9 @@ fn error_schema() -> Value {
             },
             "source": {
                 "title": "Error source",
-                "description": "`ingress` for an error of the ingress, with the usual meaning of the HTTP status; `invocation` for an error that the invocation returned with its own status. Same as the header x-restate-error-source.",
+                "description": "`ingress` for an error of the ingress, with the usual meaning of the HTTP status; \
+                    `invocation` for an error that the invocation returned with its own status. Same as the header \
+                    x-restate-error-source.",
                 "type": "string",
                 "enum": ["ingress", "invocation"],
             },

@@ -305,7 +305,8 @@ async fn check_journal(
     let text = match planner.replay(replays, &stored).await {
         Replay::Same | Replay::Skipped => return Ok(()),
         Replay::Differs(difference) => format!(
-            "{difference}. To continue it on the new code, run `abide invocations kill {id}`, which also ends its callees and fails its caller, and then `abide invocations restart {id} --repair --accept cancelled`"
+            "{difference}. To continue it on the new code, run `abide invocations kill {id}`, which also ends its \
+             callees and fails its caller, and then `abide invocations restart {id} --repair --accept cancelled`"
         ),
         Replay::Impossible(reason) => unchecked(&format!("the replay could not run: {reason}")),
         Replay::Untested => unchecked("replays are not tested with this SDK"),

@@ -99,7 +99,8 @@ async fn check_work(context: &Context, schema: &Schema, id: DeploymentId) -> Res
     let found = dependents(context.engine.partitions(), schema, deployment).await?;
     if let Some(((service, handler), count)) = found.waiting.first_key_value() {
         let advice = format!(
-            "wait for the invocations that `abide invocations list --service {service} --handler {handler} --status unfinished` shows, cancel them"
+            "wait for the invocations that \
+             `abide invocations list --service {service} --handler {handler} --status unfinished` shows, cancel them"
         );
         return refuse(service, handler, format!("unfinished invocations ({count})"), &advice);
     }

@@ -43,7 +43,8 @@ pub(super) async fn unfinished_at(context: &Context, schema: &Schema, replaced: 
     };
     let id = replaced.id;
     let message = format!(
-        "The new code must continue {invocations}. Run `abide deployments check {id} --from {id} --unfinished-only` to see whether it can."
+        "The new code must continue {invocations}. \
+         Run `abide deployments check {id} --from {id} --unfinished-only` to see whether it can."
     );
     Some(SchemaInfo { code: None, message })
 }

@@ -459,7 +459,10 @@ async fn update(
     let address = Address::new(body.uri, body.arn, role.clone());
     let changes_protocol = body.use_http_11.is_some() || body.stream_http_11.is_some();
     if address.is_none() && role.is_none() && body.additional_headers.is_none() && !changes_protocol {
-        warnings.add("nothing has changed: set `uri`, `arn`, `assume_role_arn`, `additional_headers`, `use_http_11` or `stream_http_11`");
+        warnings.add(
+            "nothing has changed: set `uri`, `arn`, `assume_role_arn`, `additional_headers`, \
+             `use_http_11` or `stream_http_11`",
+        );
         return show(&schema, id);
     }
     // A new address may support another HTTP version, so discovery tries HTTP/2 first.

@@ -47,7 +47,8 @@ pub(crate) fn router() -> RouteTable {
     responses(
         (
             status = 200,
-            description = "Server-sent events. `data` is a JSON object with `id`, `status`, `modified_at` and `journal_size`; all but `id` are null if the invocation does not exist.",
+            description = "Server-sent events. `data` is a JSON object with `id`, `status`, \
+                `modified_at` and `journal_size`; all but `id` are null if the invocation does not exist.",
             content((String = "text/event-stream")),
         ),
         BadRequest,

@@ -22,7 +22,8 @@ use crate::error::AdminError;
 use crate::openapi::responses::{BadRequest, Conflict, InvalidJson, NotFound, ServerError};
 use crate::request::{Json, Query};
 
-const CONFIGURED_IN_FILE: &str = "This Kafka cluster was configured in the static cluster configuration, this is deprecated. Please register it using the new Kafka Admin functionalities.";
+const CONFIGURED_IN_FILE: &str = "This Kafka cluster was configured in the static cluster configuration, \
+    this is deprecated. Please register it using the new Kafka Admin functionalities.";
 
 #[derive(OpenApi)]
 #[openapi(paths(list, create, show, update, delete))]

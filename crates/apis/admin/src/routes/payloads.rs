@@ -57,7 +57,8 @@ pub(crate) fn router() -> RouteTable {
     responses(
         (
             status = 200,
-            description = "The bytes. `content-disposition` and `x-content-type-options` keep browsers from interpreting them.",
+            description = "The bytes. `content-disposition` and `x-content-type-options` keep browsers from \
+                interpreting them.",
             content(("application/octet-stream")),
         ),
         BadRequest, NotFound, ServerError,

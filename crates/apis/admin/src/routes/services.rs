@@ -151,7 +151,8 @@ async fn openapi(State(context): State<Arc<Context>>, Path(name): Path<String>) 
     params(
         ("service" = String, Path, description = "Name of the service.", example = "Greeter"),
         ("operation" = inline(SerdesDirection), Path, description = "Direction of the conversion."),
-        ("serde" = String, Path, description = "Name of the serializer. Those of a handler are `<handler>/input` and `<handler>/output`; the slash may be sent as it is.", example = "greet/input"),
+        ("serde" = String, Path, description = "Name of the serializer. Those of a handler are `<handler>/input` and \
+            `<handler>/output`; the slash may be sent as it is.", example = "greet/input"),
     ),
     request_body(content(("application/octet-stream"), ("application/json"))),
     responses(

@@ -8,7 +8,8 @@ pub enum InvalidJwt {
     Malformed,
     /// For example `none`, or a symmetric algorithm.
     #[error(
-        "the algorithm of the token's signature is not supported: use RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384 or EdDSA"
+        "the algorithm of the token's signature is not supported: use RS256, RS384, RS512, PS256, PS384, PS512, \
+         ES256, ES384 or EdDSA"
     )]
     Algorithm,
     /// The issuer does not publish the key, or not any more.

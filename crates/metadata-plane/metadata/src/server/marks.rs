@@ -123,7 +123,8 @@ impl Core {
         }
         tracing::warn!(
             %witness,
-            "another node knows a later state of this data directory; waiting for a majority without it, or for `abidectl recover`"
+            "another node knows a later state of this data directory; waiting for a majority without it, \
+             or for `abidectl recover`"
         );
     }
 

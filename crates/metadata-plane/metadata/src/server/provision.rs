@@ -60,14 +60,16 @@ impl Core {
                     silence = Silence::Expected;
                     tracing::warn!(
                         silent,
-                        "creating a cluster without the nodes that have not answered within `auto-provision-timeout`; if they have a cluster, stop this node and move its data away"
+                        "creating a cluster without the nodes that have not answered within \
+                         `auto-provision-timeout`; if they have a cluster, stop this node and move its data away"
                     );
                 }
                 Err(ProvisionError::Waiting(silent)) if log_at <= abide_clock::now() => {
                     log_at = abide_clock::now() + LOG_INTERVAL;
                     tracing::warn!(
                         silent,
-                        "not creating a cluster yet, because a node that does not answer may have one; start all nodes in `metadata-client.addresses`, or remove their addresses"
+                        "not creating a cluster yet, because a node that does not answer may have one; \
+                         start all nodes in `metadata-client.addresses`, or remove their addresses"
                     );
                 }
                 Err(ProvisionError::Waiting(_)) => {}
@@ -103,7 +105,8 @@ impl Core {
         let _guard = self.joining_lock.lock().await;
         self.check_not_a_member()?;
         if self.options.has_joined_before {
-            let reason = "this node has data of a cluster, which a new one could not use; choose a node with an empty data directory";
+            let reason = "this node has data of a cluster, which a new one could not use; \
+                choose a node with an empty data directory";
             return Err(ProvisionError::Invalid(reason.to_owned()));
         }
         let _turn = self.wait_for_turn(silence).await?;

@@ -34,7 +34,8 @@ pub enum PatternError {
     Part(#[from] NameError),
     /// The pattern has the form `kind:name`, but the kind is unknown or the name is invalid.
     #[error(
-        "invalid subject: use `service:S`, `service:S/handler`, `key:S/k`, `key:S/*`, `deployment:dp_…`, `client:C` or `client:*`"
+        "invalid subject: use `service:S`, `service:S/handler`, `key:S/k`, `key:S/*`, `deployment:dp_…`, \
+         `client:C` or `client:*`"
     )]
     Subject,
 }

@@ -35,7 +35,8 @@ pub(crate) fn start(member: &Member, stop: &CancellationToken) {
         // A thread of its own, because a stopping node waits for the blocking tasks of the runtime.
         let work = move || free_space(&server.unwrap_or_default(), &stores, &stop);
         if let Err(error) = abide_supervisor::spawn_thread("free-space", work) {
-            tracing::error!(%error, "cannot start the thread that frees disk space; run `abidectl storage compact` instead");
+            tracing::error!(%error, "cannot start the thread that frees disk space; \
+                run `abidectl storage compact` instead");
         }
     }
 }

@@ -61,7 +61,8 @@ pub(crate) fn log_empty_start(config: &Config) {
         tracing::warn!(
             directory = %directory.display(),
             others = others.join(", "),
-            "starting with an empty data directory beside the data of other nodes; if this node is one of them, stop it and set `node-name`"
+            "starting with an empty data directory beside the data of other nodes; if this node is one of them, \
+             stop it and set `node-name`"
         );
     }
 }

@@ -172,7 +172,8 @@ impl Database {
                 file.sync_all()?;
             }
             if is_repaired && was_there {
-                tracing::warn!(file = %path.display(), "repaired a file from its spare copy; check the disk unless the machine has lost power");
+                tracing::warn!(file = %path.display(), "repaired a file from its spare copy; \
+                    check the disk unless the machine has lost power");
             }
         }
         if is_closed && !has_current {

@@ -62,7 +62,8 @@ fn remember(answer: Result<String, ApiError>, file: &Path) -> String {
         Err(ApiError::Denied(reason)) => {
             tracing::info!(
                 reason,
-                "this pod has no topology labels, and cannot read those of its machine; see \"Zones\" in docs/operate/kubernetes.md"
+                "this pod has no topology labels, and cannot read those of its machine; \
+                 see \"Zones\" in docs/operate/kubernetes.md"
             );
             String::new()
         }

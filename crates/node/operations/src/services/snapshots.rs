@@ -29,7 +29,8 @@ use crate::backups::{read_key, verify};
 use crate::{commit, salvage, snapshots};
 
 /// A warning before the deletion of a backup from which this cluster was restored.
-const RESTORED_FROM_IT: &str = "this cluster was restored from this backup: until the first snapshot, a replica that loses its state can only be rebuilt from it or from another replica";
+const RESTORED_FROM_IT: &str = "this cluster was restored from this backup: until the first snapshot, \
+    a replica that loses its state can only be rebuilt from it or from another replica";
 /// Progress steps that are buffered for a client.
 const MAX_BUFFERED_STEPS: usize = 16;
 

@@ -19,7 +19,8 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
     if let Some(restored) = cluster.restored.as_ref().filter(|restored| restored.lacks_schedule) {
         let message = "no backups are scheduled since the cluster was restored".to_owned();
         let advice = format!(
-            "run `abidectl backup schedule --every 1h --to {}`, or `abidectl backup schedule --off` if this cluster needs none",
+            "run `abidectl backup schedule --every 1h --to {}`, \
+             or `abidectl backup schedule --off` if this cluster needs none",
             shell_word(&restored.url)
         );
         add(Severity::Notice, "backups-off", message, &advice, "");

@@ -21,7 +21,8 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
                     "{} rejects writes: {free} MiB of disk space are free, {required} MiB are required",
                     node_name(node)
                 ),
-                "free disk space, purge invocations or wait until data expires; the node then accepts writes again on its own. `log-server.min-free-space` sets the limit",
+                "free disk space, purge invocations or wait until data expires; \
+                 the node then accepts writes again on its own. `log-server.min-free-space` sets the limit",
             );
         } else if disk.room() == Some(0) {
             report.add(

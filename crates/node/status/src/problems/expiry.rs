@@ -21,12 +21,9 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
             Severity::Warning,
             "expiry-lags",
             subjects(&late),
-            format!(
-                "the deletion of expired invocations lags by {} in {}",
-                duration(lag),
-                list_partitions(&late)
-            ),
-            "wait if the cluster was stopped, restored or upgraded. If `abide_partition_expiry_lag_seconds` does not fall, check the disks and the CPU of the leaders",
+            format!("the deletion of expired invocations lags by {} in {}", duration(lag), list_partitions(&late)),
+            "wait if the cluster was stopped, restored or upgraded. \
+             If `abide_partition_expiry_lag_seconds` does not fall, check the disks and the CPU of the leaders",
         )
         .partitions(&late);
 }

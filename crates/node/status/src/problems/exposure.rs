@@ -17,11 +17,9 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
             Severity::Notice,
             "ports-unprotected",
             subjects,
-            format!(
-                "anyone who can reach {} can control the cluster",
-                names.join(", ")
-            ),
-            "enable TLS and tokens, see docs/operate/security.md; or set `bind-ip = \"127.0.0.1\"` if other machines need no access",
+            format!("anyone who can reach {} can control the cluster", names.join(", ")),
+            "enable TLS and tokens, see docs/operate/security.md; \
+             or set `bind-ip = \"127.0.0.1\"` if other machines need no access",
         );
     }
 }

@@ -40,7 +40,8 @@ fn check_spread(cluster: &ClusterStatus, layout: &Layout, report: &mut Report) {
         "too-few-zones",
         &crowded,
         |partitions| format!("the replicas are in fewer than the required {required}: {partitions}"),
-        "start or undrain a node in the missing location, set `location` on each node, or require fewer locations; the replicas then move unless their placement is frozen",
+        "start or undrain a node in the missing location, set `location` on each node, or require fewer locations; \
+         the replicas then move unless their placement is frozen",
     );
 }
 
@@ -106,7 +107,8 @@ fn check_known(cluster: &ClusterStatus, report: &mut Report) {
             "locations-unknown",
             unknown.iter().map(|entry| node_subject(entry.node)).collect(),
             format!("{named} no location, so the loss of one zone can stop the cluster"),
-            "set `location` to region.zone on each node and restart it; if all nodes are in one zone, give them the same location",
+            "set `location` to region.zone on each node and restart it; if all nodes are in one zone, \
+             give them the same location",
         )
         .with("count", &unknown.len().to_string());
 }

@@ -50,7 +50,8 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
             "log-copies-behind",
             vec![node_subject(node.node)],
             format!("the log server of {} {lacks}", node_name(node)),
-            "check the disk and the log of the node, and its connections to the leaders; until it has caught up, these partitions have less redundancy",
+            "check the disk and the log of the node, and its connections to the leaders; until it has caught up, \
+             these partitions have less redundancy",
         );
     }
 }
@@ -76,7 +77,8 @@ fn check_damage(node: &NodeEntry, report: &mut Report) {
             Severity::Warning,
             "log-copies-damaged",
             format!("the log server of {name} has {records}"),
-            "check the disk of the node, and keep its files; the node restores the records as soon as it reaches an intact copy. Without one, create a backup",
+            "check the disk of the node, and keep its files; \
+             the node restores the records as soon as it reaches an intact copy. Without one, create a backup",
         )
     } else {
         (

@@ -26,11 +26,10 @@ pub(super) fn check(cluster: &ClusterStatus, layout: &Layout, survival: &Surviva
             "metadata-quorum-lost",
             missing,
             format!(
-                "{reachable} of {total} voting metadata servers are reachable, but {majority} are required: metadata cannot change and leaders cannot fail over"
+                "{reachable} of {total} voting metadata servers are reachable, but {majority} are required: \
+                 metadata cannot change and leaders cannot fail over"
             ),
-            format!(
-                "start {names} again; if their disks are lost for good, run `abidectl recover`"
-            ),
+            format!("start {names} again; if their disks are lost for good, run `abidectl recover`"),
         );
     } else if cluster.metadata_leader == 0 && total == 0 {
         report.add(
@@ -46,7 +45,8 @@ pub(super) fn check(cluster: &ClusterStatus, layout: &Layout, survival: &Surviva
             "metadata-without-leader",
             vec!["metadata".to_owned()],
             "the metadata servers have no known leader".to_owned(),
-            "wait a few seconds for an election; if the problem persists, check the logs of the nodes with the role metadata-server and the network between them",
+            "wait a few seconds for an election; if the problem persists, \
+             check the logs of the nodes with the role metadata-server and the network between them",
         );
     } else if !missing.is_empty() && survival.metadata.tolerance.nodes == 0 {
         report.add(
@@ -54,7 +54,8 @@ pub(super) fn check(cluster: &ClusterStatus, layout: &Layout, survival: &Surviva
             "metadata-at-risk",
             missing,
             format!(
-                "{reachable} of {total} voting metadata servers are reachable: after one more failure, metadata cannot change and leaders cannot fail over"
+                "{reachable} of {total} voting metadata servers are reachable: after one more failure, \
+                 metadata cannot change and leaders cannot fail over"
             ),
             format!("start {names} again, or remove it so that another node gets its vote"),
         );
@@ -76,7 +77,8 @@ pub(super) fn check_conflicts(cluster: &ClusterStatus, report: &mut Report) {
                 "data-diverged",
                 vec![node_subject(node.node), node_subject(*witness)],
                 format!(
-                    "{} has continued from an older copy of its data; {} has stopped, and may have acknowledged calls that the cluster has lost",
+                    "{} has continued from an older copy of its data; {} has stopped, \
+                     and may have acknowledged calls that the cluster has lost",
                     node_name(node),
                     name_of(cluster, *witness)
                 ),
@@ -92,7 +94,8 @@ pub(super) fn check_conflicts(cluster: &ClusterStatus, report: &mut Report) {
             "two-clusters",
             addresses,
             message,
-            "stop the cluster that was created by mistake and move its data away, or correct `metadata-client.addresses`",
+            "stop the cluster that was created by mistake and move its data away, \
+             or correct `metadata-client.addresses`",
         );
     }
 }

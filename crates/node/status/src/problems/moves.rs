@@ -48,7 +48,8 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
     } else {
         (
             format!("frozen, or the replica of a draining node cannot move without {absent}"),
-            "start the nodes that do not answer, or remove them if they are lost; `abidectl partitions placement show` lists frozen partitions",
+            "start the nodes that do not answer, or remove them if they are lost; \
+             `abidectl partitions placement show` lists frozen partitions",
         )
     };
     report.add_partitions(
@@ -114,7 +115,8 @@ fn check_copies(cluster: &ClusterStatus, node: &NodeEntry, report: &mut Report) 
                 node_name(node),
                 duration(stalled)
             ),
-            "check the log and the disk of the node, and its connections to the other replicas; the old replicas stay until the copy is complete",
+            "check the log and the disk of the node, and its connections to the other replicas; \
+             the old replicas stay until the copy is complete",
         )
         .with("cause", cause);
 }

@@ -106,7 +106,8 @@ fn check_roles(cluster: &ClusterStatus, node: &NodeEntry, report: &mut Report) {
             "role-missing",
             vec![node_subject(node.node)],
             format!("{} still has replicas, but runs without the {missing}", node_name(node)),
-            "start it with both roles again; other nodes take its replicas only where they have all data and the write quorum stays",
+            "start it with both roles again; other nodes take its replicas only where they have all data and the \
+             write quorum stays",
         );
     }
 }
@@ -221,7 +222,8 @@ fn check_panics(node: &NodeEntry, report: &mut Report) {
             duration(panics.last_age_ms),
             panics.last_location
         ),
-        "report this as a bug with the message from the node's log; each panic ended a request, a connection, or the work of a partition for some seconds",
+        "report this as a bug with the message from the node's log; each panic ended a request, a connection, \
+         or the work of a partition for some seconds",
     );
 }
 

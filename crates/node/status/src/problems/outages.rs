@@ -148,7 +148,8 @@ pub(super) fn check_write_quorums(cluster: &ClusterStatus, configured: u32, repo
         "write-quorum-low",
         &partitions,
         |partitions| format!("the write quorum is {lowest} instead of {configured}: {partitions}"),
-        "start or add nodes with the roles worker and log-server; until they have caught up, fewer disks have each acknowledged call",
+        "start or add nodes with the roles worker and log-server; until they have caught up, \
+         fewer disks have each acknowledged call",
     );
 }
 

@@ -122,7 +122,8 @@ impl Partitions {
             "partitions-without-leader",
             &self.without_leader,
             |partitions| format!("no leader, requests wait: {partitions}"),
-            "wait a second for the failover; if the problem persists, check the metadata servers and the logs of the nodes that hold replicas; `abidectl recover --dry-run` shows whether data is lost",
+            "wait a second for the failover; if the problem persists, check the metadata servers and the logs of the \
+             nodes that hold replicas; `abidectl recover --dry-run` shows whether data is lost",
         );
         report.add_partitions(
             Severity::Critical,
@@ -153,16 +154,16 @@ impl Partitions {
             "partitions-under-replicated",
             &self.under_replicated,
             |partitions| format!("fewer than {target} reachable replicas: {partitions}"),
-            "start the dead nodes, if there are any; the cluster adds replicas on its own where nodes are available, unless `abidectl partitions placement show` lists a partition as frozen",
+            "start the dead nodes, if there are any; the cluster adds replicas on its own where nodes are available, \
+             unless `abidectl partitions placement show` lists a partition as frozen",
         );
         report.add_partitions(
             Severity::Warning,
             "copies-not-replaced",
             &self.on_removed_nodes,
-            |partitions| {
-                format!("the copy of a removed node is not completely replaced yet: {partitions}")
-            },
-            "wait before you stop or replace another node; if the problem persists, check the logs of the nodes with the new replicas",
+            |partitions| format!("the copy of a removed node is not completely replaced yet: {partitions}"),
+            "wait before you stop or replace another node; if the problem persists, \
+             check the logs of the nodes with the new replicas",
         );
     }
 }

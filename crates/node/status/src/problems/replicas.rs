@@ -46,7 +46,8 @@ pub(super) fn check(cluster: &ClusterStatus, survival: &Survival, report: &mut R
                 "replicas-behind",
                 vec![node_subject(node.node)],
                 format!("{} is catching up on {}", node_name(node), list_partitions(&behind)),
-                "wait; if the lag in `abidectl partitions list --replicas` does not shrink, check the disk and the CPU of the node",
+                "wait; if the lag in `abidectl partitions list --replicas` does not shrink, \
+                 check the disk and the CPU of the node",
             );
         }
     }
@@ -70,7 +71,9 @@ fn report_damage(cluster: &ClusterStatus, node: &NodeEntry, damaged: &ReplicaSta
             Severity::Critical,
             "last-store-damaged",
             format!(
-                "start the other replicas if there are any, and check the disk. Unless a snapshot repairs the store within a minute, run `abidectl storage salvage {partition}`, which lists what is lost and asks before it changes anything"
+                "start the other replicas if there are any, and check the disk. Unless a snapshot repairs the store \
+                 within a minute, run `abidectl storage salvage {partition}`, which lists what is lost and asks \
+                 before it changes anything"
             ),
         )
     };
@@ -82,15 +85,17 @@ fn report_damage(cluster: &ClusterStatus, node: &NodeEntry, damaged: &ReplicaSta
 fn report_stop(node: &NodeEntry, replica: &ReplicaStatus, report: &mut Report) {
     let partition = replica.partition;
     let cause = &replica.problem;
-    report.add(
-        Severity::Critical,
-        "replica-stopped",
-        vec![node_subject(node.node), format!("partition {partition}")],
-        format!("partition {partition} stopped on {}: {cause}", node_name(node)),
-        "report this as a bug and keep the node's data directory and log; other replicas, if there are any, continue to serve the partition",
-    )
-    .partitions(&[partition])
-    .with("cause", cause);
+    report
+        .add(
+            Severity::Critical,
+            "replica-stopped",
+            vec![node_subject(node.node), format!("partition {partition}")],
+            format!("partition {partition} stopped on {}: {cause}", node_name(node)),
+            "report this as a bug and keep the node's data directory and log; other replicas, if there are any, \
+             continue to serve the partition",
+        )
+        .partitions(&[partition])
+        .with("cause", cause);
 }
 
 fn report_failed_restores(cluster: &ClusterStatus, node: &NodeEntry, failing: &[&ReplicaStatus], report: &mut Report) {
@@ -104,7 +109,8 @@ fn report_failed_restores(cluster: &ClusterStatus, node: &NodeEntry, failing: &[
         "start the other replicas, or make an intact copy of the file readable for the node; it tries again".to_owned();
     if let Some(restored) = &cluster.restored {
         advice += &format!(
-            ". If the cluster has not served yet, `abidectl backup verify {} --at {}` names an intact backup; restore that to empty data directories",
+            ". If the cluster has not served yet, `abidectl backup verify {} --at {}` names an intact backup; \
+             restore that to empty data directories",
             restored.backup,
             shell_word(&restored.url)
         );

@@ -39,18 +39,21 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
     };
     // All partitions usually fail for the same reason.
     let reason = reasons.first().map(|reason| format!(": {reason}"));
-    report.add(
-        Severity::Warning,
-        "snapshots-overdue",
-        subjects(&late),
-        format!(
-            "the snapshot of {} is overdue by {}; {age}{}",
-            list_partitions(&late),
-            duration(overdue),
-            reason.unwrap_or_default()
-        ),
-        "check the object store at `worker.snapshots.destination`, or set a new one if it belongs to another cluster. `abidectl snapshots list` shows the problem of each partition; `abidectl snapshots create` tries again now",
-    )
-    .partitions(&late)
-    .with("cause", reasons.first().unwrap_or(&""));
+    report
+        .add(
+            Severity::Warning,
+            "snapshots-overdue",
+            subjects(&late),
+            format!(
+                "the snapshot of {} is overdue by {}; {age}{}",
+                list_partitions(&late),
+                duration(overdue),
+                reason.unwrap_or_default()
+            ),
+            "check the object store at `worker.snapshots.destination`, or set a new one if it belongs to another \
+             cluster. `abidectl snapshots list` shows the problem of each partition; `abidectl snapshots create` \
+             tries again now",
+        )
+        .partitions(&late)
+        .with("cause", reasons.first().unwrap_or(&""));
 }

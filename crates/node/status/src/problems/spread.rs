@@ -57,7 +57,8 @@ fn check_partition_count(cluster: &ClusterStatus, report: &mut Report) {
             "too-few-partitions",
             vec!["cluster".to_owned()],
             format!("{listed} too few for {nodes} nodes: {effect}"),
-            "use fewer and larger nodes, or create a new cluster with a `default-num-partitions` of eight for each node; a cluster and its backups keep their number of partitions",
+            "use fewer and larger nodes, or create a new cluster with a `default-num-partitions` of eight for each \
+             node; a cluster and its backups keep their number of partitions",
         )
         .with("count", &count);
 }
@@ -85,14 +86,16 @@ fn check_hot_spots(cluster: &ClusterStatus, report: &mut Report) {
                 "hot-scope",
                 "scope",
                 format!("the scope {name}"),
-                "divide the calls among several scopes, or limit the scope with a rule; more nodes do not help, because a scope belongs to one partition",
+                "divide the calls among several scopes, or limit the scope with a rule; more nodes do not help, \
+                 because a scope belongs to one partition",
             )
         } else {
             (
                 "hot-key",
                 "key",
                 format!("the key {name} of {service}"),
-                "divide the calls among several keys, combine them, or use shared handlers for reads; more nodes do not help, because a key belongs to one partition",
+                "divide the calls among several keys, combine them, or use shared handlers for reads; \
+                 more nodes do not help, because a key belongs to one partition",
             )
         };
         let message = format!(

@@ -49,7 +49,8 @@ fn check_links(cluster: &ClusterStatus, report: &mut Report) {
                 name_of(cluster, link.one),
                 name_of(cluster, link.other)
             ),
-            "check firewalls, routes and the MTU: each node must be able to connect to the node port of each other node",
+            "check firewalls, routes and the MTU: \
+             each node must be able to connect to the node port of each other node",
         );
     }
 }
@@ -67,7 +68,8 @@ fn report_clock(node: &NodeEntry, clock: &ClockStatus, report: &mut Report) {
     let postponed = duration(clock.postponed_ms);
     let jumped = |when: &str| {
         format!(
-            "the clock of {name} jumped {direction} by {offset}{when}; for {postponed}, results and state expire by the earlier time"
+            "the clock of {name} jumped {direction} by {offset}{when}; for {postponed}, \
+             results and state expire by the earlier time"
         )
     };
     let (severity, code, message) = match clock.fault() {
@@ -75,7 +77,8 @@ fn report_clock(node: &NodeEntry, clock: &ClockStatus, report: &mut Report) {
             Severity::Warning,
             "clock-wrong",
             format!(
-                "the clock of {name} is {offset} {side} the other nodes; it uses their time, and its leaders move to other nodes"
+                "the clock of {name} is {offset} {side} the other nodes; it uses their time, \
+                 and its leaders move to other nodes"
             ),
         ),
         Fault::Disputed => (

@@ -334,7 +334,8 @@ impl Session {
             return Err(AttemptError::coded(
                 ErrorCode::Rt0017,
                 format!(
-                    "cannot call the object {service} within a scope until the upgrade is finalized: run `abidectl upgrade finalize`"
+                    "cannot call the object {service} within a scope until the upgrade is finalized: \
+                     run `abidectl upgrade finalize`"
                 ),
             ));
         }

@@ -71,7 +71,8 @@ pub(super) async fn lead(replica: &mut Replica, assignment: &Assignment) -> Resu
             | TakeOverError::EpochUsed { .. }),
         ) => {
             context.metrics.took_over(abide_clock::now() - begun, false);
-            tracing::warn!(%partition, %epoch, error = %error_chain(&error), "takeover failed; requesting another epoch. If the disks of other replicas are lost, run `abidectl recover`");
+            tracing::warn!(%partition, %epoch, error = %error_chain(&error), "takeover failed; requesting another \
+                epoch. If the disks of other replicas are lost, run `abidectl recover`");
             probe::reached(Probe::TakeoverRepeated);
             abide_clock::sleep(TAKE_OVER_AFTER).await;
             request_epoch(&context, &replica.metadata, partition, epoch, |_| ()).await;

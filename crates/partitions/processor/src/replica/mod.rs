@@ -362,7 +362,8 @@ async fn wait_for_state(replica: &mut Replica, first: Lsn) -> bool {
     let asked = async {
         let is_available = is_state_available(&context, partition, first).await;
         if !is_available {
-            tracing::warn!(%partition, "all copies of the next record are lost, and no other replica has applied it; trying again in {RESTART_AFTER:?}");
+            tracing::warn!(%partition, "all copies of the next record are lost, and no other replica has applied it; \
+                trying again in {RESTART_AFTER:?}");
             abide_clock::sleep(RESTART_AFTER).await;
         }
         is_available

@@ -147,7 +147,8 @@ async fn try_sources(context: &Context, store: &mut PartitionStore, cause: &Caus
             return Ok(true);
         }
         if restore::restore_latest(context, store, &requirement, Provenance::Unproven, &mut failures).await? {
-            tracing::warn!(%partition, ?refusals, "the only source was a snapshot without evidence of its history; if the data directories were put back after it was made, restore a backup");
+            tracing::warn!(%partition, ?refusals, "the only source was a snapshot without evidence of its history; \
+                if the data directories were put back after it was made, restore a backup");
             return Ok(true);
         }
         if let Cause::Damaged(_) = cause {

@@ -108,7 +108,8 @@ impl Repair {
             return;
         }
         if let Some(reason) = &damage {
-            tracing::error!(%partition, reason, "the partition store is damaged; keeping its files until an intact copy replaces them");
+            tracing::error!(%partition, reason, "the partition store is damaged; keeping its files until an intact \
+                copy replaces them");
         }
         self.shown.clone_from(&damage);
         self.context.statuses.report(partition, |status| status.damage = damage);

@@ -119,7 +119,8 @@ pub(super) async fn page(
     responses(
         (
             status = 200,
-            description = "The bytes. `content-disposition` and `x-content-type-options` keep browsers from interpreting them.",
+            description = "The bytes. `content-disposition` and `x-content-type-options` keep browsers from \
+                interpreting them.",
             content(("application/octet-stream")),
             headers(("etag" = String, description = "The version of the entry, in quotes.")),
         ),

@@ -30,7 +30,8 @@ fn checked(schema: &Schema, entry: &RawEntry) -> Result<StreamCall, (u32, String
         _ => return Err((400, "invalid call of a stream".to_owned())),
     };
     if has_options {
-        let reason = "cannot write to a stream with a delay, a scope or an idempotency key: the call has the scope of its caller, and takes effect once";
+        let reason = "cannot write to a stream with a delay, a scope or an idempotency key: \
+            the call has the scope of its caller, and takes effect once";
         return Err((400, reason.to_owned()));
     }
     let path = StreamPath::parse(None, &key).map_err(|error| (400, error.to_string()))?;
