@@ -154,9 +154,8 @@ pub struct ReadRequest {
     pub epoch: Epoch,
     /// The first requested LSN.
     pub from: Lsn,
-    /// The LSN at which to stop. The caller must know that all records below it are committed, or
-    /// must have fenced the segment. `None`: the log server returns the records that it knows to
-    /// be committed.
+    /// The LSN at which to stop. The log server then also returns records that may never be committed, so the caller
+    /// needs other evidence before it applies them. `None`: it returns the records that it knows to be committed.
     pub end: Option<Lsn>,
     /// The reply ends when its records reach this size. It contains at least one record if one exists.
     pub bytes_max: usize,

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use abide_log::{LogChain, ReadOutcome, ReadRequest};
+use abide_log::{LogChain, ReadOutcome, ReadRequest, Segment, StorageId};
 use abide_partition_store::PartitionStore;
 use abide_state_machine::lineage::{self, Announcement, Lineage};
 use abide_types::{Epoch, Lsn, NodeId, PartitionId};
@@ -50,35 +50,65 @@ impl End {
         false
     }
 
-    /// `None` if one of the two copies cannot be read.
+    /// `None` if this node's copy or the committed record cannot be read.
     async fn compare(&self, context: &Context, chain: &LogChain, lsn: Lsn) -> Option<bool> {
         let own = context.node.node;
         let epoch = self.epoch?;
         let segment = chain.segment_at(lsn)?;
         let request = ReadRequest { partition: self.partition, epoch, from: lsn, end: Some(lsn.next()), bytes_max: 1 };
-        let received = read(context, own, request).await?;
+        let received = read(context, own, request).await?.payload;
         // A takeover copies the last records into its own segment, which commits them. The log servers learn that only
-        // with the next record, and a leader that waits for this store writes none.
+        // with the next record, and a leader that waits for this store writes none. Any record there that the takeover
+        // has not copied is a new one, and cannot be equal.
         let is_taken_over = epoch < segment.epoch();
         let end = if is_taken_over { request.end } else { segment.end() };
-        // The only copy of a segment is the log by definition.
-        let others = segment.nodes().filter(|node| *node != own || segment.members().len() == 1);
-        for node in others {
+        for node in segment.nodes().filter(|node| is_witness(context, segment, *node)) {
             let request = ReadRequest { epoch: segment.epoch(), end, ..request };
             if let Some(committed) = read(context, node, request).await {
-                return Some(committed == received);
+                return Some(committed.payload == received);
             }
         }
-        None
+        // Nobody tells the log servers of an open segment that its last record is committed. The new replicas cannot,
+        // because they take no log over while they wait for this store.
+        let is_committed = end.is_none() && is_on_write_quorum(context, segment, request, &received).await;
+        is_committed.then_some(true)
     }
 }
 
-/// The payload of the first requested record.
-async fn read(context: &Context, node: NodeId, request: ReadRequest) -> Option<Bytes> {
+/// Whether a write quorum of the open `segment` stores `payload` as the requested record. Each takeover then keeps it.
+async fn is_on_write_quorum(context: &Context, segment: &Segment, request: ReadRequest, payload: &Bytes) -> bool {
+    let request = ReadRequest { epoch: segment.epoch(), ..request };
+    let mut holders = Vec::new();
+    for node in segment.nodes() {
+        if let Some(copy) = read(context, node, request).await
+            && segment.storage(node) == Some(copy.storage)
+            && copy.payload == *payload
+        {
+            holders.push(node);
+        }
+    }
+    let has_witness = holders.iter().any(|node| is_witness(context, segment, *node));
+    has_witness && holders.len() >= segment.write_quorum()
+}
+
+/// Whether the copy of `node` can confirm this node's record. This node's own copy can only if `segment` has no other,
+/// because it is then the log by definition.
+fn is_witness(context: &Context, segment: &Segment, node: NodeId) -> bool {
+    node != context.node.node || segment.members().len() == 1
+}
+
+/// A record as one log server stores it.
+struct RecordCopy {
+    storage: StorageId,
+    payload: Bytes,
+}
+
+/// Reads the first requested record from `node`.
+async fn read(context: &Context, node: NodeId, request: ReadRequest) -> Option<RecordCopy> {
     let reply = context.log.read(node, request, Duration::ZERO, READ_WITHIN).await.ok()?;
     let ReadOutcome::Records { records, .. } = reply.outcome else {
         return None;
     };
     let record = records.into_iter().find(|record| record.lsn() == request.from)?;
-    Some(record.into_payload())
+    Some(RecordCopy { storage: reply.storage, payload: record.into_payload() })
 }

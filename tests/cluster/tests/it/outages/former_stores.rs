@@ -30,6 +30,15 @@ async fn set_voters(site: &Site, nodes: &[usize]) {
     site.cluster.operator(&["metadata", "patch", "-k", "partition-table", "-p", &patch, "--yes"]).await;
 }
 
+async fn wait_until_idle(site: &Site) {
+    observe::eventually("the store has all records on its disk", async || {
+        let partition = site.partition().await;
+        let durable = partition["durable"].as_u64().unwrap_or_default();
+        observe::require(partition["tail"] == durable + 1, partition)
+    })
+    .await;
+}
+
 /// Waits until `recover` offers the store of `node`.
 async fn decline_offer(site: &Site, node: usize) {
     let offer = format!("the former store of {}", site.cluster.name(node));
@@ -59,14 +68,28 @@ async fn empty_replicas_copy_a_former_store_that_matches_the_log() {
 async fn the_former_store_of_an_idle_partition_is_copied() {
     for (workers, replication) in [(2, "1"), (6, "2")] {
         let mut site = Site::start(workers, replication).await;
-        observe::eventually("the store has all records on its disk", async || {
-            let partition = site.partition().await;
-            let durable = partition["durable"].as_u64().unwrap_or_default();
-            observe::require(partition["tail"] == durable + 1, partition)
-        })
-        .await;
+        wait_until_idle(&site).await;
         let former = strand(&mut site).await;
         site.start_nodes(&former);
+        site.call().await;
+    }
+}
+
+/// Once the chain has lost its first segment, empty replicas wait for a store at once, and take no log over.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_former_store_of_an_idle_partition_needs_no_takeover() {
+    for (workers, replication, quorum) in [(6, "2", 2), (3, "1", 1)] {
+        let mut site = Site::start(workers, replication).await;
+        let nodes: Vec<usize> = (0..=workers).collect();
+        restart(&mut site, "true", &nodes).await;
+        site.trim().await;
+        wait_until_idle(&site).await;
+        let former = strand(&mut site).await;
+        observe::rows(&site.cluster, "partitions list --replicas", |replicas| {
+            !replicas.is_empty() && replicas.iter().all(|replica| replica["state"] == "rebuilding")
+        })
+        .await;
+        site.start_nodes(&former[..quorum]);
         site.call().await;
     }
 }
