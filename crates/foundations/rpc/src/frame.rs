@@ -43,7 +43,7 @@ impl Kind {
 
 /// Service byte of an error frame: the call was rejected and not executed.
 pub(crate) const ERROR_REFUSED: u8 = 0;
-/// Service byte of an error frame: the handler dropped the call, which may have been executed.
+/// Service byte of an error frame: the call or its response was dropped. The call may have been executed.
 pub(crate) const ERROR_DROPPED: u8 = 1;
 
 /// The header of a frame.

@@ -75,7 +75,7 @@ pub enum CallError {
     /// Not executed: the other node rejected the call for this reason.
     #[error("refused: {0}")]
     Refused(String),
-    /// Outcome unknown: the connection broke, or the handler dropped the call.
+    /// Outcome unknown: the connection broke, the handler dropped the call, or the response found no room.
     #[error("the connection closed before the response arrived")]
     Broken,
     /// Outcome unknown: the deadline expired.
@@ -233,20 +233,26 @@ impl Outbox {
         Ok(Waiting { outbox: Arc::clone(self), correlation, answer })
     }
 
-    /// Queues a response. If the peer does not read its responses, the connection is closed: the
-    /// queue must stay bounded, and a dropped response would look like a slow one.
+    /// Queues a response. One that does not fit fails its call, because a missing response would look like a slow one.
+    ///
+    /// The connection stays open, because a few large responses can fill the queue of a healthy peer. For example, a
+    /// node that catches up can ask for three records of 30 MB at once. The connection is closed only if not even an
+    /// error fits.
     pub fn answer(&self, kind: Kind, service: u8, correlation: u64, payload: Bytes) {
         let mut state = self.state.lock();
         if !state.open {
             return;
         }
-        if state.bytes > 0 && state.bytes + payload.len() > self.limits.queue_bytes_max {
+        let waker = if self.has_room(&state, payload.len()) {
+            state.push(kind, service, correlation, payload)
+        } else if kind == Kind::Reply && self.has_room(&state, 0) {
+            state.push(Kind::Error, ERROR_DROPPED, correlation, Bytes::new())
+        } else {
             drop(state);
             tracing::warn!("peer does not read its responses; closing the connection");
             self.close();
             return;
-        }
-        let waker = state.push(kind, service, correlation, payload);
+        };
         drop(state);
         wake(waker);
     }
@@ -285,12 +291,15 @@ impl Outbox {
         if !state.open {
             return Err(SendError::Unreachable);
         }
-        // An empty queue accepts any payload. Otherwise a payload of maximum size could never be
-        // sent.
-        if state.bytes > 0 && state.bytes + bytes > self.limits.queue_bytes_max {
+        if !self.has_room(state, bytes) {
             return Err(SendError::Full);
         }
         Ok(())
+    }
+
+    /// An empty queue has room for any payload. Otherwise a payload of maximum size could never be sent.
+    fn has_room(&self, state: &State, bytes: usize) -> bool {
+        state.bytes == 0 || state.bytes + bytes <= self.limits.queue_bytes_max
     }
 
     /// Records a sign of life: the peer sent data, or made room for more by acknowledging some.

@@ -445,6 +445,25 @@ async fn invalid_data_affects_only_its_own_connection() {
 }
 
 #[tokio::test]
+async fn a_response_without_room_fails_only_its_call() {
+    let narrow = FabricOptions { queue_bytes_max: 1000, ..options() };
+    let one = Node::start_with(identity(1, 1), narrow, "127.0.0.1:0").await;
+    let two = Node::start(2, 1).await;
+    two.meet(&[(1, 1, &one.address)]);
+    two.connected(1).await;
+    let connection = two.fabric.connection(NodeId(1));
+    let call = async |bytes: usize| {
+        let response = two.fabric.call(NodeId(1), Service::Log, vec![b'e'; bytes].into(), TEST_TIMEOUT).await;
+        response.map(|payload| payload.len())
+    };
+    // The calls leave in one write, so all responses are queued before the first one is sent.
+    let responses = tokio::join!(call(400), call(400), call(400), call(10));
+    assert_eq!(responses, (Ok(400), Ok(400), Err(CallError::Broken), Ok(10)));
+    assert_eq!(call(400).await, Ok(400));
+    assert_eq!(two.fabric.connection(NodeId(1)), connection);
+}
+
+#[tokio::test]
 async fn unread_responses_close_the_connection() {
     let narrow = FabricOptions { queue_bytes_max: 256 * 1024, ..options() };
     let one = Node::start_with(identity(1, 1), narrow, "127.0.0.1:0").await;
