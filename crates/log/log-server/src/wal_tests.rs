@@ -6,6 +6,7 @@ use std::os::unix::fs::FileExt as _;
 use super::*;
 use futures::executor::block_on;
 use proptest::prelude::*;
+use proptest::test_runner::{TestCaseResult, TestRunner};
 
 fn options(is_salted: bool) -> WalOptions {
     WalOptions {
@@ -221,13 +222,20 @@ fn wal_files_of_the_previous_version_are_continued_and_replaced() {
     assert_eq!(frames, [b"one".to_vec(), b"two".to_vec(), b"three".to_vec()]);
 }
 
-proptest! {
-    // Each case syncs files, so there are fewer than elsewhere.
-    #![proptest_config(ProptestConfig::with_cases(ProptestConfig::default().cases.isqrt() * 3))]
+/// Checks a property with fewer cases than elsewhere, because each case syncs files. The macro `proptest!` would
+/// replace that number with `PROPTEST_CASES`.
+fn check_few<S: Strategy>(inputs: S, property: impl Fn(S::Value) -> TestCaseResult) {
+    let usual = ProptestConfig::with_source_file(file!());
+    let config = ProptestConfig { cases: usual.cases.isqrt() * 3, ..usual };
+    TestRunner::new(config).run(&inputs, property).unwrap();
+}
 
-    /// Damage anywhere is an error or cuts the write-ahead log short. It never changes a frame.
-    #[test]
-    fn a_damaged_file_yields_no_wrong_frame(sizes in prop::collection::vec(1usize..300, 1..4), at in 0u64..16 << 10, damage in prop::collection::vec(any::<u8>(), 1..40), is_salted: bool) {
+/// Damage anywhere is an error or cuts the write-ahead log short. It never changes a frame.
+#[test]
+fn a_damaged_file_yields_no_wrong_frame() {
+    let sizes = prop::collection::vec(1usize..300, 1..4);
+    let damage = prop::collection::vec(any::<u8>(), 1..40);
+    check_few((sizes, 0u64..16 << 10, damage, any::<bool>()), |(sizes, at, damage, is_salted)| {
         let directory = tempfile::tempdir().unwrap();
         let (mut wal, _) = open_with(directory.path(), 0, is_salted).unwrap();
         let payloads: Vec<Vec<u8>> = sizes.iter().map(|size| vec![*size as u8; *size]).collect();
@@ -245,11 +253,16 @@ proptest! {
         if let Ok((_, frames)) = open_with(directory.path(), 0, is_salted) {
             prop_assert!(payloads.starts_with(&frames));
         }
-    }
+        Ok(())
+    });
+}
 
-    /// Acknowledged frames survive any damage to the bytes after the last one.
-    #[test]
-    fn acked_frames_survive_any_tear(sizes in prop::collection::vec(0usize..5000, 1..20), torn in prop::collection::vec(any::<u8>(), 0..2000)) {
+/// Acknowledged frames survive any damage to the bytes after the last one.
+#[test]
+fn acked_frames_survive_any_tear() {
+    let sizes = prop::collection::vec(0usize..5000, 1..20);
+    let torn = prop::collection::vec(any::<u8>(), 0..2000);
+    check_few((sizes, torn), |(sizes, torn)| {
         let directory = tempfile::tempdir().unwrap();
         let (mut wal, _) = open(directory.path(), 0).unwrap();
         let payloads: Vec<Vec<u8>> = sizes.iter().map(|size| vec![*size as u8; *size]).collect();
@@ -265,5 +278,6 @@ proptest! {
         drop(file);
         let (_, frames) = open(directory.path(), 0).unwrap();
         prop_assert_eq!(frames, payloads);
-    }
+        Ok(())
+    });
 }
