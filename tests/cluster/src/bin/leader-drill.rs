@@ -1,9 +1,9 @@
 //! Fails if leaders move without need. No leader may move under full load. When a node pauses, each leader may move
-//! once, and a second time only if the balance requires it (see [`is_needed`]).
+//! once, and a second time only if the balance requires it (see [`needless_moves`]).
 //!
 //! Prints the slowest call and the moved leaders of each step. Start it with `scripts/leader-drill`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
@@ -70,6 +70,9 @@ async fn full_load(arguments: &Arguments) -> usize {
         begun.elapsed(),
         calls as u64 / begun.elapsed().as_secs().max(1)
     );
+    if !moves.is_empty() {
+        explain(&drill.cluster);
+    }
     drill.finish().await;
     moves.values().map(Vec::len).sum()
 }
@@ -91,9 +94,11 @@ async fn pauses(arguments: &Arguments) -> usize {
         drill.cluster.resume(node);
         let moves = history.settled(&drill.cluster, observer).await;
         drill.clients.expect_up(node);
-        let unmoved = before.iter().filter(|(partition, _)| !moves.contains_key(partition));
-        let with_unmoved: BTreeSet<NodeId> = unmoved.map(|(_, leader)| *leader).collect();
-        too_often += moves.values().filter(|nodes| !is_needed(nodes, &with_unmoved)).count();
+        let needless = needless_moves(&before, &moves, drill.cluster.len());
+        if needless > 0 {
+            explain(&drill.cluster);
+        }
+        too_often += needless;
         let (slowest, _) = drill.clients.take_longest_wait();
         println!(
             "node {} paused for {length:?}: slowest call at another node {slowest:?}, moved leaders {moves:?}",
@@ -104,17 +109,35 @@ async fn pauses(arguments: &Arguments) -> usize {
     too_often
 }
 
-/// Whether one pause justifies that the leader of a partition moved to each of `nodes` in turn. The nodes in
-/// `with_unmoved` have led some other partition all the time.
+/// Counts the partitions whose leader has moved more often than one pause requires.
 ///
-/// A node that leads too many partitions must first give away those that have not moved, but it may have none. For
-/// example, N3 leads nothing for 30 seconds after its own pause. If N1 pauses in that time, N3 takes all 12 of its
+/// A node that leads more than its share must first give away partitions that have not moved, but it may have too few.
+/// For example, N3 leads nothing for 30 seconds after its own pause. If N1 pauses in that time, N3 takes all 12 of its
 /// partitions, and later returns four of the same ones.
-fn is_needed(nodes: &[NodeId], with_unmoved: &BTreeSet<NodeId>) -> bool {
-    match nodes {
+fn needless_moves(before: &BTreeMap<u64, NodeId>, moves: &Moves, node_count: usize) -> usize {
+    let share = before.len() / node_count;
+    let had_no_choice = |node: &NodeId| {
+        let led_before = before.values().filter(|leader| *leader == node).count();
+        let has_unmoved = before.iter().any(|(partition, leader)| leader == node && !moves.contains_key(partition));
+        let kept = moves.values().filter(|leaders| leaders.last() == Some(node)).count();
+        led_before < share && !has_unmoved && kept >= share
+    };
+    let is_needed = |leaders: &[NodeId]| match leaders {
         [_] => true,
-        [first, second] => first != second && !with_unmoved.contains(first),
+        [first, second] => first != second && had_no_choice(first),
         _ => false,
+    };
+    moves.values().filter(|leaders| !is_needed(leaders)).count()
+}
+
+/// Prints the warnings of each node, and what its controller has seen. The logs are deleted with the cluster.
+fn explain(cluster: &Cluster) {
+    for node in 0..cluster.len() {
+        for line in cluster.output(node).lines() {
+            if ["abide_controller", "WARN", "ERROR"].iter().any(|marker| line.contains(marker)) {
+                eprintln!("{}: {line}", cluster.name(node));
+            }
+        }
     }
 }
 
