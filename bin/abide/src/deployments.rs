@@ -109,19 +109,17 @@ async fn remove(server: &Server, share: &DeploymentTraffic, force: bool, cli: &C
     let path = route(&["deployments", id]) + &parameters(&[("force", force.then_some("true"))]);
     server.admin(Method::DELETE, &path, None).await.map_err(|failure| {
         let lacks_handler = failure.has_code(ErrorCode::DeploymentHasHandler);
-        failure.advise(
-            409,
-            match share.services.iter().any(|service| service.percent > 0) {
-                true => "run `abide deployments` to see which deployments get new invocations".to_owned(),
-                false if lacks_handler => "keep the deployment running for this work, \
-                    or register a version that has the handler"
-                    .to_owned(),
-                false => format!(
-                    "run `abide invocations list --on {id} --status unfinished`, \
-                     or `abide deployments move {id} --to DEPLOYMENT`"
-                ),
-            },
-        )
+        let advice = if share.services.iter().any(|service| service.percent > 0) {
+            "run `abide deployments` to see which deployments get new invocations".to_owned()
+        } else if lacks_handler {
+            "keep the deployment running for this work, or register a version that has the handler".to_owned()
+        } else {
+            format!(
+                "run `abide invocations list --on {id} --status unfinished`, \
+                 or `abide deployments move {id} --to DEPLOYMENT`"
+            )
+        };
+        failure.advise(409, advice)
     })?;
     Ok(if cli.json { json_lines([json!({"id": id, "action": "remove"})]) } else { format!("{id} removed\n") })
 }
