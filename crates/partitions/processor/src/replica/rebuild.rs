@@ -157,8 +157,8 @@ async fn try_sources(context: &Context, store: &mut PartitionStore, cause: &Caus
         }
         if other_voters(context, partition).is_empty() && failures.is_empty() && requirement.first > Lsn::ZERO {
             let lost = PartitionError::Lost { first: requirement.first };
-            // Any other worker may still return with a former store.
-            if context.view().nodes.with_role(Role::Worker).count() == 1 {
+            // Any other node may still return with a former store, also one that lacks the role of a worker at present.
+            if context.view().nodes.members().count() == 1 {
                 return Err(lost);
             }
             failures.push(lost.to_string());

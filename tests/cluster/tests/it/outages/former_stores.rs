@@ -5,7 +5,7 @@ use std::fs;
 use abide_test_cluster::{drill, observe};
 use serde_json::json;
 
-use super::site::Site;
+use super::site::{STORAGE_ROLES, Site};
 
 const DELETED: &str = "deleted its store";
 
@@ -92,6 +92,20 @@ async fn the_former_store_of_an_idle_partition_needs_no_takeover() {
         site.start_nodes(&former[..quorum]);
         site.call().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_only_worker_waits_for_a_node_with_wrong_roles() {
+    let mut site = Site::start(2, "1").await;
+    let (_, spares) = site.voters_and_spares().await;
+    let former = strand(&mut site).await;
+    site.set_roles(former[0], r#"["log-server"]"#);
+    site.start_nodes(&former);
+    observe::logged(&site.cluster, spares[0], "there is no other replica").await;
+    site.cluster.kill(former[0]);
+    site.set_roles(former[0], STORAGE_ROLES);
+    site.start_nodes(&former);
+    site.call().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
