@@ -68,8 +68,8 @@ impl End {
                 return Some(committed.payload == received);
             }
         }
-        // Nobody tells the log servers of an open segment that its last record is committed. The new replicas cannot,
-        // because they take no log over while they wait for this store.
+        // The log servers of an open segment may not know that its last record is committed. The new replicas do not
+        // tell them, because they take no log over while they wait for this store.
         let is_committed = end.is_none() && is_on_write_quorum(context, segment, request, &received).await;
         is_committed.then_some(true)
     }
