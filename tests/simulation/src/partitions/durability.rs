@@ -99,7 +99,7 @@ impl Durability {
         Past(self.logs.lock().clone())
     }
 
-    /// Notes that all directories were put back. The repository keeps its later snapshots.
+    /// Notes that all directories were put back. The repository may keep its later snapshots.
     pub(super) fn return_to(&self, Past(mut past): Past) {
         for (partition, log) in self.logs.lock().iter_mut() {
             let mut earlier = past.remove(partition).unwrap_or_default();

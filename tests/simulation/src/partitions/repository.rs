@@ -3,12 +3,13 @@
 
 use std::error::Error;
 use std::fs;
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use abide_partition_store::Exported;
 use abide_snapshots::{Pointer, SnapshotMetadata};
 use abide_types::{Lsn, PartitionId};
+use tempfile::TempDir;
 
 /// The folder with the files of a partition's snapshots, and its name during an outage.
 const FILES: &str = "files";
@@ -97,11 +98,42 @@ impl Repository {
         }
     }
 
+    /// Copies the snapshots of all partitions.
+    pub(super) fn copy(&self) -> TempDir {
+        let copy = tempfile::tempdir_in(&self.directory).expect("the directory belongs to this run");
+        copy_folder(&self.root(), copy.path()).expect("the directory belongs to this run");
+        copy
+    }
+
+    /// Replaces all snapshots with a copy.
+    pub(super) fn put_back(&self, copy: &TempDir) {
+        self.clear();
+        copy_folder(copy.path(), &self.root()).expect("the directory belongs to this run");
+    }
+
+    fn root(&self) -> PathBuf {
+        self.directory.join("snapshots")
+    }
+
     fn folder(&self, partition: PartitionId) -> PathBuf {
-        self.directory.join(format!("snapshots/{partition}"))
+        self.root().join(partition.to_string())
     }
 }
 
 fn files(folder: &Path) -> PathBuf {
     folder.join(if folder.join(HIDDEN).exists() { HIDDEN } else { FILES })
+}
+
+fn copy_folder(from: &Path, to: &Path) -> io::Result<()> {
+    fs::create_dir_all(to)?;
+    for entry in fs::read_dir(from)? {
+        let entry = entry?;
+        let target = to.join(entry.file_name());
+        if entry.file_type()?.is_dir() {
+            copy_folder(&entry.path(), &target)?;
+        } else {
+            fs::copy(entry.path(), target)?;
+        }
+    }
+    Ok(())
 }

@@ -6,6 +6,8 @@
 
 use std::time::Duration;
 
+use abide_processor::DurabilityMode;
+
 use super::backups::run_lost_jobs_again;
 use super::losses::wait_for_snapshots;
 use super::waits::{MOVED_MAX, wait_until_complete};
@@ -23,6 +25,9 @@ pub(crate) fn put_back(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), 
     let engines = &parts.engines[..cluster.count()];
     let metadata = (0..cluster.count()).map(|host| cluster.copy_disk(host)).collect();
     let data = Vec::from_iter(engines.iter().map(Engine::copy));
+    // In this mode, some effects can be in a snapshot alone, so the manual says to copy the repository too.
+    let needs_snapshots = parts.settings().snapshot_options.durability == DurabilityMode::SnapshotOnly;
+    let snapshots = needs_snapshots.then(|| parts.durability.repository.copy());
     let past = parts.durability.past();
     // With one start, both histories have the same epochs.
     for _ in 0..cluster.random().one_of([1, 1, 3]) {
@@ -36,6 +41,9 @@ pub(crate) fn put_back(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), 
     stop_all(cluster, parts)?;
     cluster.restore_all_disks(metadata);
     engines.iter().zip(data).for_each(|(engine, copy)| engine.put_back(copy));
+    if let Some(snapshots) = &snapshots {
+        parts.durability.repository.put_back(snapshots);
+    }
     parts.durability.return_to(past);
     run_lost_jobs_again(cluster, parts)?;
     // During an outage, no new snapshot replaces the abandoned ones while the logs pass their positions.
