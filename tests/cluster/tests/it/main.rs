@@ -25,6 +25,7 @@ mod ingress;
 mod interventions;
 mod lifecycle;
 mod limits;
+mod long_life;
 mod memory;
 mod metrics;
 mod observability;

@@ -1,0 +1,1 @@
+//! Many rules, schedules and other things that users add.

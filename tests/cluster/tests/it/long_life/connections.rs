@@ -1,0 +1,1 @@
+//! Connections and outputs that stay open for months.

@@ -1,0 +1,1 @@
+//! The removal of deployments that nothing needs.

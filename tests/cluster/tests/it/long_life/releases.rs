@@ -1,0 +1,1 @@
+//! Thousands of releases of an application.

@@ -1,0 +1,1 @@
+//! Nodes that restart often, or that leave for good.
