@@ -157,6 +157,8 @@ features! {
     RecordedSnapshots = Announced("recorded-snapshots"),
     /// Runners can connect to nodes, and deployments can have the scheme `connect`.
     DialIn = Announced("dial-in"),
+    /// The schema document has each distinct handler and service once, and deployments refer to them.
+    SharedDefinitions = Announced("shared-definitions"),
 }
 
 impl Feature {
