@@ -19,6 +19,20 @@ pub struct Release {
 }
 
 impl Release {
+    /// The commit of 0.3.0.
+    pub const V0_3: &str = "09ad67a";
+    /// The commit of 0.4.0.
+    pub const V0_4: &str = "80deabb";
+    /// The commit of 0.5.0.
+    pub const V0_5: &str = "2b9730d";
+    /// The commit of 0.6.0.
+    pub const V0_6: &str = "461b511";
+
+    /// The server of a released commit. Panics if it is missing.
+    pub fn server(commit: &str) -> PathBuf {
+        Release { commit: commit.to_owned() }.programs().path("abide-server")
+    }
+
     /// All recorded releases.
     pub fn all() -> Vec<Release> {
         let folders = fs::read_dir(releases()).expect("list the releases");

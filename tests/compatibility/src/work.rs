@@ -13,6 +13,8 @@ use crate::nodes::Nodes;
 use crate::script::{Request, Script, attach, has_status, operation, text};
 use crate::services::{Job, Wait};
 
+const CLOSED_KEY: &str = "key:Account/closed";
+
 /// Work in flight.
 pub(crate) struct Work<'a> {
     nodes: &'a Nodes,
@@ -32,7 +34,7 @@ impl<'a> Work<'a> {
         let rule = json!([{ "pattern": "tenant", "limits": { "concurrency": 1 } }]);
         work.now(Request::new("admin PUT /limits/rules").body(rule)).await;
         if has_schedules {
-            work.now(pause_key(true).once_enabled()).await;
+            work.now(pause(CLOSED_KEY, true).once_enabled()).await;
         }
         nodes.register().await;
         if has_schedules {
@@ -75,7 +77,60 @@ impl<'a> Work<'a> {
             work.repaired_tree().await;
             work.restarted_workflow().await;
         }
+        if nodes.has_route("/invocations/{invocation_id}/dismiss").await {
+            work.dismissed_failure().await;
+            work.successor().await;
+            work.counted_retry().await;
+            work.paused_key_in_a_scope().await;
+            work.streaming_deployment().await;
+        }
         work.script
+    }
+
+    /// A failure that has left its incident.
+    async fn dismissed_failure(&mut self) {
+        let id = self.run("dismissed", Wait::RefusedStep, "completed").await;
+        self.now(operation(&id, "dismiss")).await;
+        let why = Request::new(format!("admin GET /api/v1/invocations/{id}/why"));
+        self.repeat(why.returns(json!({ "links": [{ "dismissed": true }] }))).await;
+    }
+
+    /// An invocation that names its restart.
+    async fn successor(&mut self) {
+        let id = self.run("original", Wait::Nothing, "completed").await;
+        let successor = text(&self.now(operation(&id, "restart-as-new")).await["new_invocation_id"]);
+        self.now(has_status(&successor, "completed")).await;
+        let original = Request::new(format!("admin GET /invocations/{id}"));
+        self.repeat(original.returns(json!({ "restarted_as": successor }))).await;
+    }
+
+    /// The count of retries, which remains after the invocation has ended.
+    async fn counted_retry(&mut self) {
+        let query = format!("select retries from sys_invocation where id = '{}'", self.ids["retrying"]);
+        self.repeat(Request::rows(&query, json!([{ "retries": 1 }]))).await;
+    }
+
+    /// A rule that pauses a key in one scope, but not in another.
+    async fn paused_key_in_a_scope(&mut self) {
+        const PATTERN: &str = "key:Account@shop/frozen";
+        self.now(pause(PATTERN, true)).await;
+        let rule = format!("select pattern from sys_rules where pattern = '{PATTERN}'");
+        self.repeat(Request::rows(&rule, json!([{ "pattern": PATTERN }]))).await;
+        let append = Request::new("ingress POST /restate/scope/shop/send/Account/frozen/append");
+        let id = self.send("frozen", append.body("a"), "pending").await;
+        let elsewhere = Request::new("ingress POST /restate/scope/other/call/Account/frozen/append");
+        self.later(elsewhere.body("b").returns("b"));
+        self.later(has_status(&id, "pending"));
+        self.later(pause(PATTERN, false));
+        self.ends("frozen", "a", &[]);
+    }
+
+    /// A deployment that may stream over HTTP/1.1.
+    async fn streaming_deployment(&mut self) {
+        let path = format!("/deployments/{}", self.ids["standby"]);
+        let setting = json!({ "stream_http_11": true });
+        self.now(Request::new(format!("admin PATCH {path}")).body(&setting)).await;
+        self.repeat(Request::new(format!("admin GET {path}")).until(setting)).await;
     }
 
     /// An object whose key also exists outside its scope.
@@ -199,6 +254,7 @@ impl<'a> Work<'a> {
         let pinned = format!("select pinned_deployment_id as id from sys_invocation where id = '{id}'");
         self.repeat(Request::rows(&pinned, json!([{ "id": standby }]))).await;
         self.ends("moved", "before (slept) after", &["last"]);
+        self.ids.insert("standby".to_owned(), standby);
 
         let ramp = Request::new(format!("admin PUT /api/v1/deployments/{candidate}/traffic"));
         self.now(ramp.body(json!({ "steps": [25, 100], "every": "36500d" }))).await;
@@ -362,7 +418,7 @@ impl<'a> Work<'a> {
         let append = Request::new("ingress POST /Account/closed/append/send");
         let id = self.send("closed", append.body("a"), "ready").await;
         self.later(has_status(&id, "ready"));
-        self.later(pause_key(false));
+        self.later(pause(CLOSED_KEY, false));
         self.ends("closed", "a", &[]);
     }
 
@@ -432,7 +488,7 @@ fn call_of(name: &str, wait: Wait) -> Wait {
     Wait::CallOf(Box::new(Job { name: name.to_owned(), wait }))
 }
 
-fn pause_key(paused: bool) -> Request {
-    let rules = json!([{ "pattern": "key:Account/closed", "paused": paused }]);
+fn pause(pattern: &str, paused: bool) -> Request {
+    let rules = json!([{ "pattern": pattern, "paused": paused }]);
     Request::new("admin PATCH /limits/rules").body(rules)
 }

@@ -155,10 +155,19 @@ upgrades() {
 }
 
 rollback() {
-    helm install abide released/80deabb --values small.yaml --set image.tag=80deabb >/dev/null
+    return_to 80deabb 0.4.0
+    helm uninstall abide --wait >/dev/null
+    kubectl delete pvc --all >/dev/null
+    return_to 461b511 0.6.0
+}
+
+# Upgrades a release, rolls the upgrade back, and then repeats and finalizes it.
+return_to() {
+    local commit=$1 version=$2
+    helm install abide "released/$commit" --values small.yaml --set "image.tag=$commit" >/dev/null
     settles_with 3
     start_load
-    step "from 0.4.0"
+    step "from $version"
     upgrade_chart --set image.tag=current --wait
     settles_with 3
     eventually prints upgrade-not-finalized ctl status
@@ -166,7 +175,7 @@ rollback() {
     step "back"
     helm rollback abide --wait --timeout 4m >/dev/null
     settles_with 3
-    prints 0.4.0 ctl --version || fail "the pods do not run 0.4.0"
+    prints "$version" ctl --version || fail "the pods do not run $version"
     check_load
     step "forward, and through the finalization"
     upgrade_chart --set image.tag=current --wait

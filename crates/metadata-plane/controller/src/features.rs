@@ -100,6 +100,17 @@ mod tests {
     }
 
     #[test]
+    fn a_feature_without_a_new_version_also_waits_for_a_day() {
+        let released = ClusterDocument { state_machine: 10, ..ClusterDocument::default() };
+        let nodes = members(&[(10, "a"), (10, "a")]);
+        assert!(may_be_due(&released, &nodes));
+        let (waiting, upgrade) = due(&released, &Upgrade::default(), &nodes, Timestamp(0), true).unwrap();
+        assert_eq!(waiting, released);
+        let (enabled, _) = due(&waiting, &upgrade, &nodes, Timestamp(24 * 3_600_000), true).unwrap();
+        assert_eq!(enabled, ClusterDocument { features: ["a".to_owned()].into(), ..released });
+    }
+
+    #[test]
     fn a_downgrade_resets_the_time_even_if_it_is_not_seen_and_a_restart_does_not() {
         for (starts, expected) in [(1, 24), (2, 34)] {
             let restart = |hour, node: &mut NodeEntry| {

@@ -1,4 +1,4 @@
-//! Metadata servers of release 0.5.0, which has an alpha version of openraft, work together with current ones.
+//! Released metadata servers work together with current ones. Release 0.5.0 has an alpha version of openraft.
 
 use std::path::{Path, PathBuf};
 
@@ -14,23 +14,46 @@ const ENTRIES_KEPT: u64 = 1000;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_current_server_follows_and_replaces_servers_of_release_0_5() {
-    mix(&released_server(), &Programs::current().path("abide-server")).await;
+    let released = Release::server(Release::V0_5);
+    mix(create(&released).await, &released, &current_server()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_server_of_release_0_5_follows_and_replaces_current_servers() {
-    mix(&Programs::current().path("abide-server"), &released_server()).await;
+    let released = Release::server(Release::V0_5);
+    mix(create(&released).await, &current_server(), &released).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn release_0_5_reads_a_cluster_that_was_recovered_before_the_finalization() {
+    recover_and_return(&Release::server(Release::V0_5)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_current_server_follows_and_replaces_servers_of_release_0_6() {
+    let released = Release::server(Release::V0_6);
+    mix(create(&released).await, &released, &current_server()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_server_of_release_0_6_follows_and_replaces_current_servers() {
+    let released = Release::server(Release::V0_6);
+    mix(create(&released).await, &current_server(), &released).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn release_0_6_reads_a_cluster_that_was_recovered_before_the_finalization() {
+    recover_and_return(&Release::server(Release::V0_6)).await;
+}
+
+async fn recover_and_return(released: &Path) {
     let mut cluster = Cluster::prepare(NODES, Options::small());
-    restart_all(&mut cluster, &released_server()).await;
+    restart_all(&mut cluster, released).await;
     drill::register(&cluster).await;
     assert_eq!(drill::add(&cluster, 0, "counter", 1).await, 1);
     wait_until_equal(&cluster).await;
     cluster.terminate(2).await;
-    start(&mut cluster, 2, &Programs::current().path("abide-server")).await;
+    start(&mut cluster, 2, &current_server()).await;
     for node in [0, 1] {
         cluster.kill(node);
         cluster.wipe(node);
@@ -42,20 +65,24 @@ async fn release_0_5_reads_a_cluster_that_was_recovered_before_the_finalization(
     assert!(recovered.is_success(), "{recovered:?}");
     assert_eq!(drill::add(&cluster, 2, "counter", 2).await, 2);
     observe::healthy(&cluster).await;
-    restart_all(&mut cluster, &released_server()).await;
+    restart_all(&mut cluster, released).await;
     assert_eq!(drill::add(&cluster, 0, "counter", 3).await, 3);
 }
 
-fn released_server() -> PathBuf {
-    Release { commit: "2b9730d".to_owned() }.programs().path("abide-server")
+fn current_server() -> PathBuf {
+    Programs::current().path("abide-server")
+}
+
+/// Creates a cluster with a released server, so that no later format is enabled.
+async fn create(released: &Path) -> Cluster {
+    let options = Options::small().with_config("metadata-server.log-trim-threshold = 100");
+    let mut cluster = Cluster::prepare(NODES, options);
+    restart_all(&mut cluster, released).await;
+    cluster
 }
 
 /// Changes a cluster from the `first` server to the `second`, so that each kind of message passes between them.
-async fn mix(first: &Path, second: &Path) {
-    let options = Options::small().with_config("metadata-server.log-trim-threshold = 100");
-    let mut cluster = Cluster::prepare(NODES, options);
-    // The release creates the cluster, so that no later format is enabled.
-    restart_all(&mut cluster, &released_server()).await;
+async fn mix(mut cluster: Cluster, first: &Path, second: &Path) {
     restart_all(&mut cluster, first).await;
 
     // A follower gets the second server, and a snapshot from the first.

@@ -1,10 +1,12 @@
 //! Rolling restarts and upgrades, during which no request may fail. The upgrades need `scripts/released-programs`.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use abide_test_cluster::drill::{self, wait_until_known};
 use abide_test_cluster::{Api, Clients, Cluster, Load, Options, large_values, observe};
 use abide_test_compatibility::{Draws, Programs, Release, compare_replicas};
+use abide_types::Feature;
 use http::Method;
 use serde_json::{Value, json};
 
@@ -19,14 +21,23 @@ async fn a_rolling_restart_fails_no_request() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_rolling_upgrade_with_a_downgrade_fails_no_request() {
-    let new = Programs::current().path("abide-server");
-    for release in Release::all() {
-        let old = release.programs().path("abide-server");
-        // A downgrade must be possible halfway. The last restart reads what the upgraded cluster has written.
-        let steps = [(0, &*new), (1, &new), (1, &old), (1, &new), (2, &new), (0, &new)];
-        roll(&old, &steps).await;
+async fn a_rolling_upgrade_from_release_0_6_fails_no_request() {
+    roll_with_a_downgrade(Release::V0_6).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rolling_upgrade_from_any_other_release_fails_no_request() {
+    for release in Release::all().iter().filter(|release| release.commit != Release::V0_6) {
+        roll_with_a_downgrade(&release.commit).await;
     }
+}
+
+async fn roll_with_a_downgrade(commit: &str) {
+    let old = Release::server(commit);
+    let new = Programs::current().path("abide-server");
+    // A downgrade must be possible halfway. The last restart reads what the upgraded cluster has written.
+    let steps = [(0, &*new), (1, &new), (1, &old), (1, &new), (2, &new), (0, &new)];
+    roll(&old, &steps).await;
 }
 
 /// Stops a node gracefully. Releases up to 0.4.0 close their port with a packet filter, which new kernels refuse without
@@ -124,8 +135,23 @@ async fn start(server: &Path, environment: &[(String, String)]) -> (Cluster, Cli
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_upgrade_can_be_undone_until_it_is_finalized() {
-    let old = Release { commit: "80deabb".to_owned() }.programs().path("abide-server");
+async fn an_upgrade_from_release_0_4_can_be_undone_until_it_is_finalized() {
+    undo_and_finalize(Release::V0_4, 8).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_upgrade_from_release_0_5_can_be_undone_until_it_is_finalized() {
+    undo_and_finalize(Release::V0_5, 9).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_upgrade_from_release_0_6_can_be_undone_until_it_is_finalized() {
+    undo_and_finalize(Release::V0_6, 10).await;
+}
+
+/// Upgrades a cluster from a release with this version of the state machine, returns to it, and upgrades it for good.
+async fn undo_and_finalize(commit: &str, state_machine: u32) {
+    let old = Release::server(commit);
     let new = Programs::current().path("abide-server");
     let folder = tempfile::tempdir().expect("a temporary folder");
     let url = |name| format!("file://{}/{name}", folder.path().display());
@@ -137,22 +163,35 @@ async fn an_upgrade_can_be_undone_until_it_is_finalized() {
     let first = observe::rows(&cluster, "upgrade status", waits).await;
     observe::healthy(&cluster).await;
     observe::problem(&cluster, 0, "upgrade-not-finalized").await;
+    Draws::register(&cluster).await;
+    let registered = deployments(&cluster, 0).await;
     cluster.operator(&["backup", "create", "--to", &url("backups")]).await;
 
     let logged = cluster.output(2).len();
     switch(&mut cluster, &users, &old).await;
-    assert!(cluster.output(2)[logged..].contains("restored from a snapshot"), "0.4.0 reads the new snapshots");
+    assert!(cluster.output(2)[logged..].contains("restored from a snapshot"), "the release reads the new snapshots");
+    assert_eq!(deployments(&cluster, 2).await, registered, "the release reads the new deployment");
     cluster.operator(&["backup", "verify", "--at", &url("backups")]).await;
 
     switch(&mut cluster, &users, &new).await;
     let second = observe::rows(&cluster, "upgrade status", waits).await;
     assert!(first[0]["finalize_at"].as_u64() < second[0]["finalize_at"].as_u64(), "{first:?} {second:?}");
+    let formats = cluster.operator("config get").await.remove(0);
+    assert_eq!(formats["state_machine"], state_machine);
+    assert!(!has_newest_feature(&formats["features"]), "{formats}");
+    assert!(has_newest_feature(&second[0]["waiting"]), "{second:?}");
     assert_eq!(cluster.operator("upgrade hold").await[0]["finalize_at"], Value::Null);
     cluster.terminate(2).await;
     let refused = cluster.tool(0, "upgrade finalize --yes").await;
     assert!(refused.stderr.contains("the new version does not run on N"), "{refused:?}");
     cluster.start_node(2);
     observe::succeeds(&cluster, 0, "upgrade finalize --yes").await;
+    observe::rows(&cluster, "upgrade status", |rows| rows[0]["state"] == "finalized").await;
+    let formats = observe::rows(&cluster, "config get", |rows| has_newest_feature(&rows[0]["features"])).await;
+    let newest_version = Feature::ALL.iter().filter_map(|feature| feature.version()).max();
+    assert_eq!(formats[0]["state_machine"], json!(newest_version));
+    Draws::register(&cluster).await;
+    let registered = deployments(&cluster, 0).await;
 
     cluster.terminate(2).await;
     cluster.set_program(2, old);
@@ -161,34 +200,22 @@ async fn an_upgrade_can_be_undone_until_it_is_finalized() {
     cluster.set_program(2, new);
     cluster.kill_and_restart(2).await;
     users.wait_for_progress("after the finalization").await;
+    assert_eq!(deployments(&cluster, 2).await, registered);
     users.pause_during(compare_replicas(&cluster, Options::FEW_PARTITIONS)).await;
     users.stop_and_audit().await;
+    cluster.assert_running();
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn an_upgraded_cluster_returns_to_release_0_5() {
-    let old = Release { commit: "2b9730d".to_owned() }.programs().path("abide-server");
-    let new = Programs::current().path("abide-server");
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    let url = |name| format!("file://{}/{name}", folder.path().display());
-    let snapshots = ("ABIDE_WORKER__SNAPSHOTS__DESTINATION".to_owned(), url("snapshots"));
-    let (mut cluster, users) = start(&old, &[snapshots]).await;
+/// Whether a list of names has a feature that no release supports.
+fn has_newest_feature(names: &Value) -> bool {
+    names.as_array().expect("a list of names").contains(&json!(Feature::SharedDefinitions.name()))
+}
 
-    switch(&mut cluster, &users, &new).await;
-    observe::healthy(&cluster).await;
-    cluster.operator(&["backup", "create", "--to", &url("backups")]).await;
-
-    let logged = cluster.output(2).len();
-    switch(&mut cluster, &users, &old).await;
-    assert!(cluster.output(2)[logged..].contains("restored from a snapshot"), "0.5.0 reads the new snapshots");
-    cluster.operator(&["backup", "verify", "--at", &url("backups")]).await;
-
-    switch(&mut cluster, &users, &new).await;
-    assert_eq!(cluster.operator("config get").await[0]["state_machine"], 9);
-    observe::succeeds(&cluster, 0, "upgrade finalize --yes").await;
-    observe::rows(&cluster, "config get", |rows| rows[0]["state_machine"].as_u64() > Some(9)).await;
-    users.stop_and_audit().await;
-    cluster.assert_running();
+/// The services and their revisions, by deployment.
+async fn deployments(cluster: &Cluster, node: usize) -> BTreeMap<String, Value> {
+    let listed = cluster.ask(node, Method::GET, "/deployments", &Value::Null).await.expect_success();
+    let deployments = listed["deployments"].as_array().expect("a list of deployments");
+    deployments.iter().map(|deployment| (deployment["id"].to_string(), deployment["services"].clone())).collect()
 }
 
 /// Takes snapshots, and then gives each node another server. The last node is killed and loses its partition stores.
@@ -223,8 +250,7 @@ async fn switch(cluster: &mut Cluster, users: &Clients, server: &Path) {
 /// first rule and end under the second.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_move_continues_across_a_rolling_upgrade() {
-    let commit = "09ad67a".to_owned();
-    let old = Release { commit }.programs().path("abide-server");
+    let old = Release::server(Release::V0_3);
     let (mut cluster, users) = start(&old, &[]).await;
     large_values::write(&cluster).await;
     // The successor copies too slowly to finish before the upgrade does.

@@ -39,6 +39,7 @@ const COMMANDS: &[(Propose, u32, usize)] = &[
     (mutate_entry, 7, 4),
     (change_stream, 8, 4),
     (continue_failed, 9, 8),
+    (dismiss, 10, 4),
 ];
 
 pub fn random(leader: &Proposer) -> Option<Kind> {
@@ -138,6 +139,18 @@ fn operate(leader: &Proposer) -> Option<Kind> {
         } else {
             Bytes::new()
         },
+        ..Default::default()
+    }))
+}
+
+/// Most dismissals name a completed invocation, because the others are refused.
+fn dismiss(leader: &Proposer) -> Option<Kind> {
+    let has_any_status = leader.one_in(5);
+    let (id, _) = leader.invocation(|row| has_any_status || row.status() == Status::Completed)?;
+    Some(Kind::Operate(state::Operate {
+        id: id.into(),
+        operation: Operation::Dismiss.into(),
+        request_id: leader.request_id(),
         ..Default::default()
     }))
 }
@@ -319,6 +332,7 @@ fn continue_failed(leader: &Proposer) -> Option<Kind> {
         reopened: reopened.collect(),
         is_repair: !leader.one_in(4),
         caller: leader.one_of([Bytes::new(), any_id()]),
+        accepts_dismissal: leader.since(10) && leader.one_in(2),
         ..Default::default()
     };
     let uuid = u128::from(leader.below(u64::MAX)).pow(2).to_be_bytes();
