@@ -6,6 +6,7 @@ use abide_access::{Action, Denied, Grant, Handler, Sender, Target, Visible};
 use abide_inspection::search::Search;
 use abide_listener::ClientInfo;
 use abide_partition_client::ObjectId;
+use abide_partition_client::api::InvocationInfo;
 use abide_types::InvocationId;
 use axum::extract::{FromRequestParts, Request, State};
 use axum::middleware::Next;
@@ -211,7 +212,10 @@ pub(crate) async fn allow_invocation(
         Some(id) => context.engine.get(id).await.ok().flatten(),
         None => None,
     };
-    if found.is_some_and(|info| sender.may_in(action, info.id, &info.target, info.scope.as_deref())) {
+    let may_use = |info: &InvocationInfo| sender.may_in(action, &info.target, info.tenant.as_deref());
+    if let Some(info) = found
+        && context.engine.partitions().if_allowed(info, &may_use).await.is_some()
+    {
         return Ok(());
     }
     // The error must not reveal whether the invocation exists, or its handler.

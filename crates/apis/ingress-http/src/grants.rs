@@ -5,6 +5,7 @@
 
 use abide_access::{AccessControl, Action, Sender, Target};
 use abide_partition_client::PartitionClient;
+use abide_partition_client::api::InvocationInfo;
 use abide_schema::Schema;
 use abide_types::{HandlerKind, InvocationId};
 
@@ -53,7 +54,7 @@ impl Grants<'_> {
         self.allow(&named.target())
     }
 
-    /// Checks whether the sender may call the handler of an invocation. Returns its scope if it had to read it.
+    /// Checks whether the sender may call the handler of an invocation. Returns its tenant if it had to read it.
     pub(crate) async fn allow_invocation(
         &self,
         id: InvocationId,
@@ -64,10 +65,14 @@ impl Grants<'_> {
         }
         let attempted = Attempted::Read;
         let found = partitions.get(id).await;
-        match found.map_err(|cause| IngressError::Routing { attempted, cause })? {
-            Some(info) if self.sender.may_in(Action::Call, id, &info.target, info.scope.as_deref()) => Ok(info.scope),
-            _ => self.allow(&Target::Cluster).map(|()| None),
+        let found = found.map_err(|cause| IngressError::Routing { attempted, cause })?;
+        let may_call = |info: &InvocationInfo| self.sender.may_in(Action::Call, &info.target, info.tenant.as_deref());
+        if let Some(info) = found
+            && let Some(allowed) = partitions.if_allowed(info, &may_call).await
+        {
+            return Ok(allowed.tenant);
         }
+        self.allow(&Target::Cluster).map(|()| None)
     }
 
     /// Whether the sender may call only some handlers.

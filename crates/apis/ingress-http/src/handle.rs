@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-use abide_access::{Action, Denied, Sender, Target};
+use abide_access::{Action, Denied, Handler, Sender, Target};
 use abide_listener::{BodyMemory, ByteBudget, ClientInfo, Parties, RequestBody, read_body};
 use abide_partition_client::api::{AttachOutcome, Finished, HeldMemory, NewInvocation, Outcome, RouteError};
 use abide_partition_client::instance_directory::InstanceDirectory;
@@ -205,13 +205,10 @@ impl IngressService {
     fn allow_reading(
         &self,
         sender: &Sender,
-        id: InvocationId,
         target: &InvocationTarget,
         scope: Option<&str>,
     ) -> Result<(), IngressError> {
-        let mut handler = sender.handler_of(id, target);
-        handler.scope = scope.or(handler.scope);
-        self.grants(sender).allow(&Target::Handler(handler))
+        self.grants(sender).allow(&Target::Handler(Handler::of_invocation(target, scope)))
     }
 
     /// Admits a request unless the limit of concurrent requests is reached.
@@ -499,13 +496,13 @@ impl IngressService {
         let attached = match read_mode {
             ReadMode::Attach => self.partitions.attach(id).await,
             ReadMode::Output => self.partitions.output(id).await,
-            ReadMode::Status => return self.invocation_status(sender, id).await,
+            ReadMode::Status => return self.invocation_status(sender, id, scope.as_deref()).await,
         };
         let attached = match attached.map_err(routing(Attempted::Read))? {
             // Clients can compute the ids of invocations with a key.
             AttachOutcome::Finished(finished) if self.schema().is_private(&finished.target) => AttachOutcome::NotFound,
             AttachOutcome::Finished(finished) => {
-                self.allow_reading(sender, id, &finished.target, scope.as_deref())?;
+                self.allow_reading(sender, &finished.target, scope.as_deref())?;
                 AttachOutcome::Finished(finished)
             }
             attached => attached,
@@ -521,12 +518,17 @@ impl IngressService {
         }
     }
 
-    async fn invocation_status(&self, sender: &Sender, id: InvocationId) -> Result<HandledRequest, IngressError> {
+    async fn invocation_status(
+        &self,
+        sender: &Sender,
+        id: InvocationId,
+        scope: Option<&str>,
+    ) -> Result<HandledRequest, IngressError> {
         let found = self.partitions.get(id).await;
         let found = found.map_err(routing(Attempted::Read))?;
         let info = found.filter(|info| !self.schema().is_private(&info.target));
         let mut info = info.ok_or(IngressError::InvocationNotFound)?;
-        self.allow_reading(sender, id, &info.target, info.scope.as_deref())?;
+        self.allow_reading(sender, &info.target, scope)?;
         let mut memory = HeldMemory::default();
         if let Some(Outcome::Failure(failure)) = &mut info.outcome {
             let whole = self.partitions.whole_failure(id).await;

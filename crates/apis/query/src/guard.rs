@@ -98,8 +98,7 @@ impl Gate {
         }
         for (id, info) in partitions.describe(&ids, DESCRIBE_TIMEOUT).await {
             let visible = &self.visible;
-            let is_visible =
-                info.is_some_and(|info| visible.covers_invocation(id, &info.target, info.scope.as_deref()));
+            let is_visible = info.is_some_and(|info| visible.covers_invocation(&info.target, info.tenant.as_deref()));
             self.known.insert(id, is_visible);
         }
     }

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::UNIX_EPOCH;
 
 use abide_audit::Event;
-use abide_types::{InvocationId, InvocationTarget};
+use abide_types::InvocationTarget;
 use http::{HeaderMap, Method, Uri, header};
 
 use crate::denied::Denied;
@@ -134,22 +134,10 @@ impl Sender {
         self.identity.allows(Action::Serve, &Target::Runners(name))
     }
 
-    /// Whether the sender may do something with an invocation, in any mode. `scope` is the one that its leader has
-    /// reported, because the id does not show a scope that equals the key.
-    pub fn may_in(&self, action: Action, id: InvocationId, target: &InvocationTarget, scope: Option<&str>) -> bool {
-        let handler = self.handler_of(id, target);
-        let target = Target::Handler(Handler { scope: scope.or(handler.scope), ..handler });
+    /// Whether the sender may do something with an invocation, in any mode. See [`Handler::of_invocation`].
+    pub fn may_in(&self, action: Action, target: &InvocationTarget, tenant: Option<&str>) -> bool {
+        let target = Target::Handler(Handler::of_invocation(target, tenant));
         self.identity.allows(action, &target).is_ok()
-    }
-
-    /// The handler of an invocation, with its scope if a grant of the sender names it.
-    pub fn handler_of<'a>(&'a self, id: InvocationId, target: &'a InvocationTarget) -> Handler<'a> {
-        match &self.identity {
-            Identity::Token(owner) => owner.handler_of(id, target),
-            Identity::Trusted(_) | Identity::Unknown(_) => {
-                Handler { service: &target.service, handler: Some(&target.handler), scope: None }
-            }
-        }
     }
 
     /// The event for the audit log.
@@ -220,16 +208,6 @@ impl Owner {
 
     pub(crate) fn is_valid_at(&self, now: u64) -> bool {
         self.expires_at_ms.is_none_or(|expires| now < expires)
-    }
-
-    /// The handler of an invocation, with its scope if a grant names it.
-    pub(crate) fn handler_of<'a>(&'a self, id: InvocationId, target: &'a InvocationTarget) -> Handler<'a> {
-        let mut scopes = self.grants.iter().filter_map(Grant::scope);
-        Handler {
-            service: &target.service,
-            handler: Some(&target.handler),
-            scope: scopes.find(|scope| target.is_in_scope(id, scope)),
-        }
     }
 
     /// The error that names the smallest sufficient grant.

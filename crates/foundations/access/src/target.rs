@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use abide_types::InvocationTarget;
+
 /// What an action applies to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Target<'a> {
@@ -24,6 +26,13 @@ pub struct Handler<'a> {
     pub handler: Option<&'a str>,
     /// The scope of the invocation.
     pub scope: Option<&'a str>,
+}
+
+impl<'a> Handler<'a> {
+    /// The handler of an invocation. `tenant` is the scope whose grants cover the invocation, according to its row.
+    pub fn of_invocation(target: &'a InvocationTarget, tenant: Option<&'a str>) -> Self {
+        Self { service: &target.service, handler: Some(&target.handler), scope: tenant }
+    }
 }
 
 impl fmt::Display for Target<'_> {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use abide_types::{InvocationId, InvocationTarget};
+use abide_types::InvocationTarget;
 
 use crate::denied::Denied;
 use crate::grant::Grant;
@@ -102,15 +102,9 @@ impl Visible {
         !self.is_limited() || self.limited_grants().any(covers)
     }
 
-    /// Whether an invocation is visible. If its leader has reported no `scope`, the id decides.
-    pub fn covers_invocation(&self, id: InvocationId, target: &InvocationTarget, scope: Option<&str>) -> bool {
-        match &self.limited_to {
-            None => true,
-            Some(owner) => {
-                let handler = owner.handler_of(id, target);
-                self.covers(Handler { scope: scope.or(handler.scope), ..handler })
-            }
-        }
+    /// Whether an invocation is visible. See [`Handler::of_invocation`].
+    pub fn covers_invocation(&self, target: &InvocationTarget, tenant: Option<&str>) -> bool {
+        self.covers(Handler::of_invocation(target, tenant))
     }
 
     /// The services to which all visible things belong. `None` if these can be any.

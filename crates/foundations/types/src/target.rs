@@ -130,9 +130,9 @@ impl InvocationTarget {
         InvocationId::new(partition_key, uuid)
     }
 
-    /// Whether an invocation of this target belongs to a scope. False in doubt: the partition key
-    /// is the same if the key of an object or workflow is equal to the name of the scope.
-    pub fn is_in_scope(&self, id: InvocationId, scope: &str) -> bool {
+    /// Whether an invocation has the partition key of a scope, and not because of its own key. It need not belong to
+    /// the scope: a callee can have that partition key from an object whose key equals the name of the scope.
+    pub fn is_placed_by_scope(&self, id: InvocationId, scope: &str) -> bool {
         self.key.as_deref() != Some(scope) && PartitionKey::of_scope(scope) == id.partition_key()
     }
 }
@@ -167,10 +167,10 @@ mod tests {
     #[test]
     fn a_key_is_not_mistaken_for_a_scope() {
         let object = target("counter", Some("eu"), "add", HandlerKind::Exclusive);
-        assert!(!object.is_in_scope(object.invocation_id(None, 7), "eu"));
+        assert!(!object.is_placed_by_scope(object.invocation_id(None, 7), "eu"));
         let service = target("greeter", None, "greet", HandlerKind::Plain);
-        assert!(service.is_in_scope(service.scoped_id(Some("eu"), None, 7), "eu"));
-        assert!(!service.is_in_scope(service.invocation_id(None, 7), "eu"));
+        assert!(service.is_placed_by_scope(service.scoped_id(Some("eu"), None, 7), "eu"));
+        assert!(!service.is_placed_by_scope(service.invocation_id(None, 7), "eu"));
     }
 
     #[test]
@@ -205,7 +205,7 @@ mod tests {
         let id = object.invocation_id(key, 0);
         assert_eq!(id.partition_key(), PartitionKey::of_key("k1"));
         let service = target("greeter", None, "greet", HandlerKind::Plain);
-        assert!(service.is_in_scope(service.scoped_id(Some("eu"), key, 0), "eu"));
+        assert!(service.is_placed_by_scope(service.scoped_id(Some("eu"), key, 0), "eu"));
     }
 
     #[test]

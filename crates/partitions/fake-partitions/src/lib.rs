@@ -422,6 +422,7 @@ fn completed(partition: PartitionId, id: InvocationId, finished: &Finished) -> I
         id,
         partition,
         scope: None,
+        tenant: None,
         target: finished.target.clone(),
         status: InvocationStatus::Completed,
         idempotency_key: None,

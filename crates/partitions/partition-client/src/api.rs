@@ -299,6 +299,9 @@ pub struct InvocationInfo {
     pub target: InvocationTarget,
     /// The scope. A leader of an older version reports it only in scans.
     pub scope: Option<String>,
+    /// The scope whose grants cover the invocation: its own, or for a nested call that of its caller. Check grants with
+    /// [`PartitionClient::if_allowed`](crate::PartitionClient::if_allowed), unless the invocation comes from a scan.
+    pub tenant: Option<String>,
     /// The status of the invocation.
     pub status: InvocationStatus,
     /// The client's idempotency key.

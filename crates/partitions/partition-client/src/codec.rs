@@ -333,6 +333,7 @@ fn info_to_wire(info: InvocationInfo) -> wire::Info {
     let invocation = state::Invocation {
         target: Some(state::Target::from(&info.target)),
         concurrency_scope: info.scope.map(|scope| Box::new(state::ConcurrencyScope { scope, limit_key: None })),
+        tenant: info.tenant.unwrap_or_default(),
         created_at: info.created_at.0,
         modified_at: info.modified_at.0,
         execute_at: info.execute_at.map_or(0, |at| at.0),
@@ -377,12 +378,15 @@ pub fn describe(
     status: InvocationStatus,
     invocation: &state::Invocation,
 ) -> InvocationInfo {
-    let target = invocation.target.clone().unwrap_or_default();
+    let target = InvocationTarget::from(&invocation.target.clone().unwrap_or_default());
+    let scope = invocation.concurrency_scope.as_ref().map(|scoped| scoped.scope.clone());
+    let tenant = scope.clone().or_else(|| tenant_of_nested_call(id, &target, invocation));
     InvocationInfo {
         id,
         partition,
-        target: InvocationTarget::from(&target),
-        scope: invocation.concurrency_scope.as_ref().map(|scoped| scoped.scope.clone()),
+        target,
+        scope,
+        tenant,
         status,
         idempotency_key: invocation.idempotency_key.clone(),
         invoked_by: InvocationId::from_bytes(&invocation.invoked_by),
@@ -399,6 +403,15 @@ pub fn describe(
     }
 }
 
+/// The tenant that owns an invocation without a scope. Both the stored tenant and the partition key must name it.
+///
+/// The partition key alone proves nothing: the callees of the object `Customer/acme` have the same one as those of the
+/// scope `acme`. The stored tenant alone would include the calls of objects that all tenants share.
+fn tenant_of_nested_call(id: InvocationId, target: &InvocationTarget, row: &state::Invocation) -> Option<String> {
+    let is_owned = !row.tenant.is_empty() && target.is_placed_by_scope(id, &row.tenant);
+    is_owned.then(|| row.tenant.clone())
+}
+
 /// The pinned deployment; `None` if its id is malformed.
 pub fn deployment_of(pinned: &state::Pinned) -> Option<DeploymentId> {
     DeploymentId::from_bytes(&pinned.deployment)
@@ -409,6 +422,26 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    #[test]
+    fn a_tenant_owns_a_call_without_a_scope_only_if_the_row_and_the_partition_key_name_it() {
+        for (placed_by, key, stored_tenant, owner) in [
+            ("acme", None, "acme", Some("acme")),
+            ("acme", None, "", None),
+            ("acme", None, "bolt", None),
+            ("", None, "", None),
+            ("acme", Some("acme"), "acme", None),
+            ("stock", Some("stock"), "acme", None),
+        ] {
+            let id = InvocationId::new(abide_types::PartitionKey::of_key(placed_by), [1; 16]);
+            let target = state::Target { key: key.map(str::to_owned), ..Default::default() };
+            let row = state::Invocation { target: Some(target), tenant: stored_tenant.into(), ..Default::default() };
+            let local = describe(id, PartitionId(0), InvocationStatus::Running, &row);
+            assert_eq!(local.tenant.as_deref(), owner, "{placed_by} {key:?} {stored_tenant}");
+            let remote = info_from_wire(info_to_wire(local), PartitionId(0)).expect("a valid message");
+            assert_eq!(remote.tenant.as_deref(), owner);
+        }
+    }
 
     /// Bytes that often decode: valid tags with arbitrary content.
     fn near_messages() -> impl Strategy<Value = Bytes> {

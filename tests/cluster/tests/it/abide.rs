@@ -4,6 +4,7 @@ mod commands;
 mod input;
 mod large_state;
 mod lists;
+mod nested_calls;
 mod scoped_objects;
 mod tokens;
 mod warnings;

@@ -1,6 +1,7 @@
 //! Tests that the data and the interfaces of released versions keep working.
 
 mod data;
+mod grants;
 mod interface;
 mod metadata;
 mod rolling;

@@ -239,8 +239,7 @@ async fn repair(context: &Context, sender: &Sender, ids: Vec<InvocationId>, aske
         }
     }
     let may_change = |info: &InvocationInfo| {
-        !sender.is_limited(Action::Operate)
-            || sender.may_in(Action::Operate, info.id, &info.target, info.scope.as_deref())
+        !sender.is_limited(Action::Operate) || sender.may_in(Action::Operate, &info.target, info.tenant.as_deref())
     };
     let planner = planner_for(context, &may_change, asked.clone());
     let repaired = planner.repair(allowed.clone(), &PlannedReplays::new(context, sender)).await;

@@ -154,7 +154,7 @@ impl Watcher {
                 continue;
             };
             let info = info.as_ref();
-            let info = info.filter(|info| self.visible.covers_invocation(*id, &info.target, info.scope.as_deref()));
+            let info = info.filter(|info| self.visible.covers_invocation(&info.target, info.tenant.as_deref()));
             let state = StateBody::new(*id, info);
             if self.sent.get(id) != Some(&state) {
                 self.sent.insert(*id, state.clone());

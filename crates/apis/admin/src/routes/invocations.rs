@@ -103,7 +103,7 @@ async fn list(
         status: query.status.as_deref().map(parse_status).transpose()?,
         limit: limit + 1,
     };
-    let may_read = |info: &InvocationInfo| visible.covers_invocation(info.id, &info.target, info.scope.as_deref());
+    let may_read = |info: &InvocationInfo| visible.covers_invocation(&info.target, info.tenant.as_deref());
     let mut found = context.engine.list(filter, &may_read).await?;
     let complete = found.len() <= limit;
     found.truncate(limit);

@@ -75,7 +75,7 @@ async fn plan_operation(
     let status = query.status.get_or_insert_with(|| usual.to_owned()).clone();
     let (search, after) = query.search()?;
     let limit = query.limit.unwrap_or(BATCH_MAX).clamp(1, BATCH_MAX);
-    let may_read = |info: &InvocationInfo| visible.covers_invocation(info.id, &info.target, info.scope.as_deref());
+    let may_read = |info: &InvocationInfo| visible.covers_invocation(&info.target, info.tenant.as_deref());
     let found = search_page(context.engine.partitions(), &search, &may_read, after, limit).await?;
     let matches = found.len() as u64;
     let next = found.get(limit - 1).map(|last| last.info.id.to_string());

@@ -205,8 +205,7 @@ impl<'a> PlannedReplays<'a> {
             return None;
         }
         let info = &stored.info;
-        if context.access.is_on() && !self.sender.may_in(Action::Operate, info.id, &info.target, info.scope.as_deref())
-        {
+        if context.access.is_on() && !self.sender.may_in(Action::Operate, &info.target, info.tenant.as_deref()) {
             return unknown("a replay calls the service, so it needs the right to restart");
         }
         let _permit = context.replays.running.acquire().await;

@@ -123,7 +123,7 @@ async fn search(
 ) -> Result<Response, AdminError> {
     let (search, after) = query.search()?;
     let limit = query.limit.unwrap_or(LIMIT_DEFAULT).min(LIMIT_MAX);
-    let may_read = |info: &InvocationInfo| visible.covers_invocation(info.id, &info.target, info.scope.as_deref());
+    let may_read = |info: &InvocationInfo| visible.covers_invocation(&info.target, info.tenant.as_deref());
     let partitions = context.engine.partitions();
     let (page, count, next) = if query.order == Order::Id || after.is_some() {
         let page = search_page(partitions, &search, &may_read, after, limit).await?;

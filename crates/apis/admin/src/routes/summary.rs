@@ -133,7 +133,7 @@ async fn summarize_visible(
         merged.next = merged.next.or(summary.next);
         merged.complete &= summary.complete;
     }
-    merged.latest.retain(|info| visible.covers_invocation(info.id, &info.target, info.scope.as_deref()));
+    merged.latest.retain(|info| visible.covers_invocation(&info.target, info.tenant.as_deref()));
     merged.latest.sort_unstable_by(|one, other| filter.compare(&Listed::from(one), &Listed::from(other)));
     let has_more = merged.next.is_some() || merged.latest.len() > filter.limit;
     merged.latest.truncate(filter.limit);

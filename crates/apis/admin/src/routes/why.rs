@@ -47,7 +47,7 @@ async fn why(
 ) -> Result<Json<Chain>, AdminError> {
     let id = parse_id(&id)?;
     let mut chain = explain(context.engine.partitions(), id).await?;
-    let is_hidden = |info: &InvocationInfo| !visible.covers_invocation(info.id, &info.target, info.scope.as_deref());
+    let is_hidden = |info: &InvocationInfo| !visible.covers_invocation(&info.target, info.tenant.as_deref());
     if let Some(hidden) = chain.links.iter().position(|(inspected, _)| is_hidden(&inspected.stored.info)) {
         chain.links.truncate(hidden);
         chain.end = ChainEnd::Cause;

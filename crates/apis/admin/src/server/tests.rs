@@ -308,6 +308,7 @@ fn info() -> InvocationInfo {
         id: known_id(),
         partition: PartitionId(0),
         scope: None,
+        tenant: None,
         target: InvocationTarget {
             service: "counter".to_owned(),
             key: Some("k".to_owned()),

@@ -212,6 +212,7 @@ fn status_of(status: InvocationStatus, outcome: Option<Outcome>) -> Response {
         partition: PartitionId(0),
         target: target("greeter"),
         scope: None,
+        tenant: None,
         status,
         idempotency_key: None,
         invoked_by: None,
