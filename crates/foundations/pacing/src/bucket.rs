@@ -106,6 +106,10 @@ impl TokenBucket {
     /// Returns a bucket with another rate. The starts that are available now stay available, up to the new burst.
     #[must_use]
     pub fn adjusted(&self, refill: RefillRate, now: Instant) -> Self {
+        // The conversion keeps only whole starts. At three a day, it could discard eight hours of waiting.
+        if refill == self.refill {
+            return self.clone();
+        }
         let missing = self.next.saturating_duration_since(now).as_nanos();
         let missing = missing.div_ceil(self.refill.interval.as_nanos());
         let missing = u32::try_from(missing).unwrap_or(u32::MAX);

@@ -11,7 +11,8 @@
 //! - A granted start expires a short time after the leader *asked* for it, so a late answer grants nothing. Starts can
 //!   still be used that much later, so the token bucket is smaller than the burst by the starts of this time.
 //! - A keeper grants only for a limited time after it appended a record that has since been committed. Its successor
-//!   first fences the log, then waits for this time, and begins with empty buckets.
+//!   first fences the log, then waits for this time, and begins with empty buckets. Under a wildcard, they fill a
+//!   second later, so such a rate holds across a takeover only for each second; see `rule_bucket`.
 //! - The module `leases` chooses both times. A keeper never uses longer ones than its successor would wait for.
 //! - A leader reports its running attempts with each request, and when attempts end. Until the next report, granted
 //!   starts count as running, and so do all attempts that a standing grant allows.
@@ -34,7 +35,6 @@ use std::num::NonZeroU32;
 use std::time::Duration;
 
 use abide_clock::Instant;
-use abide_pacing::TokenBucket;
 use abide_probe::{self as probe, Probe};
 use abide_schema::{Limits, Rate};
 use abide_types::PartitionId;
@@ -42,6 +42,7 @@ use abide_types::PartitionId;
 pub use self::leases::{LEASES, LeaseControl, Leases};
 pub use self::standing::Standing;
 use crate::leader_queue::{Claim, LeaderQueue};
+use crate::rule_bucket::{RuleBucket, Takeover};
 
 /// The shortest and the longest time between two requests of a leader for the same subject.
 const ASK_AGAIN: (Duration, Duration) = (Duration::from_millis(5), Duration::from_secs(1));
@@ -74,6 +75,24 @@ struct Waiter {
     until: Instant,
 }
 
+/// A subject, with what the keeper needs of its rule.
+#[derive(Debug, Clone, Copy)]
+pub struct LimitedSubject<'a> {
+    /// The name, such as `client:ada`.
+    pub name: &'a str,
+    /// The limits of the rule.
+    pub limits: &'a Limits,
+    /// Whether the pattern of the rule has a wildcard, such as `client:*`.
+    pub has_wildcard: bool,
+}
+
+impl<'a> LimitedSubject<'a> {
+    /// A subject that has a rule of its own.
+    pub fn named(name: &'a str, limits: &'a Limits) -> Self {
+        Self { name, limits, has_wildcard: false }
+    }
+}
+
 /// What a leader needs for a subject.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Need {
@@ -94,7 +113,9 @@ pub struct Need {
 struct SubjectCounters {
     rate: Option<(Rate, Option<NonZeroU32>)>,
     /// Exists if there is a rate.
-    bucket: Option<TokenBucket>,
+    bucket: Option<RuleBucket>,
+    /// Whether the pattern of the rule has a wildcard.
+    has_wildcard: bool,
     /// For each partition, an upper bound on its running attempts: those that it has reported, and those granted since.
     running: BTreeMap<PartitionId, u32>,
     queue: LeaderQueue<Waiter>,
@@ -118,10 +139,7 @@ struct Known {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Keeper {
     leases: Leases,
-    /// The time by which all former keepers have stopped granting. This keeper grants from then on.
-    begun: Instant,
-    /// The time by which all starts that former keepers granted have expired.
-    former_starts_end: Instant,
+    takeover: Takeover,
     /// When this keeper appended its last committed record. That commit proves that it still led the partition at this
     /// time.
     confirmed: Instant,
@@ -139,8 +157,7 @@ impl Keeper {
     pub fn new(leases: Leases, appended: Instant, now: Instant) -> Self {
         Self {
             leases,
-            begun: now + leases.keeper,
-            former_starts_end: now + leases.keeper + leases.start,
+            takeover: Takeover { begun: now + leases.keeper, former_starts_end: now + leases.keeper + leases.start },
             confirmed: appended,
             proposed: false,
             subjects: BTreeMap::new(),
@@ -179,7 +196,7 @@ impl Keeper {
     /// The remaining time in which starts that former keepers granted can still be used. Reports of running attempts
     /// count only if they are sent after this time.
     pub fn former_starts(&self, now: Instant) -> Duration {
-        self.former_starts_end.saturating_duration_since(now)
+        self.takeover.former_starts_end.saturating_duration_since(now)
     }
 
     /// Records the number of a request from the leader of a partition. Returns false if a later request has already
@@ -219,23 +236,23 @@ impl Keeper {
     /// standing grants are recalled.
     pub fn answer(
         &mut self,
-        subject: &str,
-        limits: &Limits,
+        limited: LimitedSubject<'_>,
         need: Need,
         knows_all: bool,
         now: Instant,
     ) -> (Grant, Vec<PartitionId>) {
         self.forget_unused(now);
-        let subject = self.subjects.entry(subject.to_owned()).or_default();
+        let limits = limited.limits;
+        let subject = self.subjects.entry(limited.name.to_owned()).or_default();
         let before = subject.running.insert(need.from, need.running);
         subject.standing.remove(&need.from);
-        let can_grant = self.begun <= now && now < self.confirmed + self.leases.keeper;
+        let can_grant = self.takeover.begun <= now && now < self.confirmed + self.leases.keeper;
         if !can_grant {
-            let wait = self.begun.saturating_duration_since(now);
+            let wait = self.takeover.begun.saturating_duration_since(now);
             let grant = Grant { starts: 0, ask_again: wait.clamp(ASK_AGAIN.0 * 2, ASK_AGAIN.1), standing: None };
             return (grant, Vec::new());
         }
-        subject.set_rate(limits, self.leases, self.begun, now);
+        subject.set_rate(limited, self.leases, self.takeover, now);
         let free = limits.concurrency.map(|limit| {
             let running: u32 = subject.running.values().sum();
             if knows_all { limit.get().saturating_sub(running) } else { 0 }
@@ -286,14 +303,16 @@ impl Keeper {
             return;
         }
         let leases = self.leases;
-        let begun = self.begun;
-        self.subjects.retain(|_, subject| !subject.is_unused(leases, begun, now));
+        let takeover = self.takeover;
+        self.subjects.retain(|_, subject| !subject.is_unused(leases, takeover, now));
         self.subjects_max = SUBJECTS_MIN.max(2 * self.subjects.len());
     }
 }
 
 impl SubjectCounters {
-    fn set_rate(&mut self, limits: &Limits, leases: Leases, begun: Instant, now: Instant) {
+    fn set_rate(&mut self, limited: LimitedSubject<'_>, leases: Leases, takeover: Takeover, now: Instant) {
+        let LimitedSubject { limits, has_wildcard, .. } = limited;
+        self.has_wildcard = has_wildcard;
         let wanted = limits.rate.map(|rate| (rate, limits.burst));
         if self.rate == wanted {
             return;
@@ -303,16 +322,16 @@ impl SubjectCounters {
             let refill = leases.refill(rate, burst);
             match &self.bucket {
                 Some(bucket) => bucket.adjusted(refill, now),
-                None => TokenBucket::empty(refill, begun),
+                None => RuleBucket::new(refill, takeover, has_wildcard),
             }
         });
     }
 
     /// Whether the subject can be deleted, because a newly created one would allow the same.
-    fn is_unused(&self, leases: Leases, begun: Instant, now: Instant) -> bool {
+    fn is_unused(&self, leases: Leases, takeover: Takeover, now: Instant) -> bool {
         let is_full = match (&self.bucket, self.rate) {
             (Some(bucket), Some((rate, burst))) => {
-                let new = TokenBucket::empty(leases.refill(rate, burst), begun);
+                let new = RuleBucket::new(leases.refill(rate, burst), takeover, self.has_wildcard);
                 bucket.full_at().max(new.full_at()) <= now
             }
             _ => true,
@@ -467,7 +486,7 @@ mod tests {
             keeper.confirm(now - round_trip);
             let from = PartitionId(u16::try_from(leader).unwrap());
             let need = Need { from, wanted: wanted[leader], running: 0, claim: Claim::default(), standing: None };
-            let (grant, _) = keeper.answer("service:S", &limits, need, false, now);
+            let (grant, _) = keeper.answer(LimitedSubject::named("service:S", &limits), need, false, now);
             starts[leader] += grant.starts;
             // The answer and the next request take a while.
             let again = now + grant.ask_again + round_trip;
@@ -510,7 +529,7 @@ mod tests {
         let now = begun + former.keeper - Duration::from_millis(1);
         keeper.confirm(now);
         let need = Need { from: PartitionId(3), wanted: 5, running: 0, claim: Claim::default(), standing: None };
-        let (grant, _) = keeper.answer("service:S", &limits("100/s"), need, false, now);
+        let (grant, _) = keeper.answer(LimitedSubject::named("service:S", &limits("100/s")), need, false, now);
         assert_eq!(grant.starts, 0);
     }
 
@@ -523,7 +542,7 @@ mod tests {
             let head_start = Duration::from_secs(600 * u64::from(leader));
             let claim = Claim { party: leader.into(), head_start, waited: head_start };
             let need = Need { from: PartitionId(leader), wanted: 100, running: 0, claim, standing: None };
-            let (grant, _) = keeper.answer("service:S", &limits, need, true, now);
+            let (grant, _) = keeper.answer(LimitedSubject::named("service:S", &limits), need, true, now);
             grant.starts
         };
         assert_eq!([ask(0), ask(1)], [4, 0]);
@@ -538,6 +557,24 @@ mod tests {
     }
 
     #[test]
+    fn under_a_wildcard_a_client_has_its_burst_a_second_after_the_starts_of_former_keepers() {
+        let limits = Limits { burst: NonZeroU32::new(3), ..limits("3/day") };
+        for (has_wildcard, expected) in [(true, [0, 3, 0]), (false, [0, 0, 0])] {
+            let begun = abide_clock::now();
+            let mut keeper = Keeper::new(LEASES, begun, begun);
+            let client = LimitedSubject { name: "client:ada", limits: &limits, has_wildcard };
+            let need = Need { from: PartitionId(3), wanted: 5, running: 0, claim: Claim::default(), standing: None };
+            let starts = [999, 1000, 60_000].map(|millis| {
+                let now = begun + keeper.former_starts(begun) + Duration::from_millis(millis);
+                keeper.confirm(now);
+                let (grant, _) = keeper.answer(client, need, false, now);
+                grant.starts
+            });
+            assert_eq!(starts, expected);
+        }
+    }
+
+    #[test]
     fn subjects_that_are_not_in_use_are_forgotten() {
         let begun = abide_clock::now();
         let mut keeper = Keeper::new(LEASES, begun, begun);
@@ -547,7 +584,7 @@ mod tests {
             keeper.confirm(now);
             let need = Need { from: PartitionId(3), wanted: 1, running: 0, claim: Claim::default(), standing: None };
             let client = format!("client:{client}");
-            let (grant, _) = keeper.answer(&client, &limits("10/s"), need, false, now);
+            let (grant, _) = keeper.answer(LimitedSubject::named(&client, &limits("10/s")), need, false, now);
             assert_eq!(grant.starts, 1);
             assert!(keeper.subjects.len() <= 2 * SUBJECTS_MIN);
         }
@@ -564,7 +601,7 @@ mod tests {
             keeper.hear_all(leaders[from], rules, true);
             let need = Need { from: leaders[from], wanted: 9, running, claim: Claim::default(), standing: None };
             let knows_all = keeper.reported(leaders.into_iter()) >= Some(5);
-            let (grant, _) = keeper.answer("service:S", &limits, need, knows_all, now);
+            let (grant, _) = keeper.answer(LimitedSubject::named("service:S", &limits), need, knows_all, now);
             grant.starts
         };
         assert_eq!((report(0, 4, 0), report(1, 4, 0)), (0, 0));
@@ -579,7 +616,7 @@ mod tests {
         let mut keeper = Keeper::new(LEASES, begun, begun);
         let starts = |keeper: &mut Keeper, now| {
             let need = Need { from: PartitionId(3), wanted: 5, running: 0, claim: Claim::default(), standing: None };
-            let (grant, _) = keeper.answer("service:S", &limits("100/s"), need, false, now);
+            let (grant, _) = keeper.answer(LimitedSubject::named("service:S", &limits("100/s")), need, false, now);
             grant.starts
         };
         assert_eq!(starts(&mut keeper, after(299)), 0, "a former keeper may grant");

@@ -39,6 +39,7 @@ mod pressure;
 mod quickest_commits;
 mod refusals;
 mod report;
+mod rule_bucket;
 mod rule_changes;
 mod rules;
 mod runner_gates;

@@ -24,6 +24,7 @@ use self::level::{Context, Level, Room};
 use crate::fair_queue::{QueuedLane, RankCounter};
 use crate::keeper::{Grant, NEEDED_FOR, Need};
 use crate::lane::levels_of;
+use crate::rule_bucket::Takeover;
 
 /// The largest number of starts that one request to the keeper asks for, for each subject.
 const WANTED_MAX: usize = 10_000;
@@ -46,11 +47,11 @@ pub(crate) struct Rules {
 }
 
 impl Rules {
-    /// Begins without rules. Token buckets count as empty at `now`, because a former leader may have started attempts
-    /// until then.
+    /// Begins without rules. A former leader may have started attempts until `now`.
     pub(crate) fn new(now: Instant) -> Self {
+        let takeover = Takeover { begun: now, former_starts_end: now };
         Self {
-            context: Context { book: Arc::default(), clock: (now, Timestamp::default()), begun: now },
+            context: Context { book: Arc::default(), clock: (now, Timestamp::default()), takeover },
             levels: HashMap::default(),
             paused: BTreeSet::new(),
             freed: Vec::new(),

@@ -89,6 +89,16 @@ impl Pattern {
         SubjectKind::of(&self.0)
     }
 
+    /// Whether the pattern has `*` in place of a name, so that it matches several subjects.
+    pub fn has_wildcard(&self) -> bool {
+        match self.kind() {
+            SubjectKind::Scope => self.0.split('/').any(|name| name == ANY),
+            SubjectKind::Key => self.0.split_once('/').is_some_and(|(_, key)| key == ANY),
+            SubjectKind::Client => self.0.strip_prefix("client:") == Some(ANY),
+            SubjectKind::Service | SubjectKind::Deployment => false,
+        }
+    }
+
     /// The service of a pattern for a service, a handler or a key.
     pub fn service(&self) -> Option<&str> {
         let name = self.0.strip_prefix("service:").or(self.0.strip_prefix("key:"))?;

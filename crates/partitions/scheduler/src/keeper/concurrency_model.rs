@@ -129,7 +129,7 @@ impl Space {
         // Other leaders do not know that the service has a limit.
         if message.rules >= NEW {
             let need = Need { from, wanted: 1, running: message.running, claim: Claim::default(), standing: None };
-            let (grant, _) = keeper.answer("service:S", &limits, need, knows_all, now);
+            let (grant, _) = keeper.answer(LimitedSubject::named("service:S", &limits), need, knows_all, now);
             message.answer = Some(grant.starts);
         }
         // The queue of leaders affects only fairness.
@@ -231,7 +231,7 @@ impl Model for Space {
     fn init_states(&self) -> Vec<State> {
         let mut first = Keeper::new(self.leases(), self.begin, self.begin);
         // The first keeper has led for a while and knows all leaders.
-        first.begun = self.begin - STEP * 10;
+        first.takeover.begun = self.begin - STEP * 10;
         let rules = if self.is_new { NEW - 1 } else { NEW };
         for leader in 0..LEADERS {
             first.hear_all(PartitionId(u16::try_from(leader).unwrap()), rules, true);

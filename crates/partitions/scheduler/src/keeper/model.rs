@@ -90,7 +90,7 @@ impl Space {
     fn candidate(&self, now: Instant) -> Candidate {
         let mut keeper = Keeper::new(self.leases(), now, now);
         if self.mutation == Mutation::NoWait {
-            keeper.begun = now;
+            keeper.takeover.begun = now;
         }
         Candidate { keeper, granted: false }
     }
@@ -108,7 +108,7 @@ impl Space {
         let candidate = &mut state.keepers[keeper];
         candidate.keeper.confirm(confirmed);
         let need = Need { from: PartitionId(0), wanted: BURST, running: 0, claim: Claim::default(), standing: None };
-        let (grant, _) = candidate.keeper.answer("service:S", &limits, need, false, now);
+        let (grant, _) = candidate.keeper.answer(LimitedSubject::named("service:S", &limits), need, false, now);
         candidate.granted |= grant.starts > 0;
         for subject in candidate.keeper.subjects.values_mut() {
             // Neither the queue nor the running attempts affect the rate. The queue only provides fairness.
@@ -141,7 +141,7 @@ impl Model for Space {
     fn init_states(&self) -> Vec<State> {
         let mut first = self.candidate(self.begin);
         // The first keeper has led for a while, so that its bucket is full.
-        first.keeper.begun = self.begin - STEP * 10;
+        first.keeper.takeover.begun = self.begin - STEP * 10;
         vec![State {
             now: self.begin,
             fenced: None,

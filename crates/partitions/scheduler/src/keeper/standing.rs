@@ -14,6 +14,7 @@ use abide_pacing::TokenBucket;
 use abide_schema::Rate;
 
 use super::leases::Leases;
+use crate::rule_bucket::RuleBucket;
 
 /// Standing grants leave the limit on concurrency divided by this number free, that is, a quarter.
 const FREE_PART: u32 = 4;
@@ -37,7 +38,7 @@ pub(super) fn spare_attempts(limit: NonZeroU32, free: u32) -> Option<u32> {
 /// The number of starts that standing grants may take from a token bucket. They leave it at least half full, and take
 /// no more than the rate refills within one lease.
 pub(super) fn spare_starts(
-    bucket: &TokenBucket,
+    bucket: &RuleBucket,
     (rate, burst): (Rate, Option<NonZeroU32>),
     leases: Leases,
     now: Instant,

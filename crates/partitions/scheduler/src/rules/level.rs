@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_clock::Instant;
-use abide_pacing::{Demand, RefillRate, TokenBucket};
+use abide_pacing::{Demand, RefillRate};
 use abide_probe::{self as probe, Probe};
 use abide_schema::{Limits, Pattern, RuleBook};
 use abide_types::Timestamp;
@@ -12,6 +12,7 @@ use abide_types::Timestamp;
 use super::usage::Usage;
 use crate::fair_queue::{FairQueue, Precedence, QueuedLane};
 use crate::keeper::{Grant, Standing};
+use crate::rule_bucket::{RuleBucket, Takeover};
 
 /// Whether an attempt can start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,7 +31,7 @@ pub(super) enum Room {
 enum Starts {
     Unlimited,
     /// This leader counts the starts, because only its partition has attempts of the subject.
-    Counted(TokenBucket),
+    Counted(RuleBucket),
     /// The keeper counts the starts, because all partitions have attempts of the subject.
     Granted(Granted),
 }
@@ -89,9 +90,7 @@ pub(super) struct Context {
     pub(super) book: Arc<RuleBook>,
     /// One moment on the monotonic clock and as a time of day. It converts the dates at which pauses end.
     pub(super) clock: (Instant, Timestamp),
-    /// When this leader began to count. New token buckets are empty at this time, because a former leader may have used
-    /// all starts.
-    pub(super) begun: Instant,
+    pub(super) takeover: Takeover,
 }
 
 impl Context {
@@ -122,7 +121,7 @@ impl Context {
             }),
             (None, _) => Starts::Unlimited,
             (Some(refill), Some(Starts::Counted(former))) => Starts::Counted(former.adjusted(refill, now)),
-            (Some(refill), _) => Starts::Counted(TokenBucket::empty(refill, self.begun)),
+            (Some(refill), _) => Starts::Counted(RuleBucket::new(refill, self.takeover, pattern.has_wildcard())),
         };
         Some(Allowed {
             pattern: pattern.clone(),

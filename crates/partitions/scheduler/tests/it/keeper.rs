@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use abide_clock::Instant;
-use abide_scheduler::keeper::{Grant, Keeper, LEASES, Need};
+use abide_scheduler::keeper::{Grant, Keeper, LEASES, LimitedSubject, Need};
 use abide_schema::Limits;
 use abide_types::PartitionId;
 use proptest::prelude::*;
@@ -90,7 +90,7 @@ impl Cluster {
             Message::Ask(number, mut need) => {
                 need.standing.take_if(|_| self.old.contains(&need.from.0));
                 self.keeper.confirm(now);
-                let (grant, next) = self.keeper.answer(SUBJECT, &self.limits, need, true, now);
+                let (grant, next) = self.keeper.answer(LimitedSubject::named(SUBJECT, &self.limits), need, true, now);
                 let next = next.into_iter().map(|to| Message::AskNow(to.0.into()));
                 self.network.extend(next);
                 self.network.push(Message::Answer(need.from.0.into(), number, grant));

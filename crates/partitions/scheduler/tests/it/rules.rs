@@ -160,6 +160,53 @@ fn a_rate_spaces_starts_and_returned_starts_do_not_count() {
     }
 }
 
+const HOUR_MS: u64 = 3_600_000;
+
+fn three_a_day() -> Limits {
+    Limits { rate: Some("3/day".parse().unwrap()), burst: NonZeroU32::new(3), ..Limits::default() }
+}
+
+#[test]
+fn under_a_wildcard_each_subject_has_its_burst_a_second_after_a_takeover() {
+    let cases = [
+        ("key:S/*", "S/h for key:S/k"),
+        ("key:S/*", "S/h for key:S/*"),
+        ("key:S@s/*", "S/h for key:S@s/k"),
+        ("*", "S/h in s"),
+        ("s/*", "S/h in s/a"),
+        ("*/a", "S/h in s/a"),
+    ];
+    for (pattern, target) in cases {
+        let mut leader = leader(&[(pattern, three_a_day())]);
+        (0..5).for_each(|_| _ = leader.send(target));
+        assert_eq!(leader.after(ms(999)), NONE, "{pattern}");
+        assert_eq!(leader.after(ms(1)), [0, 1, 2], "{pattern}");
+        assert_eq!(leader.after(ms(8 * HOUR_MS - 1)), NONE, "{pattern}");
+        assert_eq!(leader.after(ms(1)), [3], "{pattern}");
+    }
+}
+
+#[test]
+fn a_fast_rate_under_a_wildcard_does_not_pause_after_a_takeover() {
+    let limits = Limits { rate: Some("10/s".parse().unwrap()), burst: NonZeroU32::new(50), ..Limits::default() };
+    let mut leader = leader(&[("*", limits)]);
+    (0..3).for_each(|_| _ = leader.send("S/h in s"));
+    assert_eq!(leader.after(ms(200)), [0, 1]);
+}
+
+#[test]
+fn a_named_subject_waits_one_interval_after_a_takeover_however_often_other_rules_change() {
+    // Only a whole key can be a wildcard.
+    let rule = ("key:S/files/*", three_a_day());
+    let mut leader = leader(std::slice::from_ref(&rule));
+    (0..2).for_each(|_| _ = leader.send("S/h for key:S/files/*"));
+    for hour in 1..8 {
+        assert_eq!(leader.after(ms(HOUR_MS)), NONE);
+        leader.set_rules(&[rule.clone(), ("other", at_most(hour))]);
+    }
+    assert_eq!(leader.after(ms(HOUR_MS)), [0]);
+}
+
 #[test]
 fn a_priority_is_a_head_start() {
     let limits = Limits { priority: 10, ..Limits::default() };

@@ -12,7 +12,7 @@ use abide_clock::Instant;
 use abide_metadata::View;
 use abide_partition_client::millis;
 use abide_rpc::proto::partition as wire;
-use abide_scheduler::keeper::{Grant, Keeper, LEASES, LeaseControl, Leases, Need, Standing};
+use abide_scheduler::keeper::{Grant, Keeper, LEASES, LeaseControl, Leases, LimitedSubject, Need, Standing};
 use abide_scheduler::{Claim, Scheduler};
 use abide_schema::RuleBook;
 use abide_state_machine::proto::command::Kind;
@@ -187,7 +187,7 @@ impl Grants {
         let reported = self.reported.get(keeper, &context.views.borrow());
         let mut subjects = Vec::with_capacity(ask.subjects.len());
         for asked in ask.subjects {
-            let Some((_, rule)) = book.rule(&asked.subject) else {
+            let Some((pattern, rule)) = book.rule(&asked.subject) else {
                 continue;
             };
             // Give no standing grant if the two sides have different rules. The asking leader would use it under limits
@@ -201,7 +201,9 @@ impl Grants {
                 standing: standing.map(standing_from_wire),
             };
             let knows_all = reported.is_some_and(|version| rule.version <= version);
-            let (grant, next) = keeper.answer(&asked.subject, &rule.limits, need, knows_all, now);
+            let subject =
+                LimitedSubject { name: &asked.subject, limits: &rule.limits, has_wildcard: pattern.has_wildcard() };
+            let (grant, next) = keeper.answer(subject, need, knows_all, now);
             for to in next {
                 context.post(to, notice(to, &asked.subject, false));
             }
