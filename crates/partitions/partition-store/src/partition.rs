@@ -403,6 +403,12 @@ impl PartitionStore {
         self.next_flush = self.next_flush.min(abide_clock::now() + limit);
     }
 
+    /// Makes the next call of [`Self::maintain`] start a flush, even if it has just checked the time.
+    pub fn request_flush(&mut self) {
+        self.flush_within(Duration::ZERO);
+        self.next_check = self.next_flush;
+    }
+
     /// Updates the durable LSN, and starts a flush if one is due. This is the part of [`Self::maintain`] that depends
     /// on the time and the files.
     fn check_limits(&mut self, now: Instant, bytes_max: usize) -> Result<(), StoreError> {

@@ -10,7 +10,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use abide_clock::Instant;
-use abide_log::{Found, LogReader, ReadError};
+use abide_log::{Found, LogChain, LogReader, ReadError};
 use abide_memory::Reservation;
 use abide_partition_client::protocol::Response;
 use abide_state_machine::StateMachine;
@@ -32,6 +32,8 @@ use crate::store_writes;
 /// How often a follower reads the log, unless it is behind. The delay only makes its store slightly stale, because a
 /// follower catches up before it leads.
 const FOLLOW_INTERVAL: Duration = Duration::from_millis(40);
+/// A follower that is behind pauses only to let other tasks run.
+const CATCH_UP_PAUSE: Duration = Duration::from_millis(1);
 /// How often a follower reports its progress while records arrive, and for [`BUSY_FOR`] afterwards, in which it may
 /// flush them. Frequent reports let the leader trim these records soon.
 const BUSY_PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
@@ -129,9 +131,14 @@ async fn apply_log(
                 // The log may have been recovered without these records while they were read.
                 let chain = newest.borrow().clone();
                 if !check_history(&mut replica.store, &chain)? {
-                    let pause = pause_after(&context, &found);
+                    let is_behind = is_behind(&context, &chain, &found);
                     let paid_at = spend_bandwidth(&context, partition, &found, learner);
                     apply_found(&context, &mut machine, &mut replica.store, found, memory).await?;
+                    if !is_behind {
+                        replica.on_caught_up();
+                        store_writes::maintain(&mut replica.store).await?;
+                    }
+                    let pause = if is_behind { CATCH_UP_PAUSE } else { FOLLOW_INTERVAL };
                     let now = abide_clock::now();
                     read_after = paid_at.max(now + pause);
                     schedule.on_records(now);
@@ -145,10 +152,12 @@ async fn apply_log(
     }
 }
 
-/// The pause before the next read. After a large read, the follower is probably behind, and pauses only to let other
-/// tasks run.
-fn pause_after(context: &Context, found: &Found) -> Duration {
-    if found.weight() < context.options.read_bytes_max / 2 { FOLLOW_INTERVAL } else { Duration::from_millis(1) }
+/// Whether more records probably follow those of a read: it was large, or its segment is closed. A read never continues
+/// in the next segment, and each takeover adds one.
+fn is_behind(context: &Context, chain: &LogChain, found: &Found) -> bool {
+    let segment = found.records.last().and_then(|record| chain.segment_at(record.lsn()));
+    let is_closed = segment.is_some_and(|segment| segment.end().is_some());
+    is_closed || found.weight() >= context.options.read_bytes_max / 2
 }
 
 /// Charges records that came from other nodes to the node's bandwidth for copies, except for those that are new to a

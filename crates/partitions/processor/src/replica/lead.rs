@@ -117,6 +117,7 @@ async fn lead_term(replica: &mut Replica, epoch: Epoch, taken: Taken, begun: Ins
         context.log.unregister(partition);
         return end;
     }
+    replica.on_caught_up();
     let log = context.log.clone();
     let chains = context.chains.clone();
     let leadership = Leadership {

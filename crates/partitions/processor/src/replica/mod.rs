@@ -45,9 +45,6 @@ use crate::node::salvage_requests::SalvageRequest;
 use crate::reporting::status::PartitionRole;
 use crate::store_writes::{self, may_block};
 
-/// When a node stops, it flushes only stores with more unflushed records than this. The next start replays so few
-/// records quickly, while flushing many partitions takes seconds.
-const REPLAYED_MAX: u64 = 200;
 /// Pause before a partition starts again after a panic or a failure, which would probably recur at once.
 const RESTART_AFTER: Duration = Duration::from_secs(5);
 
@@ -127,9 +124,9 @@ async fn run(mut replica: Replica) -> bool {
         }
     }
     let store = &mut replica.store;
-    let unflushed = store.durable_applied().until(store.applied());
+    // Even a few records are flushed, because they would add up over several restarts.
     if !restarts
-        && unflushed > REPLAYED_MAX
+        && store.durable_applied() < store.applied()
         && let Err(error) = store_writes::flush(store)
     {
         tracing::error!(%partition, error = %error_chain(&error), "cannot flush the partition store");

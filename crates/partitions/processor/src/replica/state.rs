@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use abide_metadata::Metadata;
 use abide_partition_store::PartitionStore;
-use abide_types::PartitionId;
+use abide_types::{Generation, PartitionId};
 use tokio_util::sync::CancellationToken;
 
 use crate::event::Incoming;
@@ -19,6 +19,8 @@ pub(crate) struct Replica {
     pub(super) store: PartitionStore,
     pub(super) incoming: Incoming,
     pub(super) stop: CancellationToken,
+    /// Whether the replica may be applying records that an earlier run of the node had applied but not flushed.
+    is_replaying: bool,
 }
 
 impl Replica {
@@ -30,6 +32,15 @@ impl Replica {
         incoming: Incoming,
         stop: CancellationToken,
     ) -> Self {
-        Self { context, metadata, partition: store.partition(), store, incoming, stop }
+        let is_replaying = context.node.generation > Generation(1);
+        Self { context, metadata, partition: store.partition(), store, incoming, stop, is_replaying }
+    }
+
+    /// Notes that the replica has reached the end of the log. The first time after a restart, this requests a flush. A
+    /// node that always crashes before its first regular flush would otherwise replay more records at each start.
+    pub(super) fn on_caught_up(&mut self) {
+        if std::mem::take(&mut self.is_replaying) {
+            self.store.request_flush();
+        }
     }
 }
