@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::{Duration, SystemTime};
 
-pub use crate::decision::{Agreement, ClockFault, POSTPONED_FOR, Reading, Slot, Times};
+pub use crate::decision::{Agreement, ClockFault, Member, POSTPONED_FOR, Reading, Slot, Times};
 use crate::simulated;
 use crate::timing::{now, sleep, system_time};
 
@@ -28,7 +28,7 @@ pub fn begin(bound: Duration, last_run: Option<SystemTime>) {
 }
 
 /// See [`Agreement::compare`].
-pub fn compare(members: usize, others: &[Reading]) {
+pub fn compare(stores_data: bool, others: &[Member]) {
     let before = now();
     let own = system_time();
     let after = now();
@@ -36,7 +36,7 @@ pub fn compare(members: usize, others: &[Reading]) {
     if after - before < Duration::from_millis(10) {
         change(|slot| {
             if let Some(agreement) = slot {
-                agreement.compare(after, own, members, others);
+                agreement.compare(after, own, stores_data, others);
             }
         });
     }

@@ -18,6 +18,15 @@ const READING_AGE_MAX: Duration = Duration::from_secs(5);
 /// The agreement of one process. Empty in programs that are not nodes.
 pub type Slot = RwLock<Option<Agreement>>;
 
+/// Another member of the cluster, whether or not it is reachable.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Member {
+    /// Whether its roles include storing logs or metadata.
+    pub stores_data: bool,
+    /// The last reading of its clock.
+    pub reading: Option<Reading>,
+}
+
 /// What another node has answered when it was asked for the time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Reading {
@@ -100,6 +109,14 @@ struct Vote {
     error: i64,
 }
 
+/// A member that counts toward the size of a majority.
+#[derive(Debug, Clone, Copy)]
+struct Voter {
+    stores_data: bool,
+    /// `None` if the member has not answered recently.
+    vote: Option<Vote>,
+}
+
 /// The times of day of a node. They differ only while its clock is in doubt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Times {
@@ -157,19 +174,28 @@ impl Agreement {
         }
     }
 
-    /// Compares the clocks of a cluster with this number of `members`. Call it at least once a second.
-    pub fn compare(&mut self, now: Instant, own: SystemTime, members: usize, others: &[Reading]) {
+    /// Compares the clock of this node with those of all other members. `stores_data` is [`Member::stores_data`] of
+    /// this node. Call it at least once a second.
+    pub fn compare(&mut self, now: Instant, own: SystemTime, stores_data: bool, others: &[Member]) {
         let own = self.line(now, own);
-        let is_recent = |reading: &&Reading| now.saturating_duration_since(reading.at) < READING_AGE_MAX;
-        let others: Vec<&Reading> = others.iter().filter(is_recent).collect();
+        let is_recent = |reading: &Reading| now.saturating_duration_since(reading.at) < READING_AGE_MAX;
+        let recent = |member: &Member| member.reading.filter(is_recent);
         let vote =
-            |reading: &Reading, time| Vote { line: self.line(reading.at, time), error: micros(reading.round_trip / 2) };
-        let votes = others.iter().filter_map(|reading| Some(vote(reading, reading.clock?)));
-        let votes: Vec<Vote> = votes.collect();
-        let agreed = others.iter().find_map(|reading| Some(vote(reading, reading.agreed?)));
-        let voters = members.saturating_sub(others.len() - votes.len());
+            |reading: Reading, time| Vote { line: self.line(reading.at, time), error: micros(reading.round_trip / 2) };
+        let mut voters = vec![Voter { stores_data, vote: Some(Vote { line: own, error: 0 }) }];
+        for member in others {
+            let vote = match recent(member) {
+                Some(reading @ Reading { clock: Some(time), .. }) => Some(vote(reading, time)),
+                // The version of this member does not tell its time.
+                Some(_) => continue,
+                None => None,
+            };
+            voters.push(Voter { stores_data: member.stores_data, vote });
+        }
+        let votes: Vec<Vote> = voters[1..].iter().filter_map(|voter| voter.vote).collect();
+        let agreed = others.iter().filter_map(recent).find_map(|reading| Some(vote(reading, reading.agreed?)));
         self.jump.take_if(|jump| jump.until <= now);
-        if voters <= 1 {
+        if voters.len() == 1 {
             return self.follow_alone(now, own);
         }
         let former = match self.basis {
@@ -177,7 +203,7 @@ impl Agreement {
             Basis::Alone(line) if self.jump.is_none() => Some(line),
             _ => None,
         };
-        let agreed = self.majority(own, &votes, voters).or(former.map(|line| Vote { line, error: 0 })).or(agreed);
+        let agreed = self.majority(&voters).or(former.map(|line| Vote { line, error: 0 })).or(agreed);
         if let Some(agreed) = agreed {
             let is_right = self.agree(agreed, own);
             self.basis = Basis::Agreed(if is_right { own } else { agreed.line });
@@ -240,14 +266,21 @@ impl Agreement {
         self.basis = Basis::Alone(own);
     }
 
-    /// A clock that more than half of the voters agree with. The own one is preferred.
-    fn majority(&self, own: Line, others: &[Vote], voters: usize) -> Option<Vote> {
-        let own = Vote { line: own, error: 0 };
-        let all = || std::iter::once(own).chain(others.iter().copied());
-        all().find(|candidate| {
-            let agreeing = all().filter(|vote| self.agree(*vote, candidate.line));
-            voters < 2 * agreeing.count()
-        })
+    /// A clock that more than half of the voters agree with. Earlier voters are preferred.
+    ///
+    /// Ingress nodes that an autoscaler has stopped stay members, and can outnumber the others. So without such a
+    /// clock, a majority of the voters that store data suffices. It needs two clocks, because the only node with data
+    /// would otherwise confirm its own jump.
+    fn majority(&self, voters: &[Voter]) -> Option<Vote> {
+        let candidates = || voters.iter().filter_map(|voter| voter.vote);
+        let agreeing = |line| voters.iter().filter(move |voter| voter.vote.is_some_and(|vote| self.agree(vote, line)));
+        let storing = voters.iter().filter(|voter| voter.stores_data).count();
+        let has_most_voters = |candidate: &Vote| 2 * agreeing(candidate.line).count() > voters.len();
+        let has_most_storing = |candidate: &Vote| {
+            let agreeing_storing = agreeing(candidate.line).filter(|voter| voter.stores_data).count();
+            2 * agreeing_storing > storing && agreeing(candidate.line).count() >= 2
+        };
+        candidates().find(has_most_voters).or_else(|| candidates().find(has_most_storing))
     }
 
     /// The earliest clock, so that no timer fires early, unless it is before the last run of this node.

@@ -6,7 +6,7 @@
 //! nothing is sent twice, and nothing is queued while there is no connection. Start at
 //! [`Fabric::send`] and [`Fabric::call`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -17,9 +17,11 @@ use bytes::Bytes;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{oneshot, watch};
 
+use crate::dialer::Dialer;
 use crate::handler::{Handler, NO_HANDLER, Reply, Service};
 use crate::options::{FabricOptions, Identity, MayBe, Peer};
 use crate::outbox::{CallError, Return, SendError};
+use crate::peer_dialer::PeerDialer;
 use crate::shared::{Shared, tick};
 use crate::status::PeerState;
 use crate::{inbound, outbound};
@@ -51,6 +53,19 @@ impl Fabric {
             let connection = outbound::keep_connected(Arc::clone(&self.shared), link);
             abide_supervisor::spawn(name, &stop, connection);
         }
+    }
+
+    /// Sets the peers that have probably stopped for good. The fabric rarely tries to connect to such a peer, until
+    /// the peer connects to this node, restarts, or is missing from a later call.
+    pub fn set_departed(&self, departed: &BTreeSet<NodeId>) {
+        for (node, link) in self.shared.links.read().iter() {
+            link.set_departed(departed.contains(node));
+        }
+    }
+
+    /// A dialer for further connections to peers, which fails at once for [departed](Self::set_departed) ones.
+    pub fn dialer(&self) -> Arc<dyn Dialer> {
+        Arc::new(PeerDialer(Arc::downgrade(&self.shared)))
     }
 
     /// Sets the handler of `service`. Without one, messages are dropped and calls are rejected, so

@@ -19,6 +19,7 @@ mod node;
 mod options;
 mod outbound;
 mod outbox;
+mod peer_dialer;
 pub mod proto;
 mod proxy;
 mod replica_state;

@@ -1,7 +1,7 @@
 //! The link to one peer. [`crate::outbound`] connects it. Start at [`Link`].
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use abide_types::NodeId;
 use bytes::Bytes;
@@ -26,6 +26,8 @@ pub(crate) struct Link {
     pub connected_generation: AtomicU32,
     /// Signals that the peer is reachable, so that the link reconnects immediately.
     pub kick: Notify,
+    /// See [`crate::Fabric::set_departed`].
+    has_departed: AtomicBool,
     pub stop: CancellationToken,
 }
 
@@ -39,6 +41,7 @@ impl Link {
             clock: Mutex::default(),
             connected_generation: AtomicU32::new(0),
             kick: Notify::new(),
+            has_departed: AtomicBool::new(false),
             stop: CancellationToken::new(),
         }
     }
@@ -47,6 +50,18 @@ impl Link {
     pub fn serves(&self, peer: &Peer) -> bool {
         let generation = self.connected_generation.load(Ordering::Acquire);
         self.peer.address == peer.address && peer.generation.0 <= self.peer.generation.0.max(generation)
+    }
+
+    /// Notes whether the peer has departed. If it has returned, the link reconnects immediately.
+    pub fn set_departed(&self, has_departed: bool) {
+        let had_departed = self.has_departed.swap(has_departed, Ordering::AcqRel);
+        if had_departed && !has_departed {
+            self.kick.notify_one();
+        }
+    }
+
+    pub fn has_departed(&self) -> bool {
+        self.has_departed.load(Ordering::Acquire)
     }
 
     /// Stops the link. Its pending calls fail immediately.

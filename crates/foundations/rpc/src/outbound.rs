@@ -17,6 +17,10 @@ use crate::inbound::{frame, read_frame};
 use crate::link::Link;
 use crate::shared::Shared;
 
+/// The pause between two attempts to connect to a departed peer. They only keep its reported state up to date, because
+/// the return of the peer ends the pause.
+const REDIAL_DEPARTED: Duration = Duration::from_secs(30);
+
 /// Why a connection attempt failed.
 #[derive(Debug, thiserror::Error)]
 enum DialError {
@@ -64,7 +68,7 @@ pub(crate) async fn keep_connected(shared: Arc<Shared>, link: Arc<Link>) {
             backoff.reset();
             continue;
         }
-        let wait = backoff.next_pause();
+        let wait = if link.has_departed() { REDIAL_DEPARTED } else { backoff.next_pause() };
         tokio::select! {
             () = link.stop.cancelled() => break,
             () = link.kick.notified() => {}

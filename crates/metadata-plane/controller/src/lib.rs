@@ -15,6 +15,7 @@ mod job;
 mod leadership;
 mod links;
 mod liveness;
+mod membership;
 mod monitor;
 mod moves;
 mod observed;

@@ -14,6 +14,7 @@ use abide_clock::Instant;
 use abide_types::{NodeId, NodeIncarnation};
 
 use crate::cluster::Unfit;
+use crate::membership::Membership;
 
 /// The connections between two nodes, in both directions. The lower ID comes first.
 pub type Link = (NodeId, NodeId);
@@ -116,8 +117,7 @@ pub(crate) struct Candidates<'a> {
     pub(crate) own: NodeId,
     /// The number of partitions that each living node leads.
     pub(crate) led: &'a BTreeMap<NodeId, usize>,
-    /// The number of members, including dead ones.
-    pub(crate) members: usize,
+    pub(crate) members: &'a Membership,
 }
 
 /// Returns the nodes that should not lead because of broken links.
@@ -145,8 +145,8 @@ pub(crate) fn unfit(broken: &BrokenLinks, nodes: &Candidates<'_>) -> BTreeMap<No
     }
     let mut unfit = BTreeMap::new();
     for node in &cut_off {
-        let reached = nodes.led.len().saturating_sub(unlinked(broken, *node).count());
-        if nodes.members < 2 * reached {
+        let reaches = |other: &NodeId| nodes.led.contains_key(other) && !broken.contains_key(&link(*node, *other));
+        if nodes.members.compare_to_half(reaches).is_gt() {
             unfit.extend(unlinked(broken, *node).map(|other| (other, Unfit::PartlyReachable)));
         }
     }
@@ -162,11 +162,18 @@ mod tests {
 
     /// The nodes that node 1 finds unfit if all lead equally much.
     fn unfit_with(members: u32, broken: &[(u32, u32)]) -> Vec<(u32, Unfit)> {
+        unfit_with_stopped_ingresses(members, broken, 0)
+    }
+
+    fn unfit_with_stopped_ingresses(members: u32, broken: &[(u32, u32)], stopped: u32) -> Vec<(u32, Unfit)> {
         let since = |(one, other): &(u32, u32)| (link(NodeId(*one), NodeId(*other)), Instant::now());
         let nodes = Candidates {
             own: NodeId(1),
             led: &(1..=members).map(|node| (NodeId(node), 8)).collect(),
-            members: members as usize,
+            members: &Membership {
+                all: (1..=members + stopped).map(NodeId).collect(),
+                storing: (1..=members).map(NodeId).collect(),
+            },
         };
         let unfit = unfit(&broken.iter().map(since).collect(), &nodes);
         unfit.into_iter().map(|(node, why)| (node.0, why)).collect()
@@ -176,6 +183,7 @@ mod tests {
     fn the_node_that_reaches_both_ends_of_a_broken_link_leads() {
         let expected = [(2, Unfit::PartlyReachable), (3, Unfit::CutOff)];
         assert_eq!(unfit_with(3, &[(2, 3)]), expected);
+        assert_eq!(unfit_with_stopped_ingresses(3, &[(2, 3)], 60), expected);
     }
 
     #[test]

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_clock::Instant;
-use abide_clock::agreement::{self, ClockFault, Reading};
+use abide_clock::agreement::{self, ClockFault, Member};
 use abide_metadata::MetadataServer;
 use abide_metadata::{PartitionEntry, View};
 use abide_rpc::proto::cluster::{Heard, Notice, notice};
@@ -21,6 +21,7 @@ use tokio::sync::watch;
 use crate::cluster::{Health, Unfit};
 use crate::links::{self, BrokenLinks, Candidates, Link, Links, link};
 use crate::liveness::{Contact, Detector, LivenessOptions};
+use crate::membership::Membership;
 use crate::observed::{self, Reports};
 
 /// How long a node's clock must be wrong before the node reports it and loses its leaders. If all clocks jump together,
@@ -50,6 +51,7 @@ pub(crate) struct Monitor {
     failure_timeout: Duration,
     detector: Detector,
     links: Links,
+    membership: Membership,
     contacts: BTreeMap<NodeId, Contact>,
     broken: BrokenLinks,
     /// When each node last had a broken link.
@@ -69,6 +71,7 @@ impl Monitor {
             failure_timeout: options.failure_timeout,
             detector: Detector::new(options, abide_clock::now()),
             links: Links::default(),
+            membership: Membership::default(),
             contacts: BTreeMap::new(),
             broken: BrokenLinks::new(),
             last_broken: BTreeMap::new(),
@@ -87,8 +90,10 @@ impl Monitor {
     /// Updates the health of the nodes, their clocks and the broken links from the connections and the `reports`. Sends
     /// this node's own report if it is due. Returns when to update again if no event occurs.
     pub(crate) fn update(&mut self, now: Instant, view: &View, reports: &Reports) -> Option<Instant> {
+        self.membership = Membership::of(&view.nodes);
         self.contacts = observed::contacts(&self.peers, now, view, reports, self.failure_timeout);
         let health_due = self.update_health(now);
+        self.mark_departed();
         self.compare_clocks(now);
         let own = self.own_report(now);
         // Each node repeats its report after one failure timeout, so a report that is much older is outdated.
@@ -153,7 +158,7 @@ impl Monitor {
         for leader in entries.filter_map(|entry| entry.leader) {
             led.entry(leader.node).and_modify(|count| *count += 1);
         }
-        let nodes = Candidates { own: self.own(), led: &led, members: self.contacts.len() };
+        let nodes = Candidates { own: self.own(), led: &led, members: &self.membership };
         let clocks = self.wrong_clocks.iter();
         let clocks = clocks.map(|node| (*node, Unfit::WrongClock));
         let broken = self.links.with_neighbours(&self.broken);
@@ -180,14 +185,26 @@ impl Monitor {
         due
     }
 
+    /// Tells the fabric which members store no data and are dead, because such members accumulate.
+    ///
+    /// Their return is not delayed. A member that returns connects to those that store data, which connect back at once
+    /// and become its witnesses for all others.
+    fn mark_departed(&self) {
+        let health = self.health();
+        let dataless = self.membership.all.difference(&self.membership.storing);
+        let departed = dataless.filter(|node| health[*node].is_dead() && !self.peers.is_accepted(**node));
+        self.peers.set_departed(&departed.copied().collect());
+    }
+
     fn compare_clocks(&mut self, now: Instant) {
         // The metadata has not arrived yet.
         if self.contacts.is_empty() {
             return;
         }
-        let readings = self.others().filter_map(|node| self.peers.clock(node));
-        let readings: Vec<Reading> = readings.collect();
-        agreement::compare(self.contacts.len(), &readings);
+        let stores_data = |node| self.membership.storing.contains(&node);
+        let member = |node| Member { stores_data: stores_data(node), reading: self.peers.clock(node) };
+        let others: Vec<Member> = self.others().map(member).collect();
+        agreement::compare(stores_data(self.own()), &others);
         let is_wrong = matches!(agreement::fault(), Some(ClockFault::Wrong { .. }));
         self.wrong_clock_since = is_wrong.then(|| self.wrong_clock_since.unwrap_or(now));
     }
@@ -241,7 +258,8 @@ impl Monitor {
         let reached = health.keys().filter(|node| reaches(node)).count();
         let members = health.len();
         let serves_none = unserved.len() == view.partition_table.partitions.len();
-        let is_minority = 2 * reached < members || 2 * reached == members && serves_none;
+        let share = self.membership.compare_to_half(reaches);
+        let is_minority = share.is_lt() || share.is_eq() && serves_none;
         if is_minority && !unserved.is_empty() {
             return Some(format!("the node reaches only {reached} of {members} nodes"));
         }

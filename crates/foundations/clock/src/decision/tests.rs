@@ -37,8 +37,31 @@ impl Node {
     }
 
     fn receive(&mut self, members: usize, others: &[Reading]) {
-        self.agreement.compare(self.now(), self.clock(self.own), members, others);
+        let member = |index: usize| Member { stores_data: true, reading: others.get(index).copied() };
+        let others: Vec<Member> = (0..members - 1).map(member).collect();
+        self.agreement.compare(self.now(), self.clock(self.own), true, &others);
         self.elapsed += 1;
+    }
+
+    /// Compares with other members that store data, and with ingress nodes. `None` is a member that does not answer.
+    fn compare_roles(&mut self, stores_data: bool, storing: &[Option<i64>], ingresses: &[Option<i64>]) {
+        let member = |stores_data, offset: Option<i64>| Member {
+            stores_data,
+            reading: offset.map(|offset| self.reading(offset)),
+        };
+        let storing = storing.iter().map(|offset| member(true, *offset));
+        let ingresses = ingresses.iter().map(|offset| member(false, *offset));
+        let others: Vec<Member> = storing.chain(ingresses).collect();
+        self.agreement.compare(self.now(), self.clock(self.own), stores_data, &others);
+        self.elapsed += 1;
+    }
+
+    /// A node that has agreed on the true time, and whose clock has then jumped by a year.
+    fn after_jump() -> Self {
+        let mut node = Self::start(0, None);
+        node.compare(3, &[0, 0]);
+        node.own = YEAR;
+        node
     }
 
     /// The current time, and the one for deletions.
@@ -104,6 +127,48 @@ fn a_jump_of_the_majority_applies_at_once() {
     node.own = 3600;
     node.compare(3, &[3600, 0]);
     assert_eq!((node.times(), node.fault()), ((3600, 3600), None));
+}
+
+#[test]
+fn most_members_that_store_data_confirm_a_jump_however_many_ingresses_have_stopped() {
+    let mut node = Node::after_jump();
+    node.compare_roles(true, &[Some(YEAR), None], &[None; 60]);
+    assert_eq!((node.times(), node.fault()), ((YEAR, YEAR), None));
+
+    let mut ingress = Node::after_jump();
+    ingress.compare_roles(false, &[Some(YEAR), None, None], &[None; 60]);
+    assert_eq!(ingress.times(), (0, 0));
+    ingress.compare_roles(false, &[Some(YEAR), Some(YEAR), None], &[None; 60]);
+    assert_eq!(ingress.times(), (YEAR, YEAR));
+}
+
+#[test]
+fn a_majority_of_all_members_outvotes_those_that_store_data() {
+    let mut node = Node::after_jump();
+    node.compare_roles(true, &[Some(YEAR), Some(0)], &[Some(0); 2]);
+    assert_eq!(node.times(), (0, 0));
+}
+
+#[test]
+fn an_isolated_node_never_follows_the_jump_of_its_clock() {
+    for ingresses in [[None, None], [Some(YEAR), None]] {
+        let mut node = Node::after_jump();
+        for _ in 0..3 {
+            node.compare_roles(true, &[None, None], &ingresses);
+            assert_eq!(node.times(), (0, 0));
+            node.elapsed += POSTPONED_FOR.as_secs();
+        }
+        assert_eq!(node.fault(), Some(ClockFault::Wrong { offset_ms: YEAR * 1000 }));
+    }
+}
+
+#[test]
+fn the_only_member_that_stores_data_needs_a_second_clock() {
+    let mut node = Node::after_jump();
+    for (ingress, expected) in [(None, 0), (Some(0), 0), (Some(YEAR), YEAR)] {
+        node.compare_roles(true, &[], &[ingress, None, None, None]);
+        assert_eq!(node.times(), (expected, expected));
+    }
 }
 
 #[test]
