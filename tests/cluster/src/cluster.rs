@@ -146,6 +146,16 @@ impl Cluster {
         index
     }
 
+    /// Lets a node that is only an ingress join and stop again, as an autoscaler does. The node stays a member.
+    pub async fn add_stopped_ingress(&mut self) -> usize {
+        let index = self.prepare_node();
+        self.set_environment(index, vec![("ABIDE_ROLES".to_owned(), r#"["http-ingress"]"#.to_owned())]);
+        self.start_node(index);
+        self.wait_until_node_serves(index).await;
+        self.terminate(index).await;
+        index
+    }
+
     /// Adds a node without starting it, so that it can get another program or environment first.
     pub fn prepare_node(&mut self) -> usize {
         let index = self.nodes.len();

@@ -1,9 +1,10 @@
 //! One wrong clock destroys nothing, and a corrected clock leaves no trace.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use abide_test_cluster::observe::{self, KEYS, eventually, require, until};
-use abide_test_cluster::{Clock, Cluster, Options, Timers};
+use abide_test_cluster::{Clock, Cluster, Network, Options, Timers};
 use http::Method;
 use serde_json::json;
 use tokio::time::sleep;
@@ -16,7 +17,11 @@ const SEVERAL_CLEANUPS: Duration = Duration::from_secs(4);
 
 /// Starts a cluster whose counters are 2, and expire after 90 days.
 async fn start(nodes: usize) -> (Cluster, Vec<Clock>) {
-    let options = Options::small().with_config("worker.cleanup-interval = \"1s\"");
+    start_with(nodes, Options::small()).await
+}
+
+async fn start_with(nodes: usize, options: Options) -> (Cluster, Vec<Clock>) {
+    let options = options.with_config("worker.cleanup-interval = \"1s\"");
     let mut cluster = Cluster::prepare(nodes, options);
     let clocks = Clock::install(&mut cluster);
     counters::start(&mut cluster).await;
@@ -143,4 +148,30 @@ async fn a_pause_ends_at_its_date_after_the_machine_was_suspended() {
     .await;
     clocks[0].set_offset(8 * Clock::HOUR);
     assert_eq!(cluster.attach(0, &held).await.expect_success(), 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn with_stopped_ingresses_a_jump_of_all_clocks_applies_but_not_that_of_an_isolated_node() {
+    let network = Arc::new(Network::try_new(6).unwrap());
+    let options = Options { network: Some(Arc::clone(&network)), failure_timeout: None, ..Options::small() };
+    let (mut cluster, clocks) = start_with(3, options).await;
+    add_later(&cluster, 0, "1h").await;
+    for _ in 0..3 {
+        cluster.add_stopped_ingress().await;
+    }
+
+    network.cut_both_ways(2, 0);
+    network.cut_both_ways(2, 1);
+    until("the isolated node is not ready", async || !observe::is_ready(&cluster, 2).await).await;
+    clocks[2].set_offset(Clock::YEAR);
+    // Meanwhile, the node's readings of the other clocks expire.
+    sleep(2 * SEVERAL_CLEANUPS).await;
+    observe::problem(&cluster, 2, "clock-wrong").await;
+    network.heal();
+    assert_outvoted(&cluster, 2).await;
+    assert_unchanged(&cluster, 2).await;
+
+    clocks.iter().for_each(|clock| clock.set_offset(8 * Clock::HOUR));
+    until("the delayed calls have run", async || values(&cluster, 0).await == [3; KEYS]).await;
+    cluster.assert_running();
 }
