@@ -26,7 +26,8 @@ pub struct NetworkingConfig {
     #[serde(with = "duration")]
     pub handshake_timeout: Duration,
     /// Maximum pause between two attempts to connect to a node. Higher values cause less traffic.
-    /// Lower values reconnect sooner to a node that has restarted.
+    /// Lower values reconnect sooner to a node that has restarted. A dead node that stores no data is
+    /// tried every 30 seconds, and as soon as any node hears from it.
     #[serde(with = "duration")]
     pub max_reconnect_interval: Duration,
     /// Maximum difference between the clocks of nodes. A node whose clock differs by more uses the time of the
