@@ -1,11 +1,9 @@
 //! Applies changes of the cluster's metadata to a leader: other leaders, rules, the state machine's version.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use abide_metadata::{PartitionEntry, View, keys};
 use abide_scheduler::Scheduler;
-use abide_schema::RuleBook;
 use abide_state_machine::{StoreError, VERSION};
 use abide_types::{Feature, NodeId, PartitionId};
 
@@ -76,7 +74,7 @@ impl AppliedMetadata {
             return Ok(());
         }
         self.rules_version = stored.version;
-        let book = match RuleBook::from_json(&stored.value) {
+        let book = match partition.context.rule_cache.decode(stored) {
             Ok(book) => book,
             Err(error) => {
                 tracing::error!(version = stored.version, %error, "invalid rules; the previous ones stay in force");
@@ -86,7 +84,7 @@ impl AppliedMetadata {
         let adds_subjects = book.adds_subjects(parts.attempts.scheduler.book());
         let now = abide_clock::now();
         let time = partition.context.now();
-        parts.attempts.scheduler.set_book(Arc::new(book), now, time);
+        parts.attempts.scheduler.set_book(book, now, time);
         partition.deadlines.touch(Deadline::Attempts);
         if adds_subjects {
             count_running(partition, &mut parts.attempts)?;

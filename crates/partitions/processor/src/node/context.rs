@@ -24,6 +24,7 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
 use crate::limits::ProcessorOptions;
 use crate::node::catch_ups::CatchUps;
 use crate::node::inbox::Inbox;
+use crate::node::rule_cache::RuleCache;
 use crate::node::slot_queue::SlotQueue;
 use crate::node::value_memory::ValueMemory;
 use crate::reporting::metrics::Metrics;
@@ -111,6 +112,7 @@ pub(crate) struct Context {
     pub(crate) schema: watch::Receiver<Arc<Schema>>,
     pub(crate) inbox: Arc<Inbox>,
     pub(crate) load: Arc<NodeLoad>,
+    pub(crate) rule_cache: RuleCache,
     pub(crate) slot_queue: Arc<SlotQueue>,
     pub(crate) options: ProcessorOptions,
     pub(crate) snapshots: Arc<SnapshotRepository>,

@@ -27,6 +27,7 @@ use crate::node::context::{Context, DiskFull, Fatal, RunAttempts, threads};
 use crate::node::former_stores::{FormerStore, History};
 use crate::node::inbox::Inbox;
 use crate::node::leader_watch::watch_leaders;
+use crate::node::rule_cache::RuleCache;
 use crate::node::value_memory::ValueMemory;
 use crate::replica::{self, Replica};
 use crate::reporting::metrics::Metrics;
@@ -101,6 +102,7 @@ impl PartitionManager {
                 schema: dependencies.schema,
                 inbox,
                 load: Arc::default(),
+                rule_cache: RuleCache::default(),
                 slot_queue: Arc::default(),
                 catch_ups: CatchUps::new(threads(), &dependencies.options),
                 value_memory: ValueMemory::new(&dependencies.options),

@@ -7,6 +7,7 @@
 //! | `inbox`, `salvage_requests` | pass a request to the replica that it is for |
 //! | `chain_store`, `leader_watch` | the chains of logs and the leaders of partitions, from the metadata plane |
 //! | `catch_ups`, `slot_queue`, `value_memory` | share threads, slots and memory among the partitions |
+//! | `rule_cache` | decodes the rules once for all leaders |
 //! | `former_stores` | lists the stores of partitions that have moved to other nodes |
 
 pub(crate) mod catch_ups;
@@ -16,6 +17,7 @@ pub(crate) mod former_stores;
 pub(crate) mod inbox;
 pub(crate) mod leader_watch;
 pub(crate) mod manager;
+pub(crate) mod rule_cache;
 pub(crate) mod salvage_requests;
 pub(crate) mod slot_queue;
 pub(crate) mod value_memory;

@@ -48,6 +48,7 @@ use crate::leader::event_loop::{Leader, Leadership, StepDown};
 use crate::limits::ProcessorOptions;
 use crate::node::context::{Context, RunAttempts};
 use crate::node::inbox::Inbox;
+use crate::node::rule_cache::RuleCache;
 use crate::reporting::metrics::Metrics;
 use crate::reporting::status::Statuses;
 use crate::snapshots::{SnapshotOptions, SnapshotRepository};
@@ -206,6 +207,7 @@ impl World {
             schema: watch::channel(Arc::new(schema())).1,
             inbox,
             load: Arc::default(),
+            rule_cache: RuleCache::default(),
             slot_queue: Arc::default(),
             options,
             snapshots: snapshots.expect("no destination"),
