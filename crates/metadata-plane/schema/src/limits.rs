@@ -251,6 +251,25 @@ impl RuleBook {
         Ok((next.counted(self), removed))
     }
 
+    /// Removes the rule of a resumed subject if it has no limits. It would exempt the subject from less specific rules,
+    /// so a tenant that was paused once would escape the limit for `*`. Under a pause of `*`, that exemption is wanted.
+    pub fn remove_resumed(&mut self, change: &RuleChange, now: Timestamp) {
+        if change.limits != Limits::default() {
+            return;
+        }
+        let Some(removed) = self.rules.remove(&change.pattern) else {
+            return;
+        };
+        let wider = self.rule(change.pattern.as_str());
+        let would_be_paused =
+            wider.is_some_and(|(_, rule)| rule.limits.paused || rule.limits.closed_until > Some(now.0));
+        if would_be_paused {
+            self.rules.insert(change.pattern.clone(), removed);
+        } else {
+            self.version += 1;
+        }
+    }
+
     fn check(&self, pattern: &Pattern, precondition: Precondition) -> Result<(), PreconditionFailed> {
         let actual = self.rules.get(pattern).map(|rule| rule.version);
         if precondition.holds(actual) {

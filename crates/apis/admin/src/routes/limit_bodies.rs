@@ -159,15 +159,15 @@ impl RuleRequest {
         let (kind, subject) = pattern.split_once(':').unwrap_or(("", pattern));
         let ends: &[char] = if kind == "key" { &['@', '/'] } else { &['/'] };
         let (name, rest) = subject.split_at(subject.find(ends).unwrap_or(subject.len()));
-        let similar = closest(name, schema.services().map(|service| &*service.name));
+        let mut services = schema.services().map(|service| &*service.name);
         let hint = |kind: &str, name: &str, rest: &str| format!("; did you mean `{kind}:{name}{rest}`?");
         match (kind, schema.service(name).ok()) {
-            ("", _) => similar.filter(|similar| similar.eq_ignore_ascii_case(name)).map(|service| {
+            ("", _) => services.find(|service| service.eq_ignore_ascii_case(name)).map(|service| {
                 let hint = hint("service", service, rest);
                 format!("`{pattern}` is a scope, and matches only invocations that are sent with it{hint}")
             }),
             ("service" | "key", None) => {
-                let hint = similar.map(|service| hint(kind, service, rest));
+                let hint = closest(name, services).map(|service| hint(kind, service, rest));
                 Some(format!("no service `{name}` is registered{}", hint.unwrap_or_default()))
             }
             ("service", Some(_)) => {

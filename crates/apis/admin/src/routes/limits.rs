@@ -15,6 +15,7 @@ use utoipa::{OpenApi, ToSchema};
 use super::limit_bodies::{Missing, RuleBody, RuleRequest, pattern};
 use super::table::RouteTable;
 use crate::context::Context;
+use crate::document_change::outgrows_limit;
 use crate::engine::StoreError;
 use crate::error::AdminError;
 use crate::openapi::responses::{BadRequest, Conflict, InvalidJson, NotFound, ServerError};
@@ -99,7 +100,7 @@ async fn change(
                 // An empty rule that an operator has set stays.
                 let is_exemption = book.get(&change.pattern).is_some_and(|old| old.limits == Limits::default());
                 if matches!(missing, Missing::Keep) && rule.resumes() && !is_exemption {
-                    next = without_empty_rule(next, change, now)?;
+                    next.remove_resumed(change, now);
                 }
             }
             Ok((next, written))
@@ -110,18 +111,6 @@ async fn change(
         warnings.add(&warning);
     }
     Ok(Json(written))
-}
-
-/// Removes the rule of a resumed subject if it has no limits. It would exempt the subject from less specific rules, so
-/// a tenant that was paused once would escape the limit for `*`. Under a pause of `*`, that exemption is wanted.
-fn without_empty_rule(book: RuleBook, change: &RuleChange, now: Timestamp) -> Result<RuleBook, AdminError> {
-    if change.limits != Limits::default() {
-        return Ok(book);
-    }
-    let (without, _) = book.without(&[(change.pattern.clone(), None)])?;
-    let wider = without.rule(change.pattern.as_str());
-    let would_be_paused = wider.is_some_and(|(_, rule)| rule.limits.paused || rule.limits.closed_until > Some(now.0));
-    Ok(if would_be_paused { book } else { without })
 }
 
 /// Delete rules atomically
@@ -181,12 +170,18 @@ impl Context {
         change: impl Fn(&RuleBook) -> Result<(RuleBook, T), AdminError> + Send,
     ) -> Result<(RuleBook, T), AdminError> {
         self.change_document(keys::LIMITS, move |stored| {
-            let current = match stored {
+            let current = match &*stored.value {
                 [] => RuleBook::default(),
                 stored => RuleBook::from_json(stored).map_err(|error| StoreError::Broken(error.to_string()))?,
             };
             let (next, answer) = change(&current)?;
             let changed = (next != current).then(|| next.to_json());
+            if changed.as_ref().is_some_and(|document| outgrows_limit(stored, document)) {
+                return Err(AdminError::LimitReached {
+                    content: "rules",
+                    advice: "remove rules with `abide limits delete`",
+                });
+            }
             Ok((changed, (next, answer)))
         })
         .await
