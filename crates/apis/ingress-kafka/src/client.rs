@@ -17,10 +17,12 @@ use crate::oauth::Tokens;
 use crate::requests::partition_list;
 use crate::start::{self, StartOffsets};
 
+/// The least that a client fetches in advance. One response of a broker can have this size anyway.
+const PREFETCH_KIB_MIN: usize = 1024;
+/// The most that a client fetches in advance. More would use memory without reading faster.
+const PREFETCH_KIB_MAX: usize = 16 * 1024;
 /// Defaults that differ from those of librdkafka.
-const DEFAULTS: [(&str, &str); 3] = [
-    // Prefetched records per consumer. More would use memory without reading faster.
-    ("queued.max.messages.kbytes", "16384"),
+const DEFAULTS: [(&str, &str); 2] = [
     // The default of one second delays reading after the queue was full.
     ("fetch.queue.backoff.ms", "20"),
     // The default finds new partitions after five minutes.
@@ -87,6 +89,15 @@ pub(crate) fn connect(
         start: OnceLock::new(),
         last_error: Mutex::new(None),
     })
+}
+
+/// Limits the records that a client fetches in advance to its share of the memory, unless `properties` has a limit.
+///
+/// After an outage, all subscriptions are behind and fill their queues at once. With the largest queue each, 30 of them
+/// would take 480 MiB. The limit of a running client cannot change.
+pub(crate) fn limit_prefetch(properties: &mut KafkaProperties, share_bytes: usize) {
+    let kib = (share_bytes / 1024).clamp(PREFETCH_KIB_MIN, PREFETCH_KIB_MAX);
+    properties.entry("queued.max.messages.kbytes".to_owned()).or_insert_with(|| kib.to_string());
 }
 
 fn config(properties: &KafkaProperties, environment_has_authorities: bool) -> ClientConfig {

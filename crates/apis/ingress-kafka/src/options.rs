@@ -8,6 +8,8 @@ use abide_telemetry::Tracer;
 pub struct KafkaOptions {
     /// Maximum size of the records of one subscription that were read and are not accepted yet.
     pub inflight_bytes_max: usize,
+    /// Memory for the records that the clients of all subscriptions fetch in advance.
+    pub prefetch_bytes: usize,
     /// Maximum size of a batch of records. A larger record is sent alone.
     pub batch_bytes_max: usize,
     /// Headers whose values are encrypted in journals.
@@ -20,6 +22,7 @@ impl Default for KafkaOptions {
     fn default() -> Self {
         Self {
             inflight_bytes_max: 4 << 20,
+            prefetch_bytes: 256 << 20,
             batch_bytes_max: 256 << 10,
             secret_headers: SecretHeaders::default(),
             tracer: Tracer::off(),
