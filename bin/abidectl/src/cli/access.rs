@@ -34,6 +34,8 @@ pub(crate) enum Token {
     },
     /// List tokens
     List,
+    /// Remove the tokens that have expired, and list them
+    Prune,
     /// Revoke a token
     Revoke {
         /// Name of the token

@@ -14,6 +14,8 @@ use crate::output::{json_lines, or_dash, table, time};
 
 /// The key of the document with all tokens.
 const KEY: &str = "access";
+/// A node accepts requests of 4 MiB, of which the key, the version and the framing take a few bytes.
+const DOCUMENT_BYTES_MAX: usize = (4 << 20) - 24;
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
 pub(crate) async fn run(node: &Node, command: &Token, json: bool) -> Result<String, Failure> {
@@ -21,14 +23,15 @@ pub(crate) async fn run(node: &Node, command: &Token, json: bool) -> Result<Stri
     let (version, value) = stored.map_or((0, Vec::new()), |stored| (stored.version, stored.value.to_vec()));
     let mut tokens = Tokens::from_json(&value)
         .map_err(|error| Failure::NotJson { what: "document 'access'", detail: error.to_string() })?;
+    let now = u64::try_from(Timestamp::now().as_millisecond()).unwrap_or_default();
     let mut created = None;
     let text = match command {
         Token::List => return Ok(list(&tokens, json)),
         Token::Create { name, grants, days, connect_key } => {
             let key = if *connect_key { Some(connect_key::prepare(node, grants).await?) } else { None };
-            let now = u64::try_from(Timestamp::now().as_millisecond()).unwrap_or_default();
             let expires = days.map(|days| now + u64::from(days) * DAY_MS);
             let secret = tokens.create(name, grants.iter().cloned(), now, expires)?;
+            check_size(&tokens)?;
             match key {
                 Some(key) => {
                     let key = created.insert(ConnectKey { token: secret, ..key });
@@ -38,6 +41,7 @@ pub(crate) async fn run(node: &Node, command: &Token, json: bool) -> Result<Stri
                 None => format!("{secret}\n"),
             }
         }
+        Token::Prune => list(&take_expired(&mut tokens, now), json),
         Token::Revoke { name } => {
             tokens.revoke(name)?;
             String::new()
@@ -55,6 +59,23 @@ pub(crate) async fn run(node: &Node, command: &Token, json: bool) -> Result<Stri
         connect_key::explain(&key);
     }
     Ok(text)
+}
+
+fn check_size(tokens: &Tokens) -> Result<(), Failure> {
+    if tokens.to_json().len() <= DOCUMENT_BYTES_MAX {
+        return Ok(());
+    }
+    Err(Failure::Operation {
+        detail: "cannot create the token: the tokens of the cluster would exceed 4 MiB".to_owned(),
+        hint: "run `abidectl access token prune` to remove expired tokens, or revoke unused ones".to_owned(),
+        misused: false,
+    })
+}
+
+/// Removes the tokens that have expired, and returns them.
+fn take_expired(tokens: &mut Tokens, now: u64) -> Tokens {
+    let expired = tokens.tokens.extract_if(.., |token| token.expires_at_ms.is_some_and(|expires| expires <= now));
+    Tokens { tokens: expired.collect() }
 }
 
 fn list(tokens: &Tokens, json: bool) -> String {
@@ -86,6 +107,17 @@ mod tests {
     use abide_access::Role;
 
     use super::*;
+
+    #[test]
+    fn pruning_keeps_the_valid_tokens() {
+        let mut tokens = Tokens::default();
+        for (name, expires) in [("expired", Some(10)), ("valid", Some(11)), ("lasting", None)] {
+            tokens.create(name, [Role::Viewer], 0, expires).unwrap();
+        }
+        let all = tokens.tokens.clone();
+        assert_eq!(take_expired(&mut tokens, 10).tokens, all[..1]);
+        assert_eq!(tokens.tokens, all[1..]);
+    }
 
     #[test]
     fn a_list_shows_no_secret() {
