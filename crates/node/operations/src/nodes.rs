@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use abide_metadata::{Metadata, NodeEntry, NodeState};
+use abide_metadata::{Metadata, NodeEntry, NodeState, Supports};
 use abide_rpc::proto::operations::change_node::Change;
 use abide_rpc::proto::operations::{ChangeNode, ChangeNodeReply, NodePlan, Plan};
 use abide_types::{NodeId, PartitionId, Role};
@@ -84,7 +84,11 @@ fn plan_part(
     match change {
         Change::Drain => entry.state = NodeState::Draining,
         Change::Activate => entry.state = NodeState::Active,
-        Change::Remove => entry.state = NodeState::Removed,
+        Change::Remove => {
+            entry.state = NodeState::Removed;
+            // The entry stays for the life of the cluster, and the list of features is half of its size.
+            entry.supports = Supports::default();
+        }
         Change::TakeVote | Change::GiveVote => entry.never_votes = change == Change::TakeVote,
         Change::Unknown => {}
     }
