@@ -1,12 +1,14 @@
 //! Limits the number of fields in a message.
 //!
 //! An empty header takes two bytes on the wire and fifty in memory, so a payload within the size
-//! limit could take gigabytes when decoded. No known SDK sends more fields than the limit.
+//! limit could take gigabytes when decoded.
 
 use crate::message_type::MessageType;
 
 /// The maximum number of fields in a message, and in the failure or key list inside it.
 pub(crate) const FIELDS_MAX: usize = 50_000;
+/// The most state keys that an SDK can list in a message. The list itself and the name of the command are fields too.
+pub const LISTED_STATE_KEYS_MAX: usize = FIELDS_MAX - 2;
 
 /// Checks a payload of the given type. Returns the reason if it is invalid.
 pub(crate) fn check(ty: MessageType, payload: &[u8]) -> Result<(), String> {

@@ -33,6 +33,7 @@ pub mod proto {
 }
 
 pub use awaiting::{Await, AwaitError, Combinator};
+pub use bounds::LISTED_STATE_KEYS_MAX;
 pub use codes::{ErrorCode, invocation_code};
 pub use command::{AttachTarget, Call, Command, CommandError, OneWayCall, SignalId, SignalResult};
 pub use entry::RawEntry;

@@ -7,6 +7,7 @@ use std::ops::ControlFlow;
 
 use abide_probe::{self as probe, Probe};
 use abide_schema::EagerState;
+use abide_service_protocol::LISTED_STATE_KEYS_MAX;
 use abide_state_machine::{StateValue, Store, StoreError, visit_state};
 use bytes::Bytes;
 
@@ -52,6 +53,9 @@ fn read_all(store: &impl Store, prefix: &[u8], bytes_max: usize) -> Result<Prelo
         preloaded.entries.push((name, value.into_bytes(store)?));
         Ok(ControlFlow::Continue(()))
     })?;
+    // An SDK that has the complete state lists its keys itself, in a message that would have too many fields. With a
+    // partial state, it asks the leader for them.
+    preloaded.is_partial |= preloaded.entries.len() > LISTED_STATE_KEYS_MAX;
     Ok(preloaded)
 }
 
