@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+#[cfg(target_os = "linux")]
+mod capacity;
 mod encodings;
 mod exactly_once;
 mod outages;

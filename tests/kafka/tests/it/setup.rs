@@ -24,8 +24,12 @@ pub(crate) struct Setup {
 
 impl Setup {
     pub(crate) async fn start() -> Setup {
+        Setup::start_with(Options::small()).await
+    }
+
+    pub(crate) async fn start_with(options: Options) -> Setup {
         let (broker, endpoint) = tokio::join!(Broker::start(), Endpoint::start());
-        let cluster = Cluster::start(1, Options::small()).await;
+        let cluster = Cluster::start(1, options).await;
         cluster.register(&endpoint.uri()).await;
         let setup = Setup { broker, endpoint, cluster };
         let properties = json!({ "bootstrap.servers": setup.broker.address() });
