@@ -122,15 +122,6 @@ pub(crate) fn get(path: &str) -> Request<()> {
     request
 }
 
-/// Sends a request without a body, and waits for the head of its response.
-pub(crate) async fn fetch(
-    sender: &SendRequest<Bytes>,
-    request: Request<()>,
-) -> Result<Response<RecvStream>, h2::Error> {
-    let (response, _) = sender.clone().send_request(request, true)?;
-    response.await
-}
-
 /// Responds without a body. The client may have left, which needs no handling.
 pub(crate) fn reply(respond: &mut SendResponse<Bytes>, status: StatusCode) {
     let mut response = Response::new(());

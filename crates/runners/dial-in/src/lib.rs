@@ -14,6 +14,7 @@ mod http2;
 mod key;
 mod relay;
 mod report;
+mod requests;
 mod router;
 mod runner;
 mod signature;

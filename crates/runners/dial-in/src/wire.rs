@@ -26,7 +26,7 @@ pub(crate) const ENVIRONMENT: HeaderName = HeaderName::from_static("environment-
 pub(crate) const NAME: HeaderName = HeaderName::from_static("tunnel-name");
 pub(crate) const RUNNER: HeaderName = HeaderName::from_static("tunnel-worker-id");
 pub(crate) const STATUS: HeaderName = HeaderName::from_static("tunnel-status");
-/// Explains a status other than [`ACCEPTED`].
+/// Explains a status other than [`ACCEPTED`], or a request for [`DRAIN`].
 pub(crate) const REASON: HeaderName = HeaderName::from_static("abide-reason");
 /// The slots of a runner that serves [`LIMITS`].
 pub(crate) const SLOTS: HeaderName = HeaderName::from_static("abide-slots");

@@ -193,8 +193,8 @@ impl Http2 {
                         carrier: Carrier::Pooled { lease, _own_connection: own_connection },
                     });
                 }
-                // The connection has just ended. Nothing was sent, so another one can be used.
-                Err(error) if error.is_io() || error.is_go_away() => {
+                // The connection has just ended, or has no stream ID left. Nothing was sent, so another one can be used.
+                Err(error) if error.is_io() || error.is_go_away() || lease.has_connection_ended() => {
                     lease.retire_connection();
                     connections += 1;
                     if connections == CONNECTIONS_MAX {

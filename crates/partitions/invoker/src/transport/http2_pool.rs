@@ -7,7 +7,7 @@ use std::future::{Future, poll_fn};
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
-use std::task::{Poll, ready};
+use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use abide_clock::{Instant, now, sleep};
@@ -240,6 +240,12 @@ impl Lease {
 
     pub(crate) fn has_missed_ping(&self) -> bool {
         self.0.has_missed_ping.load(Ordering::SeqCst)
+    }
+
+    /// Whether the connection can open no further stream, whatever the request.
+    pub(crate) fn has_connection_ended(&self) -> bool {
+        let readiness = self.sender().poll_ready(&mut Context::from_waker(Waker::noop()));
+        matches!(readiness, Poll::Ready(Err(_)))
     }
 
     /// Marks the connection as closed for new streams.

@@ -337,7 +337,8 @@ impl Ticket {
     pub(crate) fn sender(&self) -> Option<Sender> {
         let state = self.pool.state.lock();
         let entry = state.tunnels.get(&self.tunnel).filter(|entry| entry.report.state == TunnelState::Ready)?;
-        Some(entry.sender.clone())
+        // The task of a retired tunnel may not have changed its state yet.
+        (!entry.sender.requests.is_retired()).then(|| entry.sender.clone())
     }
 }
 

@@ -9,12 +9,15 @@ use abide_orphans::{CHUNK_BYTES_MAX, Chunk, Order};
 use abide_pacing::{RefillRate, TokenBucket};
 use bytes::Bytes;
 use h2::SendStream;
-use h2::client::{ResponseFuture, SendRequest};
+use h2::client::ResponseFuture;
 use http::{HeaderValue, Method, Request};
 use parking_lot::Mutex;
 use prost::Message as _;
+use tokio_util::task::TaskTracker;
+use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use crate::relay::{Departure, Forwarded};
+use crate::requests::Requests;
 use crate::signature::Signer;
 use crate::{http2, wire};
 
@@ -26,8 +29,10 @@ const RESET_INTERVAL: Duration = Duration::from_millis(70);
 /// Sends requests to the service behind a tunnel.
 #[derive(Clone)]
 pub(crate) struct Sender {
-    pub(super) requests: SendRequest<Bytes>,
+    pub(super) requests: Requests,
     client: Arc<Client>,
+    /// Keeps a draining tunnel open for the control request that this clone has sent.
+    control: Option<TaskTrackerToken>,
 }
 
 struct Client {
@@ -37,12 +42,15 @@ struct Client {
     resets: Mutex<TokenBucket>,
     /// Each idle attempt holds a clone.
     idle: Arc<()>,
+    /// Counts the running control requests, which have no slots.
+    controls: TaskTracker,
 }
 
 impl Sender {
-    pub(super) fn new(requests: SendRequest<Bytes>, signer: Arc<Signer>, forwards: bool) -> Self {
+    pub(super) fn new(requests: Requests, signer: Arc<Signer>, forwards: bool) -> Self {
         let resets = Mutex::new(TokenBucket::full(RefillRate::with_starts(RESET_INTERVAL, RESETS_BURST), now()));
-        Self { requests, client: Arc::new(Client { signer, forwards, resets, idle: Arc::default() }) }
+        let client = Client { signer, forwards, resets, idle: Arc::default(), controls: TaskTracker::new() };
+        Self { requests, client: Arc::new(client), control: None }
     }
 
     pub(super) fn forwards(&self) -> bool {
@@ -66,9 +74,16 @@ impl Sender {
         }
         if is_control {
             headers.insert(wire::CONTROL, HeaderValue::from_static("true"));
+            self.control = Some(self.client.controls.token());
         }
         self.client.signer.sign(uri.path(), headers);
         self.requests.send_request(request, false)
+    }
+
+    /// Waits until the tunnel carries no control request.
+    pub(super) async fn until_controls_end(&self) {
+        self.client.controls.close();
+        self.client.controls.wait().await;
     }
 
     /// Ends the stream of an attempt whose leader has left. Keeps `slot` for as long as the stream is open.

@@ -5,7 +5,6 @@ use std::future::{pending, poll_fn};
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::Duration;
 
 use abide_access::{AccessControl, Denied};
@@ -22,6 +21,7 @@ use super::sender::Sender;
 use super::{Handlers, Headers, Holder, TokenShare};
 use crate::http2::{self, Lines};
 use crate::report::{TunnelReport, TunnelState};
+use crate::requests::Requests;
 use crate::wire;
 
 /// How long a peer has to identify itself. Clients wait as long for the decision.
@@ -136,7 +136,7 @@ impl Holder {
             running: 0,
             idle: 0,
         };
-        let sender = Sender::new(requests, Arc::clone(signer), headers.contains_key(wire::FORWARDS));
+        let sender = Sender::new(Requests::new(requests), Arc::clone(signer), headers.contains_key(wire::FORWARDS));
         Ok(Admitted { name, owner, share, sender, report, has_limits })
     }
 }
@@ -177,18 +177,12 @@ impl Tunnel {
                 }
             }
         };
-        let until_drained = async {
-            holder.draining.cancelled().await;
-            member.change(|entry| entry.is_draining = true);
-            let _ = timeout(CHECK_TIMEOUT, http2::fetch(&sender.requests, http2::get(wire::DRAIN))).await;
-            member.drained.notified().await;
-        };
         let reason = tokio::select! {
             biased;
             reason = &mut driving => reason,
             denied = until_denied => Denied::to_string(&denied),
             () = until_silent => format!("it has answered no ping for {SILENCE_MAX:?}"),
-            () = until_drained => "the node is stopping".to_owned(),
+            reason = drain_when_due(&holder, &sender, &member) => reason.to_owned(),
             never = check(&sender, &share, &member, || holder.headers_of(&name)) => match never {},
             never = follow_runner(&sender, &member), if has_limits => match never {},
         };
@@ -198,15 +192,32 @@ impl Tunnel {
 
 /// Runs the connection until it ends, and notices when the runner withdraws it with a GOAWAY.
 async fn drive(connection: &mut Connection, sender: &Sender, member: &PoolEntry) -> String {
-    let mut requests = Some(sender.requests.clone());
+    let mut requests = Some(&sender.requests);
     let ended = poll_fn(|cx| {
         let polled = Pin::new(&mut *connection).poll(cx);
-        if requests.take_if(|requests| matches!(requests.poll_ready(cx), Poll::Ready(Err(_)))).is_some() {
+        if requests.take_if(|requests| requests.has_ended()).is_some() {
             member.change(|entry| entry.is_draining = true);
         }
         polled
     });
     http2::batched(ended).await.map_or_else(|error| error.to_string(), |()| "it has closed the connection".to_owned())
+}
+
+/// Asks the runner for another tunnel when the node stops or this tunnel [retires](crate::requests). Returns the reason
+/// when the last request for the service has ended.
+async fn drain_when_due(holder: &Holder, sender: &Sender, member: &PoolEntry) -> &'static str {
+    let reason = tokio::select! {
+        biased;
+        () = holder.draining.cancelled() => "the node is stopping",
+        () = sender.requests.until_retired() => "the connection has reached its limit of requests",
+    };
+    member.change(|entry| entry.is_draining = true);
+    let mut request = http2::get(wire::DRAIN);
+    request.headers_mut().insert(wire::REASON, HeaderValue::from_static(reason));
+    let _ = timeout(CHECK_TIMEOUT, sender.requests.fetch(request)).await;
+    member.drained.notified().await;
+    sender.until_controls_end().await;
+    reason
 }
 
 /// Repeats a signed discovery whenever the runner is unusable. Without it, a runner with a wrong key would use up the
@@ -286,7 +297,7 @@ async fn discover(sender: Sender, headers: Headers) -> Result<Handlers, Undiscov
 /// gets a slot also finds the orphans.
 async fn follow_runner(sender: &Sender, member: &PoolEntry) -> Infallible {
     if sender.forwards()
-        && let Ok(response) = http2::fetch(&sender.requests, http2::get(wire::ATTEMPTS)).await
+        && let Ok(response) = sender.requests.fetch(http2::get(wire::ATTEMPTS)).await
     {
         let mut lines = Lines::new(response.into_body(), NAMES_BYTES_MAX);
         if let Some(all) = lines.next().await {
@@ -304,7 +315,7 @@ async fn follow_runner(sender: &Sender, member: &PoolEntry) -> Infallible {
 
 /// Follows the limits of a runner: the slots that its earlier tunnels still use, and the state of its program.
 async fn follow_limits(sender: &Sender, member: &PoolEntry) -> Infallible {
-    if let Ok(response) = http2::fetch(&sender.requests, http2::get(wire::LIMITS)).await {
+    if let Ok(response) = sender.requests.fetch(http2::get(wire::LIMITS)).await {
         let mut lines = Lines::new(response.into_body(), LIMITS_BYTES_MAX);
         let mut failures = None;
         while let Some(wire::Limits { slots, program }) = lines.next().await {

@@ -8,16 +8,15 @@ use std::sync::Arc;
 use abide_clock::timeout;
 use abide_rpc::Dialer;
 use abide_types::NodeId;
-use bytes::Bytes;
-use h2::client::SendRequest;
 use http::{HeaderValue, Request};
 use tokio::io::AsyncWriteExt as _;
 use tokio::sync::Mutex;
-use tokio_util::task::AbortOnDropHandle;
+use tokio::task::JoinSet;
 
 use crate::holder::peers::PINGS;
 use crate::http2::{self, Lines};
 use crate::report::NameReport;
+use crate::requests::Requests;
 use crate::wire::{self, verbs};
 
 /// The longest line that a holder sends. A report has a few hundred bytes for each tunnel.
@@ -25,46 +24,54 @@ pub(super) const LINE_BYTES_MAX: usize = 16 << 20;
 
 pub(super) type Peers = BTreeMap<NodeId, Arc<Peer>>;
 
-/// One generation of another node. Dropping it closes the connection.
+/// One generation of another node. Dropping it closes its connections.
 pub(super) struct Peer {
     pub(super) entry: abide_rpc::Peer,
     dialer: Arc<dyn Dialer>,
     fingerprint: u64,
-    connection: Mutex<Option<(SendRequest<Bytes>, AbortOnDropHandle<()>)>>,
+    connections: Mutex<Connections>,
+}
+
+#[derive(Default)]
+struct Connections {
+    current: Option<Requests>,
+    /// The tasks of the current connection, and of the retired ones. Each of those ends with its last stream.
+    tasks: JoinSet<()>,
 }
 
 impl Peer {
     pub(super) fn new(entry: abide_rpc::Peer, dialer: Arc<dyn Dialer>, fingerprint: u64) -> Self {
-        Self { entry, dialer, fingerprint, connection: Mutex::default() }
+        Self { entry, dialer, fingerprint, connections: Mutex::default() }
     }
 
-    /// The open connection, or a new one. `None` if the node is unreachable.
-    pub(super) async fn connection(&self) -> Option<SendRequest<Bytes>> {
-        let mut connection = self.connection.lock().await;
-        if connection.as_ref().is_none_or(|(_, task)| task.is_finished()) {
-            *connection = timeout(PINGS.1, self.connect()).await.ok().flatten();
+    /// The connection for new work, which is opened if necessary. `None` if the node is unreachable.
+    pub(super) async fn connection(&self) -> Option<Requests> {
+        let Connections { current, tasks } = &mut *self.connections.lock().await;
+        if current.as_ref().is_none_or(|requests| requests.has_ended() || requests.is_retired()) {
+            while tasks.try_join_next().is_some() {}
+            *current = timeout(PINGS.1, self.connect(tasks)).await.ok().flatten();
         }
-        connection.as_ref().map(|(requests, _)| requests.clone())
+        current.clone()
     }
 
-    async fn connect(&self) -> Option<(SendRequest<Bytes>, AbortOnDropHandle<()>)> {
+    async fn connect(&self, tasks: &mut JoinSet<()>) -> Option<Requests> {
         let mut stream = self.dialer.dial(&self.entry.address).await.ok()?;
         stream.write_all(&abide_rpc::tunnels_preface(self.fingerprint)).await.ok()?;
         let (requests, mut connection) = http2::connect(stream).await.ok()?;
         let silent = http2::until_silent(connection.ping_pong(), PINGS.0, PINGS.1);
-        let task = tokio::spawn(async move {
+        tasks.spawn(async move {
             tokio::select! {
                 biased;
                 _ = http2::batched(connection) => {}
                 () = silent => {}
             }
         });
-        Some((requests, AbortOnDropHandle::new(task)))
+        Some(Requests::new(requests))
     }
 
     pub(super) async fn report(&self, name: Option<&str>) -> Option<BTreeMap<String, NameReport>> {
         let name = HeaderValue::from_str(name.unwrap_or_default()).ok()?;
-        let response = http2::fetch(&self.connection().await?, request(verbs::REPORT, &name)).await.ok()?;
+        let response = self.connection().await?.fetch(request(verbs::REPORT, &name)).await.ok()?;
         Lines::new(response.into_body(), LINE_BYTES_MAX).next().await
     }
 }

@@ -18,7 +18,8 @@ use tokio_util::task::AbortOnDropHandle;
 use super::peer::{LINE_BYTES_MAX, Peer, Peers, request};
 use super::slot::{Promise, Slot, Way};
 use crate::holder::pool::{Claimant, Pool, Presence};
-use crate::http2::{self, Lines};
+use crate::http2::Lines;
+use crate::requests::Requests;
 use crate::wire::{self, verbs};
 
 /// The pauses before an unreachable node is asked again.
@@ -129,7 +130,7 @@ async fn claim(way: Way, name: &HeaderValue, claimant: Claimant) -> Option<(Way,
     headers.extend(claimant.party.map(|party| (wire::PARTY, HeaderValue::from(party))));
     let promise = match &way {
         Way::Here(pool) => Promise::Ticket(Arc::clone(pool).claim(claimant).await),
-        Way::There(requests) => match http2::fetch(requests, asking).await {
+        Way::There(requests) => match requests.fetch(asking).await {
             Ok(granted) if granted.status().is_success() => Promise::Claim(granted.into_body()),
             _ => return sleep(CLAIM_AGAIN_AFTER).map(|()| None).await,
         },
@@ -171,18 +172,31 @@ impl Follower {
     async fn follow_peer(&self, node: NodeId, peer: &Peer) -> Infallible {
         let mut pauses = RETRY_AFTER;
         loop {
-            if let Some(requests) = peer.connection().await
-                && let Ok(response) = http2::fetch(&requests, request(verbs::FOLLOW, &self.name)).await
-            {
-                let mut lines = Lines::new(response.into_body(), LINE_BYTES_MAX);
-                while let Some(presence) = lines.next().await {
-                    let way = Way::There(requests.clone());
-                    self.change(|holders| drop(holders.insert(Some(node), (way, presence))));
-                    pauses.reset();
+            if let Some(requests) = peer.connection().await {
+                tokio::select! {
+                    biased;
+                    // The holder stays in the view, so attempts use the retired connection until the next one is open.
+                    () = requests.until_retired() => continue,
+                    () = self.follow_connection(node, &requests, &mut pauses) => {}
                 }
+            }
+            if self.views.borrow().holders.contains_key(&Some(node)) {
                 self.change(|holders| drop(holders.remove(&Some(node))));
             }
             pauses.wait().await;
+        }
+    }
+
+    /// Follows a holder until the connection fails.
+    async fn follow_connection(&self, node: NodeId, requests: &Requests, pauses: &mut Backoff) {
+        let Ok(response) = requests.fetch(request(verbs::FOLLOW, &self.name)).await else {
+            return;
+        };
+        let mut lines = Lines::new(response.into_body(), LINE_BYTES_MAX);
+        while let Some(presence) = lines.next().await {
+            let way = Way::There(requests.clone());
+            self.change(|holders| drop(holders.insert(Some(node), (way, presence))));
+            pauses.reset();
         }
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use abide_pacing::Demand;
 use bytes::Bytes;
-use h2::client::{ResponseFuture, SendRequest};
+use h2::client::ResponseFuture;
 use h2::{RecvStream, SendStream};
 use http::{HeaderValue, Request};
 
@@ -14,13 +14,14 @@ use crate::holder::pool::{Pool, Ticket};
 use crate::holder::sender::Sender;
 use crate::http2;
 use crate::relay::{Departure, Forwarded};
+use crate::requests::Requests;
 use crate::wire::{self, verbs};
 
 /// The way to the runners of one name at one holder.
 #[derive(Clone)]
 pub(super) enum Way {
     Here(Arc<Pool>),
-    There(SendRequest<Bytes>),
+    There(Requests),
 }
 
 /// What a holder has promised.
@@ -68,7 +69,7 @@ impl Slot {
 
     /// Whether the connection to the holder has ended. A stream that breaks with it says nothing about the runner.
     pub fn has_lost_holder(&self) -> bool {
-        matches!(&self.way, Way::There(requests) if http2::has_ended(requests))
+        matches!(&self.way, Way::There(requests) if requests.has_ended())
     }
 
     /// Sends the head of a request, whose path is relative to the service.

@@ -126,7 +126,7 @@ impl Tunnel {
                 let _lent = self.service.slots.as_ref().map(|slots| slots.lend());
                 let _ = poll_fn(|cx| respond.poll_reset(cx)).await;
             }
-            (wire::DRAIN, _) => self.replace(respond).await,
+            (wire::DRAIN, _) => self.replace(wire::text(request.headers(), &wire::REASON), respond).await,
             (_, Some(path)) if self.service.verifier.accepts(path, request.headers()) => {
                 self.service.forward(self.id, path, request, respond).await;
             }
@@ -137,9 +137,11 @@ impl Tunnel {
 
     /// Asks for another tunnel. The holder may close this one after the answer, which therefore waits until leaders can
     /// find the runner's attempts elsewhere.
-    async fn replace(&self, mut respond: SendResponse<Bytes>) {
+    async fn replace(&self, reason: &str, mut respond: SendResponse<Bytes>) {
         let named = self.service.named.notified();
-        let _ = self.replaced.try_send("the node is stopping".to_owned());
+        // Nodes up to 0.6 send no reason, because they have only one.
+        let reason = if reason.is_empty() { "the node is stopping" } else { reason };
+        let _ = self.replaced.try_send(reason.to_owned());
         if !self.service.offers.is_empty() {
             tokio::select! {
                 biased;
