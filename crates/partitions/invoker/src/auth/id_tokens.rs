@@ -5,7 +5,6 @@
 //! then requests the ID token from the IAM API, with the access token of its own account. Start at
 //! [`IdTokens::authorize`].
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -18,6 +17,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
+use crate::auth::credential_cache::{Credential, CredentialCache};
 use crate::auth::service_account::ServiceAccount;
 
 /// The header for the token. Cloud Run removes it, and passes `authorization` on to the service.
@@ -34,8 +34,6 @@ const IAM_VARIABLE: &str = "CLOUDSDK_API_ENDPOINT_OVERRIDES_IAMCREDENTIALS";
 const IAM_URL: &str = "https://iamcredentials.googleapis.com/";
 /// Timeout of a request for a token.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// A token is replaced this long before it expires.
-const RENEW_BEFORE: Duration = Duration::from_secs(300);
 
 /// Identifies a token by its audience and by the service account whose identity it proves.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -53,16 +51,6 @@ pub(crate) struct IdTokenError {
     reason: String,
 }
 
-#[derive(Debug)]
-struct IdToken {
-    header: HeaderValue,
-    expires_at: SystemTime,
-}
-
-/// The cached token for one [`TokenKey`]. The lock is held while a token is requested, so that concurrent requests wait
-/// for the same token.
-type CachedToken = Arc<tokio::sync::Mutex<Option<IdToken>>>;
-
 /// Requests tokens and keeps them until they expire.
 #[derive(Debug)]
 pub struct IdTokens {
@@ -73,7 +61,7 @@ pub struct IdTokens {
     iam_url: String,
     /// The HTTP client. It is created for the first token, because most nodes need none.
     http: Mutex<Option<Client>>,
-    tokens: Mutex<HashMap<TokenKey, CachedToken>>,
+    tokens: CredentialCache<TokenKey, HeaderValue>,
 }
 
 impl Default for IdTokens {
@@ -85,32 +73,29 @@ impl Default for IdTokens {
             metadata_url: format!("http://{host}"),
             iam_url: variable(IAM_VARIABLE).unwrap_or_else(|| IAM_URL.to_owned()),
             http: Mutex::default(),
-            tokens: Mutex::default(),
+            tokens: CredentialCache::default(),
         }
     }
 }
 
 impl IdTokens {
     /// Adds a valid token to the headers of a request.
-    pub(crate) async fn authorize(&self, key: &TokenKey, headers: &mut HeaderMap) -> Result<(), IdTokenError> {
-        let slot = self.tokens.lock().entry(key.clone()).or_default().clone();
-        let mut slot = slot.lock().await;
-        let is_valid = |token: &&IdToken| token.expires_at > abide_clock::time_of_day() + RENEW_BEFORE;
-        let header = match slot.as_ref().filter(is_valid) {
-            Some(token) => token.header.clone(),
-            None => {
-                let token = self
-                    .request(key)
-                    .await
-                    .map_err(|reason| IdTokenError { audience: key.audience.clone(), reason })?;
-                slot.insert(token).header.clone()
-            }
+    pub(crate) async fn authorize(
+        self: &Arc<Self>,
+        key: &TokenKey,
+        headers: &mut HeaderMap,
+    ) -> Result<(), IdTokenError> {
+        let request = || {
+            let tokens = Arc::clone(self);
+            let key = key.clone();
+            async move { tokens.request(&key).await.map_err(|reason| IdTokenError { audience: key.audience, reason }) }
         };
+        let header = self.tokens.get(key, request).await?;
         headers.insert(HEADER, header);
         Ok(())
     }
 
-    async fn request(&self, key: &TokenKey) -> Result<IdToken, String> {
+    async fn request(&self, key: &TokenKey) -> Result<Credential<HeaderValue>, String> {
         let token = match &key.service_account {
             None => self.of_node(&key.audience).await?,
             Some(account) => self.of_account(account, &key.audience).await?,
@@ -118,7 +103,8 @@ impl IdTokens {
         let mut header =
             HeaderValue::from_str(&format!("Bearer {token}")).map_err(|_| "the response is not a token".to_owned())?;
         header.set_sensitive(true);
-        Ok(IdToken { header, expires_at: expiry(&token).ok_or("the response is not an ID token")? })
+        let expires_at = expiry(&token).ok_or("the response is not an ID token")?;
+        Ok(Credential::new(header, expires_at))
     }
 
     async fn of_node(&self, audience: &str) -> Result<String, String> {

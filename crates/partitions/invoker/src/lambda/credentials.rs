@@ -1,6 +1,5 @@
 //! Credentials of roles that this node assumes. Start at [`Credentials::get`].
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,23 +7,19 @@ use http::Request;
 use http::header::CONTENT_TYPE;
 use object_store::aws::{AwsAuthorizer, AwsCredential};
 use object_store::client::{HttpClient, HttpRequestBody};
-use parking_lot::Mutex;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use tokio::time::Instant;
 
+use crate::auth::credential_cache::{Credential, CredentialCache};
 use crate::lambda::environment::{Environment, Service};
 use crate::lambda::error::LambdaError;
 
-/// How long the credentials of a role are used. AWS issues them for an hour.
-const ROLE_CREDENTIALS_MAX_AGE: Duration = Duration::from_secs(50 * 60);
-
-/// The cached credentials of a role, and when they were requested. `None` until the role was assumed.
-type Assumed = Arc<tokio::sync::Mutex<Option<(Instant, Arc<AwsCredential>)>>>;
+/// How long AWS accepts the credentials of a role.
+const ROLE_CREDENTIALS_LIFETIME: Duration = Duration::from_secs(3600);
 
 /// Credentials of this node and of the roles that it has assumed.
 #[derive(Debug, Default)]
 pub(crate) struct Credentials {
-    roles: Mutex<HashMap<String, Assumed>>,
+    roles: CredentialCache<String, Arc<AwsCredential>>,
 }
 
 impl Credentials {
@@ -39,18 +34,18 @@ impl Credentials {
         let Some(role) = role else {
             return of_node(environment).await;
         };
-        let assumed = self.roles.lock().entry(role.to_owned()).or_default().clone();
-        // Other calls with this role wait for the same request.
-        let mut assumed = assumed.lock().await;
-        if let Some((at, credential)) = &*assumed
-            && at.elapsed() < ROLE_CREDENTIALS_MAX_AGE
-        {
-            return Ok(credential.clone());
-        }
-        let requested_at = Instant::now();
-        let credential = Arc::new(assume(environment, http, region, role).await?);
-        *assumed = Some((requested_at, credential.clone()));
-        Ok(credential)
+        let request = || {
+            let environment = environment.clone();
+            let http = http.clone();
+            let region = region.to_owned();
+            let role = role.to_owned();
+            async move {
+                let expires_at = abide_clock::time_of_day() + ROLE_CREDENTIALS_LIFETIME;
+                let credential = assume(&environment, &http, &region, &role).await?;
+                Ok(Credential::new(Arc::new(credential), expires_at))
+            }
+        };
+        self.roles.get(&role.to_owned(), request).await
     }
 }
 

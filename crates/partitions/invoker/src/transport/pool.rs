@@ -182,7 +182,7 @@ impl Remote {
     }
 
     /// The source of ID tokens.
-    pub(crate) fn id_tokens(&self) -> &IdTokens {
+    pub(crate) fn id_tokens(&self) -> &Arc<IdTokens> {
         &self.options.id_tokens
     }
 
