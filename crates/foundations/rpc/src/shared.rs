@@ -19,8 +19,9 @@ use crate::options::{FabricOptions, Identity, Peer};
 use crate::outbox::{Limits, Outbox};
 use crate::status::{PeerState, PeerStates};
 
-/// Maximum number of known nodes. Far larger than any cluster.
-const NODES_MAX: usize = 4096;
+/// Maximum number of connected nodes that are not peers. A node that has just joined can connect before this node has
+/// read the metadata that lists it.
+const UNLISTED_NODES_MAX: usize = 4096;
 
 /// State shared by all connection tasks.
 pub(crate) struct Shared {
@@ -29,6 +30,7 @@ pub(crate) struct Shared {
     origin: Instant,
     handlers: [OnceLock<Arc<dyn Handler>>; SERVICES],
     pub links: RwLock<BTreeMap<NodeId, Arc<Link>>>,
+    /// The peers, and the other nodes that have connected. Lock `links` first if both are needed.
     nodes: Mutex<HashMap<NodeId, Arc<Node>>>,
     live: Mutex<Vec<Monitored>>,
     states: watch::Sender<PeerStates>,
@@ -78,13 +80,16 @@ impl Shared {
         self.handlers.get(usize::from(service))?.get()
     }
 
-    /// The state of `node`. `None` if it is unknown and the limit of known nodes is reached.
+    /// The state of a node that connects. `None` if it is not a peer, and too many such nodes are connected.
     pub fn node(&self, node: NodeId) -> Option<Arc<Node>> {
+        // While `set_peers` replaces a link, the state of its peer looks unused.
+        let links = self.links.read();
         let mut nodes = self.nodes.lock();
         if let Some(known) = nodes.get(&node) {
             return Some(Arc::clone(known));
         }
-        if nodes.len() >= NODES_MAX {
+        forget_unused(&mut nodes);
+        if nodes.len() >= links.len() + UNLISTED_NODES_MAX {
             return None;
         }
         let known = Arc::new(Node::new(self.origin));
@@ -126,10 +131,7 @@ impl Shared {
         });
         let mut started = Vec::new();
         for (&node, peer) in &peers {
-            let Some(known) = self.node(node) else {
-                tracing::error!(%node, "too many nodes; not connecting");
-                continue;
-            };
+            let known = self.peer_state(node);
             known.learn(peer.generation);
             if !kept.contains_key(&node) {
                 let link = Arc::new(Link::new(node, peer.clone(), known, self.limits()));
@@ -137,6 +139,7 @@ impl Shared {
                 started.push(link);
             }
         }
+        forget_unused(&mut self.nodes.lock());
         self.states.send_if_modified(|states| {
             let next = peers
                 .iter()
@@ -159,6 +162,13 @@ impl Shared {
             changed
         });
         started
+    }
+
+    /// The state of a node that the metadata lists. No limit applies to those.
+    fn peer_state(&self, node: NodeId) -> Arc<Node> {
+        let mut nodes = self.nodes.lock();
+        let known = nodes.entry(node).or_insert_with(|| Arc::new(Node::new(self.origin)));
+        Arc::clone(known)
     }
 
     /// Subscribes to the states of the connections to all peers.
@@ -219,6 +229,12 @@ impl Shared {
             live.outbox.close();
         }
     }
+}
+
+/// Forgets the nodes that have neither a link nor a connection. IDs are never reused, so a cluster that autoscales would
+/// collect thousands of them.
+fn forget_unused(nodes: &mut HashMap<NodeId, Arc<Node>>) {
+    nodes.retain(|_, known| Arc::strong_count(known) > 1);
 }
 
 /// One timer for all connections, so that an idle node wakes up once per heartbeat interval.

@@ -323,6 +323,38 @@ async fn a_removed_peer_is_disconnected() {
 }
 
 #[tokio::test]
+async fn a_node_connects_after_thousands_have_joined_and_left() {
+    let (one, two) = pair().await;
+    for departed in 3..5000 {
+        one.meet(&[(departed, 1, &two.address)]);
+        one.meet(&[]);
+        tokio::task::yield_now().await;
+    }
+    let newest = Node::start(5000, 1).await;
+    newest.meet(&[(1, 1, &one.address)]);
+    newest.connected(1).await;
+    one.meet(&[(5000, 1, &newest.address)]);
+    one.connected(5000).await;
+    assert_eq!(one.call(5000, "echo").await.unwrap(), "echo");
+}
+
+#[tokio::test]
+async fn only_a_removed_node_is_forgotten() {
+    let (one, two) = pair().await;
+    let address = two.kill().await;
+    one.until(2, |state| !state.connected).await;
+    one.meet(&[(2, 2, &address)]);
+    assert!(one.fabric.last_heard(NodeId(2)).is_some());
+    soon(async {
+        while one.fabric.last_heard(NodeId(2)).is_some() {
+            one.meet(&[]);
+            tokio::task::yield_now().await;
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn the_queue_of_a_peer_that_does_not_read_is_bounded() {
     let narrow = FabricOptions { queue_bytes_max: 1024 * 1024, ..options() };
     let one = Node::start_with(identity(1, 1), narrow, "127.0.0.1:0").await;
