@@ -13,6 +13,7 @@ use abide_rpc::proto::partition::snapshot_reply::Kind as Answer;
 use abide_rpc::proto::partition::snapshot_request::Kind as Ask;
 use abide_rpc::proto::partition::{ReplicaDisk, SnapshotRequest, TrimLog};
 use abide_state_machine::lineage::Announcement;
+use abide_supervisor::may_block;
 use abide_types::{Lsn, NodeId, PartitionId, Timestamp, error_chain};
 use tokio::sync::watch;
 
@@ -21,7 +22,6 @@ use super::proof::End;
 use crate::node::chain_store::superseded;
 use crate::node::context::Context;
 use crate::node::former_stores::History;
-use crate::store_writes::may_block;
 
 /// The first and the longest pause between two questions to the leader.
 const ASK_AFTER: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(2));

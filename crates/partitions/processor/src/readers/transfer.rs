@@ -18,6 +18,7 @@ use abide_partition_store::{PartitionReader, View};
 use abide_rpc::Reply;
 use abide_rpc::proto::partition::{FetchState, StateAnswer, StatePiece, state_answer::Kind};
 use abide_state_machine::StoreError;
+use abide_supervisor::may_block;
 use abide_types::{Lsn, NodeId, PartitionId, error_chain};
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use parking_lot::Mutex;
@@ -26,7 +27,6 @@ use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::mpsc::{self, Receiver, Sender};
 
 use crate::limits::ProcessorOptions;
-use crate::store_writes::may_block;
 
 /// A transfer ends after this time without a call.
 const IDLE_MAX: Duration = Duration::from_secs(30);

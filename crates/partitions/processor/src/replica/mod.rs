@@ -27,6 +27,7 @@ use abide_metadata::Metadata;
 use abide_partition_client::protocol::Response;
 use abide_partition_store::{PartitionStore, needs_reopening};
 use abide_rpc::proto::snapshots::SalvageReply;
+use abide_supervisor::may_block;
 use abide_types::{Epoch, Lsn, PartitionId, error_chain};
 use prost::Message as _;
 use tokio_util::sync::CancellationToken;
@@ -43,7 +44,7 @@ use crate::error::PartitionError;
 use crate::node::context::Context;
 use crate::node::salvage_requests::SalvageRequest;
 use crate::reporting::status::PartitionRole;
-use crate::store_writes::{self, may_block};
+use crate::store_writes;
 
 /// Pause before a partition starts again after a panic or a failure, which would probably recur at once.
 const RESTART_AFTER: Duration = Duration::from_secs(5);

@@ -20,6 +20,7 @@ use abide_rpc::proto::partition::{
 use abide_rpc::{CallError, Service};
 use abide_snapshots::Provenance;
 use abide_state_machine::StoreError;
+use abide_supervisor::may_block;
 use abide_types::{Epoch, Lsn, NodeId, PartitionId, Role, error_chain};
 use bytes::Bytes;
 use prost::Message as _;
@@ -30,7 +31,6 @@ use super::{progress, restore};
 use crate::error::PartitionError;
 use crate::node::context::Context;
 use crate::readers::{PIECE_WITHIN, pay_for_piece, rows_of};
-use crate::store_writes::may_block;
 
 /// How many times a piece of a transfer is requested before the next replica is tried.
 const PIECE_ATTEMPTS: usize = 3;

@@ -4,6 +4,7 @@ use abide_partition_store::{ExportError, Exported, PartitionStore};
 use abide_probe::{self as probe, Probe};
 use abide_snapshots::{Backups, PartitionSnapshots, Provenance, SnapshotRef};
 use abide_state_machine::StoreError;
+use abide_supervisor::may_block;
 use abide_types::{Epoch, Lsn, PartitionId, error_chain};
 
 use super::evidence::Requirement;
@@ -12,7 +13,6 @@ use crate::error::PartitionError;
 use crate::node::chain_store::superseded;
 use crate::node::context::Context;
 use crate::snapshots::{RestoreSource, SnapshotError, read_retained};
-use crate::store_writes::may_block;
 
 /// Bytes of rows that are loaded at a time.
 const ROWS_BYTES: usize = 1 << 20;

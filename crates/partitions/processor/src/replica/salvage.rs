@@ -11,12 +11,12 @@ use abide_partition_store::{PartitionStore, Unreadable};
 use abide_rpc::proto::snapshots::{LostItem, SalvageReply};
 use abide_state_machine::proto::AnnounceLeader;
 use abide_state_machine::{Loss, Salvage, StateMachine, StoreError, VERSION};
+use abide_supervisor::may_block;
 use abide_types::{Epoch, Lsn, PartitionId, ServiceKeys, error_chain};
 
 use super::evidence::{Effects, Requirement};
 use super::restore;
 use crate::node::context::Context;
-use crate::store_writes::may_block;
 
 /// The limit on the bytes of the losses that a reply lists, so that it fits into a message. A salvage that is not a dry
 /// run also logs all losses on its node.

@@ -16,6 +16,7 @@ use abide_snapshots::{
     Saved, SnapshotMetadata, SnapshotRef,
 };
 use abide_state_machine::StoreError;
+use abide_supervisor::may_block;
 use abide_types::{Epoch, Lsn, PartitionId, Timestamp};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
@@ -24,7 +25,6 @@ use super::export::{Exporting, SnapshotAuthor, Staged, remove};
 use super::options::SnapshotOptions;
 use super::records::own_snapshots;
 use super::scans::{ExportChecks, check_files};
-use crate::store_writes::may_block;
 
 /// An upload or download that takes longer is cancelled. The next snapshot sends only the missing files.
 const TRANSFERRED_WITHIN: Duration = Duration::from_secs(60 * 60);

@@ -9,10 +9,9 @@ use std::time::Duration;
 
 use abide_clock::{Instant, now};
 use abide_partition_store::{Export, ExportError, Exported};
+use abide_supervisor::may_block;
 use abide_types::PartitionId;
 use parking_lot::Mutex;
-
-use crate::store_writes::may_block;
 
 /// Bytes of rows that are read at a time.
 const ROWS_BYTES: usize = 4 << 20;
