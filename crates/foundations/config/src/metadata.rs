@@ -65,7 +65,7 @@ pub struct MetadataServerConfig {
     /// replace voters that leave the cluster.
     pub max_voters: u8,
     /// Number of log entries between two snapshots of the metadata. Higher values write less. Lower
-    /// values shorten restarts.
+    /// values shorten restarts. A snapshot also follows each 8 MiB of entries.
     pub log_trim_threshold: u64,
     /// Share of `rocksdb-total-memory-size` for the metadata server.
     pub rocksdb_memory_ratio: f64,

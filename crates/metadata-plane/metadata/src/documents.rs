@@ -10,6 +10,9 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use crate::errors::DocumentError;
 use crate::json;
 
+/// The size up to which users can add to a document, such as the schema. A removal or a rollback may exceed it.
+pub const DOCUMENT_BYTES_MAX: usize = 16 << 20;
+
 /// The keys of documents.
 pub mod keys {
     use abide_types::PartitionId;

@@ -30,8 +30,8 @@ pub use client::{Joined, Metadata};
 pub use connector::{Channel, ChannelError, Connector, Http2};
 pub use disk::{Disk, DiskDatabase, Row, Synced};
 pub use documents::{
-    ClusterDocument, Document, NodeEntry, NodeState, Nodes, PartitionEntry, PartitionRule, PartitionRules,
-    PartitionTable, Replication, Supports, Versioned, keys,
+    ClusterDocument, DOCUMENT_BYTES_MAX, Document, NodeEntry, NodeState, Nodes, PartitionEntry, PartitionRule,
+    PartitionRules, PartitionTable, Replication, Supports, Versioned, keys,
 };
 pub use errors::{
     CommitError, DocumentError, JoinError, MetadataError, ProvisionError, RecoveryError, RemoveError, ServerFailure,

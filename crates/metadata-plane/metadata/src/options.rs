@@ -47,6 +47,8 @@ pub struct MetadataOptions {
     pub voters_max: usize,
     /// Number of log entries after which a new snapshot is created.
     pub snapshot_every: u64,
+    /// Size of the log entries after which a new snapshot is created. The log holds about twice as much.
+    pub snapshot_every_bytes: usize,
     /// Number of log entries to keep after a snapshot for followers that lag slightly.
     pub entries_kept: u64,
     /// Timeout of a commit, a read or a registration, including retries.
@@ -85,6 +87,7 @@ impl Default for MetadataOptions {
             election_timeout_max: Duration::from_millis(1000),
             voters_max: 5,
             snapshot_every: 5_000,
+            snapshot_every_bytes: 8 << 20,
             entries_kept: 1_000,
             request_timeout: Duration::from_secs(10),
             attempt_timeout: Duration::from_secs(2),
@@ -113,8 +116,8 @@ impl MetadataOptions {
         if self.voters_max == 0 {
             return Err("the maximum number of voters must be at least 1".into());
         }
-        if self.snapshot_every == 0 {
-            return Err("the number of entries per snapshot must be at least 1".into());
+        if self.snapshot_every == 0 || self.snapshot_every_bytes == 0 {
+            return Err("the number of entries and of bytes per snapshot must be at least 1".into());
         }
         if self.message_bytes_max < 64 << 10 {
             return Err("the maximum message size must be at least 64 KiB".into());

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use abide_pacing::Backoff;
 use abide_rpc::proto::metadata as pb;
+use bytes::Bytes;
 
 use super::route::Route;
 use crate::documents::Versioned;
@@ -139,7 +140,9 @@ fn apply(route: &Route, reply: pb::WatchReply) {
             .documents
             .into_iter()
             .map(|document| {
-                let stored = Versioned { version: document.version, value: document.value };
+                // A small document would otherwise keep the stream's buffer alive, which is as large as the schema.
+                let value = Bytes::copy_from_slice(&document.value);
+                let stored = Versioned { version: document.version, value };
                 (document.key, stored)
             })
             .collect(),

@@ -174,10 +174,15 @@ impl Metadata {
         }
     }
 
-    /// Reads a key linearizably.
+    /// Reads a key linearizably. The value is transferred only if the cache does not have it.
     pub async fn read(&self, key: &str) -> Result<Option<Versioned>, MetadataError> {
-        let found = self.find(&Read::new(key, &[])).await?;
-        Ok(found.document.map(|document| versioned(document).1))
+        let cached = self.view().raw(key).cloned();
+        let mut read = Read::new(key, &[]);
+        read.0.known_version = cached.as_ref().map_or(0, |cached| cached.version);
+        let Some((_, stored)) = self.find(&read).await?.document.map(versioned) else {
+            return Ok(None);
+        };
+        Ok(Some(cached.filter(|cached| cached.version == stored.version).unwrap_or(stored)))
     }
 
     /// Reads keys linearizably, and leaves out those that do not exist. This takes one request. An older server answers

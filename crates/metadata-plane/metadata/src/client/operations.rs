@@ -15,6 +15,9 @@ use crate::transport::request;
 /// The error message for a response that this version does not understand.
 const INVALID_RESPONSE: &str = "invalid response";
 
+/// A larger transaction can outlast `hedge_after` at a healthy leader, and further copies would only slow it down.
+const HEDGED_BYTES_MAX: usize = 1 << 20;
+
 /// Commits a transaction.
 pub(crate) struct Commit(pub(crate) pb::Transaction);
 
@@ -28,6 +31,10 @@ pub(crate) enum Committed {
 impl Operation for Commit {
     type Reply = pb::CommitReply;
     type Done = Committed;
+
+    fn is_hedged(&self) -> bool {
+        prost::Message::encoded_len(&self.0) <= HEDGED_BYTES_MAX
+    }
 
     async fn local(&self, core: &Core) -> pb::CommitReply {
         core.commit(self.0.clone()).await
@@ -60,7 +67,7 @@ pub(crate) struct Read(pub(crate) pb::ReadRequest);
 
 impl Read {
     pub(crate) fn new(key: &str, further: &[String]) -> Self {
-        Self(pb::ReadRequest { key: key.to_owned(), further_keys: further.to_vec() })
+        Self(pb::ReadRequest { key: key.to_owned(), further_keys: further.to_vec(), known_version: 0 })
     }
 }
 
@@ -110,7 +117,9 @@ impl Operation for Join {
     type Done = Result<(Joined, u64), pb::JoinRefusal>;
 
     // Each registration increases the generation, and only the last one is valid.
-    const REPEATABLE: bool = false;
+    fn is_hedged(&self) -> bool {
+        false
+    }
 
     async fn local(&self, core: &Core) -> pb::JoinReply {
         core.register(&self.0).await

@@ -44,9 +44,11 @@ pub(crate) trait Operation: Sync {
     type Reply: Send;
     type Done: Send;
 
-    /// Whether the request takes effect only once even if several servers execute it at the same time. Only such a
-    /// request is sent to a second server while the first has not answered.
-    const REPEATABLE: bool = true;
+    /// Whether the request is sent to a second server while the first has not answered. It must then take effect only
+    /// once, even if several servers execute it at the same time.
+    fn is_hedged(&self) -> bool {
+        true
+    }
 
     /// Calls the server in this process.
     fn local(&self, core: &Core) -> impl Future<Output = Self::Reply> + Send;
@@ -235,7 +237,7 @@ impl Route {
 
     /// Tries an operation until it succeeds, is rejected, or reaches the deadline.
     ///
-    /// If a server does not answer a repeatable operation within `hedge_after`, the next server is asked as well. The
+    /// If a server does not answer a hedged operation within `hedge_after`, the next server is asked as well. The
     /// leader's machine may have failed, and then the connection hangs instead of being refused.
     pub(crate) async fn call<O: Operation>(&self, operation: &O, timeout: Duration) -> Result<O::Done, CallError> {
         let deadline = abide_clock::now() + timeout;
@@ -269,7 +271,7 @@ impl Route {
                             let attempt = self.attempt(operation, &target, timeout).await;
                             (target, attempt)
                         });
-                        next_at = if O::REPEATABLE { now + self.options.hedge_after } else { deadline };
+                        next_at = if operation.is_hedged() { now + self.options.hedge_after } else { deadline };
                     } else {
                         search.begin(self.round())?;
                         next_at = now + backoff.next_pause();

@@ -22,8 +22,8 @@ use crate::txn::Txn;
 /// Maximum length of a key.
 const KEY_BYTES_MAX: usize = 1024;
 /// A transaction may be as large as the maximum message size divided by this number, because one message can contain
-/// several transactions.
-const TRANSACTION_PART_OF_MESSAGE: usize = 4;
+/// several transactions. That leaves room beyond [`crate::DOCUMENT_BYTES_MAX`].
+const TRANSACTION_PART_OF_MESSAGE: usize = 2;
 /// How often a change of the `nodes` document is tried. Each conflict means that another change, such as a
 /// registration, has succeeded.
 const REGISTER_TRIES: usize = 100;
@@ -161,8 +161,13 @@ impl Core {
                             value: stored.value.clone(),
                         })
                     };
+                    let mut document = find(&request.key);
+                    if let Some(known) = document.as_mut().filter(|document| document.version == request.known_version)
+                    {
+                        known.value = Bytes::new();
+                    }
                     Outcome::Found(Found {
-                        document: find(&request.key),
+                        document,
                         further: request.further_keys.iter().filter_map(find).collect(),
                         has_further: true,
                     })

@@ -28,6 +28,7 @@ mod stalls;
 mod start;
 mod status;
 mod storage;
+mod trimming;
 mod types;
 
 pub(crate) use self::core::Core;

@@ -116,11 +116,11 @@ pub(crate) fn holdings(core: &Core) -> io::Result<Holdings> {
         )
     });
     // A membership applies as soon as it is in the log.
-    for entry in log.entries(applied + 1, u64::MAX)? {
+    log.visit_from(applied + 1, |entry| {
         if let EntryPayload::Membership(newer) = entry.payload {
             membership = newer;
         }
-    }
+    })?;
     let sets = membership.get_joint_config();
     let voters: BTreeSet<NodeId> = membership.voter_ids().map(to_node).collect();
     Ok(Holdings {
@@ -194,7 +194,7 @@ pub(crate) async fn execute_order(
     let next = last.map_or(0, |last| last.index + 1);
     let membership = Membership::new(vec![BTreeSet::from([own])], BTreeMap::from([(own, EmptyNode {})]))
         .map_err(|error| database.corrupt(error))?;
-    let documents = fully_applied(log, state, next)?;
+    let documents = fully_applied(log, state)?;
     let transaction =
         changed_documents(&documents, identity.node, order.fingerprint).map_err(|detail| database.corrupt(detail))?;
     let joined = LogId::new(leader, next);
@@ -239,13 +239,13 @@ fn majority_has_returned(log: &LogStore, applied: Option<LogId>, confirmed: LogP
 }
 
 /// The state after applying all entries of the log.
-fn fully_applied(log: &LogStore, state: &State, next: u64) -> io::Result<State> {
+fn fully_applied(log: &LogStore, state: &State) -> io::Result<State> {
     let mut state = state.clone();
-    for entry in log.entries(state.applied_index() + 1, next)? {
+    log.visit_from(state.applied_index() + 1, |entry| {
         if let EntryPayload::Normal(command) = entry.payload {
             state.apply(entry.log_id.index, &command.0, &mut Effects::default());
         }
-    }
+    })?;
     Ok(state)
 }
 

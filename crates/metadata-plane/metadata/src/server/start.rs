@@ -16,7 +16,7 @@ use super::core::{Core, Raft};
 use super::network::Network;
 use super::storage::{Database, LogStore, StateMachine};
 use super::types::to_node;
-use super::{announce, heartbeats, marks, members, recovery};
+use super::{announce, heartbeats, marks, members, recovery, trimming};
 use crate::documents::{Document as _, Nodes};
 use crate::errors::{ServerFailure, StartError};
 use crate::options::{MetadataOptions, NodeDescription};
@@ -35,10 +35,10 @@ impl Core {
         let database = Arc::new(Database::open(&*options.disk, directory, options.memory_bytes)?);
         let unreadable = |error: std::io::Error| database.start_error(&error);
         let mut identity = next_identity(&database, &description).await?;
-        let log = LogStore::new(Arc::clone(&database));
-        log.check().map_err(unreadable)?;
         let mut state = StateMachine::load(&database).map_err(unreadable)?;
+        trimming::check_and_trim(&database, &state, options.snapshot_every_bytes).await.map_err(unreadable)?;
         if let Some(order) = identity.recovery.take() {
+            let log = LogStore::new(Arc::clone(&database));
             identity = recovery::execute_order(&database, &log, &state, identity, order).await.map_err(unreadable)?;
             state = StateMachine::load(&database).map_err(unreadable)?;
         }
@@ -111,6 +111,7 @@ impl Core {
         self.spawn(guard("metadata addresses", follow_addresses(core())));
         self.spawn(guard("metadata heartbeats", heartbeats::run(core(), raft.clone())));
         self.spawn(guard("first metadata election", heartbeats::elect_first(core(), raft.clone())));
+        self.spawn(guard("metadata trimming", trimming::run(core(), raft.clone())));
         self.spawn(guard("metadata members", members::manage(core(), raft)));
         self.spawn(guard("metadata announcements", announce::run(core())));
         self.spawn(guard("metadata marks", marks::count(core())));

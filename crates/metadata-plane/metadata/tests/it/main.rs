@@ -9,3 +9,4 @@ mod membership;
 mod provisioning;
 mod recovery;
 mod transactions;
+mod trimming;

@@ -71,7 +71,7 @@ async fn malformed_transactions_are_rejected() {
         Txn::new().put("a", "1").put("a", "2"),
         Txn::new().put("a", "1").delete("a"),
         Txn::new().put("k".repeat(2000), "1"),
-        Txn::new().put("big", vec![0; 20 << 20]),
+        Txn::new().put("big", vec![0; 2 * abide_metadata::DOCUMENT_BYTES_MAX]),
     ] {
         let refused = three.clients[0].commit(txn).await;
         assert!(matches!(refused, Err(CommitError::Refused { .. })), "{refused:?}");

@@ -46,7 +46,7 @@ fn databases(node: &Path) -> [Database; 3] {
         name.starts_with("MANIFEST-")
     }
     fn has_metadata(name: &str) -> bool {
-        is_manifest(name) || name.ends_with(".sst") || name.ends_with(".log")
+        is_manifest(name) || [".sst", ".blob", ".log"].iter().any(|ending| name.ends_with(ending))
     }
     [
         Database::new(node.join("partitions"), is_manifest),

@@ -130,6 +130,11 @@ impl Database {
     /// Writes a batch and waits until it is on disk.
     pub(crate) async fn write_durably(&self, batch: WriteBatch) -> io::Result<()> {
         self.write(batch)?;
+        self.sync().await
+    }
+
+    /// Waits until all previous writes are on disk.
+    pub(crate) async fn sync(&self) -> io::Result<()> {
         let (sender, receiver) = oneshot::channel();
         self.flush(Box::new(move |result| {
             // The receiver is gone if the caller was cancelled.

@@ -5,6 +5,7 @@ use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
+use abide_supervisor::may_block;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{OptionalSend, RaftLogReader};
 use rocksdb::WriteBatch;
@@ -29,21 +30,46 @@ impl LogStore {
         Self { database }
     }
 
-    /// Reads the whole log, so that damage is detected at startup and not during an election.
-    pub(crate) fn check(&self) -> io::Result<()> {
+    /// Checks the log from its end, so that damage is detected at startup and not during an election.
+    ///
+    /// Version 0.6.0 could leave gigabytes of entries that the stored state already includes. The check therefore stops
+    /// after `bytes_kept` of the entries up to `applied`, and returns the last entry that the caller must purge.
+    pub(crate) fn check(&self, applied: Option<LogId>, bytes_kept: usize) -> io::Result<Option<LogId>> {
         self.stored_vote()?;
         self.stored_log_id(Key::Committed)?;
         let purged = self.stored_log_id(Key::Purged)?;
-        let entries = self.entries(0, u64::MAX)?;
-        if let (Some(purged), Some(first)) = (purged, entries.first())
-            && first.log_id.index != purged.index + 1
-        {
-            return Err(self.database.corrupt(format_args!(
-                "the log was purged up to {}, but begins at {}",
-                purged.index, first.log_id.index
-            )));
+        let mut first: Option<LogId> = None;
+        let mut applied_bytes = 0;
+        let mut end = Key::ENTRY_RANGE.1.to_vec();
+        while let Some(row) = self.database.last(&Key::ENTRY_RANGE.0, &end)? {
+            let id = self.entry(&row)?.log_id;
+            if let Some(next) = first {
+                self.check_adjacent(id, next)?;
+            }
+            if applied.is_some_and(|applied| id.index <= applied.index && id <= applied) {
+                if applied_bytes >= bytes_kept {
+                    return Ok(Some(id));
+                }
+                applied_bytes += row.1.len();
+            }
+            first = Some(id);
+            end = row.0.into();
         }
-        Ok(())
+        if let (Some(purged), Some(first)) = (purged, first)
+            && first.index != purged.index + 1
+        {
+            return Err(self
+                .database
+                .corrupt(format_args!("the log was purged up to {}, but begins at {}", purged.index, first.index)));
+        }
+        Ok(None)
+    }
+
+    fn check_adjacent(&self, id: LogId, next: LogId) -> io::Result<()> {
+        if id.index + 1 == next.index {
+            return Ok(());
+        }
+        Err(self.database.corrupt(format_args!("log entries between {id} and {next} are missing")))
     }
 
     /// Reads the vote, if there is one.
@@ -79,9 +105,19 @@ impl LogStore {
         self.stored_log_id(Key::Committed)
     }
 
-    /// Reads the entries from `from` up to `to`, exclusive.
-    pub(crate) fn entries(&self, from: u64, to: u64) -> io::Result<Vec<Entry>> {
-        self.entries_up_to(from, to, usize::MAX)
+    /// Calls `visit` with each entry from `from` on. Only a few of them are in memory at a time.
+    pub(crate) fn visit_from(&self, from: u64, mut visit: impl FnMut(Entry)) -> io::Result<()> {
+        let mut last: Option<LogId> = None;
+        loop {
+            let next = last.map_or(from, |last| last.index + 1);
+            let entries = self.entries_up_to(next, u64::MAX, MESSAGE_BYTES)?;
+            let Some(first) = entries.first() else { return Ok(()) };
+            if let Some(last) = last {
+                self.check_adjacent(last, first.log_id)?;
+            }
+            last = entries.last().map(|entry| entry.log_id);
+            entries.into_iter().for_each(&mut visit);
+        }
     }
 
     /// Reads the entries from `from` up to `to`, exclusive, until their size reaches `bytes`. A
@@ -93,12 +129,7 @@ impl LogStore {
         let rows = self.database.scan(&Key::Entry(from).bytes(), &Key::Entry(to).bytes(), bytes)?;
         let entries = rows.iter().map(|row| self.entry(row)).collect::<io::Result<Vec<_>>>()?;
         for pair in entries.windows(2) {
-            if pair[0].log_id.index + 1 != pair[1].log_id.index {
-                return Err(self.database.corrupt(format_args!(
-                    "log entries between {} and {} are missing",
-                    pair[0].log_id, pair[1].log_id
-                )));
-            }
+            self.check_adjacent(pair[0].log_id, pair[1].log_id)?;
         }
         Ok(entries)
     }
@@ -119,11 +150,11 @@ impl RaftLogReader<RaftTypes> for LogStore {
             Bound::Excluded(to) => *to,
             Bound::Unbounded => u64::MAX,
         };
-        self.entries(from, to)
+        may_block(|| self.entries_up_to(from, to, usize::MAX))
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {
-        self.entries_up_to(start, end, MESSAGE_BYTES)
+        may_block(|| self.entries_up_to(start, end, MESSAGE_BYTES))
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
@@ -167,12 +198,14 @@ impl RaftLogStorage<RaftTypes> for LogStore {
         I::IntoIter: OptionalSend,
     {
         let format = self.database.format();
-        let mut batch = WriteBatch::default();
-        for entry in entries {
-            batch.put(Key::Entry(entry.log_id.index).bytes(), format.entry(&entry)?);
-        }
         // The entries are readable as soon as `write` returns. The sync thread only makes them durable.
-        self.database.write(batch)?;
+        may_block(|| {
+            let mut batch = WriteBatch::default();
+            for entry in entries {
+                batch.put(Key::Entry(entry.log_id.index).bytes(), format.entry(&entry)?);
+            }
+            self.database.write(batch)
+        })?;
         self.database.flush(Box::new(move |result| callback.io_completed(result)));
         Ok(())
     }

@@ -5,9 +5,12 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use abide_supervisor::may_block;
 use parking_lot::Mutex;
-use rocksdb::{BlockBasedOptions, Cache, DB, DBRecoveryMode, Direction, IteratorMode, Options, WriteBatch};
-use tokio::runtime::{Handle, RuntimeFlavor};
+use rocksdb::{
+    BlockBasedOptions, Cache, DB, DBCompressionType, DBRawIterator, DBRecoveryMode, LogLevel, Options, ReadOptions,
+    WriteBatch,
+};
 
 use super::flusher::Flusher;
 use crate::disk::{Disk, DiskDatabase, Row, Synced};
@@ -52,6 +55,16 @@ struct RocksDatabase {
     flusher: Mutex<Option<Flusher>>,
 }
 
+impl RocksDatabase {
+    /// A cursor that loads no value outside its range, because one value can have megabytes.
+    fn cursor(&self, from: &[u8], to: &[u8]) -> DBRawIterator<'_> {
+        let mut options = ReadOptions::default();
+        options.set_iterate_lower_bound(from);
+        options.set_iterate_upper_bound(to);
+        self.db.raw_iterator_opt(options)
+    }
+}
+
 impl DiskDatabase for RocksDatabase {
     fn get(&self, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
         self.db.get(key).map_err(io::Error::other)
@@ -60,40 +73,31 @@ impl DiskDatabase for RocksDatabase {
     fn scan(&self, from: &[u8], to: &[u8], bytes: usize) -> io::Result<Vec<Row>> {
         let mut rows = Vec::new();
         let mut read = 0;
-        let start = IteratorMode::From(from, Direction::Forward);
-        for row in self.db.iterator(start) {
-            let row = row.map_err(io::Error::other)?;
-            if row.0.as_ref() >= to || read >= bytes {
+        let mut cursor = self.cursor(from, to);
+        cursor.seek_to_first();
+        while let Some((key, value)) = cursor.item() {
+            read += value.len();
+            rows.push((key.into(), value.into()));
+            if read >= bytes {
                 break;
             }
-            read += row.1.len();
-            rows.push(row);
+            cursor.next();
         }
+        cursor.status().map_err(io::Error::other)?;
         Ok(rows)
     }
 
     fn last(&self, from: &[u8], to: &[u8]) -> io::Result<Option<Row>> {
-        let start = IteratorMode::From(to, Direction::Reverse);
-        for row in self.db.iterator(start) {
-            let row = row.map_err(io::Error::other)?;
-            if row.0.as_ref() < from {
-                break;
-            }
-            if row.0.as_ref() < to {
-                return Ok(Some(row));
-            }
-        }
-        Ok(None)
+        let mut cursor = self.cursor(from, to);
+        cursor.seek_to_last();
+        cursor.status().map_err(io::Error::other)?;
+        Ok(cursor.item().map(|(key, value)| (key.into(), value.into())))
     }
 
     fn write(&self, batch: WriteBatch) -> io::Result<()> {
-        let write = || self.db.write(batch).map_err(io::Error::other);
         // A busy disk can block the write for seconds. This thread may be the tokio worker that polls all sockets, so
         // heartbeats would stop unless another worker takes over.
-        match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
-            Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(write),
-            _ => write(),
-        }
+        may_block(|| self.db.write(batch).map_err(io::Error::other))
     }
 
     fn sync(&self, done: Synced) {
@@ -134,9 +138,16 @@ fn options(memory_bytes: usize) -> Options {
     options.set_block_based_table_factory(&table);
     options.set_write_buffer_size(write_buffer_bytes);
     options.set_max_write_buffer_number(2);
+    // Within a table, a large document would share its block with small rows, and each read of those would unpack it.
+    // Each compaction would also copy it. RocksDB reads blob files whatever its options are, so older versions do too.
+    options.set_enable_blob_files(true);
+    options.set_min_blob_size(64 << 10);
+    options.set_blob_compression_type(DBCompressionType::Lz4);
     // The database is small and changes rarely.
     options.set_max_total_wal_size(16 << 20);
     options.set_max_open_files(64);
+    // Each document that exceeds the write buffer would cause a warning.
+    options.set_log_level(LogLevel::Error);
     options.set_keep_log_file_num(2);
     options.set_max_log_file_size(1 << 20);
     // Each flush adds to the manifest, which RocksDB would replace only at 1 GiB.

@@ -175,12 +175,14 @@ impl State {
 pub(crate) struct SharedState {
     state: RwLock<State>,
     applied: watch::Sender<u64>,
+    /// The size of the transactions that were applied since the log was last trimmed for its size.
+    pub(crate) untrimmed_bytes: watch::Sender<usize>,
 }
 
 impl SharedState {
     pub(crate) fn new(state: State) -> Self {
         let applied = watch::Sender::new(state.applied_index());
-        Self { state: RwLock::new(state), applied }
+        Self { state: RwLock::new(state), applied, untrimmed_bytes: watch::Sender::new(0) }
     }
 
     /// Calls `look` with the state. The function must return quickly, because it runs under a lock.

@@ -5,6 +5,7 @@ use std::io;
 use std::sync::Arc;
 
 use abide_rpc::proto::metadata as pb;
+use abide_supervisor::may_block;
 use abide_types::Feature;
 use bytes::Bytes;
 use futures::{Stream, TryStreamExt};
@@ -12,6 +13,7 @@ use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use prost::Message as _;
 use rocksdb::WriteBatch;
+use tokio::sync::Mutex;
 
 use super::database::Database;
 use super::keys::{Key, number_of};
@@ -25,11 +27,14 @@ use crate::server::types::{LogId, Outcome, RaftTypes, Snapshot, SnapshotMeta, St
 pub(crate) struct StateMachine {
     database: Arc<Database>,
     shared: Arc<SharedState>,
+    /// The stored snapshot, once it was read or written. Raft asks for it before each attempt to reach a server that
+    /// needs it, which is ten times a second while that server is down.
+    snapshot: Arc<Mutex<Option<Snapshot>>>,
 }
 
 impl StateMachine {
     pub(crate) fn new(database: Arc<Database>, shared: Arc<SharedState>) -> Self {
-        Self { database, shared }
+        Self { database, shared, snapshot: Arc::default() }
     }
 
     /// Reads the state from disk.
@@ -59,6 +64,20 @@ impl StateMachine {
         // Detect a corrupt snapshot now, and not when a follower needs it.
         stored_snapshot(database)?;
         Ok(State::restored(documents, recent, applied.last_log_id, applied.last_membership, last_delete))
+    }
+
+    /// Writes a snapshot together with `batch`, and waits until both are on disk.
+    async fn store_snapshot(&self, snapshot: &Snapshot, mut batch: WriteBatch) -> io::Result<()> {
+        let mut current = self.snapshot.lock().await;
+        may_block(|| {
+            // The leader's snapshot can be installed while an older one is being built.
+            if current.as_ref().is_none_or(|current| current.meta.last_log_id <= snapshot.meta.last_log_id) {
+                batch.put(Key::Snapshot.bytes(), self.database.format().snapshot(snapshot)?);
+                *current = Some(snapshot.clone());
+            }
+            self.database.write(batch)
+        })?;
+        self.database.sync().await
     }
 
     /// Changes the disk format as soon as the cluster has enabled it.
@@ -135,6 +154,7 @@ impl RaftStateMachine<RaftTypes> for StateMachine {
         }
         let mut batch = WriteBatch::default();
         let mut replies = Vec::new();
+        let mut applied_bytes = 0;
         // All entries of the batch become visible together, so readers see only the states between
         // raft's batches.
         self.shared.write(|state| {
@@ -142,7 +162,10 @@ impl RaftStateMachine<RaftTypes> for StateMachine {
                 let mut effects = Effects::default();
                 let outcome = match entry.payload {
                     EntryPayload::Blank => Outcome::Nothing,
-                    EntryPayload::Normal(command) => state.apply(entry.log_id.index, &command.0, &mut effects),
+                    EntryPayload::Normal(command) => {
+                        applied_bytes += command.0.encoded_len();
+                        state.apply(entry.log_id.index, &command.0, &mut effects)
+                    }
                     EntryPayload::Membership(membership) => {
                         state.membership = StoredMembership::new(Some(entry.log_id), membership);
                         Outcome::Nothing
@@ -160,6 +183,7 @@ impl RaftStateMachine<RaftTypes> for StateMachine {
         // order.
         self.database.write(batch)?;
         self.update_format()?;
+        self.shared.untrimmed_bytes.send_modify(|bytes| *bytes += applied_bytes);
         for (responder, outcome) in replies {
             responder.send(outcome);
         }
@@ -180,17 +204,19 @@ impl RaftStateMachine<RaftTypes> for StateMachine {
             parts.last_delete,
         );
         let snapshot = Snapshot { meta: meta.clone(), snapshot: image };
-        let format = self.database.format();
         let mut batch = WriteBatch::default();
-        write_whole(&mut batch, &state, format)?;
-        batch.put(Key::Snapshot.bytes(), format.snapshot(&snapshot)?);
-        self.database.write_durably(batch).await?;
+        write_whole(&mut batch, &state, self.database.format())?;
+        self.store_snapshot(&snapshot, batch).await?;
         self.shared.write(|shared| *shared = state);
         self.update_format()
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, io::Error> {
-        stored_snapshot(&self.database)
+        let mut current = self.snapshot.lock().await;
+        if current.is_none() {
+            *current = stored_snapshot(&self.database)?;
+        }
+        Ok(current.clone())
     }
 }
 
@@ -199,8 +225,7 @@ impl RaftSnapshotBuilder<RaftTypes> for StateMachine {
 
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
         let snapshot = self.shared.read(|state| Snapshot { meta: meta(state), snapshot: write_image(state) });
-        let value = self.database.format().snapshot(&snapshot)?;
-        self.database.put_durably(Key::Snapshot, value).await?;
+        self.store_snapshot(&snapshot, WriteBatch::default()).await?;
         Ok(snapshot)
     }
 }

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use openraft::StorageError;
-use openraft::storage::RaftLogStorage as _;
+use openraft::impls::leader_id_adv::LeaderId;
+use openraft::storage::{RaftLogStorage as _, RaftLogStorageExt as _};
 use openraft::testing::log::{StoreBuilder, Suite};
-use openraft::{RaftLogReader as _, RaftSnapshotBuilder as _};
+use openraft::{EntryPayload, RaftLogReader as _, RaftSnapshotBuilder as _};
 use rocksdb::DB;
 use tempfile::TempDir;
 
@@ -14,7 +15,7 @@ use super::state::State;
 use super::values::Format;
 use super::*;
 use crate::errors::StartError;
-use crate::server::types::{RaftTypes, Vote};
+use crate::server::types::{Entry, LogId, RaftTypes, Vote};
 
 const MEMORY_BYTES: usize = 20 << 20;
 
@@ -88,6 +89,28 @@ async fn votes_and_snapshots_survive_a_restart() {
     assert!(snapshot.is_some());
 }
 
+fn log_id(index: u64) -> LogId {
+    LogId::new(LeaderId { term: 1, node_id: 1 }, index)
+}
+
+#[tokio::test]
+async fn a_start_reads_only_the_entries_that_it_keeps() {
+    let directory = TempDir::new().unwrap();
+    let database = Arc::new(open_database(directory.path()).unwrap());
+    let mut log = LogStore::new(Arc::clone(&database));
+    let entries =
+        (0..10).filter(|index| *index != 2).map(|index| Entry { log_id: log_id(index), payload: EntryPayload::Blank });
+    log.blocking_append(entries).await.unwrap();
+    let entry_bytes = database.get(Key::Entry(9)).unwrap().unwrap().len();
+
+    // The entries after 6 are not applied, so they stay whatever their size is.
+    assert_eq!(log.check(Some(log_id(6)), 2 * entry_bytes).unwrap(), Some(log_id(4)));
+    for applied in [None, Some(log_id(3))] {
+        let error = log.check(applied, 2 * entry_bytes).unwrap_err();
+        assert!(error.to_string().contains("are missing"), "{error}");
+    }
+}
+
 /// The error of opening a store in which `key` has this `value`.
 fn error_with(key: Key<'_>, value: &[u8]) -> String {
     let directory = TempDir::new().unwrap();
@@ -99,7 +122,7 @@ fn error_with(key: Key<'_>, value: &[u8]) -> String {
         let database = Arc::new(open_database(directory.path())?);
         let unreadable = |error: std::io::Error| database.start_error(&error);
         database.identity().map_err(unreadable)?;
-        LogStore::new(Arc::clone(&database)).check().map_err(unreadable)?;
+        LogStore::new(Arc::clone(&database)).check(None, 0).map_err(unreadable)?;
         StateMachine::load(&database).map(|_: State| ()).map_err(unreadable)
     };
     let text = read().unwrap_err().to_string();
