@@ -2,14 +2,15 @@
 //! unsupported SDK, and two services whose names are also paths of health checks.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use abide_schema::{
     Defaults, Deployment, Handler, HttpVersion, InputRules, OutputRule, Overrides, ProtocolType, Schema,
-    ServiceRevision, StateLimits,
+    ServiceDefinition, ServiceRevision, StateLimits,
 };
 use abide_types::{DeploymentId, HandlerKind, ServiceKind, Timestamp};
 
-fn handler(name: &str, kind: HandlerKind) -> (String, Handler) {
+fn handler(name: &str, kind: HandlerKind) -> (String, Arc<Handler>) {
     let content_type = "application/json".parse().ok();
     let handler = Handler {
         name: name.to_owned(),
@@ -21,14 +22,13 @@ fn handler(name: &str, kind: HandlerKind) -> (String, Handler) {
         input: InputRules::of_manifest(false, content_type, None),
         output: OutputRule::default(),
     };
-    (name.to_owned(), handler)
+    (name.to_owned(), Arc::new(handler))
 }
 
 fn service(name: &str, kind: ServiceKind, public: bool, handlers: &[(&str, HandlerKind)]) -> (String, ServiceRevision) {
-    let service = ServiceRevision {
+    let service = ServiceDefinition {
         name: name.to_owned(),
         kind,
-        revision: 1,
         public,
         documentation: None,
         metadata: BTreeMap::new(),
@@ -37,7 +37,7 @@ fn service(name: &str, kind: ServiceKind, public: bool, handlers: &[(&str, Handl
         streams: abide_schema::StreamSettings::default(),
         handlers: handlers.iter().map(|(name, kind)| handler(name, *kind)).collect(),
     };
-    (name.to_owned(), service)
+    (name.to_owned(), ServiceRevision::new(1, Arc::new(service)))
 }
 
 fn deployment(

@@ -5,21 +5,25 @@
 //! change is a pure function that returns a new schema. Requests use [`ResolvedHandler`], which has
 //! the defaults of the server applied. Start at [`Schema::resolve`].
 
+mod deployment;
 mod document;
 mod evidence;
 mod function;
 mod id_token;
+mod json_schema;
 mod judgement;
 mod kafka;
 mod limits;
 mod notes;
 pub mod oauth;
 mod object_state;
+mod offers;
 mod pauses;
 mod payload;
 mod ramp;
 mod register;
 mod release;
+mod resolved;
 mod routing;
 mod schema;
 mod settings;
@@ -29,10 +33,12 @@ mod subscriptions;
 mod traffic;
 
 pub use abide_input::Rate;
+pub use deployment::{Deployment, Handler, HttpVersion, ProtocolType, ServiceDefinition, ServiceRevision};
 pub use document::DocumentError;
 pub use evidence::{Comparison, Evidence, RampCounts, Side};
 pub use function::{FunctionArn, FunctionArnError};
 pub use id_token::IdToken;
+pub use json_schema::JsonSchema;
 pub use judgement::Judgement;
 pub use kafka::{KafkaCluster, KafkaProperties, Subscription, is_secret_property};
 pub use limits::{
@@ -48,9 +54,8 @@ pub use register::{
     register, update_deployment, update_service,
 };
 pub use release::{TrafficError, advance_ramp, promote, register_standby, roll_back, start_ramp};
-pub use schema::{
-    Deployment, Handler, HttpVersion, ProtocolType, ResolveError, ResolvedHandler, Schema, ServiceRevision, ServiceView,
-};
+pub use resolved::{ResolveError, ResolvedHandler, ServiceView};
+pub use schema::Schema;
 pub use settings::{
     Defaults, EagerState, HandlerSettings, OnMaxAttempts, Overrides, Retention, RetryOverrides, RetryPolicy,
 };

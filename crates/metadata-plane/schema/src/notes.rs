@@ -7,7 +7,7 @@ use abide_input::duration;
 use abide_service_protocol::ErrorCode;
 use abide_types::{HandlerKind, ServiceKind};
 
-use crate::schema::{Deployment, Handler, ProtocolType, ServiceRevision};
+use crate::deployment::{Deployment, Handler, ProtocolType, ServiceRevision};
 use crate::settings::{Defaults, Overrides};
 
 /// A note about a setting of a service or handler.

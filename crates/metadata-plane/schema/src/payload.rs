@@ -6,6 +6,8 @@ use std::str::FromStr;
 
 use serde_json::Value;
 
+use crate::json_schema::JsonSchema;
+
 /// A content type that may have wildcards: `*/*`, `type/*` or `type/subtype`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ContentTypeRule(String);
@@ -75,7 +77,7 @@ pub enum InputRule {
         /// The content type.
         content_type: ContentTypeRule,
         /// The JSON Schema.
-        schema: Value,
+        schema: JsonSchema,
     },
 }
 
@@ -133,7 +135,7 @@ impl Default for InputRules {
 
 impl InputRules {
     /// Creates the rules for an input in a manifest.
-    pub fn of_manifest(required: bool, content_type: Option<ContentTypeRule>, schema: Option<Value>) -> Self {
+    pub fn of_manifest(required: bool, content_type: Option<ContentTypeRule>, schema: Option<JsonSchema>) -> Self {
         let mut rules = Vec::with_capacity(2);
         if !required {
             rules.push(InputRule::Empty);
@@ -172,7 +174,7 @@ impl InputRules {
     }
 
     /// The JSON Schema of the input, if there is one.
-    pub fn json_schema(&self) -> Option<&Value> {
+    pub fn json_schema(&self) -> Option<&JsonSchema> {
         self.0.iter().find_map(|rule| match rule {
             InputRule::Json { schema, .. } => Some(schema),
             _ => None,
@@ -200,7 +202,7 @@ pub struct OutputRule {
     /// Whether an empty response has a content type, too.
     pub set_if_empty: bool,
     /// The JSON Schema of the output.
-    pub schema: Option<Value>,
+    pub schema: Option<JsonSchema>,
 }
 
 impl Default for OutputRule {
@@ -230,7 +232,8 @@ impl OutputRule {
 }
 
 /// Describes a schema by its title or type. Returns `None` if it has neither.
-fn describe_schema(schema: &Value) -> Option<String> {
+fn describe_schema(schema: &JsonSchema) -> Option<String> {
+    let schema = schema.to_value();
     let text = |field: &str| schema.get(field).and_then(Value::as_str);
     match (text("title"), text("type")) {
         (Some(title), _) => Some(format!("JSON '{title}'")),
@@ -250,7 +253,7 @@ mod tests {
         InputRules::of_manifest(
             manifest.get("required").and_then(Value::as_bool).unwrap_or(false),
             text("contentType").map(|rule| rule.parse().unwrap()),
-            manifest.get("jsonSchema").cloned(),
+            manifest.get("jsonSchema").map(JsonSchema::from),
         )
     }
 
@@ -332,7 +335,7 @@ mod tests {
         assert_eq!(rules(json!({})).description(), "none");
         let titled = rules(json!({"jsonSchema": {"title": "In", "type": "object"}}));
         assert_eq!(titled.description(), "JSON 'In'");
-        let output = OutputRule { schema: Some(json!({"type": "string"})), ..OutputRule::default() };
+        let output = OutputRule { schema: Some(JsonSchema::from(&json!({"type": "string"}))), ..OutputRule::default() };
         assert_eq!(output.description(), "JSON string");
     }
 }

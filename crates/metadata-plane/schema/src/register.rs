@@ -2,6 +2,7 @@
 //! `docs/reference/admin-api.md`, "Deployments" and "Services and handlers".
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use abide_service_protocol::ErrorCode;
@@ -9,10 +10,12 @@ use abide_service_protocol::manifest::{self, HandlerManifest, Manifest, ServiceM
 use abide_types::{DeploymentId, HandlerKind, ServiceKind, Timestamp};
 use serde_json::Value;
 
+use crate::deployment::{Deployment, Handler, HttpVersion, ProtocolType, ServiceDefinition, ServiceRevision};
 use crate::id_token::IdToken;
+use crate::json_schema::JsonSchema;
 use crate::object_state::{StateExpiry, StateLimits};
 use crate::payload::{ContentTypeRule, ContentTypeRuleError, InputRules, OutputRule};
-use crate::schema::{Deployment, Handler, HttpVersion, ProtocolType, Schema, ServiceRevision};
+use crate::schema::Schema;
 use crate::settings::{OnMaxAttempts, Overrides, RetryOverrides};
 use crate::streams::StreamSettings;
 
@@ -321,7 +324,7 @@ pub fn update_deployment(
 pub fn update_service(schema: &Schema, name: &str, changes: &ServiceChanges) -> Result<Schema, UpdateServiceError> {
     let not_found = || UpdateServiceError::NotFound(name.to_owned());
     let mut deployment = schema.latest_deployment_of(name).ok_or_else(not_found)?.clone();
-    let service = deployment.services.get_mut(name).ok_or_else(not_found)?;
+    let service = deployment.services.get_mut(name).ok_or_else(not_found)?.definition_mut();
     if changes.workflow_completion_retention.is_some() && service.kind != ServiceKind::Workflow {
         return Err(UpdateServiceError::NotAWorkflow(service.kind));
     }
@@ -351,7 +354,7 @@ pub fn update_service(schema: &Schema, name: &str, changes: &ServiceChanges) -> 
         settings.workflow_completion_retention = Some(retention);
         // The SDK sets this retention on the workflow's run handler, where it would override the service's new value.
         for handler in service.handlers.values_mut() {
-            handler.overrides.workflow_completion_retention = None;
+            Arc::make_mut(handler).overrides.workflow_completion_retention = None;
         }
     }
     Ok(schema.with_settings(deployment))
@@ -375,21 +378,20 @@ fn revisions(
         if latest.is_some_and(|latest| latest.kind != service.kind) && !breaking {
             return Err(RegisterError::KindChanged(service.name.clone()));
         }
-        let service = service_revision(service, schema.next_revision(&service.name))?;
-        services.insert(service.name.clone(), service);
+        let revision = ServiceRevision::new(schema.next_revision(&service.name), Arc::new(definition(service)?));
+        services.insert(service.name.clone(), revision);
     }
     Ok(services)
 }
 
-fn service_revision(service: &ServiceManifest, revision: u32) -> Result<ServiceRevision, RegisterError> {
+fn definition(service: &ServiceManifest) -> Result<ServiceDefinition, RegisterError> {
     let mut handlers = BTreeMap::new();
     for manifest in &service.handlers {
-        handlers.insert(manifest.name.clone(), handler(&service.name, manifest)?);
+        handlers.insert(manifest.name.clone(), Arc::new(handler(&service.name, manifest)?));
     }
-    Ok(ServiceRevision {
+    Ok(ServiceDefinition {
         name: service.name.clone(),
         kind: service.kind,
-        revision,
         public: !service.settings.ingress_private.unwrap_or(false),
         documentation: service.documentation.clone(),
         metadata: service.metadata.clone(),
@@ -424,7 +426,7 @@ fn handler(service: &str, manifest: &HandlerManifest) -> Result<Handler, Registe
             InputRules::of_manifest(
                 input.required,
                 input.content_type.as_deref().map(rule).transpose()?,
-                input.json_schema.clone(),
+                input.json_schema.as_ref().map(JsonSchema::from),
             )
         }
     };
@@ -445,7 +447,7 @@ fn handler(service: &str, manifest: &HandlerManifest) -> Result<Handler, Registe
             OutputRule {
                 content_type: output.content_type.clone(),
                 set_if_empty: output.set_content_type_if_empty,
-                schema: output.json_schema.clone(),
+                schema: output.json_schema.as_ref().map(JsonSchema::from),
             }
         }
     };
@@ -526,4 +528,4 @@ fn check_json_schema(schema: &Value) -> Result<(), &'static str> {
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

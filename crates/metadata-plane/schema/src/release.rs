@@ -4,10 +4,11 @@
 
 use abide_types::{DeploymentId, Timestamp};
 
+use crate::deployment::Deployment;
 use crate::evidence::Evidence;
 use crate::ramp::{Ramp, RampPlan};
 use crate::register::{Discovered, RegisterError, RegisterOptions, Registered, register};
-use crate::schema::{Deployment, Schema};
+use crate::schema::Schema;
 use crate::traffic::{Release, ReleaseKind, Traffic};
 
 /// Why the traffic cannot be changed.

@@ -3,11 +3,12 @@
 //! Clients can call only the handlers of current deployments. A release can drop a handler that invocations, schedules
 //! or subscriptions still need. That work runs on a deployment that still has the handler.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use abide_types::{DeploymentId, HandlerKind, InvocationId, InvocationTarget};
+use abide_types::{DeploymentId, HandlerKind, InvocationId, InvocationTarget, ServiceKind};
 
-use crate::schema::{ResolveError, ResolvedHandler, Schema};
+use crate::resolved::{ResolveError, ResolvedHandler};
+use crate::schema::Schema;
 use crate::traffic::ReleaseKind;
 
 /// How suitable a deployment is for a handler that the current one lacks, the least suitable first.
@@ -30,12 +31,13 @@ impl Schema {
         let InvocationTarget { service, handler, .. } = target;
         // The offered handler must have the kind that the invocation was accepted with, or be shared. Only a shared
         // handler can run without the lock of its key, or outside of a workflow's run.
-        let fits = |offer: &ResolvedHandler| {
-            offer.service_kind == target.service_kind
-                && [target.handler_kind, HandlerKind::Shared].contains(&offer.handler_kind)
+        let fits = |service_kind: ServiceKind, handler_kind: HandlerKind| {
+            service_kind == target.service_kind && [target.handler_kind, HandlerKind::Shared].contains(&handler_kind)
         };
-        let Some(current) = self.resolve(service, handler).ok().filter(|current| fits(current)) else {
-            let other = self.best_offer(service, handler, |offer, _| fits(offer));
+        let current = self.resolve(service, handler).ok();
+        let Some(current) = current.filter(|current| fits(current.service_kind, current.handler_kind)) else {
+            let other =
+                self.best_offer(service, handler, |_, service_kind, handler_kind| fits(service_kind, handler_kind));
             return other.map(|other| other.deployment).or_else(|| Some(self.service(service).ok()?.deployment));
         };
         let candidate = self
@@ -47,7 +49,8 @@ impl Schema {
     /// Like [`Self::resolve`], but also finds a handler that only a candidate or a formerly released deployment has.
     pub fn resolve_retained(&self, service: &str, handler: &str) -> Result<&ResolvedHandler, ResolveError> {
         self.resolve(service, handler).or_else(|error| {
-            self.best_offer(service, handler, |_, preference| preference != Preference::NeverReleased).ok_or(error)
+            let was_released = |id, _, _| self.preference(id, service) != Preference::NeverReleased;
+            self.best_offer(service, handler, was_released).ok_or(error)
         })
     }
 
@@ -94,20 +97,35 @@ impl Schema {
         found
     }
 
+    /// Resolves a handler at the most suitable deployment for which `is_wanted` holds.
     fn best_offer(
         &self,
         service: &str,
         handler: &str,
-        is_wanted: impl Fn(&ResolvedHandler, Preference) -> bool,
+        is_wanted: impl Fn(DeploymentId, ServiceKind, HandlerKind) -> bool,
     ) -> Option<&ResolvedHandler> {
-        let supported = self.deployments().filter(|deployment| deployment.is_supported());
-        supported
-            .filter_map(|deployment| {
-                Some((self.offer(deployment.id, service, handler)?, self.preference(deployment.id, service)))
-            })
-            .filter(|(offer, preference)| is_wanted(offer, *preference))
-            .max_by_key(|(offer, preference)| (*preference, offer.revision))
-            .map(|(offer, _)| offer)
+        let fallbacks = self.fallbacks.get_or_init(|| self.rank_deployments());
+        let best = fallbacks.get(service)?.iter().find_map(|id| {
+            let offered = self.deployment(*id)?.services.get(service)?;
+            is_wanted(*id, offered.kind, offered.handlers.get(handler)?.kind).then_some(*id)
+        })?;
+        self.offer(best, service, handler)
+    }
+
+    /// The supported deployments of each service, the most suitable first.
+    fn rank_deployments(&self) -> BTreeMap<String, Vec<DeploymentId>> {
+        let mut ranks = BTreeMap::<&String, Vec<_>>::new();
+        for deployment in self.deployments().filter(|deployment| deployment.is_supported()) {
+            for (name, service) in &deployment.services {
+                let rank = (self.preference(deployment.id, name), service.revision, deployment.id);
+                ranks.entry(name).or_default().push(rank);
+            }
+        }
+        let ranked = ranks.into_iter().map(|(name, mut ranks)| {
+            ranks.sort_unstable();
+            (name.clone(), ranks.iter().rev().map(|(_, _, id)| *id).collect())
+        });
+        ranked.collect()
     }
 
     fn preference(&self, deployment: DeploymentId, service: &str) -> Preference {

@@ -9,7 +9,8 @@ use abide_input::duration;
 use abide_types::HandlerKind;
 
 use crate::register::ServiceChanges;
-use crate::schema::{Schema, ServiceView};
+use crate::resolved::ServiceView;
+use crate::schema::Schema;
 use crate::streams::StreamSettings;
 
 /// One line for each service whose settings are affected by a change of deployments.
@@ -92,8 +93,7 @@ fn limits_of_journals(service: &ServiceView) -> BTreeSet<String> {
 
 fn differences(before: &Schema, old: &ServiceView, new: &ServiceView) -> Vec<String> {
     let mut found = Vec::new();
-    let was_public_there =
-        || before.services_of(new.deployment).any(|service| service.name == new.name && service.public);
+    let was_public_there = || before.service_at(new.deployment, &new.name).is_some_and(|service| service.public);
     match (old.public, new.public) {
         (false, true) => found.push("it was private and becomes public".to_owned()),
         (true, false) => found.push("it was public and becomes private".to_owned()),

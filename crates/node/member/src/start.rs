@@ -24,7 +24,9 @@ use futures::future::BoxFuture;
 use tokio::sync::watch;
 
 use crate::background::instances::RegisteredInstances;
-use crate::background::{header_key, history, membership, peers, replica_reports, runners, schema_watch};
+use crate::background::{
+    header_key, history, membership, peers, replica_reports, runners, schema_layout, schema_watch,
+};
 use crate::parts::{Parts, controller_options};
 
 /// The parts that the ingress and the admin API use.
@@ -121,9 +123,10 @@ impl Parts {
         let config = &self.state.config;
         let defaults = self.options.schema_defaults.clone();
         let (schema, schema_refresh) = schema_watch::follow(&self.metadata, defaults, self.background.clone());
+        self.spawn_until_stopped("schema layout", schema_layout::convert(self.metadata.clone(), schema.clone()));
         let cipher = Arc::new(HeaderCipher::default());
         let secret_headers = SecretHeaders::new(&config.ingress.secret_headers, Arc::clone(&cipher));
-        let router = self.start_router(&schema);
+        let router = self.start_router(&member.fabric, &schema);
         let holder = Arc::clone(router.holder());
         let invoker = InvokerOptions {
             secret_headers: secret_headers.clone(),
@@ -148,10 +151,10 @@ impl Parts {
     }
 
     /// Starts the access to the runners of the cluster. Each node has one, also without a port for them.
-    fn start_router(&self, schema: &watch::Receiver<Arc<Schema>>) -> Arc<Router> {
+    fn start_router(&self, fabric: &Fabric, schema: &watch::Receiver<Arc<Schema>>) -> Arc<Router> {
         let node = self.joined.node;
         let holder = Holder::new(node, sizing(&self.state.config).files.tunnels);
-        let router = Router::new(holder, Arc::clone(&self.options.fabric.dialer), self.joined.fingerprint);
+        let router = Router::new(holder, fabric.dialer(), self.joined.fingerprint);
         let follow = runners::follow(Arc::clone(&router), node, self.metadata.clone(), schema.clone());
         self.spawn_until_stopped("runners", follow);
         router

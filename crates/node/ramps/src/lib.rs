@@ -14,6 +14,7 @@ use std::sync::Arc;
 use abide_clock::{sleep, time_of_day};
 use abide_metadata::{Metadata, Txn, keys};
 use abide_schema::{Ramp, Schema, advance_ramp, roll_back};
+use abide_supervisor::may_block;
 use abide_types::{DeploymentId, Timestamp};
 use futures::FutureExt as _;
 use tokio::sync::watch;
@@ -69,17 +70,18 @@ async fn apply(
     let Ok(Some(stored)) = metadata.read(keys::SCHEMA).boxed().await else {
         return;
     };
-    let schema = Schema::from_json(&stored.value, known.defaults().clone()).ok();
+    let schema = may_block(|| Schema::from_json(&stored.value, known.defaults().clone())).ok();
     let Some(schema) = schema.filter(|schema| schema.ramp(id) == Some(ramp)) else {
         return;
     };
     let now = Timestamp::from_system(time_of_day());
-    let next = match change {
+    let next = may_block(|| match change {
         Change::Advance(evidence) => advance_ramp(&schema, id, now, evidence),
         Change::RollBack(reason) => roll_back(&schema, id, now, reason),
-    };
+    });
     let Ok(next) = next else { return };
-    let txn = preconditions.expect(keys::SCHEMA, stored.version).put(keys::SCHEMA, next.to_json());
+    let document = may_block(|| next.to_json());
+    let txn = preconditions.expect(keys::SCHEMA, stored.version).put(keys::SCHEMA, document);
     if metadata.commit(txn).boxed().await.is_ok() {
         let percent = next.ramp(id).map_or(100, Ramp::percent);
         match change {

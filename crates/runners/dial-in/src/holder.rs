@@ -90,10 +90,14 @@ impl Holder {
     }
 
     /// Replaces the registered names. A runner that lacks one of the handlers of its name gets no attempts.
-    pub(crate) fn set_registered(&self, registered: BTreeMap<String, Handlers>, headers: BTreeMap<String, Headers>) {
+    pub(crate) fn set_registered(
+        &self,
+        registered: BTreeMap<String, Arc<Handlers>>,
+        headers: BTreeMap<String, Headers>,
+    ) {
         let mut state = self.state.lock();
         state.headers = headers;
-        state.registered = registered.into_iter().map(|(name, handlers)| (name, Arc::new(handlers))).collect();
+        state.registered = registered;
         for (name, pool) in &state.pools {
             pool.expect(state.registered.get(name).cloned().unwrap_or_default());
         }

@@ -67,7 +67,7 @@ impl Router {
     }
 
     /// Replaces the registered names, each with the handlers and the additional headers of its deployment.
-    pub fn set_registered(&self, registered: BTreeMap<String, Handlers>, headers: BTreeMap<String, Headers>) {
+    pub fn set_registered(&self, registered: BTreeMap<String, Arc<Handlers>>, headers: BTreeMap<String, Headers>) {
         self.holder.set_registered(registered, headers);
         self.forget_unused();
     }

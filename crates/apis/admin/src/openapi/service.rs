@@ -2,7 +2,7 @@
 //!
 //! Start at [`service_document`].
 
-use abide_schema::{Handler, InputRule, ServiceRevision};
+use abide_schema::{Handler, InputRule, JsonSchema, ServiceRevision};
 use abide_types::{HandlerKind, ServiceKind};
 use serde_json::{Map, Value, json};
 
@@ -221,12 +221,12 @@ fn response(handler: &Handler, schemas: &mut Map<String, Value>) -> Value {
 }
 
 /// Adds a schema to the components and returns a reference to it.
-fn with_schema(name: String, schema: &Value, schemas: &mut Map<String, Value>) -> Value {
+fn with_schema(name: String, schema: &JsonSchema, schemas: &mut Map<String, Value>) -> Value {
     let location = format!("#/components/schemas/{name}");
-    let mut schema = match schema {
+    let mut schema = match schema.to_value() {
         // Equivalent, but supported by more tools.
         Value::Bool(true) => json!({}),
-        schema => schema.clone(),
+        schema => schema,
     };
     rebase_references(&mut schema, &location);
     schemas.insert(name, schema);

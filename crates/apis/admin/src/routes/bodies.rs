@@ -17,8 +17,8 @@ use abide_admin_types::services::{
 };
 use abide_input::duration;
 use abide_schema::{
-    Defaults, Deployment, EagerState, Handler, HttpVersion, KafkaProperties, Note, OnMaxAttempts, ProtocolType,
-    RetryOverrides, RetryPolicy, Schema, ServiceRevision, ServiceView, is_secret_property,
+    Defaults, Deployment, EagerState, Handler, HttpVersion, JsonSchema, KafkaProperties, Note, OnMaxAttempts,
+    ProtocolType, RetryOverrides, RetryPolicy, Schema, ServiceRevision, ServiceView, is_secret_property,
 };
 use abide_types::{HandlerKind, IdError, ServiceKind, Timestamp};
 use serde::{Deserialize, Deserializer, de};
@@ -141,10 +141,12 @@ pub(super) fn deployment(schema: &Schema, deployment: &Deployment) -> DetailedDe
 }
 
 fn services_of(schema: &Schema, deployment: &Deployment) -> Vec<ServiceMetadata> {
-    schema
-        .services_of(deployment.id)
-        .filter_map(|view| Some(offered_service(view, Offer::of(schema, deployment, view)?)))
-        .collect()
+    let defaults = schema.defaults();
+    let services = deployment.services.values().map(|service| {
+        let view = ServiceView::new(deployment, service, defaults);
+        offered_service(&view, Offer { service, deployment, defaults })
+    });
+    services.collect()
 }
 
 /// The response to a registration.
@@ -201,12 +203,8 @@ pub(super) struct Offer<'a> {
 impl<'a> Offer<'a> {
     /// The latest revision of a service.
     pub(super) fn latest(schema: &'a Schema, name: &str) -> Option<Self> {
-        let view = schema.service(name).ok()?;
-        Self::of(schema, schema.deployment(view.deployment)?, view)
-    }
-
-    fn of(schema: &'a Schema, deployment: &'a Deployment, view: &ServiceView) -> Option<Self> {
-        Some(Self { service: deployment.services.get(&view.name)?, deployment, defaults: schema.defaults() })
+        let deployment = schema.latest_deployment_of(name)?;
+        Some(Self { service: deployment.services.get(name)?, deployment, defaults: schema.defaults() })
     }
 
     /// In request/response mode the inactivity timeout does not apply.
@@ -269,8 +267,7 @@ fn offered_service(view: &ServiceView, offer: Offer<'_>) -> ServiceMetadata {
 
 /// The latest revision of a service.
 pub(super) fn service(schema: &Schema, view: &ServiceView) -> Option<ServiceMetadata> {
-    let deployment = schema.deployment(view.deployment)?;
-    Some(offered_service(view, Offer::of(schema, deployment, view)?))
+    Some(offered_service(view, Offer::latest(schema, &view.name)?))
 }
 
 fn retry_policy(policy: &RetryPolicy) -> ServiceRetryPolicyMetadata {
@@ -313,8 +310,8 @@ pub(super) fn handler(offer: Offer<'_>, handler: &Handler) -> HandlerMetadata {
         public: offer.service.public && handler.public.unwrap_or(true),
         input_description: handler.input.description(),
         output_description: handler.output.description(),
-        input_json_schema: handler.input.json_schema().cloned(),
-        output_json_schema: handler.output.schema.clone(),
+        input_json_schema: handler.input.json_schema().map(JsonSchema::to_value),
+        output_json_schema: handler.output.schema.as_ref().map(JsonSchema::to_value),
         retry_policy: retry_overrides(&overrides.retry),
         info: notes(handler.notes(offer.deployment, offer.defaults)),
     }

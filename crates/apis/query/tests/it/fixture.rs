@@ -7,7 +7,9 @@ use abide_access::Visible;
 use abide_fake_partitions::FakePartitions;
 use abide_partition_client::scan::AttemptInfo;
 use abide_query::{Cluster, EmptySource, Format, QueryEngine, QueryError, QueryOptions, Sources};
-use abide_schema::{Defaults, Deployment, HttpVersion, Overrides, ProtocolType, Schema, ServiceRevision, StateLimits};
+use abide_schema::{
+    Defaults, Deployment, HttpVersion, Overrides, ProtocolType, Schema, ServiceDefinition, ServiceRevision, StateLimits,
+};
 use abide_service_protocol::{Notification, Outcome, RawEntry};
 use abide_state_machine::keys;
 use abide_state_machine::proto::{self as state, Status};
@@ -205,10 +207,9 @@ fn add_objects(rows: &mut Rows, running: InvocationId) {
 
 /// A schema with the object `Counter`. `Signup` is not registered.
 fn registry() -> Schema {
-    let counter = ServiceRevision {
+    let counter = ServiceDefinition {
         name: "Counter".to_owned(),
         kind: ServiceKind::VirtualObject,
-        revision: 1,
         public: true,
         documentation: None,
         metadata: BTreeMap::new(),
@@ -231,7 +232,7 @@ fn registry() -> Schema {
         min_protocol_version: 5,
         max_protocol_version: 6,
         sdk_version: None,
-        services: BTreeMap::from([(counter.name.clone(), counter)]),
+        services: BTreeMap::from([(counter.name.clone(), ServiceRevision::new(1, Arc::new(counter)))]),
     };
     Schema::new([deployment], Defaults::default())
 }

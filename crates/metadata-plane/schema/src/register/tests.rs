@@ -20,7 +20,7 @@ fn manifest(services: Value) -> Manifest {
     .unwrap()
 }
 
-fn endpoint(uri: &str, services: Value) -> Discovered {
+pub(crate) fn endpoint(uri: &str, services: Value) -> Discovered {
     Discovered {
         uri: uri.to_owned(),
         role: None,
@@ -38,7 +38,7 @@ fn object(name: &str, ty: &str) -> Value {
     json!({"name": name, "ty": ty, "handlers": [{"name": "go"}]})
 }
 
-fn options(id: u128) -> RegisterOptions<'static> {
+pub(crate) fn options(id: u128) -> RegisterOptions<'static> {
     RegisterOptions {
         id: DeploymentId(id),
         at: Timestamp(id as u64),
@@ -326,9 +326,11 @@ fn documents_are_decoded_and_unknown_formats_rejected() {
     let preemptable = |handler| read.resolve("a", handler).unwrap().settings.preemptable;
     assert_eq!((preemptable("go"), preemptable("see")), (true, false));
     assert_eq!(read.to_json(), json);
+    let shared = read.with_shared_definitions().to_json();
+    assert_eq!(Schema::from_json(&shared, Defaults::default()).unwrap(), schema);
     assert_eq!(Schema::from_json(b"", Defaults::default()).unwrap(), Schema::default());
-    let newer = Schema::from_json(br#"{"format":5,"else":1}"#, Defaults::default());
-    assert!(newer.unwrap_err().to_string().contains("format 5"));
+    let newer = Schema::from_json(br#"{"format":6,"else":1}"#, Defaults::default());
+    assert!(newer.unwrap_err().to_string().contains("format 6"));
     for bad in ["{", "{}", r#"{"format":1}"#, r#"{"format":1,"deployments":[{}]}"#] {
         assert!(Schema::from_json(bad.as_bytes(), Defaults::default()).is_err(), "{bad}");
     }

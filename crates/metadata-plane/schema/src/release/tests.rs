@@ -61,6 +61,8 @@ fn add(schema: &Schema, id: DeploymentId, how: Register, handlers: &[&str]) -> S
 fn stored(schema: &Schema) -> Schema {
     let read = Schema::from_json(&schema.to_json(), Defaults::default()).unwrap();
     assert_eq!(read, *schema);
+    let shared = schema.clone().with_shared_definitions().to_json();
+    assert_eq!(Schema::from_json(&shared, Defaults::default()).unwrap(), *schema);
     read
 }
 

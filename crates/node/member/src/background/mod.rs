@@ -7,4 +7,5 @@ pub(crate) mod membership;
 pub(crate) mod peers;
 pub(crate) mod replica_reports;
 pub(crate) mod runners;
+pub(crate) mod schema_layout;
 pub(crate) mod schema_watch;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use abide_metadata::{Metadata, Versioned, View, keys};
 use abide_node_status::document_refresh::DocumentRefresh;
 use abide_schema::{Defaults, Schema};
-use abide_supervisor::guard;
+use abide_supervisor::{guard, may_block};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -28,7 +28,8 @@ pub(crate) fn follow(
         loop {
             let view = Arc::clone(&views.borrow_and_update());
             if let Some(schema) = parse_if_changed(&view, &mut version, &defaults) {
-                sender.send_replace(schema);
+                let previous = sender.send_replace(schema);
+                may_block(|| drop(previous));
             }
             published.send_replace(version);
             tokio::select! {
@@ -49,8 +50,8 @@ fn parse_if_changed(view: &View, version: &mut u64, defaults: &Defaults) -> Opti
         return None;
     }
     *version = *stored;
-    match Schema::from_json(value, defaults.clone()) {
-        Ok(schema) => Some(Arc::new(schema)),
+    match may_block(|| Schema::from_json(value, defaults.clone())) {
+        Ok(schema) => Some(Arc::new(schema.with_version(*stored))),
         Err(error) => {
             tracing::error!(version = stored, %error, "invalid schema document; keeping the previous schema");
             None

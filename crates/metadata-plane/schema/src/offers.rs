@@ -1,0 +1,39 @@
+//! Resolves the services of a deployment when they are first used.
+//!
+//! Most old deployments never run an invocation again, and resolving 2,000 releases of 120 handlers would take hundreds
+//! of megabytes. Start at [`Offers::view`].
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
+
+use crate::deployment::Deployment;
+use crate::resolved::ServiceView;
+use crate::settings::Defaults;
+
+/// A deployment, with the services that have been resolved so far.
+#[derive(Debug)]
+pub(crate) struct Offers {
+    pub(crate) deployment: Deployment,
+    views: OnceLock<BTreeMap<String, OnceLock<Arc<ServiceView>>>>,
+}
+
+impl Offers {
+    pub(crate) fn of(deployment: Deployment) -> Arc<Self> {
+        Arc::new(Self { deployment, views: OnceLock::new() })
+    }
+
+    /// Resolves a service, if the deployment has it. Each call must pass the same `defaults`.
+    pub(crate) fn view(&self, service: &str, defaults: &Defaults) -> Option<&Arc<ServiceView>> {
+        let services = &self.deployment.services;
+        let views = self.views.get_or_init(|| services.keys().map(|name| (name.clone(), OnceLock::new())).collect());
+        let resolve = || Arc::new(ServiceView::new(&self.deployment, &services[service], defaults));
+        Some(views.get(service)?.get_or_init(resolve))
+    }
+}
+
+impl PartialEq for Offers {
+    fn eq(&self, other: &Self) -> bool {
+        // A changed schema shares its unchanged deployments with the previous one.
+        std::ptr::eq(self, other) || self.deployment == other.deployment
+    }
+}
