@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use abide_supervisor::may_block;
 use abide_types::PartitionId;
 use futures::{StreamExt as _, stream};
 use ulid::Ulid;
@@ -88,21 +89,22 @@ impl Backups {
         // same name.
         let known = KnownFiles::default();
         self.check(&known).backup(manifest, Depth::Sizes).await?;
-        if self.destination.replace(&path, encode(manifest), None).await? {
+        let encoded = may_block(|| encode(manifest));
+        if self.destination.replace(&path, encoded, None).await? {
             Ok(())
         } else {
             Err(RepositoryError::Malformed { path, reason: "the backup already exists".to_owned() })
         }
     }
 
-    /// Lists all backups, oldest first.
+    /// Lists all backups, oldest first. Their manifests have no `documents`, because each schema can have megabytes.
     ///
     /// # Errors
     /// The store cannot list its objects.
     pub async fn list(&self) -> Result<Vec<ListedBackup>, RepositoryError> {
         let objects = self.destination.list(BACKUPS).await?;
         let ids = objects.keys().filter_map(|path| backup_id(path));
-        let reads: Vec<_> = ids.map(|id| self.read(id)).collect();
+        let reads: Vec<_> = ids.map(|id| self.read_without_documents(id)).collect();
         let found: Vec<_> = stream::iter(reads).buffered(READS_MAX).collect().await;
         // Leave out the backups that were deleted after the listing.
         let mut found: Vec<_> = found.into_iter().flatten().collect();
@@ -124,11 +126,20 @@ impl Backups {
     /// # Errors
     /// The backup does not exist, or the store cannot list its objects.
     pub async fn get(&self, id: Option<&str>) -> Result<ListedBackup, RepositoryError> {
-        let (path, found) = match id {
-            None => ("backup".to_owned(), self.list().await?.pop()),
-            Some(id) => (manifest_path(id)?, self.read(id).await),
+        let id = match id {
+            None => self.list().await?.pop().ok_or_else(|| self.destination.missing("backup"))?.id,
+            Some(id) => id.to_owned(),
         };
-        found.ok_or_else(|| self.destination.missing(&path))
+        let path = manifest_path(&id)?;
+        self.read(&id).await.ok_or_else(|| self.destination.missing(&path))
+    }
+
+    async fn read_without_documents(&self, id: &str) -> Option<ListedBackup> {
+        let mut backup = self.read(id).await?;
+        if let Ok(manifest) = &mut backup.manifest {
+            manifest.documents.clear();
+        }
+        Some(backup)
     }
 
     async fn read(&self, id: &str) -> Option<ListedBackup> {
@@ -145,7 +156,7 @@ impl Backups {
         let Some(stored) = self.destination.document(&path).await? else {
             return Ok(None);
         };
-        let manifest: BackupManifest = decode(&path, &stored.bytes)?;
+        let manifest: BackupManifest = may_block(|| decode(&path, &stored.bytes))?;
         let partitions = manifest.snapshots.iter().map(|found| found.partition);
         let problem = if manifest.id != id {
             "it belongs to another backup"

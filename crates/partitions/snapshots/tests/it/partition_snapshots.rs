@@ -322,6 +322,19 @@ async fn listed(backups: &Backups) -> Vec<BackupManifest> {
 }
 
 #[tokio::test]
+async fn only_a_single_backup_is_returned_with_its_documents() {
+    let world = World::new();
+    let backups = Backups::at(world.destination());
+    let (mut manifest, _) = stored(&world, &backups, "one", 10, &["a"]).await;
+    manifest.documents.push(abide_snapshots::BackedUpDocument { key: "schema".to_owned(), value: "{}".to_owned() });
+    backups.finish(&manifest).await.unwrap();
+    assert_eq!(listed(&backups).await[0].documents, []);
+    for id in [None, Some(manifest.id.as_str())] {
+        assert_eq!(backups.get(id).await.unwrap().manifest.unwrap(), manifest);
+    }
+}
+
+#[tokio::test]
 async fn backups_share_files_and_exist_once_their_manifest_is_written() {
     let world = World::new();
     let backups = Backups::at(world.destination());
