@@ -7,6 +7,7 @@ use std::io::{self, IsTerminal as _};
 use abide_config::{Config, LogFormat};
 use abide_input::names::closest;
 use abide_node::LogFilter;
+use abide_supervisor::output::{self, Stream};
 use abide_terminal::escape;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
@@ -47,8 +48,8 @@ pub(crate) fn start(config: &Config) -> Result<LogFilter, Box<dyn Error>> {
     let colours = !config.log_disable_ansi_codes
         && io::stdout().is_terminal()
         && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
-    let stderr = move || Escaping { stream: io::stderr(), colours };
-    let stdout = move || Escaping { stream: io::stdout(), colours };
+    let stderr = move || Escaping { stream: Stream::Stderr, colours };
+    let stdout = move || Escaping { stream: Stream::Stdout, colours };
     let writer = stderr.with_max_level(Level::WARN).or_else(stdout);
     let time = LogTime::of_environment();
     let layer =
@@ -66,6 +67,7 @@ pub(crate) fn start(config: &Config) -> Result<LogFilter, Box<dyn Error>> {
     // as rdkafka, has asked whether a disabled level is enabled.
     let started = tracing_subscriber::registry().with(layer).with(filter).try_init();
     started.map_err(|error| format!("cannot start logging: {error}"))?;
+    output::start().map_err(|error| format!("cannot start logging: {error}"))?;
     let apply = move |text: &str| {
         let filter = self::filter(text)?;
         handle.reload(filter).map_err(|error| error.to_string())

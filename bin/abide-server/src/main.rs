@@ -13,6 +13,7 @@ use std::process::ExitCode;
 
 use abide_config::Config;
 use abide_node::{LoadConfig, LogFilter, NodeError};
+use abide_supervisor::output::{self, Stream};
 use abide_types::error_chain;
 use clap::Parser as _;
 
@@ -63,7 +64,7 @@ fn main() -> ExitCode {
         logging::override_filter(&mut config);
         Ok(config)
     };
-    match run(config, Box::new(load), log_filter) {
+    let code = match run(config, Box::new(load), log_filter) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             // Report the error once: in the log or, if the log filter hides errors, on stderr.
@@ -74,7 +75,9 @@ fn main() -> ExitCode {
             }
             ExitCode::from(FAILED)
         }
-    }
+    };
+    output::flush();
+    code
 }
 
 fn run(config: Config, load: LoadConfig, log_filter: LogFilter) -> Result<(), Box<dyn Error>> {
@@ -99,5 +102,5 @@ fn run(config: Config, load: LoadConfig, log_filter: LogFilter) -> Result<(), Bo
 }
 
 fn complain(error: &dyn Error) {
-    eprintln!("error: {}", error_chain(error));
+    Stream::Stderr.print(format!("error: {}\n", error_chain(error)));
 }

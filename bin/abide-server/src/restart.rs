@@ -14,5 +14,6 @@ pub(crate) fn restart(variables: &[(&str, &str)]) -> io::Error {
     if let Some(name) = arguments.next() {
         again.arg0(name);
     }
+    abide_supervisor::output::flush();
     again.args(arguments).envs(variables.iter().copied()).exec()
 }

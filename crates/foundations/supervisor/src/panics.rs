@@ -4,13 +4,19 @@
 //! otherwise. Start at [`count_panics`].
 
 use std::any::Any;
+use std::backtrace::{Backtrace, BacktraceStatus};
 use std::cell::{Cell, RefCell};
 use std::panic::{self, AssertUnwindSafe, PanicHookInfo};
 use std::sync::Once;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use futures::FutureExt as _;
 use parking_lot::Mutex;
+
+use crate::output::{self, Stream};
+
+/// How long a thread waits until its panic is written. The process can abort next, as after a panic in a callback of C.
+const PRINT_TIMEOUT: Duration = Duration::from_millis(100);
 
 static INSTALLED: Once = Once::new();
 static COUNT: Mutex<PanicCount> = Mutex::new(PanicCount { count: 0, last: None });
@@ -31,14 +37,14 @@ pub struct PanicCount {
     pub last: Option<(Instant, String)>,
 }
 
-/// Starts to count and log panics. The previous hook still runs, because it prints the backtrace.
+/// Starts to count and log panics.
 pub fn count_panics() {
     INSTALLED.call_once(|| {
         let before = panic::take_hook();
         panic::set_hook(Box::new(move |info| {
             if !EXPECTED.get() {
                 record(info);
-                before(info);
+                if output::is_started() { print(info) } else { before(info) }
             }
         }));
     });
@@ -64,6 +70,18 @@ fn record(info: &PanicHookInfo<'_>) {
     let thread = std::thread::current();
     let thread = thread.name().unwrap_or("unnamed");
     tracing::error!(%location, thread, error = message, "a task panicked");
+}
+
+/// Prints a panic like the standard hook, which would block if nothing reads stderr.
+fn print(info: &PanicHookInfo<'_>) {
+    let thread = std::thread::current();
+    let mut message = format!("thread '{}' {info}\n", thread.name().unwrap_or("unnamed"));
+    let backtrace = Backtrace::capture();
+    if backtrace.status() == BacktraceStatus::Captured {
+        message.push_str(&format!("stack backtrace:\n{backtrace}"));
+    }
+    Stream::Stderr.print(message);
+    output::wait_until_written(PRINT_TIMEOUT);
 }
 
 /// A caught panic.

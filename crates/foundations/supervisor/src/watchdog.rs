@@ -45,6 +45,7 @@ pub fn abort_after_timeout(reason: &dyn std::error::Error) {
     let abort = move || {
         sleep(EXIT_TIMEOUT);
         tracing::error!(waited = ?EXIT_TIMEOUT, "{reason}; aborting, because the process does not exit");
+        crate::output::flush();
         std::process::abort();
     };
     let thread = Builder::new().name("exit-timeout".to_owned());

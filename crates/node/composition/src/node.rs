@@ -11,6 +11,7 @@ use abide_node_operations::kubernetes::{StatefulSet, location};
 use abide_node_status::log_filter::LogFilter;
 use abide_node_status::peer_calls;
 use abide_node_status::state::Phase;
+use abide_supervisor::output::Stream;
 use abide_types::error_chain;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -128,7 +129,7 @@ impl Events {
                 Some(failure) = self.failures.recv() => return Err(exit_soon(failure)),
                 failure = abide_supervisor::failed() => return Err(exit_soon(failure.into())),
                 action = self.signals.next() => match action {
-                    SignalAction::DumpConfig => eprint!("{}", self.reloader.current().to_toml()),
+                    SignalAction::DumpConfig => Stream::Stderr.print(self.reloader.current().to_toml()),
                     SignalAction::Reload => self.is_reload_due = true,
                     SignalAction::Stop(signal) => return Ok(signal),
                 },

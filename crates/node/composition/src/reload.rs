@@ -4,6 +4,7 @@
 //! options at the start, so the node only names those that have changed.
 
 use abide_config::Config;
+use abide_supervisor::output::Stream;
 use tracing::Level;
 
 use crate::options;
@@ -44,7 +45,7 @@ impl Reloader {
                 return if tracing::enabled!(Level::ERROR) {
                     tracing::error!("{text}")
                 } else {
-                    eprintln!("error: {text}")
+                    Stream::Stderr.print(format!("error: {text}\n"))
                 };
             }
         };
@@ -59,7 +60,11 @@ impl Reloader {
         let options = self.current.differences(&loaded).join(", ");
         if !options.is_empty() {
             let text = format!("changed options need a restart of the node: {options}");
-            if tracing::enabled!(Level::WARN) { tracing::warn!("{text}") } else { eprintln!("warning: {text}") }
+            if tracing::enabled!(Level::WARN) {
+                tracing::warn!("{text}")
+            } else {
+                Stream::Stderr.print(format!("warning: {text}\n"))
+            }
         }
     }
 }

@@ -92,6 +92,7 @@ pub const FAMILIES: &[Family] = &[
     // The node and the cluster.
     gauge("abide_build_info", &["version"], "Always 1. The label is the version of the program."),
     gauge("abide_node_ready", &[], "1 while GET /health/ready answers 200."),
+    counter("abide_log_messages_dropped_total", &[], "Messages for stdout or stderr that were lost, for example because the log collector had stopped reading."),
     counter("abide_panics_total", &[], "Tasks of this process that ended in a panic. The log has the location and the message."),
     gauge("abide_cluster_problems", &["severity"], "Problems of the cluster, as `abidectl status` lists them. Only the leader of the metadata servers counts them, or each server that reaches no leader. Other nodes report 0."),
     gauge("abide_cluster_problem", &["severity", "code", "advice"], "1 while the cluster has a problem with this code, on the same nodes. The last label is the next step.").when("after the first problem"),

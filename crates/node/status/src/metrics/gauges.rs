@@ -130,6 +130,7 @@ fn queues(member: &Member) {
 }
 
 fn process(state: &NodeState) {
+    counter!("abide_log_messages_dropped_total").absolute(abide_supervisor::output::dropped_messages());
     counter!("abide_panics_total").absolute(abide_supervisor::panic_count().count);
     gauge!("abide_process_uptime_seconds").set(state.started.elapsed().as_secs_f64());
     let Some(process) = Process::read() else {
