@@ -60,6 +60,7 @@ names! {
         DeploymentHasHandler = "deployment-has-handler",
         DeploymentInRamp = "deployment-in-ramp",
         UnsafeReplay = "unsafe-replay",
+        LimitReached = "limit-reached",
         Conflict = "conflict",
         JournalDeleted = "journal-deleted",
         BodyTooLarge = "body-too-large",

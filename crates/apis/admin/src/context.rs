@@ -8,7 +8,7 @@ use abide_access::{AccessControl, Mode};
 use abide_encryption::SecretHeaders;
 use abide_listener::{ByteBudget, ConnectionLimit};
 use abide_schema::Schema;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{Mutex, Semaphore, watch};
 
 use crate::engine::Engine;
 use crate::first_replays::FirstReplays;
@@ -64,6 +64,8 @@ pub(crate) struct Context {
     pub(crate) options: AdminOptions,
     pub(crate) engine: Box<dyn Engine>,
     pub(crate) schema: watch::Receiver<Arc<Schema>>,
+    /// Held during a change of the schema. Concurrent changes would conflict, and each would hold its own copy.
+    pub(crate) schema_change: Mutex<()>,
     pub(crate) metrics: MetricsText,
     pub(crate) sql: Option<Arc<dyn Sql>>,
     pub(crate) observer: Option<Arc<dyn Observer>>,
@@ -118,6 +120,7 @@ impl Context {
             options,
             engine,
             schema,
+            schema_change: Mutex::default(),
             metrics,
             sql: None,
             observer: None,

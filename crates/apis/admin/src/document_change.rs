@@ -6,8 +6,9 @@
 
 use std::time::Duration;
 
-use abide_metadata::keys;
+use abide_metadata::{DOCUMENT_BYTES_MAX, Versioned, keys};
 use abide_schema::Schema;
+use abide_supervisor::may_block;
 use abide_types::Feature;
 
 use crate::context::Context;
@@ -18,6 +19,13 @@ use crate::error::{AdminError, ReleaseError};
 const MAX_ATTEMPTS: u32 = 10;
 /// How long a response waits until this node sees the change, so that the client's next request finds it.
 const VISIBLE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a change of the schema waits for the other changes at this node.
+const TURN_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Whether a document would grow beyond its limit.
+pub(crate) fn outgrows_limit(stored: &Versioned, next: &[u8]) -> bool {
+    next.len() > DOCUMENT_BYTES_MAX.max(stored.value.len())
+}
 
 impl Context {
     /// Applies `change` to a stored document. It returns the document to store, or `None` if nothing changes, and the
@@ -28,20 +36,20 @@ impl Context {
     pub(crate) async fn change_document<T>(
         &self,
         key: &'static str,
-        mut change: impl FnMut(&[u8]) -> Result<(Option<Vec<u8>>, T), AdminError> + Send,
+        mut change: impl FnMut(&Versioned) -> Result<(Option<Vec<u8>>, T), AdminError> + Send,
     ) -> Result<T, AdminError> {
         // A write without an acknowledgement. It succeeded if the next read returns its document.
         let mut unacknowledged: Option<(Vec<u8>, T)> = None;
         for _ in 0..MAX_ATTEMPTS {
-            let (version, stored) = self.engine.read_document(key).await?;
+            let stored = self.stored_document(key).await?;
             if let Some((written, answer)) = unacknowledged.take()
-                && written == stored
+                && written == stored.value
             {
                 return Ok(answer);
             }
-            let (next, answer) = change(&stored)?;
+            let (next, answer) = may_block(|| change(&stored))?;
             let Some(next) = next else { return Ok(answer) };
-            let outcome = self.engine.write_document(key, version, next.clone()).await?;
+            let outcome = self.engine.write_document(key, stored.version, next.clone()).await?;
             match outcome {
                 WriteOutcome::Written => return Ok(answer),
                 WriteOutcome::Unknown => unacknowledged = Some((next, answer)),
@@ -57,36 +65,91 @@ impl Context {
         &self,
         mut change: impl FnMut(&Schema) -> Result<Schema, AdminError> + Send,
     ) -> Result<Schema, AdminError> {
+        let turn = tokio::time::timeout(TURN_TIMEOUT, self.schema_change.lock()).await;
+        let _turn = turn.map_err(|_| StoreError::TooManyConflicts(keys::SCHEMA))?;
         let changed = self.change_document(keys::SCHEMA, |stored| {
-            let current = self.parse_schema(stored)?;
-            let next = change(&current)?;
-            let differs = next != current;
-            if differs && next.needs_traffic_feature() && !self.engine.has(Feature::Traffic) {
-                return Err(ReleaseError::Unsupported.into());
-            }
-            Ok((differs.then(|| next.to_json()), (differs, next)))
+            let (document, next) = self.next_schema(stored, &mut change)?;
+            let replaced = document.is_some().then_some(stored.version);
+            Ok((document, (replaced, next)))
         });
-        let (is_written, schema) = changed.await?;
-        if is_written {
-            self.wait_until_visible(&schema).await;
+        let (replaced, schema) = changed.await?;
+        if let Some(version) = replaced {
+            self.wait_for_schema_after(version).await;
         }
         Ok(schema)
     }
 
+    /// Returns what [`Self::change_schema`] would, and stores nothing.
+    pub(crate) async fn preview_schema(
+        &self,
+        change: impl FnOnce(&Schema) -> Result<Schema, AdminError> + Send,
+    ) -> Result<Schema, AdminError> {
+        let stored = self.stored_document(keys::SCHEMA).await?;
+        let (_, next) = may_block(|| self.next_schema(&stored, change))?;
+        Ok(next)
+    }
+
     /// The schema with all acknowledged changes, which this node may not have seen yet.
     pub(crate) async fn stored_schema(&self) -> Result<Schema, AdminError> {
-        self.parse_schema(&self.engine.read_document(keys::SCHEMA).await?.1)
+        let stored = self.stored_document(keys::SCHEMA).await?;
+        // The node is about to parse this version anyway. Concurrent requests then share one copy.
+        if let Some(previous) = stored.version.checked_sub(1) {
+            self.wait_for_schema_after(previous).await;
+        }
+        let seen = self.schema();
+        if seen.version() > Some(stored.version) { Ok(Schema::clone(&seen)) } else { self.parse_schema(&stored) }
     }
 
-    fn parse_schema(&self, stored: &[u8]) -> Result<Schema, AdminError> {
-        let defaults = self.schema.borrow().defaults().clone();
-        Schema::from_json(stored, defaults).map_err(|error| StoreError::Broken(error.to_string()).into())
+    async fn stored_document(&self, key: &'static str) -> Result<Versioned, StoreError> {
+        let (version, value) = self.engine.read_document(key).await?;
+        Ok(Versioned { version, value })
     }
 
-    async fn wait_until_visible(&self, schema: &Schema) {
+    /// Returns the document to store, unless nothing changes, and the changed schema.
+    fn next_schema(
+        &self,
+        stored: &Versioned,
+        change: impl FnOnce(&Schema) -> Result<Schema, AdminError>,
+    ) -> Result<(Option<Vec<u8>>, Schema), AdminError> {
+        let current = self.parse_schema(stored)?;
+        let mut next = change(&current)?;
+        if next == current {
+            return Ok((None, next));
+        }
+        if next.needs_traffic_feature() && !self.engine.has(Feature::Traffic) {
+            return Err(ReleaseError::Unsupported.into());
+        }
+        if self.engine.has(Feature::SharedDefinitions) {
+            next = next.with_shared_definitions();
+        }
+        let document = next.to_json();
+        // Both must work in a full schema, and both can add a few bytes: a removal copies settings to other revisions.
+        let is_removal = next.deployments().count() < current.deployments().count();
+        let moves_traffic = next.releases() != current.releases();
+        if outgrows_limit(stored, &document) && !is_removal && !moves_traffic {
+            let advice = if next.shares_definitions() {
+                "run `abide deployments prune`"
+            } else {
+                "run `abide deployments prune`, or upgrade all nodes and run `abidectl upgrade finalize`"
+            };
+            return Err(AdminError::LimitReached { content: "deployments", advice });
+        }
+        Ok((Some(document), next))
+    }
+
+    fn parse_schema(&self, stored: &Versioned) -> Result<Schema, AdminError> {
+        let seen = self.schema();
+        if seen.version() == Some(stored.version) {
+            return Ok(Schema::clone(&seen));
+        }
+        let parsed = may_block(|| Schema::from_json(&stored.value, seen.defaults().clone()));
+        parsed.map_err(|error| StoreError::Broken(error.to_string()).into())
+    }
+
+    async fn wait_for_schema_after(&self, version: u64) {
         let mut seen = self.schema.clone();
-        let seen = seen.wait_for(|seen| seen.registers_the_same(schema));
-        // A later change may have replaced this one already. The timeout covers that case.
+        let seen = seen.wait_for(|seen| seen.version() > Some(version));
+        // The cache of this node can lag, for example while it changes to another metadata server.
         let _ = tokio::time::timeout(VISIBLE_TIMEOUT, seen).await;
     }
 }

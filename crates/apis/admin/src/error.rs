@@ -9,6 +9,7 @@ use abide_input::ByteCount;
 use abide_inspection::inspect::NoRecording;
 use abide_inspection::plan::NoPlan;
 use abide_invoker::{DiscoverError, SerdesError};
+use abide_metadata::DOCUMENT_BYTES_MAX;
 use abide_partition_client::api::RouteError;
 use abide_partition_client::scan::ScanError;
 use abide_schema::{
@@ -156,6 +157,8 @@ pub(crate) enum AdminError {
     RunnersUnsupported,
     #[error("cannot stream over HTTP/1.1: upgrade all nodes, then run `abidectl upgrade finalize`")]
     Http1StreamsUnsupported,
+    #[error("cannot store the change: the {content} would exceed their limit of {} MiB; {advice}", DOCUMENT_BYTES_MAX >> 20)]
+    LimitReached { content: &'static str, advice: &'static str },
     #[error("the admin API has no such path; to call a handler, use the ingress at {0}")]
     UnknownRoute(String),
     #[error("the stream '{0}' does not exist")]
@@ -348,6 +351,7 @@ impl AdminError {
             Self::CannotRestart(_) => Code::RestartUnsupported,
             Self::NotStarted(_) | Self::RestartTooEarly(_) => Code::NotStarted,
             Self::TooManyRequests => Code::Overloaded,
+            Self::LimitReached { .. } => Code::LimitReached,
             Self::Serdes(_) => Code::EndpointFailed,
             Self::Store(StoreError::Broken(_)) | Self::UnreadableRows(_) => Code::Internal,
             Self::RulesUnsupported

@@ -65,6 +65,7 @@ pub(crate) fn status_of(code: &Code) -> StatusCode {
         | Code::DeploymentHasHandler
         | Code::DeploymentInRamp
         | Code::UnsafeReplay
+        | Code::LimitReached
         | Code::Conflict => StatusCode::CONFLICT,
         Code::JournalDeleted => StatusCode::GONE,
         Code::BodyTooLarge => StatusCode::PAYLOAD_TOO_LARGE,

@@ -73,7 +73,7 @@ fn check(key: &str, before: Option<&Versioned>, new: &Versioned) -> Result<(), O
         keys::PARTITION_TABLE => drop(parse::<PartitionTable>(new)?),
         keys::PARTITION_RULES => drop(parse::<PartitionRules>(new)?),
         _ => {
-            serde_json::from_slice::<serde_json::Value>(&new.value).map_err(|error| invalid(error.to_string()))?;
+            serde_json::from_slice::<serde::de::IgnoredAny>(&new.value).map_err(|error| invalid(error.to_string()))?;
         }
     }
     Ok(())

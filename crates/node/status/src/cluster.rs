@@ -61,6 +61,7 @@ pub fn describe(state: &NodeState, member: &Member, statuses: NodeStatuses) -> C
     let schedule = Schedule::of(&view).unwrap_or_default();
     let origin = RestoreSource::of(&view, PartitionId(0));
     let backed_up_at = schedule.last_backup_at().or(origin.as_ref().map(|origin| origin.snapshot.created_at));
+    let bytes_of = |key| view.raw(key).map_or(0, |stored| stored.value.len() as u64);
     ClusterStatus {
         node: member.joined.node.0,
         fingerprint: member.joined.fingerprint,
@@ -74,6 +75,8 @@ pub fn describe(state: &NodeState, member: &Member, statuses: NodeStatuses) -> C
         }),
         upgrade: Some(crate::upgrade::status(&Upgrade::of(&view), &document, &view.nodes)),
         ending_tokens: crate::credentials::tokens(&view).filter(|token| token.is_ending).collect(),
+        schema_bytes: bytes_of(keys::SCHEMA),
+        rules_bytes: bytes_of(keys::LIMITS),
         backups: schedule.status(now),
         paused: view.raw(keys::PAUSED).is_some(),
         broken_links: member

@@ -11,6 +11,7 @@ use abide_schema::{
     Deployment, Discovered, FunctionArn, HttpVersion, IdToken, RegisterOptions, Registered, Schema, register_standby,
     update_deployment,
 };
+use abide_supervisor::may_block;
 use abide_types::{DeploymentId, Feature, Timestamp};
 use axum::extract::{Extension, Path, State};
 use axum::response::{IntoResponse, Response};
@@ -265,7 +266,7 @@ async fn register(
         Some(replaced) => unfinished_at(&context, &schema, replaced).await,
         None => None,
     };
-    registration(version, &next, registered, body.dry_run, note)
+    may_block(|| registration(version, &next, registered, body.dry_run, note))
 }
 
 /// Asks an endpoint for its services.
@@ -306,10 +307,10 @@ async fn store(
     context: &Context,
     warnings: &Warnings,
     dry_run: bool,
-    mut change: impl FnMut(&Schema) -> Result<Schema, AdminError> + Send,
+    change: impl FnMut(&Schema) -> Result<Schema, AdminError> + Send,
 ) -> Result<Schema, AdminError> {
     let before = context.stored_schema().await?;
-    let next = if dry_run { change(&before)? } else { context.change_schema(change).await? };
+    let next = if dry_run { context.preview_schema(change).await? } else { context.change_schema(change).await? };
     warn_of_ended_ramps(warnings, &before, &next);
     // `abide dev` polls with dry runs, which would repeat these warnings although nothing changes.
     if !dry_run {
@@ -362,10 +363,9 @@ fn show_registered(status: StatusCode, schema: &Schema, deployment: &Deployment,
 )]
 async fn list(State(context): State<Arc<Context>>, Readable(visible): Readable) -> Response {
     let schema = context.schema();
-    let deployments = schema.deployments();
-    let deployments: Vec<_> = deployments.filter_map(|deployment| visible_part(deployment, &visible)).collect();
-    let deployments: Vec<_> = deployments.iter().map(bodies::deployment_summary).collect();
-    Json(ListDeploymentsResponse { deployments }).into_response()
+    let deployments = schema.deployments().filter_map(|deployment| visible_part(deployment, &visible));
+    let summaries = deployments.map(|deployment| bodies::deployment_summary(&deployment));
+    may_block(|| Json(ListDeploymentsResponse { deployments: summaries.collect() }).into_response())
 }
 
 /// A deployment with the services that the sender may read. `None` if it has none of them.

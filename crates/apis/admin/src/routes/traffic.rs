@@ -14,8 +14,10 @@ use abide_schema::{
     Comparison, Deployment, Judgement, Ramp, RampCounts, RampPlan, ReleaseKind, RuleBook, Schema, promote, roll_back,
     start_ramp,
 };
+use abide_supervisor::may_block;
 use abide_types::{DeploymentId, Feature, Timestamp};
 use axum::extract::{Extension, Path, State};
+use axum::response::{IntoResponse as _, Response};
 use axum::routing::{get, put};
 use serde::Deserialize;
 use utoipa::{OpenApi, ToSchema};
@@ -50,13 +52,16 @@ pub(crate) fn router() -> RouteTable {
     get, path = "/api/v1/traffic", operation_id = "get_traffic", tag = "deployment",
     responses((status = 200, description = "The shares of new invocations, and their last changes.", body = Traffic)),
 )]
-async fn show(State(context): State<Arc<Context>>, Readable(visible): Readable) -> Json<Traffic> {
+async fn show(State(context): State<Arc<Context>>, Readable(visible): Readable) -> Response {
     let schema = context.schema();
     let figures = figures_of_ramps(&context, &schema).await;
     let shares = schema.deployments().map(|deployment| share(&schema, deployment, &figures, &visible));
-    Json(Traffic {
-        deployments: shares.filter(|share| !visible.is_limited() || !share.services.is_empty()).collect(),
-        releases: releases(&schema, Timestamp(0), |service| visible.covers_service(service)),
+    may_block(|| {
+        let traffic = Traffic {
+            deployments: shares.filter(|share| !visible.is_limited() || !share.services.is_empty()).collect(),
+            releases: releases(&schema, Timestamp(0), |service| visible.covers_service(service)),
+        };
+        Json(traffic).into_response()
     })
 }
 

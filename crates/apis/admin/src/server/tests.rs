@@ -54,6 +54,7 @@ mod queries;
 mod restarts;
 mod schedules;
 mod services;
+mod size_limit;
 mod spellings;
 mod summary;
 mod system;
@@ -144,7 +145,7 @@ impl Engine for FakeEngine {
         }
         if key == keys::SCHEMA {
             let schema = Schema::from_json(&document, self.defaults.clone()).unwrap();
-            self.seen.send_replace(Arc::new(schema));
+            self.seen.send_replace(Arc::new(schema.with_version(version + 1)));
         }
         *stored = (version + 1, document.into());
         Ok(outcome.unwrap_or(WriteOutcome::Written))

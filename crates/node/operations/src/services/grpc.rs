@@ -27,12 +27,15 @@ pub fn router(
     restart: Arc<dyn Fn(&str) + Send + Sync>,
 ) -> Router {
     let cluster = ClusterServer::new(ClusterService { state: Arc::clone(state) });
+    // `abidectl metadata put` sends a whole document.
+    let operations = OperationsServer::new(OperationsService { state: Arc::clone(state) })
+        .max_decoding_message_size(2 * abide_metadata::DOCUMENT_BYTES_MAX);
     let routes = match state.server.get() {
         Some(server) => server.routes().add_service(cluster),
         None => Routes::new(cluster),
     };
     routes
-        .add_service(OperationsServer::new(OperationsService { state: Arc::clone(state) }))
+        .add_service(operations)
         .add_service(RecoveryServer::new(RecoveryService {
             state: Arc::clone(state),
             repository: Arc::clone(snapshots),

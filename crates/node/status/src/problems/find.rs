@@ -4,8 +4,8 @@ use abide_rpc::proto::cluster::{ClusterStatus, Problem};
 
 use super::report::Report;
 use super::{
-    backups, credentials, disks, expiry, exposure, locations, log_copies, metadata, moves, nodes, outages, partitions,
-    replicas, snapshots, spread, surroundings,
+    backups, credentials, disks, documents, expiry, exposure, locations, log_copies, metadata, moves, nodes, outages,
+    partitions, replicas, snapshots, spread, surroundings,
 };
 use crate::survival::{Layout, Survival};
 
@@ -23,6 +23,7 @@ pub(crate) fn problems(cluster: &ClusterStatus, layout: &Layout, survival: &Surv
     locations::check(cluster, layout, survival, &mut report);
     moves::check(cluster, &mut report);
     disks::check(cluster, &mut report);
+    documents::check(cluster, &mut report);
     outages::check_copies_set_aside(cluster, &mut report);
     credentials::check(cluster, &mut report);
     expiry::check(cluster, &mut report);

@@ -6,6 +6,7 @@
 mod backups;
 mod credentials;
 mod disks;
+mod documents;
 mod expiry;
 mod exposure;
 pub(crate) mod find;

@@ -199,6 +199,14 @@ export const zhProblems: Messages["problems"] = (code, subjects, values) => {
             `节点仍可退回之前的版本；${values.time ? `升级将于 ${values.time} 最终确认` : "升级的最终确认已暂缓"}`,
             "运行 `abidectl upgrade finalize` 可立即确认，运行 `abidectl upgrade hold` 可暂缓",
         ],
+        "deployments-near-limit": [
+            `部署已占用其存储上限的 ${values.percent}%；超过上限后，新的部署会被拒绝`,
+            "请运行 `abide deployments prune`",
+        ],
+        "rules-near-limit": [
+            `规则已占用其存储上限的 ${values.percent}%；超过上限后，新的规则会被拒绝`,
+            "请使用 `abide limits delete` 删除规则",
+        ],
         "role-missing": [
             `${names} 仍持有副本，但缺少所需的角色`,
             "请使用原来的角色重新启动该节点，或等待其他节点接替它的副本",
