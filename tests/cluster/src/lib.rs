@@ -9,6 +9,7 @@
 //! `ABIDE_TEST_SERVER` and `ABIDE_TEST_CTL` select other builds. A failed test prints the logs of its nodes.
 
 mod api;
+mod application;
 mod binaries;
 mod certificates;
 mod cleanup;
@@ -35,6 +36,7 @@ pub mod under_load;
 pub mod usage;
 
 pub use api::{Answer, Api, success};
+pub use application::Application;
 pub use binaries::{beside_the_test, installed_program, require_installed, server};
 pub use certificates::Certificates;
 pub use clients::{Clients, Load, Profile};

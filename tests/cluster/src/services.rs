@@ -17,6 +17,8 @@ pub enum Language {
     Rust,
     /// The services of `tests/it/age.rs`, in TypeScript.
     Age,
+    /// The services of [`crate::Application`], in TypeScript.
+    Application,
     /// The services of `tests/it/bounds.rs`, in TypeScript.
     Bounds,
     /// The services of `tests/it/storage.rs`, in TypeScript.
@@ -57,6 +59,7 @@ impl Language {
                 let mut command = Command::new(node());
                 command.arg(package_folder("services/typescript").join(match self {
                     Language::Age => "age.js",
+                    Language::Application => "application.js",
                     Language::Bounds => "bounds.js",
                     Language::Chats => "chats.js",
                     Language::Interventions => "interventions.js",

@@ -256,6 +256,7 @@ fn options(memory_bytes: usize, open_files_max: usize) -> Options {
     // Use few shards, because each shard of the cache of open files rounds its share of the limit up.
     options.set_table_cache_num_shard_bits(2);
     options.set_allow_concurrent_memtable_write(false);
+    options.set_log_level(rocksdb::LogLevel::Warn);
     options.set_keep_log_file_num(2);
     options.set_max_log_file_size(1 << 20);
     // Each flush adds to the manifest, which RocksDB would replace only at 1 GiB.

@@ -7,29 +7,23 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use abide_test_cluster::observe::eventually;
 use abide_test_cluster::under_load::UnderLoad;
 use abide_test_cluster::usage::{Growth, descriptors, memory_mib};
-use abide_test_cluster::{Api, Cluster, Language, Load, Options, Profile, Services};
+use abide_test_cluster::{Api, Application, Cluster, Language, Load, Options, Profile, Services};
 use http::Method;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 const PARTITIONS: u16 = 4;
-/// Each round has a deployment, a takeover and a sample.
+/// Each round has two deployments, a takeover and a sample.
 const ROUND: Duration = Duration::from_secs(5);
 /// The last node is killed once in this many rounds. The others run all the time, so that a leak in memory shows.
 const ROUNDS_A_KILL: u64 = 8;
 const RESTARTED: usize = 2;
-/// These files are cut at a fixed length, which a run does not reach: the log of the metadata at 6,000 entries,
-/// RocksDB's own logs at 1 or 4 MiB, and the audit log at 64 MiB. Their sums on all nodes are compared with
-/// [`CUT_KIB_MAX`] instead.
-const CUT: [&str; 6] =
-    ["metadata/*.sst", "metadata/spare/*.sst", "metadata/LOG", "log/db/LOG", "partitions/LOG", "audit/change-*.jsonl"];
-const CUT_KIB_MAX: f64 = 16.0 * 1024.0;
 const UNFINISHED: &str = "select id, target, status, last_failure from sys_invocation \
     where status <> 'completed' and created_at < now() - interval '30 seconds'";
 
@@ -66,7 +60,10 @@ async fn nothing_grows_under_a_constant_load() {
         progress: 1,
         seed: 1,
     };
-    let mut load = UnderLoad::with(Cluster::prepare(3, options), load).await;
+    let cluster = Cluster::prepare(3, options);
+    let oldest_audit = fill_audit_log(&cluster.data(0));
+    let mut load = UnderLoad::with(cluster, load).await;
+    let mut application = Application::start().await;
     let mut deployments = VecDeque::from([load.cluster.register(&services.uri()).await]);
     let schedule = json!({"service": "Shop", "handler": "ping", "interval": "1s"});
     load.cluster.configure(Method::PUT, "/schedules/ping", &schedule).await;
@@ -81,6 +78,7 @@ async fn nothing_grows_under_a_constant_load() {
         let next = tokio::time::sleep(ROUND);
         let cluster = &mut load.cluster;
         deploy(cluster, &mut deployments, &format!("{}/v{round}", services.uri())).await;
+        application.release(cluster, 0, 10).await;
         let partition = round % u64::from(PARTITIONS);
         let node = round % 3 + 1;
         let command = format!("--yes partitions move {partition} --to node{node}");
@@ -102,9 +100,24 @@ async fn nothing_grows_under_a_constant_load() {
         samples.push(sample);
     }
     shoppers.abort();
+    assert!(!oldest_audit.exists(), "the audit log has kept its oldest file");
     let problems = growing(&samples);
     load.finish().await;
     assert!(problems.is_empty(), "{}", problems.join("\n"));
+}
+
+/// Gives a node a full audit log, which takes 250,000 changes. Returns its oldest file.
+fn fill_audit_log(data: &Path) -> PathBuf {
+    let line =
+        json!({"at_ms": 1, "sender": "", "client": "", "action": "POST /deployments", "result": "201", "previous": ""});
+    let line = format!("{line}\n");
+    let lines_a_file = (8_usize << 20).div_ceil(line.len());
+    let path = |file: usize| data.join(format!("audit/change-{:012}.jsonl", 1 + file * lines_a_file));
+    fs::create_dir_all(data.join("audit")).unwrap();
+    for file in 0..8 {
+        fs::write(path(file), line.repeat(lines_a_file)).unwrap();
+    }
+    path(0)
 }
 
 /// Registers a deployment, and removes all but the last four.
@@ -162,10 +175,6 @@ async fn sample(cluster: &Cluster, place: &Path) -> Sample {
         let key = listed["key"].as_str().unwrap();
         let bytes = cluster.tool(0, &["metadata", "get", key]).await.stdout.len();
         add(&mut sample, &format!("bytes of the document {}", kind_of(key)), bytes as f64, 2000.0);
-    }
-    for name in CUT {
-        let (kib, _) = sample.remove(&format!("KiB in nodes/{name}")).unwrap_or_default();
-        assert!(kib < CUT_KIB_MAX, "{name} has {kib} KiB");
     }
     sample
 }

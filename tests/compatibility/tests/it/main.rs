@@ -2,6 +2,7 @@
 
 mod data;
 mod grants;
+mod grown;
 mod interface;
 mod metadata;
 mod rolling;

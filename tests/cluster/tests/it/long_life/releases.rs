@@ -1,1 +1,149 @@
-//! Thousands of releases of an application.
+//! Thousands of releases of an application. The long tests print the figures of `docs/reference/limits.md`.
+
+use std::time::Duration;
+
+use abide_test_cluster::under_load::UnderLoad;
+use abide_test_cluster::usage::{cpu_seconds, memory_mib};
+use abide_test_cluster::{Application, Cluster, Load, Options, observe};
+use http::Method;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use crate::abide::Abide;
+
+const MEMORY_MIB: u64 = 512;
+const NODES: [usize; 3] = [0, 1, 2];
+const KEEP_ALL: usize = usize::MAX;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_limit_is_announced_and_its_advice_makes_room() {
+    const RELEASE_BYTES: usize = 3 << 20;
+    let cluster = Cluster::start(1, Options::small()).await;
+    let mut application = Application::start().await;
+    for _ in 0..5 {
+        application.try_release(&cluster, 0, RELEASE_BYTES).await.expect_status(201);
+    }
+    let notice = observe::problem(&cluster, 0, "deployments-near-limit").await;
+    assert_eq!(notice["advice"], "run `abide deployments prune`");
+
+    let refused = application.try_release(&cluster, 0, RELEASE_BYTES).await.expect_status(409).json();
+    assert_eq!(refused["code"], "limit-reached");
+    assert!(refused["message"].as_str().unwrap().ends_with("run `abide deployments prune`"), "{refused}");
+    application.assert_serves(&cluster, 0).await;
+
+    Abide::at(&cluster, 0).prints("deployments prune --yes");
+    application.try_release(&cluster, 0, RELEASE_BYTES).await.expect_status(201);
+    application.assert_serves(&cluster, 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn thousands_of_past_releases_add_nothing_to_a_start() {
+    let mut load = start().await;
+    let mut application = Application::start().await;
+    let mut peaks = Vec::new();
+    for releases in [10, 5000] {
+        while application.release < releases {
+            application.release(&load.cluster, application.release % 3, 10).await;
+        }
+        check_memory(&load.cluster, &format!("during {releases} releases"));
+        load.kill_and_restart("all nodes", &NODES).await;
+        application.assert_serves(&load.cluster, 0).await;
+        peaks.push(check_memory(&load.cluster, &format!("at a start after {releases} releases")));
+    }
+    application.assert_registered(&load.cluster, 0).await;
+    load.finish().await;
+    assert!(peaks[1] * 10 <= peaks[0] * 13, "the starts have needed {peaks:?} MiB");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn thousands_of_deployments_survive_restarts_a_recovery_and_a_restore() {
+    let mut load = start().await;
+    let mut application = Application::start().await;
+    application.release(&load.cluster, 0, KEEP_ALL).await;
+    let oldest = load.cluster.send(0, "Service7/handle1", &json!("wait")).await;
+    let pinned = format!("select pinned_deployment_id as found from sys_invocation where id = '{oldest}'");
+    observe::wait_for(&load.cluster, 0, &pinned, application.deployments[0].as_str()).await;
+    while application.release < 2000 {
+        application.release(&load.cluster, application.release % 3, KEEP_ALL).await;
+    }
+    print_cost_of_a_registration(&load, &mut application).await;
+    check_memory(&load.cluster, "during the releases");
+    load.kill_and_restart("all nodes", &NODES).await;
+    check_memory(&load.cluster, "at a start");
+    let mut cluster = load.audit().await;
+
+    let place = TempDir::new().unwrap();
+    let backups = format!("file://{}", place.path().display());
+    cluster.operator(&["backup", "create", "--to", &backups]).await;
+    recover_from_one_node(&mut cluster).await;
+    let added = cluster.add_node();
+    cluster.wait_until_node_serves(added).await;
+    application.assert_registered(&cluster, added).await;
+    application.assert_serves(&cluster, added).await;
+    check_memory(&cluster, "after a recovery, with a new metadata server");
+    drop(cluster);
+
+    let mut restored = Cluster::start(3, Options { unprovisioned: true, ..options() }).await;
+    observe::succeeds(&restored, 0, &["backup", "restore", "--from", &backups, "--yes"]).await;
+    restored.wait_until_serving().await;
+    observe::healthy(&restored).await;
+    application.release(&restored, 0, KEEP_ALL).await;
+    application.assert_registered(&restored, 0).await;
+
+    Abide::at(&restored, 0).prints("deployments prune --yes");
+    application.deployments.drain(1..application.deployments.len() - 3);
+    application.assert_registered(&restored, 0).await;
+    restored.operate(0, &oldest, "cancel").await.expect_success();
+    assert_eq!(restored.attach(0, &oldest).await.expect_success(), 1);
+    let path = format!("/deployments/{}", application.deployments[0]);
+    let first = restored.ask(0, Method::GET, &path, &Value::Null).await.expect_success();
+    assert_eq!(first["services"][0]["handlers"][1]["input_json_schema"]["title"], "release 1");
+    check_memory(&restored, "after a restore and a prune");
+}
+
+fn options() -> Options {
+    Options::small().with_config(format!("memory-limit = \"{MEMORY_MIB}MiB\""))
+}
+
+async fn start() -> UnderLoad {
+    let load = Load { clients: 3, pause: Duration::from_millis(100), progress: 10, ..Load::default() };
+    UnderLoad::with(Cluster::prepare(3, options()), load).await
+}
+
+/// Returns the highest peak of a node, in MiB.
+fn check_memory(cluster: &Cluster, when: &str) -> u64 {
+    let peaks: Vec<_> = (0..cluster.len()).map(|node| memory_mib(cluster.id(node).unwrap(), "VmHWM")).collect();
+    println!("{when}: the nodes have needed {peaks:?} MiB");
+    assert!(peaks.iter().all(|peak| (1..=MEMORY_MIB).contains(peak)), "{when}: {peaks:?} MiB");
+    peaks.into_iter().max().unwrap()
+}
+
+/// Compares periods of two seconds with and without a registration at the first node.
+async fn print_cost_of_a_registration(load: &UnderLoad, application: &mut Application) {
+    let cpu = || NODES.map(|node| cpu_seconds(load.cluster.id(node).unwrap()));
+    for registers in [true, false].repeat(9) {
+        let period = tokio::time::sleep(Duration::from_secs(2));
+        let before = cpu();
+        load.clients.take_longest_wait();
+        if registers {
+            application.try_release(&load.cluster, 0, 0).await.expect_status(201);
+        }
+        period.await;
+        let after = cpu();
+        let used = NODES.map(|node| after[node] - before[node]);
+        let (slowest, _) = load.clients.take_longest_wait();
+        println!("registration: {registers}; seconds of CPU: {used:.2?}; slowest call: {slowest:.0?}");
+    }
+}
+
+async fn recover_from_one_node(cluster: &mut Cluster) {
+    for node in [0, 1] {
+        cluster.kill(node);
+        cluster.wipe(node);
+    }
+    cluster.start_node(0);
+    cluster.start_node(1);
+    let recovered = cluster.recover(2, &[], async |_| ()).await;
+    assert!(recovered.is_success(), "{recovered:?}");
+    observe::healthy(cluster).await;
+}
