@@ -183,6 +183,10 @@ export type DeploymentFigures = {
     periods: Array<PeriodFigures>;
 };
 export type DeploymentId = string;
+export type DeploymentNeeds = {
+    id: string;
+    needed_by: NeededBy;
+};
 export type DeploymentResponse = {
     additional_headers?: Record<string, string>;
     arn?: string;
@@ -227,7 +231,7 @@ export type DetailedDeploymentResponse = {
     type: "http" | "lambda";
     uri?: string;
 };
-export type ErrorCode = "malformed-request" | "invalid-argument" | "invalid-query" | "invalid-schedule" | "invalid-subscription" | "invalid-service" | "unsuitable-deployment" | "incomplete-steps" | "restart-refused" | "unclear-answer" | "unauthenticated" | "missing-grant" | "cross-site" | "unknown-host" | "unknown-route" | "deployment-not-found" | "service-not-found" | "handler-not-found" | "invocation-not-found" | "payload-not-found" | "stream-not-found" | "schedule-not-found" | "kafka-cluster-not-found" | "subscription-not-found" | "not-found" | "method-not-allowed" | "body-timed-out" | "already-exists" | "version-conflict" | "already-completed" | "not-completed" | "wrong-status" | "service-type-changed" | "deployment-has-traffic" | "deployment-has-invocations" | "deployment-has-handler" | "deployment-in-ramp" | "unsafe-replay" | "conflict" | "journal-deleted" | "body-too-large" | "unsupported-media-type" | "invalid-body" | "restart-unsupported" | "not-started" | "overloaded" | "endpoint-unreachable" | "endpoint-http1-only" | "endpoint-path-unknown" | "endpoint-failed" | "query-failed" | "internal" | "upgrade-needed" | "not-implemented" | "not-provisioned" | "unavailable";
+export type ErrorCode = "malformed-request" | "invalid-argument" | "invalid-query" | "invalid-schedule" | "invalid-subscription" | "invalid-service" | "unsuitable-deployment" | "incomplete-steps" | "restart-refused" | "unclear-answer" | "unauthenticated" | "missing-grant" | "cross-site" | "unknown-host" | "unknown-route" | "deployment-not-found" | "service-not-found" | "handler-not-found" | "invocation-not-found" | "payload-not-found" | "stream-not-found" | "schedule-not-found" | "kafka-cluster-not-found" | "subscription-not-found" | "not-found" | "method-not-allowed" | "body-timed-out" | "already-exists" | "version-conflict" | "already-completed" | "not-completed" | "wrong-status" | "service-type-changed" | "deployment-has-traffic" | "deployment-has-invocations" | "deployment-has-handler" | "deployment-in-ramp" | "unsafe-replay" | "limit-reached" | "conflict" | "journal-deleted" | "body-too-large" | "unsupported-media-type" | "invalid-body" | "restart-unsupported" | "not-started" | "overloaded" | "endpoint-unreachable" | "endpoint-http1-only" | "endpoint-path-unknown" | "endpoint-failed" | "query-failed" | "internal" | "upgrade-needed" | "not-implemented" | "not-provisioned" | "unavailable";
 export type ErrorDescriptionResponse = {
     code: ErrorCode;
     message: string;
@@ -391,6 +395,11 @@ export type KafkaClusterResponse = {
     properties: Record<string, string>;
     subscriptions: Array<SubscriptionResponse>;
 };
+export type KeptDeployments = {
+    latest: number;
+    needed: number;
+    standby: number;
+};
 export type LeaderRequest = {
     to: string;
 };
@@ -411,6 +420,9 @@ export type ListInvocationsResponse = {
 };
 export type ListKafkaClustersResponse = {
     clusters: Array<SimpleKafkaClusterResponse>;
+};
+export type ListNeedsResponse = {
+    deployments: Array<DeploymentNeeds>;
 };
 export type ListSchedulesResponse = {
     schedules: Array<ScheduleResponse>;
@@ -460,6 +472,13 @@ export type MoveRequest = {
     invocation_ids: Array<string>;
     resume?: boolean;
 };
+export type NeededBy = {
+    schedules: Array<string>;
+    started: number;
+    subscriptions: Array<string>;
+    traffic: boolean;
+    waiting: number;
+};
 export type NodeChangeEffects = {
     effects: Array<string>;
 };
@@ -504,6 +523,20 @@ export type Precondition = {
 };
 export type PreferredLeader = {
     node: string | null;
+};
+export type PrunePlan = {
+    deployments: Array<UnneededDeployment>;
+    failures_complete: boolean;
+    kept: KeptDeployments;
+    lost_handlers: Array<string>;
+};
+export type PruneRequest = {
+    deployment_ids: Array<DeploymentId>;
+    keep?: number | null;
+};
+export type PruneResponse = {
+    kept: Array<string>;
+    removed: Array<string>;
 };
 export type QueryRequest = {
     query: string;
@@ -813,6 +846,12 @@ export type Traffic = {
 };
 export type TriggerScheduleResponse = {
     invocation_id: string;
+};
+export type UnneededDeployment = {
+    address: string;
+    created_at: string;
+    failures: number;
+    id: string;
 };
 export type UpdateDeploymentRequest = {
     additional_headers?: Record<string, string> | null;

@@ -15,6 +15,7 @@ pub mod incidents;
 pub mod invocations;
 mod names;
 pub mod plans;
+pub mod pruning;
 pub mod replays;
 pub mod runners;
 pub mod schedules;

@@ -85,6 +85,7 @@ fn subject_of<'a>(action: Action, first: &str, rest: [Option<&'a str>; 3]) -> Re
         ("api", [Some("v1"), Some("invocations"), Some(id)]) => Resource::Invocation(id),
         ("services" | "deployments" | "invocations" | "schedules", _)
         | ("subscriptions", [None, ..])
+        | ("api", [Some("v1"), Some("deployments"), Some("needs")])
         | ("api", [Some("v1"), Some("watch" | "traffic" | "incidents" | "runners" | "plans" | "stream-messages"), _])
             if action == Action::View =>
         {

@@ -15,6 +15,7 @@ mod engine;
 mod error;
 mod error_codes;
 mod first_replays;
+mod needs;
 mod openapi;
 mod request;
 mod routes;

@@ -32,8 +32,8 @@ use crate::error_codes::add_missing_code;
 use crate::routes::table::{ApiVersion, RouteTable};
 use crate::routes::{
     batches, cluster, deployments, figures, incidents, invocation_events, invocations, kafka_clusters, limits,
-    object_state, openapi, payloads, placement, plans, query, repairs, replays, runners, schedules, search, services,
-    subscriptions, summary, system, traffic, web_ui, why,
+    object_state, openapi, payloads, placement, plans, pruning, query, repairs, replays, runners, schedules, search,
+    services, subscriptions, summary, system, traffic, web_ui, why,
 };
 use crate::{authorize, browser, request};
 use abide_admin_ports::{MetricsText, Observer, Operator, Sql};
@@ -175,6 +175,7 @@ fn routes(version: ApiVersion) -> RouteTable {
         .merge(placement::router())
         .merge(query::router())
         .merge(deployments::router(version))
+        .merge(pruning::router())
         .merge(traffic::router())
         .merge(replays::router())
         .merge(figures::router())

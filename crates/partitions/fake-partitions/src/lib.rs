@@ -63,8 +63,8 @@ struct Shared {
 struct State {
     rows: BTreeMap<(PartitionId, Bytes), (Bytes, Option<AttemptInfo>)>,
     scans: Vec<(PartitionId, ScanRequest)>,
-    /// Scans that are never answered; `None` if scans are answered.
-    held: Option<Vec<Responder>>,
+    /// Scans that wait for their answer; `None` if scans are answered.
+    held: Option<Vec<(PartitionId, ScanRequest, Responder)>>,
     results: HashMap<InvocationId, Finished>,
     signals: Vec<(NotificationId, Outcome)>,
     /// Number of batches to reject before the next one is accepted.
@@ -196,6 +196,19 @@ impl FakePartitions {
         self.state().held = Some(Vec::new());
     }
 
+    /// Answers the held scans, and all further ones.
+    pub fn release_scans(&self) {
+        let mut state = self.state();
+        for (partition, request, responder) in state.held.take().unwrap_or_default() {
+            responder.answer(Response::Scanned(state.page(partition, &request)));
+        }
+    }
+
+    /// Drops the held scans without an answer, as a leader does that crashes.
+    pub fn drop_scans(&self) {
+        self.state().held = None;
+    }
+
     /// The requested scans.
     pub fn scans(&self) -> Vec<(PartitionId, ScanRequest)> {
         self.state().scans.clone()
@@ -293,7 +306,7 @@ impl FakePartitions {
         let mut state = self.state();
         state.scans.push((partition, request.clone()));
         match &mut state.held {
-            Some(held) => held.push(responder),
+            Some(held) => held.push((partition, request, responder)),
             None => responder.answer(Response::Scanned(state.page(partition, &request))),
         }
     }

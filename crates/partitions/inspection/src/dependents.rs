@@ -1,6 +1,6 @@
-//! Finds the invocations that need a deployment. Start at [`dependents`].
+//! Finds the invocations that need deployments. Start at [`Dependents::stored`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::ControlFlow;
 
 use abide_partition_client::rows::{described_page_of, page_of};
@@ -10,71 +10,118 @@ use abide_schema::{Deployment, Schema};
 use abide_state_machine::STATUSES;
 use abide_state_machine::keys::{self, Table};
 use abide_state_machine::proto::{self as state, Status, message::Kind};
-use abide_types::{InvocationId, InvocationTarget, PartitionId, Timestamp};
+use abide_types::{DeploymentId, InvocationId, InvocationTarget, PartitionId, Timestamp};
 use prost::Message as _;
 
-/// The unfinished invocations that need a deployment.
-#[derive(Debug, Default, PartialEq, Eq)]
+/// The counts of unfinished invocations. They do not depend on a schema, so one count serves all deployments, also
+/// after a further registration.
+#[derive(Debug, Default)]
 pub struct Dependents {
-    /// The number of invocations that have begun at the deployment.
-    pub started: u64,
-    /// The numbers of invocations that will begin at the deployment, by service and handler.
-    pub waiting: BTreeMap<(String, String), u64>,
+    /// The numbers of invocations that have begun at a deployment, by service.
+    started: BTreeMap<DeploymentId, BTreeMap<String, u64>>,
+    /// The invocations that are not pinned, by their target without its key, and the deployment of their last attempt.
+    unpinned: HashMap<(InvocationTarget, Option<DeploymentId>), Unpinned>,
 }
 
-/// Counts the unfinished invocations that need a deployment. If no stored invocation needs it, this also counts the
-/// calls that are on their way between partitions.
-pub async fn dependents(
-    client: &PartitionClient,
-    schema: &Schema,
-    deployment: &Deployment,
-) -> Result<Dependents, ScanError> {
-    let mut found = stored_dependents(client, schema, deployment).await?;
-    if found != Dependents::default() {
-        return Ok(found);
-    }
-    // A call moves from its caller through an outbox to its own row. Reading the rows, the outboxes, and then the rows
-    // again cannot overlook it.
-    let outbox = keys::table_start(Table::Outbox)..keys::table_end(Table::Outbox);
-    for partition in (0..client.partition_count()).map(PartitionId) {
-        client
-            .for_each_row(partition, page_of(vec![outbox.clone()]), |row| {
-                let message = state::Message::decode(row.value).map_err(|error| ScanError::Unreadable {
-                    partition,
-                    reason: format!("a message in the outbox is damaged: {error}"),
-                })?;
-                if let Some(Kind::Invoke(invoke)) = message.kind
-                    && let Some(id) = InvocationId::from_bytes(&invoke.id)
-                    && let Some(target) = invoke.target.as_ref().map(InvocationTarget::from)
-                    && schema.deployment_for(&id, &target) == Some(deployment.id)
-                {
-                    found.add_waiting(target);
-                }
-                Ok(ControlFlow::Continue(()))
-            })
-            .await?;
-    }
-    if found.waiting.is_empty() { stored_dependents(client, schema, deployment).await } else { Ok(found) }
+#[derive(Debug)]
+struct Unpinned {
+    example: InvocationId,
+    count: u64,
 }
 
-async fn stored_dependents(
-    client: &PartitionClient,
-    schema: &Schema,
-    deployment: &Deployment,
-) -> Result<Dependents, ScanError> {
-    let mut found = Dependents::default();
-    let unfinished = STATUSES.into_iter().filter(|status| *status != Status::Completed);
-    let services = deployment.services.keys().cloned().collect();
-    for_each_invocation(client, services, unfinished.collect(), |stored| {
-        let info = &stored.info;
-        if stored.deployment() == Some(deployment.id) {
-            found.started += 1;
-        } else if info.deployment.is_none() && schema.deployment_for(&info.id, &info.target) == Some(deployment.id) {
-            found.add_waiting(stored.info.target);
+impl Dependents {
+    /// Counts the stored invocations of the services that `deployments` have.
+    pub async fn stored(client: &PartitionClient, deployments: &[&Deployment]) -> Result<Self, ScanError> {
+        let mut found = Self::default();
+        let services: BTreeSet<_> = deployments.iter().flat_map(|deployment| deployment.services.keys()).collect();
+        if services.is_empty() {
+            return Ok(found);
         }
-    })
-    .await?;
-    Ok(found)
+        let services = services.into_iter().cloned().collect();
+        let unfinished = STATUSES.into_iter().filter(|status| *status != Status::Completed);
+        for_each_invocation(client, services, unfinished.collect(), |stored| {
+            if let Some(id) = stored.deployment() {
+                *found.started.entry(id).or_default().entry(stored.info.target.service.clone()).or_default() += 1;
+            }
+            // Until an invocation is pinned, its next attempt can go to another deployment than its last one.
+            if stored.info.deployment.is_none() {
+                found.add_unpinned(stored.info.id, stored.info.target, stored.attempt.deployment);
+            }
+        })
+        .await?;
+        Ok(found)
+    }
+
+    /// Adds the calls that were on their way between partitions during [`Self::stored`].
+    ///
+    /// A call moves from its caller through an outbox to its own row. Reading the rows, the outboxes, and then the rows
+    /// again cannot overlook it.
+    pub async fn add_calls_in_transit(
+        &mut self,
+        client: &PartitionClient,
+        deployments: &[&Deployment],
+    ) -> Result<(), ScanError> {
+        self.merge(Self::in_outboxes(client).await?);
+        self.merge(Self::stored(client, deployments).await?);
+        Ok(())
+    }
+
+    /// The number of invocations that have begun at a deployment.
+    pub fn started_at(&self, deployment: &Deployment) -> u64 {
+        let counts = self.started.get(&deployment.id).into_iter().flatten();
+        counts.filter(|(service, _)| deployment.services.contains_key(service.as_str())).map(|(_, count)| count).sum()
+    }
+
+    /// The numbers of invocations that will begin at a deployment, by handler. During a ramp, all invocations of a
+    /// handler count for one of its two sides.
+    pub fn waiting(&self, schema: &Schema) -> impl Iterator<Item = (DeploymentId, &InvocationTarget, u64)> {
+        self.unpinned.iter().filter_map(|((target, attempted_at), unpinned)| {
+            let deployment = schema.deployment_for(&unpinned.example, target)?;
+            (*attempted_at != Some(deployment)).then_some((deployment, target, unpinned.count))
+        })
+    }
+
+    async fn in_outboxes(client: &PartitionClient) -> Result<Self, ScanError> {
+        let mut found = Self::default();
+        let outbox = keys::table_start(Table::Outbox)..keys::table_end(Table::Outbox);
+        for partition in (0..client.partition_count()).map(PartitionId) {
+            client
+                .for_each_row(partition, page_of(vec![outbox.clone()]), |row| {
+                    let message = state::Message::decode(row.value).map_err(|error| ScanError::Unreadable {
+                        partition,
+                        reason: format!("a message in the outbox is damaged: {error}"),
+                    })?;
+                    if let Some(Kind::Invoke(invoke)) = message.kind
+                        && let Some(id) = InvocationId::from_bytes(&invoke.id)
+                        && let Some(target) = invoke.target.as_ref().map(InvocationTarget::from)
+                    {
+                        found.add_unpinned(id, target, None);
+                    }
+                    Ok(ControlFlow::Continue(()))
+                })
+                .await?;
+        }
+        Ok(found)
+    }
+
+    fn add_unpinned(&mut self, id: InvocationId, target: InvocationTarget, attempted_at: Option<DeploymentId>) {
+        let handler = InvocationTarget { key: None, ..target };
+        self.unpinned.entry((handler, attempted_at)).or_insert(Unpinned { example: id, count: 0 }).count += 1;
+    }
+
+    /// Keeps the higher of each two counts, because both can include the same invocations.
+    fn merge(&mut self, other: Self) {
+        for (id, services) in other.started {
+            for (service, count) in services {
+                let known = self.started.entry(id).or_default().entry(service).or_default();
+                *known = count.max(*known);
+            }
+        }
+        for (group, Unpinned { example, count }) in other.unpinned {
+            let known = self.unpinned.entry(group).or_insert(Unpinned { example, count });
+            known.count = known.count.max(count);
+        }
+    }
 }
 
 /// Calls `visit` for each invocation of `services` that has one of the `statuses`, in all partitions and at any
@@ -100,10 +147,4 @@ pub async fn for_each_invocation(
             .await?;
     }
     Ok(())
-}
-
-impl Dependents {
-    fn add_waiting(&mut self, target: InvocationTarget) {
-        *self.waiting.entry((target.service, target.handler)).or_default() += 1;
-    }
 }

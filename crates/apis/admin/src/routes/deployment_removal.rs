@@ -1,8 +1,8 @@
 //! Deletes a deployment, if nothing needs it any more.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use abide_inspection::dependents::dependents;
 use abide_schema::Schema;
 use abide_types::DeploymentId;
 use axum::extract::{Extension, Path, State};
@@ -14,6 +14,7 @@ use super::bodies::id_in_path;
 use super::deployment_warnings::{warn_of_ended_ramps, warn_of_settings};
 use crate::context::Context;
 use crate::error::{AdminError, ReleaseError};
+use crate::needs::{HandlerName, Needs};
 use crate::openapi::responses::{BadRequest, Conflict, NotFound, ServerError};
 use crate::request::{Query, Warnings};
 
@@ -47,7 +48,9 @@ pub(super) async fn delete(
     let before = context.stored_schema().await?;
     if !force {
         check_traffic(&before, id, force)?;
-        check_work(&context, &before, id).await?;
+        before.deployment(id).ok_or(AdminError::NoDeploymentToDelete(id))?;
+        delete_unneeded(&context, id).await?;
+        return Ok(StatusCode::ACCEPTED);
     }
     let mut tried = false;
     let after = context
@@ -68,46 +71,40 @@ pub(super) async fn delete(
     Ok(StatusCode::ACCEPTED)
 }
 
-/// Fails if accepted work needs a deployment.
-async fn check_work(context: &Context, schema: &Schema, id: DeploymentId) -> Result<(), AdminError> {
-    let deployment = schema.deployment(id).ok_or(AdminError::NoDeploymentToDelete(id))?;
-    let runs_there = |service: &str, handler: &str| {
-        schema.resolve_retained(service, handler).is_ok_and(|resolved| resolved.deployment == id)
-    };
-    let refuse = |service: &str, handler: &str, work: String, advice: &str| {
-        Err(ReleaseError::HasHandler(id, format!("{service}/{handler}"), work, advice.to_owned()).into())
-    };
-    if let Some(subscription) =
-        schema.subscriptions().find(|subscription| runs_there(&subscription.service, &subscription.handler))
-    {
-        return refuse(
-            &subscription.service,
-            &subscription.handler,
-            format!("the invocations of subscription {}", subscription.id),
-            "delete the subscription",
-        );
-    }
-    // Also paused and ended schedules, which can be resumed and backfilled.
-    for schedule in context.engine.schedules().await? {
-        if let Some(definition) =
-            schedule.definition.filter(|definition| runs_there(&definition.service, &definition.handler))
-        {
-            let work = format!("the invocations of schedule '{}'", schedule.name);
-            return refuse(&definition.service, &definition.handler, work, "change or delete the schedule");
+/// Deletes a deployment, or fails with what needs it. The deployment has no traffic, so no ramp or setting changes.
+async fn delete_unneeded(context: &Context, id: DeploymentId) -> Result<(), AdminError> {
+    let wanted = BTreeSet::from([id]);
+    let removal = context.remove_unneeded(&wanted, |schema, needs| {
+        check_traffic(schema, id, false)?;
+        match needs.get(&id) {
+            Some(needs) => Err(refusal(id, needs).into()),
+            None => Ok(wanted.clone()),
         }
+    });
+    removal.await.map(drop)
+}
+
+/// The error for a deployment that accepted work needs.
+fn refusal(id: DeploymentId, needs: &Needs) -> ReleaseError {
+    let has_handler = |(service, handler): &HandlerName, work: String, advice: &str| {
+        ReleaseError::HasHandler(id, format!("{service}/{handler}"), work, advice.to_owned())
+    };
+    if let Some((subscription, handler)) = needs.subscriptions.first_key_value() {
+        let work = format!("the invocations of subscription {subscription}");
+        return has_handler(handler, work, "delete the subscription");
     }
-    let found = dependents(context.engine.partitions(), schema, deployment).await?;
-    if let Some(((service, handler), count)) = found.waiting.first_key_value() {
+    if let Some((schedule, handler)) = needs.schedules.first_key_value() {
+        let work = format!("the invocations of schedule '{schedule}'");
+        return has_handler(handler, work, "change or delete the schedule");
+    }
+    if let Some((name @ (service, handler), count)) = needs.waiting.first_key_value() {
         let advice = format!(
             "wait for the invocations that \
              `abide invocations list --service {service} --handler {handler} --status unfinished` shows, cancel them"
         );
-        return refuse(service, handler, format!("unfinished invocations ({count})"), &advice);
+        return has_handler(name, format!("unfinished invocations ({count})"), &advice);
     }
-    match found.started {
-        0 => Ok(()),
-        count => Err(ReleaseError::HasInvocations(id, count).into()),
-    }
+    ReleaseError::HasInvocations(id, needs.started)
 }
 
 /// Fails if the traffic of a deployment forbids its deletion.

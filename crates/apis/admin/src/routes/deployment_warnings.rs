@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use abide_admin_types::services::SchemaInfo;
-use abide_inspection::dependents::dependents;
 use abide_schema::{Deployment, Schema, side_effects};
 
 use crate::context::Context;
+use crate::needs::Survey;
 use crate::request::Warnings;
 
 /// The number of services that get a warning of their own.
@@ -34,8 +34,9 @@ pub(super) fn warn_of_settings(warnings: &Warnings, prefix: &str, before: &Schem
 
 /// A note about the invocations that have begun at a deployment whose code is replaced. `None` if there are none.
 pub(super) async fn unfinished_at(context: &Context, schema: &Schema, replaced: &Deployment) -> Option<SchemaInfo> {
-    let found = tokio::time::timeout(COUNT_TIMEOUT, dependents(context.engine.partitions(), schema, replaced)).await;
-    let invocations = match found.ok().and_then(Result::ok).map(|dependents| dependents.started) {
+    let survey = tokio::time::timeout(COUNT_TIMEOUT, Survey::read(context, &[replaced])).await;
+    let started = |survey: Survey| survey.needs(schema).get(&replaced.id).map_or(0, |needs| needs.started);
+    let invocations = match survey.ok().and_then(Result::ok).map(started) {
         Some(0) => return None,
         Some(1) => "1 unfinished invocation".to_owned(),
         Some(count) => format!("{count} unfinished invocations"),

@@ -26,6 +26,7 @@ pub(crate) mod payloads;
 pub(crate) mod placement;
 mod planner;
 pub(crate) mod plans;
+pub(crate) mod pruning;
 pub(crate) mod query;
 pub(crate) mod repairs;
 pub(crate) mod replays;

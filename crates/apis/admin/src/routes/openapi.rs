@@ -15,7 +15,7 @@ use utoipa::OpenApi;
 use super::table::RouteTable;
 use super::{
     batches, cluster, deployments, figures, incidents, invocation_events, invocations, kafka_clusters, limits,
-    object_state, payloads, placement, plans, query, repairs, replays, runners, schedules, search, services,
+    object_state, payloads, placement, plans, pruning, query, repairs, replays, runners, schedules, search, services,
     subscriptions, summary, system, traffic, why,
 };
 use crate::openapi::responses;
@@ -77,6 +77,7 @@ pub(crate) fn document() -> Value {
     api.info.contact = None;
     for part in [
         deployments::Api::openapi,
+        pruning::Api::openapi,
         traffic::Api::openapi,
         replays::Api::openapi,
         figures::Api::openapi,

@@ -1,5 +1,7 @@
 //! Registering, updating and deleting deployments.
 
+mod pruning;
+
 use super::*;
 
 #[tokio::test]
