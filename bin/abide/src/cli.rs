@@ -20,7 +20,7 @@ use abide_local_cluster::{LocalCluster, LocalNode};
 use abide_terminal::Style;
 use clap::{Args, CommandFactory as _, Parser, Subcommand};
 
-pub(crate) use self::deployments::{Check, Deployments, DeploymentsCommand, Move, Ramp};
+pub(crate) use self::deployments::{Check, Deployments, DeploymentsCommand, Move, Prune, Ramp};
 pub(crate) use self::dev::{Dev, Init, Language};
 pub(crate) use self::invocations::{
     Complete, Filter, Incidents, Invocations, InvocationsCommand, List, Replay, Restart, Selection,

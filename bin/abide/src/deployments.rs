@@ -3,6 +3,8 @@
 //! Start at [`run`]. [`traffic`] has what the server says about them, and [`replays`] checks and moves invocations.
 
 pub(crate) mod names;
+mod needs;
+mod prune;
 mod replays;
 mod traffic;
 
@@ -25,21 +27,26 @@ const HELD_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Runs `abide deployments`.
 pub(crate) async fn run(server: &Server, options: &Deployments, cli: &Cli) -> Result<String, Failure> {
-    let traffic = Shares::load(server).await?;
+    let traffic = Shares::load(server);
     match options.command.as_ref().unwrap_or(&Command::List) {
-        Command::List => return Ok(traffic.show(cli.json)),
+        Command::List => {
+            let traffic = traffic.await?;
+            return Ok(traffic.show(Some(&needs::load(server).await), cli.json));
+        }
         Command::Check(options) => {
-            return replays::check(server, &traffic, options, cli.json).await;
+            return replays::check(server, &traffic.await?, options, cli.json).await;
         }
-        Command::Move(options) => return replays::move_all(server, &traffic, options, cli).await,
+        Command::Move(options) => return replays::move_all(server, &traffic.await?, options, cli).await,
         Command::Remove { deployment, force } => {
-            return remove(server, traffic.find(deployment)?, *force, cli).await;
+            return remove(server, traffic.await?.find(deployment)?, *force, cli).await;
         }
+        Command::Prune(options) => return prune::run(server, options, cli).await,
         Command::Promote { deployment } => {
-            change(server, &traffic.find(deployment)?.id, json!({"percent": 100})).await?
+            change(server, &traffic.await?.find(deployment)?.id, json!({"percent": 100})).await?
         }
-        Command::Ramp(options) => ramp(server, &traffic.find(&options.deployment)?.id, options, cli).await?,
+        Command::Ramp(options) => ramp(server, &traffic.await?.find(&options.deployment)?.id, options, cli).await?,
         Command::Rollback { deployment } => {
+            let traffic = traffic.await?;
             let id = &traffic.to_roll_back(deployment.as_deref())?.id;
             change(server, id, json!({"percent": 0})).await?;
             let traffic = Shares::load(server).await?;
@@ -48,7 +55,7 @@ pub(crate) async fn run(server: &Server, options: &Deployments, cli: &Cli) -> Re
             note!("rolled back {id}; {remaining}");
         }
     }
-    Ok(Shares::load(server).await?.show(cli.json))
+    Ok(Shares::load(server).await?.show(None, cli.json))
 }
 
 async fn change(server: &Server, id: &str, body: Value) -> Result<(), Failure> {
@@ -95,7 +102,7 @@ async fn ramp(server: &Server, id: &str, options: &Ramp, cli: &Cli) -> Result<()
         if ramp.next_at.is_none() {
             break;
         }
-        tokio::time::sleep(Duration::from_millis(500)).await;
+        tokio::time::sleep(traffic.poll_interval()).await;
     }
     Ok(())
 }

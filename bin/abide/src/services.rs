@@ -8,7 +8,7 @@ use abide_input::names::closest;
 use abide_terminal::{inline, json_lines, note, or_dash, short_duration, size, table};
 use reqwest::{Method, StatusCode};
 use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::cli::{Register, Services, ServicesCommand};
 use crate::failure::Failure;
@@ -138,7 +138,7 @@ async fn register(server: &Server, options: &Register, json: bool) -> Result<Str
     }
     if options.standby {
         // Such a server would give it all traffic.
-        server.get::<Value>("/api/v1/traffic").await?;
+        server.admin(Method::GET, "/api/v1/traffic", None).await?;
     }
     let before = all(server).await?;
     let mut response = server.admin(Method::POST, "/deployments", Some(&body)).await;

@@ -1,5 +1,6 @@
 //! `abide deployments`.
 
+use abide_admin_types::pruning::KEEP_DEFAULT;
 use abide_input::number;
 use clap::{Args, Subcommand};
 
@@ -12,7 +13,7 @@ pub(crate) struct Deployments {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum DeploymentsCommand {
-    /// List deployments with their shares of new invocations [default]
+    /// List deployments with their shares of new invocations, and what still needs them [default]
     List,
     /// Replay journals against a deployment, and name the first step that differs
     ///
@@ -40,6 +41,20 @@ pub(crate) enum DeploymentsCommand {
         #[arg(long)]
         force: bool,
     },
+    /// Remove all deployments that nothing needs, except standbys and the latest ones of each service
+    ///
+    /// Prints its plan and asks for confirmation. Retained failures stay, but can restart only on another deployment.
+    Prune(Prune),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Prune {
+    /// Keep this many of the latest deployments of each service for rollbacks, including the current one
+    #[arg(long, value_name = "COUNT", default_value_t = KEEP_DEFAULT, value_parser = number::parse::<u32>)]
+    pub(crate) keep: u32,
+    /// List the deployments that would be removed, and remove none
+    #[arg(long)]
+    pub(crate) dry_run: bool,
 }
 
 #[derive(Debug, Args)]

@@ -63,7 +63,8 @@ Examples:
   abide deployments ramp http://localhost:9081 --steps 5,25,100 --every 10m
   abide deployments rollback
   abide deployments move http://localhost:9080 --to http://localhost:9081
-  abide deployments remove http://localhost:9080";
+  abide deployments remove http://localhost:9080
+  abide deployments prune --dry-run";
 
 pub(super) const CALL: &str = "\
 Examples:

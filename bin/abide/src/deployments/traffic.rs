@@ -1,14 +1,22 @@
 //! The deployments with their shares of new invocations. Start at [`Shares::load`].
 
+use std::collections::{BTreeMap, HashMap};
+use std::time::Duration;
+
 use abide_admin_types::traffic::{DeploymentTraffic, RampStatus, Release, ServiceTraffic, Traffic, TrafficState};
 use abide_input::address;
 use abide_terminal::{json_lines, note, table};
 use reqwest::Method;
+use serde_json::json;
 
+use super::needs::{self, Needs};
 use crate::failure::Failure;
 use crate::format::{ago, ahead};
 use crate::json::{WithJson, items, with_short_times};
 use crate::server::Server;
+
+/// The list counts the services of a deployment that have the same share, if there are more than this.
+const NAMED_SERVICES_MAX: usize = 4;
 
 pub(super) struct Shares(WithJson<Traffic>);
 
@@ -20,6 +28,12 @@ impl Shares {
 
     fn all(&self) -> &[DeploymentTraffic] {
         &self.0.body.deployments
+    }
+
+    /// The pause before the next load. It grows with the list, which has megabytes with thousands of deployments.
+    pub(super) fn poll_interval(&self) -> Duration {
+        let services: usize = self.all().iter().map(|deployment| deployment.services.len()).sum();
+        Duration::from_millis(500 + services as u64 / 10)
     }
 
     /// The deployment with an id or an address.
@@ -65,23 +79,26 @@ impl Shares {
 
     /// Why the last ramp of a deployment has rolled back.
     pub(super) fn reason_of(&self, id: &str) -> Option<&str> {
-        self.last_release_of(id)?.reason.as_deref()
+        self.last_releases().remove(id)?.reason.as_deref()
     }
 
-    /// What the last ramp of a deployment had seen when it promoted or rolled back.
-    fn evidence_of(&self, id: &str) -> Option<&str> {
-        self.last_release_of(id)?.evidence.as_deref()
+    /// The last release of each deployment.
+    fn last_releases(&self) -> HashMap<&str, &Release> {
+        self.0.body.releases.iter().map(|release| (release.deployment.as_str(), release)).collect()
     }
 
-    fn last_release_of(&self, id: &str) -> Option<&Release> {
-        self.0.body.releases.iter().rfind(|release| release.deployment == id)
-    }
-
-    pub(super) fn show(&self, json: bool) -> String {
+    /// The list of deployments. With `needs`, it also says what needs each one.
+    pub(super) fn show(&self, needs: Option<&Needs>, json: bool) -> String {
+        let releases = self.last_releases();
+        // What the last ramp of a deployment had seen when it promoted or rolled back.
+        let evidence_of = |id: &str| releases.get(id)?.evidence.as_deref();
         if json {
             let lines = items(&self.0.json, "deployments").into_iter().zip(self.all());
             return json_lines(lines.map(|(mut line, share)| {
-                line["evidence"] = self.evidence_of(&share.id).into();
+                line["evidence"] = evidence_of(&share.id).into();
+                if let Some(needs) = needs {
+                    line["needed_by"] = json!(needs.get(&share.id));
+                }
                 with_short_times(line, &["/created_at", "/ramp/next_at"])
             }));
         }
@@ -93,23 +110,26 @@ impl Shares {
             return String::new();
         }
         let rows = self.all().iter().map(|share| {
-            let services = share.services.iter().map(|service| format!("{} {}%", service.name, service.percent));
-
-            vec![
+            let mut row = vec![
                 share.id.clone(),
                 share.address.clone(),
                 share.state.as_str().to_owned(),
                 ago(share.created_at.0),
-                services.collect::<Vec<_>>().join(", "),
-            ]
+                percentages(&share.services),
+            ];
+            row.extend(needs.map(|needs| needs.get(&share.id).map_or_else(|| "unknown".to_owned(), needs::describe)));
+            row
         });
-        let mut text = table(&["ID", "ADDRESS", "STATE", "AGE", "NEW INVOCATIONS"], rows);
+        let mut header = vec!["ID", "ADDRESS", "STATE", "AGE", "NEW INVOCATIONS"];
+        header.extend(needs.map(|_| "NEEDED BY"));
+        let mut text = table(&header, rows);
         for DeploymentTraffic { id, ramp, state, .. } in self.all() {
-            match (ramp, self.reason_of(id)) {
+            let reason = releases.get(id.as_str()).and_then(|release| release.reason.as_deref());
+            match (ramp, reason) {
                 (Some(ramp), _) => text += &format!("\n{id}: {}\n", progress(ramp)),
                 (None, Some(reason)) => text += &format!("\n{id} was rolled back: {reason}\n"),
                 (None, None) => {
-                    if let Some(evidence) = self.evidence_of(id).filter(|_| *state == TrafficState::Current) {
+                    if let Some(evidence) = evidence_of(id).filter(|_| *state == TrafficState::Current) {
                         text += &format!("\n{id} was promoted by its ramp: {evidence}\n");
                     }
                 }
@@ -117,6 +137,23 @@ impl Shares {
         }
         text
     }
+}
+
+/// The shares of a deployment's services, the highest first, such as `Audit 100%, 29 services 0%`.
+fn percentages(services: &[ServiceTraffic]) -> String {
+    let mut by_percent = BTreeMap::<_, Vec<_>>::new();
+    for service in services {
+        by_percent.entry(service.percent).or_default().push(&service.name);
+    }
+    let mut parts = Vec::new();
+    for (percent, names) in by_percent.into_iter().rev() {
+        if names.len() > NAMED_SERVICES_MAX {
+            parts.push(format!("{} services {percent}%", names.len()));
+        } else {
+            parts.extend(names.iter().map(|name| format!("{name} {percent}%")));
+        }
+    }
+    parts.join(", ")
 }
 
 fn only<'a>(found: &[&'a DeploymentTraffic], what: &str) -> Result<&'a DeploymentTraffic, Failure> {

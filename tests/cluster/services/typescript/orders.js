@@ -43,6 +43,7 @@ function cart(version) {
     if (fault === "waits") await ctx.awakeable().promise;
     if (version === "old") return version;
     if (fault === "fails") throw new restate.TerminalError("Cancelled", { errorCode: 409 });
+    if (fault === "declines") throw new restate.TerminalError("the card was declined");
     if (fault === "deadlocks") await self(ctx).look("");
     if (fault === "audits") ctx.serviceSendClient({ name: "Audit" }).record();
     return fault === "waits" ? ctx.objectClient({ name: "Cart" }, "depot").ship("") : version;
