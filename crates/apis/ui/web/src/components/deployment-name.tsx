@@ -10,7 +10,7 @@ export function useDeploymentNames(): (id: string) => string {
 
 /** In a narrow column, the part that tells it from the other deployments stays visible. */
 export function DeploymentName({ id }: { id: string }) {
-    const { data: deployments = [] } = useDeployments();
+    const { data: deployments = [] } = useDeployments(id);
     const name = deployments.find((deployment) => deployment.id === id)?.uri ?? id;
     const others = deployments.filter((deployment) => deployment.id !== id).map(({ uri }) => uri);
     const { scheme, shared, own } = splitAddress(name, others);

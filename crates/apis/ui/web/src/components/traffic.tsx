@@ -102,7 +102,8 @@ export function RampButton({ share }: { share: Share }) {
 /** The ramps of some deployments, and the verdict of the last one unless another release has followed. */
 export function Ramps({ shares, traffic }: { shares: Share[]; traffic: Traffic }) {
     const t = messages.value.traffic;
-    const latest = traffic.releases.findLast(({ deployment }) => shares.some(({ id }) => id === deployment));
+    const ids = new Set(shares.map(({ id }) => id));
+    const latest = traffic.releases.findLast(({ deployment }) => ids.has(deployment));
     const share = shares.find(({ id }) => id === latest?.deployment);
     const evidence = latest?.evidence ?? latest?.reason;
     const isPromoted = latest?.kind === "promoted";

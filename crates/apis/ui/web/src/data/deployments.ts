@@ -22,15 +22,24 @@ const toDeployment = ({ uri, arn, ...rest }: api.DeploymentResponse): Deployment
     uri: uri ?? arn ?? rest.id,
 });
 
-/** All deployments, the newest first. */
-export function useDeployments() {
+/** Stretches the interval for a list of deployments, which has megabytes when they have 60,000 services together. */
+export function intervalFor(deployments: { services: unknown[] }[] | undefined, shortest: number): number {
+    const services = deployments?.reduce((sum, { services }) => sum + services.length, 0) ?? 0;
+    return shortest * Math.max(1, services / 10_000);
+}
+
+/** All deployments, the newest first. With `wanted`, a list that has this ID is not loaded again for each new row. */
+export function useDeployments(wanted?: string) {
     const load = async (signal: AbortSignal) => {
         const { deployments } = await getJson<api.ListDeploymentsResponse>(route("deployments"), { signal });
         return deployments
             .map(toDeployment)
             .sort((a, b) => (parseTime(b.created_at) ?? 0) - (parseTime(a.created_at) ?? 0));
     };
-    return useResource("deployments", load, { every: 10_000 });
+    return useResource("deployments", load, {
+        every: (deployments) => intervalFor(deployments, 10_000),
+        isEnough: (deployments) => deployments.some(({ id }) => id === wanted),
+    });
 }
 
 /** A deployment, or null if there is none with this id. */

@@ -3,6 +3,7 @@ import type * as api from "../../../api";
 import type { Narrow } from "../lib/narrow";
 import { getJson, nullOn, route } from "../lib/api";
 import { invalidate, useResource } from "../lib/resource";
+import { intervalFor } from "./deployments";
 
 /** The invocations of `Service/handler` on both sides of a ramp. */
 export type RampHandler = api.RampHandler;
@@ -22,7 +23,8 @@ export function getTraffic(signal?: AbortSignal): Promise<Traffic | null> {
 
 export function useTraffic() {
     return useResource("traffic", getTraffic, {
-        every: (traffic) => (traffic?.deployments.some(({ ramp }) => ramp) ? 1000 : 5000),
+        every: (traffic) =>
+            intervalFor(traffic?.deployments, traffic?.deployments.some(({ ramp }) => ramp) ? 1000 : 5000),
     });
 }
 
@@ -61,8 +63,9 @@ export function rollbackTargets(share: Share, traffic: Traffic): string[] {
     const others = alternativesTo(share, traffic).filter(({ state }) => state === "previous" || state === "current");
     const addresses = share.services.flatMap(({ name }) => {
         const revisionOf = (other: Share) => other.services.find((service) => service.name === name)?.revision ?? 0;
-        const [latest] = others.filter(revisionOf).sort((a, b) => revisionOf(b) - revisionOf(a));
-        return latest?.address ?? [];
+        const revisions = others.map(revisionOf);
+        const latest = Math.max(1, ...revisions);
+        return others[revisions.indexOf(latest)]?.address ?? [];
     });
     return [...new Set(addresses)];
 }

@@ -5,6 +5,7 @@ import { enKafka } from "./kafka";
 import { enPlans } from "./plans";
 import { enStreams } from "./streams";
 import { enFigures, enJobs, enRepair, enTraffic } from "./releases";
+import { enPruning } from "./pruning";
 import { enRunners } from "./runners";
 import { enSchedules } from "./schedules";
 import { enSql } from "./sql";
@@ -237,6 +238,7 @@ export const en = {
     kafka: enKafka,
     schedules: enSchedules,
     instances: enInstances,
+    pruning: enPruning,
     runners: enRunners,
     streams: enStreams,
     incidents: enIncidents,
@@ -447,7 +449,7 @@ export const en = {
         },
         useTexts: {
             current: "New invocations start here.",
-            draining: "New invocations start on newer deployments, but some still run here.",
+            draining: "New invocations start on newer deployments, but some work still needs this one.",
             drained: "Nothing runs here any more.",
             candidate: "A ramp sends it a share of the new invocations.",
             standby: "It receives no new invocations until it is promoted or ramped.",

@@ -7,6 +7,7 @@ import { zhPlans } from "./plans";
 import { zhStreams } from "./streams";
 import { zhProblems } from "./problems";
 import { zhFigures, zhJobs, zhRepair, zhTraffic } from "./releases";
+import { zhPruning } from "./pruning";
 import { zhRunners } from "./runners";
 import { zhSchedules } from "./schedules";
 import { zhSql } from "./sql";
@@ -235,6 +236,7 @@ export const zh: Messages = {
     kafka: zhKafka,
     schedules: zhSchedules,
     instances: zhInstances,
+    pruning: zhPruning,
     runners: zhRunners,
     streams: zhStreams,
     incidents: zhIncidents,
@@ -435,7 +437,7 @@ export const zh: Messages = {
         },
         useTexts: {
             current: "新调用在此启动。",
-            draining: "新调用在更新的部署上启动，但仍有调用在此运行。",
+            draining: "新调用在更新的部署上启动，但仍有工作需要此部署。",
             drained: "这里不再运行任何调用。",
             candidate: "灰度发布将一部分新调用分配到这里。",
             standby: "在切换或灰度发布之前，它不接收新调用。",

@@ -120,12 +120,14 @@ export interface Resource<T> extends State<T> {
 
 export interface ResourceOptions<T> {
     every?: Interval<T>;
+    /** Whether the data that other components show is enough for this one, which then mounts without a request. */
+    isEnough?: (data: T) => boolean;
 }
 
 export function useResource<T>(
     key: string | null,
     load: (signal: AbortSignal) => Promise<T>,
-    { every = 0 }: ResourceOptions<T> = {},
+    { every = 0, isEnough }: ResourceOptions<T> = {},
 ): Resource<T> {
     const entry = useMemo(() => (key === null ? null : entryOf(key, load)), [key]);
     if (entry) {
@@ -135,8 +137,10 @@ export function useResource<T>(
     useEffect(() => {
         if (!entry) return;
         const again = () => run(entry);
+        const { data } = entry.state.peek();
+        const isShared = entry.users > 0 && data !== undefined && isEnough?.(data);
         entry.users += 1;
-        if (!entry.running) run(entry);
+        if (!entry.running && !isShared) run(entry);
         addEventListener("reconnected", again);
         return () => {
             removeEventListener("reconnected", again);

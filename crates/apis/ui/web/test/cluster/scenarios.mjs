@@ -13,6 +13,7 @@ import "./state.mjs";
 import "./hostile.mjs";
 import "./views.mjs";
 import "./release.mjs";
+import "./pruning.mjs";
 import "./secure.mjs";
 import "./failures.mjs";
 import "./large.mjs";

@@ -9,6 +9,7 @@ import { Percent, RampButton, Ramps, TrafficButton } from "../../components/traf
 import { Unknown } from "../../components/unknown";
 import { type Deployment, remove, useDeployment, useRemaining } from "../../data/deployments";
 import { registeredName } from "../../data/instances";
+import { isFallback, useNeeds } from "../../data/pruning";
 import { runnerName } from "../../data/runners";
 import { type Service, useServices } from "../../data/services";
 import {
@@ -26,7 +27,7 @@ import { formatNumber, parseTime } from "../../lib/format";
 import { navigate, to } from "../../lib/router";
 import { useTitle } from "../../lib/text";
 import { InstancesCard } from "../instances/instances-card";
-import { UseBadge, useOf } from "../deployments/status";
+import { UseBadge, describeNeeds, useOf } from "../deployments/status";
 import { CheckCard } from "./check";
 import { RemainingCard } from "./remaining";
 import { RunnersCard } from "./runners";
@@ -49,15 +50,20 @@ function Details({ deployment }: { deployment: Deployment }) {
     const t = messages.value.deployments;
     const { data: services } = useServices();
     const remaining = useRemaining();
+    const needs = useNeeds();
+    const countAgain = () => {
+        remaining.reload();
+        needs.reload();
+    };
     const name = registeredName(deployment.uri);
     const runners = runnerName(deployment.uri);
     const { data: traffic } = useTraffic();
     const share = shareOf(traffic, deployment.id);
     // Invocations may have started since an earlier count.
-    const counted = remaining.loading || remaining.error ? undefined : remaining.data;
+    const counted = needs.loading || needs.error ? undefined : needs.data?.get(deployment.id);
     const use = useOf(share, counted);
     useEffect(() => {
-        if (share) remaining.reload();
+        if (share) countAgain();
     }, [share?.state]);
     return (
         <div class="stack">
@@ -85,12 +91,17 @@ function Details({ deployment }: { deployment: Deployment }) {
                     {message}
                 </Note>
             ))}
+            {counted && isFallback(counted) && (
+                <Note tone="amber">
+                    {messages.value.pruning.stillNeeded(describeNeeds({ ...counted, traffic: false, started: 0 }))}
+                </Note>
+            )}
             <Facts deployment={deployment} />
             {name !== null && <InstancesCard name={name} />}
             {runners !== null && <RunnersCard name={runners} />}
             <RemainingCard
                 deployment={deployment.id}
-                remaining={remaining}
+                remaining={{ ...remaining, reload: countAgain }}
                 isDrained={use === "drained"}
                 targets={traffic && share ? alternativesTo(share, traffic) : []}
             />

@@ -16,7 +16,7 @@ import { MoveDialog } from "./move-dialog";
 interface RemainingProps {
     deployment: string;
     remaining: Resource<Remaining[]>;
-    /** It receives no new invocations, and a fresh count has found no unfinished one. */
+    /** It receives no new invocations, and a fresh count has found nothing that needs it. */
     isDrained: boolean;
     /** The deployments to which its invocations can move. */
     targets: Share[];

@@ -1,4 +1,4 @@
-/** All deployments, the newest first, with what still runs on the old ones. */
+/** All deployments, the newest first, with what still needs each one. */
 import { useEffect } from "preact/hooks";
 import { Button, Time } from "../../components/basics";
 import { DeploymentName } from "../../components/deployment-name";
@@ -6,17 +6,21 @@ import { Loaded, describeError } from "../../components/loaded";
 import { FirstService, RegisterForm } from "../../components/register";
 import { type Column, Table } from "../../components/table";
 import { Percent, Ramps } from "../../components/traffic";
-import { type Deployment, useDeployments, useRemaining } from "../../data/deployments";
+import { useIsLimited } from "../../data/cluster";
+import { type Deployment, useDeployments } from "../../data/deployments";
+import { useNeeds } from "../../data/pruning";
 import { shareOf, useTraffic } from "../../data/traffic";
 import { messages } from "../../i18n";
 import { formatCount, formatTime, parseTime } from "../../lib/format";
 import { navigate, query, setQuery, to } from "../../lib/router";
-import { UseBadge, useOf } from "./status";
+import { PruneButton } from "./prune";
+import { UseBadge, describeNeeds, useOf } from "./status";
 import { Tabs } from "./tabs";
 
 export function DeploymentsPage() {
     const t = messages.value;
     const deployments = useDeployments();
+    const isLimited = useIsLimited();
     // Either `1` or the address to register.
     const registering = query.value.get("register");
     const isRegistering = registering !== null;
@@ -27,6 +31,7 @@ export function DeploymentsPage() {
                     <h1>{t.frame.pages.deployments}</h1>
                 </div>
                 <Tabs />
+                {deployments.data && deployments.data.length > 1 && !isLimited && <PruneButton />}
                 {deployments.data && deployments.data.length > 0 && !isRegistering && (
                     <Button look="primary" onClick={() => setQuery({ register: "1" })}>
                         {t.registration.title}
@@ -61,13 +66,11 @@ export function DeploymentsPage() {
 function List({ rows }: { rows: Deployment[] | undefined }) {
     const t = messages.value;
     const { data: traffic } = useTraffic();
-    const remaining = useRemaining();
+    const needs = useNeeds();
     // Invocations may have started on a deployment between the count and the end of its traffic.
     useEffect(() => {
-        if (traffic) remaining.reload();
+        if (traffic) needs.reload();
     }, [traffic?.deployments.map(({ state }) => state).join()]);
-    const count = ({ id }: Deployment) =>
-        remaining.data?.reduce((sum, row) => (row.deployment === id ? sum + row.count : sum), 0);
     const columns: Column<Deployment>[] = [
         {
             title: t.invocation.deployment,
@@ -84,7 +87,9 @@ function List({ rows }: { rows: Deployment[] | undefined }) {
             width: "112px",
             narrow: "96px",
             cell: ({ id }) => (
-                <UseBadge use={useOf(shareOf(traffic, id), remaining.loading ? undefined : remaining.data)} />
+                <UseBadge
+                    use={useOf(shareOf(traffic, id), needs.loading || needs.error ? undefined : needs.data?.get(id))}
+                />
             ),
         },
         {
@@ -95,12 +100,13 @@ function List({ rows }: { rows: Deployment[] | undefined }) {
             cell: ({ id }) => <Percent services={shareOf(traffic, id)?.services} />,
         },
         {
-            title: t.deployments.unfinished,
-            width: "104px",
-            align: "end",
-            cell: (row) => {
-                const found = count(row);
-                return found ? formatCount(found) : <span class="muted">{found ?? "–"}</span>;
+            title: t.pruning.neededBy,
+            width: "minmax(0, 1.5fr)",
+            cell: ({ id }) => {
+                const found = needs.data?.get(id);
+                if (!found || needs.error) return <span class="muted">–</span>;
+                const text = describeNeeds(found);
+                return text ? <span title={text}>{text}</span> : <span class="muted">{t.pruning.nothing}</span>;
             },
         },
         { title: t.overview.services, width: "80px", align: "end", cell: (row) => formatCount(row.services.length) },
@@ -124,11 +130,11 @@ function List({ rows }: { rows: Deployment[] | undefined }) {
                 />
             </section>
             <div class="row muted counted">
-                {remaining.error
-                    ? t.deployments.notCounted(describeError(remaining.error))
-                    : remaining.data && t.deployments.counted(formatTime(remaining.at))}
-                {!remaining.loading && (
-                    <Button look="quiet small" icon="refresh" onClick={remaining.reload}>
+                {needs.error
+                    ? t.deployments.notCounted(describeError(needs.error))
+                    : needs.data && t.deployments.counted(formatTime(needs.at))}
+                {!needs.loading && (
+                    <Button look="quiet small" icon="refresh" onClick={needs.reload}>
                         {t.deployments.countAgain}
                     </Button>
                 )}

@@ -1,16 +1,29 @@
 /** Whether a deployment is in use: by new invocations, by old ones, or not at all. */
 import { Badge, type Tone } from "../../components/basics";
-import type { Remaining } from "../../data/deployments";
+import { type NeededBy, isFallback } from "../../data/pruning";
 import type { Share } from "../../data/traffic";
 import { messages } from "../../i18n";
 
 export type Use = Share["state"] | "draining" | "drained";
 
-/** `remaining` is undefined as long as the invocations are not counted. */
-export function useOf(share: Share | undefined, remaining?: Remaining[]): Use | null {
+/** `needs` is undefined as long as they are unknown. */
+export function useOf(share: Share | undefined, needs?: NeededBy): Use | null {
     if (!share) return null;
-    if (share.state !== "previous" || !remaining) return share.state;
-    return remaining.some(({ deployment }) => deployment === share.id) ? "draining" : "drained";
+    if (share.state !== "previous" || !needs || needs.traffic) return share.state;
+    return needs.started > 0 || isFallback(needs) ? "draining" : "drained";
+}
+
+/** For example, `2 unfinished invocations, schedule yearly`. Empty if nothing needs the deployment. */
+export function describeNeeds({ traffic, started, waiting, schedules, subscriptions }: NeededBy): string {
+    const t = messages.value.pruning;
+    const parts = [
+        traffic && t.traffic,
+        started > 0 && t.started(started),
+        waiting > 0 && t.waiting(waiting),
+        schedules.length > 0 && t.schedules(schedules),
+        subscriptions.length > 0 && t.subscriptions(subscriptions.length),
+    ];
+    return parts.filter(Boolean).join(", ");
 }
 
 const tones: Record<Use, Tone> = {
