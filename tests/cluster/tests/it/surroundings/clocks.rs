@@ -173,5 +173,5 @@ async fn with_stopped_ingresses_a_jump_of_all_clocks_applies_but_not_that_of_an_
 
     clocks.iter().for_each(|clock| clock.set_offset(8 * Clock::HOUR));
     until("the delayed calls have run", async || values(&cluster, 0).await == [3; KEYS]).await;
-    cluster.assert_running();
+    assert!((0..3).all(|node| cluster.is_running(node)));
 }
