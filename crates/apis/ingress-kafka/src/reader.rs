@@ -65,8 +65,7 @@ impl Reader {
     async fn session(&mut self, stop: &CancellationToken) -> Result<(), Failure> {
         self.continuity().verdict().map_err(|reused| reused.to_string())?;
         let mut properties = self.properties.clone();
-        let subscriptions = self.schema.borrow().subscriptions().count();
-        client::limit_prefetch(&mut properties, self.options.prefetch_bytes / subscriptions.max(1));
+        client::limit_prefetch(&mut properties, self.options.memory_bytes);
         let tokens = match Account::take(&mut properties) {
             Some(account) => match stop.run_until_cancelled(Tokens::start(account)).await {
                 Some(tokens) => Some(tokens?),

@@ -417,7 +417,7 @@ pub(crate) fn kafka(config: &Config, tracer: Tracer, secret_headers: SecretHeade
     let ingestion = &config.ingress.ingestion;
     KafkaOptions {
         inflight_bytes_max: ingestion.inflight_memory_budget.as_usize(),
-        prefetch_bytes: config.ingress.memory_limit.as_usize(),
+        memory_bytes: config.ingress.memory_limit.as_usize(),
         batch_bytes_max: ingestion.request_batch_size.as_usize(),
         secret_headers,
         tracer,
