@@ -278,12 +278,14 @@ async fn a_node_holds_500_runners() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_has_5_000_waiting_clients_and_2_500_running_attempts() {
-    const CLIENTS: usize = 5000;
+async fn a_node_has_3_000_waiting_clients_and_2_500_running_attempts() {
+    // With a hard limit of 10,240 open files, the node has room for only a few more.
+    const CLIENTS: usize = 3000;
+    const INVOCATIONS: usize = 5000;
     const RUNNING: usize = 2500;
     let mut trial = Trial::start().await;
     let input = json!("x".repeat(1000));
-    let ids = repeat(CLIENTS, async |_| trial.cluster.send(0, "Work/hold", &input).await).await;
+    let ids = repeat(INVOCATIONS, async |_| trial.cluster.send(0, "Work/hold", &input).await).await;
     until("the attempts run", async || trial.holding() >= RUNNING).await;
     trial.check_memory("without clients");
     trial.cluster.kill(0);
@@ -293,7 +295,7 @@ async fn a_node_has_5_000_waiting_clients_and_2_500_running_attempts() {
 
     let address = trial.cluster.ingress(0).replace("http://", "");
     let mut clients = Vec::new();
-    for id in ids {
+    for id in &ids[INVOCATIONS - CLIENTS..] {
         let mut client = TcpStream::connect(&address).await.unwrap();
         let request =
             format!("GET /restate/invocation/{id}/attach HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n\r\n");
