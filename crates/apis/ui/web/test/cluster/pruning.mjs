@@ -25,10 +25,10 @@ scenario("a prune removes only the deployments that nothing needs", async (t) =>
     await row(page, "/pinned").getByText("1 unfinished invocation").waitFor();
     await row(page, "/failed").getByText("nothing").waitFor();
     await row(page, "/fallback").getByText("schedule nightly").waitFor();
+    await checkView(page);
     await button(page, "Prune").click();
     await page.getByText("Remove 2 deployments?").waitFor();
     await page.getByText("Their retained failures (1) stay").waitFor();
-    await checkView(page);
 
     await own.admin("PUT", `api/v1/deployments/${promoted.id}/traffic`, { percent: 100 });
     await confirm(page, "Remove");
