@@ -36,9 +36,9 @@ function manifest(release, descriptionBytes) {
   return { protocolMode: "BIDI_STREAM", minProtocolVersion: 5, maxProtocolVersion: 6, services };
 }
 
-// With the input "wait", a handler first waits for its cancellation.
+// With the input "wait", a handler first sleeps until it is cancelled. That entry pins it to its deployment.
 async function handle(ctx, input) {
-  if (input === "wait") await ctx.awakeable().promise.catch(() => {});
+  if (input === "wait") await ctx.sleep({ days: 1 }).catch(() => {});
   return Number(ctx.request().attemptHeaders.get("x-release"));
 }
 
