@@ -14,7 +14,7 @@ use crate::output::{json_lines, or_dash, table, time};
 
 /// The key of the document with all tokens.
 const KEY: &str = "access";
-/// A node accepts requests of 4 MiB, of which the key, the version and the framing take a few bytes.
+/// Nodes of 0.6.0 accept requests of 4 MiB, of which the key, the version and the framing take a few bytes.
 const DOCUMENT_BYTES_MAX: usize = (4 << 20) - 24;
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
