@@ -66,6 +66,10 @@ pub(crate) struct Context {
     pub(crate) schema: watch::Receiver<Arc<Schema>>,
     /// Held during a change of the schema. Concurrent changes would conflict, and each would hold its own copy.
     pub(crate) schema_change: Mutex<()>,
+    /// Held during a change of the rules, for the same reason.
+    pub(crate) rules_change: Mutex<()>,
+    /// Held while a list of all deployments is encoded. Each concurrent list would need a thread and many megabytes.
+    pub(crate) deployment_list: Mutex<()>,
     pub(crate) metrics: MetricsText,
     pub(crate) sql: Option<Arc<dyn Sql>>,
     pub(crate) observer: Option<Arc<dyn Observer>>,
@@ -121,6 +125,8 @@ impl Context {
             engine,
             schema,
             schema_change: Mutex::default(),
+            rules_change: Mutex::default(),
+            deployment_list: Mutex::default(),
             metrics,
             sql: None,
             observer: None,

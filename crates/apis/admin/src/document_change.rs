@@ -10,6 +10,7 @@ use abide_metadata::{DOCUMENT_BYTES_MAX, Versioned, keys};
 use abide_schema::Schema;
 use abide_supervisor::may_block;
 use abide_types::Feature;
+use tokio::sync::{Mutex, MutexGuard};
 
 use crate::context::Context;
 use crate::engine::{StoreError, WriteOutcome};
@@ -19,7 +20,7 @@ use crate::error::{AdminError, ReleaseError};
 const MAX_ATTEMPTS: u32 = 10;
 /// How long a response waits until this node sees the change, so that the client's next request finds it.
 const VISIBLE_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a change of the schema waits for the other changes at this node.
+/// How long a change waits for the other changes of its document at this node.
 const TURN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Whether a document would grow beyond its limit.
@@ -27,9 +28,14 @@ pub(crate) fn outgrows_limit(stored: &Versioned, next: &[u8]) -> bool {
     next.len() > DOCUMENT_BYTES_MAX.max(stored.value.len())
 }
 
+/// Waits until this node makes no other change of the document `key`.
+pub(crate) async fn take_turn<'a>(turn: &'a Mutex<()>, key: &'static str) -> Result<MutexGuard<'a, ()>, StoreError> {
+    tokio::time::timeout(TURN_TIMEOUT, turn.lock()).await.map_err(|_| StoreError::TooManyConflicts(key))
+}
+
 impl Context {
     /// Applies `change` to a stored document. It returns the document to store, or `None` if nothing changes, and the
-    /// result for the caller. An absent document is empty.
+    /// result for the caller. An absent document is empty. Call [`take_turn`] first.
     ///
     /// `change` may run several times, each time with a newer document. If the acknowledgement of a write was lost and
     /// another change followed, the next run sees its own effect.
@@ -65,8 +71,7 @@ impl Context {
         &self,
         mut change: impl FnMut(&Schema) -> Result<Schema, AdminError> + Send,
     ) -> Result<Schema, AdminError> {
-        let turn = tokio::time::timeout(TURN_TIMEOUT, self.schema_change.lock()).await;
-        let _turn = turn.map_err(|_| StoreError::TooManyConflicts(keys::SCHEMA))?;
+        let _turn = take_turn(&self.schema_change, keys::SCHEMA).await?;
         let changed = self.change_document(keys::SCHEMA, |stored| {
             let (document, next) = self.next_schema(stored, &mut change)?;
             let replaced = document.is_some().then_some(stored.version);

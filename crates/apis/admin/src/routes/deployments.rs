@@ -362,6 +362,7 @@ fn show_registered(status: StatusCode, schema: &Schema, deployment: &Deployment,
     responses((status = 200, description = "All deployments.", body = ListDeploymentsResponse)),
 )]
 async fn list(State(context): State<Arc<Context>>, Readable(visible): Readable) -> Response {
+    let _turn = context.deployment_list.lock().await;
     let schema = context.schema();
     let deployments = schema.deployments().filter_map(|deployment| visible_part(deployment, &visible));
     let summaries = deployments.map(|deployment| bodies::deployment_summary(&deployment));

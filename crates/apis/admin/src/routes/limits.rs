@@ -15,7 +15,7 @@ use utoipa::{OpenApi, ToSchema};
 use super::limit_bodies::{Missing, RuleBody, RuleRequest, pattern};
 use super::table::RouteTable;
 use crate::context::Context;
-use crate::document_change::outgrows_limit;
+use crate::document_change::{outgrows_limit, take_turn};
 use crate::engine::StoreError;
 use crate::error::AdminError;
 use crate::openapi::responses::{BadRequest, Conflict, InvalidJson, NotFound, ServerError};
@@ -169,6 +169,7 @@ impl Context {
         &self,
         change: impl Fn(&RuleBook) -> Result<(RuleBook, T), AdminError> + Send,
     ) -> Result<(RuleBook, T), AdminError> {
+        let _turn = take_turn(&self.rules_change, keys::LIMITS).await?;
         self.change_document(keys::LIMITS, move |stored| {
             let current = match &*stored.value {
                 [] => RuleBook::default(),

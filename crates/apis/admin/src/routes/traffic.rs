@@ -55,6 +55,7 @@ pub(crate) fn router() -> RouteTable {
 async fn show(State(context): State<Arc<Context>>, Readable(visible): Readable) -> Response {
     let schema = context.schema();
     let figures = figures_of_ramps(&context, &schema).await;
+    let _turn = context.deployment_list.lock().await;
     let shares = schema.deployments().map(|deployment| share(&schema, deployment, &figures, &visible));
     may_block(|| {
         let traffic = Traffic {

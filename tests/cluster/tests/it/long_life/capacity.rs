@@ -168,6 +168,38 @@ async fn a_node_applies_20_000_rules() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn concurrent_changes_of_rules_all_succeed() {
+    const CLIENTS: usize = 100;
+    let trial = Trial::start().await;
+    let limit = |tenant: usize| json!({"pattern": format!("tenant-{tenant}"), "limits": {"concurrency": 5}});
+    let changes = (0..CLIENTS).map(|tenant| trial.change_rules([limit(tenant)]));
+    for answer in futures::future::join_all(changes).await {
+        answer.expect_success();
+    }
+    trial.wait_for_rows("sys_rules", CLIENTS).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_limit_of_rules_is_announced_and_its_advice_makes_room() {
+    let mut trial = Trial::start().await;
+    let description = "x".repeat(1_900_000);
+    let rule = |tenant: usize| json!({"pattern": format!("tenant-{tenant}"), "limits": {"concurrency": 5}, "description": description});
+    for tenant in 0..8 {
+        trial.change_rules([rule(tenant)]).await.expect_success();
+    }
+    let notice = observe::problem(&trial.cluster, 0, "rules-near-limit").await;
+    assert_eq!(notice["advice"], "remove rules with `abide limits delete`");
+    let refused = trial.change_rules([rule(8)]).await.expect_status(409).json();
+    assert_eq!(refused["code"], "limit-reached");
+    trial.restart().await;
+
+    trial.wait_for_rows("sys_rules", 8).await;
+    Abide::at(&trial.cluster, 0).prints("limits delete tenant-0 --yes");
+    trial.change_rules([rule(8)]).await.expect_success();
+    trial.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_node_runs_10_000_schedules() {
     const SCHEDULES: usize = 10_000;
     let mut trial = Trial::start().await;
