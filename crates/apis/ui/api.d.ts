@@ -849,6 +849,7 @@ export type TriggerScheduleResponse = {
 };
 export type UnneededDeployment = {
     address: string;
+    address_in_use: boolean;
     created_at: string;
     failures: number;
     id: string;

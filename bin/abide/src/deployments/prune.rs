@@ -36,7 +36,12 @@ pub(super) async fn run(server: &Server, options: &Prune, cli: &Cli) -> Result<S
         note!("{id} stays: it is now needed, on standby, or among the latest");
     }
     let removed: HashSet<_> = removed.into_iter().collect();
-    Ok(show(planned.filter(|deployment| removed.contains(&deployment.id)), "removed", cli.json))
+    let (mut removed, spared): (Vec<_>, Vec<_>) =
+        plan.deployments.into_iter().partition(|deployment| removed.contains(&deployment.id));
+    for deployment in &mut removed {
+        deployment.address_in_use |= spared.iter().any(|other| other.address == deployment.address);
+    }
+    Ok(show(removed.iter(), "removed", cli.json))
 }
 
 fn explain(failure: Failure) -> Failure {
@@ -78,15 +83,24 @@ fn summary(plan: &PrunePlan, keep: u32) -> Vec<String> {
 
 fn show<'a>(deployments: impl Iterator<Item = &'a UnneededDeployment>, outcome: &str, json: bool) -> String {
     if json {
-        return json_lines(deployments.map(|UnneededDeployment { id, address, failures, .. }| {
-            json!({"id": id, "action": "remove", "address": address, "failures": failures})
+        return json_lines(deployments.map(|UnneededDeployment { id, address, address_in_use, failures, .. }| {
+            json!({
+                "id": id,
+                "action": "remove",
+                "address": address,
+                "address_in_use": address_in_use,
+                "failures": failures,
+            })
         }));
     }
     deployments.map(|deployment| line(deployment, outcome) + "\n").collect()
 }
 
 fn line(deployment: &UnneededDeployment, outcome: &str) -> String {
-    let text = format!("{} ({}) {outcome}", inline(&deployment.address), deployment.id);
+    let mut text = format!("{} ({}) {outcome}", inline(&deployment.address), deployment.id);
+    if deployment.address_in_use {
+        text += "; another deployment still uses this address";
+    }
     match deployment.failures {
         0 => text,
         failures => format!("{text}; retained failures: {failures}"),

@@ -51,6 +51,8 @@ pub struct UnneededDeployment {
     pub id: String,
     /// Its URI or ARN.
     pub address: String,
+    /// Whether a deployment that stays has the same address. Its processes must then keep running.
+    pub address_in_use: bool,
     #[schema(value_type = String, format = DateTime)]
     pub created_at: Time,
     /// Its failed invocations that belong to an incident. They stay, but can restart only on another deployment.

@@ -107,12 +107,14 @@ async fn plan(
     let (removed, remaining): (Vec<_>, Vec<_>) =
         all.into_iter().partition(|deployment| unneeded.contains(&deployment.id));
     let lost = may_block(|| &handlers_of(&removed) - &handlers_of(&remaining));
+    let used_addresses: BTreeSet<_> = remaining.iter().map(|deployment| &deployment.uri).collect();
     let deployments = removed.iter().map(|deployment| {
         let mut address = deployment.uri.clone();
         visible.mask_credentials(&mut address, &mut Default::default());
         UnneededDeployment {
             id: deployment.id.to_string(),
             address,
+            address_in_use: used_addresses.contains(&deployment.uri),
             created_at: time_of(deployment.created_at),
             failures: failures.get(&deployment.id).copied().unwrap_or(0),
         }

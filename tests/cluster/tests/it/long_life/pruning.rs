@@ -2,6 +2,7 @@
 
 use abide_test_cluster::observe::until;
 use abide_test_cluster::{Cluster, Language, Options, Services};
+use http::Method;
 use serde_json::{Value, json};
 
 use crate::abide::Abide;
@@ -79,6 +80,24 @@ async fn accepted_work_finishes_after_a_prune() {
     let last = abide.run("deployments prune --keep 0 --yes");
     assert!(last.stderr.contains("calls and restarts of them will fail: Cart/ship"), "{last:?}");
     assert_eq!(shop.ids("deployments"), [standby, current]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_prune_marks_the_addresses_that_are_still_in_use() {
+    let shop = Shop::open().await;
+    let moved = shop.release("old/1").await;
+    shop.release("old/2").await;
+    shop.release("old/3").await;
+    let address = json!({"uri": format!("{}/old/3", shop.services.uri())});
+    shop.cluster.ask(0, Method::PATCH, &format!("/deployments/{moved}"), &address).await.expect_success();
+
+    let plan = shop.abide.prints("deployments prune --keep 1 --dry-run");
+    assert!(plan.contains(&format!("({moved}) would be removed; another deployment still uses")), "{plan}");
+    let removed = shop.abide.json("deployments prune --keep 1 --yes");
+    assert_eq!(removed.len(), 2);
+    for deployment in removed {
+        assert_eq!(deployment["address_in_use"], deployment["id"] == moved, "{deployment}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
