@@ -38,9 +38,21 @@ async fn the_limit_is_announced_and_its_advice_makes_room() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn thousands_of_past_releases_add_nothing_to_a_start() {
-    let young = peak_of_a_start_after(10).await;
-    let old = peak_of_a_start_after(5000).await;
-    assert!(old * 10 <= young * 13, "the starts have needed {young} and {old} MiB");
+    let mut load = start().await;
+    let mut application = Application::start().await;
+    let mut peaks = Vec::new();
+    for releases in [10, 5000] {
+        while application.release < releases {
+            application.release(&load.cluster, application.release % 3, 10).await;
+        }
+        check_memory(&load.cluster, &format!("during {releases} releases"));
+        load.kill_and_restart("all nodes", &NODES).await;
+        application.assert_serves(&load.cluster, 0).await;
+        peaks.push(check_memory(&load.cluster, &format!("at a start after {releases} releases")));
+    }
+    application.assert_registered(&load.cluster, 0).await;
+    load.finish().await;
+    assert!(peaks[1] * 10 <= peaks[0] * 13, "the starts have needed {peaks:?} MiB");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -96,29 +108,6 @@ fn options() -> Options {
 async fn start() -> UnderLoad {
     let load = Load { clients: 3, pause: Duration::from_millis(100), progress: 10, ..Load::default() };
     UnderLoad::with(Cluster::prepare(3, options()), load).await
-}
-
-/// Makes releases under load, of which ten are kept, and kills all nodes. Returns the peak of a later start, in MiB.
-async fn peak_of_a_start_after(releases: usize) -> u64 {
-    let mut load = start().await;
-    let mut application = Application::start().await;
-    while application.release < releases {
-        application.release(&load.cluster, application.release % 3, 10).await;
-    }
-    check_memory(&load.cluster, &format!("during {releases} releases"));
-    load.kill_and_restart("all nodes", &NODES).await;
-    check_memory(&load.cluster, "at a start after a crash");
-    let mut cluster = load.audit().await;
-
-    // A start after a crash also replays calls, of which the longer run has more. A clean stop leaves none to replay.
-    for node in NODES {
-        cluster.terminate(node).await;
-    }
-    cluster.start_nodes().await;
-    application.assert_serves(&cluster, 0).await;
-    let peak = check_memory(&cluster, "at a start after a clean stop");
-    application.assert_registered(&cluster, 0).await;
-    peak
 }
 
 /// Returns the highest peak of a node, in MiB.
