@@ -33,6 +33,7 @@ const fn template(language: Language) -> Template {
                 source!("typescript", "package.json"),
                 source!("typescript", "service.ts"),
                 source!("typescript", "service.test.ts"),
+                source!("typescript", "serve.ts"),
                 source!("typescript", "node20.ts"),
                 source!("typescript", "env.ts"),
                 source!("typescript", "abide-test.toml"),
@@ -58,6 +59,7 @@ const fn template(language: Language) -> Template {
                 // Under its real name, `cargo install --git` would take it for a package of this repository.
                 source!("rust", "Cargo.toml", "manifest.toml"),
                 source!("rust", "src/main.rs", "main.rs"),
+                source!("rust", "src/serve.rs", "serve.rs"),
                 source!("rust", "tests/greeter.rs", "greeter.rs"),
                 source!("rust", "abide-test.toml"),
                 source!("rust", ".gitignore", "gitignore"),

@@ -1,3 +1,5 @@
+mod serve;
+
 use std::net::SocketAddr;
 use std::time::{Duration, SystemTime};
 
@@ -19,12 +21,12 @@ impl Greeter {
 }
 
 #[tokio::main]
-async fn main() {
+async fn main() -> std::io::Result<()> {
     if let Err(error) = dotenvy::dotenv() {
         assert!(error.not_found(), "cannot read .env: {error}");
     }
     let port = std::env::var("PORT").map_or(9080, |port| port.parse().expect("PORT is a number"));
     let endpoint = Endpoint::builder().bind(Greeter).build();
     let address = SocketAddr::from(([127, 0, 0, 1], port));
-    HttpServer::new(endpoint).listen_and_serve(address).await;
+    serve::serve(endpoint, address).await
 }

@@ -1,4 +1,5 @@
 import * as restate from "@restatedev/restate-sdk";
+import { serve } from "./serve.ts";
 
 const greeter = restate.service({
   name: "Greeter",
@@ -13,4 +14,4 @@ const greeter = restate.service({
   },
 });
 
-restate.serve({ services: [greeter], port: Number(process.env.PORT ?? 9080) });
+serve({ services: [greeter] });

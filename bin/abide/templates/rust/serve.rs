@@ -1,0 +1,34 @@
+//! A server that lets running steps finish after SIGTERM.
+//!
+//! The SDK's `HttpServer` handles only Ctrl-C, and waits for at most ten seconds.
+
+use std::io;
+use std::net::SocketAddr;
+
+use hyper::server::conn::http2;
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use hyper_util::server::graceful::GracefulShutdown;
+use restate_sdk::endpoint::Endpoint;
+use restate_sdk::hyper::HyperEndpoint;
+use tokio::net::TcpListener;
+use tokio::signal::unix::{SignalKind, signal};
+
+pub async fn serve(endpoint: Endpoint, address: SocketAddr) -> io::Result<()> {
+    let mut sigterm = signal(SignalKind::terminate())?;
+    let listener = TcpListener::bind(address).await?;
+    let handlers = HyperEndpoint::new(endpoint);
+    let http = http2::Builder::new(TokioExecutor::new());
+    let connections = GracefulShutdown::new();
+    loop {
+        let (socket, _) = tokio::select! {
+            accepted = listener.accept() => accepted?,
+            _ = sigterm.recv() => break,
+        };
+        let connection = http.serve_connection(TokioIo::new(socket), handlers.clone());
+        tokio::spawn(connections.watch(connection));
+    }
+    drop(listener);
+    // This sends GOAWAY, which asks Abide to continue each handler on another process.
+    connections.shutdown().await;
+    Ok(())
+}
