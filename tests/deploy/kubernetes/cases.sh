@@ -3,6 +3,8 @@
 set -euo pipefail
 # shellcheck source=tests/deploy/kubernetes/steps.sh
 source steps.sh
+# shellcheck source=tests/deploy/kubernetes/one-url.sh
+source one-url.sh
 
 chart() {
     install_chart --wait
@@ -292,7 +294,7 @@ secure() {
 }
 
 bin/abide-example --listen "$host:9080" >example.log 2>&1 &
-(($# > 0)) || set -- chart long_steps zones stuck_pod two_volumes three_volumes upgrades rollback manifests secure
+(($# > 0)) || set -- chart long_steps one_url zones stuck_pod two_volumes three_volumes upgrades rollback manifests secure
 for name in "$@"; do
     step "=== $name"
     kubectl create namespace "${name/_/-}" >/dev/null

@@ -9,6 +9,8 @@ use std::time::Duration;
 use abide_test_cluster::observe::{eventually, require, within};
 use abide_test_cluster::{Process, ToolOutput, beside_the_test, free_ports};
 
+use crate::listings;
+
 /// Includes the installation and the compilation of an SDK.
 const STARTED_WITHIN: Duration = Duration::from_secs(300);
 
@@ -235,12 +237,7 @@ fn the_files_of_the_page_on_languages_call_each_other() {
     let project = tempfile::tempdir().unwrap();
     let project = project.path();
     prints(project, &["init", "typescript"]);
-    for listing in include_str!("../../../../docs/guide/languages.md").split("Save this as `").skip(1) {
-        let (name, rest) = listing.split_once('`').unwrap();
-        let (_language, code) = rest.split("```").nth(1).unwrap().split_once('\n').unwrap();
-        fs::create_dir_all(project.join(name).parent().unwrap()).unwrap();
-        fs::write(project.join(name), code).unwrap();
-    }
+    listings::save("docs/guide/languages.md", project);
     assert!(Command::new("go").args(["mod", "tidy"]).current_dir(project.join("stock")).status().unwrap().success());
     let program = beside_the_test("abide");
     let offer = prints(project, &["test", "--", program.to_str().unwrap(), "call", "Shop/offer", r#""tea""#]);

@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod deploys;
 mod editing;
+mod listings;
 mod mistakes;
 mod subset;

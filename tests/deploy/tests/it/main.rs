@@ -11,3 +11,4 @@ mod prerequisites;
 mod recipes;
 mod release;
 mod repository;
+mod service_releases;

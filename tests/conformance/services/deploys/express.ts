@@ -1,0 +1,10 @@
+import * as restate from "@restatedev/restate-sdk";
+import express from "express";
+import { order } from "./order.ts";
+
+const handle = restate.createEndpointHandler({ services: [order], bidirectional: true });
+
+const app = express();
+app.use("/restate", (request, response) => handle(request, response));
+const server = app.listen(Number(process.env.PORT));
+process.on("SIGTERM", () => server.close(() => process.exit()));

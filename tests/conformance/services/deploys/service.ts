@@ -1,0 +1,4 @@
+import { order } from "./order.ts";
+import { serve } from "./serve.ts";
+
+serve({ services: [order] });
