@@ -199,8 +199,10 @@ export type DeploymentResponse = {
     metadata?: Record<string, string>;
     min_protocol_version: number;
     protocol_type?: "BidiStream" | "RequestResponse";
+    request_limit?: string;
     sdk_version?: string;
     services: Array<ServiceNameRevPair>;
+    stream?: boolean;
     stream_http_11?: boolean;
     type: "http" | "lambda";
     uri?: string;
@@ -225,13 +227,15 @@ export type DetailedDeploymentResponse = {
     metadata?: Record<string, string>;
     min_protocol_version: number;
     protocol_type?: "BidiStream" | "RequestResponse";
+    request_limit?: string;
     sdk_version?: string;
     services: Array<ServiceMetadata>;
+    stream?: boolean;
     stream_http_11?: boolean;
     type: "http" | "lambda";
     uri?: string;
 };
-export type ErrorCode = "malformed-request" | "invalid-argument" | "invalid-query" | "invalid-schedule" | "invalid-subscription" | "invalid-service" | "unsuitable-deployment" | "incomplete-steps" | "restart-refused" | "unclear-answer" | "unauthenticated" | "missing-grant" | "cross-site" | "unknown-host" | "unknown-route" | "deployment-not-found" | "service-not-found" | "handler-not-found" | "invocation-not-found" | "payload-not-found" | "stream-not-found" | "schedule-not-found" | "kafka-cluster-not-found" | "subscription-not-found" | "not-found" | "method-not-allowed" | "body-timed-out" | "already-exists" | "version-conflict" | "already-completed" | "not-completed" | "wrong-status" | "service-type-changed" | "deployment-has-traffic" | "deployment-has-invocations" | "deployment-has-handler" | "deployment-in-ramp" | "unsafe-replay" | "limit-reached" | "conflict" | "journal-deleted" | "body-too-large" | "unsupported-media-type" | "invalid-body" | "restart-unsupported" | "not-started" | "overloaded" | "endpoint-unreachable" | "endpoint-http1-only" | "endpoint-path-unknown" | "endpoint-failed" | "query-failed" | "internal" | "upgrade-needed" | "not-implemented" | "not-provisioned" | "unavailable";
+export type ErrorCode = "malformed-request" | "invalid-argument" | "invalid-query" | "invalid-schedule" | "invalid-subscription" | "invalid-service" | "unsuitable-deployment" | "incomplete-steps" | "restart-refused" | "unclear-answer" | "unauthenticated" | "missing-grant" | "cross-site" | "unknown-host" | "unknown-route" | "deployment-not-found" | "service-not-found" | "handler-not-found" | "invocation-not-found" | "payload-not-found" | "stream-not-found" | "schedule-not-found" | "kafka-cluster-not-found" | "subscription-not-found" | "not-found" | "method-not-allowed" | "body-timed-out" | "already-exists" | "version-conflict" | "already-completed" | "not-completed" | "wrong-status" | "service-type-changed" | "unexpected-code-version" | "deployment-has-traffic" | "deployment-has-invocations" | "deployment-has-handler" | "deployment-in-ramp" | "unsafe-replay" | "limit-reached" | "conflict" | "journal-deleted" | "body-too-large" | "unsupported-media-type" | "invalid-body" | "restart-unsupported" | "not-started" | "overloaded" | "endpoint-unreachable" | "endpoint-http1-only" | "endpoint-path-unknown" | "endpoint-failed" | "query-failed" | "internal" | "upgrade-needed" | "not-implemented" | "not-provisioned" | "unavailable";
 export type ErrorDescriptionResponse = {
     code: ErrorCode;
     message: string;
@@ -352,6 +356,7 @@ export type InvocationCount = {
     status: string;
 };
 export type InvocationResponse = {
+    code_version?: number;
     completion_failure?: string;
     completion_result?: string;
     created_at: string;
@@ -597,6 +602,7 @@ export type ReplayRequest = {
 };
 export type ReplayResult = {
     cause: string | null;
+    doubts?: Array<"signals" | "unnamed-steps">;
     invocation_id: string;
     message: string | null;
     moved?: boolean;
@@ -734,6 +740,7 @@ export type ServiceFigures = {
 };
 export type ServiceMetadata = {
     abort_timeout: string;
+    code_version?: number;
     deployment_id: DeploymentId;
     documentation?: string;
     enable_lazy_state: boolean;
@@ -858,8 +865,12 @@ export type UpdateDeploymentRequest = {
     additional_headers?: Record<string, string> | null;
     arn?: string | null;
     assume_role_arn?: string | null;
+    code_versions?: Record<string, number> | null;
     dry_run?: boolean;
+    expected_versions?: Record<string, number> | null;
     overwrite?: boolean;
+    request_limit?: string | null;
+    stream?: boolean | null;
     stream_http_11?: boolean | null;
     uri?: string | null;
     use_http_11?: boolean | null;
@@ -901,6 +912,7 @@ export type WaitingInvocation = {
     ahead?: number | null;
     awakeables: Array<string>;
     blocked_by?: string | null;
+    can_roll_back?: boolean | null;
     cancelling?: boolean | null;
     deployment?: string | null;
     dismissed?: boolean | null;
@@ -910,6 +922,7 @@ export type WaitingInvocation = {
     id: string;
     key?: string | null;
     latest_deployment?: string | null;
+    mismatch?: string | null;
     name?: string | null;
     next?: string | null;
     restarted_as?: string | null;

@@ -20,6 +20,7 @@ pub(super) struct Invocation {
     pub(super) last_failure: Option<String>,
     pub(super) pinned_deployment_id: Option<String>,
     pub(super) last_attempt_deployment_id: Option<String>,
+    pub(super) code_version: Option<u32>,
     pub(super) completion_result: Option<String>,
     pub(super) completion_failure: Option<String>,
     pub(super) invoked_by_id: Option<String>,
@@ -28,14 +29,11 @@ pub(super) struct Invocation {
     pub(super) labels: Option<String>,
 }
 
-/// The columns of [`Invocation`].
-const COLUMNS: &str = "id, target, status, created_at, completed_at, retry_count, last_failure, pinned_deployment_id, \
-    last_attempt_deployment_id, completion_result, completion_failure, invoked_by_id, restarted_from, labels, scope";
-
 impl Invocation {
     /// Looks up an invocation. `None` if it does not exist, or is no longer stored.
     pub(super) async fn find(server: &Server, id: &str) -> Result<Option<Self>, Failure> {
-        let query = format!("select {COLUMNS} from sys_invocation where id = {}", quote(id));
+        // An older server would reject the name of a column that it lacks, such as `code_version`.
+        let query = format!("select * from sys_invocation where id = {}", quote(id));
         let found = server
             .rows(&query)
             .await

@@ -38,6 +38,7 @@ pub(super) async fn show(server: &Server, id: &str, json: bool) -> Result<String
             "created_at": invocation.created_at.to_string(),
             "completed_at": invocation.completed_at.map(|at| at.to_string()),
             "deployment": invocation.deployment(),
+            "code_version": invocation.code_version,
             "attempts": invocation.retry_count,
             "failure": failure(&invocation),
             "restarted_as": link.restarted_as,
@@ -111,6 +112,7 @@ fn summary(invocation: &Invocation, journal: &Journal, link: &Link) -> String {
         ("age", Some(ago(invocation.created_at))),
         ("duration", invocation.completed_at.map(|end| took(invocation.created_at, end))),
         ("deployment", invocation.deployment().map(str::to_owned)),
+        ("code version", invocation.code_version.map(|version| version.to_string())),
         (
             "labels",
             invocation.labels.is_some().then(|| {

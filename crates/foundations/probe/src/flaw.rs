@@ -41,11 +41,15 @@ pub enum Flaw {
     PartialPageIsUpToDate,
     /// A cancellation that a node repeats after a failover counts as a second one.
     CancellationWithoutId,
+    /// Each attempt gets the code version that is registered now, instead of that of its invocation.
+    RegisteredVersionInEachAttempt,
+    /// The first entries of an orphan are stored with the code version that is registered when they are read.
+    TailWithoutVersion,
 }
 
 impl Flaw {
     /// All defects.
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 15] = [
         Self::VotersWithoutMajority,
         Self::WaitIgnoresCopies,
         Self::RemovedNodeStillCounts,
@@ -59,6 +63,8 @@ impl Flaw {
         Self::UnconfirmedStreamRead,
         Self::PartialPageIsUpToDate,
         Self::CancellationWithoutId,
+        Self::RegisteredVersionInEachAttempt,
+        Self::TailWithoutVersion,
     ];
 }
 

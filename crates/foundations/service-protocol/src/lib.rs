@@ -9,6 +9,7 @@
 
 pub mod awaiting;
 mod bounds;
+pub mod cause;
 pub mod codes;
 pub mod command;
 pub mod entry;
@@ -25,6 +26,7 @@ pub mod replay;
 pub mod scope;
 mod values;
 pub mod version;
+mod version_header;
 
 #[allow(missing_docs, reason = "generated; documented in the .proto file")]
 pub mod proto {

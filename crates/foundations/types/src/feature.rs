@@ -128,6 +128,10 @@ features! {
     ScopedKeyRules = Version(10),
     /// Searches and plans can select invocations by the time of their creation.
     TimeFilters = Version(10),
+    /// An invocation keeps the code version with which it began, and only the engine can set the header that has it.
+    CodeVersions = Version(11),
+    /// A call records that its caller runs on a standby, so that other calls stay away from unreleased code.
+    StandbyCalls = Version(11),
     /// Metadata servers store their values with bincode.
     MetadataBincode = Announced("metadata-format-2"),
     /// The write-ahead logs of log servers have salted checksums.

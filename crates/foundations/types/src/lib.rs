@@ -3,6 +3,7 @@
 //! These are plain values. Except for the parsers, nothing here can fail, wait or log. Start at
 //! [`InvocationId`] for the IDs that clients see, and at [`Lsn`] for log positions.
 
+mod code_version;
 mod codec;
 pub mod concurrency;
 mod concurrency_scope;
@@ -20,6 +21,7 @@ mod time;
 mod trace;
 mod waiting;
 
+pub use code_version::{CodeVersion, CodeVersionError};
 pub use codec::IdError;
 pub use concurrency_scope::{ConcurrencyScope, LimitKeyError, NameError, check_name, parse_limit_key};
 pub use error_chain::error_chain;

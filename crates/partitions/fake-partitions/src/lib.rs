@@ -448,6 +448,7 @@ fn completed(partition: PartitionId, id: InvocationId, finished: &Finished) -> I
         retry_count: 0,
         next_retry_at: None,
         restarted_as: None,
+        code_version: None,
         last_failure: None,
         outcome: Some(finished.outcome.clone()),
     }

@@ -101,7 +101,8 @@ pub async fn wake(client: &PartitionClient, inspected: &Inspected) -> Result<boo
 }
 
 impl Inspected {
-    /// The journal with everything else that a replay needs. Requires [`Detail::Entries`].
+    /// The journal as an attempt would send it, with everything else that a replay needs.
+    /// Requires [`Detail::Entries`].
     pub fn recording(&self) -> Result<Recording, NoRecording> {
         let Stored { info, row, .. } = &self.stored;
         if self.journal.is_empty() && row.status() == Status::Completed {
@@ -112,6 +113,10 @@ impl Inspected {
         }
         let protocol = row.pinned.as_ref().and_then(|pinned| pinned.protocol.try_into().ok());
         let (awakeable_owner, run) = awakeable_owner(&info.id, row);
+        let mut journal = self.journal.clone();
+        if let (Some(version), Some(input)) = (info.code_version, journal.first_mut()) {
+            input.set_code_version(version);
+        }
         Ok(Recording {
             id: info.id,
             awakeable_owner,
@@ -125,7 +130,7 @@ impl Inspected {
             scope: row.concurrency_scope.as_ref().map(|scoped| scoped.scope.clone()),
             limit_key: row.concurrency_scope.as_ref().and_then(|scoped| scoped.limit_key.clone()),
             idempotency_key: row.idempotency_key.clone(),
-            journal: self.journal.clone(),
+            journal,
         })
     }
 

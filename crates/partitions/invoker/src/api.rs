@@ -10,10 +10,11 @@ use std::time::Duration;
 
 use abide_memory::Reservation;
 use abide_pacing::LimitedPlace;
-use abide_schema::Retention;
+use abide_schema::{Caller, Retention};
 use abide_service_protocol::{Await, Failure, RawEntry};
 use abide_types::{
-    DeploymentId, HandlerKind, InvocationId, InvocationTarget, RunTag, STREAMS_SERVICE, Sent, ServiceKind, TraceContext,
+    CodeVersion, DeploymentId, HandlerKind, InvocationId, InvocationTarget, RunTag, STREAMS_SERVICE, Sent, ServiceKind,
+    TraceContext,
 };
 use bytes::Bytes;
 use tokio::sync::mpsc;
@@ -22,13 +23,22 @@ use tokio::sync::mpsc;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct AttemptId(pub u64);
 
-/// The deployment and protocol version to which an invocation is bound once an entry is stored.
+/// The deployment and the versions to which an invocation is bound once an entry is stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PinnedDeployment {
     /// The deployment.
     pub deployment: DeploymentId,
     /// The service protocol version, 5 to 8.
     pub protocol: u16,
+    /// The version that the service had at the invocation's first deployment, if any.
+    pub code_version: Option<CodeVersion>,
+}
+
+impl PinnedDeployment {
+    /// What the entries of the attempt `origin` are bound to.
+    pub(crate) fn of(origin: &abide_orphans::Origin) -> Self {
+        Self { deployment: origin.deployment, protocol: origin.protocol, code_version: origin.code_version }
+    }
 }
 
 /// A value whose only purpose is the effect of dropping it.
@@ -83,6 +93,8 @@ pub struct Attempt {
     pub assignment: Option<abide_orphans::Assignment>,
     /// Whether an earlier attempt may still run at a runner that was absent when the leader looked for it.
     pub may_have_orphan: bool,
+    /// Decides whether an invocation that is not pinned can run on a standby.
+    pub caller: Caller,
 }
 
 /// The value of a journal entry that is not kept in memory, but read piece by piece while it is sent.
@@ -145,10 +157,10 @@ pub enum ToAttempt {
         /// The value, if there is one.
         value: Option<Bytes>,
     },
-    /// The queue is full, and further messages are lost. The attempt ends its request, so that the handler finishes its
-    /// step and suspends. The next attempt finds the notifications in the journal.
+    /// The queue is full, and further messages are lost. The attempt winds its request down, so that the handler finishes
+    /// its steps and suspends. The next attempt finds the notifications in the journal.
     Overflow,
-    /// The leader steps down. The attempt ends its request, and its further effects are kept for the next leader.
+    /// The leader steps down. The attempt winds its request down, and its further effects are kept for the next leader.
     StepDown,
     /// The attempt counts against limits on concurrency. It suspends if its place is needed while its handler waits only
     /// for a call, a promise, an awakeable or a signal.
@@ -273,6 +285,8 @@ pub struct ResolvedTarget {
     pub target: InvocationTarget,
     /// How long the callee's result and journal are retained.
     pub retention: Retention,
+    /// The caller's deployment, if that is a standby which was never released. Boxed, because few calls have one.
+    pub standby: Option<Box<DeploymentId>>,
 }
 
 impl ResolvedTarget {
@@ -286,7 +300,7 @@ impl ResolvedTarget {
             handler_kind: HandlerKind::Shared,
         };
         let retention = Retention { completion: Duration::ZERO, journal: Duration::ZERO };
-        Self { target, retention }
+        Self { target, retention, standby: None }
     }
 }
 

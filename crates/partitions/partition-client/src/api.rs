@@ -9,8 +9,8 @@ pub use abide_service_protocol::Outcome;
 use abide_state_machine::proto as state;
 pub use abide_state_machine::{OperateOutcome, RestartOutcome, ScheduleOutcome};
 use abide_types::{
-    ConcurrencyScope, DeploymentId, InvocationId, InvocationTarget, PartitionId, ServiceKind, SubscriptionId,
-    Timestamp, TraceContext,
+    CodeVersion, ConcurrencyScope, DeploymentId, InvocationId, InvocationTarget, PartitionId, ServiceKind,
+    SubscriptionId, Timestamp, TraceContext,
 };
 use bytes::Bytes;
 
@@ -316,6 +316,8 @@ pub struct InvocationInfo {
     pub execute_at: Option<Timestamp>,
     /// The deployment to which the invocation is pinned.
     pub deployment: Option<DeploymentId>,
+    /// The code version with which it began. `None` if its service had none, or if it is not pinned yet.
+    pub code_version: Option<CodeVersion>,
     /// Number of entries in its journal.
     pub journal_length: u32,
     /// Number of failed attempts since the last stored entry. Only the leader knows it.

@@ -8,8 +8,9 @@ mod summary;
 mod time;
 
 use abide_rpc::proto::partition as wire;
+use abide_schema::Caller;
 use abide_state_machine::proto::{self as state, command::Kind as Command};
-use abide_types::{DeploymentId, InvocationId, InvocationTarget, PartitionId, Timestamp};
+use abide_types::{CodeVersion, DeploymentId, InvocationId, InvocationTarget, PartitionId, Timestamp};
 use bytes::Bytes;
 use prost::Message as _;
 
@@ -339,7 +340,11 @@ fn info_to_wire(info: InvocationInfo) -> wire::Info {
         execute_at: info.execute_at.map_or(0, |at| at.0),
         idempotency_key: info.idempotency_key,
         invoked_by: info.invoked_by.map_or_else(Bytes::new, Bytes::from),
-        pinned: info.deployment.map(|deployment| state::Pinned { deployment: deployment.into(), protocol: 0 }),
+        pinned: info.deployment.map(|deployment| state::Pinned {
+            deployment: deployment.into(),
+            protocol: 0,
+            code_version: info.code_version.map_or(0, CodeVersion::get),
+        }),
         journal_length: info.journal_length,
         restarted_as: info.restarted_as.map_or_else(Bytes::new, Bytes::from),
         outcome: info.outcome.map(abide_state_machine::outcome_to_stored),
@@ -394,6 +399,7 @@ pub fn describe(
         modified_at: Timestamp(invocation.modified_at),
         execute_at: some_time(invocation.execute_at),
         deployment: invocation.pinned.as_ref().and_then(deployment_of),
+        code_version: invocation.pinned.as_ref().and_then(|pinned| CodeVersion::new(pinned.code_version)),
         journal_length: invocation.journal_length,
         restarted_as: InvocationId::from_bytes(&invocation.restarted_as),
         retry_count: 0,
@@ -415,6 +421,15 @@ fn tenant_of_nested_call(id: InvocationId, target: &InvocationTarget, row: &stat
 /// The pinned deployment; `None` if its id is malformed.
 pub fn deployment_of(pinned: &state::Pinned) -> Option<DeploymentId> {
     DeploymentId::from_bytes(&pinned.deployment)
+}
+
+/// Where an invocation comes from. `records_standby` says that its partition is known to have `Feature::StandbyCalls`.
+pub fn caller_of(row: &state::Invocation, records_standby: bool) -> Caller {
+    match row.standby.as_ref().and_then(|standby| DeploymentId::from_bytes(&standby.deployment)) {
+        Some(standby) => Caller::Standby(standby),
+        None if records_standby || row.invoked_by.is_empty() => Caller::Released,
+        None => Caller::Unknown,
+    }
 }
 
 #[cfg(test)]

@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use abide_types::{DeploymentId, Epoch, InvocationId, PartitionId};
+use abide_types::{CodeVersion, DeploymentId, Epoch, InvocationId, PartitionId};
+
+/// Marks an attempt's number in the text of an [`Origin`] whose lower half is a code version.
+const HAS_CODE_VERSION: u64 = 1 << 63;
 
 /// Names an attempt. The attempts of an invocation sort from the oldest to the newest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -12,12 +15,14 @@ pub struct Origin {
     pub invocation: InvocationId,
     /// The leader and the start that the attempt works for.
     pub assignment: Assignment,
-    /// The number that its leader has given it.
+    /// The number that its leader has given it. With a code version, it is below [`Self::ATTEMPTS_MAX`].
     pub attempt: u64,
     /// Where it runs.
     pub deployment: DeploymentId,
     /// Its version of the service protocol.
     pub protocol: u16,
+    /// The code version that its handler has seen. The deployment does not tell, because it can be registered again.
+    pub code_version: Option<CodeVersion>,
 }
 
 /// A leader, and one start of an invocation.
@@ -43,36 +48,58 @@ pub enum Wanted {
 }
 
 impl Origin {
+    /// How many numbers a leader has for its attempts.
+    pub const ATTEMPTS_MAX: u64 = 1 << 31;
+
     /// Reads what [`fmt::Display`] has written. Later versions may append further fields.
     pub fn parse(text: &str) -> Option<Self> {
         let mut fields = text.split(' ');
-        Some(Self {
-            invocation: fields.next()?.parse().ok()?,
-            assignment: Assignment {
-                partition: PartitionId(fields.next()?.parse().ok()?),
-                epoch: Epoch(fields.next()?.parse().ok()?),
-                incarnation: fields.next()?.parse().ok()?,
-                start: fields.next()?.parse().ok()?,
-            },
-            attempt: fields.next()?.parse().ok()?,
-            deployment: fields.next()?.parse().ok()?,
-            protocol: fields.next()?.parse().ok()?,
-        })
+        let invocation = fields.next()?.parse().ok()?;
+        let assignment = Assignment {
+            partition: PartitionId(fields.next()?.parse().ok()?),
+            epoch: Epoch(fields.next()?.parse().ok()?),
+            incarnation: fields.next()?.parse().ok()?,
+            start: fields.next()?.parse().ok()?,
+        };
+        let (attempt, code_version) = unpack(fields.next()?.parse().ok()?);
+        let deployment = fields.next()?.parse().ok()?;
+        let protocol = fields.next()?.parse().ok()?;
+        Some(Self { invocation, assignment, attempt, deployment, protocol, code_version })
     }
 
     /// Sorts before all attempts of an invocation.
     fn first_of(invocation: InvocationId) -> Self {
         let assignment = Assignment { partition: PartitionId(0), epoch: Epoch(0), incarnation: 0, start: 0 };
-        Self { invocation, assignment, attempt: 0, deployment: DeploymentId(0), protocol: 0 }
+        Self { invocation, assignment, attempt: 0, deployment: DeploymentId(0), protocol: 0, code_version: None }
     }
 }
 
 impl fmt::Display for Origin {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { invocation, assignment, attempt, deployment, protocol } = self;
+        let Self { invocation, assignment, attempt, deployment, protocol, code_version } = self;
+        let attempt = pack(*attempt, *code_version);
         let Assignment { partition: PartitionId(partition), epoch: Epoch(epoch), incarnation, start } = assignment;
         write!(formatter, "{invocation} {partition} {epoch} {incarnation} {start} {attempt} {deployment} {protocol}")
     }
+}
+
+/// Puts a code version into the number of an attempt.
+///
+/// A runner of release 0.6.0 parses an origin and writes it again, which would drop a further field. A leader could then
+/// not tell a tail without a version from one that has lost it. To such a runner, the number has no meaning.
+fn pack(attempt: u64, code_version: Option<CodeVersion>) -> u64 {
+    let Some(version) = code_version else { return attempt };
+    assert!(attempt < Origin::ATTEMPTS_MAX, "the numbers of attempts leave room for the version");
+    HAS_CODE_VERSION | (attempt << u32::BITS) | u64::from(version.get())
+}
+
+/// Reverses [`pack`].
+fn unpack(number: u64) -> (u64, Option<CodeVersion>) {
+    if number & HAS_CODE_VERSION == 0 {
+        return (number, None);
+    }
+    let attempt = (number & !HAS_CODE_VERSION) >> u32::BITS;
+    (attempt, CodeVersion::new(number as u32))
 }
 
 impl Assignment {
@@ -108,10 +135,28 @@ mod tests {
     #[test]
     fn an_origin_survives_its_text() {
         let invocation = InvocationId::new(PartitionKey(1), [2; 16]);
-        let origin =
-            Origin { invocation, assignment: ASSIGNMENT, attempt: 9, deployment: DeploymentId(4), protocol: 7 };
+        let origin = Origin {
+            invocation,
+            assignment: ASSIGNMENT,
+            attempt: 9,
+            deployment: DeploymentId(4),
+            protocol: 7,
+            code_version: None,
+        };
         assert_eq!(Origin::parse(&origin.to_string()), Some(origin));
         assert_eq!(Origin::parse(&invocation.to_string()), None);
+    }
+
+    #[test]
+    fn a_code_version_fits_into_the_fields_that_older_runners_keep() {
+        let plain = Origin::first_of(InvocationId::new(PartitionKey(1), [2; 16]));
+        for (attempt, version) in [(0, 1), (9, 2), (Origin::ATTEMPTS_MAX - 1, u32::MAX), (1 << 40, 0)] {
+            let origin =
+                Origin { attempt, deployment: DeploymentId(4), code_version: CodeVersion::new(version), ..plain };
+            let text = origin.to_string();
+            assert_eq!(text.split(' ').count(), 8);
+            assert_eq!(Origin::parse(&text), Some(origin));
+        }
     }
 
     #[test]

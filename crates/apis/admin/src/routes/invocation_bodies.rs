@@ -1,7 +1,7 @@
 //! The JSON of invocations.
 
 use abide_partition_client::api::{InvocationInfo, Outcome};
-use abide_types::ServiceKind;
+use abide_types::{CodeVersion, ServiceKind};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -41,6 +41,9 @@ pub(super) struct InvocationBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pinned_deployment_id: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    code_version: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     restarted_as: Option<String>,
@@ -87,6 +90,7 @@ impl From<InvocationInfo> for InvocationBody {
             modified_at: time(info.modified_at),
             scheduled_start_at: info.execute_at.map(time),
             pinned_deployment_id: info.deployment.map(|id| id.to_string()),
+            code_version: info.code_version.map(CodeVersion::get),
             restarted_as: info.restarted_as.map(|id| id.to_string()),
             journal_size: info.journal_length,
             retry_count: info.retry_count,

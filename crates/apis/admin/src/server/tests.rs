@@ -328,6 +328,7 @@ fn info() -> InvocationInfo {
         retry_count: 0,
         next_retry_at: None,
         restarted_as: None,
+        code_version: None,
         last_failure: Some((500, "oh".to_owned(), Some("RT0007".to_owned()))),
         outcome: Some(Outcome::Failure(Failure::new(409, "killed"))),
     }

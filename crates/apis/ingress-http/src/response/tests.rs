@@ -224,6 +224,7 @@ fn status_of(status: InvocationStatus, outcome: Option<Outcome>) -> Response {
         retry_count: 0,
         next_retry_at: None,
         restarted_as: None,
+        code_version: None,
         last_failure: None,
         outcome,
     })

@@ -45,6 +45,7 @@ const BRIEF: Shortcut<Row> = Shortcut {
         "target_handler_name",
         "target_service_ty",
         "pinned_deployment_id",
+        "code_version",
         "journal_size",
         "journal_commands_size",
         "created_at",
@@ -555,6 +556,10 @@ fn sys_invocation() -> Vec<Column<Row>> {
     }));
     columns.push(Column::new("restarted_as", Ty::Text, |row| id_of(&row.invocation.restarted_as).into()));
     columns.push(Column::new("retries", Ty::U32, |row| Some(row.invocation.retries).filter(|count| *count > 0).into()));
+    columns.push(Column::new("code_version", Ty::U32, |row| {
+        let version = row.invocation.pinned.as_ref().map(|pinned| pinned.code_version);
+        version.filter(|version| *version > 0).into()
+    }));
     columns
 }
 

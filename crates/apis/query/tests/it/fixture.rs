@@ -127,7 +127,11 @@ fn add_attempted(rows: &mut Rows) -> (InvocationId, InvocationId) {
     let running = rows.invocation(3, &add, Status::Invoked, |row| {
         row.invoked_by = Bytes::copy_from_slice(&done.to_bytes());
         row.invoked_by_target = Some(Box::new((&greet).into()));
-        row.pinned = Some(state::Pinned { deployment: Bytes::copy_from_slice(&7u128.to_be_bytes()), protocol: 6 });
+        row.pinned = Some(state::Pinned {
+            deployment: Bytes::copy_from_slice(&7u128.to_be_bytes()),
+            protocol: 6,
+            code_version: 0,
+        });
     });
     rows.attempt(running, AttemptInfo { in_flight: true, started: 1, ..AttemptInfo::default() });
     let failing = rows.invocation(5, &target("Counter", Some("k2"), "add"), Status::Invoked, |_| ());
@@ -225,7 +229,7 @@ fn registry() -> Schema {
         id_token: None,
         protocol_type: ProtocolType::BidiStream,
         http_version: HttpVersion::Http2,
-        stream_http_11: false,
+        requests: Default::default(),
         additional_headers: BTreeMap::new(),
         metadata: BTreeMap::new(),
         created_at: Timestamp(CREATED),

@@ -8,15 +8,17 @@ use std::time::Duration;
 
 use abide_clock::{Instant, now, sleep};
 use abide_orphans::{Assignment, Origin, Verb, Wanted};
+use abide_probe::flaw::{self, Flaw};
 use abide_probe::{self as probe, Probe};
 use abide_service_protocol::legacy::ABORT_MESSAGE;
-use abide_service_protocol::{ErrorCode, Frame, FrameDecoder, MessageType, Notification, NotificationId, RawEntry};
+use abide_service_protocol::{ErrorCode, Frame, FrameDecoder, RawEntry};
 use abide_types::InvocationId;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use crate::api::{Attempt, Effect, PinnedDeployment, ToAttempt};
 use crate::attempt::handover::Reporter;
+use crate::attempt::interruptions::Interruptions;
 use crate::attempt::overlap::{Overlap, Verdict};
 use crate::attempt::plan::{Plan, plan};
 use crate::attempt::session::Session;
@@ -36,7 +38,8 @@ pub(crate) struct Hold<'a> {
     plan: Plan,
     session: Session,
     overlap: Overlap,
-    /// A handler that has received fewer notifications has missed one that [interrupts] it.
+    interruptions: Arc<Interruptions>,
+    /// A handler that has received fewer notifications has missed one of the interruptions.
     notifications_min: u32,
     /// Set if the hold continues an attempt whose tunnel has broken: that attempt, and its failure.
     broken: Option<(Origin, AttemptError)>,
@@ -81,20 +84,26 @@ pub(crate) async fn run(
 impl<'a> Hold<'a> {
     fn instead_of(shared: &'a Shared, mut attempt: Attempt, origin: &Origin, reporter: Reporter) -> Option<Self> {
         // The orphan's first entry may have pinned the invocation, but was not committed.
-        let of_orphan = PinnedDeployment { deployment: origin.deployment, protocol: origin.protocol };
+        let of_orphan = PinnedDeployment::of(origin);
         let unpinned = attempt.pinned.is_none().then_some(of_orphan);
         attempt.pinned = attempt.pinned.or(unpinned);
         let schema = shared.schema.borrow().clone();
-        let plan = Plan { unpinned, ..plan(&schema, &attempt).ok()?.0 };
+        let mut plan = Plan { unpinned, ..plan(&schema, &attempt).ok()?.0 };
+        if let Some(pin) = plan.unpinned.as_mut().filter(|_| flaw::is_planted(Flaw::TailWithoutVersion)) {
+            pin.code_version = schema.code_version_at(pin.deployment, &attempt.target.service);
+        }
+        let session = Session::new(shared, &plan, &attempt);
+        let interruptions = Arc::new(Interruptions::new(!plan.request_response, session.first_current_sleep()));
         let notifications = (1..).zip(attempt.journal.iter().filter(|entry| entry.is_notification()));
-        let interrupting = notifications.filter(|(_, entry)| interrupts(entry, plan.request_response));
+        let interrupting = notifications.filter(|(_, entry)| interruptions.includes(entry));
         Some(Self {
             shared,
             directory: shared.orphans.get()?,
             reporter,
             assignment: attempt.assignment.filter(|_| plan.can_replay)?,
             notifications_min: interrupting.last().map_or(0, |(number, _)| number),
-            session: Session::new(shared, &plan, &attempt),
+            interruptions,
+            session,
             overlap: Overlap::with_journal(attempt.journal, attempt.large_values),
             plan,
             broken: None,
@@ -117,6 +126,7 @@ impl<'a> Hold<'a> {
             reporter,
             assignment: origin.assignment,
             notifications_min: 0,
+            interruptions: Arc::new(Interruptions::new(!plan.request_response, session.first_current_sleep())),
             overlap: Overlap::with_own(session.commands()),
             session,
             plan,
@@ -134,11 +144,11 @@ impl<'a> Hold<'a> {
         aborted: &CancellationToken,
     ) {
         self.known.clone_from(&orphans);
-        let request_response = self.plan.request_response;
+        let interruptions = Arc::clone(&self.interruptions);
         let (last, verb) = tokio::select! {
             biased;
             () = aborted.cancelled() => (Effect::Released, Some(Verb::Abort)),
-            verb = until_interrupted(&mut messages, request_response) => (Effect::Released, verb),
+            verb = until_interrupted(&mut messages, &interruptions) => (Effect::Released, verb),
             (last, verb) = self.read_all(orphans) => (last, Some(verb)),
         };
         self.reporter.send(vec![last]).await;
@@ -197,6 +207,7 @@ impl<'a> Hold<'a> {
     fn fits(&self, origin: &Origin) -> bool {
         origin.deployment == self.plan.deployment
             && origin.protocol == self.plan.version.number()
+            && origin.code_version == self.plan.code_version
             && self.broken.as_ref().is_none_or(|(own, _)| own == origin)
     }
 
@@ -221,6 +232,7 @@ impl<'a> Hold<'a> {
             offset = Some(chunk.offset.saturating_add(chunk.data.len() as u64));
             decoder.push(chunk.data);
             let ended = self.take_frames(orphan, &mut decoder, &mut effects);
+            self.interruptions.ignore_sleeps_before(self.session.first_current_sleep());
             self.reporter.send(effects).await;
             // The forwarder has the same timeouts, but a runner is not trusted to keep them.
             let is_overdue = now() > self.active_at + self.plan.inactivity_timeout + self.plan.abort_timeout;
@@ -268,27 +280,15 @@ impl<'a> Hold<'a> {
 
 /// Waits for a message of the leader that ends the hold. Returns the order for the orphans, or `None` if the next leader
 /// needs them.
-async fn until_interrupted(messages: &mut mpsc::Receiver<ToAttempt>, request_response: bool) -> Option<Verb> {
+async fn until_interrupted(messages: &mut mpsc::Receiver<ToAttempt>, interruptions: &Interruptions) -> Option<Verb> {
     while let Some(message) = messages.recv().await {
         match message {
             ToAttempt::StepDown => return None,
-            ToAttempt::Notification { entry, .. } if interrupts(&entry, request_response) => return Some(Verb::Abort),
+            ToAttempt::Notification { entry, .. } if interruptions.includes(&entry) => return Some(Verb::Abort),
             // The next attempt finds the others in the journal.
             _ => {}
         }
     }
     // The invocation is paused.
     Some(Verb::Release)
-}
-
-/// Whether the handler must get a notification before its step ends: a cancellation, or a sleep, which may be a timeout.
-/// Without a stream, a sleep never interrupts a step.
-fn interrupts(entry: &RawEntry, request_response: bool) -> bool {
-    match entry.message_type() {
-        Some(MessageType::SleepCompletion) => !request_response,
-        Some(MessageType::Signal) => {
-            Notification::decode(entry).is_ok_and(|signal| signal.id == NotificationId::CANCEL)
-        }
-        _ => false,
-    }
 }

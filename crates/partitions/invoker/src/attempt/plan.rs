@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use abide_probe::flaw::{self, Flaw};
 use abide_schema::{Deployment, HttpVersion, Schema};
 use abide_service_protocol::{ErrorCode, ProtocolVersion, proto};
-use abide_types::{DeploymentId, TraceContext};
+use abide_types::{CodeVersion, DeploymentId, Feature, InvocationId, InvocationTarget, TraceContext};
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, header};
 
@@ -27,6 +28,8 @@ const HEADER_BYTES_MAX: usize = 4096;
 pub(crate) struct Plan {
     pub(crate) deployment: DeploymentId,
     pub(crate) version: ProtocolVersion,
+    /// The version that the handler sees among the headers of its input.
+    pub(crate) code_version: Option<CodeVersion>,
     /// The deployment to pin with the first entry, if the invocation is not pinned yet.
     pub(crate) unpinned: Option<PinnedDeployment>,
     pub(crate) request_response: bool,
@@ -36,6 +39,8 @@ pub(crate) struct Plan {
     pub(crate) preemptable: bool,
     pub(crate) can_replay: bool,
     pub(crate) http_version: HttpVersion,
+    /// The limit on the duration of requests that was registered with the deployment.
+    pub(crate) request_limit: Option<Duration>,
 }
 
 impl Plan {
@@ -47,6 +52,10 @@ impl Plan {
         if self.request_response { RequestType::RequestResponse } else { RequestType::Bidirectional }
     }
 }
+
+/// A retry alone does not help an invocation whose handler a registration has dropped.
+const MISSING_HANDLER_ADVICE: &str =
+    "Register the handler again, or resume the invocation with `--deployment` at a standby that has it.";
 
 /// Why an attempt could not start, and its deployment if it was known.
 pub(crate) type StartError = (AttemptError, Option<DeploymentId>);
@@ -60,32 +69,40 @@ pub(crate) fn plan<'s>(schema: &'s Schema, attempt: &Attempt) -> Result<(Plan, &
                 format!("the invocation is bound to deployment {}, which is no longer registered", pinned.deployment);
             (no_deployment(message), Some(pinned.deployment))
         })?,
-        None => schema.deployment_for(&attempt.invocation, target).and_then(|id| schema.deployment(id)).ok_or_else(
-            || {
+        None => schema
+            .deployment_for(&attempt.invocation, target, attempt.caller)
+            .and_then(|id| schema.deployment(id))
+            .ok_or_else(|| {
                 let message = format!("no deployment has the service {}", target.service);
                 (no_deployment(message), None)
-            },
-        )?,
+            })?,
     };
     let fail = |error| (error, Some(deployment.id));
     let version = version(deployment, attempt.pinned).map_err(fail)?;
     let handler = schema
         .resolve_at(deployment.id, &target.service, &target.handler)
-        .map_err(|error| fail(no_deployment(error.to_string())))?;
+        .map_err(|error| fail(no_deployment(format!("{error} {MISSING_HANDLER_ADVICE}"))))?;
     let settings = &handler.settings;
+    let code_version = match attempt.pinned {
+        Some(pinned) if !flaw::is_planted(Flaw::RegisteredVersionInEachAttempt) => pinned.code_version,
+        _ => handler.code_version.filter(|_| Feature::CodeVersions.is_in(attempt.state_machine)),
+    };
     let plan = Plan {
         deployment: deployment.id,
         version,
-        unpinned: attempt
-            .pinned
-            .is_none()
-            .then_some(PinnedDeployment { deployment: deployment.id, protocol: version.number() }),
+        code_version,
+        unpinned: attempt.pinned.is_none().then_some(PinnedDeployment {
+            deployment: deployment.id,
+            protocol: version.number(),
+            code_version,
+        }),
         request_response: !deployment.is_bidirectional() || settings.inactivity_timeout.is_zero(),
         inactivity_timeout: settings.inactivity_timeout.min(TIMEOUT_MAX),
         abort_timeout: settings.abort_timeout.clamp(ABORT_TIMEOUT_MIN, TIMEOUT_MAX),
         preemptable: settings.preemptable,
         can_replay: settings.can_replay,
         http_version: deployment.http_version,
+        request_limit: deployment.requests.limit,
     };
     Ok((plan, deployment))
 }
@@ -123,7 +140,21 @@ fn version(deployment: &Deployment, pinned: Option<PinnedDeployment>) -> Result<
 
 /// Creates the head of the request.
 pub(crate) fn request(shared: &Shared, remote: &Remote, plan: &Plan, attempt: &Attempt) -> Request<()> {
-    let target = &attempt.target;
+    let mut request = untraced_request(shared, remote, plan, attempt.invocation, &attempt.target);
+    if let Some(trace) = &attempt.trace {
+        put_trace(&trace.context, request.headers_mut());
+    }
+    request
+}
+
+/// Creates the head of a request without the headers of a trace.
+pub(crate) fn untraced_request(
+    shared: &Shared,
+    remote: &Remote,
+    plan: &Plan,
+    invocation: InvocationId,
+    target: &InvocationTarget,
+) -> Request<()> {
     let mut request = Request::new(());
     *request.method_mut() = Method::POST;
     let path = ["invoke", &target.service, &target.handler];
@@ -133,7 +164,7 @@ pub(crate) fn request(shared: &Shared, remote: &Remote, plan: &Plan, attempt: &A
     let content_type = HeaderValue::from_static(plan.version.content_type());
     headers.insert(header::CONTENT_TYPE, content_type.clone());
     headers.insert(header::ACCEPT, content_type);
-    let id = Bytes::from(attempt.invocation.to_string());
+    let id = Bytes::from(invocation.to_string());
     if let Ok(id) = HeaderValue::from_maybe_shared(id) {
         headers.insert(const { HeaderName::from_static("x-restate-invocation-id") }, id);
     }
@@ -141,9 +172,6 @@ pub(crate) fn request(shared: &Shared, remote: &Remote, plan: &Plan, attempt: &A
         && key.len() <= HEADER_BYTES_MAX
     {
         headers.insert("x-restate-service-key", key);
-    }
-    if let Some(trace) = &attempt.trace {
-        put_trace(&trace.context, headers);
     }
     if let Some(identity) = &shared.options.identity {
         identity.sign(&path, target.key.as_deref(), headers);

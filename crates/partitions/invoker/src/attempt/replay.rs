@@ -61,7 +61,8 @@ fn attempt_of(schema: &Schema, deployment: DeploymentId, recording: &Recording) 
         attempt: AttemptId(0),
         target: handler.target(recording.key.clone()),
         idempotency_key: None,
-        pinned: Some(PinnedDeployment { deployment, protocol: recording.protocol.number() }),
+        // The input of a recording already has its code version.
+        pinned: Some(PinnedDeployment { deployment, protocol: recording.protocol.number(), code_version: None }),
         journal: Vec::new(),
         large_values: BTreeMap::new(),
         state: Vec::new(),
@@ -77,6 +78,7 @@ fn attempt_of(schema: &Schema, deployment: DeploymentId, recording: &Recording) 
         runner: None,
         assignment: None,
         may_have_orphan: false,
+        caller: abide_schema::Caller::Released,
     })
 }
 

@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::task::Poll;
 
 use abide_clock::{now, sleep_until, timeout};
-use abide_dial_in::Departure;
+use abide_dial_in::{AttemptTimeouts, Departure};
 use abide_orphans::Origin;
 use abide_schema::FunctionArn;
 use abide_service_protocol::ErrorCode;
@@ -122,7 +122,7 @@ async fn close(shared: &Shared, invocation: InvocationId, mut driver: Driver<'_>
                 driver.exchange.reset(Departure::Left);
             }
         }
-        StreamEnd::Aborted => driver.exchange.reset(Departure::Left),
+        StreamEnd::Aborted => driver.exchange.reset(driver.departure),
     }
 }
 
@@ -135,6 +135,9 @@ async fn start_exchange(
 ) -> Result<Started, StartError> {
     let schema = shared.schema.borrow().clone();
     let (plan, deployment) = plan(&schema, attempt)?;
+    if let (Some(version), Some(input)) = (plan.code_version, attempt.journal.first_mut()) {
+        input.set_code_version(version);
+    }
     if !attempt.state.is_empty() {
         let is_function = FunctionArn::is_arn(&deployment.uri);
         shared.request_limits.fit_state(attempt, plan.deployment, is_function, now());
@@ -159,8 +162,12 @@ async fn start_exchange(
         }
         let mut request = request(shared, &remote, &plan, attempt);
         if remote.address.runners.is_some() {
-            let step_max = (plan.inactivity_timeout + plan.abort_timeout).as_millis() as u64;
-            request.headers_mut().insert(abide_dial_in::STEP_MAX, step_max.into());
+            let timeouts = AttemptTimeouts {
+                inactivity: plan.inactivity_timeout,
+                step_max: plan.inactivity_timeout + plan.abort_timeout,
+                request_limit: plan.request_limit,
+            };
+            timeouts.put(request.headers_mut());
             let origin = origin_of(attempt, &plan);
             let text = origin.and_then(|origin| HeaderValue::try_from(origin.to_string()).ok());
             request.headers_mut().extend(text.map(|text| (abide_dial_in::ORIGIN, text)));
@@ -201,6 +208,7 @@ fn origin_of(attempt: &Attempt, plan: &Plan) -> Option<Origin> {
         attempt: attempt.attempt.0,
         deployment: plan.deployment,
         protocol: plan.version.number(),
+        code_version: plan.code_version,
     })
 }
 

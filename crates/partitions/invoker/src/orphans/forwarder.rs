@@ -58,7 +58,7 @@ pub struct Term {
 }
 
 impl Term {
-    /// Ends the requests of the attempts, so that their handlers suspend after their running steps. Keeps what they
+    /// Winds down the requests of the attempts, so that their handlers suspend after their running steps. Keeps what they
     /// report to `effects`.
     pub fn end(self, attempts: Vec<Abandoned>, effects: mpsc::Receiver<Effects>) {
         // Without a runtime, the process is exiting.
@@ -124,7 +124,7 @@ impl Forwarder {
 
     fn keep(&self, attempt: Abandoned) {
         let running = attempt.handle.map(|AttemptHandle { guard, sender }| {
-            // A full queue ends with an overflow, which also ends the request.
+            // A full queue ends with an overflow, which has the same effect.
             let _ = sender.try_send(ToAttempt::StepDown);
             (sender, guard.disarm())
         });
@@ -165,10 +165,10 @@ impl Forwarder {
 
 impl Kept {
     fn add(&mut self, origin: &Origin, effects: Vec<Effect>, memory: &MemoryPool) {
-        let expected = PinnedDeployment { deployment: origin.deployment, protocol: origin.protocol };
+        let expected = PinnedDeployment::of(origin);
         let mut frames = BytesMut::new();
         for effect in effects {
-            // The schema can have changed between the leader's choice of a deployment and that of the attempt.
+            // The schema can have changed between the leader's choice of a pin and that of the attempt.
             if matches!(effect, Effect::Pinned(pinned) if pinned != expected) {
                 self.running = None;
                 break;

@@ -18,7 +18,7 @@ use http::{HeaderMap, Response};
 use prost::Message;
 use serde_json::json;
 use tokio::net::TcpListener;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::timeout;
 
 /// Longer than a successful test waits.
@@ -31,6 +31,8 @@ pub struct Stream {
     pub path: String,
     pub headers: HeaderMap,
     pub connection: usize,
+    /// Makes the connection send GOAWAY.
+    pub goaway: Arc<Notify>,
     body: RecvStream,
     decoder: FrameDecoder,
     respond: Option<server::SendResponse<Bytes>>,
@@ -220,12 +222,22 @@ where
     let Ok(mut h2) = builder.handshake::<_, Bytes>(socket).await else {
         return;
     };
-    while let Some(Ok((request, respond))) = h2.accept().await {
+    let goaway = Arc::new(Notify::new());
+    loop {
+        let accepted = tokio::select! {
+            accepted = h2.accept() => accepted,
+            () = goaway.notified() => {
+                h2.graceful_shutdown();
+                continue;
+            }
+        };
+        let Some(Ok((request, respond))) = accepted else { return };
         let (head, body) = request.into_parts();
         tokio::spawn(script(Stream {
             path: head.uri.path().to_owned(),
             headers: head.headers,
             connection,
+            goaway: Arc::clone(&goaway),
             body,
             decoder: FrameDecoder::new(1 << 30),
             respond: Some(respond),
@@ -291,7 +303,7 @@ impl Leader {
         change: impl FnOnce(&mut InvokerOptions),
     ) -> Self {
         let discovered = Discovered {
-            stream_http_11: Default::default(),
+            requests: Default::default(),
             uri: uri.to_owned(),
             role: None,
             id_token: None,
@@ -343,6 +355,7 @@ impl Leader {
             runner: None,
             assignment: None,
             may_have_orphan: false,
+            caller: abide_schema::Caller::Released,
             run: abide_types::RunTag::NONE,
             random_seed: 42,
             scope: None,
@@ -386,7 +399,7 @@ impl Leader {
 }
 
 pub fn pinned(protocol: u16) -> Option<PinnedDeployment> {
-    Some(PinnedDeployment { deployment: DEPLOYMENT, protocol })
+    Some(PinnedDeployment { deployment: DEPLOYMENT, protocol, code_version: None })
 }
 
 pub fn notification(index: u32, notification: Notification) -> ToAttempt {

@@ -180,6 +180,7 @@ fn of_effects(effects: &AttemptEffects) -> Value {
             "effect": "pinned",
             "deployment": deployment_of(pinned).map(|id| id.to_string()),
             "protocol": pinned.protocol,
+            "code_version": (pinned.code_version > 0).then_some(pinned.code_version),
         }),
         Some(Effect::Command(command)) => {
             let mut told = entry("command", command);

@@ -37,7 +37,7 @@ mod tests {
     fn a_brief_row_has_the_numbers_the_target_the_deployment_and_the_scope() {
         let expected = Invocation {
             target: Some(Target { service: "Shop".into(), ..Target::default() }),
-            pinned: Some(Pinned { deployment: "id".into(), protocol: 7 }),
+            pinned: Some(Pinned { deployment: "id".into(), protocol: 7, code_version: 2 }),
             concurrency_scope: Some(Box::default()),
             completed_at: 5,
             run: 9,

@@ -9,6 +9,7 @@ use abide_types::{Feature, InvocationId, InvocationTarget, Timestamp};
 use bytes::Bytes;
 use prost::Message as _;
 
+use super::code_version;
 use super::retention::{counted_until, expires_at, is_forgotten};
 use crate::action::{Action, Finished, Invoked, Queue, Reply};
 use crate::apply::Transaction;
@@ -120,6 +121,7 @@ impl Transaction<'_> {
             journal_retention_ms: invoke.journal_retention_ms,
             request_id: invoke.request_id,
             invoked_by_target: invoke.invoked_by_target,
+            standby: invoke.standby.filter(|_| self.has(Feature::StandbyCalls)),
             subscription: invoke.producer.map(|producer| producer.subscription),
             concurrency_scope: invoke.concurrency_scope,
             tenant: if self.has(Feature::InheritedTenants) { invoke.tenant } else { String::new() },
@@ -152,12 +154,12 @@ impl Transaction<'_> {
         shared: Option<Box<proto::SharedValue>>,
     ) -> Result<(), StoreError> {
         let ty = MessageType::Input.code();
-        let rest = RawEntry { ty, payload };
-        if shared.is_none() {
-            self.add_names(id, invocation, &rest.payload);
-            return self.append(id, invocation, rest).map(drop);
+        let mut input = StoredEntry { rest: RawEntry { ty, payload }, shared };
+        code_version::remove_header(self.term, &mut input);
+        if input.shared.is_none() {
+            self.add_names(id, invocation, &input.rest.payload);
+            return self.append(id, invocation, input.rest).map(drop);
         }
-        let input = StoredEntry { rest, shared };
         self.add_names(id, invocation, &input.outline().payload);
         self.append_shared(id, invocation, &input, &[]).map(drop)
     }

@@ -7,11 +7,12 @@
 //! | `waiters` | what waits for its result |
 //! | `retention` | until when it is kept after its completion |
 //! | `identity` | the random seed and the tag that distinguish two runs with the same id |
+//! | `code_version` | the version of its service's code with which it began |
 //! | `decoded`, `running` | the cache of the rows of running invocations |
 //! | `names` | the index by idempotency keys and labels |
 //! | `backlog`, `lane` | invocations that wait on disk, because the leader has no room for them |
 //! | `retries`, `events` | failed attempts, pauses and suspensions |
-//! | `trouble`, `cause` | which invocations are stuck or have failed, and why |
+//! | `trouble` | which invocations are stuck or have failed, and why |
 //! | `operations`, `cancellation`, `restart` | the commands of operators |
 //! | `repeats` | how a command that a client has sent twice takes effect once |
 //! | `awakeables` | how the answers to awakeables reach the restarts of an invocation |
@@ -21,7 +22,7 @@ pub(crate) mod awakeables;
 pub(crate) mod backlog;
 mod brief;
 pub(crate) mod cancellation;
-pub(crate) mod cause;
+pub(crate) mod code_version;
 mod continuation;
 pub(crate) mod decoded;
 pub(crate) mod events;

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use crate::action::{Action, OperateOutcome, Reply};
 use crate::apply::Transaction;
 use crate::invocations::cancellation::Canceller;
+use crate::invocations::code_version::next_pin;
 use crate::keys;
 use crate::proto::{self, Invocation, Operation, Status};
 use crate::store::StoreError;
@@ -58,7 +59,10 @@ impl Transaction<'_> {
             }
             Status::Suspended | Status::Paused => {
                 if let Some(deployment) = deployment.filter(|pinned| !pinned.deployment.is_empty()) {
-                    invocation.pinned = Some(*deployment);
+                    // An operator can have pinned the invocation before its first step, with a version that was then
+                    // rolled back. Only the steps after the input depend on the version.
+                    let earlier = invocation.pinned.as_ref().filter(|_| invocation.command_count > 1);
+                    invocation.pinned = Some(next_pin(self.term, *deployment, earlier));
                 }
                 self.start(id, &mut invocation);
                 self.save(id, &mut invocation);

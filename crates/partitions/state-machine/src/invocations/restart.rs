@@ -15,6 +15,7 @@ use crate::action::{Reply, RestartOutcome};
 use crate::apply::Transaction;
 use crate::convert::outcome_to_stored;
 use crate::invocations::awakeables::{Answers, answers_to_copy, awakeable_owner};
+use crate::invocations::code_version;
 use crate::invocations::continuation::{Reopened, completion, is_run};
 use crate::invocations::repeats::has_request;
 use crate::journal::reads::{StoredEntry, journal_rows, visit_journal};
@@ -80,6 +81,9 @@ impl Transaction<'_> {
         if let Some(awakeable) = answers.unclear.filter(|_| !restart.force) {
             return Ok(RestartOutcome::UnclearAnswer(awakeable));
         }
+        if !keeps_identity(restart) {
+            code_version::remove_header(self.term, &mut copied[0]);
+        }
         let new_id = if is_run(&old) { *id } else { new_id };
         let mut new = self.row_of_restart((id, &old), &new_id, restart);
         let waits = reopened.redirect(&mut copied, self.at.0.saturating_sub(old.completed_at));
@@ -127,7 +131,7 @@ impl Transaction<'_> {
             created_at: self.at.0,
             completion_retention_ms: old.completion_retention_ms,
             journal_retention_ms: old.journal_retention_ms,
-            pinned: restart.deployment.clone(),
+            pinned: self.pin_of_restart(old, restart),
             concurrency_scope: old.concurrency_scope.clone(),
             tenant: old.tenant.clone(),
             client: old.client.clone(),
@@ -142,9 +146,18 @@ impl Transaction<'_> {
         if let Some(plan) = restart.continuation.as_ref().filter(|plan| plan.is_repair || is_run(old)) {
             new.invoked_by = if plan.caller.is_empty() { old.invoked_by.clone() } else { plan.caller.clone() };
             new.invoked_by_target = old.invoked_by_target.clone();
+            new.standby = old.standby.clone();
             new.is_sent = old.is_sent;
         }
         new
+    }
+
+    fn pin_of_restart(&self, old: &Invocation, restart: &proto::RestartAsNew) -> Option<proto::Pinned> {
+        let kept = old.pinned.as_ref().filter(|_| keeps_identity(restart) && self.has(Feature::CodeVersions));
+        // The leader names no deployment if the original still ran at the proposal. Without a pin, the first attempt
+        // would replay the kept steps under the registered version.
+        let proposed = restart.deployment.as_ref().or(kept)?;
+        Some(code_version::next_pin(self.term, proposed.clone(), kept))
     }
 
     fn copy_entries(
@@ -185,7 +198,7 @@ fn is_repair(restart: &proto::RestartAsNew) -> bool {
     restart.continuation.as_ref().is_some_and(|plan| plan.is_repair)
 }
 
-/// Whether the restart has the random values and the awakeables of its original.
+/// Whether the restart has the random values, the awakeables and the code version of its original.
 fn keeps_identity(restart: &proto::RestartAsNew) -> bool {
     restart.from > 0 || is_repair(restart)
 }

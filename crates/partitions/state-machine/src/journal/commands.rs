@@ -17,6 +17,7 @@ use crate::action::Action;
 use crate::apply::Transaction;
 use crate::convert::outcome_to_stored;
 use crate::invocations::cancellation::calls_compensation;
+use crate::invocations::code_version::next_pin;
 use crate::journal::reads::StoredEntry;
 use crate::keys::{self, TimerKey, TimerKind};
 use crate::proto::{self, Interruption, Invocation, Sink, SinkKind, Status, attempt_effect};
@@ -56,7 +57,7 @@ impl Transaction<'_> {
             match effect.kind {
                 Some(Kind::Pinned(pinned)) => {
                     let deployment = Bytes::copy_from_slice(&pinned.deployment);
-                    invocation.pinned.get_or_insert(proto::Pinned { deployment, ..pinned });
+                    invocation.pinned.get_or_insert(next_pin(self.term, proto::Pinned { deployment, ..pinned }, None));
                 }
                 Some(Kind::Command(entry)) => {
                     self.note_progress(&mut invocation);
@@ -313,6 +314,7 @@ impl Transaction<'_> {
             concurrency_scope,
             trace,
             is_compensation,
+            standby: callee.standby.filter(|_| self.has(Feature::StandbyCalls)),
             tenant: if inherits { tenant.clone() } else { String::new() },
             ..Default::default()
         };

@@ -13,6 +13,7 @@ mod apply;
 mod awakeables;
 mod backlog;
 mod bounds;
+mod code_versions;
 mod compensations;
 mod costs;
 mod events;

@@ -15,7 +15,7 @@ const NEW: Bytes = Bytes::from_static(&[2; 16]);
 fn started(world: &mut World) -> (InvocationId, state::Move) {
     let id = world.invoke("Svc", None, "go");
     let pinned = state::AttemptEffect {
-        kind: Some(attempt_effect::Kind::Pinned(state::Pinned { deployment: OLD, protocol: 7 })),
+        kind: Some(attempt_effect::Kind::Pinned(state::Pinned { deployment: OLD, protocol: 7, code_version: 0 })),
         ..Default::default()
     };
     world.effects(&id, vec![pinned, run("a", 1)]);

@@ -16,7 +16,7 @@ fn resume_at(world: &mut World, id: &InvocationId, deployment: Bytes) -> Reply {
     let resume = state::Operate {
         id: Bytes::copy_from_slice(&id.to_bytes()),
         operation: Operation::Resume as i32,
-        deployment: Some(Box::new(state::Pinned { deployment, protocol: 6 })),
+        deployment: Some(Box::new(state::Pinned { deployment, protocol: 6, code_version: 0 })),
         ..Default::default()
     };
     world.command(id, Kind::Operate(resume))

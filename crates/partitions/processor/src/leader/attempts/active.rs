@@ -7,7 +7,7 @@ use abide_figures::Usage;
 use abide_invoker::api::{AttemptHandle, AttemptId, OutageWaiter};
 use abide_scheduler::HandlerId;
 use abide_state_machine::proto as state;
-use abide_types::{DeploymentId, Timestamp};
+use abide_types::{CodeVersion, DeploymentId, Timestamp};
 use bytes::Bytes;
 
 /// A handler counts as recovered from its last failure if it waits in an attempt that has lasted this long.
@@ -57,6 +57,8 @@ pub(crate) struct ActiveInvocation {
     /// When the last attempt started, and its deployment if known.
     pub(super) last_start_at: Option<Timestamp>,
     pub(super) deployment: Option<DeploymentId>,
+    /// The code version of the last attempt. The service can have been registered with another one since.
+    pub(super) code_version: Option<CodeVersion>,
     /// When the invocation was accepted. May be zero until an attempt has failed.
     pub(super) created_at: Timestamp,
     /// Whether a ramp has chosen the invocation's deployment.
@@ -73,8 +75,6 @@ pub(crate) struct ActiveInvocation {
     pub(super) span: u64,
     /// Whether the handler has to react to a cancellation.
     pub(super) is_cancelled: bool,
-    /// Whether the last attempt has reported anything.
-    pub(super) has_answered: bool,
     /// Whether the last attempt waits for the steps of an orphan.
     pub(super) is_held: bool,
     /// Whether an earlier attempt has lost its leader or its connection, so that its runner may still have it.
@@ -130,10 +130,10 @@ impl ActiveInvocation {
             started: 0,
             last_start_at: None,
             deployment: None,
+            code_version: None,
             created_at: Timestamp::default(),
             span: 0,
             is_cancelled: false,
-            has_answered: false,
             is_held: false,
             may_have_orphan: false,
         }

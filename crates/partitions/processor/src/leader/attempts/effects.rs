@@ -14,7 +14,7 @@ use abide_schema::{OnMaxAttempts, RetryPolicy, Schema};
 use abide_service_protocol::{Await, ErrorCode};
 use abide_state_machine::StoreError;
 use abide_state_machine::proto::{self as state, attempt_effect, command::Kind, journal_event};
-use abide_types::{DeploymentId, Feature, InvocationId, STREAMS_SERVICE, Timestamp};
+use abide_types::{CodeVersion, DeploymentId, Feature, InvocationId, STREAMS_SERVICE, Timestamp};
 use bytes::Bytes;
 use tokio::sync::watch;
 
@@ -104,7 +104,6 @@ pub(crate) fn on_effects(
     partition.deadlines.touch(Deadline::Attempts);
     partition.context.metrics.attempt_did(partition.id, &effects);
     active.usage.sent.add(effects.sent);
-    active.has_answered = true;
     let start = active.start;
     let handler = active.handler;
     let Sorted { proposed, stored, ended, replayed, failure, is_idle, is_released, reads } =
@@ -371,15 +370,18 @@ fn into_stored(effect: Effect, schema: &watch::Receiver<Arc<Schema>>) -> Result<
     use attempt_effect::Kind;
     let mut stored = state::AttemptEffect::default();
     stored.kind = Some(match effect {
-        Effect::Pinned(pinned) => {
-            Kind::Pinned(state::Pinned { deployment: pinned.deployment.into(), protocol: pinned.protocol.into() })
-        }
+        Effect::Pinned(pinned) => Kind::Pinned(state::Pinned {
+            deployment: pinned.deployment.into(),
+            protocol: pinned.protocol.into(),
+            code_version: pinned.code_version.map_or(0, CodeVersion::get),
+        }),
         Effect::Command { entry, callee, ack } => {
             stored.ack = ack;
             stored.callee = callee.map(|callee| state::Callee {
                 target: Some(state::Target::from(&callee.target)),
                 completion_retention_ms: millis(callee.retention.completion),
                 journal_retention_ms: millis(callee.retention.journal),
+                standby: callee.standby.map(|id| Box::new(state::Standby { deployment: (*id).into() })),
                 stream: (callee.target.service == STREAMS_SERVICE)
                     .then(|| Box::new(streams::check_call(&schema.borrow(), &entry))),
             });

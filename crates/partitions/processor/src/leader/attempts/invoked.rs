@@ -15,6 +15,7 @@ use std::time::Duration;
 use abide_clock::Instant;
 use abide_clock::random::HashMap;
 use abide_invoker::api::{AttemptHandle, AttemptId, OutageWaiter, ToAttempt};
+use abide_orphans::Origin;
 use abide_partition_store::PartitionStore;
 use abide_probe::{self as probe, Probe};
 use abide_scheduler::{NewEntry, NodeLoad, Scheduler};
@@ -300,9 +301,10 @@ impl Attempts {
         }
     }
 
-    /// Returns an ID that no other attempt of this term has.
+    /// Returns the ID of a new attempt. IDs repeat after two billion attempts, but only have to distinguish the
+    /// attempts of one invocation that overlap.
     pub(crate) fn next_attempt(&mut self) -> AttemptId {
-        self.next_attempt += 1;
+        self.next_attempt = (self.next_attempt + 1) % Origin::ATTEMPTS_MAX;
         AttemptId(self.next_attempt)
     }
 }

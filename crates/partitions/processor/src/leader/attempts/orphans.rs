@@ -14,10 +14,10 @@ use abide_schema::Schema;
 use abide_service_protocol::{ProtocolVersion, RawEntry};
 use abide_state_machine::proto::{self as state, Status, attempt_effect, command::Kind};
 use abide_state_machine::{StoreError, Unshared};
-use abide_types::{DeploymentId, Feature, InvocationId, InvocationTarget};
+use abide_types::{Feature, InvocationId, InvocationTarget};
 use tokio::sync::mpsc;
 
-use super::active::{Phase, Start};
+use super::active::{ActiveInvocation, Phase, Start};
 use super::invoked::Attempts;
 use super::start::{assignment, pinned_deployment, prepare, read_inputs, subjects};
 use crate::leader::partition::Partition;
@@ -69,7 +69,7 @@ fn hold(
     row: state::Invocation,
     orphans: Vec<Orphan>,
 ) -> Result<(), StoreError> {
-    let Origin { invocation: id, deployment, .. } = orphans[0].origin;
+    let Origin { invocation: id, deployment, code_version, .. } = orphans[0].origin;
     if attempts.get(&id).is_none() {
         attempts.recall(id, row.clone(), abide_clock::now(), partition.context.now());
     }
@@ -85,6 +85,7 @@ fn hold(
     };
     probe::reached(Probe::InvocationHeld);
     active.deployment = Some(deployment);
+    active.code_version = code_version;
     let attempt = prepare(partition, active, (id, number), (row, target), inputs);
     attempts.scheduler.count_as_running(&id, Some(subjects));
     attempts.began(&id, number, invoker.hold(orphans, attempt, effects.clone()));
@@ -95,7 +96,6 @@ fn hold(
 /// when the leader is dropped.
 pub(crate) fn abandon(partition: &Partition<'_>, attempts: &mut Attempts) -> Vec<Abandoned> {
     let schema = partition.context.schema.borrow().clone();
-    let outages = partition.context.invoker.invoker().map(Invoker::outages).unwrap_or_default();
     let mut candidates = unapplied_effects(partition, attempts);
     for id in attempts.attempted() {
         candidates.entry(id).or_default();
@@ -106,11 +106,10 @@ pub(crate) fn abandon(partition: &Partition<'_>, attempts: &mut Attempts) -> Vec
         let assignment = assignment(partition, active.start)?;
         let row = read_invocation(partition.store, &id).ok()??;
         let pinned = row.pinned.as_ref().and_then(pinned_deployment);
-        let PinnedDeployment { deployment, protocol } = pinned.or_else(|| expected_pin(&schema, active.deployment?))?;
+        let PinnedDeployment { deployment, protocol, code_version } =
+            pinned.or_else(|| expected_pin(&schema, active))?;
         let target = row.target.as_ref()?;
-        // The next leader may reach a deployment that this node waits for in vain.
-        let hangs = !active.has_answered && outages.iter().any(|outage| outage.deployment == deployment);
-        if hangs || !schema.can_replay(Some(deployment), &target.service, &target.handler) {
+        if !schema.can_replay(Some(deployment), &target.service, &target.handler) {
             return None;
         }
         let unapplied = restore(partition, &unapplied).ok()?;
@@ -119,7 +118,7 @@ pub(crate) fn abandon(partition: &Partition<'_>, attempts: &mut Attempts) -> Vec
             Phase::Waiting | Phase::Ending => (unused_number, None),
         };
         Some(Abandoned {
-            origin: Origin { invocation: id, assignment, attempt: attempt.0, deployment, protocol },
+            origin: Origin { invocation: id, assignment, attempt: attempt.0, deployment, protocol, code_version },
             commands: row.command_count,
             notifications: row.journal_length.saturating_sub(row.command_count),
             unapplied,
@@ -147,11 +146,12 @@ fn unapplied_effects<'a>(
     unapplied
 }
 
-/// What the first entry of an attempt at `deployment` will pin its invocation to.
-fn expected_pin(schema: &Schema, deployment: DeploymentId) -> Option<PinnedDeployment> {
+/// What the first entry of the last attempt will pin its invocation to.
+fn expected_pin(schema: &Schema, active: &ActiveInvocation) -> Option<PinnedDeployment> {
+    let deployment = active.deployment?;
     let found = schema.deployment(deployment)?;
     let version = ProtocolVersion::choose(found.min_protocol_version, found.max_protocol_version)?;
-    Some(PinnedDeployment { deployment, protocol: version.number() })
+    Some(PinnedDeployment { deployment, protocol: version.number(), code_version: active.code_version })
 }
 
 /// Turns proposed effects back into those that the attempt has reported, as far as the next leader needs them.

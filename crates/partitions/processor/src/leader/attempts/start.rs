@@ -6,12 +6,12 @@ use abide_clock::Instant;
 use abide_invoker::api::{Attempt, AttemptId, Effects, PinnedDeployment};
 use abide_memory::Reservation;
 use abide_orphans::Assignment;
-use abide_partition_client::deployment_of;
+use abide_partition_client::{caller_of, deployment_of};
 use abide_partition_store::is_corruption;
-use abide_schema::{RuleBook, Schema, StateLimits};
+use abide_schema::{Caller, RuleBook, Schema, StateLimits};
 use abide_state_machine::proto::{self as state, Status, attempt_effect, command::Kind};
 use abide_state_machine::{StoreError, StoredEntry, awakeable_owner, has_expired_state, keys, read_journal};
-use abide_types::{DeploymentId, Feature, InvocationId, InvocationTarget, Timestamp, error_chain};
+use abide_types::{CodeVersion, DeploymentId, Feature, InvocationId, InvocationTarget, Timestamp, error_chain};
 use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
@@ -109,7 +109,7 @@ fn start(
         return Ok(());
     }
     let pinned = row.pinned.as_ref().and_then(pinned_deployment);
-    let (deployment, runners) = destination(partition, &id, &target, pinned.map(|pinned| pinned.deployment));
+    let (deployment, runners) = destination(partition, &id, &target, &row, pinned.map(|pinned| pinned.deployment));
     let scheduler = &mut attempts.scheduler;
     if scheduler.has_subjects() || runners.is_some() {
         let mut subjects = subjects(scheduler.book(), &target, deployment, &row);
@@ -132,6 +132,10 @@ fn start(
     counts::attempt_started(partition.context, active, &row, &target, deployment);
     partition.context.metrics.attempt_started(partition.id);
     active.deployment = deployment;
+    active.code_version = match pinned {
+        Some(pinned) => pinned.code_version,
+        None => deployment.and_then(|deployment| partition.registered_version(deployment, &target.service)),
+    };
     let mut attempt = prepare(partition, active, (id, number), (row, target), inputs);
     attempt.may_have_orphan = std::mem::take(&mut active.may_have_orphan) && runner.is_some();
     attempt.unanswered = unanswered;
@@ -152,7 +156,6 @@ pub(super) fn prepare(
     let trace = row.trace.as_deref().and_then(|trace| spans::of_attempt(&id, trace));
     active.started += 1;
     active.last_start_at = Some(partition.context.now());
-    active.has_answered = false;
     active.is_held = false;
     active.last_awakeable = row.last_awakeable;
     active.replayed = row.journal_length;
@@ -165,6 +168,7 @@ pub(super) fn prepare(
         run,
         attempt: number,
         target,
+        caller: caller(partition, &row),
         idempotency_key: row.idempotency_key,
         pinned: row.pinned.as_ref().and_then(pinned_deployment),
         journal,
@@ -199,12 +203,17 @@ fn destination(
     partition: &Partition<'_>,
     id: &InvocationId,
     target: &InvocationTarget,
+    row: &state::Invocation,
     pinned: Option<DeploymentId>,
 ) -> (Option<DeploymentId>, Option<String>) {
     let schema = partition.context.schema.borrow();
-    let deployment = pinned.or_else(|| schema.deployment_for(id, target));
+    let deployment = pinned.or_else(|| schema.deployment_for(id, target, caller(partition, row)));
     let service = pinned.is_none().then_some(&*target.service);
     (deployment, deployment.and_then(|deployment| runners::subject_of(&schema, deployment, service)))
+}
+
+fn caller(partition: &Partition<'_>, row: &state::Invocation) -> Caller {
+    caller_of(row, Feature::StandbyCalls.is_in(partition.version))
 }
 
 /// Reads the journal and the eager state for an attempt. Returns `None` if their files are damaged.
@@ -229,7 +238,11 @@ pub(super) fn read_inputs(
 }
 
 pub(super) fn pinned_deployment(pinned: &state::Pinned) -> Option<PinnedDeployment> {
-    Some(PinnedDeployment { deployment: deployment_of(pinned)?, protocol: u16::try_from(pinned.protocol).ok()? })
+    Some(PinnedDeployment {
+        deployment: deployment_of(pinned)?,
+        protocol: u16::try_from(pinned.protocol).ok()?,
+        code_version: CodeVersion::new(pinned.code_version),
+    })
 }
 
 /// Proposes to delete the state of the invocation's object if that state has expired. Returns `true` if it did so; the

@@ -4,14 +4,14 @@
 //! is in the schema, so the leader decides that here, before it proposes the command. The state machine decides whether
 //! the invocation can be resumed or restarted at all.
 
-use abide_partition_client::Responder;
 use abide_partition_client::api::{DeploymentChoice, Unsuitable};
 use abide_partition_client::protocol::{Response, Restart};
+use abide_partition_client::{Responder, deployment_of};
 use abide_schema::Deployment;
 use abide_service_protocol::ProtocolVersion;
 use abide_state_machine::StoreError;
 use abide_state_machine::proto::{self as state, Operation, Status, command::Kind};
-use abide_types::{Feature, InvocationId};
+use abide_types::{CodeVersion, Feature, InvocationId};
 use bytes::Bytes;
 
 use crate::leader::attempts::active::ActiveInvocation;
@@ -40,7 +40,7 @@ pub(crate) fn resume(
             Status::Invoked if !is_failing => Ok(Some(state::Pinned::default())),
             // An invocation without a deployment uses the latest one anyway.
             Status::Suspended | Status::Paused | Status::Invoked => {
-                pin(partition.context, row, choice).map(|pinned| Some(pinned.unwrap_or_default()))
+                pin(partition, row, choice).map(|pinned| Some(pinned.unwrap_or_default()))
             }
             Status::Scheduled | Status::Inboxed | Status::Completed => Ok(None),
         },
@@ -88,7 +88,7 @@ pub(crate) fn restart(
     }
     let row = read_invocation(partition.store, &restart.id)?;
     let deployment = match row.filter(|row| can_restart(row, restart)) {
-        Some(row) => pin(partition.context, &row, restart.deployment),
+        Some(row) => pin(partition, &row, restart.deployment),
         None => Ok(None),
     };
     let deployment = match deployment {
@@ -111,10 +111,24 @@ pub(crate) fn restart(
     Ok(())
 }
 
+/// Adds the registered code version to the [`destination`]. The state machine decides whether the invocation takes it.
+fn pin(
+    partition: &Partition<'_>,
+    row: &state::Invocation,
+    choice: DeploymentChoice,
+) -> Result<Option<state::Pinned>, Unsuitable> {
+    let Some(pinned) = destination(partition.context, row, choice)? else {
+        return Ok(None);
+    };
+    let service = row.target.as_ref().map_or("", |target| &target.service);
+    let registered = deployment_of(&pinned).and_then(|deployment| partition.registered_version(deployment, service));
+    Ok(Some(state::Pinned { code_version: registered.map_or(0, CodeVersion::get), ..pinned }))
+}
+
 /// Returns the deployment and protocol version for the next attempt, or `None` to leave the choice to the attempt.
 /// Fails if the chosen deployment lacks the handler or the protocol version. An invocation keeps its protocol version,
 /// because its journal is written in it.
-fn pin(
+fn destination(
     context: &Context,
     row: &state::Invocation,
     choice: DeploymentChoice,
@@ -139,7 +153,7 @@ fn pin(
             .map(|version| version.number().into())
             .ok_or(Unsuitable::Unknown)?,
     };
-    Ok(Some(state::Pinned { deployment: deployment.id.into(), protocol }))
+    Ok(Some(state::Pinned { deployment: deployment.id.into(), protocol, code_version: 0 }))
 }
 
 /// Returns the protocol version if the deployment supports it.

@@ -31,7 +31,7 @@ pub(super) fn command(ty: MessageType, message: &impl prost::Message, ack: bool)
 
 /// The first effect of an attempt.
 pub(super) fn pinned() -> Effect {
-    Effect::Pinned(PinnedDeployment { deployment: DeploymentId(7), protocol: 5 })
+    Effect::Pinned(PinnedDeployment { deployment: DeploymentId(7), protocol: 5, code_version: None })
 }
 
 /// An id that contains the name.

@@ -57,7 +57,11 @@ pub fn run(name: &str, completion: u32) -> state::AttemptEffect {
 
 pub fn pin(protocol: u32) -> state::AttemptEffect {
     state::AttemptEffect {
-        kind: Some(attempt_effect::Kind::Pinned(state::Pinned { deployment: Bytes::from_static(&[7; 16]), protocol })),
+        kind: Some(attempt_effect::Kind::Pinned(state::Pinned {
+            deployment: Bytes::from_static(&[7; 16]),
+            protocol,
+            code_version: 0,
+        })),
         ..Default::default()
     }
 }
@@ -81,7 +85,7 @@ pub fn call(service: &str, key: Option<&str>, handler: &str, completion: u32) ->
             target: Some(state::Target::from(&target(service, key, handler))),
             completion_retention_ms: 1000,
             journal_retention_ms: 1000,
-            stream: None,
+            ..Default::default()
         }),
         ..command(MessageType::Call, &message)
     }
@@ -113,7 +117,7 @@ pub fn send(service: &str, key: Option<&str>, handler: &str, at: u64, completion
             target: Some(state::Target::from(&target(service, key, handler))),
             completion_retention_ms: 1000,
             journal_retention_ms: 1000,
-            stream: None,
+            ..Default::default()
         }),
         ..command(MessageType::OneWayCall, &message)
     }

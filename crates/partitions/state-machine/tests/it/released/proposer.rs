@@ -112,6 +112,10 @@ impl Proposer {
     }
 
     pub fn deployment(&self) -> state::Pinned {
-        state::Pinned { deployment: vec![self.one_of([7, 8]); 16].into(), protocol: self.one_of([5, 6, 7]) }
+        state::Pinned {
+            deployment: vec![self.one_of([7, 8]); 16].into(),
+            protocol: self.one_of([5, 6, 7]),
+            code_version: 0,
+        }
     }
 }
