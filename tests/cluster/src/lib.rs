@@ -34,6 +34,7 @@ mod timers;
 mod tool;
 pub mod under_load;
 pub mod usage;
+pub mod versions;
 
 pub use api::{Answer, Api, success};
 pub use application::Application;

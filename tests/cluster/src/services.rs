@@ -41,6 +41,8 @@ pub enum Language {
     Streams,
     /// The services of `tests/it/tenants`, in TypeScript.
     Tenants,
+    /// The services of [`crate::versions`], in TypeScript.
+    Versions,
 }
 
 impl Language {
@@ -68,6 +70,7 @@ impl Language {
                     Language::Shops => "shops.js",
                     Language::Streams => "streams.js",
                     Language::Tenants => "tenants.js",
+                    Language::Versions => "versions.js",
                     _ => "ingress.js",
                 }));
                 command

@@ -18,8 +18,9 @@ use clap::Parser;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// The percentage of a search's time that each scenario gets.
-const SHARES: [(Scenario, u32); 8] = [
-    (Scenario::Partitions, 32),
+const SHARES: [(Scenario, u32); 9] = [
+    (Scenario::Partitions, 29),
+    (Scenario::Deploys, 3),
     (Scenario::Recoveries, 10),
     (Scenario::Outages, 15),
     (Scenario::Upgrades, 3),

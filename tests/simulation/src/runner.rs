@@ -28,6 +28,8 @@ pub enum Scenario {
     Recoveries,
     /// Upgrades that are held, undone and finalized.
     Upgrades,
+    /// Rolling updates of a service at one address, which change its code version.
+    Deploys,
     /// A backup during a failover, and its restore.
     Backups,
     /// Whole nodes in three zones, which grow, restart and fail under load.
@@ -61,6 +63,7 @@ impl Scenario {
             Self::Recoveries => partitions::recoveries::run(seed),
             Self::Outages => partitions::outages::run(seed),
             Self::Upgrades => partitions::upgrades::run(seed),
+            Self::Deploys => partitions::deploys::run(seed),
             Self::Backups => partitions::scenario::run_backup(seed),
             Self::Scale => scale::run(seed, Size::SMALL, &|_| {}),
         }
@@ -76,6 +79,7 @@ impl Scenario {
             Self::Recoveries => "recoveries",
             Self::Outages => "outages",
             Self::Upgrades => "upgrades",
+            Self::Deploys => "deploys",
             Self::Backups => "backups",
             Self::Scale => "scale",
         }

@@ -1,5 +1,6 @@
 //! Tests that the data and the interfaces of released versions keep working.
 
+mod code_versions;
 mod data;
 mod grants;
 mod grown;

@@ -4,6 +4,7 @@
 
 #[cfg(target_os = "linux")]
 mod capacity;
+mod code_versions;
 mod encodings;
 mod exactly_once;
 mod outages;

@@ -52,6 +52,8 @@ struct State {
     expected: BTreeMap<Item, Option<Token>>,
     /// The items that may be in the lists.
     possible: BTreeSet<Item>,
+    /// For each process of `Checkout`, the highest code version that it knows.
+    processes: Vec<u32>,
 }
 
 impl Ledger {
@@ -151,6 +153,14 @@ impl Ledger {
         if now() + self.tolerance() < due {
             self.fail(format!("{what} came {:?} early", due - now()));
         }
+    }
+
+    pub(super) fn set_processes(&self, processes: &[u32]) {
+        self.state.lock().processes = processes.to_vec();
+    }
+
+    pub(super) fn processes(&self) -> Vec<u32> {
+        self.state.lock().processes.clone()
     }
 
     pub(super) fn leave_note(&self, token: Token, note: String) {

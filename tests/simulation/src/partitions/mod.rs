@@ -6,9 +6,11 @@
 //! the `ledger` and in `visits`. `replicas` examines the stores, and `durability` the disks and the `repository`. Start
 //! at [`scenario::run`]. [`scale`] runs the same nodes in a large cluster, and [`promises`] tests what status and
 //! commands say. [`commits`] measures calls on slow links and disks, and [`runners`] has services that dial in.
-//! [`outages`] exceed what a cluster tolerates, and [`upgrades`] are held, undone and finalized.
+//! [`outages`] exceed what a cluster tolerates, and [`upgrades`] are held, undone and finalized. [`deploys`] replace the
+//! code of a service in place.
 
 pub mod commits;
+pub mod deploys;
 mod durability;
 pub mod faults;
 pub mod lasting;

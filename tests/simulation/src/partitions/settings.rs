@@ -14,6 +14,8 @@ use crate::random::Random;
 
 /// The earlier versions of the state machine.
 const OLD_VERSIONS: [u32; 8] = [2, 3, 4, 5, 6, 7, 8, 9];
+/// Replaces the drawn version for every ninth seed. A longer list would change the version of most seeds.
+const LAST_OLD_VERSION: u32 = 10;
 
 /// The size of a cluster and the options of its nodes and services.
 #[derive(Debug, Clone)]
@@ -48,6 +50,8 @@ pub struct Settings {
     pub(super) is_timed: bool,
     /// Whether the nodes accept runners, which serve `Render`; see [`super::runners`].
     pub(super) has_runners: bool,
+    /// Whether `Checkout` is registered; see [`super::deploys`].
+    pub(super) has_deploys: bool,
     /// The number of nodes that create the cluster, if the scenario adds the others.
     pub(super) founders: Option<usize>,
     /// The `region.zone` of each node, or none.
@@ -72,6 +76,7 @@ impl Settings {
         let random = Random::new(seed, "settings");
         let has_snapshots = random.chance(0.15);
         let old_version = random.chance(0.15).then(|| random.one_of(OLD_VERSIONS));
+        let old_version = old_version.map(|drawn| if seed.is_multiple_of(9) { LAST_OLD_VERSION } else { drawn });
         Self {
             seed,
             nodes: random.one_of([3, 3, 3, 3, 3, 4, 4, 5]),
@@ -88,6 +93,7 @@ impl Settings {
             has_operators: old_version.is_none() && random.chance(0.27),
             is_timed: false,
             has_runners: false,
+            has_deploys: false,
             founders: None,
             locations: Vec::new(),
             roles: Vec::new(),
@@ -179,6 +185,7 @@ impl Settings {
             has_operators: false,
             is_timed: false,
             has_runners: false,
+            has_deploys: false,
             founders: Some(3),
             locations,
             roles: Vec::new(),

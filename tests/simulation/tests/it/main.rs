@@ -4,6 +4,7 @@
 
 mod commits;
 mod control_plane;
+mod deploys;
 mod log;
 mod outages;
 mod partitions;

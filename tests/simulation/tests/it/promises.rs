@@ -23,7 +23,7 @@ const FLAW_SEEDS: u64 = 24;
 
 /// Finds the first seed that fails with `flaw` in the way that one of `symptoms` names. It must pass without the flaw,
 /// and so must the first seeds.
-fn check(flaw: Flaw, symptoms: &[&str], run: impl Fn(u64) -> Result<(), Violation>) {
+pub fn check(flaw: Flaw, symptoms: &[&str], run: impl Fn(u64) -> Result<(), Violation>) {
     for seed in 0..CASE_SEEDS {
         assert_eq!(run(seed), Ok(()), "seed {seed}");
     }

@@ -9,7 +9,7 @@ use abide_schema::{
     Schema, ServiceChanges, register, register_standby, update_service,
 };
 use abide_service_protocol::manifest::{self, Response};
-use abide_types::{DeploymentId, Timestamp};
+use abide_types::{CodeVersion, DeploymentId, Timestamp};
 use serde_json::{Value, json};
 
 use crate::partitions::settings::Settings;
@@ -89,6 +89,9 @@ pub(crate) fn schema(settings: &Settings) -> Schema {
     if settings.has_runners {
         schema = with_deployment(&schema, settings, format!("connect://{RUNNERS}/"), of_runners());
     }
+    if settings.has_deploys {
+        schema = with_checkout(&schema, settings, 1);
+    }
     let changes = ServiceChanges { state_retention: Some(Some(RETENTION)), ..ServiceChanges::default() };
     let schema = update_service(&schema, "Session", &changes).expect("it is a virtual object");
     let changes = ServiceChanges {
@@ -106,6 +109,18 @@ pub(crate) fn with_standby(schema: &Schema, settings: &Settings, path: &str) -> 
     let uri = format!("http://{}:{}/{}{path}", ADDRESS.0, ADDRESS.1, options.id);
     let registered = register_standby(schema, discovered(settings, uri, services()), &options);
     (registered.expect("the address is new").0, options.id)
+}
+
+/// Registers `Checkout` with a code version, always at the same address. Version 1 declares none.
+pub(crate) fn with_checkout(schema: &Schema, settings: &Settings, version: u32) -> Schema {
+    let mut service = json!({"name": "Checkout", "ty": "SERVICE", "handlers": [{"name": "run"}]});
+    if version > 1 {
+        service["metadata"] = json!({CodeVersion::METADATA_KEY: version.to_string()});
+    }
+    let uri = format!("http://{}:{}/checkout/", ADDRESS.0, ADDRESS.1);
+    let options = RegisterOptions { force: true, ..options(schema) };
+    let registered = register(schema, discovered(settings, uri, json!([service])), &options);
+    registered.expect("the version is valid").0
 }
 
 /// The rules of `Scoped` and, if all nodes support such rules, of `Limited` and `Nested`.
@@ -211,7 +226,7 @@ fn discovered(settings: &Settings, uri: String, services: Value) -> Discovered {
         additional_headers: BTreeMap::new(),
         metadata: BTreeMap::new(),
         http_version: HttpVersion::Http2,
-        stream_http_11: false,
+        requests: Default::default(),
         sdk_version: None,
         manifest: manifest.expect("the manifest is constant"),
     }

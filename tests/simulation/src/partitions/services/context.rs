@@ -57,7 +57,7 @@ pub(super) struct Context {
     pub(super) step_millis: Option<[u64; 4]>,
     /// Whether the request only checks a journal. Such a replay always ends with an error at its barrier.
     is_replay: bool,
-    random: Arc<Random>,
+    pub(super) random: Arc<Random>,
     request: RecvStream,
     response: SendStream<Bytes>,
 }
@@ -142,6 +142,15 @@ impl Context {
             self.ledger.received(token, decode(&value).into());
         }
         Ok(())
+    }
+
+    /// Runs a step that returns `value`. A replay returns the value of the attempt that has stored the step.
+    pub(super) async fn remember(&mut self, name: &str, value: Bytes) -> Result<Bytes, Stop> {
+        let handle = self.vm.sys_run(name.to_owned())?.handle;
+        if let AwaitResponse::ExecuteRun(_) = self.vm.do_await(UnresolvedFuture::Single(handle))? {
+            self.vm.propose_run_completion(handle, RunExitResult::Success(value), RetryPolicy::Infinite)?;
+        }
+        self.value(handle).await
     }
 
     async fn drive(

@@ -45,6 +45,7 @@ pub(super) async fn run(handler: &str, context: &mut Context) -> Result<Bytes, S
         "Page/edit" => edit_page(context, token).await,
         "Page/read" => context.get("text").await,
         "Scoped/run" => run_scoped(context, token).await,
+        "Checkout/run" => super::checkout::run(context, token).await,
         "Echo/run" => Ok(encode(token)),
         "Steps/run" => run_three_steps(context, token).await,
         "Render/run" => render(context, token).await,
@@ -389,7 +390,7 @@ fn programs(handler: &str) -> Target {
     target("Programs", handler)
 }
 
-fn target(service: &str, handler: &str) -> Target {
+pub(super) fn target(service: &str, handler: &str) -> Target {
     Target {
         service: service.to_owned(),
         handler: handler.to_owned(),

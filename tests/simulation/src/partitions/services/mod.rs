@@ -2,6 +2,7 @@
 //! through a [`context`]. [`catalogue`] describes them to the nodes.
 
 pub(super) mod catalogue;
+mod checkout;
 mod context;
 pub(super) mod endpoint;
 pub(super) mod handlers;

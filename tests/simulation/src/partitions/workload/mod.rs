@@ -4,6 +4,7 @@
 
 mod api;
 pub(super) mod appends;
+pub(super) mod checkouts;
 pub(super) mod clients;
 pub(super) mod failovers;
 mod jobs;
