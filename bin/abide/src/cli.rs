@@ -29,7 +29,7 @@ pub(crate) use self::limits::{Limits, LimitsCommand, SetLimit, Subject};
 pub(crate) use self::path::mount_path;
 pub(crate) use self::run::Run;
 pub(crate) use self::schedules::{Apply, Schedules, SchedulesCommand, SetSchedule};
-pub(crate) use self::services::{Register, Services, ServicesCommand};
+pub(crate) use self::services::{Register, ServiceVersion, Services, ServicesCommand};
 pub(crate) use self::state::{CopyState, State};
 pub(crate) use self::streams::{Follow, Streams, StreamsCommand};
 pub(crate) use self::test::Test;
@@ -61,6 +61,8 @@ pub(crate) const ADMIN_VARIABLE: &str = "ABIDE_ADMIN_URL";
 pub(crate) const INGRESS_VARIABLE: &str = "ABIDE_INGRESS_URL";
 /// The environment variable with the access token.
 pub(crate) const TOKEN_VARIABLE: &str = "ABIDE_TOKEN";
+/// The environment variable with the connect key. The Python SDK reads the same one.
+pub(crate) const KEY_VARIABLE: &str = "RESTATE_CONNECT_KEY";
 /// The environment variable with the path of the authority of the server's certificate.
 pub(crate) const AUTHORITY_VARIABLE: &str = "ABIDE_CACERT";
 

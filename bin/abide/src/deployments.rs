@@ -1,11 +1,14 @@
 //! `abide deployments`: changes which deployments get new invocations, and removes them.
 //!
 //! Start at [`run`]. [`traffic`] has what the server says about them, and [`replays`] checks and moves invocations.
+//! [`build`] checks code that is not deployed yet.
 
+mod build;
 pub(crate) mod names;
 mod needs;
 mod prune;
 mod replays;
+mod report;
 mod traffic;
 
 use std::time::{Duration, Instant};
@@ -34,7 +37,11 @@ pub(crate) async fn run(server: &Server, options: &Deployments, cli: &Cli) -> Re
             return Ok(traffic.show(Some(&needs::load(server).await), cli.json));
         }
         Command::Check(options) => {
-            return replays::check(server, &traffic.await?, options, cli.json).await;
+            let traffic = &traffic.await?;
+            return match &options.deployment {
+                Some(name) => replays::check(server, traffic, traffic.find(name)?, options, cli).await,
+                None => build::check(server, traffic, options, cli).await,
+            };
         }
         Command::Move(options) => return replays::move_all(server, &traffic.await?, options, cli).await,
         Command::Remove { deployment, force } => {

@@ -6,12 +6,14 @@ mod trees;
 use abide_admin_types::Time;
 use abide_admin_types::incidents::{Advice, Incident, Incidents, Kind};
 use abide_input::text::shell_word;
+use abide_journal_check::rescue_advice;
 use abide_terminal::{count, json_lines, note, or_dash};
 
 use crate::cli::{Cli, Incidents as Options, Target};
 use crate::failure::Failure;
 use crate::format::ago;
 use crate::json::{WithJson, items, with_short_times};
+use crate::legacy::is_mismatch;
 use crate::server::{Server, parameters};
 use crate::services::check_names;
 
@@ -56,8 +58,11 @@ pub(crate) async fn run(server: &Server, options: &Options, cli: &Cli) -> Result
     let target = target_options(&cli.target);
     let trees = trees::examine(server, &incidents).await;
     if cli.json {
-        let lines = items(&json, "incidents").into_iter().zip(&trees);
-        return Ok(json_lines(lines.map(|(mut line, trees)| {
+        let lines = items(&json, "incidents").into_iter().zip(&incidents).zip(&trees);
+        return Ok(json_lines(lines.map(|((mut line, incident), trees)| {
+            if let Some(hint) = rescue(incident, &target) {
+                line["hint"] = hint.into();
+            }
             line["command"] = (trees.command(command) + &target).into();
             line["linked"] = trees.linked.iter().map(|linked| linked.id.clone()).collect();
             line["expires_at"] = trees.expires_at.map(|at| at.0.to_string()).into();
@@ -66,8 +71,9 @@ pub(crate) async fn run(server: &Server, options: &Options, cli: &Cli) -> Result
     }
     let blocks = incidents.iter().zip(&trees).map(|(incident, trees)| {
         let expiry = trees.expires_at.map(|at| expiry(incident, at)).unwrap_or_default();
+        let rescue = rescue(incident, &target).map(|advice| format!("  {advice}\n")).unwrap_or_default();
         format!(
-            "{}\n  {}\n{expiry}  {}: {}{target}\n",
+            "{}\n  {}\n{expiry}{rescue}  {}: {}{target}\n",
             headline(incident),
             cause(incident),
             trees.advice(advice),
@@ -158,10 +164,25 @@ fn expiry(incident: &Incident, at: Time) -> String {
     )
 }
 
+/// The way out for invocations whose journals do not fit the code of the current deployment.
+fn rescue(incident: &Incident, target: &str) -> Option<String> {
+    incident.cause.as_deref().filter(|cause| is_mismatch(cause))?;
+    let current = incident.deployments.iter().find(|deployment| deployment.current)?;
+    let advice = rescue_advice(&current.id, target);
+    match incident.advice {
+        Some(Advice::Release) => Some(advice),
+        Some(Advice::Restart) => {
+            Some(format!("{advice}; to continue the failed ones, run `{} --deployment URL{target}`", command(incident)))
+        }
+        _ => None,
+    }
+}
+
 fn advice(incident: &Incident) -> &'static str {
     match &incident.advice {
         Some(Advice::Resume) => "to continue them, run",
         Some(Advice::ResumeOnLatest) => "to continue them on the current release, run",
+        _ if rescue(incident, "").is_some() => "otherwise make the handler deterministic; then run",
         Some(Advice::Release) => "remove the cause, or register a fix or roll back; then run",
         Some(Advice::StartService) => "start the service, then run",
         Some(Advice::Restart) => "remove the cause or register a fix; then, to see the plan and repair them, run",

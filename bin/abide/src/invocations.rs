@@ -27,7 +27,6 @@ use serde_json::{Value, json};
 pub(crate) use self::details::first_line;
 pub(crate) use self::latest::{Filter, by_ids, latest};
 use self::names::{Purpose, resolve};
-pub(crate) use self::replay::request as replay_request;
 pub(crate) use self::search::Pages;
 pub(crate) use self::sentence::{advice, sentence};
 pub(crate) use self::waiting::explain;

@@ -24,6 +24,7 @@ mod limits;
 mod local;
 mod mcp;
 mod progress;
+mod replayer;
 mod run;
 mod runners;
 mod schedules;

@@ -204,6 +204,14 @@ impl Server {
         self.send(Api::Ingress, request).await
     }
 
+    /// Shows a warning, unless it was shown before.
+    pub(crate) fn warn(&self, text: &str) {
+        let mut shown = self.warnings.lock().unwrap_or_else(PoisonError::into_inner);
+        if shown.insert(text.to_owned()) {
+            note!("warning: {text}");
+        }
+    }
+
     async fn send(&self, api: Api, request: RequestBuilder) -> Result<Response, Failure> {
         let urls = match api {
             Api::Admin => &self.admin,
@@ -216,11 +224,7 @@ impl Server {
         })?;
         for warning in response.headers().get_all(WARNING) {
             let warning = String::from_utf8_lossy(warning.as_bytes());
-            let text = warning.split('"').nth(1).unwrap_or(&warning);
-            let mut shown = self.warnings.lock().unwrap_or_else(PoisonError::into_inner);
-            if shown.insert(text.to_owned()) {
-                note!("warning: {text}");
-            }
+            self.warn(warning.split('"').nth(1).unwrap_or(&warning));
         }
         if response.status().is_success() {
             Ok(response)

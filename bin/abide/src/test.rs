@@ -4,7 +4,6 @@
 //! and repeats steps. [`sleeps`] ends long waits, and [`findings`] reports the faults of handlers.
 
 mod findings;
-mod log;
 mod relay;
 mod services;
 mod sleeps;
@@ -19,7 +18,6 @@ use tokio::process::Command;
 use tokio::task::JoinSet;
 
 use self::findings::Findings;
-use self::log::ServiceLog;
 use self::relay::Relay;
 use self::services::Service;
 use crate::cli::{ADMIN_VARIABLE, INGRESS_VARIABLE, Target, Test};
@@ -27,6 +25,7 @@ use crate::dev::event::OPEN_STEP_HINT;
 use crate::dev::open_steps;
 use crate::failure::Failure;
 use crate::local::cluster::{Cluster, Layout};
+use crate::local::log::ServiceLog;
 use crate::local::process::{Process, code_of_signal, command};
 use crate::local::project::Source;
 use crate::local::signals::Signals;
@@ -76,7 +75,7 @@ pub(crate) async fn run(options: &Test) -> Result<u8, Failure> {
     let findings = session.findings.clone();
     session.stop(signal).await;
     if let Some(log) = log.filter(|_| !matches!(result, Ok(0)) || findings.has_faults()) {
-        log.show();
+        log.show("the services; `--logs` shows it while the tests run");
     }
     result.map(|code| findings.verdict(code))
 }

@@ -1,8 +1,12 @@
 //! `abide deployments`.
 
+use std::ffi::OsString;
+
 use abide_admin_types::pruning::KEEP_DEFAULT;
 use abide_input::number;
 use clap::{Args, Subcommand};
+
+use super::path::mount_path;
 
 /// Deployments and their traffic.
 #[derive(Debug, Args)]
@@ -15,9 +19,12 @@ pub(crate) struct Deployments {
 pub(crate) enum DeploymentsCommand {
     /// List deployments with their shares of new invocations, and what still needs them [default]
     List,
-    /// Replay journals against a deployment, and name the first step that differs
+    /// Replay journals against a deployment or a build, and name the first step that differs
     ///
     /// No step is executed, but code outside of steps runs. Exits with 1 unless all journals are compatible.
+    ///
+    /// With a command, it starts a build on this machine, and sends it the journals of the deployments that it would
+    /// replace. That registers nothing, and needs only the role viewer.
     Check(Check),
     /// Send all new invocations of a deployment's services to that deployment
     Promote {
@@ -60,7 +67,8 @@ pub(crate) struct Prune {
 #[derive(Debug, Args)]
 pub(crate) struct Check {
     /// Deployment to check
-    pub(crate) deployment: String,
+    #[arg(required_unless_present = "command", conflicts_with_all = ["command", "port", "path"])]
+    pub(crate) deployment: Option<String>,
     /// Replay only completed invocations, so that code outside of steps cannot disturb running ones
     #[arg(long, conflicts_with = "unfinished_only")]
     pub(crate) completed_only: bool,
@@ -70,9 +78,20 @@ pub(crate) struct Check {
     /// Pass even if some invocations are unchecked, because their handlers do not replay
     #[arg(long)]
     pub(crate) allow_unchecked: bool,
-    /// Replay only invocations of this deployment [default: all invocations of the checked deployment's services]
+    /// Replay only invocations of this deployment [default: all invocations of the checked deployment's services;
+    /// for a build, those of the current deployments of its services]
     #[arg(long, value_name = "DEPLOYMENT")]
     pub(crate) from: Option<String>,
+    /// Reach the build at this port [default: a free port in the variable PORT; on Linux, also any other port on which
+    /// it listens]
+    #[arg(long, value_parser = number::parse::<u16>)]
+    pub(crate) port: Option<u16>,
+    /// Find the handlers of the build at this path [default: /]
+    #[arg(long, value_parser = mount_path)]
+    pub(crate) path: Option<String>,
+    /// Command that starts the build to check
+    #[arg(last = true)]
+    pub(crate) command: Vec<OsString>,
 }
 
 #[derive(Debug, Args)]
@@ -100,6 +119,9 @@ pub(crate) struct Move {
     /// Move the invocations to this deployment
     #[arg(long, value_name = "DEPLOYMENT")]
     pub(crate) to: String,
+    /// Move only the invocations that are incompatible with their own deployment, because its code was replaced
+    #[arg(long)]
+    pub(crate) incompatible_only: bool,
     /// Count the invocations that would move, and move none
     #[arg(long)]
     pub(crate) dry_run: bool,

@@ -52,12 +52,15 @@ pub(super) const SERVICES: &str = "\
 Examples:
   abide services
   abide services show Greeter
-  abide services register http://localhost:9080";
+  abide services versions Greeter
+  abide services register http://localhost:9080
+  abide services register http://localhost:9080 --force --expect-version 2";
 
 pub(super) const DEPLOYMENTS: &str = "\
 A deployment is named by its id or its URL.
 
 Examples:
+  abide deployments check --unfinished-only -- node app.js
   abide services register http://localhost:9081 --standby
   abide deployments check http://localhost:9081
   abide deployments ramp http://localhost:9081 --steps 5,25,100 --every 10m

@@ -1,4 +1,4 @@
-//! The option `--path` of `abide dev`, `abide test` and `abide run`.
+//! The option `--path` of the commands that start a service.
 
 /// Parses the path at which a web framework serves the handlers. Returns it with a slash at its start and none at its
 /// end.

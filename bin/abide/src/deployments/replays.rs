@@ -1,47 +1,30 @@
-//! `abide deployments check` and `move`. They page through the invocations, and print one line for each cause.
-
-use std::cmp::Reverse;
-use std::collections::BTreeMap;
+//! `abide deployments check DEPLOYMENT` and `move`. They page through the invocations, and the server replays them.
 
 use abide_admin_types::invocations::SummarizedInvocation;
-use abide_admin_types::replays::{ReplayResult, ReplayResults};
-use abide_terminal::{count, json_lines, note, piece};
+use abide_admin_types::replays::{ReplayResult, ReplayResults, VerdictName};
+use abide_admin_types::traffic::DeploymentTraffic;
+use abide_journal_check::rescue_advice;
+use abide_terminal::{count, note};
 use abide_types::DeploymentId;
 use reqwest::Method;
 use serde_json::{Value, json};
 
+use super::report::{Counts, Report};
 use super::traffic::Shares;
 use crate::cli::{Check, Cli, Filter, Move};
 use crate::failure::{Failure, confirm};
 use crate::incidents::{move_command, target_options};
-use crate::invocations::{Pages, first_line};
-use crate::legacy;
-use crate::progress::Progress;
+use crate::invocations::Pages;
 use crate::server::{Server, route};
 
 /// The most invocations in one request.
 const BATCH: usize = 100;
-/// The most causes that are shown.
-const CAUSES_MAX: usize = 50;
 
-/// The numbers of results.
-#[derive(Default)]
-struct Counts {
-    /// Compatible and, in a move, moved.
-    passed: usize,
-    /// Compatible and completed, but the result would differ now.
-    other_results: usize,
-    incompatible: usize,
-    others: usize,
-    /// Those of the others that a move with `--force` would take.
-    awaiting: usize,
-    /// Those of the others whose handlers do not replay.
-    unchecked: usize,
+/// A request for replays or moves, without its invocations.
+struct Request {
+    path: String,
+    body: Value,
 }
-
-/// The results that have not passed, by handler, verdict and cause: their number, and the line about the first one.
-#[derive(Default)]
-struct Causes(BTreeMap<[String; 3], (usize, String)>);
 
 /// The deployment whose invocations are checked or moved.
 struct Source {
@@ -72,46 +55,36 @@ impl Source {
     }
 }
 
-pub(super) async fn check(server: &Server, traffic: &Shares, options: &Check, json: bool) -> Result<String, Failure> {
-    let candidate = traffic.find(&options.deployment)?;
+/// The invocations that the options of a check select.
+pub(super) async fn filter_of(server: &Server, traffic: &Shares, options: &Check) -> Result<Filter, Failure> {
     let status = [(options.completed_only, "completed"), (options.unfinished_only, "unfinished")];
-    let filter = Filter {
+    Ok(Filter {
         status: status.iter().find(|(is_set, _)| *is_set).map(|(_, name)| (*name).to_owned()),
         on: match &options.from {
             Some(from) => Some(Source::find(server, traffic, from).await?.id),
             None => None,
         },
         ..Filter::default()
-    };
+    })
+}
+
+pub(super) async fn check(
+    server: &Server,
+    traffic: &Shares,
+    candidate: &DeploymentTraffic,
+    options: &Check,
+    cli: &Cli,
+) -> Result<String, Failure> {
+    let filter = filter_of(server, traffic, options).await?;
     let mut all = Vec::new();
     for service in &candidate.services {
         let service = Some(service.name.clone());
         all.push(Pages::count(server, Filter { service, ..filter.clone() }).await?);
     }
-    let path = route(&["api", "v1", "deployments", &candidate.id, "replays"]);
-    let Counts { passed, other_results, incompatible, others, unchecked, .. } =
-        replay(server, &path, json!({}), all, json).await?;
-    let others = others - unchecked;
-    let mut summary = format!("{passed} compatible, {incompatible} incompatible, {others} unknown");
-    if unchecked > 0 {
-        summary += &format!(", {unchecked} unchecked");
-    }
-    if other_results > 0 {
-        summary += &format!("; {other_results} completed with a result that would differ now");
-    }
-    if incompatible + others > 0 {
-        let hint =
-            "to debug one, run `abide invocations export ID > FILE` and `abide invocations replay FILE --at URL`";
-        return Err(Failure::Negative { message: summary, hint: Some(hint.to_owned()) });
-    }
-    if unchecked > 0 && !options.allow_unchecked {
-        let hint = "test these handlers in another way, and add `--allow-unchecked`";
-        return Err(Failure::Negative { message: summary, hint: Some(hint.to_owned()) });
-    }
-    if passed + other_results + unchecked == 0 {
-        note!("nothing was checked: these services have no stored journals");
-    }
-    Ok(if json { String::new() } else { summary + "\n" })
+    let counts = replay(server, &Request::check_at(&candidate.id), None, all, cli.json).await?;
+    let has_stranded_own = counts.incompatible_from.contains(&candidate.id);
+    let advice = has_stranded_own.then(|| rescue_advice(&candidate.id, &target_options(&cli.target)));
+    counts.summary(options, advice, cli.json)
 }
 
 pub(super) async fn move_all(server: &Server, traffic: &Shares, options: &Move, cli: &Cli) -> Result<String, Failure> {
@@ -128,8 +101,9 @@ pub(super) async fn move_all(server: &Server, traffic: &Shares, options: &Move, 
     }
     let path = route(&["api", "v1", "deployments", &to.id, "moves"]);
     let body = json!({"dry_run": options.dry_run, "force": options.force, "resume": options.resume, "interrupt": options.interrupt});
+    let own_check = options.incompatible_only.then(|| Request::check_at(&from.id));
     let Counts { passed, incompatible, others, awaiting, .. } =
-        replay(server, &path, body, vec![pages], cli.json).await?;
+        replay(server, &Request { path, body }, own_check.as_ref(), vec![pages], cli.json).await?;
     let verb = if options.dry_run { "would move" } else { "moved" };
     let summary = format!("{passed} of {} {verb}", passed + incompatible + others);
     if incompatible + others > 0 {
@@ -149,7 +123,12 @@ pub(super) async fn move_all(server: &Server, traffic: &Shares, options: &Move, 
 fn force_hint(from: &str, to: &str, options: &Move, cli: &Cli) -> String {
     let command = move_command(from, to);
     let target = target_options(&cli.target);
-    let flags = [(options.interrupt, " --interrupt"), (options.resume, " --resume"), (options.dry_run, " --dry-run")];
+    let flags = [
+        (options.incompatible_only, " --incompatible-only"),
+        (options.interrupt, " --interrupt"),
+        (options.resume, " --resume"),
+        (options.dry_run, " --dry-run"),
+    ];
     let flags = String::from_iter(flags.into_iter().filter_map(|(is_set, flag)| is_set.then_some(flag)));
     format!(
         "keep their deployment running; if both versions use the same signal names and create the same awakeables in \
@@ -157,27 +136,31 @@ fn force_hint(from: &str, to: &str, options: &Move, cli: &Cli) -> String {
     )
 }
 
-/// Prints all results as JSON, or the causes of those that have not passed as text.
-async fn replay(server: &Server, path: &str, mut body: Value, all: Vec<Pages>, json: bool) -> Result<Counts, Failure> {
-    let mut progress = Progress::of(all.iter().map(|pages| pages.count).sum::<u64>());
-    let mut counts = Counts::default();
-    let mut causes = Causes::default();
+/// Sends `request` for all invocations, and reports the results. With `own_check`, only for those that fail that check.
+async fn replay(
+    server: &Server,
+    request: &Request,
+    own_check: Option<&Request>,
+    all: Vec<Pages>,
+    json: bool,
+) -> Result<Counts, Failure> {
+    let mut report = Report::new(all.iter().map(|pages| pages.count).sum(), json);
     let replayed = async {
         for mut pages in all {
             while let Some(page) = pages.next(server).await? {
-                for batch in page.chunks(BATCH) {
+                for listed in page.chunks(BATCH) {
                     // Completed invocations can have outlived their journals.
-                    let matches = batch.iter().filter(|found| found.journal_size > 0);
-                    body["invocation_ids"] = matches.clone().map(|found| found.invocation.id.clone()).collect();
-                    let ReplayResults { results } = server.persistently(Method::POST, path, Some(&body)).await?;
-                    let results = matches.zip(&results).filter(|(_, result)| result.target.is_some());
-                    for (found, result) in results.clone() {
-                        if let Some(verdict) = counts.add(result) {
-                            causes.add(&found.invocation, verdict, result);
-                        }
+                    let mut batch = Vec::from_iter(
+                        listed.iter().filter(|found| found.journal_size > 0).map(|found| &found.invocation),
+                    );
+                    report.skip(listed.len() - batch.len())?;
+                    if let Some(check) = own_check {
+                        batch = incompatible(server, check, batch, &mut report).await?;
                     }
-                    let lines = results.filter(|_| json).map(|(_, result)| json!(result));
-                    progress.add(batch.len(), &json_lines(lines))?;
+                    let results = request.send(server, &batch).await?;
+                    for (found, result) in batch.iter().zip(&results) {
+                        report.add(found, result)?;
+                    }
                 }
             }
         }
@@ -185,61 +168,42 @@ async fn replay(server: &Server, path: &str, mut body: Value, all: Vec<Pages>, j
     };
     // The causes up to an error are shown as well.
     let replayed = replayed.await;
-    if !json {
-        piece(&causes.lines()).map_err(Failure::Output)?;
-    }
+    let counts = report.finish(server)?;
     replayed.map(|()| counts)
 }
 
-impl Causes {
-    fn add(&mut self, found: &SummarizedInvocation, verdict: &str, result: &ReplayResult) {
-        let handler = format!("{}/{}", found.service, found.handler);
-        let reason = first_line(result.reason.as_deref().unwrap_or_default());
-        let line = format!("of {handler} {verdict}: {reason} (for example {})", found.id);
-        let cause = result.cause.as_deref().unwrap_or(reason);
-        let key = [handler, verdict.to_owned(), cause.to_owned()];
-        self.0.entry(key).or_insert((0, line)).0 += 1;
-    }
-
-    /// The most frequent first.
-    fn lines(self) -> String {
-        let mut causes: Vec<_> = self.0.into_values().collect();
-        causes.sort_by_key(|(number, _)| Reverse(*number));
-        let mut text = String::new();
-        for (number, line) in causes.iter().take(CAUSES_MAX) {
-            text += &format!("{} {line}\n", count(*number, "invocation"));
+/// The invocations that `check` finds incompatible. Those whose replay has failed are reported as not moved.
+async fn incompatible<'a>(
+    server: &Server,
+    check: &Request,
+    batch: Vec<&'a SummarizedInvocation>,
+    report: &mut Report,
+) -> Result<Vec<&'a SummarizedInvocation>, Failure> {
+    let results = check.send(server, &batch).await?;
+    let mut incompatible = Vec::new();
+    for (found, result) in batch.into_iter().zip(results) {
+        match result.verdict {
+            VerdictName::Incompatible => incompatible.push(found),
+            VerdictName::Unknown if !result.unchecked => {
+                let reason = result.reason.map(|reason| format!("on its own deployment, {reason}"));
+                report.add(found, &ReplayResult { moved: Some(false), reason, ..result })?;
+            }
+            _ => report.skip(1)?,
         }
-        if causes.len() > CAUSES_MAX {
-            let more = count(causes.len() - CAUSES_MAX, "further cause");
-            text += &format!("{more}; use `--json` to see each invocation\n");
-        }
-        text
     }
+    Ok(incompatible)
 }
 
-impl Counts {
-    /// Returns the verdict of a result that has not passed.
-    fn add<'a>(&mut self, result: &'a ReplayResult) -> Option<&'a str> {
-        let verdict = match (result.verdict.as_str(), result.moved) {
-            _ if result.other_result => {
-                self.other_results += 1;
-                return None;
-            }
-            ("compatible", None | Some(true)) => {
-                self.passed += 1;
-                return None;
-            }
-            ("compatible", Some(false)) => {
-                self.awaiting += usize::from(legacy::awaits_signal(result));
-                "not moved"
-            }
-            _ if result.unchecked => {
-                self.unchecked += 1;
-                "unchecked"
-            }
-            (verdict, _) => verdict,
-        };
-        *(if verdict == "incompatible" { &mut self.incompatible } else { &mut self.others }) += 1;
-        Some(verdict)
+impl Request {
+    fn check_at(deployment: &str) -> Self {
+        Self { path: route(&["api", "v1", "deployments", deployment, "replays"]), body: json!({}) }
+    }
+
+    /// Returns one result for each invocation, in their order.
+    async fn send(&self, server: &Server, batch: &[&SummarizedInvocation]) -> Result<Vec<ReplayResult>, Failure> {
+        let mut body = self.body.clone();
+        body["invocation_ids"] = batch.iter().map(|found| found.id.clone()).collect();
+        let ReplayResults { results } = server.persistently(Method::POST, &self.path, Some(&body)).await?;
+        Ok(results)
     }
 }

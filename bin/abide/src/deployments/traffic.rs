@@ -26,7 +26,7 @@ impl Shares {
         traffic.map(Self).map_err(|failure| failure.advise(404, "upgrade the server"))
     }
 
-    fn all(&self) -> &[DeploymentTraffic] {
+    pub(super) fn all(&self) -> &[DeploymentTraffic] {
         &self.0.body.deployments
     }
 

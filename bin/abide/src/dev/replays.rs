@@ -17,8 +17,8 @@ use tokio::sync::mpsc::{Receiver, Sender};
 use tokio::time::timeout;
 
 use super::event::{CallEvent, Change, Event};
-use crate::invocations::replay_request;
 use crate::local::endpoint::Endpoint;
+use crate::replayer;
 use crate::server::{Server, quote, route};
 
 /// A replay is abandoned after this time.
@@ -66,7 +66,7 @@ async fn recording(server: &Server, id: &str) -> Option<Recording> {
 
 async fn replay(endpoint: &Endpoint, recording: &Recording) -> Option<Verdict> {
     let mut probe = recording.probes().pop()?;
-    let request = replay_request(&endpoint.client().ok()?, endpoint.base(), recording);
+    let request = replayer::request(&endpoint.client().ok()?, endpoint.base(), recording);
     let request = request.body(without_barrier(&probe, recording)?);
     let mut response = request.send().await.ok()?;
     loop {

@@ -3,15 +3,15 @@
 use std::io;
 
 use abide_input::text;
-use abide_service_protocol::manifest;
-use abide_service_protocol::replay::{DECLARE_IT, HEADER, NO_REPLAY, Probe, Recording, Verdict, can_replay, failed};
-use abide_terminal::{json_lines, root_cause};
-use reqwest::{Client, ClientBuilder, Method, RequestBuilder, Response, header};
-use serde_json::{Value, json};
+use abide_journal_check::{Doubts, Facts, doubts_of};
+use abide_service_protocol::replay::{DECLARE_IT, NO_REPLAY, Recording, Verdict, can_replay, failed};
+use abide_terminal::{json_lines, note};
+use reqwest::Method;
+use serde_json::json;
 
 use crate::cli::Replay;
-use crate::clients;
 use crate::failure::Failure;
+use crate::replayer::{Replayer, RequestError};
 use crate::server::{Server, base, bytes, route};
 
 pub(super) async fn export(server: &Server, id: &str) -> Result<String, Failure> {
@@ -20,66 +20,47 @@ pub(super) async fn export(server: &Server, id: &str) -> Result<String, Failure>
     Ok(format!("{}\n", String::from_utf8_lossy(&bytes(response).await?)))
 }
 
-/// Has no timeout, because the service may stand at a breakpoint.
 pub(super) async fn replay(options: &Replay, json: bool) -> Result<String, Failure> {
     let unreadable = |source| Failure::Io { what: format!("read the export {}", options.file.display()), source };
     let content = std::fs::read(&options.file).and_then(|bytes| text::decode(&bytes));
-    let recording = Recording::from_export(&content.map_err(unreadable)?);
-    let recording = recording.map_err(|error| unreadable(io::Error::other(error)))?;
+    let export = Facts::from_export(&content.map_err(unreadable)?);
+    let (recording, facts) = export.map_err(|error| unreadable(io::Error::other(error)))?;
     let base = base(&options.at, 9080)?;
-    let mut verdict = Verdict::Compatible;
-    for probe in recording.probes() {
-        verdict = send(&base, &recording, probe).await.unwrap_or_else(|error| Verdict::Unknown(root_cause(&error)));
-        if verdict != Verdict::Compatible {
-            break;
-        }
+    let verdict = send(&base, &recording).await;
+    if let (Ok(verdict), Some(facts)) = (&verdict, &facts) {
+        warn(&recording, facts, verdict);
     }
-    report(&recording, verdict, json)
+    report(&recording, verdict.unwrap_or_else(|error| Verdict::Unknown(error.explained())), json)
 }
 
-async fn send(base: &str, recording: &Recording, mut probe: Probe<'_>) -> reqwest::Result<Verdict> {
-    let client = connect(base).await?;
-    if replays_at(&client, base, recording).await == Some(false) {
+async fn send(base: &str, recording: &Recording) -> Result<Verdict, RequestError> {
+    if recording.probes().is_empty() {
+        return Ok(Verdict::Compatible);
+    }
+    let replayer = Replayer::connect(base).await?;
+    if replays_at(&replayer, recording).await == Some(false) {
         return Ok(Verdict::Unchecked);
     }
-    let request = request(&client, base, recording).body(probe.body());
-    let mut response = request.send().await.and_then(Response::error_for_status)?;
-    loop {
-        if let Some(verdict) = probe.read(response.chunk().await?) {
-            return Ok(verdict);
-        }
-    }
+    replayer.replay(recording).await
 }
 
 /// Whether the handler replays, if the endpoint's manifest can be read and has it.
-async fn replays_at(client: &Client, base: &str, recording: &Recording) -> Option<bool> {
-    let response = client.get(format!("{base}/discover")).header(header::ACCEPT, manifest::ACCEPT).send().await.ok()?;
-    let found: Value = response.json().await.ok()?;
-    let service = found["services"].as_array()?.iter().find(|service| service["name"] == recording.service)?;
-    let handler = service["handlers"].as_array()?.iter().find(|handler| handler["name"] == recording.handler)?;
-    let [service, handler] =
-        [service, handler].map(|described| serde_json::from_value(described["metadata"].clone()).unwrap_or_default());
-    Some(can_replay(&service, &handler))
+async fn replays_at(replayer: &Replayer, recording: &Recording) -> Option<bool> {
+    let manifest = replayer.discover().await.ok()?.manifest;
+    let service = manifest.services.iter().find(|service| service.name == recording.service)?;
+    let handler = service.handlers.iter().find(|handler| handler.name == recording.handler)?;
+    Some(can_replay(&service.metadata, &handler.metadata))
 }
 
-/// The request of a replay, without its body.
-pub(crate) fn request(client: &Client, base: &str, recording: &Recording) -> RequestBuilder {
-    let path = route(&["invoke", &recording.service, &recording.handler]);
-    let content_type = recording.protocol.content_type();
-    client
-        .post(format!("{base}{path}"))
-        .header(header::CONTENT_TYPE, content_type)
-        .header(header::ACCEPT, content_type)
-        .header("x-restate-invocation-id", recording.id.to_string())
-        .header(HEADER, "true")
-}
-
-/// A client for HTTP/2 if the service has it. A harmless request finds that out, so that the handler runs only once.
-async fn connect(base: &str) -> reqwest::Result<Client> {
-    let client = clients::client([base], ClientBuilder::http2_prior_knowledge)?;
-    match client.get(format!("{base}/health")).send().await {
-        Ok(_) => Ok(client),
-        Err(_) => clients::client([base], ClientBuilder::http1_only),
+/// Says why the verdict can be wrong.
+fn warn(recording: &Recording, facts: &Facts, verdict: &Verdict) {
+    if facts.may_be_due_to_removed_header(verdict) {
+        note!("warning: the export lacks a secret header, which can be the cause of this result");
+    }
+    if *verdict == Verdict::Compatible && !facts.is_completed {
+        let mut doubts = Doubts::default();
+        doubts.add(&recording.service, &recording.handler, &doubts_of(recording, facts));
+        doubts.warnings().iter().for_each(|warning| note!("warning: {warning}"));
     }
 }
 

@@ -1,11 +1,16 @@
 //! Describes a chain of waiting invocations in one sentence. Start at [`sentence`].
 
 use abide_admin_types::waiting::{Advice, Chain, Link};
-use abide_terminal::{count, duration, inline};
+use abide_journal_check::rescue_advice;
+use abide_terminal::{count, duration, inline, one_line};
 use jiff::Timestamp;
 
 use crate::format::millis_between;
 use crate::incidents::{KEEP_ALIVE_ADVICE, TIMEOUT_ADVICE};
+use crate::legacy::is_mismatch;
+
+/// The length at which the sentence about a differing step is cut. It contains the names of two steps.
+const MISMATCH_CHARACTERS_MAX: usize = 400;
 
 /// One sentence, such as `Shop/order waits for the result of Payment/charge (inv_…), which is paused.`
 pub(crate) fn sentence(chain: &Chain, now: Timestamp) -> String {
@@ -138,11 +143,7 @@ pub(crate) fn advice(chain: &Chain) -> Option<String> {
             link.deployment.as_ref()?,
             link.latest_deployment.as_ref()?,
         ),
-        Some(Advice::Release) => format!(
-            "if the code is at fault, register a fix or run `abide deployments rollback`, and then {on_latest}; \
-             otherwise remove the cause and {}",
-            run("resume")
-        ),
+        Some(Advice::Release) => release_advice(link, &on_latest),
         Some(Advice::StartService) => {
             format!("check that its deployment runs, then {} to try again now", run("resume"))
         }
@@ -150,6 +151,11 @@ pub(crate) fn advice(chain: &Chain) -> Option<String> {
             format!("{TIMEOUT_ADVICE} `abide invocations resume {} --deployment latest --check`", link.id)
         }
         Some(Advice::RaiseKeepAlive) => format!("{KEEP_ALIVE_ADVICE} `abide invocations resume {}`", link.id),
+        Some(Advice::Restart) if link.failure.as_deref().is_some_and(is_mismatch) => format!(
+            "{}; to continue this one, run `abide invocations restart {} --repair --deployment URL`",
+            rescue_advice(link.deployment.as_deref().unwrap_or("DEPLOYMENT"), ""),
+            link.id
+        ),
         Some(Advice::Restart) => format!(
             "remove the cause or register a fix, \
              then run `abide invocations restart {} --repair` to continue its tree of calls from the failed steps",
@@ -172,6 +178,26 @@ pub(crate) fn advice(chain: &Chain) -> Option<String> {
         _ if link.waits_for == "completed" => format!("{} to see its steps", run("show")),
         _ => return None,
     })
+}
+
+/// The advice for an invocation that fails on the current deployment.
+fn release_advice(link: &Link, on_latest: &str) -> String {
+    let fix = match (&link.deployment, &link.mismatch) {
+        (Some(deployment), Some(mismatch)) => {
+            let mismatch = one_line(mismatch, MISMATCH_CHARACTERS_MAX);
+            let rescue = rescue_advice(deployment, "");
+            return format!("{mismatch}; {rescue}; otherwise make the handler deterministic, and {on_latest}");
+        }
+        (Some(deployment), None) if link.can_roll_back == Some(true) => {
+            format!("register a fix or run `abide deployments rollback {deployment}`")
+        }
+        _ => "deploy and register a fix or the earlier code".to_owned(),
+    };
+    format!(
+        "if the code is at fault, {fix}, and then {on_latest}; \
+         otherwise remove the cause and run `abide invocations resume {}`",
+        link.id
+    )
 }
 
 #[cfg(test)]
@@ -234,6 +260,15 @@ mod tests {
                 run `abide invocations cancel inv_1` to end it
             "#]],
         );
+    }
+
+    #[test]
+    fn a_rollback_is_advised_only_if_there_is_an_earlier_deployment() {
+        for is_possible in [true, false] {
+            let link = Link { deployment: Some("dp_1".into()), can_roll_back: Some(is_possible), ..Link::default() };
+            let advice = release_advice(&link, "resume it");
+            assert_eq!(advice.contains("`abide deployments rollback dp_1`"), is_possible, "{advice}");
+        }
     }
 
     #[test]

@@ -13,13 +13,11 @@ use rustix::process::Signal;
 
 use super::dialer::NodeDialer;
 use super::ports::{INTERVAL, accepts, detected_port};
-use crate::cli::{Run, Target};
+use crate::cli::{KEY_VARIABLE, Run, Target};
 use crate::failure::Failure;
 use crate::local::process::{EXIT_TIMEOUT, Process, command};
 use crate::local::signals::Signals;
 
-/// The environment variable with the connect key. The Python SDK reads the same one.
-const KEY_VARIABLE: &str = "RESTATE_CONNECT_KEY";
 /// How long the service may start before the user learns what this program waits for.
 const REMIND_AFTER: Duration = Duration::from_secs(10);
 

@@ -23,7 +23,8 @@ pub struct ReplayResult {
     #[serde(default)]
     #[schema(required = true)]
     pub other_result: bool,
-    /// Whether the journal was not sent, because the handler does not replay. The verdict is then `unknown`.
+    /// Whether the journal was not sent, because the handler does not replay. The check of a build also sets it if a
+    /// difference can be due to a secret header that the build did not get. The verdict is then `unknown`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unchecked: bool,
     /// The index in the journal of the first command that differs.
@@ -45,11 +46,17 @@ pub struct ReplayResult {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(inline, nullable = false)]
     pub obstacle: Option<MoveObstacle>,
+    /// Why an edit that no replay can see could harm this compatible, unfinished invocation. Absent if empty.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(inline)]
+    pub doubts: Vec<Doubt>,
 }
 
 names! {
     /// `unknown` if the journal was not replayed, or the replay failed.
     VerdictName { Compatible = "compatible", Incompatible = "incompatible", Unknown = "unknown" }
+    /// `signals` means that it may wait for an awakeable or a signal.
+    Doubt { Signals = "signals", UnnamedSteps = "unnamed-steps" }
     /// Why a compatible invocation was not moved.
     MoveObstacle {
         NoStep = "no-step",

@@ -62,6 +62,12 @@ pub struct Link {
     /// The first line of its last failure.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
+    /// If that failure is a journal mismatch: the first step that differs, as far as the SDK has named it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub mismatch: Option<String>,
+    /// With the advice `release`: true if a rollback would return its service to an earlier deployment.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub can_roll_back: Option<bool>,
     /// The number of its failed attempts, while it is retried.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failed_attempts: Option<u32>,

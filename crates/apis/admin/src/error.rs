@@ -9,6 +9,7 @@ use abide_input::ByteCount;
 use abide_inspection::inspect::NoRecording;
 use abide_inspection::plan::NoPlan;
 use abide_invoker::{DiscoverError, SerdesError};
+use abide_journal_check::Escape;
 use abide_metadata::DOCUMENT_BYTES_MAX;
 use abide_partition_client::api::RouteError;
 use abide_partition_client::scan::ScanError;
@@ -18,7 +19,6 @@ use abide_schema::{
 };
 use abide_service_protocol::ErrorCode;
 use abide_service_protocol::manifest::ManifestError;
-use abide_service_protocol::replay::DECLARE_IT;
 use abide_types::{AwakeableId, DeploymentId, IdError, InvocationId, SubscriptionId};
 use axum::Json;
 use axum::response::{IntoResponse, Response};
@@ -157,6 +157,12 @@ pub(crate) enum AdminError {
     RunnersUnsupported,
     #[error("cannot stream over HTTP/1.1: upgrade all nodes, then run `abidectl upgrade finalize`")]
     Http1StreamsUnsupported,
+    #[error(
+        "cannot set a request limit or turn streaming off: upgrade all nodes, then run `abidectl upgrade finalize`"
+    )]
+    RequestSettingsUnsupported,
+    #[error("cannot register the endpoint: {0}")]
+    UnexpectedCodeVersion(String),
     #[error("cannot store the change: the {content} would exceed their limit of {} MiB; {advice}", DOCUMENT_BYTES_MAX >> 20)]
     LimitReached { content: &'static str, advice: &'static str },
     #[error("the admin API has no such path; to call a handler, use the ingress at {0}")]
@@ -250,10 +256,8 @@ pub(crate) enum ReleaseError {
     Unanswered(DeploymentId, String),
     #[error("cannot replay journals at deployment {0}: checks are untested with its SDK '{1}'; use at least {2}")]
     UntestedSdk(DeploymentId, String, String),
-    #[error(
-        "the check was aborted: in the replay of {0}, the SDK sent {1}, so it may have executed a step; {DECLARE_IT}"
-    )]
-    Escaped(InvocationId, &'static str),
+    #[error(transparent)]
+    Escaped(Escape),
     #[error("cannot start the check: this node runs too many checks; retry later")]
     Busy,
     #[error("cannot export invocation {0}: {1}")]
@@ -276,8 +280,12 @@ impl AdminError {
             Self::Register(error) | Self::UpdateDeployment(UpdateDeploymentError::Register(error)) => match error {
                 RegisterError::KindChanged(_) => Code::ServiceTypeChanged,
                 RegisterError::HasTraffic(_) => Code::DeploymentHasTraffic,
-                RegisterError::ContentType { .. } | RegisterError::JsonSchema { .. } => Code::InvalidService,
+                RegisterError::CodeVersion { .. }
+                | RegisterError::VersionOfHandler { .. }
+                | RegisterError::ContentType { .. }
+                | RegisterError::JsonSchema { .. } => Code::InvalidService,
             },
+            Self::UnexpectedCodeVersion(_) => Code::UnexpectedCodeVersion,
             Self::Release(error) => error.code(),
             Self::Body(_) | Self::Path { .. } => Code::MalformedRequest,
             Self::Field { .. }
@@ -360,6 +368,7 @@ impl AdminError {
             | Self::ScopedObjectsUnsupported
             | Self::RunnersUnsupported
             | Self::Http1StreamsUnsupported
+            | Self::RequestSettingsUnsupported
             | Self::Schedule(ScheduleError::Unsupported) => Code::UpgradeNeeded,
             Self::Unavailable(_) | Self::NeedsForce => Code::NotImplemented,
             Self::Store(StoreError::Unavailable(_) | StoreError::TooManyConflicts(_))

@@ -30,7 +30,7 @@ const WARNINGS_MAX: usize = 10;
 const WARNING_CHARACTERS_MAX: usize = 300;
 
 /// Names that restrain a request. Without them, it would do what its sender wanted to prevent.
-const SAFEGUARDS: [&str; 4] = ["dry_run", "standby", "keep_private", "min_invocations"];
+const SAFEGUARDS: [&str; 5] = ["dry_run", "standby", "keep_private", "min_invocations", "expected_versions"];
 
 /// Why a body or a query cannot be read.
 #[derive(Debug)]
@@ -101,10 +101,11 @@ pub(crate) struct Warnings(Arc<Mutex<Vec<String>>>);
 impl Warnings {
     pub(crate) fn add(&self, text: &str) {
         let mut warnings = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if warnings.len() < WARNINGS_MAX {
-            let is_plain = |c: &char| (' '..='~').contains(c) && !['"', '\\'].contains(c);
-            let plain = text.chars().map(|c| Some(c).filter(is_plain).unwrap_or('?'));
-            warnings.push(plain.take(WARNING_CHARACTERS_MAX).collect());
+        let is_plain = |c: &char| (' '..='~').contains(c) && !['"', '\\'].contains(c);
+        let plain = text.chars().map(|c| Some(c).filter(is_plain).unwrap_or('?'));
+        let warning = plain.take(WARNING_CHARACTERS_MAX).collect();
+        if warnings.len() < WARNINGS_MAX && !warnings.contains(&warning) {
+            warnings.push(warning);
         }
     }
 

@@ -14,6 +14,7 @@ mod json_schema;
 mod judgement;
 mod kafka;
 mod limits;
+mod losses;
 mod notes;
 pub mod oauth;
 mod object_state;
@@ -23,6 +24,7 @@ mod payload;
 mod ramp;
 mod register;
 mod release;
+mod requests;
 mod resolved;
 mod routing;
 mod schema;
@@ -45,16 +47,19 @@ pub use limits::{
     Limits, Pattern, PatternError, Precondition, PreconditionFailed, Rule, RuleBook, RuleBookError, RuleChange,
     SubjectKind,
 };
+pub use losses::{Loss, losses};
 pub use notes::Note;
 pub use object_state::{StateExpiry, StateLimits};
 pub use payload::{ContentTypeRule, ContentTypeRuleError, InputError, InputRule, InputRules, OutputRule};
 pub use ramp::{Ramp, RampPlan};
 pub use register::{
     Discovered, RegisterError, RegisterOptions, Registered, ServiceChanges, UpdateDeploymentError, UpdateServiceError,
-    register, update_deployment, update_service,
+    declared_version, register, update_deployment, update_service,
 };
-pub use release::{TrafficError, advance_ramp, promote, register_standby, roll_back, start_ramp};
+pub use release::{TrafficError, advance_ramp, can_roll_back, promote, register_standby, roll_back, start_ramp};
+pub use requests::{RequestSettings, Streaming};
 pub use resolved::{ResolveError, ResolvedHandler, ServiceView};
+pub use routing::Caller;
 pub use schema::Schema;
 pub use settings::{
     Defaults, EagerState, HandlerSettings, OnMaxAttempts, Overrides, Retention, RetryOverrides, RetryPolicy,

@@ -91,12 +91,8 @@ pub fn roll_back(schema: &Schema, id: DeploymentId, at: Timestamp, reason: &str)
     let deployment = known(schema, id)?;
     let mut traffic = schema.traffic().clone();
     traffic.ramps.remove(&id);
-    for (name, service) in &deployment.services {
-        let others = schema.deployments().filter(|other| other.id != id);
-        let others = others.filter(|other| !schema.traffic().is_standby(other.id, name));
-        let earlier = others.filter_map(|other| other.services.get(name));
-        // The state of an object does not fit a service of another kind.
-        if earlier.max_by_key(|other| other.revision).is_some_and(|latest| latest.kind == service.kind) {
+    for name in deployment.services.keys() {
+        if can_roll_back(schema, deployment, name) {
             traffic.standby.insert((id, name.clone()));
         }
     }
@@ -105,6 +101,15 @@ pub fn roll_back(schema: &Schema, id: DeploymentId, at: Timestamp, reason: &str)
     }
     let release = release(deployment, ReleaseKind::RolledBack, at, reason);
     Ok(finish(schema, deployment.clone(), traffic, release))
+}
+
+/// Whether a rollback of `deployment` would return the service `name` to an earlier deployment.
+pub fn can_roll_back(schema: &Schema, deployment: &Deployment, name: &str) -> bool {
+    let others = schema.deployments().filter(|other| other.id != deployment.id);
+    let others = others.filter(|other| !schema.traffic().is_standby(other.id, name));
+    let earlier = others.filter_map(|other| other.services.get(name)).max_by_key(|other| other.revision);
+    // The state of an object does not fit a service of another kind.
+    earlier.zip(deployment.services.get(name)).is_some_and(|(earlier, own)| earlier.kind == own.kind)
 }
 
 /// Begins a ramp. Services that only the candidate offers become available at once, because the candidate's handlers
@@ -169,7 +174,8 @@ fn known(schema: &Schema, id: DeploymentId) -> Result<&Deployment, TrafficError>
 
 fn release(deployment: &Deployment, kind: ReleaseKind, at: Timestamp, reason: &str) -> Release {
     Release {
-        at,
+        // Routing compares the two times, which can come from the clocks of different nodes.
+        at: at.max(deployment.created_at),
         deployment: deployment.id,
         services: deployment.services.keys().cloned().collect(),
         kind,

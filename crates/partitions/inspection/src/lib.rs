@@ -16,6 +16,7 @@ pub mod explain;
 pub mod incidents;
 pub mod inspect;
 pub mod lost_calls;
+pub mod mismatch;
 mod outline;
 pub mod plan;
 pub mod search;

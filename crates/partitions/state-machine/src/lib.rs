@@ -53,6 +53,7 @@ pub mod proto {
     include!(concat!(env!("OUT_DIR"), "/abide.state.rs"));
 }
 
+pub use abide_service_protocol::cause::{CAUSE_CHARS_MAX, cause_of};
 pub use action::{
     Action, Finished, Invoked, OperateOutcome, Queue, Reply, RestartOutcome, ScheduleOutcome, Trouble, TroubleKind,
 };
@@ -64,7 +65,6 @@ pub use deletion::tallies::{CAUSES_MAX, decode_tally};
 pub use invariants::{CheckError, check_invariants};
 pub use invocations::awakeables::awakeable_owner;
 pub use invocations::backlog::read_lanes;
-pub use invocations::cause::{CAUSE_CHARS_MAX, cause_of};
 pub use invocations::events::EVENTS_MAX;
 pub use invocations::lane::LaneId;
 pub use invocations::lifecycle::{STATUSES, listed_status};

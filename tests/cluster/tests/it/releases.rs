@@ -1,8 +1,10 @@
 //! Releases versions of a workflow with `abide` while orders are in flight: an incompatible one, a buggy one, a good
 //! one.
 
+mod checks;
 mod dropped_handlers;
 mod ramps;
+mod registration;
 mod rollbacks;
 
 use std::collections::BTreeSet;

@@ -6,7 +6,9 @@ use std::sync::Arc;
 
 use abide_access::{Action, Sender};
 use abide_admin_types::invocations::{BatchOperationResult, FailedInvocationOperation, Succeeded};
+use abide_inspection::mismatch::has_mismatch;
 use abide_inspection::plan::{Planner, Repaired, Replay};
+use abide_journal_check::rescue_advice;
 use abide_partition_client::Stored;
 use abide_partition_client::api::{DeploymentChoice, InvocationInfo, OperateOutcome, Operation, RestartOptions};
 use abide_types::InvocationId;
@@ -140,13 +142,15 @@ async fn batch(
         }
         "resume" | "resume-checked" | "repair" => {
             let asked = asked(if name == "resume" { DeploymentChoice::Keep } else { DeploymentChoice::Latest })?;
+            let replays = &PlannedReplays::new(context, sender, &warnings);
             let result = if asked.is_repair {
-                repair(context, sender, ids, &asked).await
+                repair(context, sender, ids, &asked, replays).await
             } else {
-                resume(context, sender, ids, &asked, name == "resume-checked").await
+                resume(context, sender, ids, &asked, (name == "resume-checked").then_some(replays)).await
             };
             if !result.succeeded.is_empty() {
                 warn_of_other_code(&warnings, asked.deployment);
+                replays.warn_of_doubts().await;
             }
             result
         }
@@ -229,7 +233,13 @@ async fn rank(planner: &Planner<'_>, ids: &[InvocationId]) -> Result<BTreeMap<In
     Ok(planner.order(found, &|stored: &Stored| named.contains(&stored.info.id)).await?)
 }
 
-async fn repair(context: &Context, sender: &Sender, ids: Vec<InvocationId>, asked: &Asked) -> BatchOperationResult {
+async fn repair(
+    context: &Context,
+    sender: &Sender,
+    ids: Vec<InvocationId>,
+    asked: &Asked,
+    replays: &PlannedReplays<'_>,
+) -> BatchOperationResult {
     let mut results = Vec::new();
     let mut allowed = Vec::new();
     for id in ids {
@@ -242,7 +252,7 @@ async fn repair(context: &Context, sender: &Sender, ids: Vec<InvocationId>, aske
         !sender.is_limited(Action::Operate) || sender.may_in(Action::Operate, &info.target, info.tenant.as_deref())
     };
     let planner = planner_for(context, &may_change, asked.clone());
-    let repaired = planner.repair(allowed.clone(), &PlannedReplays::new(context, sender)).await;
+    let repaired = planner.repair(allowed.clone(), replays).await;
     for (id, repaired) in allowed.into_iter().zip(repaired) {
         let result = match repaired {
             Repaired::Done { root, successor, accepted } => {
@@ -266,18 +276,18 @@ async fn repair(context: &Context, sender: &Sender, ids: Vec<InvocationId>, aske
     report(results)
 }
 
+/// With `replays`, it checks each journal first.
 async fn resume(
     context: &Context,
     sender: &Sender,
     ids: Vec<InvocationId>,
     asked: &Asked,
-    is_checked: bool,
+    replays: Option<&PlannedReplays<'_>>,
 ) -> BatchOperationResult {
     let planner = &planner_for(context, &|_| true, asked.clone());
-    let replays = &PlannedReplays::new(context, sender);
     let resumed = each(vec![ids], |id| async move {
         check(context, sender, id).await?;
-        if is_checked {
+        if let Some(replays) = replays {
             check_journal(context, planner, replays, id).await?;
         }
         resume_one(context, id, asked.deployment).await?;
@@ -296,20 +306,32 @@ async fn check_journal(
     let stored = planner.read(id).await?.ok_or(AdminError::InvocationNotFound(id))?;
     let InvocationInfo { target, deployment, outcome, .. } = &stored.info;
     let destination = planner.destination(&stored);
-    let changes_code = outcome.is_none() && deployment.is_some() && *deployment != destination;
-    if !changes_code || !context.schema().can_replay(destination, &target.service, &target.handler) {
+    let can_replay = context.schema().can_replay(destination, &target.service, &target.handler);
+    let Some(own) = deployment.filter(|_| outcome.is_none() && can_replay) else {
+        return Ok(());
+    };
+    let stays = destination == Some(own);
+    let refuse = |text: String| Err(AdminError::Unchanged(format!("{target} ({id}) {text}")));
+    let reason = match planner.replay(replays, &stored).await {
+        Replay::Same | Replay::Skipped => return Ok(()),
+        Replay::Differs(difference) if stays || has_mismatch(&stored) => {
+            return refuse(format!("was not resumed: {difference}; {}", rescue_advice(&own.to_string(), "")));
+        }
+        Replay::Differs(difference) => {
+            return refuse(format!(
+                "stays on its deployment: {difference}. To continue it on the new code, run `abide invocations kill \
+                 {id}`, which also ends its callees and fails its caller, and then `abide invocations restart {id} \
+                 --repair --accept cancelled`"
+            ));
+        }
+        Replay::Impossible(reason) => format!("the replay could not run: {reason}"),
+        Replay::Untested => "replays are not tested with this SDK".to_owned(),
+        Replay::Escaped => "the handler does not replay its journal".to_owned(),
+    };
+    // A refusal would not protect it: each retry runs this code too.
+    if stays {
+        replays.warn_of_unknown(&stored, &reason);
         return Ok(());
     }
-    let unchecked = |reason: &str| format!("{reason}. To resume it unchecked, leave out `--check`");
-    let text = match planner.replay(replays, &stored).await {
-        Replay::Same | Replay::Skipped => return Ok(()),
-        Replay::Differs(difference) => format!(
-            "{difference}. To continue it on the new code, run `abide invocations kill {id}`, which also ends its \
-             callees and fails its caller, and then `abide invocations restart {id} --repair --accept cancelled`"
-        ),
-        Replay::Impossible(reason) => unchecked(&format!("the replay could not run: {reason}")),
-        Replay::Untested => unchecked("replays are not tested with this SDK"),
-        Replay::Escaped => unchecked("the handler does not replay its journal"),
-    };
-    Err(AdminError::Unchanged(format!("{target} ({id}) stays on its deployment: {text}")))
+    refuse(format!("stays on its deployment: {reason}. To resume it unchecked, leave out `--check`"))
 }

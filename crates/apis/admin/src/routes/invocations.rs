@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use abide_access::Sender;
 use abide_admin_types::invocations::RestartAsNewInvocationResponse;
+use abide_journal_check::UNSEEN_EDITS;
 use abide_partition_client::api::{
     DeploymentChoice, InvocationFilter, InvocationInfo, InvocationStatus, OperateOutcome, Operation, RestartOptions,
     RestartOutcome, ResumeError, Unsuitable,
@@ -35,9 +36,6 @@ use crate::request::{Json, Query, Warnings};
 const LIST_MAX: usize = 10_000;
 /// Number of invocations in a list for which the client sets no limit.
 const LIST_DEFAULT: usize = 1_000;
-/// The warning for each operation that continues a journal with other code.
-pub(super) const RANDOM_VALUES_UNCHECKED: &str = "values of `ctx.rand` cannot be checked: if the new code draws more or fewer random values before it generates a key, \
-    such as that of a payment, a repeated step uses another key";
 
 #[derive(OpenApi)]
 #[openapi(paths(list, get_one, delete, cancel, kill, pause, resume, purge, purge_journal, dismiss, restart_as_new))]
@@ -333,7 +331,7 @@ async fn resume(
 
 pub(super) fn warn_of_other_code(warnings: &Warnings, deployment: DeploymentChoice) {
     if deployment != DeploymentChoice::Keep {
-        warnings.add(RANDOM_VALUES_UNCHECKED);
+        warnings.add(UNSEEN_EDITS);
     }
 }
 

@@ -26,7 +26,7 @@ use crate::context::Context;
 use crate::error::{AdminError, BATCH_MAX};
 use crate::openapi::parameters::PlannedOperation;
 use crate::openapi::responses::{BadRequest, ServerError};
-use crate::request::{Json, Queries};
+use crate::request::{Json, Queries, Warnings};
 
 #[derive(OpenApi)]
 #[openapi(paths(plan_operation))]
@@ -62,6 +62,7 @@ async fn plan_operation(
     Readable(visible): Readable,
     Path(operation): Path<String>,
     Extension(sender): Extension<Sender>,
+    Extension(warnings): Extension<Warnings>,
     Queries(mut query, options): Queries<SearchQuery, PlanQuery>,
 ) -> Result<Json<Plan>, AdminError> {
     let usual = match &*operation {
@@ -87,7 +88,7 @@ async fn plan_operation(
     };
     let planner = planner_for(&context, &may_read, asked.clone());
     let is_match = |stored: &Stored| search.matches(stored);
-    let replays = PlannedReplays::new(&context, &sender);
+    let replays = PlannedReplays::new(&context, &sender, &warnings);
     let replayer = options.replay.unwrap_or(true).then_some(&replays as &dyn Replayer);
     let page = match &*operation {
         "repair" => planner.repairs(found, &is_match, replayer).await?,
@@ -99,6 +100,7 @@ async fn plan_operation(
         "cancel" | "kill" => Page { selected: planner.order(found, &is_match).await?, ..Page::default() },
         _ => Page { selected: found.iter().map(|stored| (stored.info.id, 0)).collect(), ..Page::default() },
     };
+    replays.warn_of_doubts().await;
     Ok(Json(Plan { status, matches, scopes, next, ..body(page, &asked) }))
 }
 

@@ -4,16 +4,19 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 use abide_access::{Action, Sender};
 use abide_admin_types::replays::{MoveObstacle, ReplayResult, ReplayResults, VerdictName};
 use abide_inspection::inspect::{Detail, Inspected, inspect};
-use abide_inspection::plan::{Replayer, UnreadRecording};
+use abide_inspection::plan::{ReadRecording, Replayer, UnreadRecording};
+use abide_journal_check::{
+    Doubts, Facts, HandlerType, OfferedHandler, TIMED_OUT, TIMEOUT, UNSEEN_EDITS, doubts_of, result_of,
+    verdict_without_replay,
+};
 use abide_partition_client::api::{DeploymentChoice, InvocationStatus, OperateOutcome, Operation, ResumeError};
 use abide_partition_client::{Stored, cause_of};
 use abide_schema::{Deployment, Schema};
-use abide_service_protocol::replay::{Difference, NO_REPLAY, Recording, TESTED_SDKS, Verdict, failed, is_tested};
+use abide_service_protocol::replay::{Recording, Verdict, failed, is_tested, tested_sdks};
 use abide_types::{DeploymentId, Feature, InvocationId};
 use axum::extract::{Extension, Path, State};
 use axum::response::{IntoResponse, Response};
@@ -27,7 +30,7 @@ use tokio::time::{Instant, timeout};
 use utoipa::{OpenApi, ToSchema};
 
 use super::bodies::id_in_path;
-use super::invocations::{RANDOM_VALUES_UNCHECKED, parse_id};
+use super::invocations::parse_id;
 use super::table::RouteTable;
 use crate::context::{Context, REPLAYS_MAX};
 use crate::error::{AdminError, ReleaseError};
@@ -36,9 +39,6 @@ use crate::request::{Json, Warnings};
 
 /// The invocations of one request.
 const IDS_MAX: usize = 100;
-/// The time for one replay, and that after which a request starts no more of them.
-const TIMEOUT: Duration = Duration::from_secs(30);
-const TIMED_OUT: &str = "the replay timed out after 30 seconds";
 const COMPLETED: &str = "it has completed";
 
 #[derive(OpenApi)]
@@ -126,14 +126,14 @@ async fn move_to(
     let id = id_in_path("deployment", id)?;
     let moves = run(&context, id, &body.invocation_ids, Some(&body)).await?;
     if moves.0.results.iter().any(|result| result.moved == Some(true)) {
-        warnings.add(RANDOM_VALUES_UNCHECKED);
+        warnings.add(UNSEEN_EDITS);
     }
     Ok(moves)
 }
 
 /// Export an invocation
 ///
-/// Its journal without secret headers, for `abide invocations replay`.
+/// Its journal without secret headers, for `abide invocations replay` and the check of a build.
 #[utoipa::path(
     get, path = "/api/v1/invocations/{invocation_id}/export", operation_id = "export_invocation", tag = "invocation",
     params(("invocation_id" = String, Path, description = "Id of the invocation.", example = "inv_1gdJBtdVEcM942bjcDmb1c1khoaJe11Hbz")),
@@ -142,14 +142,33 @@ async fn move_to(
 async fn export(State(context): State<Arc<Context>>, Path(id): Path<String>) -> Result<Response, AdminError> {
     let id = parse_id(&id)?;
     let inspected = inspect(context.engine.partitions(), id, Detail::Entries).await?;
-    let recording = inspected.ok_or(AdminError::InvocationNotFound(id))?.recording();
-    let mut recording = recording.map_err(|reason| ReleaseError::NoRecording(id, reason))?;
+    let inspected = inspected.ok_or(AdminError::InvocationNotFound(id))?;
+    let mut recording = inspected.recording().map_err(|reason| ReleaseError::NoRecording(id, reason))?;
+    let with_secrets = recording.journal.clone();
     context.secret_headers.remove(&mut recording.journal);
+    let first_changed = with_secrets.iter().zip(&recording.journal).position(|(stored, exported)| stored != exported);
+    let facts = Facts {
+        first_removed_header: first_changed.and_then(|index| index.try_into().ok()),
+        ..facts_of(&context.schema(), &inspected.stored, inspected.may_await_signal())
+    };
     let headers = [
         (header::CONTENT_TYPE, "application/json".to_owned()),
         (header::CONTENT_DISPOSITION, format!("attachment; filename=\"{id}.json\"")),
     ];
-    Ok((headers, recording.to_export()).into_response())
+    Ok((headers, facts.to_export(&recording)).into_response())
+}
+
+fn facts_of(schema: &Schema, Stored { info, .. }: &Stored, may_await_signal: bool) -> Facts {
+    let target = &info.target;
+    Facts {
+        is_completed: info.status == InvocationStatus::Completed,
+        is_pinned: info.deployment.is_some(),
+        handler_type: HandlerType::new(target.service_kind, target.handler_kind),
+        can_replay: schema.can_replay(info.deployment, &target.service, &target.handler),
+        may_await_signal,
+        failure_cause: info.last_failure.as_ref().map(|(_, message, _)| cause_of(message)),
+        first_removed_header: None,
+    }
 }
 
 async fn run(
@@ -167,8 +186,7 @@ async fn run(
     let deployment = schema.deployment(id).ok_or(AdminError::DeploymentNotFound(id))?;
     let sdk = deployment.sdk_version.clone().unwrap_or_else(|| "unknown".to_owned());
     if !is_tested(&sdk) {
-        let tested = TESTED_SDKS.map(|(name, [a, b, c])| format!("{name}/{a}.{b}.{c}"));
-        return Err(ReleaseError::UntestedSdk(id, sdk, tested.join(", ")).into());
+        return Err(ReleaseError::UntestedSdk(id, sdk, tested_sdks()).into());
     }
     let _permit = context.replays.requests.try_acquire().map_err(|_| ReleaseError::Busy)?;
     let check = &Check { context, schema: &schema, deployment, moves, begun: Instant::now() };
@@ -185,13 +203,28 @@ async fn run(
 pub(super) struct PlannedReplays<'a> {
     context: &'a Context,
     sender: &'a Sender,
+    warnings: &'a Warnings,
+    doubts: Mutex<Doubts>,
     /// The deployments at which a replay has timed out. The request would otherwise wait for each of their journals.
     silent: Mutex<BTreeSet<DeploymentId>>,
 }
 
 impl<'a> PlannedReplays<'a> {
-    pub(super) fn new(context: &'a Context, sender: &'a Sender) -> Self {
-        Self { context, sender, silent: Mutex::default() }
+    pub(super) fn new(context: &'a Context, sender: &'a Sender, warnings: &'a Warnings) -> Self {
+        Self { context, sender, warnings, doubts: Mutex::default(), silent: Mutex::default() }
+    }
+
+    /// Adds the doubts of all replays so far to the response.
+    pub(super) async fn warn_of_doubts(&self) {
+        for warning in self.doubts.lock().await.warnings() {
+            self.warnings.add(&warning);
+        }
+    }
+
+    /// Warns that an invocation continues although its check has no result.
+    pub(super) fn warn_of_unknown(&self, Stored { info, .. }: &Stored, reason: &str) {
+        let handler = format!("{}/{}", info.target.service, info.target.handler);
+        self.warnings.add(&format!("the check of {handler} has the result unknown: {}", cause_of(reason)));
     }
 
     async fn run(&self, stored: &Stored, at: DeploymentId, recording: UnreadRecording<'_>) -> Option<Verdict> {
@@ -212,14 +245,23 @@ impl<'a> PlannedReplays<'a> {
         if self.silent.lock().await.contains(&at) {
             return unknown(TIMED_OUT);
         }
-        let recording = match recording.await {
-            Ok(recording) => recording,
+        let ReadRecording { recording, may_await_signal } = match recording.await {
+            Ok(read) => read,
             Err(reason) => return unknown(&reason),
         };
         let check = Check { context, schema, deployment, moves: None, begun: Instant::now() };
-        let verdict = timeout(TIMEOUT, check.verdict_on(stored, recording)).await;
+        let facts = check.facts(stored, may_await_signal);
+        let verdict = timeout(TIMEOUT, check.verdict(stored, &recording, &facts)).await;
         if check.begun.elapsed() >= TIMEOUT {
             self.silent.lock().await.insert(at);
+        }
+        match &verdict {
+            Ok(Verdict::FailsAfterwards(code, message)) if !facts.excuses_failure(message) => {
+                self.warn_of_unknown(stored, &failed(*code, message));
+            }
+            // A refused resume continues nothing. A repair expects a difference after the steps that it keeps.
+            Ok(Verdict::Incompatible(_)) if !facts.is_completed => {}
+            _ => self.doubts.lock().await.add(&recording.service, &recording.handler, &doubts_of(&recording, &facts)),
         }
         verdict.ok().or_else(|| unknown(TIMED_OUT))
     }
@@ -272,41 +314,12 @@ impl Check<'_> {
     async fn check_and_move(&self, id: InvocationId) -> Result<ReplayResult, AdminError> {
         // Before the journal is read, so that it limits memory too. The semaphore is never closed.
         let permit = self.context.replays.running.acquire().await;
-        let mut result = ReplayResult {
-            invocation_id: id.to_string(),
-            verdict: VerdictName::Unknown,
-            moved: self.moves.map(|_| false),
-            ..ReplayResult::default()
-        };
+        let moved = self.moves.map(|_| false);
         let Some(inspected) = inspect(self.context.engine.partitions(), id, Detail::Entries).await? else {
-            result.reason = Some("it does not exist".to_owned());
-            return Ok(result);
+            return Ok(ReplayResult { moved, ..not_replayed(id, "it does not exist") });
         };
-        let info = &inspected.stored.info;
-        result.target = Some(info.target.to_string());
-        match self.verdict(&inspected).await {
-            Verdict::Compatible => result.verdict = VerdictName::Compatible,
-            Verdict::OtherResult(difference) if info.status == InvocationStatus::Completed => {
-                result.other_result = true;
-                set_difference(&mut result, VerdictName::Compatible, difference);
-            }
-            Verdict::Incompatible(difference) | Verdict::OtherResult(difference) => {
-                set_difference(&mut result, VerdictName::Incompatible, difference);
-            }
-            Verdict::FailsAfterwards(code, message) => {
-                if self.is_new_failure(&inspected, &message).await? {
-                    result.reason = Some(failed(code, &message))
-                } else {
-                    result.verdict = VerdictName::Compatible
-                }
-            }
-            Verdict::Unchecked => {
-                result.unchecked = true;
-                result.reason = Some(NO_REPLAY.to_owned());
-            }
-            Verdict::Unknown(reason) => result.reason = Some(reason),
-            Verdict::Escaped(message) => return Err(ReleaseError::Escaped(id, message).into()),
-        }
+        let target = Some(inspected.stored.info.target.to_string());
+        let mut result = ReplayResult { target, moved, ..self.check(&inspected).await? };
         drop(permit);
         if let Some(options) = self.moves.filter(|_| result.verdict == VerdictName::Compatible) {
             result.obstacle = self.move_one(inspected, options).await?;
@@ -316,34 +329,45 @@ impl Check<'_> {
         Ok(result)
     }
 
-    async fn verdict(&self, inspected: &Inspected) -> Verdict {
-        if self.moves.is_some() && inspected.stored.info.status == InvocationStatus::Completed {
-            return Verdict::Unknown(COMPLETED.to_owned());
+    async fn check(&self, inspected: &Inspected) -> Result<ReplayResult, AdminError> {
+        let stored = &inspected.stored;
+        if self.moves.is_some() && stored.info.status == InvocationStatus::Completed {
+            return Ok(not_replayed(stored.info.id, COMPLETED));
         }
-        match inspected.recording() {
-            Ok(recording) => self.verdict_on(&inspected.stored, recording).await,
-            Err(reason) => Verdict::Unknown(reason.to_string()),
-        }
+        let recording = match inspected.recording() {
+            Ok(recording) => recording,
+            Err(reason) => return Ok(not_replayed(stored.info.id, &reason.to_string())),
+        };
+        let facts = self.facts(stored, inspected.may_await_signal());
+        let verdict = self.verdict(stored, &recording, &facts).await;
+        Ok(result_of(&recording, &facts, verdict).map_err(ReleaseError::Escaped)?)
     }
 
-    async fn verdict_on(&self, stored: &Stored, recording: Recording) -> Verdict {
-        if let Some(reason) = self.unsuitable(stored, &recording) {
-            return Verdict::Incompatible(Difference {
-                step: 0,
-                recorded: "Input".to_owned(),
-                reason,
-                message: String::new(),
-            });
+    fn facts(&self, stored: &Stored, may_await_signal: bool) -> Facts {
+        let mut facts = facts_of(self.schema, stored, may_await_signal);
+        // After a deploy at the same URL, the last failure can be one of the checked code.
+        if stored.info.deployment == Some(self.deployment.id) {
+            facts.failure_cause = None;
         }
-        let can_replay = |at| self.schema.can_replay(at, &recording.service, &recording.handler);
-        if !can_replay(Some(self.deployment.id)) || !can_replay(stored.info.deployment) {
-            return Verdict::Unchecked;
+        facts
+    }
+
+    async fn verdict(&self, stored: &Stored, recording: &Recording, facts: &Facts) -> Verdict {
+        if let Some(verdict) = verdict_without_replay(self.offered(recording).as_ref(), recording, facts) {
+            return verdict;
         }
-        // Without a recorded step, there is nothing to compare.
-        if recording.probes().is_empty() {
-            return Verdict::Compatible;
+        let verdict = self.replay(self.deployment.id, recording.clone()).await;
+        let is_new_failure =
+            matches!(&verdict, Verdict::FailsAfterwards(_, message) if !facts.excuses_failure(message));
+        let Some(own) = self.earlier_code(stored).filter(|_| is_new_failure) else {
+            return verdict;
+        };
+        match self.replay(own, recording.clone()).await {
+            // The earlier code fails there too. The messages can differ in times and addresses.
+            Verdict::FailsAfterwards(..) => Verdict::Compatible,
+            escaped @ Verdict::Escaped(_) => escaped,
+            _ => verdict,
         }
-        self.replay(self.deployment.id, recording).await
     }
 
     async fn replay(&self, deployment: DeploymentId, recording: Recording) -> Verdict {
@@ -361,44 +385,20 @@ impl Check<'_> {
         replayed.unwrap_or_else(|_| Verdict::Unknown(TIMED_OUT.to_owned()))
     }
 
-    /// Whether an error after the last command can be due to the other code, which may be unable to read the last
-    /// result. It is harmless if the invocation has ended, or also fails there at its own deployment.
-    async fn is_new_failure(&self, inspected: &Inspected, message: &str) -> Result<bool, AdminError> {
-        let info = &inspected.stored.info;
-        let is_known = info.last_failure.as_ref().is_some_and(|(_, known, _)| known == message);
-        if is_known || info.status == InvocationStatus::Completed {
-            return Ok(false);
-        }
-        let own = info.deployment.and_then(|id| self.schema.deployment(id));
-        let own = own.filter(|own| own.sdk_version.as_deref().is_some_and(is_tested));
-        let (Some(own), Ok(recording)) = (own, inspected.recording()) else {
-            return Ok(true);
-        };
-        match self.replay(own.id, recording).await {
-            // Messages can contain times and addresses.
-            Verdict::FailsAfterwards(..) => Ok(false),
-            Verdict::Escaped(message) => Err(ReleaseError::Escaped(info.id, message).into()),
-            _ => Ok(true),
-        }
+    /// The invocation's own deployment, if a replay there can show how other code than the checked one behaves.
+    fn earlier_code(&self, stored: &Stored) -> Option<DeploymentId> {
+        let own = self.schema.deployment(stored.info.deployment?)?;
+        (own.id != self.deployment.id && own.sdk_version.as_deref().is_some_and(is_tested)).then_some(own.id)
     }
 
-    fn unsuitable(&self, stored: &Stored, recording: &Recording) -> Option<String> {
+    fn offered(&self, Recording { service, handler, .. }: &Recording) -> Option<OfferedHandler> {
         let deployment = self.deployment;
-        let target = &stored.info.target;
-        let protocol = u32::from(recording.protocol.number());
-        let protocols = deployment.min_protocol_version..=deployment.max_protocol_version;
-        match self.schema.resolve_at(deployment.id, &target.service, &target.handler) {
-            Err(_) => Some(format!("the deployment lacks the handler {}/{}", target.service, target.handler)),
-            Ok(offered)
-                if (offered.service_kind, offered.handler_kind) != (target.service_kind, target.handler_kind) =>
-            {
-                Some("the handler has another type".to_owned())
-            }
-            Ok(_) if stored.info.deployment.is_some() && !protocols.contains(&protocol) => {
-                Some(format!("the deployment does not support its protocol version {protocol}"))
-            }
-            Ok(_) => None,
-        }
+        let resolved = self.schema.resolve_at(deployment.id, service, handler).ok()?;
+        Some(OfferedHandler {
+            handler_type: HandlerType::new(resolved.service_kind, resolved.handler_kind),
+            can_replay: self.schema.can_replay(Some(deployment.id), service, handler),
+            protocols: deployment.min_protocol_version..=deployment.max_protocol_version,
+        })
     }
 
     /// Returns why a compatible invocation has not moved.
@@ -442,9 +442,11 @@ fn describe(obstacle: &MoveObstacle) -> &str {
     }
 }
 
-fn set_difference(result: &mut ReplayResult, verdict: VerdictName, difference: Difference) {
-    result.verdict = verdict;
-    result.step = Some(difference.step);
-    result.reason = Some(difference.to_string());
-    result.message = Some(difference.message).filter(|message| !message.is_empty());
+fn not_replayed(id: InvocationId, reason: &str) -> ReplayResult {
+    ReplayResult {
+        invocation_id: id.to_string(),
+        verdict: VerdictName::Unknown,
+        reason: Some(reason.to_owned()),
+        ..ReplayResult::default()
+    }
 }

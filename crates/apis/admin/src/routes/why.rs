@@ -5,10 +5,12 @@ use std::sync::Arc;
 use abide_admin_types::waiting::{Action, Advice, Chain, Link};
 use abide_inspection::explain::{Cause, ChainEnd, explain};
 use abide_inspection::inspect::Inspected;
+use abide_inspection::mismatch::{differing_step, has_mismatch};
 use abide_partition_client::Blocked;
 use abide_partition_client::api::{InvocationInfo, InvocationStatus, Outcome};
+use abide_partition_client::caller_of;
 use abide_partition_client::troubles::{Trouble, TroubleKind};
-use abide_schema::Schema;
+use abide_schema::{Schema, can_roll_back};
 use abide_service_protocol::legacy::{is_abort_timeout, is_missed_ping};
 use abide_types::{DeploymentId, HandlerKind, ServiceKind};
 use axum::extract::{Path, State};
@@ -69,6 +71,17 @@ async fn why(
     if let Some(link) = links.last_mut().filter(|_| last.stored.row.is_restarted) {
         add_successor(&context, &last.stored.info, link).await?;
     }
+    if let Some(link) = links.last_mut().filter(|_| cause.needs_repair(last) && has_mismatch(&last.stored)) {
+        link.mismatch = Some(match differing_step(context.engine.partitions(), &last.stored).await {
+            Some(difference) => difference.to_string(),
+            None => "the handler does not take its recorded steps".to_owned(),
+        });
+    }
+    if let Some(link) = links.last_mut().filter(|_| advice == Some(Advice::Release)) {
+        let deployment = last.stored.deployment().and_then(|id| schema.deployment(id));
+        let service = &last.stored.info.target.service;
+        link.can_roll_back = deployment.map(|deployment| can_roll_back(&schema, deployment, service));
+    }
     Ok(Json(Chain { links, end: end.to_owned(), complete: Some(chain.is_complete), advice }))
 }
 
@@ -76,7 +89,8 @@ async fn why(
 fn awaited_runners<'a>(schema: &'a Schema, inspected: &Inspected, cause: &Cause) -> Option<&'a String> {
     let info = &inspected.stored.info;
     let blocked = inspected.stored.attempt.blocked;
-    let deployment = info.deployment.or_else(|| schema.deployment_for(&info.id, &info.target))?;
+    let caller = caller_of(&inspected.stored.row, false);
+    let deployment = info.deployment.or_else(|| schema.deployment_for(&info.id, &info.target, caller))?;
     schema.runners().get(&deployment).filter(|_| matches!(cause, Cause::Limit(_)) && blocked == Some(Blocked::Runner))
 }
 

@@ -4,6 +4,7 @@ use abide_types::RunTag;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use super::recording::Recording;
 use crate::{MessageType, ProtocolVersion, RawEntry};
@@ -46,6 +47,9 @@ struct Export {
     journal: Vec<Entry>,
     /// The CRC-32C of the compact JSON with 0 in this field.
     checksum: u32,
+    /// What a check needs besides the journal. The checksum leaves it out, because older programs do not read it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    facts: Option<Value>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -66,6 +70,11 @@ impl Export {
 impl Recording {
     /// The content of an export.
     pub fn to_export(&self) -> String {
+        self.to_export_with(None)
+    }
+
+    /// The content of an export that also has `facts` about the invocation.
+    pub fn to_export_with(&self, facts: Option<Value>) -> String {
         let entries = self.journal.iter().map(|entry| Entry {
             kind: entry.message_type().map_or("", MessageType::name).to_owned(),
             code: entry.ty,
@@ -92,17 +101,25 @@ impl Recording {
             idempotency_key: self.idempotency_key.clone(),
             journal: entries.collect(),
             checksum: 0,
+            facts: None,
         };
         export.checksum = crc32c::crc32c(export.to_json().as_bytes());
+        export.facts = facts;
         export.to_json()
     }
 
     /// Reads an export, also if its JSON was formatted.
     pub fn from_export(json: &str) -> Result<Self, ExportError> {
+        Self::from_export_with_facts(json).map(|(recording, _)| recording)
+    }
+
+    /// Reads an export, and its facts if it has any.
+    pub fn from_export_with_facts(json: &str) -> Result<(Self, Option<Value>), ExportError> {
         let mut export: Export = serde_json::from_str(json)?;
         if export.format > FORMAT {
             return Err(ExportError::Newer(export.format));
         }
+        let facts = export.facts.take();
         let checksum = std::mem::take(&mut export.checksum);
         if checksum != crc32c::crc32c(export.to_json().as_bytes()) {
             return Err(ExportError::Damaged("content"));
@@ -115,7 +132,7 @@ impl Recording {
         let has_input =
             |journal: &Vec<RawEntry>| journal.first().is_some_and(|entry| entry.ty == MessageType::Input.code());
         let parse = |id: &str| id.parse().map_err(|_| ExportError::Damaged("id"));
-        Ok(Self {
+        let recording = Self {
             id: parse(&export.id)?,
             awakeable_owner: parse(export.awakeable_owner.as_ref().unwrap_or(&export.id))?,
             protocol: ProtocolVersion::from_number(export.protocol).ok_or(ExportError::Damaged("protocol"))?,
@@ -128,6 +145,7 @@ impl Recording {
             scope: export.scope,
             limit_key: export.limit_key,
             idempotency_key: export.idempotency_key,
-        })
+        };
+        Ok((recording, facts))
     }
 }

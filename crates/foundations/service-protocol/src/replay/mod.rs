@@ -14,4 +14,4 @@ pub use declaration::{DECLARE_IT, NO_REPLAY, can_replay};
 pub use export::ExportError;
 pub use probe::{Difference, HEADER, Probe, Verdict, failed};
 pub use recording::Recording;
-pub use sdks::{TESTED_SDKS, is_tested};
+pub use sdks::{TESTED_SDKS, is_tested, tested_sdks};

@@ -76,6 +76,14 @@ impl Recording {
         };
         kinds.iter().map(probe).collect()
     }
+
+    /// The step that differs, by the error with which a real attempt has ended. `None` if the error names no such step.
+    pub fn difference_in(&self, error: &proto::Error) -> Option<Difference> {
+        match self.probes().pop()?.on_error(error) {
+            Verdict::Incompatible(difference) | Verdict::OtherResult(difference) => Some(difference),
+            _ => None,
+        }
+    }
 }
 
 impl Probe<'_> {

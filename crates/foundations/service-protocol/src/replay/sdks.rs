@@ -9,6 +9,11 @@ pub const TESTED_SDKS: [(&str, [u32; 3]); 5] = [
     ("restate-sdk-java", [2, 4, 0]),
 ];
 
+/// [`TESTED_SDKS`] as a list for a message.
+pub fn tested_sdks() -> String {
+    TESTED_SDKS.map(|(name, [major, minor, patch])| format!("{name}/{major}.{minor}.{patch}")).join(", ")
+}
+
 /// Whether an endpoint that reports `sdk_version` has a tested version, or a later one.
 pub fn is_tested(sdk_version: &str) -> bool {
     let Some((sdk, version)) = sdk_version.split_once('/') else {

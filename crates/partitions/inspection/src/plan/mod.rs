@@ -34,4 +34,4 @@ pub use self::execute::Repaired;
 pub use self::obstacle::{NoPlan, Obstacle, Reason, Terms};
 pub use self::page::Page;
 pub use self::planner::{IsMatch, Planner};
-pub use self::replay::{Replay, Replayer, UnreadRecording};
+pub use self::replay::{ReadRecording, Replay, Replayer, UnreadRecording};

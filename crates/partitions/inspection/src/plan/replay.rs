@@ -12,7 +12,15 @@ use super::planner::Planner;
 use crate::inspect::{Detail, inspect};
 
 /// Reads a journal when it is awaited, or says why it cannot. A [`Replayer`] can thus limit the journals in memory.
-pub type UnreadRecording<'a> = BoxFuture<'a, Result<Recording, String>>;
+pub type UnreadRecording<'a> = BoxFuture<'a, Result<ReadRecording, String>>;
+
+/// A journal for a replay.
+pub struct ReadRecording {
+    /// What is sent.
+    pub recording: Recording,
+    /// See [`Inspected::may_await_signal`](crate::inspect::Inspected::may_await_signal).
+    pub may_await_signal: bool,
+}
 
 /// Sends journals to deployments.
 pub trait Replayer: Sync {
@@ -76,7 +84,7 @@ impl Planner<'_> {
             let inspected = inspected.map_err(|error| error.to_string())?.ok_or("it is no longer stored")?;
             let mut recording = inspected.recording().map_err(|error| error.to_string())?;
             recording.journal.retain(is_kept);
-            Ok(recording)
+            Ok(ReadRecording { recording, may_await_signal: inspected.may_await_signal() })
         };
         match replayer.replay(stored, at, recording.boxed()).await {
             None => Replay::Untested,

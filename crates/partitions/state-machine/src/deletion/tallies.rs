@@ -20,7 +20,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use crate::action::Trouble;
 use crate::apply::Transaction;
-use crate::invocations::cause::cause_of;
+use crate::cause_of;
 use crate::invocations::lifecycle::listed_status;
 use crate::invocations::retention::counted_until;
 use crate::keys::{self, TallyId};

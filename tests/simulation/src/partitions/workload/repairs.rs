@@ -52,7 +52,7 @@ impl Replayer for NodeReplays {
     ) -> BoxFuture<'a, Option<Verdict>> {
         Box::pin(async move {
             Some(match recording.await {
-                Ok(recording) => INVOKER.get().replay(at, recording).await,
+                Ok(read) => INVOKER.get().replay(at, read.recording).await,
                 Err(reason) => Verdict::Unknown(reason),
             })
         })
