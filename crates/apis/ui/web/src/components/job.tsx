@@ -1,5 +1,5 @@
 /** The progress of work on many invocations, its counts, and why some did not pass. */
-import { type Job, type Outcome, type Problem, handlerOf, isActive } from "../data/jobs";
+import { type Doubt, type Job, type Outcome, type Problem, handlerOf, isActive } from "../data/jobs";
 import { messages } from "../i18n";
 import { formatNumber } from "../lib/format";
 import { Link } from "../lib/router";
@@ -59,6 +59,7 @@ export function JobProgress({ job, onClose }: { job: Job; onClose?: () => void }
             {kind === "check" && state === "ended" && done === counts.skipped && (
                 <Note tone="amber">{t.noJournals}</Note>
             )}
+            {["check", "move", "dry-run"].includes(kind) && counts.passed > 0 && <Doubts job={job} />}
             {problems.length > 0 && (
                 <ul class="failed-list" aria-label={t.problems}>
                     {problems.map((problem) => (
@@ -68,6 +69,26 @@ export function JobProgress({ job, onClose }: { job: Job; onClose?: () => void }
             )}
             {unlisted > 0 && <span class="muted">{t.unlisted(unlisted)}</span>}
         </div>
+    );
+}
+
+/** What the replays of a job could not see. */
+function Doubts({ job }: { job: Job }) {
+    const t = messages.value.jobs;
+    return (
+        <>
+            <span class="muted">{t.unseenEdits}</span>
+            {(Object.keys(t.doubts) as Doubt[]).map((doubt) => {
+                const handlers = [...(job.doubts[doubt] ?? [])].sort().join(", ");
+                return (
+                    handlers && (
+                        <Note key={doubt} tone="amber">
+                            {t.doubts[doubt](handlers)}
+                        </Note>
+                    )
+                );
+            })}
+        </>
     );
 }
 

@@ -17,6 +17,9 @@ import { type Counted, type Criteria, type Match, type SearchStatus, countMatche
  */
 export type Outcome = "passed" | "differs" | "incompatible" | "unknown" | "refused" | "spared" | "skipped";
 
+/** Why an edit that no replay can see could harm an invocation. */
+export type Doubt = NonNullable<api.ReplayResult["doubts"]>[number];
+
 export interface Result {
     id: string;
     outcome: Outcome;
@@ -28,6 +31,7 @@ export interface Result {
     cause?: string | null;
     /** The error of the SDK. */
     message?: string | null;
+    doubts?: Doubt[];
 }
 
 /** Invocations of one handler that did not pass for the same reason. */
@@ -47,6 +51,8 @@ export interface Job {
     counts: Record<Outcome, number>;
     /** The first [`maxProblems`], the most frequent first. */
     problems: Problem[];
+    /** The handlers whose invocations have passed with a doubt. */
+    doubts: Partial<Record<Doubt, Set<string>>>;
     state: "running" | "stopping" | "stopped" | "ended";
     error: Error | null;
     stop: () => void;
@@ -97,7 +103,17 @@ async function run<Item>(shown: Signal<Job | null>, { kind, find, batchSize, per
         report({ state: "stopping" });
     };
     const counts = { passed: 0, differs: 0, incompatible: 0, unknown: 0, refused: 0, spared: 0, skipped: 0 };
-    let job: Job = { kind, total: null, done: 0, counts, problems: [], state: "running", error: null, stop };
+    let job: Job = {
+        kind,
+        total: null,
+        done: 0,
+        counts,
+        problems: [],
+        doubts: {},
+        state: "running",
+        error: null,
+        stop,
+    };
     report({});
     try {
         const { total, pages } = await find(signal);
@@ -144,7 +160,15 @@ function added(job: Job, results: Result[]): Partial<Job> {
         }
     }
     const sorted = [...problems.values()].sort((a, b) => b.count - a.count);
-    return { done: job.done + results.length, counts, problems: sorted };
+    return { done: job.done + results.length, counts, problems: sorted, doubts: addedDoubts(job, results) };
+}
+
+function addedDoubts(job: Job, results: Result[]): Job["doubts"] {
+    const handlers = { ...job.doubts };
+    for (const { target, doubts = [] } of results.filter(({ outcome }) => outcome === "passed")) {
+        for (const doubt of doubts) handlers[doubt] = new Set(handlers[doubt]).add(handlerOf(target ?? ""));
+    }
+    return handlers;
 }
 
 /** `Service/handler`, without the key. */

@@ -105,6 +105,12 @@ export const enJobs = {
     checkText: "Replays the stored journals of its services against this deployment. No step is executed.",
     checkLimits:
         "A check cannot see changes inside steps, changed sleep durations or inserted awakeables, and code outside of steps does run.",
+    unseenEdits:
+        "No check can see these edits, so they need a new version: renaming a signal, or adding, removing or reordering awakeables, unnamed steps, or values of ctx.rand such as a payment key.",
+    doubts: {
+        signals: (handlers: string) => `Handlers that may wait for an awakeable or a signal: ${handlers}`,
+        "unnamed-steps": (handlers: string) => `Handlers with unnamed steps: ${handlers}`,
+    },
     journals: "Journals",
     scopes: { all: "All journals", unfinished: "Only unfinished", completed: "Only completed" },
     startCheck: "Check",
@@ -164,6 +170,12 @@ export const zhJobs: typeof enJobs = {
     check: "重放检查",
     checkText: "在此部署上重放其服务已保存的执行记录，不会执行任何步骤。",
     checkLimits: "检查无法发现步骤内部的改动、休眠时长的变化和新插入的 Awakeable，而且步骤之外的代码会实际运行。",
+    unseenEdits:
+        "以下改动无法通过检查发现，因此需要新的版本：重命名信号，或增删、重排 Awakeable、未命名的步骤以及 ctx.rand 的取值（例如支付幂等键）。",
+    doubts: {
+        signals: (handlers) => `可能在等待 Awakeable 或信号的处理器：${handlers}`,
+        "unnamed-steps": (handlers) => `含有未命名步骤的处理器：${handlers}`,
+    },
     journals: "执行记录",
     scopes: { all: "全部执行记录", unfinished: "仅未结束的", completed: "仅已结束的" },
     startCheck: "检查",
@@ -295,6 +307,14 @@ export const enRepair = {
         wake: "The awaited sleep that is due first ends now, and the handler continues.",
         start: "The invocation starts now instead of at its scheduled time.",
     },
+    deployFix:
+        "If the code is at fault, deploy and register a fix or the earlier code. Otherwise remove the cause. Then resume it.",
+    rescue: {
+        difference: (text: string) => `The code does not fit the journal: ${text}.`,
+        afterDeploy:
+            "If a deploy has changed the steps, keep it running. Start the earlier code at a second URL, and run:",
+        otherwise: "Otherwise make the handler deterministic, and then resume or repair.",
+    },
     done: { "resume-on-latest": "Invocation resumed", wake: "Sleep ended", start: "Invocation started" },
     advice: {
         resume: "Resume it to continue.",
@@ -348,6 +368,12 @@ export const zhRepair: typeof enRepair = {
         "resume-on-latest": "如果新代码执行的先前步骤一致，处理器将在当前部署上继续。",
         wake: "正在等待的休眠中最早到期的一个立即结束，处理器继续运行。",
         start: "调用立即开始，不再等到计划时间。",
+    },
+    deployFix: "如果是代码的问题，请部署并注册修复版本或先前的代码；否则请排除原因。然后恢复调用。",
+    rescue: {
+        difference: (text) => `代码与执行记录不符：${text}。`,
+        afterDeploy: "如果某次部署改变了步骤，请让它继续运行，在另一个 URL 上启动先前的代码，然后执行：",
+        otherwise: "否则请消除处理器中的不确定性，然后恢复或修复。",
     },
     done: { "resume-on-latest": "调用已恢复", wake: "休眠已结束", start: "调用已开始" },
     advice: {

@@ -2,6 +2,7 @@
 import { Button, Command, CopyButton } from "../../components/basics";
 import { describeError } from "../../components/loaded";
 import { Reason } from "../../components/reason";
+import { Rescue } from "../../components/rescue";
 import { startCommand } from "../../data/runners";
 import type { Advice, Chain, Link as WaitingLink } from "../../data/waiting";
 import { messages } from "../../i18n";
@@ -59,13 +60,28 @@ export function Why({ chain: { data, error, reload } }: { chain: Resource<Chain>
 
 function Advised({ advice, link, isOwn }: { advice: Advice; link: WaitingLink; isOwn: boolean }) {
     const t = messages.value.repair;
+    if (advice === "release" && link.mismatch && link.deployment) {
+        return (
+            <div class="stack advice">
+                <p>{t.rescue.difference(link.mismatch)}</p>
+                <Rescue deployment={link.deployment} />
+            </div>
+        );
+    }
+    if (advice === "restart" && link.failure?.startsWith("[570]") && link.deployment) {
+        return (
+            <div class="advice">
+                <Rescue deployment={link.deployment} failed={link.id} />
+            </div>
+        );
+    }
     // The advice to restart means a repair, which the page of the failed invocation offers.
     const action = link.actions.find((action) => action !== "restart" && action === advice);
     // The header of the page has these.
     const isShown = isOwn && (action === "resume" || action === "resume-on-latest");
     return (
         <div class="row wrap advice">
-            <span>{t.advice[advice]}</span>
+            <span>{advice === "release" && !link.can_roll_back ? t.deployFix : t.advice[advice]}</span>
             {action && !isShown && <RepairButton link={link} action={action} />}
             {advice === "start-runner" && link.runners && <Command text={startCommand(link.runners.name)} />}
             {advice === "change-rule" && (

@@ -7,6 +7,7 @@ import { confirm } from "../../components/dialog";
 import { Icon } from "../../components/icon";
 import { actionIcons } from "../../components/invocation-actions";
 import { Loaded } from "../../components/loaded";
+import { Rescue } from "../../components/rescue";
 import { type Incident, type Incidents, useIncidents } from "../../data/incidents";
 import type { Action, Deployment } from "../../data/invocations";
 import { useServices } from "../../data/services";
@@ -102,6 +103,8 @@ function Group({ incident }: { incident: Incident }) {
     const isStranded = kind === "stranded";
     const text = isStranded ? t.rolledBack : (cause ?? (id === null ? t.furtherCauses : t.pausedByHand));
     const from = deployments[0]?.id;
+    const hasMismatch = (advice === "release" || advice === "restart") && cause?.startsWith("[570]");
+    const replaced = hasMismatch ? deployments.find(({ current }) => current) : undefined;
     const command = incident.move_to && `abide deployments move ${from} --to ${incident.move_to} --interrupt`;
     return (
         <li class="incident">
@@ -128,7 +131,12 @@ function Group({ incident }: { incident: Incident }) {
                 <p class="cause" title={text}>
                     {text}
                 </p>
-                {advice && advice !== "resume" && advice !== "restart" && <p class="muted">{t.advice[advice]}</p>}
+                {replaced && (
+                    <Rescue deployment={replaced.id} failed={advice === "restart" ? `--incident ${id}` : undefined} />
+                )}
+                {!replaced && advice && advice !== "resume" && advice !== "restart" && (
+                    <p class="muted">{t.advice[advice]}</p>
+                )}
                 {command && (
                     <p class="cause">
                         <code>{command}</code> <CopyButton text={command} />
