@@ -37,6 +37,9 @@ fn main() -> io::Result<()> {
         "Command.kind.change_stream",
         "Message.kind.change_stream",
         "Callee.stream",
+        "Callee.standby",
+        "Invoke.standby",
+        "Invocation.standby",
     ] {
         config.boxed(format!(".abide.state.{rare}"));
     }

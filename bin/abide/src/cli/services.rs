@@ -1,5 +1,9 @@
 //! `abide services`.
 
+use std::time::Duration;
+
+use abide_admin_types::deployments::ALL_SERVICES;
+use abide_input::{duration, number};
 use clap::{Args, Subcommand};
 
 /// Services and their handlers.
@@ -26,6 +30,11 @@ pub(crate) enum ServicesCommand {
         #[arg(long, value_name = "DURATION", default_value = "1d")]
         last: String,
     },
+    /// Count unfinished invocations and retained journals by code version
+    Versions {
+        /// Name of the service [default: all services]
+        service: Option<String>,
+    },
     /// Register the services at a URL
     Register(Register),
 }
@@ -43,7 +52,35 @@ pub(crate) struct Register {
     /// Run all steps of a handler in one request over HTTP/1.1; no proxy before the service may buffer
     #[arg(long, conflicts_with = "no_stream")]
     pub(crate) stream: bool,
-    /// Undo `--stream` for a URL that is registered already
+    /// Send a request for each step, also over HTTP/2; use it behind a proxy that buffers
     #[arg(long)]
     pub(crate) no_stream: bool,
+    /// End each request after this time, as soon as no step runs; 0s restores the default [default: 270s over
+    /// HTTP/1.1, else no limit]
+    #[arg(long, value_name = "DURATION", value_parser = duration::explained)]
+    pub(crate) request_limit: Option<Duration>,
+    /// Register only a process whose code declares this version, and wait up to a minute for one
+    #[arg(long, value_name = "[SERVICE=]N", value_parser = service_version)]
+    pub(crate) expect_version: Vec<ServiceVersion>,
+    /// Give new invocations this version, if the code declares none or a higher one
+    #[arg(long, value_name = "[SERVICE=]N", value_parser = service_version)]
+    pub(crate) code_version: Vec<ServiceVersion>,
+}
+
+/// A code version on the command line.
+#[derive(Debug, Clone)]
+pub(crate) struct ServiceVersion {
+    /// The name of a service, or [`ALL_SERVICES`].
+    pub(crate) service: String,
+    pub(crate) version: u32,
+}
+
+fn service_version(text: &str) -> Result<ServiceVersion, String> {
+    let (service, version) = text.split_once('=').unwrap_or((ALL_SERVICES, text));
+    let service = service.trim().to_owned();
+    if service.is_empty() {
+        return Err("write the name of a service before '=', such as Order=2".to_owned());
+    }
+    let version = number::positive(version).map_err(|error| error.to_string())?;
+    Ok(ServiceVersion { service, version })
 }

@@ -1,6 +1,6 @@
 //! Registers the services at a URL. Start at [`Endpoint`].
 
-use abide_admin_types::deployments::RegisterDeploymentResponse;
+use abide_admin_types::deployments::{ListDeploymentsResponse, RegisterDeploymentResponse};
 use abide_admin_types::services::ServiceMetadata;
 use reqwest::{Client, ClientBuilder, Method, Url};
 use serde_json::json;
@@ -93,10 +93,11 @@ impl Endpoint {
     }
 
     async fn post(&self, server: &Server, dry_run: bool) -> Result<RegisterDeploymentResponse, Failure> {
+        let streams = self.uses_http_11 && self.may_stream && !self.has_streams_off(server).await?;
         let mut body = json!({
             "uri": self.url.as_str(),
             "use_http_11": self.uses_http_11,
-            "stream_http_11": self.uses_http_11 && self.may_stream,
+            "stream_http_11": streams,
             "force": true,
             "dry_run": dry_run,
         });
@@ -107,6 +108,14 @@ impl Endpoint {
             response = server.admin(Method::POST, "/deployments", Some(&body)).await;
         }
         decode(response?).await
+    }
+
+    /// Whether the user has registered its URL with `--no-stream`.
+    async fn has_streams_off(&self, server: &Server) -> Result<bool, Failure> {
+        let ListDeploymentsResponse { deployments } = server.get("/deployments").await?;
+        let without_streams = deployments.iter().filter(|deployment| deployment.fields.stream == Some(false));
+        let mut uris = without_streams.filter_map(|deployment| deployment.fields.uri.as_deref());
+        Ok(uris.any(|uri| abide_input::address::is_same(uri, self.url.as_str())))
     }
 }
 

@@ -162,7 +162,19 @@ const TOOLS: [Tool; 18] = [
         description: "Registers the services at a URL, or discovers them again.",
         command: &["services", "register", "--force"],
         effect: Effect::Change,
-        parameters: &[required("url", "URL of the services")],
+        parameters: &[
+            required("url", "URL of the services"),
+            optional(
+                "expect_version",
+                "Code version that the services must declare, as N or SERVICE=N",
+                Kind::Option("--expect-version"),
+            ),
+            optional(
+                "code_version",
+                "Version for code that declares none or a higher one, as N or SERVICE=N",
+                Kind::Option("--code-version"),
+            ),
+        ],
     },
     Tool {
         name: "set_state",

@@ -9,6 +9,9 @@ use crate::names::names;
 use crate::services::{DeploymentId, SchemaInfo, ServiceMetadata};
 use crate::time::Time;
 
+/// In the code versions of a registration, the key for the services that have no entry of their own.
+pub const ALL_SERVICES: &str = "*";
+
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ListDeploymentsResponse {
     pub deployments: Vec<DeploymentResponse>,
@@ -57,6 +60,14 @@ pub struct DeploymentFields {
     /// Whether the type BidiStream is also used over HTTP/1.1. Otherwise each step is a request there.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stream_http_11: bool,
+    /// Whether the operator allows streams on each transport, or on none. If absent, only HTTP/2 has them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub stream: Option<bool>,
+    /// The time after which a request ends as soon as no step runs. If absent, the default of the transport applies.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub request_limit: Option<String>,
     /// ARN of the AWS Lambda function. Only of the type lambda.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]

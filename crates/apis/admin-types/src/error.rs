@@ -55,6 +55,7 @@ names! {
         NotCompleted = "not-completed",
         WrongStatus = "wrong-status",
         ServiceTypeChanged = "service-type-changed",
+        UnexpectedCodeVersion = "unexpected-code-version",
         DeploymentHasTraffic = "deployment-has-traffic",
         DeploymentHasInvocations = "deployment-has-invocations",
         DeploymentHasHandler = "deployment-has-handler",

@@ -28,6 +28,10 @@ pub struct ServiceMetadata {
     #[schema(value_type = DeploymentId)]
     pub deployment_id: String,
     pub revision: u32,
+    /// The version of the code, which new invocations get.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub code_version: Option<u32>,
     /// Whether clients can call the service through the ingress.
     pub public: bool,
     /// Retention of the result of an idempotent call.

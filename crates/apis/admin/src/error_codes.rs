@@ -60,6 +60,7 @@ pub(crate) fn status_of(code: &Code) -> StatusCode {
         | Code::NotCompleted
         | Code::WrongStatus
         | Code::ServiceTypeChanged
+        | Code::UnexpectedCodeVersion
         | Code::DeploymentHasTraffic
         | Code::DeploymentHasInvocations
         | Code::DeploymentHasHandler

@@ -52,7 +52,7 @@ fn deployment(
         id_token: None,
         protocol_type: ProtocolType::BidiStream,
         http_version: HttpVersion::Http2,
-        stream_http_11: false,
+        requests: Default::default(),
         additional_headers: BTreeMap::new(),
         metadata: BTreeMap::new(),
         created_at: Timestamp(0),

@@ -25,7 +25,7 @@ fn schema() -> Schema {
         additional_headers: BTreeMap::new(),
         metadata: BTreeMap::new(),
         http_version: HttpVersion::Http2,
-        stream_http_11: false,
+        requests: Default::default(),
         sdk_version: None,
         manifest: manifest.unwrap(),
     };

@@ -7,12 +7,13 @@ use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::Arc;
 
-use abide_types::{DeploymentId, HandlerKind, ServiceKind, Timestamp};
+use abide_types::{CodeVersion, DeploymentId, HandlerKind, ServiceKind, Timestamp};
 
 use crate::function::FunctionArn;
 use crate::id_token::IdToken;
 use crate::object_state::StateLimits;
 use crate::payload::{InputRules, OutputRule};
+use crate::requests::{RequestSettings, Streaming};
 use crate::settings::Overrides;
 use crate::streams::StreamSettings;
 
@@ -53,8 +54,8 @@ pub struct Deployment {
     pub protocol_type: ProtocolType,
     /// The HTTP version that the endpoint used at discovery, which is also used for invocations.
     pub http_version: HttpVersion,
-    /// Whether the operator allows bidirectional streams over HTTP/1.1. They hang behind a proxy that buffers.
-    pub stream_http_11: bool,
+    /// The operator's settings for the requests of attempts.
+    pub requests: RequestSettings,
     /// Headers for discovery and for every invocation. Names are in lower case.
     pub additional_headers: BTreeMap<String, String>,
     /// Labels of the operator.
@@ -74,8 +75,12 @@ pub struct Deployment {
 impl Deployment {
     /// Whether the request of an attempt stays open, so that the handler needs no replay after each step.
     pub fn is_bidirectional(&self) -> bool {
-        self.protocol_type == ProtocolType::BidiStream
-            && (self.http_version == HttpVersion::Http2 || self.stream_http_11 && !self.is_function())
+        let is_allowed = match self.requests.streaming {
+            Streaming::OverHttp2 => self.http_version == HttpVersion::Http2,
+            Streaming::Always => !self.is_function(),
+            Streaming::Never => false,
+        };
+        is_allowed && self.protocol_type == ProtocolType::BidiStream
     }
 
     /// Whether the deployment is an AWS Lambda function.
@@ -144,6 +149,13 @@ pub struct ServiceDefinition {
     pub streams: StreamSettings,
     /// The handlers of the service, by name.
     pub handlers: BTreeMap<String, Arc<Handler>>,
+}
+
+impl ServiceDefinition {
+    /// The version in the metadata. Abide 0.6.0 stored any text there, so an invalid value counts as no version.
+    pub fn code_version(&self) -> Option<CodeVersion> {
+        self.metadata.get(CodeVersion::METADATA_KEY)?.parse().ok()
+    }
 }
 
 /// The definition of a handler.

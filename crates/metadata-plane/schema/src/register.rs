@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use abide_service_protocol::ErrorCode;
 use abide_service_protocol::manifest::{self, HandlerManifest, Manifest, ServiceManifest};
-use abide_types::{DeploymentId, HandlerKind, ServiceKind, Timestamp};
+use abide_types::{CodeVersion, CodeVersionError, DeploymentId, HandlerKind, ServiceKind, Timestamp};
 use serde_json::Value;
 
 use crate::deployment::{Deployment, Handler, HttpVersion, ProtocolType, ServiceDefinition, ServiceRevision};
@@ -15,6 +15,7 @@ use crate::id_token::IdToken;
 use crate::json_schema::JsonSchema;
 use crate::object_state::{StateExpiry, StateLimits};
 use crate::payload::{ContentTypeRule, ContentTypeRuleError, InputRules, OutputRule};
+use crate::requests::RequestSettings;
 use crate::schema::Schema;
 use crate::settings::{OnMaxAttempts, Overrides, RetryOverrides};
 use crate::streams::StreamSettings;
@@ -34,8 +35,8 @@ pub struct Discovered {
     pub metadata: BTreeMap<String, String>,
     /// The HTTP version that the endpoint used at discovery.
     pub http_version: HttpVersion,
-    /// See [`Deployment::stream_http_11`].
-    pub stream_http_11: bool,
+    /// The operator's settings for the requests of attempts.
+    pub requests: RequestSettings,
     /// The version that the SDK reported.
     pub sdk_version: Option<String>,
     /// The services that the endpoint offers.
@@ -89,6 +90,25 @@ pub enum RegisterError {
     /// A deployment that receives invocations cannot be replaced by one on standby.
     #[error("cannot replace deployment {0} on standby, because it receives invocations: use another address")]
     HasTraffic(DeploymentId),
+    /// The code version of a service is invalid.
+    #[error("{service}: metadata '{key}': {cause}", key = CodeVersion::METADATA_KEY)]
+    CodeVersion {
+        /// The service.
+        service: String,
+        /// The cause.
+        cause: CodeVersionError,
+    },
+    /// A handler declares another code version than its service. Its invocations would never see that number.
+    #[error(
+        "{service}/{handler}: a handler cannot have its own code version: move '{key}' to the metadata of the service",
+        key = CodeVersion::METADATA_KEY
+    )]
+    VersionOfHandler {
+        /// The service.
+        service: String,
+        /// The handler.
+        handler: String,
+    },
     /// A content type is invalid.
     #[error("{service}/{handler}: {source}")]
     ContentType {
@@ -118,7 +138,11 @@ impl RegisterError {
     pub const fn code(&self) -> Option<ErrorCode> {
         match self {
             Self::KindChanged(_) => Some(ErrorCode::Meta0006),
-            Self::HasTraffic(_) | Self::ContentType { .. } | Self::JsonSchema { .. } => None,
+            Self::HasTraffic(_)
+            | Self::CodeVersion { .. }
+            | Self::VersionOfHandler { .. }
+            | Self::ContentType { .. }
+            | Self::JsonSchema { .. } => None,
         }
     }
 }
@@ -246,7 +270,7 @@ pub fn register(
         id_token: discovered.id_token,
         protocol_type: protocol_type(&discovered.manifest),
         http_version: discovered.http_version,
-        stream_http_11: discovered.stream_http_11,
+        requests: discovered.requests,
         additional_headers: discovered.additional_headers,
         metadata: discovered.metadata,
         created_at: options.at,
@@ -310,7 +334,7 @@ pub fn update_deployment(
         id_token: discovered.id_token,
         protocol_type: protocol_type(manifest),
         http_version: discovered.http_version,
-        stream_http_11: discovered.stream_http_11,
+        requests: discovered.requests,
         additional_headers: discovered.additional_headers,
         sdk_version: discovered.sdk_version,
         services,
@@ -360,6 +384,22 @@ pub fn update_service(schema: &Schema, name: &str, changes: &ServiceChanges) -> 
     Ok(schema.with_settings(deployment))
 }
 
+/// The code version in the metadata of a discovered service. Fails if it is invalid or misplaced.
+pub fn declared_version(service: &ServiceManifest) -> Result<Option<CodeVersion>, RegisterError> {
+    let declared = service.metadata.get(CodeVersion::METADATA_KEY);
+    for handler in &service.handlers {
+        let own = handler.metadata.get(CodeVersion::METADATA_KEY);
+        if own.is_some() && own != declared {
+            return Err(RegisterError::VersionOfHandler {
+                service: service.name.clone(),
+                handler: handler.name.clone(),
+            });
+        }
+    }
+    let version = declared.map(|text| text.parse()).transpose();
+    version.map_err(|cause| RegisterError::CodeVersion { service: service.name.clone(), cause })
+}
+
 fn protocol_type(manifest: &Manifest) -> ProtocolType {
     match manifest.protocol_mode {
         manifest::ProtocolMode::BidiStream => ProtocolType::BidiStream,
@@ -385,6 +425,7 @@ fn revisions(
 }
 
 fn definition(service: &ServiceManifest) -> Result<ServiceDefinition, RegisterError> {
+    declared_version(service)?;
     let mut handlers = BTreeMap::new();
     for manifest in &service.handlers {
         handlers.insert(manifest.name.clone(), Arc::new(handler(&service.name, manifest)?));

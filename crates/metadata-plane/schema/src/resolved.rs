@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use abide_service_protocol::replay::can_replay;
-use abide_types::{DeploymentId, HandlerKind, InvocationTarget, ServiceKind};
+use abide_types::{CodeVersion, DeploymentId, HandlerKind, InvocationTarget, ServiceKind};
 
 use crate::deployment::{Deployment, ServiceRevision};
 use crate::object_state::StateLimits;
@@ -39,6 +39,8 @@ pub struct ServiceView {
     pub kind: ServiceKind,
     /// The revision.
     pub revision: u32,
+    /// The version of the code, which new invocations get.
+    pub code_version: Option<CodeVersion>,
     /// The deployment that offers this revision.
     pub deployment: DeploymentId,
     /// Whether clients can call the service through the ingress.
@@ -58,6 +60,7 @@ pub struct ServiceView {
 impl ServiceView {
     /// Applies `defaults` to a service of a deployment.
     pub fn new(deployment: &Deployment, service: &ServiceRevision, defaults: &Defaults) -> Self {
+        let code_version = service.code_version();
         let handlers = service.handlers.values().map(|handler| {
             let settings = HandlerSettings::effective(&[&handler.overrides, &service.overrides], defaults);
             let resolved = ResolvedHandler {
@@ -68,6 +71,7 @@ impl ServiceView {
                 public: service.public && handler.public.unwrap_or(true),
                 deployment: deployment.id,
                 revision: service.revision,
+                code_version,
                 input: handler.input.clone(),
                 output: handler.output.clone(),
                 settings: if can_replay(&service.metadata, &handler.metadata) {
@@ -83,6 +87,7 @@ impl ServiceView {
             kind: service.kind,
             revision: service.revision,
             deployment: deployment.id,
+            code_version,
             public: service.public,
             supported: deployment.is_supported(),
             settings: HandlerSettings::effective(&[&service.overrides], defaults),
@@ -127,6 +132,8 @@ pub struct ResolvedHandler {
     pub deployment: DeploymentId,
     /// The revision of the service in this deployment.
     pub revision: u32,
+    /// The code version of the service in this deployment.
+    pub code_version: Option<CodeVersion>,
     /// The accepted input.
     pub input: InputRules,
     /// The output.

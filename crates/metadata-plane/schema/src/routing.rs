@@ -2,6 +2,9 @@
 //!
 //! Clients can call only the handlers of current deployments. A release can drop a handler that invocations, schedules
 //! or subscriptions still need. That work runs on a deployment that still has the handler.
+//!
+//! A standby that was never released has code that no operator has approved. It runs only the invocations that were
+//! moved there, and their calls: see [`Caller`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,6 +13,24 @@ use abide_types::{DeploymentId, HandlerKind, InvocationId, InvocationTarget, Ser
 use crate::resolved::{ResolveError, ResolvedHandler};
 use crate::schema::Schema;
 use crate::traffic::ReleaseKind;
+
+/// Where an invocation comes from, as far as that decides whether it can run on a standby that was never released.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
+pub enum Caller {
+    /// A client, a schedule, a subscription, or a handler at a released deployment.
+    #[default]
+    Released,
+    /// A handler at this standby.
+    Standby(DeploymentId),
+    /// A handler at any deployment. Calls record their standby only since version 11 of the state machine.
+    Unknown,
+}
+
+impl Caller {
+    fn may_be_at(self, standby: DeploymentId) -> bool {
+        self == Self::Standby(standby) || self == Self::Unknown
+    }
+}
 
 /// How suitable a deployment is for a handler that the current one lacks, the least suitable first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -27,7 +48,7 @@ impl Schema {
     /// If the current deployment lacks the handler or has changed its kind, the most suitable other deployment with the
     /// handler is chosen. If there is none, the result is still the current deployment, or `None` for an unknown
     /// service.
-    pub fn deployment_for(&self, id: &InvocationId, target: &InvocationTarget) -> Option<DeploymentId> {
+    pub fn deployment_for(&self, id: &InvocationId, target: &InvocationTarget, caller: Caller) -> Option<DeploymentId> {
         let InvocationTarget { service, handler, .. } = target;
         // The offered handler must have the kind that the invocation was accepted with, or be shared. Only a shared
         // handler can run without the lock of its key, or outside of a workflow's run.
@@ -36,8 +57,10 @@ impl Schema {
         };
         let current = self.resolve(service, handler).ok();
         let Some(current) = current.filter(|current| fits(current.service_kind, current.handler_kind)) else {
-            let other =
-                self.best_offer(service, handler, |_, service_kind, handler_kind| fits(service_kind, handler_kind));
+            let other = self.best_offer(service, handler, |other, service_kind, handler_kind| {
+                let is_allowed = caller.may_be_at(other) || !self.is_unreleased(other, service);
+                is_allowed && fits(service_kind, handler_kind)
+            });
             return other.map(|other| other.deployment).or_else(|| Some(self.service(service).ok()?.deployment));
         };
         let candidate = self
@@ -49,7 +72,7 @@ impl Schema {
     /// Like [`Self::resolve`], but also finds a handler that only a candidate or a formerly released deployment has.
     pub fn resolve_retained(&self, service: &str, handler: &str) -> Result<&ResolvedHandler, ResolveError> {
         self.resolve(service, handler).or_else(|error| {
-            let was_released = |id, _, _| self.preference(id, service) != Preference::NeverReleased;
+            let was_released = |id, _, _| !self.is_unreleased(id, service);
             self.best_offer(service, handler, was_released).ok_or(error)
         })
     }
@@ -68,6 +91,12 @@ impl Schema {
             Ok(found) => Ok(own().filter(|own| own.service_kind != found.service_kind).unwrap_or(found)),
             Err(error) => own().ok_or(error),
         }
+    }
+
+    /// Whether a service of a deployment is on standby, and has had no traffic since its code was registered.
+    pub fn is_unreleased(&self, deployment: DeploymentId, service: &str) -> bool {
+        // Each call of a handler asks this, and most clusters have no standby.
+        !self.traffic().standby.is_empty() && self.preference(deployment, service) == Preference::NeverReleased
     }
 
     /// The pairs of a deployment and a service from which the traffic has returned to an earlier deployment.
@@ -133,10 +162,17 @@ impl Schema {
             Preference::Previous
         } else if self.ramp(deployment).is_some() {
             Preference::Candidate
-        } else if self.releases().iter().any(|release| release.deployment == deployment) {
+        } else if self.has_release(deployment) {
             Preference::RolledBack
         } else {
             Preference::NeverReleased
         }
+    }
+
+    /// Whether the history has a release of a deployment's present code. A forced registration keeps the ID, so the
+    /// releases before it were those of other code.
+    fn has_release(&self, id: DeploymentId) -> bool {
+        let Some(deployment) = self.deployment(id) else { return false };
+        self.releases().iter().any(|release| release.deployment == id && release.at >= deployment.created_at)
     }
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 
 use abide_input::address::runners_at;
-use abide_types::{DeploymentId, InvocationTarget};
+use abide_types::{CodeVersion, DeploymentId, InvocationTarget};
 
 use crate::deployment::{Deployment, ServiceDefinition};
 use crate::evidence::Side;
@@ -324,6 +324,11 @@ impl Schema {
         self.service_at(deployment, service)
             .ok_or_else(|| ResolveError::ServiceNotFound(service.to_owned()))?
             .handler(handler)
+    }
+
+    /// The code version that is registered for a service at a deployment.
+    pub fn code_version_at(&self, deployment: DeploymentId, service: &str) -> Option<CodeVersion> {
+        self.service_at(deployment, service)?.code_version
     }
 
     /// Whether a handler replays its journal at a deployment. Without a deployment that has the handler, its current

@@ -6,7 +6,7 @@
 use abide_inspection::dependents::for_each_invocation;
 use abide_partition_client::scan::ScanError;
 use abide_partition_client::{Blocked, PartitionClient, Stored, millis};
-use abide_schema::{Deployment, Evidence, Ramp, RampCounts, Schema, Side};
+use abide_schema::{Caller, Deployment, Evidence, Ramp, RampCounts, Schema, Side};
 use abide_service_protocol::legacy;
 use abide_state_machine::proto::{Status, outcome::Outcome};
 use abide_types::{DeploymentId, Timestamp};
@@ -114,7 +114,7 @@ fn place_of<'a>(
     let Stored { row, info, .. } = stored;
     let id = &info.id;
     let target = &info.target;
-    let expected = || schema.deployment_for(id, target).filter(|_| ramp_counts.interrupted == 0);
+    let expected = || schema.deployment_for(id, target, Caller::Released).filter(|_| ramp_counts.interrupted == 0);
     let (judged, ramp, side) = schema.side_of(stored.deployment().or_else(expected)?, &target.service)?;
     let stage = ramp.stage_at(Timestamp(row.created_at.max(row.execute_at)));
     // An invocation that is not pinned can move to the candidate when the share grows. If it failed or began to wait in

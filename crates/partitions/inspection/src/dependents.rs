@@ -5,8 +5,8 @@ use std::ops::ControlFlow;
 
 use abide_partition_client::rows::{described_page_of, page_of};
 use abide_partition_client::scan::{ScanError, ScanRequest};
-use abide_partition_client::{PartitionClient, Stored};
-use abide_schema::{Deployment, Schema};
+use abide_partition_client::{PartitionClient, Stored, caller_of};
+use abide_schema::{Caller, Deployment, Schema};
 use abide_state_machine::STATUSES;
 use abide_state_machine::keys::{self, Table};
 use abide_state_machine::proto::{self as state, Status, message::Kind};
@@ -19,8 +19,9 @@ use prost::Message as _;
 pub struct Dependents {
     /// The numbers of invocations that have begun at a deployment, by service.
     started: BTreeMap<DeploymentId, BTreeMap<String, u64>>,
-    /// The invocations that are not pinned, by their target without its key, and the deployment of their last attempt.
-    unpinned: HashMap<(InvocationTarget, Option<DeploymentId>), Unpinned>,
+    /// The invocations that are not pinned, by their target without its key, the deployment of their last attempt, and
+    /// their caller.
+    unpinned: HashMap<(InvocationTarget, Option<DeploymentId>, Caller), Unpinned>,
 }
 
 #[derive(Debug)]
@@ -45,7 +46,9 @@ impl Dependents {
             }
             // Until an invocation is pinned, its next attempt can go to another deployment than its last one.
             if stored.info.deployment.is_none() {
-                found.add_unpinned(stored.info.id, stored.info.target, stored.attempt.deployment);
+                // A scan does not show the version of a partition, so any call of a handler may need a standby.
+                let caller = caller_of(&stored.row, false);
+                found.add_unpinned(stored.info.id, stored.info.target, stored.attempt.deployment, caller);
             }
         })
         .await?;
@@ -75,8 +78,8 @@ impl Dependents {
     /// The numbers of invocations that will begin at a deployment, by handler. During a ramp, all invocations of a
     /// handler count for one of its two sides.
     pub fn waiting(&self, schema: &Schema) -> impl Iterator<Item = (DeploymentId, &InvocationTarget, u64)> {
-        self.unpinned.iter().filter_map(|((target, attempted_at), unpinned)| {
-            let deployment = schema.deployment_for(&unpinned.example, target)?;
+        self.unpinned.iter().filter_map(|((target, attempted_at, caller), unpinned)| {
+            let deployment = schema.deployment_for(&unpinned.example, target, *caller)?;
             (*attempted_at != Some(deployment)).then_some((deployment, target, unpinned.count))
         })
     }
@@ -95,7 +98,8 @@ impl Dependents {
                         && let Some(id) = InvocationId::from_bytes(&invoke.id)
                         && let Some(target) = invoke.target.as_ref().map(InvocationTarget::from)
                     {
-                        found.add_unpinned(id, target, None);
+                        let standby = invoke.standby.and_then(|standby| DeploymentId::from_bytes(&standby.deployment));
+                        found.add_unpinned(id, target, None, standby.map_or(Caller::Unknown, Caller::Standby));
                     }
                     Ok(ControlFlow::Continue(()))
                 })
@@ -104,9 +108,15 @@ impl Dependents {
         Ok(found)
     }
 
-    fn add_unpinned(&mut self, id: InvocationId, target: InvocationTarget, attempted_at: Option<DeploymentId>) {
+    fn add_unpinned(
+        &mut self,
+        id: InvocationId,
+        target: InvocationTarget,
+        attempted_at: Option<DeploymentId>,
+        caller: Caller,
+    ) {
         let handler = InvocationTarget { key: None, ..target };
-        self.unpinned.entry((handler, attempted_at)).or_insert(Unpinned { example: id, count: 0 }).count += 1;
+        self.unpinned.entry((handler, attempted_at, caller)).or_insert(Unpinned { example: id, count: 0 }).count += 1;
     }
 
     /// Keeps the higher of each two counts, because both can include the same invocations.

@@ -39,7 +39,7 @@ pub use abide_state_machine::cause_of;
 pub use abide_state_machine::{entry_version, state_version};
 pub use abide_types::{Blocked, Refusal, concurrency};
 pub use client::{LocalPartitions, PartitionClient};
-pub use codec::{deployment_of, describe, millis};
+pub use codec::{caller_of, deployment_of, describe, millis};
 pub use invocations::{Stored, describe_attempted};
 pub use leaders::{Leader, Leaders};
 pub use object_id::ObjectId;

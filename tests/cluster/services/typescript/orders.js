@@ -4,9 +4,12 @@
 //   /incompatible   has another step before these
 //   /buggy          fails when it charges
 //   /good           like the first, with another result
+//   /second         like the first, with the code version 2
 //
 // `/old`, `/shipping` and `/new` are versions of a cart. The second adds a handler, and the third also a service. The input
 // says how these two misbehave.
+//
+// A path such as `/first+second` is one URL with changing code: each discovery finds the next version, until the last.
 //
 // Prints `listening on 127.0.0.1:PORT`, and `ran STEP KEY` for each step that it executes.
 import * as http2 from "node:http2";
@@ -17,6 +20,7 @@ function endpoint(version) {
   const step = (ctx, name) => ctx.run(name, () => console.log(`ran ${name} ${ctx.key}`));
   const order = restate.workflow({
     name: "Order",
+    metadata: version === "second" ? { "abide.version": "2" } : {},
     options: { retryPolicy: { initialInterval: 20, maxAttempts: 3, onMaxAttempts: "pause" }, inactivityTimeout: 100 },
     handlers: {
       run: async (ctx, waitsFor) => {
@@ -55,10 +59,25 @@ function cart(version) {
   return restate.createEndpointHandler({ services });
 }
 
-const versions = new Map(["first", "incompatible", "buggy", "good"].map((name) => [name, endpoint(name)]));
+const versions = new Map(["first", "incompatible", "buggy", "good", "second"].map((name) => [name, endpoint(name)]));
 for (const name of ["old", "shipping", "new"]) versions.set(name, cart(name));
+
+/** The index of the version that answers at each path. */
+const positions = new Map();
+
+/** @param {string} url */
+function versionAt(url) {
+  const path = url.split("/")[1];
+  const names = path.split("+");
+  if (url.endsWith("/discover")) {
+    const next = (positions.get(path) ?? -1) + 1;
+    positions.set(path, Math.min(next, names.length - 1));
+  }
+  return names[positions.get(path) ?? 0];
+}
+
 const server = http2.createServer((request, response) => {
-  const handler = versions.get(request.url.split("/")[1]);
+  const handler = versions.get(versionAt(request.url));
   if (handler) handler(request, response);
   else response.writeHead(404).end();
 });

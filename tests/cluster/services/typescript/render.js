@@ -41,7 +41,8 @@ const handlers = {
 };
 if (version === "agent") handlers.agent = restate.createServiceHandler({ metadata: { "abide.replay": "false" } }, handlers.delegate);
 if (version === "incomplete") delete handlers.echo;
-const services = [restate.service({ name: "Render", handlers })];
+const metadata = version === "versioned" ? { "abide.version": "2" } : {};
+const services = [restate.service({ name: "Render", metadata, handlers })];
 
 if (transport === "tunnel") {
   const { connectTunnel } = await import("@restatedev/restate-sdk-tunnel");

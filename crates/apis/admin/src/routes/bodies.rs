@@ -18,9 +18,9 @@ use abide_admin_types::services::{
 use abide_input::duration;
 use abide_schema::{
     Defaults, Deployment, EagerState, Handler, HttpVersion, JsonSchema, KafkaProperties, Note, OnMaxAttempts,
-    ProtocolType, RetryOverrides, RetryPolicy, Schema, ServiceRevision, ServiceView, is_secret_property,
+    ProtocolType, RetryOverrides, RetryPolicy, Schema, ServiceRevision, ServiceView, Streaming, is_secret_property,
 };
-use abide_types::{HandlerKind, IdError, ServiceKind, Timestamp};
+use abide_types::{CodeVersion, HandlerKind, IdError, ServiceKind, Timestamp};
 use serde::{Deserialize, Deserializer, de};
 
 use crate::error::AdminError;
@@ -107,7 +107,13 @@ fn deployment_fields(deployment: &Deployment) -> DeploymentFields {
             HttpVersion::Http11 => HttpVersionName::Http11,
             HttpVersion::Http2 => HttpVersionName::Http2,
         }),
-        stream_http_11: deployment.stream_http_11,
+        stream_http_11: deployment.requests.streaming == Streaming::Always,
+        stream: match deployment.requests.streaming {
+            Streaming::OverHttp2 => None,
+            Streaming::Always => Some(true),
+            Streaming::Never => Some(false),
+        },
+        request_limit: deployment.requests.limit.map(duration::format),
         arn: (!is_http).then(|| deployment.uri.clone()),
         assume_role_arn: deployment.role.clone().filter(|_| !is_http),
         additional_headers: deployment.additional_headers.clone(),
@@ -136,7 +142,11 @@ pub(super) fn deployment(schema: &Schema, deployment: &Deployment) -> DetailedDe
     DetailedDeploymentResponse {
         fields: deployment_fields(deployment),
         services: services_of(schema, deployment),
-        info: notes(deployment.notes()).into_iter().chain(unused_streams(deployment)).collect(),
+        info: notes(deployment.notes())
+            .into_iter()
+            .chain(unused_streams(deployment))
+            .chain(unused_limit(deployment))
+            .collect(),
     }
 }
 
@@ -161,13 +171,15 @@ pub(super) fn registered(schema: &Schema, deployment: &Deployment) -> RegisterDe
             .into_iter()
             .chain(repeated_random_values(deployment))
             .chain(unused_streams(deployment))
+            .chain(unused_limit(deployment))
             .collect(),
     }
 }
 
 /// Streams over HTTP/1.1 need the consent of the endpoint and of the operator. Says so if only one of them has given it.
 fn unused_streams(deployment: &Deployment) -> Option<SchemaInfo> {
-    if deployment.is_bidirectional() || deployment.is_function() {
+    let streaming = deployment.requests.streaming;
+    if deployment.is_bidirectional() || deployment.is_function() || streaming == Streaming::Never {
         return None;
     }
     let message = match deployment.protocol_type {
@@ -175,13 +187,19 @@ fn unused_streams(deployment: &Deployment) -> Option<SchemaInfo> {
             "The endpoint offers streaming over HTTP/1.1, which would save a request and a replay of the journal after each step. \
             If no proxy before it buffers, as nginx does, register it with `--stream` (`stream_http_11` in the admin API)."
         }
-        ProtocolType::RequestResponse if deployment.stream_http_11 => {
+        ProtocolType::RequestResponse if streaming == Streaming::Always => {
             "The endpoint does not offer streaming, so each step is a request. \
             Set `bidirectional: true` in TypeScript or `protocol=\"bidi\"` in Python, and register it again with `--force`."
         }
         ProtocolType::RequestResponse => return None,
     };
     Some(SchemaInfo { code: None, message: message.to_owned() })
+}
+
+fn unused_limit(deployment: &Deployment) -> Option<SchemaInfo> {
+    let message = "The request limit has no effect without streaming, because each step is a request.";
+    let is_unused = deployment.requests.limit.is_some() && !deployment.is_bidirectional();
+    is_unused.then(|| SchemaInfo { code: None, message: message.to_owned() })
 }
 
 /// Protocol 6 has introduced the random seed. Earlier SDKs derive theirs from the id of the invocation.
@@ -240,6 +258,7 @@ fn offered_service(view: &ServiceView, offer: Offer<'_>) -> ServiceMetadata {
         metadata: service.metadata.clone(),
         deployment_id: view.deployment.to_string(),
         revision: view.revision,
+        code_version: view.code_version.map(CodeVersion::get),
         public: view.public,
         idempotency_retention: duration::format(settings.idempotency_retention),
         workflow_completion_retention: (view.kind == ServiceKind::Workflow)

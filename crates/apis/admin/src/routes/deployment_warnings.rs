@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use abide_admin_types::services::SchemaInfo;
-use abide_schema::{Deployment, Schema, side_effects};
+use abide_schema::{Deployment, Schema, losses, side_effects};
+use abide_types::{DeploymentId, Feature};
 
 use crate::context::Context;
 use crate::needs::Survey;
@@ -30,6 +31,34 @@ pub(super) fn warn_of_settings(warnings: &Warnings, prefix: &str, before: &Schem
         let count = lines.len();
         warnings.add(&format!("{prefix}the settings of {count} services are affected; run `abide services --json`"));
     }
+}
+
+/// Warns of the handlers and versions that clients lose when the traffic of a deployment changes.
+pub(super) fn warn_of_losses(warnings: &Warnings, before: &Schema, after: &Schema, id: DeploymentId) {
+    for loss in losses(before, after, id) {
+        warnings.add(&format!("this change {loss}"));
+    }
+}
+
+/// The notes about the code that was discovered for a deployment. They are part of the body, because a header has no
+/// room for all dropped handlers.
+pub(super) fn notes_on_code(context: &Context, before: &Schema, after: &Schema, id: DeploymentId) -> Vec<SchemaInfo> {
+    let mut messages = Vec::new();
+    let lost: Vec<_> = losses(before, after, id).iter().map(ToString::to_string).collect();
+    if !lost.is_empty() {
+        let mut message = format!("This registration {}.", lost.join(", and "));
+        if before.deployment(id).is_some() {
+            message += " If an old process has answered, register again after the rollout.";
+        }
+        messages.push(message);
+    }
+    let mut services = after.deployment(id).into_iter().flat_map(|deployment| deployment.services.values());
+    if !context.engine.has(Feature::CodeVersions) && services.any(|service| service.code_version().is_some()) {
+        let message = "Invocations get no code version until the upgrade is finalized, so handlers see version 1. \
+            Upgrade all nodes, then run `abidectl upgrade finalize`.";
+        messages.push(message.to_owned());
+    }
+    messages.into_iter().map(|message| SchemaInfo { code: None, message }).collect()
 }
 
 /// A note about the invocations that have begun at a deployment whose code is replaced. `None` if there are none.

@@ -8,8 +8,8 @@ use abide_admin_types::deployments::{DetailedDeploymentResponse, ListDeployments
 use abide_admin_types::services::SchemaInfo;
 use abide_invoker::DiscoverRequest;
 use abide_schema::{
-    Deployment, Discovered, FunctionArn, HttpVersion, IdToken, RegisterOptions, Registered, Schema, register_standby,
-    update_deployment,
+    Deployment, Discovered, FunctionArn, HttpVersion, IdToken, RegisterOptions, Registered, RequestSettings, Schema,
+    register_standby, update_deployment,
 };
 use abide_supervisor::may_block;
 use abide_types::{DeploymentId, Feature, Timestamp};
@@ -22,8 +22,11 @@ use serde::{Deserialize, Deserializer};
 use utoipa::{OpenApi, ToSchema};
 
 use super::bodies::{self, id_in_path};
-use super::deployment_warnings::{unfinished_at, warn_of_ended_ramps, warn_of_settings};
+use super::deployment_requests::RequestChanges;
+use super::deployment_versions::{Versions, WantedVersions};
+use super::deployment_warnings::{notes_on_code, unfinished_at, warn_of_ended_ramps, warn_of_settings};
 use super::table::{ApiVersion, RouteTable};
+use super::values::Span;
 use super::{deployment_batches, deployment_removal};
 use crate::authorize::Readable;
 use crate::context::Context;
@@ -32,6 +35,8 @@ use crate::openapi::responses::{
     BadRequest, Conflict, InvalidJson, MethodNotAllowed, NotFound, NotImplemented, ServerError,
 };
 use crate::request::{Json, NoParameters, Query, Warnings};
+
+const SETTINGS_STAY: &str = "The address is registered already, so its settings stay. Set `force`, or use PATCH.";
 
 #[derive(OpenApi)]
 #[openapi(paths(
@@ -120,6 +125,20 @@ struct RegisterBody {
     /// Keep the request of an attempt open over HTTP/1.1, if the endpoint offers that. No proxy before it may buffer.
     /// By default, a replaced deployment keeps its setting, and a new one does not stream.
     stream_http_11: Option<bool>,
+    /// Allow streams on each transport, or on none. Turn them off behind a proxy that buffers HTTP/2.
+    /// By default, a replaced deployment keeps its setting.
+    stream: Option<bool>,
+    /// End a request after this time, as soon as no step runs. `0s` restores the default, which is 270 seconds over
+    /// HTTP/1.1 and unlimited otherwise.
+    /// By default, a replaced deployment keeps its setting.
+    #[schema(value_type = Option<String>, example = "20s")]
+    request_limit: Option<Span>,
+    /// Code versions by service, for code that declares none or a higher one. `*` means all that declare one, or else all.
+    #[schema(value_type = Option<BTreeMap<String, u32>>)]
+    code_versions: Option<Versions>,
+    /// Change nothing unless the services declare these code versions. `*` means all that declare one.
+    #[schema(value_type = Option<BTreeMap<String, u32>>)]
+    expected_versions: Option<Versions>,
     /// How requests to the URI are authenticated.
     #[schema(inline)]
     auth: Option<Auth>,
@@ -232,17 +251,29 @@ async fn register(
     let Headers(additional_headers) = body.additional_headers.unwrap_or_default();
     let force = body.force.unwrap_or(version == ApiVersion::V2);
     let routing_headers = &context.options.deployment_routing_headers;
+    let versions = WantedVersions {
+        assigned: body.code_versions.unwrap_or_default(),
+        expected: body.expected_versions.unwrap_or_default(),
+    };
+    let requests = RequestChanges {
+        stream: body.stream,
+        stream_http_11: body.stream_http_11,
+        limit: body.request_limit.map(Span::duration),
+    };
 
     let schema = context.schema();
     let known = schema.deployment_at(&address, &additional_headers, routing_headers);
     if let Some(known) = known
         && !force
     {
-        return unchanged(version, &schema, known);
+        versions.check_unchanged(known)?;
+        let has_other_settings = requests.applied_to(Some(known)) != known.requests;
+        let note = has_other_settings.then(|| SchemaInfo { code: None, message: SETTINGS_STAY.to_owned() });
+        return unchanged(version, &schema, known, Vec::from_iter(note));
     }
-    let stream_http_11 = body.stream_http_11.unwrap_or(known.is_some_and(|known| known.stream_http_11));
+    requests.check(&context)?;
     let request = DiscoverRequest { uri: address, role, id_token, use_http_11: body.use_http_11, additional_headers };
-    let discovered = discover(&context, request, body.metadata, stream_http_11).await?;
+    let discovered = discover(&context, request, body.metadata, &versions).await?;
     let options = RegisterOptions {
         id: DeploymentId(ulid::Ulid::generate().into()),
         at: Timestamp::from_system(abide_clock::time_of_day()),
@@ -253,7 +284,13 @@ async fn register(
     let add = if body.standby { register_standby } else { abide_schema::register };
     let mut registered = Registered::Created(options.id);
     let change = |schema: &Schema| {
-        let (next, outcome) = add(schema, discovered.clone(), &options)?;
+        // Another request can have changed the deployment during the discovery.
+        let known = schema.deployment_at(&discovered.uri, &discovered.additional_headers, routing_headers);
+        if let Some(known) = known.filter(|_| !force) {
+            versions.check_unchanged(known)?;
+        }
+        let discovered = Discovered { requests: requests.applied_to(known), ..discovered.clone() };
+        let (next, outcome) = add(schema, discovered, &options)?;
         registered = match outcome {
             // An earlier attempt stored this id, but its acknowledgement was lost.
             Registered::Unchanged(id) if id == options.id => Registered::Created(id),
@@ -261,24 +298,21 @@ async fn register(
         };
         if body.keep_private { Ok(next.keep_private(schema, None)) } else { Ok(next) }
     };
-    let next = store(&context, &warnings, body.dry_run, change).await?;
-    let note = match known.filter(|_| !body.dry_run) {
-        Some(replaced) => unfinished_at(&context, &schema, replaced).await,
-        None => None,
-    };
-    may_block(|| registration(version, &next, registered, body.dry_run, note))
+    let (before, next) = store(&context, &warnings, body.dry_run, change).await?;
+    let mut notes = notes_on_code(&context, &before, &next, registered.deployment());
+    if let Some(replaced) = known.filter(|_| !body.dry_run) {
+        notes.extend(unfinished_at(&context, &schema, replaced).await);
+    }
+    may_block(|| registration(version, &next, registered, body.dry_run, notes))
 }
 
-/// Asks an endpoint for its services.
+/// Asks an endpoint for its services. The result has the default settings for requests.
 async fn discover(
     context: &Context,
     request: DiscoverRequest,
     metadata: BTreeMap<String, String>,
-    stream_http_11: bool,
+    versions: &WantedVersions,
 ) -> Result<Discovered, AdminError> {
-    if stream_http_11 && !context.engine.has(Feature::Http1Streams) {
-        return Err(AdminError::Http1StreamsUnsupported);
-    }
     if abide_input::address::runners_at(&request.uri).is_some() {
         if !context.engine.has(Feature::DialIn) {
             return Err(AdminError::RunnersUnsupported);
@@ -288,7 +322,8 @@ async fn discover(
             return Err(AdminError::Field { field: "auth", reason });
         }
     }
-    let endpoint = context.engine.discover(request.clone()).await?;
+    let mut endpoint = context.engine.discover(request.clone()).await?;
+    versions.apply(&mut endpoint.manifest)?;
     Ok(Discovered {
         uri: request.uri,
         role: request.role,
@@ -296,27 +331,32 @@ async fn discover(
         additional_headers: request.additional_headers,
         metadata,
         http_version: endpoint.http_version,
-        stream_http_11,
+        requests: RequestSettings::default(),
         sdk_version: endpoint.sdk_version,
         manifest: endpoint.manifest,
     })
 }
 
-/// Returns the changed schema, and stores it except in a dry run.
+/// Returns the schema before and after a change, and stores the change except in a dry run.
 async fn store(
     context: &Context,
     warnings: &Warnings,
     dry_run: bool,
-    change: impl FnMut(&Schema) -> Result<Schema, AdminError> + Send,
-) -> Result<Schema, AdminError> {
-    let before = context.stored_schema().await?;
+    mut change: impl FnMut(&Schema) -> Result<Schema, AdminError> + Send,
+) -> Result<(Schema, Schema), AdminError> {
+    let mut before = context.stored_schema().await?;
+    // The processes of a rolling update can register at the same time. Each must learn what its own change replaces.
+    let change = |schema: &Schema| {
+        before = schema.clone();
+        change(schema)
+    };
     let next = if dry_run { context.preview_schema(change).await? } else { context.change_schema(change).await? };
     warn_of_ended_ramps(warnings, &before, &next);
     // `abide dev` polls with dry runs, which would repeat these warnings although nothing changes.
     if !dry_run {
         warn_of_settings(warnings, "", &before, &next);
     }
-    Ok(next)
+    Ok((before, next))
 }
 
 /// The response to a registration.
@@ -325,12 +365,12 @@ fn registration(
     schema: &Schema,
     registered: Registered,
     dry_run: bool,
-    note: Option<SchemaInfo>,
+    notes: Vec<SchemaInfo>,
 ) -> Result<Response, AdminError> {
     let id = registered.deployment();
     let deployment = schema.deployment(id).ok_or(AdminError::DeploymentNotFound(id))?;
     let (status, event) = match (registered, version) {
-        (Registered::Unchanged(_), _) => return unchanged(version, schema, deployment),
+        (Registered::Unchanged(_), _) => return unchanged(version, schema, deployment, notes),
         (Registered::Created(_), _) => (StatusCode::CREATED, "deployment registered"),
         (Registered::Replaced(_), ApiVersion::V2) => (StatusCode::CREATED, "deployment replaced"),
         (Registered::Replaced(_), ApiVersion::Current) => (StatusCode::OK, "deployment replaced"),
@@ -338,21 +378,26 @@ fn registration(
     if !dry_run {
         tracing::info!(deployment = %id, uri = deployment.uri, "{event}");
     }
-    Ok(show_registered(status, schema, deployment, note))
+    Ok(show_registered(status, schema, deployment, notes))
 }
 
 /// The response if the address was registered before and `force` is off.
-fn unchanged(version: ApiVersion, schema: &Schema, deployment: &Deployment) -> Result<Response, AdminError> {
+fn unchanged(
+    version: ApiVersion,
+    schema: &Schema,
+    deployment: &Deployment,
+    notes: Vec<SchemaInfo>,
+) -> Result<Response, AdminError> {
     match version {
         ApiVersion::V2 => Err(AdminError::DeploymentExists(deployment.id)),
-        ApiVersion::Current => Ok(show_registered(StatusCode::OK, schema, deployment, None)),
+        ApiVersion::Current => Ok(show_registered(StatusCode::OK, schema, deployment, notes)),
     }
 }
 
-fn show_registered(status: StatusCode, schema: &Schema, deployment: &Deployment, note: Option<SchemaInfo>) -> Response {
+fn show_registered(status: StatusCode, schema: &Schema, deployment: &Deployment, notes: Vec<SchemaInfo>) -> Response {
     let location = [(header::LOCATION, format!("deployments/{}", deployment.id))];
     let mut body = bodies::registered(schema, deployment);
-    body.info.extend(note);
+    body.info.extend(notes);
     (status, location, Json(body)).into_response()
 }
 
@@ -402,9 +447,11 @@ async fn get_one(
     Ok(Json(bodies::deployment(&schema, &deployment)).into_response())
 }
 
-fn show(schema: &Schema, id: DeploymentId) -> Result<Response, AdminError> {
+fn show(schema: &Schema, id: DeploymentId, notes: Vec<SchemaInfo>) -> Result<Response, AdminError> {
     let deployment = schema.deployment(id).ok_or(AdminError::DeploymentNotFound(id))?;
-    Ok(Json(bodies::deployment(schema, deployment)).into_response())
+    let mut body = bodies::deployment(schema, deployment);
+    body.info.extend(notes);
+    Ok(Json(body).into_response())
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -424,6 +471,20 @@ struct UpdateBody {
     use_http_11: Option<bool>,
     /// Keep the request of an attempt open over HTTP/1.1, if the endpoint offers that. No proxy before it may buffer.
     stream_http_11: Option<bool>,
+    /// Allow streams on each transport, or on none. Turn them off behind a proxy that buffers HTTP/2.
+    stream: Option<bool>,
+    /// End a request after this time, as soon as no step runs. `0s` restores the default, which is 270 seconds over
+    /// HTTP/1.1 and unlimited otherwise.
+    #[schema(value_type = Option<String>, example = "20s")]
+    request_limit: Option<Span>,
+    /// Code versions by service, for code that declares none or a higher one. `*` means all that declare one, or else all.
+    /// Requires `overwrite`.
+    #[schema(value_type = Option<BTreeMap<String, u32>>)]
+    code_versions: Option<Versions>,
+    /// Change nothing unless the services declare these code versions. `*` means all that declare one.
+    /// Requires `overwrite`.
+    #[schema(value_type = Option<BTreeMap<String, u32>>)]
+    expected_versions: Option<Versions>,
     /// Replace the recorded services by those of the new address.
     #[serde(default)]
     overwrite: bool,
@@ -458,13 +519,28 @@ async fn update(
     let old = schema.deployment(id).ok_or(AdminError::DeploymentNotFound(id))?;
     let role = body.assume_role_arn;
     let address = Address::new(body.uri, body.arn, role.clone());
-    let changes_protocol = body.use_http_11.is_some() || body.stream_http_11.is_some();
-    if address.is_none() && role.is_none() && body.additional_headers.is_none() && !changes_protocol {
+    let versions = WantedVersions {
+        assigned: body.code_versions.unwrap_or_default(),
+        expected: body.expected_versions.unwrap_or_default(),
+    };
+    let requests = RequestChanges {
+        stream: body.stream,
+        stream_http_11: body.stream_http_11,
+        limit: body.request_limit.map(Span::duration),
+    };
+    requests.check(&context)?;
+    if !versions.is_empty() && !body.overwrite {
+        let reason = "set it to change or to expect code versions".to_owned();
+        return Err(AdminError::Field { field: "overwrite", reason });
+    }
+    let changes_endpoint = address.is_some() || role.is_some() || body.additional_headers.is_some();
+    let changes_protocol = body.use_http_11.is_some() || !requests.is_empty();
+    if !changes_endpoint && !changes_protocol && versions.is_empty() {
         warnings.add(
             "nothing has changed: set `uri`, `arn`, `assume_role_arn`, `additional_headers`, \
-             `use_http_11` or `stream_http_11`",
+             `use_http_11`, `stream` or `request_limit`",
         );
-        return show(&schema, id);
+        return show(&schema, id, Vec::new());
     }
     // A new address may support another HTTP version, so discovery tries HTTP/2 first.
     let keep_http_11 = address.is_none() && old.http_version == HttpVersion::Http11;
@@ -485,11 +561,13 @@ async fn update(
         use_http_11: body.use_http_11.unwrap_or(keep_http_11),
         additional_headers,
     };
-    let stream_http_11 = body.stream_http_11.unwrap_or(old.stream_http_11);
-    let discovered = discover(&context, request, old.metadata.clone(), stream_http_11).await?;
-    let change = |schema: &Schema| Ok(update_deployment(schema, id, discovered.clone(), body.overwrite)?);
-    let next = store(&context, &warnings, body.dry_run, change).await?;
-    show(&next, id)
+    let discovered = discover(&context, request, old.metadata.clone(), &versions).await?;
+    let change = |schema: &Schema| {
+        let discovered = Discovered { requests: requests.applied_to(schema.deployment(id)), ..discovered.clone() };
+        Ok(update_deployment(schema, id, discovered, body.overwrite)?)
+    };
+    let (before, next) = store(&context, &warnings, body.dry_run, change).await?;
+    show(&next, id, notes_on_code(&context, &before, &next, id))
 }
 
 /// Update a deployment in place, under /v2 only

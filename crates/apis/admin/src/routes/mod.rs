@@ -8,6 +8,8 @@ mod bodies;
 pub(crate) mod cluster;
 mod deployment_batches;
 mod deployment_removal;
+mod deployment_requests;
+mod deployment_versions;
 mod deployment_warnings;
 pub(crate) mod deployments;
 mod doubts;

@@ -23,7 +23,7 @@ use serde::Deserialize;
 use utoipa::{OpenApi, ToSchema};
 
 use super::bodies::{id_in_path, time_of};
-use super::deployment_warnings::warn_of_settings;
+use super::deployment_warnings::{warn_of_losses, warn_of_settings};
 use super::table::RouteTable;
 use super::values::Span;
 use crate::authorize::Readable;
@@ -163,6 +163,7 @@ async fn change(
         warn_of_settings(&warnings, "with the candidate, ", &before, &promote(&schema, id, now)?);
     } else {
         warn_of_settings(&warnings, "", &before, &schema);
+        warn_of_losses(&warnings, &before, &schema, id);
     }
     for deployment in schema.deployments().filter(gains) {
         if is_paused(&context, deployment.id, now).await {

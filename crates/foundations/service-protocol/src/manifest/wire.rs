@@ -10,6 +10,7 @@ use std::time::Duration;
 use abide_types::{HandlerKind, ServiceKind};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
+use serde_json::Value;
 
 use super::error::ManifestError;
 use super::model::{
@@ -53,7 +54,7 @@ struct Service {
     ty: ServiceType,
     handlers: Vec<Handler>,
     documentation: Option<String>,
-    metadata: Option<BTreeMap<String, String>>,
+    metadata: Option<Metadata>,
     inactivity_timeout: Option<u64>,
     abort_timeout: Option<u64>,
     journal_retention: Option<u64>,
@@ -84,7 +85,7 @@ struct Handler {
     ty: Option<HandlerType>,
     protocol_family: Option<String>,
     documentation: Option<String>,
-    metadata: Option<BTreeMap<String, String>>,
+    metadata: Option<Metadata>,
     input: Option<Input>,
     output: Option<Output>,
     workflow_completion_retention: Option<u64>,
@@ -117,7 +118,7 @@ struct Input {
     #[serde(default)]
     required: Option<bool>,
     content_type: Option<String>,
-    json_schema: Option<serde_json::Value>,
+    json_schema: Option<Value>,
 }
 
 #[derive(Deserialize)]
@@ -125,7 +126,7 @@ struct Input {
 struct Output {
     content_type: Option<String>,
     set_content_type_if_empty: Option<bool>,
-    json_schema: Option<serde_json::Value>,
+    json_schema: Option<Value>,
 }
 
 #[derive(Deserialize, Clone, Copy)]
@@ -256,7 +257,7 @@ impl Service {
             kind,
             handlers,
             documentation: self.documentation,
-            metadata: self.metadata.unwrap_or_default(),
+            metadata: self.metadata.unwrap_or_default().0,
             settings,
         })
     }
@@ -296,7 +297,7 @@ impl Handler {
         Ok(HandlerManifest {
             kind,
             documentation: self.documentation,
-            metadata: self.metadata.unwrap_or_default(),
+            metadata: self.metadata.unwrap_or_default().0,
             input: self.input.map(|input| InputManifest {
                 required: input.required.unwrap_or_default(),
                 content_type: input.content_type,
@@ -339,5 +340,23 @@ fn check_factor(settings: &Settings) -> Result<(), String> {
             Err(format!("retryPolicyExponentiationFactor {factor} must be a positive number"))
         }
         _ => Ok(()),
+    }
+}
+
+/// The labels of a service or a handler. An error names the key, because JavaScript lets users write a code version
+/// as a number.
+#[derive(Debug, Default, Deserialize)]
+#[serde(try_from = "BTreeMap<String, Value>")]
+struct Metadata(BTreeMap<String, String>);
+
+impl TryFrom<BTreeMap<String, Value>> for Metadata {
+    type Error = String;
+
+    fn try_from(values: BTreeMap<String, Value>) -> Result<Self, String> {
+        let texts = values.into_iter().map(|(key, value)| match value {
+            Value::String(text) => Ok((key, text)),
+            _ => Err(format!("invalid metadata '{key:.100}': write its value as a string, in quotes")),
+        });
+        texts.collect::<Result<_, _>>().map(Self)
     }
 }

@@ -1,6 +1,7 @@
 //! The part of the schema document that stores a deployment.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use abide_types::{DeploymentId, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -8,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::error::DocumentError;
 use crate::deployment::{Deployment, HttpVersion, ProtocolType, ServiceRevision};
 use crate::id_token::IdToken;
+use crate::requests::{RequestSettings, Streaming};
 
 /// `S` is a whole service, or a reference to one.
 #[derive(Serialize, Deserialize)]
@@ -25,6 +27,12 @@ pub(super) struct DeploymentDoc<S> {
     /// Set only with the feature `Http1Streams`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     stream_http_11: bool,
+    /// Since format 5.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    no_stream: bool,
+    /// Since format 5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    request_limit_ms: Option<u64>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     additional_headers: BTreeMap<String, String>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -74,7 +82,9 @@ impl<S> DeploymentDoc<S> {
                 ProtocolType::BidiStream => ProtocolTypeDoc::BidiStream,
                 ProtocolType::RequestResponse => ProtocolTypeDoc::RequestResponse,
             },
-            stream_http_11: deployment.stream_http_11,
+            stream_http_11: deployment.requests.streaming == Streaming::Always,
+            no_stream: deployment.requests.streaming == Streaming::Never,
+            request_limit_ms: deployment.requests.limit.map(|limit| limit.as_millis().try_into().unwrap_or(u64::MAX)),
             http_version: match deployment.http_version {
                 HttpVersion::Http11 => HttpVersionDoc::Http11,
                 HttpVersion::Http2 => HttpVersionDoc::Http2,
@@ -94,6 +104,13 @@ impl<S> DeploymentDoc<S> {
         read_service: impl FnMut(S) -> Result<ServiceRevision, DocumentError>,
     ) -> Result<Deployment, DocumentError> {
         let services = self.services.into_iter().map(read_service);
+        let streaming = if self.no_stream {
+            Streaming::Never
+        } else if self.stream_http_11 {
+            Streaming::Always
+        } else {
+            Streaming::OverHttp2
+        };
         Ok(Deployment {
             id: self
                 .id
@@ -108,7 +125,7 @@ impl<S> DeploymentDoc<S> {
                 ProtocolTypeDoc::BidiStream => ProtocolType::BidiStream,
                 ProtocolTypeDoc::RequestResponse => ProtocolType::RequestResponse,
             },
-            stream_http_11: self.stream_http_11,
+            requests: RequestSettings { streaming, limit: self.request_limit_ms.map(Duration::from_millis) },
             http_version: match self.http_version {
                 HttpVersionDoc::Http11 => HttpVersion::Http11,
                 HttpVersionDoc::Http2 => HttpVersion::Http2,

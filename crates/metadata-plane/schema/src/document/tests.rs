@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use abide_types::DeploymentId;
+use abide_types::{CodeVersion, DeploymentId};
 use expect_test::expect;
 use serde_json::{Value, json};
 
@@ -81,4 +81,15 @@ fn a_reference_without_a_definition_is_an_error() {
         let error = Schema::from_json(json.replace(valid, invalid).as_bytes(), Defaults::default()).unwrap_err();
         assert!(error.to_string().contains(message), "{error}");
     }
+}
+
+#[test]
+fn an_invalid_stored_code_version_counts_as_none() {
+    let services =
+        json!([{"name": "a", "ty": "SERVICE", "metadata": {"abide.version": "77"}, "handlers": [{"name": "h"}]}]);
+    let (schema, _) = register(&Schema::default(), endpoint("http://a/", services), &options(1)).unwrap();
+    assert_eq!(stored(&schema).code_version_at(DeploymentId(1), "a"), CodeVersion::new(77));
+    let json = String::from_utf8(schema.to_json()).unwrap().replace(r#""77""#, r#""1.2-beta""#);
+    let old = Schema::from_json(json.as_bytes(), Defaults::default()).unwrap();
+    assert_eq!(old.resolve("a", "h").unwrap().code_version, None);
 }

@@ -28,7 +28,7 @@ pub(crate) fn endpoint(uri: &str, services: Value) -> Discovered {
         additional_headers: BTreeMap::new(),
         metadata: BTreeMap::new(),
         http_version: HttpVersion::Http2,
-        stream_http_11: false,
+        requests: Default::default(),
         sdk_version: Some("sdk/1".to_owned()),
         manifest: manifest(services),
     }

@@ -10,8 +10,8 @@ use serde_json::json;
 
 use super::*;
 use crate::{
-    Defaults, HttpVersion, Limits, Precondition, RuleBook, RuleChange, ServiceChanges, side_effects, update_deployment,
-    update_service,
+    Caller, Defaults, HttpVersion, Limits, Precondition, RuleBook, RuleChange, ServiceChanges, side_effects,
+    update_deployment, update_service,
 };
 
 const NOW: Timestamp = Timestamp(1000);
@@ -43,7 +43,7 @@ fn discovered(id: DeploymentId, handlers: &[&str]) -> Discovered {
         additional_headers: Default::default(),
         metadata: Default::default(),
         http_version: HttpVersion::Http2,
-        stream_http_11: false,
+        requests: Default::default(),
         sdk_version: None,
         manifest: manifest.unwrap(),
     }
@@ -84,7 +84,7 @@ fn ramping() -> Schema {
 fn share(schema: &Schema, deployment: DeploymentId) -> usize {
     let target = schema.resolve("S", "h").unwrap().target(None);
     let ids = (0..1000_u128).map(|number| InvocationId::new(PartitionKey(0), number.to_be_bytes()));
-    ids.filter(|id| schema.deployment_for(id, &target) == Some(deployment)).count()
+    ids.filter(|id| schema.deployment_for(id, &target, Caller::Released) == Some(deployment)).count()
 }
 
 #[test]
@@ -180,7 +180,8 @@ fn invalid_changes_are_refused() {
 fn callee(schema: &Schema, caller: DeploymentId, handler: &str) -> Option<DeploymentId> {
     let resolved = schema.resolve_call(caller, "S", handler).ok()?;
     let target = resolved.target(resolved.service_kind.is_keyed().then(String::new));
-    schema.deployment_for(&InvocationId::new(PartitionKey(0), [0; 16]), &target)
+    let caller = if schema.is_unreleased(caller, "S") { Caller::Standby(caller) } else { Caller::Released };
+    schema.deployment_for(&InvocationId::new(PartitionKey(0), [0; 16]), &target, caller)
 }
 
 #[test]
@@ -206,6 +207,29 @@ fn only_its_own_invocations_reach_an_unreleased_deployment() {
     assert_eq!([V1, V2].map(|caller| callee(&schema, caller, "h")), [None, Some(V2)]);
     let grown = update_deployment(&schema, V2, discovered(V2, &["S/h", "Other/h"]), true).unwrap();
     assert!(grown.is_current(V1, "Other"));
+}
+
+#[test]
+fn a_dropped_handler_runs_on_an_unreleased_deployment_only_for_its_own_calls() {
+    let schema = add(&Schema::default(), V1, register, &["S/old"]);
+    let target = schema.resolve("S", "old").unwrap().target(None);
+    let id = InvocationId::new(PartitionKey(0), [0; 16]);
+    let schema = add(&schema, V1, register, &["S/new"]);
+    let schema = add(&schema, V2, register_standby, &["S/old"]);
+    let schema = add(&schema, V3, register_standby, &["S/old"]);
+    for (caller, expected) in [(Caller::Released, V1), (Caller::Standby(V2), V2), (Caller::Unknown, V3)] {
+        assert_eq!(schema.deployment_for(&id, &target, caller), Some(expected), "{caller:?}");
+    }
+
+    let slow_clock = Timestamp(NOW.0 - 1);
+    let promoted = promote(&schema, V2, slow_clock).unwrap();
+    let rolled_back = roll_back(&promoted, V2, slow_clock, "").unwrap();
+    assert_eq!(rolled_back.deployment_for(&id, &target, Caller::Released), Some(V2));
+
+    let later =
+        RegisterOptions { id: V2, at: Timestamp(NOW.0 + 1), force: true, breaking: false, routing_headers: &[] };
+    let (replaced, _) = register_standby(&rolled_back, discovered(V2, &["S/old"]), &later).unwrap();
+    assert_eq!(replaced.deployment_for(&id, &target, Caller::Released), Some(V1));
 }
 
 #[test]

@@ -24,7 +24,7 @@ fn with_a_service(defaults: Defaults) -> Schema {
         additional_headers: BTreeMap::new(),
         metadata: BTreeMap::new(),
         http_version: HttpVersion::Http2,
-        stream_http_11: false,
+        requests: Default::default(),
         sdk_version: None,
         manifest: manifest.unwrap(),
     };

@@ -138,6 +138,16 @@ impl Session {
         self.commands
     }
 
+    /// Whether the attempt has begun with the entry at `index` of the journal.
+    pub(crate) fn has_replayed(&self, index: u32) -> bool {
+        index < self.replayed
+    }
+
+    /// See [`Waits::first_current_sleep`].
+    pub(crate) fn first_current_sleep(&self) -> u32 {
+        self.waits.first_current_sleep()
+    }
+
     /// Whether the handler runs no step, and awaits another invocation.
     pub(crate) fn awaits_call(&self) -> bool {
         !self.is_running_step() && self.waits.awaited() == Some(Awaited::Callee)
@@ -210,7 +220,6 @@ impl Session {
     /// Converts a message of the leader to frames for the endpoint.
     pub(crate) fn on_message(&mut self, message: ToAttempt, out: &mut Outgoing) {
         match message {
-            ToAttempt::Notification { index, .. } if index < self.replayed => {}
             ToAttempt::Overflow | ToAttempt::StepDown => {}
             ToAttempt::YieldPlace(place) => self.place = Some(place),
             ToAttempt::Notification { entry, large_value, .. } => {
@@ -349,7 +358,10 @@ impl Session {
                 format!("cannot call {service} with key '{key}': it is a plain service"),
             ));
         };
-        Ok(Some(ResolvedTarget { target: resolved.target(key), retention: resolved.retention(idempotent) }))
+        let is_on_standby =
+            schema.is_unreleased(self.deployment, service) && Feature::StandbyCalls.is_in(self.limits.state_machine);
+        let standby = is_on_standby.then(|| Box::new(self.deployment));
+        Ok(Some(ResolvedTarget { target: resolved.target(key), retention: resolved.retention(idempotent), standby }))
     }
 
     fn check_scope(&self, scope: &Option<String>) -> Result<(), AttemptError> {
@@ -378,6 +390,7 @@ impl Session {
             return Ok(ProposalResult::Nothing);
         }
         self.open_runs = self.open_runs.saturating_sub(1);
+        self.waits.on_step_finished();
         if frame.requested_ack && self.version.has_await_trees() {
             self.wants_ack.insert(id);
         }

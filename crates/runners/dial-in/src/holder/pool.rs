@@ -39,7 +39,28 @@ pub(crate) struct Presence {
     /// Whether running attempts should end if they can: a claim waits for their slots, or their tunnel drains.
     pub(crate) is_needed: bool,
     /// The best runner for control requests: whether its discovery has succeeded, and when it has connected.
-    pub(crate) newest: Option<(bool, u64)>,
+    newest: Option<(bool, u64)>,
+    /// See [`Fitness::versions`]. Older nodes do not send it.
+    #[serde(default)]
+    versions_of_newest: u64,
+}
+
+impl Presence {
+    /// The rank of the best runner for control requests, if there is one.
+    pub(crate) fn fitness(&self) -> Option<Fitness> {
+        let (is_discovered, connected_at) = self.newest?;
+        Some(Fitness { is_discovered, versions: self.versions_of_newest, connected_at })
+    }
+}
+
+/// The rank of a runner for control requests, such as the discovery of a registration. The highest one gets them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Fitness {
+    is_discovered: bool,
+    /// The sum of the code versions of its services. An old runner that reconnects during a rolling update has the
+    /// newest tunnel, but a registration must not take its lower version.
+    versions: u64,
+    connected_at: u64,
 }
 
 /// The tunnels of one name.
@@ -94,6 +115,8 @@ pub(super) struct Entry {
     pub(super) report: TunnelReport,
     /// The runner's handlers, or why its discovery has failed. `None` before the first discovery.
     pub(super) handlers: Option<Result<Arc<Handlers>, Undiscovered>>,
+    /// See [`Fitness::versions`].
+    pub(super) versions: u64,
     pub(super) is_silent: bool,
     pub(super) is_program_silent: bool,
     pub(super) is_draining: bool,
@@ -149,6 +172,7 @@ impl Pool {
             sender,
             report,
             handlers: None,
+            versions: 0,
             is_silent: false,
             is_program_silent: false,
             is_draining: false,
@@ -273,11 +297,13 @@ impl Pool {
             first.turn.notify_one();
         }
         let is_busy_draining = |entry: &Entry| entry.is_draining && entry.report.running > 0;
+        let best = tunnels().filter_map(Entry::fitness).max();
         let presence = Presence {
             ample: tunnels().filter(|entry| entry.free() >= AMPLE).map(Entry::runner_hash).collect(),
             is_ready: tunnels().any(|entry| entry.report.state == TunnelState::Ready),
             is_needed: !state.claims.is_empty() && !has_room || tunnels().any(is_busy_draining),
-            newest: tunnels().filter_map(Entry::fitness).max(),
+            newest: best.map(|best| (best.is_discovered, best.connected_at)),
+            versions_of_newest: best.map_or(0, |best| best.versions),
         };
         self.presence.send_if_modified(|known| std::mem::replace(known, presence) != *known);
     }
@@ -289,14 +315,18 @@ impl Entry {
         if report.state == TunnelState::Ready { report.slots.saturating_sub(report.running) } else { 0 }
     }
 
-    /// The rank for [`Presence::newest`]. `None` if the runner gets no control requests.
-    fn fitness(&self) -> Option<(bool, u64)> {
+    /// `None` if the runner gets no control requests.
+    fn fitness(&self) -> Option<Fitness> {
         let handlers = self
             .handlers
             .as_ref()
             .filter(|discovered| discovered.as_ref().err().is_none_or(|failure| failure.is_denied))?;
         let is_reachable = !self.is_silent && !self.is_program_silent && !self.is_draining;
-        is_reachable.then_some((handlers.is_ok(), self.report.connected_at))
+        is_reachable.then_some(Fitness {
+            is_discovered: handlers.is_ok(),
+            versions: self.versions,
+            connected_at: self.report.connected_at,
+        })
     }
 
     fn is_unusable(&self) -> bool {
@@ -316,7 +346,10 @@ impl Entry {
             None => TunnelState::Starting,
             Some(Err(failure)) => TunnelState::Unusable(failure.reason.clone()),
             Some(Ok(handlers)) => expected.difference(handlers).next().map_or(TunnelState::Ready, |missing| {
-                TunnelState::Unusable(format!("it lacks the registered handler {missing}; give new code a new name"))
+                TunnelState::Unusable(format!(
+                    "it lacks the registered handler {missing}; give new code a new name, \
+                     or register this name again with `--force`"
+                ))
             }),
         };
         if self.is_unusable() {

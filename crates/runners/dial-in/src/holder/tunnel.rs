@@ -11,7 +11,7 @@ use abide_access::{AccessControl, Denied};
 use abide_clock::{sleep, timeout};
 use abide_rpc::Stream;
 use abide_service_protocol::manifest;
-use abide_types::Timestamp;
+use abide_types::{CodeVersion, Timestamp};
 use bytes::Bytes;
 use h2::Ping;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
@@ -228,9 +228,14 @@ async fn check(sender: &Sender, share: &TokenShare, member: &PoolEntry, headers:
         let pause = sleep(CHECK_TIMEOUT);
         let discovered = timeout(CHECK_TIMEOUT, discover(sender.clone(), headers())).await;
         drop(permit);
-        let handlers = discovered
+        let services = discovered
             .unwrap_or_else(|_| Err(format!("it has not answered a discovery within {CHECK_TIMEOUT:?}").into()));
-        member.change(|entry| entry.handlers = Some(handlers.map(Arc::new)));
+        let versions = services.as_deref().map_or(0, sum_of_versions);
+        let handlers = services.map(|services| Arc::new(handlers_of(&services)));
+        member.change(|entry| {
+            entry.handlers = Some(handlers);
+            entry.versions = versions;
+        });
         if member.is_unusable() {
             pause.await;
         }
@@ -240,7 +245,7 @@ async fn check(sender: &Sender, share: &TokenShare, member: &PoolEntry, headers:
     }
 }
 
-async fn discover(sender: Sender, headers: Headers) -> Result<Handlers, Undiscovered> {
+async fn discover(sender: Sender, headers: Headers) -> Result<Vec<manifest::ServiceManifest>, Undiscovered> {
     let broken = |error: h2::Error| format!("its discovery has failed: {error}");
     let mut request = http2::get("/discover");
     let parsed =
@@ -286,11 +291,20 @@ async fn discover(sender: Sender, headers: Headers) -> Result<Handlers, Undiscov
     let text = |name| head.headers.get(name)?.to_str().ok();
     let response =
         manifest::Response { content_type: text("content-type"), server: text("x-restate-server"), body: &collected };
-    let services = manifest::read(response).map_err(|error| error.to_string())?.services;
-    Ok(services
+    Ok(manifest::read(response).map_err(|error| error.to_string())?.services)
+}
+
+fn sum_of_versions(services: &[manifest::ServiceManifest]) -> u64 {
+    let declared = services.iter().filter_map(|service| service.metadata.get(CodeVersion::METADATA_KEY));
+    let versions = declared.filter_map(|text| text.parse::<CodeVersion>().ok());
+    versions.map(|version| u64::from(version.get())).sum()
+}
+
+fn handlers_of(services: &[manifest::ServiceManifest]) -> Handlers {
+    services
         .iter()
         .flat_map(|service| service.handlers.iter().map(|handler| format!("{}/{}", service.name, handler.name)))
-        .collect())
+        .collect()
 }
 
 /// Follows what `abide run` knows. Its tunnel gets slots only after it has named its attempts, so that a leader which

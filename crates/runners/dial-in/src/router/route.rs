@@ -106,7 +106,7 @@ impl Route {
                 .borrow_and_update()
                 .holders
                 .values()
-                .filter_map(|(way, report)| Some((report.newest?, way.clone())))
+                .filter_map(|(way, report)| Some((report.fitness()?, way.clone())))
                 .max_by_key(|(newest, _)| *newest);
             if let Some((_, way)) = newest {
                 return self.slot(way, Promise::Control);

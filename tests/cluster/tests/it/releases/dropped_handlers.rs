@@ -48,3 +48,34 @@ async fn a_deployment_stays_for_delayed_and_held_calls_and_for_schedules() {
     abide.prints(&["invocations", "wake", &unaffected]);
     assert_eq!(shop.result(&unaffected).await, "old");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unreleased_standby_runs_only_moved_invocations_and_their_calls() {
+    let shop = Shop::with(1, "shipping+old").await;
+    let abide = &shop.abide;
+    let caller = shop.cluster.send(0, "Cart/1/pay", &json!("waits")).await;
+    let moved = shop.cluster.send(0, "Cart/2/pay", &json!("waits")).await;
+    shop.until("both wait", || abide.json("invocations --status suspended").len() == 2).await;
+    abide.prints("limits pause key:Cart/depot");
+    abide.prints(&["invocations", "complete", &caller, "true"]);
+    shop.until("the handler has called", || abide.json("invocations --handler ship").len() == 1).await;
+    let delayed = abide.prints("call Cart/3/ship 0 --send --delay 1h");
+
+    let replaced = abide.run(&["services", "register", &shop.url("shipping+old"), "--force"]);
+    assert!(replaced.stderr.contains("drops the handler Cart/ship"), "{replaced:?}");
+    let standby = deployment(abide, &shop.standby("new"));
+    let standby = standby["id"].as_str().unwrap();
+    abide.prints("limits resume key:Cart/depot");
+    abide.prints(&["invocations", "wake", &delayed]);
+    let lacking = ["sql", "select id from sys_invocation where last_failure_error_code = 'RT0011'"];
+    shop.until("both calls lack their handler", || abide.json(&lacking).len() == 2).await;
+
+    shop.cluster.operate(0, &caller, "kill").await;
+    for id in [&delayed, &moved] {
+        shop.cluster.operate(0, id, &format!("resume?deployment={standby}")).await;
+    }
+    assert_eq!(shop.result(&delayed).await, "new");
+    shop.until("it waits again", || abide.json("invocations --status suspended").len() == 1).await;
+    abide.prints(&["invocations", "complete", &moved, "true"]);
+    assert_eq!(shop.result(&moved).await, "new");
+}

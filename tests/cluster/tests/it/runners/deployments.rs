@@ -35,6 +35,20 @@ async fn a_release_moves_the_calls_that_wait_for_absent_runners() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_old_runner_that_connects_last_changes_neither_the_version_nor_the_settings() {
+    let farm = Farm::start(1, ONE_ATTEMPT).await;
+    let _new = farm.spawn("runner", &mut farm.run_command("render-v1", "http2 versioned"));
+    farm.register(1).await;
+    farm.abide.prints("services register connect://render-v1 --no-stream --request-limit 20s");
+    let _old = farm.runner("v1", 1);
+    farm.tunnels("ready", 2).await;
+    let registered = farm.abide.json("services register connect://render-v1 --force").remove(0);
+    assert_eq!(registered["services"][0]["code_version"], 2);
+    let note = text(&registered["info"][0]["message"]);
+    assert!(note.starts_with("The request limit has no effect without streaming"), "{note}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_rule_on_concurrency_and_the_slots_both_apply() {
     let farm = Farm::start(3, ONE_ATTEMPT).await;
     let runner = farm.runner("v1", 4);

@@ -1,5 +1,6 @@
 //! Registering, updating and deleting deployments.
 
+mod in_place;
 mod pruning;
 
 use super::*;

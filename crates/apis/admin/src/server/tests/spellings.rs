@@ -90,6 +90,16 @@ async fn changes_of_deployments_warn_of_their_side_effects() {
 }
 
 #[tokio::test]
+async fn a_promotion_warns_of_dropped_handlers() {
+    let api = api();
+    api.register(json!({"uri": "http://first/"})).await;
+    api.services.lock().unwrap()[0]["handlers"] = json!([{"name": "wave"}]);
+    let second = api.register(json!({"uri": "http://second/", "standby": true})).await;
+    let all = warnings(&api, "PUT", &format!("/api/v1/deployments/{second}/traffic"), json!({"percent": 100})).await;
+    assert_eq!(all, [r#"299 - "this change drops the handler greeter/greet""#]);
+}
+
+#[tokio::test]
 async fn limits_can_stand_beside_their_pattern() {
     let rule = json!([{"pattern": "t", "rate": "100/15m", "concurrency": 1, "closedUntil": "2030-01-31"}]);
     let written = json_of(&api(), "PUT", "/limits/rules", rule).await;

@@ -18,7 +18,7 @@ pub fn schema() -> Schema {
         body: body.as_bytes(),
     });
     let discovered = Discovered {
-        stream_http_11: Default::default(),
+        requests: Default::default(),
         uri: "http://x/".to_owned(),
         role: None,
         id_token: None,

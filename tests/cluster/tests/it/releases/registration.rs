@@ -1,0 +1,36 @@
+//! A pipeline registers new code at the same URL, and counts the invocations of each code version.
+
+use super::*;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_registration_waits_for_its_version_and_old_invocations_stay_counted() {
+    let rollout = "first+first+second";
+    let shop = Shop::with(1, rollout).await;
+    let abide = &shop.abide;
+    shop.until("the cluster has code versions", || abide.run("services versions").code == Some(0)).await;
+    shop.order("waiting", "approval").await;
+    let killed = shop.order("killed", "approval").await;
+    shop.until("both wait", || shop.count("suspended") == 2).await;
+    shop.cluster.operate(0, &killed, "kill").await;
+    shop.cluster.attach(0, &killed).await.expect_status(409);
+    abide.prints("call Order/delayed/run 0 --send --delay 1h");
+
+    let register = format!("services register {}", shop.url(rollout));
+    abide.rejects(&format!("{register} --expect-version 2"), 1, "use `--force`");
+    abide.rejects(&format!("{register} --expect-version 2 --expect-version 3"), 2, "name each service once");
+    abide.rejects(&format!("{register} --code-version Order=0"), 2, "a whole number");
+    let registered = abide.run(&format!("{register} --force --expect-version 2"));
+    assert_eq!(registered.code, Some(0), "{registered:?}");
+    assert!(registered.stderr.contains("Order has no code version, but 2 is expected"), "{registered:?}");
+    assert_eq!(shop.result(&shop.order("new", "nothing").await).await, "second");
+
+    let expected = [
+        json!({"service": "Order", "code_version": 1, "registered": false, "unfinished": 1, "failed": 1, "succeeded": 0}),
+        json!({"service": "Order", "code_version": 2, "registered": true, "unfinished": 0, "failed": 0, "succeeded": 1}),
+    ];
+    assert_eq!(abide.json("services versions Order"), expected);
+
+    let lowered = abide.run(&format!("{register} --force --code-version 1"));
+    assert!(lowered.stderr.contains("lowers the code version of Order from 2 to 1"), "{lowered:?}");
+    assert_eq!(abide.json("services")[0]["code_version"], 1);
+}
