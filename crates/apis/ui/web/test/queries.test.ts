@@ -24,6 +24,7 @@ import { loadLog } from "../src/data/placement";
 import { loadTables } from "../src/data/sql";
 import { getStarts } from "../src/data/starts";
 import { listStreams } from "../src/data/streams";
+import { countVersions } from "../src/data/versions";
 import { examples } from "../src/pages/sql/examples";
 
 const file = `${process.cwd()}/../queries.sql`;
@@ -85,6 +86,7 @@ test("the queries of the UI are recorded", async () => {
     await loadPayload(id, step, "input", signal);
     await queueOf({ service: "Counter", key: "k1" }, signal);
     await countRemaining();
+    await countVersions("Counter");
     await countInstances();
     await listInstances("payments");
     await findKeys("Counter", { start: "", scope: "" });

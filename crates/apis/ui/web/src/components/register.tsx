@@ -201,6 +201,7 @@ function Change({ service, isNew, typeBefore, handlers }: ServiceChange) {
             <div class="row wrap">
                 <strong>{service.name}</strong>
                 <span class="muted">{t.service.types[service.ty]}</span>
+                {service.code_version && <Badge>{t.versions.named(service.code_version)}</Badge>}
                 {isNew && <Badge tone="green">{t.registration.isNew}</Badge>}
                 {isSame && <span class="muted">{t.registration.same}</span>}
                 {typeBefore && <Badge tone="red">{t.registration.typeBefore(t.service.types[typeBefore])}</Badge>}

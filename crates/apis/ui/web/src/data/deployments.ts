@@ -14,6 +14,12 @@ export const isFunction = (address: string) => address.startsWith("arn:");
 /** Functions have no version of HTTP, and tunnels always use HTTP/2. */
 export const canUseHttp1 = (address: string) => !isFunction(address) && runnerName(address) === null;
 
+/** How attempts are sent. A stream needs the offer of the endpoint, and HTTP/2 unless the operator has decided. */
+export function modeOf(deployment: Deployment): "BidiStream" | "RequestResponse" {
+    const isAllowed = deployment.stream ?? deployment.stream_http_11 ?? deployment.http_version === "HTTP/2.0";
+    return isAllowed && deployment.protocol_type === "BidiStream" ? "BidiStream" : "RequestResponse";
+}
+
 /** An address as the server expects it. */
 export const addressOf = (address: string) => (isFunction(address) ? { arn: address } : { uri: address });
 

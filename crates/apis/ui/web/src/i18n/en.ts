@@ -4,6 +4,7 @@ import { enInstances } from "./instances";
 import { enKafka } from "./kafka";
 import { enPlans } from "./plans";
 import { enStreams } from "./streams";
+import { enVersions } from "./versions";
 import { enFigures, enJobs, enRepair, enTraffic } from "./releases";
 import { enPruning } from "./pruning";
 import { enRunners } from "./runners";
@@ -239,6 +240,7 @@ export const en = {
     schedules: enSchedules,
     instances: enInstances,
     pruning: enPruning,
+    versions: enVersions,
     runners: enRunners,
     streams: enStreams,
     incidents: enIncidents,
@@ -463,6 +465,7 @@ export const en = {
         protocol: "Protocol",
         mode: "Connection",
         role: "Assumed role",
+        requestLimit: "Request limit",
         modes: { BidiStream: "Streaming", RequestResponse: "Request and response" },
         newCalls: "New invocations start on",
         here: "This deployment",

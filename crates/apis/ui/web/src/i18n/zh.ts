@@ -5,6 +5,7 @@ import { zhInstances } from "./instances";
 import { zhKafka } from "./kafka";
 import { zhPlans } from "./plans";
 import { zhStreams } from "./streams";
+import { zhVersions } from "./versions";
 import { zhProblems } from "./problems";
 import { zhFigures, zhJobs, zhRepair, zhTraffic } from "./releases";
 import { zhPruning } from "./pruning";
@@ -237,6 +238,7 @@ export const zh: Messages = {
     schedules: zhSchedules,
     instances: zhInstances,
     pruning: zhPruning,
+    versions: zhVersions,
     runners: zhRunners,
     streams: zhStreams,
     incidents: zhIncidents,
@@ -451,6 +453,7 @@ export const zh: Messages = {
         protocol: "协议",
         mode: "连接方式",
         role: "代入的角色",
+        requestLimit: "请求时限",
         modes: { BidiStream: "流式", RequestResponse: "请求与响应" },
         newCalls: "新调用的启动位置",
         here: "此部署",

@@ -14,6 +14,7 @@ import "./hostile.mjs";
 import "./views.mjs";
 import "./release.mjs";
 import "./pruning.mjs";
+import "./versions.mjs";
 import "./secure.mjs";
 import "./failures.mjs";
 import "./large.mjs";

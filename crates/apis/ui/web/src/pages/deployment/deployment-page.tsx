@@ -7,7 +7,7 @@ import { Loaded } from "../../components/loaded";
 import { type Column, Table } from "../../components/table";
 import { Percent, RampButton, Ramps, TrafficButton } from "../../components/traffic";
 import { Unknown } from "../../components/unknown";
-import { type Deployment, remove, useDeployment, useRemaining } from "../../data/deployments";
+import { type Deployment, modeOf, remove, useDeployment, useRemaining } from "../../data/deployments";
 import { registeredName } from "../../data/instances";
 import { isFallback, useNeeds } from "../../data/pruning";
 import { runnerName } from "../../data/runners";
@@ -177,8 +177,9 @@ function Facts({ deployment }: { deployment: Deployment }) {
     const facts: [string, preact.ComponentChildren][] = [
         [t.deployments.registered, <Time at={parseTime(deployment.created_at)} />],
         [t.deployments.protocol, [deployment.http_version, `v${min}–v${max}`].filter(Boolean).join(" · ")],
-        [t.deployments.mode, deployment.protocol_type ? t.deployments.modes[deployment.protocol_type] : "AWS Lambda"],
+        [t.deployments.mode, deployment.protocol_type ? t.deployments.modes[modeOf(deployment)] : "AWS Lambda"],
     ];
+    if (deployment.request_limit) facts.push([t.deployments.requestLimit, deployment.request_limit]);
     if (deployment.assume_role_arn) facts.push([t.deployments.role, deployment.assume_role_arn]);
     if (deployment.sdk_version) facts.push(["SDK", deployment.sdk_version]);
     for (const [name, value] of Object.entries(deployment.metadata ?? {})) facts.push([name, value]);

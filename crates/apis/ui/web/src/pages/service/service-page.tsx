@@ -15,6 +15,7 @@ import { FiguresCard } from "./figures";
 import { Handlers } from "./handlers";
 import { SettingsCard } from "./settings";
 import { TrafficCard } from "./traffic";
+import { VersionsCard } from "./versions";
 import "./service.css";
 
 export function ServicePage({ service: name }: { service: string }) {
@@ -38,6 +39,7 @@ function Details({ service }: { service: Service }) {
                     <div class="row wrap status-line">
                         <span class="muted">
                             {t.service.types[service.ty]} · {t.service.revision(formatNumber(service.revision))}
+                            {service.code_version && ` · ${t.versions.named(service.code_version)}`}
                         </span>
                         <DeploymentLink id={service.deployment_id} />
                         {!service.public && <Badge>{t.service.private}</Badge>}
@@ -68,6 +70,9 @@ function Details({ service }: { service: Service }) {
             <PauseNotes service={service.name} />
             <Activity service={service.name} run={runHandlerOf(service)} />
             <TrafficCard service={service.name} />
+            {service.code_version && (
+                <VersionsCard key={service.name} service={service.name} registered={service.code_version} />
+            )}
             <FiguresCard service={service} />
             <Handlers service={service} />
             <SettingsCard service={service} />
