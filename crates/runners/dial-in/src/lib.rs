@@ -27,4 +27,4 @@ pub use report::{NameReport, Report, TunnelReport, TunnelState};
 pub use router::{Opened, Route, Router, Slot};
 pub use runner::{Event, Runner, RunnerOptions, SLOTS_MAX};
 pub use signature::Signer;
-pub use wire::{ORIGIN, STEP_MAX, is_draining, is_refused};
+pub use wire::{AttemptTimeouts, ORIGIN, is_draining, is_refused};

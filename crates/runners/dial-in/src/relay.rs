@@ -22,9 +22,14 @@ const REQUEST_END_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Sees the data that passes a relay.
 pub(crate) trait Observer: Sync {
-    /// Returns whether to pass the data on. Otherwise the request ends before it.
-    fn on_request(&self, _data: &[u8]) -> bool {
+    /// Returns whether to pass the data on now.
+    fn on_request(&self, _data: &Bytes) -> bool {
         true
+    }
+
+    /// The next data that was held back and has to be sent after all, or `None` if the request has to end.
+    fn poll_request(&self, _cx: &mut Context<'_>) -> Poll<Option<Bytes>> {
+        Poll::Pending
     }
 
     fn on_response(&self, _data: &[u8]) {}
@@ -90,7 +95,9 @@ impl Forwarded {
         on_end: impl FnOnce(Option<StatusCode>),
     ) -> Result<(), Departure> {
         let mut client = Client { respond, body: None, status: None };
-        let mut forth = pin!(copy(&mut body, &mut self.request, |data| observer.on_request(data)).fuse());
+        let forth =
+            copy(&mut body, &mut self.request, |data| observer.on_request(data), |cx| observer.poll_request(cx));
+        let mut forth = pin!(forth.fuse());
         let mut is_sent = false;
         let returned = {
             let mut back = pin!(client.answer(&mut self.head, &mut self.body, observer));
@@ -116,17 +123,28 @@ impl Forwarded {
         Ok(())
     }
 
-    /// Ends the request, so that the handler suspends after its step. Only `observer` gets the rest of the response.
-    pub(crate) async fn wind_down(mut self, observer: &impl Observer) {
-        let _ = self.request.send_data(Bytes::new(), true);
-        if let Some(head) = self.head {
-            self.body = head.await.ok().map(Response::into_body);
-        }
-        while let Some(body) = &mut self.body
-            && let Ok(Some(data)) = receive(body).await
-        {
-            observer.on_response(&data);
-            let _ = body.flow_control().release_capacity(data.len());
+    /// Reads the rest of the response, which only `observer` gets. Ends the request when `may_end` completes.
+    pub(crate) async fn finish(self, may_end: impl Future<Output = ()>, observer: &impl Observer) {
+        let Self { mut request, head, mut body } = self;
+        let mut reading = pin!(async {
+            if let Some(head) = head {
+                body = head.await.ok().map(Response::into_body);
+            }
+            while let Some(body) = &mut body
+                && let Ok(Some(data)) = receive(body).await
+            {
+                observer.on_response(&data);
+                let _ = body.flow_control().release_capacity(data.len());
+            }
+        });
+        let is_read = tokio::select! {
+            biased;
+            () = &mut reading => true,
+            () = may_end => false,
+        };
+        let _ = request.send_data(Bytes::new(), true);
+        if !is_read {
+            reading.await;
         }
     }
 }
@@ -158,11 +176,11 @@ impl Client {
         let from = body.insert(from);
         let to = self.respond.send_response(Response::from_parts(parts, ()), false).map_err(|_| Broken::Sink)?;
         let to = self.body.insert(to);
-        let observe = |data: &[u8]| {
+        let observe = |data: &Bytes| {
             observer.on_response(data);
             true
         };
-        let copied = copy(from, to, observe).await;
+        let copied = copy(from, to, observe, |_| Poll::Pending).await;
         if matches!(copied, Err(Broken::Source)) {
             to.send_reset(Reason::INTERNAL_ERROR);
         }
@@ -182,23 +200,30 @@ impl Client {
     }
 }
 
-/// Copies a body, and ends it early before data that `passes` rejects. The source gets its window back only when the
-/// sink has taken the data.
-async fn copy(from: &mut RecvStream, to: &mut SendStream<Bytes>, passes: impl Fn(&[u8]) -> bool) -> Result<(), Broken> {
+/// Copies the data of a body that `passes`. `poll_inserted` can add data, or end the body early with `None`. The source
+/// gets its window back only when the sink has taken the data.
+async fn copy(
+    from: &mut RecvStream,
+    to: &mut SendStream<Bytes>,
+    passes: impl Fn(&Bytes) -> bool,
+    poll_inserted: impl Fn(&mut Context<'_>) -> Poll<Option<Bytes>>,
+) -> Result<(), Broken> {
     loop {
-        let data = tokio::select! {
+        let (data, is_inserted) = tokio::select! {
             biased;
-            data = receive(from) => data.map_err(|_| Broken::Source)?,
+            data = poll_fn(&poll_inserted) => (data, true),
+            data = receive(from) => (data.map_err(|_| Broken::Source)?, false),
             () = until_reset(to) => return Err(Broken::Sink),
         };
-        let data = data.filter(|data| data.is_empty() || passes(data));
-        let is_last = data.is_none() || from.is_end_stream();
+        let is_last = data.is_none() || !is_inserted && from.is_end_stream();
         let data = data.unwrap_or_default();
-        let length = data.len();
-        send(to, data, is_last).await.map_err(|_| Broken::Sink)?;
-        if is_last {
-            return Ok(());
+        let received_bytes = if is_inserted { 0 } else { data.len() };
+        if received_bytes == 0 || passes(&data) {
+            send(to, data, is_last).await.map_err(|_| Broken::Sink)?;
+            if is_last {
+                return Ok(());
+            }
         }
-        let _ = from.flow_control().release_capacity(length);
+        let _ = from.flow_control().release_capacity(received_bytes);
     }
 }

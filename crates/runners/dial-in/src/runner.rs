@@ -75,14 +75,15 @@ impl Runner {
     /// Creates a runner that is not connected.
     pub fn new(options: RunnerOptions) -> Self {
         let RunnerOptions { key, name, id, slots, cluster, program, address, path } = options;
+        let stopping = CancellationToken::new();
         let service = Service {
             verifier: Verifier::new(&key.signing_key),
             key,
             name,
             id,
             slots: slots.map(Slots::new),
-            program: Program::new(program, address, path, slots),
-            stopping: CancellationToken::new(),
+            program: Program::new(program, address, path, slots, stopping.clone()),
+            stopping,
             offers: Offers::new(),
             named: Notify::new(),
             attempts: TaskTracker::new(),

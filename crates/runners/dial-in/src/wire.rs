@@ -3,6 +3,8 @@
 //! On a tunnel, the roles of TCP and HTTP/2 are reversed: the runner connects, and the holder sends the requests. Names
 //! with `abide` are extensions, which the clients of the SDKs ignore.
 
+use std::time::Duration;
+
 use h2::Reason;
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
 use serde::{Deserialize, Serialize};
@@ -38,8 +40,10 @@ pub const ORIGIN: HeaderName = HeaderName::from_static("abide-origin");
 pub(crate) const ABORTED: u32 = 0xab1de;
 /// Marks a request that executes no step and needs no slot, such as a discovery.
 pub(crate) const CONTROL: HeaderName = HeaderName::from_static("abide-control");
-/// The milliseconds for which the handler of an attempt may be silent before its leader aborts it.
-pub const STEP_MAX: HeaderName = HeaderName::from_static("abide-step-max");
+/// The fields of [`AttemptTimeouts`], in milliseconds.
+const STEP_MAX: HeaderName = HeaderName::from_static("abide-step-max");
+const INACTIVITY: HeaderName = HeaderName::from_static("abide-inactivity");
+const REQUEST_LIMIT: HeaderName = HeaderName::from_static("abide-request-limit");
 /// Marks a 503 of a runner that has not started the handler.
 const DRAINING: HeaderName = HeaderName::from_static("x-restate-tunnel-draining");
 
@@ -76,6 +80,39 @@ pub(crate) mod verbs {
     pub(crate) const FOLLOW: &str = "follow";
     /// Respond with a report on the runners of the name, or of all names.
     pub(crate) const REPORT: &str = "report";
+}
+
+/// The timeouts of an attempt, which its runner has to keep if the leader is lost.
+#[derive(Debug, Clone, Copy)]
+pub struct AttemptTimeouts {
+    /// How long the handler may be silent before its request ends. Zero from nodes up to 0.6, which do not send it.
+    pub inactivity: Duration,
+    /// How long the handler may be silent before it is aborted.
+    pub step_max: Duration,
+    /// The deployment's setting for the [`abide_orphans::RequestLimit`].
+    pub request_limit: Option<Duration>,
+}
+
+impl AttemptTimeouts {
+    /// Adds the timeouts to the headers of a request.
+    pub fn put(&self, headers: &mut HeaderMap) {
+        let millis = |duration: Duration| HeaderValue::from(duration.as_millis() as u64);
+        headers.insert(INACTIVITY, millis(self.inactivity));
+        headers.insert(STEP_MAX, millis(self.step_max));
+        if let Some(limit) = self.request_limit {
+            headers.insert(REQUEST_LIMIT, millis(limit));
+        }
+    }
+
+    /// Removes the timeouts from the headers of a request.
+    pub(crate) fn take(headers: &mut HeaderMap) -> Self {
+        let mut take = |name: HeaderName| headers.remove(name)?.to_str().ok()?.parse().ok().map(Duration::from_millis);
+        Self {
+            inactivity: take(INACTIVITY).unwrap_or_default(),
+            step_max: take(STEP_MAX).unwrap_or_default(),
+            request_limit: take(REQUEST_LIMIT),
+        }
+    }
 }
 
 /// What only the runner knows about the attempts that its program can take.

@@ -15,23 +15,24 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use abide_clock::{Instant, Sleep, now, time_of_day};
+use abide_dial_in::Departure;
 use abide_memory::Reservation;
-use abide_orphans::Origin;
+use abide_orphans::{Origin, RequestLimit, WindDown};
 use abide_pacing::LimitedPlace;
 use abide_service_protocol::legacy::{ABORT_MESSAGE, MISSED_PING_MESSAGE};
 use abide_service_protocol::{ErrorCode, Frame, FrameDecoder, FrameError, MessageType, RawEntry};
-use abide_types::Sent;
+use abide_types::{InvocationTarget, Sent};
 use futures::future::BoxFuture;
 use http::{Response, StatusCode};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 use crate::api::{Attempt, Effect, Effects, Guard, LargeValue, OutageWaiter, ToAttempt};
 use crate::attempt::buffering;
 use crate::attempt::handover::{Reporter, Started, StreamEnd};
 use crate::attempt::head;
 use crate::attempt::hold::Hold;
-use crate::attempt::plan::{Plan, start_message};
+use crate::attempt::plan::{Plan, start_message, untraced_request};
 use crate::attempt::request_limits::reducible_bytes;
 use crate::attempt::session::{Session, frame_error};
 use crate::attempt::shared::Shared;
@@ -87,12 +88,16 @@ pub(super) struct Driver<'a> {
     /// Whether messages are left in the leader's queue because too many bytes are unsent.
     more_messages: bool,
     phase: Phase,
+    wind_down: WindDown<ToAttempt>,
+    /// Completes when the endpoint sends GOAWAY. Set once the attempt is long-running.
+    goaway: Option<Pin<Box<WaitForCancellationFutureOwned>>>,
+    has_reached_limit: bool,
     has_head: bool,
-    /// For a stream over HTTP/1.1: a copy of the request's head, for the probe that looks for buffering.
-    probe: Option<Box<http::Request<()>>>,
+    /// The handler without its key, for the probe that looks for buffering.
+    handler: InvocationTarget,
     /// See [`Attempt::unanswered`].
     unanswered: Option<Guard>,
-    /// Set when a stream over HTTP/1.1 gets no response. Completes if a proxy that buffers is the cause.
+    /// Set when a stream gets no response. Completes if a proxy that buffers is the cause.
     buffering: Option<BoxFuture<'static, ()>>,
     /// Whether the endpoint has sent a message.
     has_frame: bool,
@@ -105,6 +110,8 @@ pub(super) struct Driver<'a> {
     terminal: bool,
     /// How the stream ends after the last effect.
     after_last_effect: StreamEnd,
+    /// What a runner learns if the stream is reset after the last effect.
+    pub(super) departure: Departure,
     reserving: Option<Reserving>,
     /// The memory that is reserved for incomplete messages, and for effects that are not delivered yet.
     memory: Reservation,
@@ -150,18 +157,27 @@ impl<'a> Driver<'a> {
         let large_values = std::mem::take(&mut attempt.large_values);
         // Without a bidirectional stream, the response begins when the handler ends.
         let unanswered = attempt.unanswered.take().filter(|_| !plan.request_response);
-        let probe = plan.streams_over_http1().then(|| Box::new(super::plan::request(shared, &remote, &plan, &attempt)));
+        let handler = InvocationTarget {
+            service: std::mem::take(&mut attempt.target.service),
+            handler: std::mem::take(&mut attempt.target.handler),
+            key: None,
+            ..attempt.target
+        };
+        let mut wind_down = WindDown::default();
+        journal.iter().for_each(|entry| wind_down.on_replayed(entry.ty));
         let start = start_message(attempt, journal.len(), plan.version);
         outgoing.put_message(MessageType::Start, &start);
         let idle_limit = shared.idle_limits.get(plan.deployment, now()).filter(|_| plan.can_replay);
         let durations = Durations { inactivity: plan.inactivity_timeout, abort: plan.abort_timeout, idle_limit };
         let mut timeouts = Timeouts::new(durations, now());
-        if remote.address.function.is_some() || remote.address.runners.is_some() {
-            // A Lambda function answers only when its handler has ended, and the holder of a tunnel has its own pings.
+        if remote.address.function.is_some() {
+            // A Lambda function answers only when its handler has ended.
             timeouts.never_suspect();
         }
-        if plan.streams_over_http1() && plan.can_replay {
-            timeouts.limit_http1_request(now());
+        if let Some(limit) = RequestLimit::new(plan.request_limit, plan.streams_over_http1())
+            && plan.can_replay
+        {
+            timeouts.limit_request(limit, now());
         }
         Self {
             timeouts,
@@ -186,8 +202,11 @@ impl<'a> Driver<'a> {
             outgoing,
             more_messages: false,
             phase: Phase::Replaying,
+            wind_down,
+            goaway: None,
+            has_reached_limit: false,
             has_head: false,
-            probe,
+            handler,
             unanswered,
             buffering: None,
             has_frame: false,
@@ -196,6 +215,7 @@ impl<'a> Driver<'a> {
             sent,
             terminal: false,
             after_last_effect: StreamEnd::Drain,
+            departure: Departure::Left,
             reserving: None,
             memory: Reservation::default(),
             replay_memory: None,
@@ -282,12 +302,7 @@ impl<'a> Driver<'a> {
                 return Poll::Ready(self.after_last_effect);
             }
             let phase = self.phase;
-            if let Some(attempt) = &self.long_running
-                && attempt.poll_asked(cx)
-                && phase == Phase::Open
-            {
-                self.end_request();
-            }
+            self.poll_wind_down(cx);
             loop {
                 if !self.poll_messages(cx) {
                     return Poll::Ready(self.end_without_effects());
@@ -322,19 +337,33 @@ impl<'a> Driver<'a> {
                 return Poll::Pending;
             }
             if let Some(begun) = self.timeouts.take_suspicion(now()) {
-                self.unanswered = None;
-                let outages = &self.shared.outages;
-                self.outage_waiter = Some(outages.suspect(self.plan.deployment, begun));
-                if let Some(probe) = self.probe.take() {
-                    self.buffering = Some(Box::pin(buffering::until_detected(self.remote.clone(), *probe)));
-                }
+                self.examine_silence(begun);
             } else if self.phase == Phase::Open && self.long_running.is_none() {
                 self.long_running = Some(self.shared.slots.add_long_running());
+                self.goaway = self.goaway_token().map(|token| Box::pin(token.clone().cancelled_owned()));
                 self.note_activity();
+            } else if self.timeouts.take_limit(now()) {
+                self.has_reached_limit = true;
+                self.exchange.retire_connection();
             } else if now() >= self.timeouts.timeout_at(self.activity(), now()) {
                 self.on_timeout();
             }
             sleep.as_mut().reset(self.deadline());
+        }
+    }
+
+    /// Starts the probes for an attempt that has had no response since it has `begun`.
+    fn examine_silence(&mut self, begun: Instant) {
+        // The holder of a tunnel has its own pings.
+        if self.remote.address.runners.is_none() {
+            self.unanswered = None;
+            self.outage_waiter = Some(self.shared.outages.suspect(self.plan.deployment, begun));
+        }
+        if !self.plan.request_response {
+            let probe =
+                untraced_request(self.shared, &self.remote, &self.plan, self.reporter.invocation, &self.handler);
+            let detected = buffering::until_detected(self.remote.clone(), self.plan.http_version, probe);
+            self.buffering = Some(Box::pin(detected));
         }
     }
 
@@ -375,6 +404,7 @@ impl<'a> Driver<'a> {
                 {
                     health.on_success();
                 }
+                self.wind_down.on_output(frame.ty);
                 self.session.on_frame(frame, &mut self.effects)?;
                 self.note_activity();
                 if let Some(recorder) = &mut self.recorder {
@@ -415,7 +445,9 @@ impl<'a> Driver<'a> {
         }
         self.outage_waiter = None;
         self.after_last_effect = StreamEnd::Aborted;
-        let cause = "cannot stream over HTTP/1.1: a proxy or middleware before the service buffers requests";
+        // A runner would otherwise complete the request, and the handler would run.
+        self.departure = Departure::Aborted;
+        let cause = "cannot stream: a proxy or middleware before the service buffers requests";
         Err(AttemptError::protocol(cause).with_hint(buffering::ADVICE))
     }
 
@@ -563,9 +595,10 @@ impl<'a> Driver<'a> {
         }
     }
 
-    /// Ends the request, so that the handler suspends when it needs more input.
+    /// Ends the request after its wind-down or a timeout, so that the handler suspends when it needs more input.
     fn end_request(&mut self) {
         self.phase = Phase::Closed;
+        self.wind_down = WindDown::default();
         self.timeouts.on_request_ended(now());
         self.note_activity();
     }

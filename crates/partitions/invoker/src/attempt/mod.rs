@@ -10,6 +10,7 @@ pub(crate) mod handover;
 pub(crate) mod head;
 pub(crate) mod hold;
 pub(crate) mod idle_limits;
+mod interruptions;
 mod overlap;
 mod plan;
 mod replay;

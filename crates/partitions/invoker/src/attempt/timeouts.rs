@@ -11,6 +11,7 @@
 use std::time::Duration;
 
 use abide_clock::Instant;
+use abide_orphans::RequestLimit;
 
 use crate::attempt::idle_limits::IDLE_MIN;
 use crate::attempt::slots::QUIET_AFTER;
@@ -18,9 +19,6 @@ use crate::outages::SUSPECT_AFTER;
 
 /// A proxy can still close a stream as idle this long after the request has ended, before the suspension reaches it.
 const SUSPENSION_TIME: Duration = Duration::from_secs(1);
-
-/// How long a request over HTTP/1.1 stays open. Node.js cuts one that is incomplete after five minutes, even in a step.
-const HTTP1_REQUEST_MAX: Duration = Duration::from_secs(270);
 
 /// The settings of an attempt's timeouts.
 #[derive(Debug, Clone, Copy)]
@@ -58,7 +56,9 @@ pub(super) struct Timeouts {
     inactivity_left: Duration,
     /// When to suspect that the deployment is unreachable. `None` once the response has begun.
     suspect_at: Option<Instant>,
-    /// When the request has to end, however active the handler is.
+    /// When the request reaches its limit, and has to wind down.
+    limit_at: Option<Instant>,
+    /// When the request has to end, even during a step.
     open_until: Option<Instant>,
 }
 
@@ -72,6 +72,7 @@ impl Timeouts {
             closed_at: None,
             inactivity_left: Duration::ZERO,
             suspect_at: Some(now + SUSPECT_AFTER),
+            limit_at: None,
             open_until: None,
         }
     }
@@ -90,15 +91,21 @@ impl Timeouts {
         self.open_until.map_or(timeout, |until| until.min(timeout))
     }
 
-    /// Limits the duration of a request over HTTP/1.1 that begins `now`.
-    pub(super) fn limit_http1_request(&mut self, now: Instant) {
-        self.open_until = Some(now + HTTP1_REQUEST_MAX);
+    /// Limits the duration of a request that begins `now`.
+    pub(super) fn limit_request(&mut self, limit: RequestLimit, now: Instant) {
+        self.limit_at = now.checked_add(limit.wind_down_after);
+        self.open_until = limit.end_after.map(|after| now + after);
     }
 
-    /// When the driver has to wake up: at the timeout, or earlier to suspect an outage.
+    /// Returns `true`, once, when the request has reached its limit.
+    pub(super) fn take_limit(&mut self, now: Instant) -> bool {
+        self.limit_at.take_if(|at| *at <= now).is_some()
+    }
+
+    /// When the driver has to wake up: at the timeout, at the limit of the request, or to suspect an outage.
     pub(super) fn deadline(&self, activity: Activity, now: Instant) -> Instant {
-        let timeout = self.timeout_at(activity, now);
-        self.suspect_at.map_or(timeout, |at| at.min(timeout))
+        let others = self.suspect_at.into_iter().chain(self.limit_at);
+        others.fold(self.timeout_at(activity, now), Instant::min)
     }
 
     /// When the attempt was last active.
@@ -235,7 +242,7 @@ mod tests {
         let begun = abide_clock::now();
         let mut timeouts =
             Timeouts::new(Durations { inactivity: minutes(1), abort: minutes(10), idle_limit: None }, begun);
-        timeouts.limit_http1_request(begun);
+        timeouts.limit_request(RequestLimit::new(None, true).expect("HTTP/1.1 has a default"), begun);
         timeouts.on_frame(begun + minutes(4));
         let ended = timeouts.timeout_at(Activity::InStep, begun + minutes(4));
         assert!(ended < begun + minutes(5));

@@ -12,6 +12,10 @@ pub(crate) struct Waits {
     promises: usize,
     /// The completion ids of all sleeps, in ascending order.
     sleeps: Vec<u32>,
+    /// How many of the sleeps precede the last result of a call, a promise or an awakeable.
+    sleeps_before_result: usize,
+    /// How many of the sleeps precede the [current ones](Self::first_current_sleep).
+    outdated_sleeps: usize,
     /// The completion ids of all requested promises, in ascending order.
     promise_ids: Vec<u32>,
     /// The endpoint's report since the last entry. It overrides the counts, because the handler may have abandoned an
@@ -32,7 +36,12 @@ pub(crate) enum Awaited {
 impl Waits {
     pub(crate) fn of(journal: &[RawEntry]) -> Self {
         let mut waits = Self::default();
-        journal.iter().for_each(|entry| waits.add(entry));
+        for entry in journal {
+            waits.add(entry);
+            if entry.ty == MessageType::RunCompletion.code() {
+                waits.on_step_finished();
+            }
+        }
         waits
     }
 
@@ -44,12 +53,18 @@ impl Waits {
             Some(Type::Call | Type::AttachInvocation) => self.calls += 1,
             Some(Type::CallCompletion | Type::AttachInvocationCompletion) => {
                 self.calls = self.calls.saturating_sub(1);
+                self.sleeps_before_result = self.sleeps.len();
             }
             Some(Type::GetPromise) => {
                 self.promises += 1;
                 self.promise_ids.extend(entry.result_completion());
             }
-            Some(Type::GetPromiseCompletion) => self.promises = self.promises.saturating_sub(1),
+            Some(Type::GetPromiseCompletion) => {
+                self.promises = self.promises.saturating_sub(1);
+                self.sleeps_before_result = self.sleeps.len();
+            }
+            Some(Type::Signal) => self.sleeps_before_result = self.sleeps.len(),
+            Some(Type::Run) => self.outdated_sleeps = self.outdated_sleeps.max(self.sleeps_before_result),
             Some(Type::Sleep) => {
                 if let Ok(Command::Sleep { completion, .. }) = Command::decode(entry) {
                     self.sleeps.push(completion);
@@ -57,6 +72,16 @@ impl Waits {
             }
             _ => {}
         }
+    }
+
+    pub(crate) fn on_step_finished(&mut self) {
+        self.outdated_sleeps = self.sleeps.len();
+    }
+
+    /// The lowest completion id of a sleep that may be the timeout of a running step. Since each earlier sleep, the
+    /// handler has finished a step, or has begun one after another result.
+    pub(crate) fn first_current_sleep(&self) -> u32 {
+        self.sleeps[..self.outdated_sleeps].last().map_or(0, |last| last.saturating_add(1))
     }
 
     /// Notes the endpoint's report of what the handler awaits.

@@ -14,10 +14,11 @@ use h2::client::ResponseFuture;
 use h2::{Reason, RecvStream, SendStream};
 use http::{HeaderMap, Request, Response};
 use tokio::sync::OwnedSemaphorePermit;
+use tokio_util::sync::CancellationToken;
 
 use crate::connection::error::ExchangeError;
 use crate::transport::function::FunctionExchange;
-use crate::transport::http1::Http1;
+use crate::transport::http1::{BeyondLimit, Http1};
 use crate::transport::http2_pool::Lease;
 use crate::transport::outgoing::{Outgoing, PIECE_MAX};
 use crate::transport::pool::Remote;
@@ -95,6 +96,23 @@ impl Exchange {
             Self::Http2(Http2 { carrier: Carrier::Tunnel(slot), .. }) => Some(slot.demand().is_set()),
             Self::Http1(exchange) => Some(exchange.remote.lacks_connections()),
             _ => None,
+        }
+    }
+
+    /// Cancelled when the endpoint announces the end of the connection. `None` if the transport cannot tell.
+    pub(crate) fn goaway(&self) -> Option<&CancellationToken> {
+        match self {
+            Self::Http2(Http2 { carrier: Carrier::Pooled { lease, .. }, .. }) => Some(lease.goaway()),
+            _ => None,
+        }
+    }
+
+    /// Sends no further request over the connection of this exchange, because its process may be stopping.
+    pub(crate) fn retire_connection(&mut self) {
+        match self {
+            Self::Http2(Http2 { carrier: Carrier::Pooled { lease, .. }, .. }) => lease.retire_connection(),
+            Self::Http1(exchange) => exchange.is_reusable = false,
+            Self::Http2(_) | Self::Function(_) => {}
         }
     }
 
@@ -176,9 +194,10 @@ impl Http2 {
     async fn start(remote: &std::sync::Arc<Remote>, request: Request<()>) -> Result<Self, ExchangeError> {
         let is_large = size(&remote.address.headers) + SHARED_HEADER_BYTES_MAX < size(request.headers());
         let own_connection = if is_large { remote.own_connection().await } else { None };
+        let is_isolated = is_large || request.extensions().get::<BeyondLimit>().is_some();
         let mut connections = 0;
         loop {
-            let lease = if is_large { remote.isolated_stream().await? } else { remote.stream().await? };
+            let lease = if is_isolated { remote.isolated_stream().await? } else { remote.stream().await? };
             let sent = match lease.sender().ready().await {
                 Ok(mut sender) => sender.send_request(clone_head(&request), false),
                 Err(error) => Err(error),

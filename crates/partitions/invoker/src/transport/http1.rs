@@ -34,10 +34,12 @@ pub(crate) struct Http1 {
     /// Set from the head of the response until the connection is returned to the pool.
     connection: Option<Connection>,
     keep: Duration,
+    pub(super) is_reusable: bool,
     _permit: Option<OwnedSemaphorePermit>,
 }
 
-/// Marks a request that must not wait for the limit on connections, because it examines why they hang.
+/// Marks a request that must not wait for the limit on connections, because it examines why they hang. Over
+/// HTTP/2 it gets a connection of its own, because an unusual request can make a server close that.
 #[derive(Clone)]
 pub(crate) struct BeyondLimit;
 
@@ -63,6 +65,7 @@ impl Http1 {
             body: None,
             connection: None,
             keep: Duration::ZERO,
+            is_reusable: true,
             _permit: permit,
         })
     }
@@ -97,6 +100,7 @@ impl Http1 {
                 }
                 None => {
                     if self.request.is_none()
+                        && self.is_reusable
                         && let Some(connection) = self.connection.take()
                         // If no socket is free, close the connection, because another request may wait for its socket.
                         && !self.remote.sockets.is_exhausted()

@@ -18,6 +18,7 @@ use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::yield_now;
+use tokio_util::sync::CancellationToken;
 
 use crate::connection::connect::handshake_with_settings;
 use crate::options::InvokerOptions;
@@ -163,6 +164,8 @@ pub(crate) struct Connection {
     last_turn: AtomicU64,
     /// Whether the connection takes no new streams.
     closed: AtomicBool,
+    /// Cancelled when the endpoint has sent GOAWAY.
+    goaway: CancellationToken,
     has_missed_ping: AtomicBool,
     opened_at: Instant,
     lifetime: Duration,
@@ -188,6 +191,7 @@ impl Connection {
             served: AtomicUsize::new(0),
             last_turn: AtomicU64::new(0),
             closed: AtomicBool::new(false),
+            goaway: CancellationToken::new(),
             has_missed_ping: AtomicBool::new(false),
             opened_at: now(),
             lifetime: lifetime(),
@@ -221,6 +225,11 @@ impl Connection {
         self.closed.load(Ordering::SeqCst)
     }
 
+    fn has_ended(&self) -> bool {
+        let readiness = self.sender.lock().poll_ready(&mut Context::from_waker(Waker::noop()));
+        matches!(readiness, Poll::Ready(Err(_)))
+    }
+
     fn is_old(&self, lifetimes: u32, now: Instant) -> bool {
         self.lifetime.saturating_mul(lifetimes) <= now.saturating_duration_since(self.opened_at)
     }
@@ -244,8 +253,11 @@ impl Lease {
 
     /// Whether the connection can open no further stream, whatever the request.
     pub(crate) fn has_connection_ended(&self) -> bool {
-        let readiness = self.sender().poll_ready(&mut Context::from_waker(Waker::noop()));
-        matches!(readiness, Poll::Ready(Err(_)))
+        self.0.has_ended()
+    }
+
+    pub(crate) fn goaway(&self) -> &CancellationToken {
+        &self.0.goaway
     }
 
     /// Marks the connection as closed for new streams.
@@ -289,6 +301,11 @@ async fn drive<T>(
                 tracing::debug!(%error, "connection to a deployment ended");
             }
             return Poll::Ready(());
+        }
+        // h2 does not report a GOAWAY to the streams that may continue. It only refuses to open further ones.
+        if let Some(shared) = shared.upgrade().filter(|shared| shared.has_ended()) {
+            shared.closed.store(true, Ordering::SeqCst);
+            shared.goaway.cancel();
         }
         if let Some(pings) = &mut pings
             && unanswered.is_some()

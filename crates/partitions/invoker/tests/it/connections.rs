@@ -9,7 +9,7 @@ use crate::support::*;
 use abide_invoker::api::ToAttempt;
 use abide_invoker::{Instance, InstanceSource};
 use abide_schema::HttpVersion;
-use abide_service_protocol::{MessageType, proto};
+use abide_service_protocol::{MessageType, Notification, manifest, proto};
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use h2::{Reason, server};
@@ -19,6 +19,8 @@ use tokio::net::TcpListener;
 use tokio::sync::Barrier;
 
 const DONE: &str = "pinned v6\nOutput(Value(b\"1\"))\nend\n";
+/// Long enough for an attempt to react to what precedes it.
+const STEP: Duration = Duration::from_millis(500);
 
 fn suspension() -> bytes::Bytes {
     let suspension = proto::Suspension { waiting_completions: vec![1], ..Default::default() };
@@ -103,8 +105,10 @@ async fn a_handler_with_too_many_notifications_finishes_its_step_and_suspends() 
         stream.replay().await;
         stream.accept();
         stream.send(run(1));
-        while stream.frame().await.is_some() {}
-        stream.send(join([proposal(1, "7"), suspension()]));
+        assert!(tokio::time::timeout(STEP, stream.frame()).await.is_err(), "the request outlasts the step");
+        stream.send(proposal(1, "7"));
+        assert_eq!(stream.frame().await, None);
+        stream.send(suspension());
         stream.end();
     })
     .await;
@@ -114,6 +118,34 @@ async fn a_handler_with_too_many_notifications_finishes_its_step_and_suspends() 
     leader.next().await;
     handle.sender.send(ToAttempt::Overflow).await.unwrap();
     assert_eq!(leader.transcript().await, "proposal completion 1 Value(b\"7\")\nsuspended on completion 1\n");
+}
+
+#[tokio::test]
+async fn a_goaway_ends_the_request_of_a_waiting_handler_only_if_that_replays() {
+    let uri = endpoint(|mut stream| async move {
+        stream.replay().await;
+        stream.accept();
+        stream.goaway.notify_one();
+        match stream.frame().await {
+            Some(_) => stream.send(join([output("1"), end()])),
+            None => stream.send(suspension()),
+        }
+        stream.finish().await;
+    })
+    .await;
+    assert_eq!(Leader::new(&uri, "BIDI_STREAM", 6).run("Plain", "h").await, "suspended on completion 1\n");
+
+    let mut declared = manifest_json("BIDI_STREAM", 6);
+    declared["services"][0]["handlers"][0]["metadata"] = serde_json::json!({ "abide.replay": "false" });
+    let body = declared.to_string();
+    let content_type = Some("application/vnd.restate.endpointmanifest.v4+json");
+    let manifest = manifest::read(manifest::Response { content_type, server: None, body: body.as_bytes() }).unwrap();
+    let mut leader = Leader::of_manifest(&uri, manifest, HttpVersion::Http2, |_| {});
+    let attempt = leader.attempt("Plain", "h");
+    let handle = leader.start(attempt).await;
+    tokio::time::sleep(STEP).await;
+    handle.sender.send(notification(1, Notification::slept(1))).await.unwrap();
+    assert_eq!(leader.transcript().await, DONE);
 }
 
 #[tokio::test]

@@ -97,7 +97,7 @@ impl Sender {
         if allowed_at > now() {
             tokio::spawn(async move {
                 let _slot = slot;
-                let _ = timeout_at(allowed_at, stream.wind_down(&())).await;
+                let _ = timeout_at(allowed_at, stream.finish(std::future::ready(()), &())).await;
             });
         }
     }

@@ -4,8 +4,10 @@
 //! connection of HTTP/1.1, so that the rest of the runner needs only one protocol.
 
 use std::collections::BTreeMap;
+use std::future::poll_fn;
 use std::io;
 use std::num::NonZeroU32;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,6 +22,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::sync::{Mutex, watch};
 use tokio::task::JoinHandle;
+use tokio_util::sync::CancellationToken;
 
 use crate::http2;
 use crate::wire::{self, Health};
@@ -45,6 +48,17 @@ pub(super) struct Program {
     /// Up to this many connections, a request gets one of its own.
     spread: usize,
     connections: Mutex<Connections>,
+    /// Cancelled when the runner stops.
+    stopping: CancellationToken,
+}
+
+/// What the streams of one connection to the program share.
+pub(super) struct Link {
+    pub(super) requests: SendRequest<Bytes>,
+    /// Whether the requests reach the program over HTTP/1.1.
+    pub(super) is_http1: bool,
+    /// Cancelled when the runner stops, or the program sends GOAWAY.
+    pub(super) stopping: CancellationToken,
 }
 
 #[derive(Default)]
@@ -63,7 +77,7 @@ struct Port {
 }
 
 struct Connection {
-    requests: SendRequest<Bytes>,
+    link: Arc<Link>,
     /// Each open stream holds a clone.
     streams: Arc<()>,
     used: u32,
@@ -72,11 +86,17 @@ struct Connection {
 }
 
 impl Program {
-    pub(super) fn new(dialer: Arc<dyn Dialer>, address: String, path: String, slots: Option<NonZeroU32>) -> Self {
+    pub(super) fn new(
+        dialer: Arc<dyn Dialer>,
+        address: String,
+        path: String,
+        slots: Option<NonZeroU32>,
+        stopping: CancellationToken,
+    ) -> Self {
         let spread = slots.map_or(SPREAD_DEFAULT, |slots| SPREAD_MAX.min(slots.get() as usize));
         let port =
             Arc::new(Port { dialer, address, health: watch::Sender::default(), silent: parking_lot::Mutex::default() });
-        Self { port, path, spread, connections: Mutex::default() }
+        Self { port, path, spread, connections: Mutex::default(), stopping }
     }
 
     /// The URL of a path below the program's handlers.
@@ -90,7 +110,7 @@ impl Program {
 
     /// A connection with room for another stream. The stream counts until the second value is dropped. `None` if the
     /// program accepts no connection.
-    pub(super) async fn connection(&self) -> Option<(SendRequest<Bytes>, Arc<()>)> {
+    pub(super) async fn connection(&self) -> Option<(Arc<Link>, Arc<()>)> {
         let asked_at = now();
         let Connections { open, failed_at } = &mut *self.connections.lock().await;
         // A connection that is dropped here closes after its last stream.
@@ -119,25 +139,36 @@ impl Program {
 
     async fn connect(&self) -> Option<Connection> {
         let stream = self.port.dialer.dial(&self.port.address).await.ok()?;
-        let (requests, mut connection) = match http2::connect(stream).await {
-            // HTTP/1.1 begins with `HTTP`, which reads as the length of an oversized frame.
-            Err(error) if error.reason() == Some(h2::Reason::FRAME_SIZE_ERROR) => http2::connect(self.adapter()).await,
-            connected => connected,
+        let mut connected = http2::connect(stream).await;
+        // HTTP/1.1 begins with `HTTP`, which reads as the length of an oversized frame.
+        let is_http1 = matches!(&connected, Err(error) if error.reason() == Some(h2::Reason::FRAME_SIZE_ERROR));
+        if is_http1 {
+            connected = http2::connect(self.adapter()).await;
         }
-        .ok()?;
+        let (requests, mut connection) = connected.ok()?;
+        let link = Arc::new(Link { requests, is_http1, stopping: self.stopping.child_token() });
+        // A strong reference would keep the connection open.
+        let watched = Arc::downgrade(&link);
         let port = Arc::clone(&self.port);
         let task = tokio::spawn(async move {
             let id = abide_clock::random::bits();
             let set_silent = |is_silent| port.set_silent(id, Some(is_silent));
             set_silent(false);
             let pinging = http2::watch_silence(connection.ping_pong(), PING_INTERVAL, None, set_silent);
+            let driving = poll_fn(|cx| {
+                let polled = Pin::new(&mut connection).poll(cx);
+                if let Some(link) = watched.upgrade().filter(|link| http2::has_ended(&link.requests)) {
+                    link.stopping.cancel();
+                }
+                polled
+            });
             tokio::select! {
                 biased;
-                _ = http2::batched(connection) => port.set_silent(id, None),
+                _ = http2::batched(driving) => port.set_silent(id, None),
                 () = pinging => {}
             }
         });
-        Some(Connection { requests, streams: Arc::default(), used: 0, opened_at: now(), task })
+        Some(Connection { link, streams: Arc::default(), used: 0, opened_at: now(), task })
     }
 
     /// A connection to a server of HTTP/2 that sends each request to the program over HTTP/1.1.
@@ -153,7 +184,7 @@ impl Program {
 
 impl Connection {
     fn is_usable(&self) -> bool {
-        self.used < REQUESTS_MAX && !self.task.is_finished() && !http2::has_ended(&self.requests)
+        self.used < REQUESTS_MAX && !self.task.is_finished() && !http2::has_ended(&self.link.requests)
     }
 
     fn streams(&self) -> usize {
@@ -162,12 +193,12 @@ impl Connection {
 
     /// Above the program's limit on streams, a request would wait for the end of another one.
     fn has_room(&self) -> bool {
-        self.streams() < self.requests.current_max_send_streams()
+        self.streams() < self.link.requests.current_max_send_streams()
     }
 
-    fn stream(&mut self) -> (SendRequest<Bytes>, Arc<()>) {
+    fn stream(&mut self) -> (Arc<Link>, Arc<()>) {
         self.used += 1;
-        (self.requests.clone(), Arc::clone(&self.streams))
+        (Arc::clone(&self.link), Arc::clone(&self.streams))
     }
 }
 

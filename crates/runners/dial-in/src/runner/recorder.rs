@@ -1,16 +1,18 @@
-//! Keeps the part of an attempt's response that may not be committed. Start at [`Recorder`].
+//! Keeps the part of an attempt's response that may not be committed, and winds its request down. Start at [`Recorder`].
 //!
 //! A leader confirms the result of a step only after its commit, and in the order of the results. Each confirmation in
 //! the request therefore lets the runner drop the response up to the oldest unconfirmed result.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
 
 use abide_clock::{Instant, now};
 use abide_memory::MemoryPool;
-use abide_orphans::Tail;
-use abide_service_protocol::frame::HEADER_LENGTH;
-use abide_service_protocol::{MessageClass, MessageType};
+use abide_orphans::{Tail, Urgency, WITHHELD_BYTES_MAX, WindDown, is_notification};
+use abide_service_protocol::frame::{HEADER_LENGTH, put_entry};
+use abide_service_protocol::{FrameDecoder, MessageClass, MessageType, RawEntry};
+use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
@@ -21,6 +23,7 @@ pub(super) struct Recorder<'a> {
     /// `None` if the attempt cannot outlive its leader.
     pub(super) tail: Option<Arc<Tail>>,
     memory: &'a MemoryPool,
+    /// Cancelled when the runner or the program stops.
     stopping: &'a CancellationToken,
     state: Mutex<State>,
 }
@@ -32,9 +35,18 @@ struct State {
     results: VecDeque<(u64, u32)>,
     /// The number of commands since the last result.
     commands: u32,
-    /// The number of steps that have begun and have no result.
-    open_steps: u32,
     active_at: Instant,
+    wind_down: WindDown<RawEntry>,
+    /// Whether the request has to wind down as soon as it can.
+    is_due: bool,
+    /// Whether the request has to end, even during a step.
+    must_end: bool,
+    /// Splits the request during the wind-down. `None` before that, and after a frame that is too large to withhold.
+    decoder: Option<Box<FrameDecoder>>,
+    /// The frames from the decoder that are not notifications, such as the answer to a read of state.
+    answers: VecDeque<RawEntry>,
+    /// Wakes the sender of the request.
+    waker: Waker,
 }
 
 impl<'a> Recorder<'a> {
@@ -44,8 +56,13 @@ impl<'a> Recorder<'a> {
             response: Frames::default(),
             results: VecDeque::new(),
             commands: 0,
-            open_steps: 0,
             active_at: now(),
+            wind_down: WindDown::default(),
+            is_due: false,
+            must_end: false,
+            decoder: None,
+            answers: VecDeque::new(),
+            waker: Waker::noop().clone(),
         };
         Self { tail, memory, stopping, state: Mutex::new(state) }
     }
@@ -58,57 +75,132 @@ impl<'a> Recorder<'a> {
     pub(super) fn has_unconfirmed_result(&self) -> bool {
         !self.state.lock().results.is_empty()
     }
+
+    /// Ends the request when no step runs.
+    pub(super) fn wind_down(&self) {
+        let mut state = self.state.lock();
+        state.is_due = true;
+        state.waker.wake_by_ref();
+    }
+
+    /// Ends the request after its current frame, even during a step.
+    pub(super) fn end_request(&self) {
+        let mut state = self.state.lock();
+        state.must_end = true;
+        state.waker.wake_by_ref();
+    }
+
+    /// Winds down the request of an attempt that has lost its leader. Ready when the request can end.
+    pub(super) fn poll_orphan(&self, cx: &mut Context<'_>) -> Poll<()> {
+        let mut state = self.state.lock();
+        state.wind_down.cut_off();
+        state.waker.clone_from(cx.waker());
+        // A handler that has not answered may still wait for the rest of its journal.
+        let may_end = state.must_end || !state.has_answered() || state.wind_down.is_complete();
+        if may_end { Poll::Ready(()) } else { Poll::Pending }
+    }
 }
 
 impl Observer for Recorder<'_> {
-    fn on_request(&self, data: &[u8]) -> bool {
-        let State { request, response, results, open_steps, active_at, .. } = &mut *self.state.lock();
-        *active_at = now();
+    fn on_request(&self, data: &Bytes) -> bool {
+        let mut state = self.state.lock();
+        state.active_at = now();
         let Some(tail) = &self.tail else { return true };
-        // A handler that has answered has read its journal. Without further input, it suspends before its next step.
-        let has_answered = response.offset > 0;
-        let may_end = has_answered && request.is_between_frames() && self.stopping.is_cancelled();
-        if may_end && !(*open_steps > 0 && can_interrupt_step(data)) {
+        state.is_due |= state.has_answered() && self.stopping.is_cancelled();
+        state.begin_if_due();
+        if state.wind_down.has_begun() {
+            state.withhold(data.clone());
             return false;
         }
-        request.advance(data, |ty, _| {
-            *open_steps += u32::from(ty == MessageType::Run.code());
-            if !has_answered && ty == MessageType::RunCompletion.code() {
-                *open_steps = open_steps.saturating_sub(1);
-            }
-            let confirms =
-                [MessageType::RunCompletion, MessageType::ProposeRunCompletionAck].map(MessageType::code).contains(&ty);
-            let class = MessageClass::of(ty);
-            tail.count_received(
-                (class == MessageClass::Command).into(),
-                (confirms || class == MessageClass::Notification).into(),
-            );
-            if confirms && let Some((end, commands)) = results.pop_front() {
-                tail.trim(end, commands);
-            }
-        });
+        state.on_passed(data, tail);
         true
     }
 
+    fn poll_request(&self, cx: &mut Context<'_>) -> Poll<Option<Bytes>> {
+        let Some(tail) = &self.tail else { return Poll::Pending };
+        let mut state = self.state.lock();
+        state.begin_if_due();
+        if state.wind_down.is_complete() || state.must_end && state.request.is_between_frames() {
+            return Poll::Ready(None);
+        }
+        let Some(entry) = state.answers.pop_front().or_else(|| state.wind_down.pop()) else {
+            state.waker.clone_from(cx.waker());
+            return Poll::Pending;
+        };
+        let mut frame = BytesMut::new();
+        put_entry(&entry, &mut frame);
+        state.on_passed(&frame, tail);
+        Poll::Ready(Some(frame.freeze()))
+    }
+
     fn on_response(&self, data: &[u8]) {
-        let State { response, results, commands, open_steps, active_at, .. } = &mut *self.state.lock();
+        let State { response, results, commands, active_at, wind_down, is_due, waker, .. } = &mut *self.state.lock();
         *active_at = now();
         let Some(tail) = &self.tail else { return };
         tail.push(data, self.memory);
         response.advance(data, |ty, end| {
+            wind_down.on_output(ty);
             *commands += u32::from(MessageClass::of(ty) == MessageClass::Command);
-            *open_steps += u32::from(ty == MessageType::Run.code());
             if ty == MessageType::ProposeRunCompletion.code() {
-                *open_steps = open_steps.saturating_sub(1);
                 results.push_back((end, std::mem::take(commands)));
             }
         });
+        if *is_due || wind_down.has_begun() {
+            waker.wake_by_ref();
+        }
     }
 }
 
-/// Whether `data` begins with a frame that may be a cancellation or a timeout.
-fn can_interrupt_step(data: &[u8]) -> bool {
-    [MessageType::Signal, MessageType::SleepCompletion].iter().any(|ty| data.starts_with(&ty.code().to_be_bytes()))
+impl State {
+    /// A handler that has answered has read its journal.
+    fn has_answered(&self) -> bool {
+        self.response.offset > 0
+    }
+
+    fn begin_if_due(&mut self) {
+        if self.is_due && !self.wind_down.has_begun() && self.has_answered() && self.request.is_between_frames() {
+            self.wind_down.begin();
+            self.decoder = Some(Box::new(FrameDecoder::new(WITHHELD_BYTES_MAX)));
+        }
+    }
+
+    fn withhold(&mut self, data: Bytes) {
+        let Some(decoder) = &mut self.decoder else { return };
+        decoder.push(data);
+        while let Some(decoded) = decoder.next_frame().transpose() {
+            let Ok(frame) = decoded else {
+                self.decoder = None;
+                self.wind_down.cut_off();
+                return;
+            };
+            // A slice would keep the connection's whole buffer alive.
+            let entry = RawEntry { ty: frame.ty, payload: Bytes::copy_from_slice(&frame.payload) };
+            if is_notification(entry.ty) {
+                let urgency = Urgency::of(&entry);
+                self.wind_down.push(entry, urgency, frame.payload.len());
+            } else {
+                self.answers.push_back(entry);
+            }
+        }
+    }
+
+    /// Notes data that the handler receives.
+    fn on_passed(&mut self, data: &[u8], tail: &Tail) {
+        let has_answered = self.has_answered();
+        self.request.advance(data, |ty, _| {
+            if has_answered {
+                self.wind_down.on_input(ty);
+            } else {
+                self.wind_down.on_replayed(ty);
+            }
+            tail.count_received((MessageClass::of(ty) == MessageClass::Command).into(), is_notification(ty).into());
+            let confirms =
+                [MessageType::RunCompletion, MessageType::ProposeRunCompletionAck].map(MessageType::code).contains(&ty);
+            if confirms && let Some((end, commands)) = self.results.pop_front() {
+                tail.trim(end, commands);
+            }
+        });
+    }
 }
 
 /// Finds the frames in a stream, without keeping their payloads.
@@ -151,10 +243,10 @@ impl Frames {
 
 #[cfg(test)]
 mod tests {
-    use MessageType::{Input, ProposeRunCompletion, ProposeRunCompletionAck, Run, RunCompletion, Start};
+    use MessageType::{
+        Input, ProposeRunCompletion, ProposeRunCompletionAck, Run, RunCompletion, SleepCompletion, Start,
+    };
     use abide_orphans::Order;
-    use abide_service_protocol::{RawEntry, frame};
-    use bytes::{Bytes, BytesMut};
 
     use super::*;
 
@@ -162,7 +254,7 @@ mod tests {
         let mut out = BytesMut::new();
         for ty in types {
             let payload = if *ty == Run { "" } else { "payload" };
-            frame::put_entry(&RawEntry { ty: ty.code(), payload: payload.into() }, &mut out);
+            put_entry(&RawEntry { ty: ty.code(), payload: payload.into() }, &mut out);
         }
         out.freeze()
     }
@@ -174,11 +266,12 @@ mod tests {
         for size in 1..40 {
             let tail = Arc::new(Tail::default());
             let recorder = Recorder::new(Some(Arc::clone(&tail)), &memory, &stopping);
-            assert!(frames(&[Start, Input, Run, RunCompletion]).chunks(size).all(|data| recorder.on_request(data)));
+            let passes = |data: &[u8]| recorder.on_request(&Bytes::copy_from_slice(data));
+            assert!(frames(&[Start, Input, Run, RunCompletion]).chunks(size).all(passes));
             for data in frames(&[Run, Run, ProposeRunCompletion, Run, ProposeRunCompletion]).chunks(size) {
                 recorder.on_response(data);
             }
-            assert!(frames(&[ProposeRunCompletionAck]).chunks(size).all(|data| recorder.on_request(data)));
+            assert!(frames(&[ProposeRunCompletionAck]).chunks(size).all(passes));
             let chunk = tail.read(&Order::default()).await;
             assert_eq!((chunk.data, chunk.commands, chunk.notifications), (frames(&[Run, ProposeRunCompletion]), 4, 2));
         }
@@ -196,17 +289,23 @@ mod tests {
     }
 
     #[test]
-    fn a_stopping_runner_passes_cancellations_and_timeouts_only_during_a_step() {
+    fn a_stopping_runner_passes_a_timeout_after_the_results_before_it_however_the_data_is_split() {
         let memory = MemoryPool::new("tails", 1000);
         let stopping = CancellationToken::new();
         stopping.cancel();
-        for interruption in [MessageType::Signal, MessageType::SleepCompletion] {
+        let cx = &mut Context::from_waker(Waker::noop());
+        for size in 1..50 {
             let recorder = Recorder::new(Some(Arc::default()), &memory, &stopping);
             assert!(recorder.on_request(&frames(&[Start, Input, Run, RunCompletion])));
-            recorder.on_response(&frames(&[Run]));
-            assert!(recorder.on_request(&frames(&[interruption])));
+            recorder.on_response(&frames(&[Run, Run, Run, ProposeRunCompletion, ProposeRunCompletion]));
+            for data in frames(&[RunCompletion, SleepCompletion, RunCompletion]).chunks(size) {
+                assert!(!recorder.on_request(&Bytes::copy_from_slice(data)));
+            }
+            assert_eq!(recorder.poll_request(cx), Poll::Ready(Some(frames(&[RunCompletion]))));
+            assert_eq!(recorder.poll_request(cx), Poll::Ready(Some(frames(&[SleepCompletion]))));
+            assert_eq!(recorder.poll_request(cx), Poll::Pending);
             recorder.on_response(&frames(&[ProposeRunCompletion]));
-            assert!(!recorder.on_request(&frames(&[interruption])));
+            assert_eq!(recorder.poll_request(cx), Poll::Ready(None));
         }
     }
 }

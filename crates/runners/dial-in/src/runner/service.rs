@@ -1,12 +1,14 @@
 //! Passes an attempt to the program, and looks after it if its leader or its tunnel is lost. Start at
 //! [`Service::forward`].
 
+use std::convert::Infallible;
+use std::future::{pending, poll_fn};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use abide_clock::{now, sleep, sleep_until};
-use abide_orphans::Origin;
+use abide_clock::{Instant, now, sleep, sleep_until};
+use abide_orphans::{Origin, RequestLimit};
 use bytes::Bytes;
 use futures::future::OptionFuture;
 use h2::RecvStream;
@@ -23,7 +25,7 @@ use super::slots::Slots;
 use crate::key::ConnectKey;
 use crate::relay::{Departure, Forwarded};
 use crate::signature::Verifier;
-use crate::wire;
+use crate::wire::{self, AttemptTimeouts};
 
 /// An attempt is named to the holders when it has lasted this long. Most end sooner, and cost no message.
 const NAME_AFTER: Duration = Duration::from_millis(500);
@@ -69,17 +71,20 @@ impl Service {
             _ if self.stopping.is_cancelled() => return refuse(respond),
             slot => slot.flatten(),
         };
-        let step_max = Duration::from_millis(wire::text(&head.headers, &wire::STEP_MAX).parse().unwrap_or_default());
+        let timeouts = AttemptTimeouts::take(&mut head.headers);
         let origin = head.headers.remove(wire::ORIGIN);
         head.uri = self.program.url(path);
         // Hypercorn closes its connection if the end of a request arrives after the response.
         let is_empty = body.is_end_stream() || head.method == Method::GET;
-        let Some((mut requests, stream)) = self.program.connection().await else { return refuse(respond) };
-        let Ok(sent) = requests.send_request(Request::from_parts(head, ()), is_empty) else { return refuse(respond) };
-        drop(requests);
+        let Some((link, stream)) = self.program.connection().await else { return refuse(respond) };
+        let sent = link.requests.clone().send_request(Request::from_parts(head, ()), is_empty);
+        let Ok(sent) = sent else { return refuse(respond) };
 
         let mut forwarded = Forwarded::new(sent);
-        let recorder = Recorder::new(origin.is_some().then(Arc::default), &self.offers.memory, &self.stopping);
+        let recorder = Recorder::new(origin.is_some().then(Arc::default), &self.offers.memory, &link.stopping);
+        let begun = recorder.active_at();
+        let limit = RequestLimit::new(timeouts.request_limit, link.is_http1);
+        let watch = || end_when_due(&recorder, &link.stopping, limit, begun);
         let name = || self.offers.add(Origin::parse(origin.as_ref()?.to_str().ok()?)?, recorder.tail.clone()?);
         let on_end = |status| {
             slot = None;
@@ -88,23 +93,29 @@ impl Service {
                 self.program.doubt();
             }
         };
-        let (relayed, mut offer) = named_if_long(forwarded.relay(body, respond, &recorder, on_end), name).await;
+        let (relayed, mut offer) = watch_if_long(forwarded.relay(body, respond, &recorder, on_end), name, watch).await;
         let is_orphan = relayed == Err(Departure::Left);
         if is_orphan && (slot.is_some() || origin.is_some()) {
             offer = offer.or_else(name);
             // Several SDKs cannot interrupt a step, so only the end of the response shows that the slot is free.
             slot.iter_mut().for_each(|slot| slot.orphan());
-            finish_step(forwarded, &recorder, offer.as_ref(), step_max).await;
+            tokio::select! {
+                biased;
+                () = finish_steps(forwarded, &recorder, offer.as_ref(), timeouts) => {}
+                never = watch() => match never {},
+            }
         } else {
             drop(forwarded);
         }
-        drop((slot, stream));
+        let has_unconfirmed_result = recorder.has_unconfirmed_result();
+        let tail = recorder.tail;
+        drop((slot, stream, link));
 
-        let (Some(offer), Some(tail)) = (offer, &recorder.tail) else { return };
+        let (Some(offer), Some(tail)) = (offer, tail) else { return };
         tail.end();
         if is_orphan {
             self.keep(&offer, ORPHAN_KEPT_FOR, STOPPING_KEPT_FOR).await;
-        } else if relayed.is_ok() && recorder.has_unconfirmed_result() && self.offers.has_ample_room() {
+        } else if relayed.is_ok() && has_unconfirmed_result && self.offers.has_ample_room() {
             self.keep(&offer, SENT_KEPT_FOR, Duration::ZERO).await;
         }
     }
@@ -124,31 +135,69 @@ impl Service {
     }
 }
 
-/// Runs a relay, and calls `name` if it lasts for [`NAME_AFTER`].
-async fn named_if_long<'a, T>(
+/// Runs a relay. If it lasts for [`NAME_AFTER`], calls `name`, and runs `watch` beside it.
+async fn watch_if_long<'a, T, Watch: Future<Output = Infallible>>(
     relay: impl Future<Output = T>,
     name: impl Fn() -> Option<Offer<'a>>,
+    watch: impl Fn() -> Watch,
 ) -> (T, Option<Offer<'a>>) {
     let mut relay = pin!(relay);
     if let Ok(relayed) = abide_clock::timeout(NAME_AFTER, &mut relay).await {
         return (relayed, None);
     }
     let offer = name();
-    (relay.await, offer)
+    tokio::select! {
+        biased;
+        relayed = relay => (relayed, offer),
+        never = watch() => match never {},
+    }
 }
 
-/// Lets an orphan finish its running steps. Resets its stream if a leader aborts it, or after a silence of `step_max`.
-async fn finish_step(forwarded: Forwarded, recorder: &Recorder<'_>, offer: Option<&Offer<'_>>, step_max: Duration) {
-    let silent = async {
-        while now() < recorder.active_at() + step_max {
-            sleep_until(recorder.active_at() + step_max).await;
+/// Winds a request down when the runner or its program stops, or at the limit.
+async fn end_when_due(
+    recorder: &Recorder<'_>,
+    stopping: &CancellationToken,
+    limit: Option<RequestLimit>,
+    begun: Instant,
+) -> Infallible {
+    let until_age = |age: Option<Duration>| async move {
+        match age {
+            Some(age) => sleep_until(begun + age).await,
+            None => pending().await,
+        }
+    };
+    stopping.run_until_cancelled(until_age(limit.map(|limit| limit.wind_down_after))).await;
+    recorder.wind_down();
+    until_age(limit.and_then(|limit| limit.end_after)).await;
+    recorder.end_request();
+    pending().await
+}
+
+/// Lets an orphan finish its running steps. Resets its stream if a leader aborts it, or if it is silent for too long.
+async fn finish_steps(
+    forwarded: Forwarded,
+    recorder: &Recorder<'_>,
+    offer: Option<&Offer<'_>>,
+    timeouts: AttemptTimeouts,
+) {
+    let may_end = async {
+        tokio::select! {
+            biased;
+            () = poll_fn(|cx| recorder.poll_orphan(cx)) => {}
+            () = until_silent(recorder, timeouts.inactivity) => {}
         }
     };
     tokio::select! {
         biased;
-        () = forwarded.wind_down(recorder) => {}
+        () = forwarded.finish(may_end, recorder) => {}
         Some(()) = OptionFuture::from(offer.map(|offer| offer.entry.aborted.cancelled())) => {}
-        () = silent => {}
+        () = until_silent(recorder, timeouts.step_max) => {}
+    }
+}
+
+async fn until_silent(recorder: &Recorder<'_>, duration: Duration) {
+    while now() < recorder.active_at() + duration {
+        sleep_until(recorder.active_at() + duration).await;
     }
 }
 

@@ -3,6 +3,9 @@
 use std::task::{Context, Poll};
 
 use abide_clock::now;
+use abide_orphans::Urgency;
+use abide_service_protocol::MessageType;
+use tokio_util::sync::CancellationToken;
 
 use super::{Driver, MESSAGES_AHEAD, Phase};
 use crate::api::ToAttempt;
@@ -12,6 +15,23 @@ use crate::attempt::handover::StreamEnd;
 const REPLAY_AHEAD: usize = 64 * 1024;
 
 impl Driver<'_> {
+    /// Begins to wind the request down if its slot is needed, its endpoint stops, or it has reached its limit.
+    pub(super) fn poll_wind_down(&mut self, cx: &mut Context<'_>) {
+        let Some(attempt) = &self.long_running else { return };
+        let is_asked = attempt.poll_asked(cx);
+        let is_stopping = self.goaway.take_if(|goaway| goaway.as_mut().poll(cx).is_ready()).is_some();
+        // Behind a proxy that buffers, the limit would hide the cause, and each step would wait for it.
+        let is_due = self.has_reached_limit && self.has_head;
+        if is_asked || is_stopping || is_due {
+            self.wind_down.begin();
+        }
+    }
+
+    /// Cancelled when the endpoint sends GOAWAY. `None` if that cannot happen, or if the handler cannot move.
+    pub(super) fn goaway_token(&self) -> Option<&CancellationToken> {
+        self.exchange.goaway().filter(|_| self.plan.can_replay)
+    }
+
     /// Encodes messages of the leader while the request is open. Returns `false` if the leader has
     /// dropped its handle.
     pub(super) fn poll_messages(&mut self, cx: &mut Context<'_>) -> bool {
@@ -20,25 +40,20 @@ impl Driver<'_> {
             return true;
         }
         while self.outgoing.len() < MESSAGES_AHEAD && !self.outgoing.has_unread() {
-            // Messages must follow the journal. The session drops notifications that the journal
-            // contains.
+            // Messages must follow the journal.
             if self.phase == Phase::Replaying {
                 return !self.messages.is_closed() || !self.messages.is_empty();
             }
-            match self.messages.poll_recv(cx) {
-                Poll::Ready(Some(ToAttempt::Overflow | ToAttempt::StepDown)) if self.phase == Phase::Open => {
+            if self.phase == Phase::Open && self.wind_down.has_begun() {
+                if self.wind_down.is_complete() {
                     self.end_request();
+                } else if let Some(released) = self.wind_down.pop() {
+                    self.put_message(released);
+                    continue;
                 }
-                Poll::Ready(Some(message)) if self.phase == Phase::Open => {
-                    if !matches!(message, ToAttempt::YieldPlace(_)) {
-                        self.timeouts.on_activity(now());
-                    }
-                    self.session.on_message(message, &mut self.outgoing);
-                    // The Python SDK wakes one task for each DATA frame. With two results in one, `asyncio.gather`
-                    // would stall.
-                    self.outgoing.finish_chunk();
-                    self.note_activity();
-                }
+            }
+            match self.messages.poll_recv(cx) {
+                Poll::Ready(Some(message)) if self.phase == Phase::Open => self.on_message(message),
                 // The request has ended. The next attempt receives the message with the journal.
                 Poll::Ready(Some(_)) => {}
                 Poll::Ready(None) => return false,
@@ -47,6 +62,37 @@ impl Driver<'_> {
         }
         self.more_messages = true;
         true
+    }
+
+    fn on_message(&mut self, message: ToAttempt) {
+        if self.goaway_token().is_some_and(CancellationToken::is_cancelled) {
+            self.wind_down.begin();
+        }
+        match &message {
+            ToAttempt::Overflow | ToAttempt::StepDown => self.wind_down.cut_off(),
+            ToAttempt::Notification { index, .. } if self.session.has_replayed(*index) => {}
+            ToAttempt::Notification { entry, .. } if self.wind_down.has_begun() => {
+                let urgency = Urgency::of(entry);
+                let bytes = entry.payload.len();
+                self.wind_down.push(message, urgency, bytes);
+            }
+            _ => self.put_message(message),
+        }
+    }
+
+    fn put_message(&mut self, message: ToAttempt) {
+        match &message {
+            ToAttempt::Notification { entry, .. } => self.wind_down.on_input(entry.ty),
+            ToAttempt::StateValue { .. } => self.wind_down.on_input(MessageType::GetStateEphemeralNotification.code()),
+            _ => {}
+        }
+        if !matches!(message, ToAttempt::YieldPlace(_)) {
+            self.timeouts.on_activity(now());
+        }
+        self.session.on_message(message, &mut self.outgoing);
+        // The Python SDK wakes one task for each DATA frame. With two results in one, `asyncio.gather` would stall.
+        self.outgoing.finish_chunk();
+        self.note_activity();
     }
 
     /// Moves the next entries of the journal to `outgoing`. Returns whether all of the journal has moved.
