@@ -4,7 +4,7 @@ use http::Method;
 
 use super::*;
 
-const HELD: &str = "is held until";
+pub(super) const HELD: &str = "is held until";
 
 async fn direct(config: &str, transport: &str, use_http_11: bool) -> (Farm, Process) {
     let farm = Farm::start(3, &format!("{config}\n{ONE_ATTEMPT}")).await;
@@ -15,12 +15,12 @@ async fn direct(config: &str, transport: &str, use_http_11: bool) -> (Farm, Proc
 }
 
 impl Farm {
-    async fn leader(&self, job: &Job) -> usize {
+    pub(super) async fn leader(&self, job: &Job) -> usize {
         self.cluster.leader_of(self.cluster.partition_of(&job.id).await).await.node
     }
 
     /// Sends SIGTERM to the leader of a job, and returns it when the next leader holds the job.
-    async fn begin_stop(&mut self, job: &Job) -> usize {
+    pub(super) async fn begin_stop(&mut self, job: &Job) -> usize {
         let leader = self.leader(job).await;
         self.use_node((leader + 1) % 3);
         signal(self.cluster.id(leader).unwrap());

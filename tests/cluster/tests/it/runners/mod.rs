@@ -4,6 +4,7 @@ mod access;
 mod clients;
 mod deployments;
 mod faults;
+mod graceful;
 mod http1;
 mod long_steps;
 mod programs;
