@@ -60,7 +60,7 @@ follow_section() {
     commands=$(sed -n "/^## $section/,/^## /p" one-url.md | sed -n '/needs: kubernetes/,/^$/s/^\$ //p')
     [[ -n $commands ]] || fail "the section '$section' has no commands"
     write_manifest "$build"
-    (cd "builds/$build" && VERSION=$version timeout 300 bash -euo pipefail -c "$commands")
+    (cd "builds/$build" && timeout 300 bash -euo pipefail -c "${commands/--expect-version ?/--expect-version $version}")
 }
 
 # Follows a section, and leaves an order of the registered version waiting for all later deploys.

@@ -26,8 +26,12 @@ async fn a_reader_deploys_at_one_url_goes_back_and_rescues_invocations() {
     reader.follow("deployments check", 0, "1 compatible, 0 incompatible, 0 unknown").await;
     reader.roll_out("orders", "inserted").await;
     reader.place("during").await;
-    reader.run("VERSION=2", "").await;
-    reader.follow("--expect-version", 0, "").await;
+
+    // The rollout is undone before its registration, and then repeated.
+    reader.roll_out("orders", "first").await;
+    reader.follow("--expect-version 1", 0, "").await;
+    reader.roll_out("orders", "inserted").await;
+    reader.follow("--expect-version 2", 0, "").await;
     reader.place("after").await;
     reader.follow("services versions", 0, "Order 2 ...").await;
     reader.follow("--code-version", 0, "").await;
@@ -43,8 +47,7 @@ async fn a_reader_deploys_at_one_url_goes_back_and_rescues_invocations() {
     reader.check_out("unsafe").await;
     reader.follow("deployments check", 1, "0 compatible, 2 incompatible, 0 unknown").await;
     reader.roll_out("orders", "unsafe").await;
-    reader.run("VERSION=4", "").await;
-    reader.follow("--expect-version", 0, "").await;
+    reader.run("abide services register http://orders:9080 --force", "").await;
     reader.place("unsafe").await;
     reader.roll_out("orders-old", "inserted").await;
     reader.follow("--standby", 0, "").await;
