@@ -36,23 +36,47 @@ async fn the_limit_is_announced_and_its_advice_makes_room() {
     application.assert_serves(&cluster, 0).await;
 }
 
+/// A start after a crash also replays recent calls, so this cluster has none between its two starts.
 #[tokio::test(flavor = "multi_thread")]
 async fn thousands_of_past_releases_add_nothing_to_a_start() {
-    let mut load = start().await;
+    let mut cluster = Cluster::start(3, options()).await;
     let mut application = Application::start().await;
     let mut peaks = Vec::new();
     for releases in [10, 5000] {
-        while application.release < releases {
-            application.release(&load.cluster, application.release % 3, 10).await;
+        release_until(&cluster, &mut application, releases, 10).await;
+        for node in NODES {
+            cluster.kill(node);
         }
-        check_memory(&load.cluster, &format!("during {releases} releases"));
-        load.kill_and_restart("all nodes", &NODES).await;
-        application.assert_serves(&load.cluster, 0).await;
-        peaks.push(check_memory(&load.cluster, &format!("at a start after {releases} releases")));
+        for node in NODES {
+            cluster.start_node(node);
+        }
+        cluster.wait_until_serving().await;
+        application.assert_serves(&cluster, 0).await;
+        peaks.push(check_memory(&cluster, &format!("at a start after {releases} releases")));
     }
-    application.assert_registered(&load.cluster, 0).await;
-    load.finish().await;
+    application.assert_registered(&cluster, 0).await;
     assert!(peaks[1] * 10 <= peaks[0] * 13, "the starts have needed {peaks:?} MiB");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn thousands_of_releases_and_a_crash_lose_no_call() {
+    let load = start().await;
+    let mut application = Application::start().await;
+    release_until(&load.cluster, &mut application, 5000, 10).await;
+    crash_and_audit(load, &application).await;
+}
+
+/// Has about as many calls as the test above, and thus shows how much of that test's memory is due to them.
+#[tokio::test(flavor = "multi_thread")]
+async fn thousands_of_calls_are_replayed_within_the_memory_limit() {
+    let busy = Load { clients: 24, pause: Duration::from_millis(10), ..Load::default() };
+    let load = UnderLoad::with(Cluster::prepare(3, options()), busy).await;
+    let mut application = Application::start().await;
+    release_until(&load.cluster, &mut application, 10, 10).await;
+    while load.clients.acknowledged() < 100_000 {
+        load.wait_for_progress("before the crash").await;
+    }
+    crash_and_audit(load, &application).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -63,9 +87,7 @@ async fn thousands_of_deployments_survive_restarts_a_recovery_and_a_restore() {
     let oldest = load.cluster.send(0, "Service7/handle1", &json!("wait")).await;
     let pinned = format!("select pinned_deployment_id as found from sys_invocation where id = '{oldest}'");
     observe::wait_for(&load.cluster, 0, &pinned, application.deployments[0].as_str()).await;
-    while application.release < 2000 {
-        application.release(&load.cluster, application.release % 3, KEEP_ALL).await;
-    }
+    release_until(&load.cluster, &mut application, 2000, KEEP_ALL).await;
     print_cost_of_a_registration(&load, &mut application).await;
     check_memory(&load.cluster, "during the releases");
     load.kill_and_restart("all nodes", &NODES).await;
@@ -108,6 +130,21 @@ fn options() -> Options {
 async fn start() -> UnderLoad {
     let load = Load { clients: 3, pause: Duration::from_millis(100), progress: 10, ..Load::default() };
     UnderLoad::with(Cluster::prepare(3, options()), load).await
+}
+
+async fn release_until(cluster: &Cluster, application: &mut Application, last: usize, kept: usize) {
+    while application.release < last {
+        application.release(cluster, application.release % NODES.len(), kept).await;
+    }
+}
+
+async fn crash_and_audit(mut load: UnderLoad, application: &Application) {
+    check_memory(&load.cluster, "before the crash");
+    load.kill_and_restart("all nodes", &NODES).await;
+    application.assert_serves(&load.cluster, 0).await;
+    check_memory(&load.cluster, "at the start after it");
+    application.assert_registered(&load.cluster, 0).await;
+    load.finish().await;
 }
 
 /// Returns the highest peak of a node, in MiB.
