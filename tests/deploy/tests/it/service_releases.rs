@@ -45,7 +45,7 @@ async fn a_reader_deploys_at_one_url_goes_back_and_rescues_invocations() {
 
     // The reader ignores the check, and deploys a step without a branch.
     reader.check_out("unsafe").await;
-    reader.follow("deployments check", 1, "0 compatible, 2 incompatible, 0 unknown").await;
+    reader.follow("deployments check", 1, "error: 0 compatible, 2 incompatible, 0 unknown").await;
     reader.roll_out("orders", "unsafe").await;
     reader.run("abide services register http://orders:9080 --force", "").await;
     reader.place("unsafe").await;

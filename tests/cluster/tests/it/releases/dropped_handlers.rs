@@ -63,7 +63,7 @@ async fn an_unreleased_standby_runs_only_moved_invocations_and_their_calls() {
 
     let replaced = abide.run(&["services", "register", &shop.url("shipping+old"), "--force"]);
     assert!(replaced.stderr.contains("drops the handler Cart/ship"), "{replaced:?}");
-    let standby = deployment(abide, &shop.standby("new"));
+    let standby = deployment(abide, &shop.standby("shipping"));
     let standby = standby["id"].as_str().unwrap();
     abide.prints("limits resume key:Cart/depot");
     abide.prints(&["invocations", "wake", &delayed]);
@@ -74,8 +74,8 @@ async fn an_unreleased_standby_runs_only_moved_invocations_and_their_calls() {
     for id in [&delayed, &moved] {
         shop.cluster.operate(0, id, &format!("resume?deployment={standby}")).await;
     }
-    assert_eq!(shop.result(&delayed).await, "new");
+    assert_eq!(shop.result(&delayed).await, "shipping");
     shop.until("it waits again", || abide.json("invocations --status suspended").len() == 1).await;
     abide.prints(&["invocations", "complete", &moved, "true"]);
-    assert_eq!(shop.result(&moved).await, "new");
+    assert_eq!(shop.result(&moved).await, "shipping");
 }

@@ -16,7 +16,8 @@ async fn a_registration_waits_for_its_version_and_old_invocations_stay_counted()
     abide.prints("call Order/delayed/run 0 --send --delay 1h");
 
     let register = format!("services register {}", shop.url(rollout));
-    abide.rejects(&format!("{register} --expect-version 2"), 1, "use `--force`");
+    let unforced = abide.run(&format!("{register} --expect-version 2"));
+    assert!(unforced.code == Some(1) && unforced.stderr.contains("use `--force`"), "{unforced:?}");
     abide.rejects(&format!("{register} --expect-version 2 --expect-version 3"), 2, "name each service once");
     abide.rejects(&format!("{register} --code-version Order=0"), 2, "a whole number");
     let registered = abide.run(&format!("{register} --force --expect-version 2"));

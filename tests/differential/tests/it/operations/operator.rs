@@ -138,7 +138,13 @@ impl Operator {
             let answer = self.post(&path, json!({ "invocation_ids": ids })).await.expect_success();
             for result in answer["results"].as_array().unwrap() {
                 let is_same = result["verdict"] == "compatible" && result["other_result"] == false;
-                assert!(is_same || result["target"].is_null(), "{result}");
+                if is_same || result["target"].is_null() {
+                    continue;
+                }
+                // At an invocation's own deployment, no other code can show that an error is intended.
+                assert!(result["verdict"] == "unknown" && text(&result["reason"]).contains("OnPurpose"), "{result}");
+                let row = self.row(result["invocation_id"].as_str().unwrap()).await;
+                assert!(row["pinned_deployment_id"] == deployment || row["id"].is_null(), "{result} {row}");
             }
         }
         true
