@@ -26,6 +26,11 @@ pub(crate) fn awaits_signal(result: &ReplayResult) -> bool {
     }
 }
 
+/// Whether the verdict `unknown` is due to an error of the handler, and not to its connection or a timeout.
+pub(crate) fn has_handler_failed(result: &ReplayResult) -> bool {
+    result.reason.as_deref().is_some_and(|reason| reason.starts_with("the handler failed: "))
+}
+
 /// Whether the ingress has rejected an idempotency key because the handler is the run of a workflow.
 pub(crate) fn rejects_key_of_workflow(message: &str) -> bool {
     message.contains("idempotency key with workflow")

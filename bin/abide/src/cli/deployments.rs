@@ -119,7 +119,7 @@ pub(crate) struct Move {
     /// Move the invocations to this deployment
     #[arg(long, value_name = "DEPLOYMENT")]
     pub(crate) to: String,
-    /// Move only the invocations that are incompatible with their own deployment, because its code was replaced
+    /// Move only the invocations whose replay differs or throws on their own deployment, because its code was replaced
     #[arg(long)]
     pub(crate) incompatible_only: bool,
     /// Count the invocations that would move, and move none

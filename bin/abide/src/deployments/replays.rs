@@ -15,6 +15,7 @@ use crate::cli::{Check, Cli, Filter, Move};
 use crate::failure::{Failure, confirm};
 use crate::incidents::{move_command, target_options};
 use crate::invocations::Pages;
+use crate::legacy;
 use crate::server::{Server, route};
 
 /// The most invocations in one request.
@@ -172,7 +173,8 @@ async fn replay(
     replayed.map(|()| counts)
 }
 
-/// The invocations that `check` finds incompatible. Those whose replay has failed are reported as not moved.
+/// The invocations whose journals the code of `check` cannot replay: it takes other steps, or throws. A replay without an
+/// answer says nothing about the code, so its invocation is reported as not moved.
 async fn incompatible<'a>(
     server: &Server,
     check: &Request,
@@ -184,6 +186,7 @@ async fn incompatible<'a>(
     for (found, result) in batch.into_iter().zip(results) {
         match result.verdict {
             VerdictName::Incompatible => incompatible.push(found),
+            VerdictName::Unknown if legacy::has_handler_failed(&result) => incompatible.push(found),
             VerdictName::Unknown if !result.unchecked => {
                 let reason = result.reason.map(|reason| format!("on its own deployment, {reason}"));
                 report.add(found, &ReplayResult { moved: Some(false), reason, ..result })?;

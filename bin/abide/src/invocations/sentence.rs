@@ -191,7 +191,7 @@ fn release_advice(link: &Link, on_latest: &str) -> String {
         (Some(deployment), None) if link.can_roll_back == Some(true) => {
             format!("register a fix or run `abide deployments rollback {deployment}`")
         }
-        _ => "deploy and register a fix or the earlier code".to_owned(),
+        _ => "check, deploy and register a fix".to_owned(),
     };
     format!(
         "if the code is at fault, {fix}, and then {on_latest}; \

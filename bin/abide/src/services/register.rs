@@ -59,7 +59,10 @@ pub(super) async fn register(server: &Server, options: &Register, json: bool) ->
     if is_known && services.iter().any(|service| former(service).is_none_or(|earlier| earlier.deployment_id != *id)) {
         note!("the traffic has not changed; run `abide deployments promote {id}` to send new invocations there");
     } else if options.standby && !is_known {
-        note!("the deployment is on standby; run `abide deployments check {id}`, and then `promote` or `ramp`");
+        note!(
+            "the deployment is on standby; if you want to release it, run `abide deployments check {id}`, \
+             and then `promote` or `ramp`"
+        );
     } else if !is_known {
         let was_private = services.iter().filter(|service| former(service).is_some_and(|earlier| !earlier.public));
         // The server warns of those that have become public.

@@ -44,7 +44,8 @@ function endpoint(edit) {
 function production(file) {
   return (request, response) => {
     const edit = request.url.startsWith("/live") ? fs.readFileSync(file, "utf8") : "first";
-    endpoint(edit)(request, response);
+    if (edit === "unavailable") response.writeHead(503).end();
+    else endpoint(edit)(request, response);
   };
 }
 

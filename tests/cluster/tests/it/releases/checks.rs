@@ -38,8 +38,12 @@ impl Production {
         production
     }
 
-    fn deploy(&self, edit: &str) {
+    fn roll_out(&self, edit: &str) {
         fs::write(self.cluster.folder().join("deployed"), edit).unwrap();
+    }
+
+    fn deploy(&self, edit: &str) {
+        self.roll_out(edit);
         self.abide.prints(&["services", "register", &self.url, "--force"]);
     }
 
@@ -246,4 +250,25 @@ async fn the_advice_after_an_unsafe_deploy_completes_old_and_new_orders() {
     assert_eq!(production.effects("asleep"), ["charge", "ship"]);
     assert_eq!(production.effects("new"), ["screen", "charge", "ship"]);
     abide.prints(&["deployments", "remove", &second_url]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_rescue_moves_an_order_on_which_the_new_code_throws() {
+    let production = Production::start().await;
+    let Production { abide, url, .. } = &production;
+    let id = production.begin("Order/buy", "old").await;
+    production.begin("Expense/approve", "unaffected").await;
+    let second_url = url.replace("live", "first");
+    abide.prints(&["services", "register", &second_url, "--standby"]);
+    let rescue = format!("deployments move {url} --to {second_url} --incompatible-only --resume --force --yes");
+
+    production.roll_out("unavailable");
+    assert_says(&abide.run(&rescue), 1, &["0 of 2 moved", "on its own deployment"]);
+
+    production.deploy("throwing");
+    abide.prints(&["invocations", "wake", &id]);
+    production.reaches(&id, "paused").await;
+    assert_eq!(abide.prints(&rescue), "1 of 1 moved");
+    production.reaches(&id, "completed").await;
+    assert_eq!(production.effects("old"), ["charge", "ship"]);
 }

@@ -307,8 +307,7 @@ export const enRepair = {
         wake: "The awaited sleep that is due first ends now, and the handler continues.",
         start: "The invocation starts now instead of at its scheduled time.",
     },
-    deployFix:
-        "If the code is at fault, deploy and register a fix or the earlier code. Otherwise remove the cause. Then resume it.",
+    deployFix: "If the code is at fault, check, deploy and register a fix. Otherwise remove the cause. Then resume it.",
     rescue: {
         difference: (text: string) => `The code does not fit the journal: ${text}.`,
         afterDeploy:
@@ -369,7 +368,7 @@ export const zhRepair: typeof enRepair = {
         wake: "正在等待的休眠中最早到期的一个立即结束，处理器继续运行。",
         start: "调用立即开始，不再等到计划时间。",
     },
-    deployFix: "如果是代码的问题，请部署并注册修复版本或先前的代码；否则请排除原因。然后恢复调用。",
+    deployFix: "如果是代码的问题，请检查、部署并注册修复版本；否则请排除原因。然后恢复调用。",
     rescue: {
         difference: (text) => `代码与执行记录不符：${text}。`,
         afterDeploy: "如果某次部署改变了步骤，请让它继续运行，在另一个 URL 上启动先前的代码，然后执行：",
