@@ -60,7 +60,8 @@ pub(super) async fn check(server: &Server, traffic: &Shares, options: &Check, cl
         log.show("the build");
     }
     let counts = counts?;
-    let advice = "to change steps, raise `abide.version`, and keep the old ones for invocations of earlier versions";
+    let advice =
+        "keep the handlers and steps that these invocations need; to change steps, raise `abide.version`, and branch";
     let advice = (counts.incompatible > 0).then(|| advice.to_owned());
     counts.summary(options, advice, cli.json)
 }

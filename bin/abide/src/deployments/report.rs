@@ -44,8 +44,10 @@ pub(super) struct Counts {
     pub(super) others: usize,
     /// Those of the others that a move with `--force` would take.
     pub(super) awaiting: usize,
-    /// Those of the others whose handlers do not replay, or lack a secret header.
+    /// Those of the others whose handlers do not replay or lack a secret header, or whose journals cannot be exported.
     unchecked: usize,
+    /// Those of the unchecked whose replay has found a step that differs.
+    unchecked_differences: usize,
     /// The deployments on which the incompatible, unfinished invocations have begun.
     pub(super) incompatible_from: BTreeSet<String>,
 }
@@ -145,7 +147,12 @@ impl Counts {
             return Err(Failure::Negative { message: summary, hint: Some(hint) });
         }
         if unchecked > 0 && !options.allow_unchecked {
-            let hint = "test these handlers in another way, and add `--allow-unchecked`";
+            let hint = if self.unchecked_differences > 0 {
+                "these differences are real unless a secret header, such as `authorization`, decides the named steps; \
+                 only then add `--allow-unchecked`, for this run alone"
+            } else {
+                "test these handlers in another way, and add `--allow-unchecked`"
+            };
             return Err(Failure::Negative { message: summary, hint: Some(hint.to_owned()) });
         }
         if passed + other_results + unchecked == 0 {
@@ -171,6 +178,7 @@ impl Counts {
             }
             _ if result.unchecked => {
                 self.unchecked += 1;
+                self.unchecked_differences += usize::from(result.step.is_some());
                 "unchecked"
             }
             (verdict, _) => verdict,

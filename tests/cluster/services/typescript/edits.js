@@ -21,6 +21,9 @@ function endpoint(edit) {
     if (edit === "inserted") await step("screen");
     if (ctx.request().headers.has("authorization")) await step("identify");
     await step("charge");
+    if (order === "bulky") {
+      for (const half of ["a", "b"]) await ctx.run("attach", () => half.repeat(17 << 20));
+    }
     const delay = ctx.sleep(HOUR);
     if (edit === "throwing") throw new Error("cannot read the receipt");
     await delay;

@@ -88,6 +88,7 @@ impl<'a> Checker<'a> {
             // The journal is too large.
             Err(failure) if failure.has_code(ErrorCode::Conflict) => ReplayResult {
                 verdict: VerdictName::Unknown,
+                unchecked: true,
                 reason: Some(failure.to_string()),
                 ..ReplayResult::default()
             },

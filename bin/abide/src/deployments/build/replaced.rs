@@ -22,6 +22,8 @@ pub(super) struct Replaced {
     service_names: BTreeSet<String>,
     /// Their services that get new invocations.
     current: Vec<ServiceMetadata>,
+    /// The services of the build that have no known deployment. A tenant's token sees their invocations all the same.
+    without_deployment: BTreeSet<String>,
 }
 
 impl Replaced {
@@ -37,6 +39,7 @@ impl Replaced {
             ids: from.into_iter().map(str::to_owned).collect(),
             service_names: build.services.iter().map(|service| service.name.clone()).collect(),
             current: Vec::new(),
+            without_deployment: BTreeSet::new(),
         };
         for deployment in traffic.all() {
             let is_replaced = match from {
@@ -47,8 +50,13 @@ impl Replaced {
                 replaced.add(server, deployment).await?;
             }
         }
+        for service in &build.services {
+            if !traffic.all().iter().any(|deployment| serves(deployment, &service.name)) {
+                replaced.without_deployment.insert(service.name.clone());
+            }
+        }
         if replaced.ids.is_empty() {
-            note!("warning: none of the build's services is registered, or your token covers none");
+            note!("warning: none of the build's services is registered, or your token does not cover them whole");
         }
         Ok(replaced)
     }
@@ -67,8 +75,11 @@ impl Replaced {
         self.service_names.clone()
     }
 
-    /// Whether an invocation has begun on one of the deployments, or will begin there.
+    /// Whether an invocation may have begun on one of the deployments, or will begin there.
     pub(super) fn runs(&self, invocation: &SummarizedInvocation) -> bool {
+        if self.without_deployment.contains(&invocation.service) {
+            return true;
+        }
         match &invocation.deployment {
             Some(pinned) => self.ids.contains(pinned),
             None => {
@@ -91,8 +102,8 @@ impl Replaced {
                     dropped.insert(format!("{name}/{}", handler.name));
                 }
             }
-            let versions = version_in(&registered.metadata).zip(built.and_then(|built| version_in(&built.metadata)));
-            if let Some((old, new)) = versions.filter(|(old, new)| new < old) {
+            let old = version_in(&registered.metadata);
+            if let Some(new) = built.map(|built| version_in(&built.metadata)).filter(|new| *new < old) {
                 note!("warning: the build lowers the version of {name} from {old} to {new}");
             }
         }
@@ -107,8 +118,10 @@ fn serves(deployment: &DeploymentTraffic, name: &str) -> bool {
     deployment.services.iter().any(|service| service.name == name && service.percent > 0)
 }
 
-fn version_in(metadata: &BTreeMap<String, String>) -> Option<CodeVersion> {
-    metadata.get(CodeVersion::METADATA_KEY)?.parse().ok()
+/// A service without a version has 1.
+fn version_in(metadata: &BTreeMap<String, String>) -> u32 {
+    let declared = metadata.get(CodeVersion::METADATA_KEY).and_then(|text| text.parse().ok());
+    declared.map_or(1, CodeVersion::get)
 }
 
 fn check_version(service: &ServiceManifest) -> Result<(), Failure> {

@@ -170,6 +170,17 @@ async fn a_difference_after_a_secret_header_is_unchecked() {
     let sent = production.cluster.api().request(Method::POST, &url, &headers, "\"a\"").await;
     production.reaches(sent.unwrap().expect_success()["invocationId"].as_str().unwrap(), "suspended").await;
     let texts = ["without its secret headers, step 1 is Run 'identify'", "0 incompatible, 0 unknown, 1 unchecked"];
+    let refused = production.check_build("first", &[]);
+    assert_says(&refused, 1, &texts);
+    assert_says(&refused, 1, &["these differences are real unless"]);
+    assert_says(&production.check_build("first", &["--allow-unchecked"]), 0, &texts);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_journal_that_is_too_large_is_unchecked() {
+    let production = Production::start().await;
+    production.begin("Order/buy", "bulky").await;
+    let texts = ["larger than 32 MiB", "0 incompatible, 0 unknown, 1 unchecked"];
     assert_says(&production.check_build("first", &[]), 1, &texts);
     assert_says(&production.check_build("first", &["--allow-unchecked"]), 0, &texts);
 }
@@ -187,7 +198,11 @@ async fn a_viewer_checks_a_build_over_tls_and_keeps_its_token() {
     cluster.start_nodes().await;
     let mut production = Production::on(cluster).await;
     production.begin("Order/buy", "a").await;
+    let scoped = production.abide.prints(&["call", "Order/buy", "\"b\"", "--scope", "acme", "--send"]);
+    production.reaches(&scoped, "suspended").await;
     let cluster = &mut production.cluster;
+    let tenant =
+        certificates.operate(cluster, &["access", "token", "create", "acme", "--grant", "viewer in acme"]).await;
     let token = certificates.operate(cluster, &["access", "token", "create", "ci", "--grant", "viewer"]).await;
     cluster.kill(0);
     protect(cluster, "required", "required");
@@ -208,7 +223,8 @@ async fn a_viewer_checks_a_build_over_tls_and_keeps_its_token() {
         command.args(["deployments", "check", "--", "sh", "-c", without_secrets]).arg(node()).arg(SCRIPT);
         command.output().unwrap().into()
     };
-    assert_says(&check(&token), 0, &["1 compatible, 0 incompatible, 0 unknown"]);
+    assert_says(&check(&token), 0, &["2 compatible, 0 incompatible, 0 unknown"]);
+    assert_says(&check(&tenant), 0, &["1 compatible, 0 incompatible, 0 unknown", "does not cover them whole"]);
     assert_says(&check("wrong"), 1, &["a valid access token"]);
 }
 
