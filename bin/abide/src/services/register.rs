@@ -76,7 +76,9 @@ pub(super) async fn register(server: &Server, options: &Register, json: bool) ->
 /// The request without the settings. It omits unused fields, because servers of an earlier version warn about them.
 fn request_body(options: &Register) -> Result<Value, Failure> {
     let mut body = json!({ "uri": options.url, "force": options.force });
-    for (field, is_set) in [("standby", options.standby), ("keep_private", options.force)] {
+    for (field, is_set) in
+        [("standby", options.standby), ("keep_private", options.force), ("keep_omitted", options.force)]
+    {
         if is_set {
             body[field] = true.into();
         }
@@ -126,10 +128,11 @@ fn settings(options: &Register, is_finalized: bool) -> Map<String, Value> {
     settings
 }
 
-/// Sends the registration, and repeats it while a process with an unexpected version answers. The server opens a new
+/// Sends the registration, and repeats it until a process with the expected version answers. The server opens a new
 /// connection for each discovery, so a load balancer can choose another process each time.
 async fn post(server: &Server, body: &mut Value) -> Result<Response, Failure> {
     let deadline = Instant::now() + VERSION_TIMEOUT;
+    let expects_version = !body["expected_versions"].is_null();
     let mut is_waiting = false;
     loop {
         let failure = match server.admin(Method::POST, "/deployments", Some(body)).await {
@@ -143,7 +146,7 @@ async fn post(server: &Server, body: &mut Value) -> Result<Response, Failure> {
         }
         // The old process can stop before the new one listens.
         let is_in_gap = failure.has_code(ErrorCode::EndpointUnreachable) || failure.has_code(ErrorCode::EndpointFailed);
-        let is_in_rollout = failure.has_code(ErrorCode::UnexpectedCodeVersion) || (is_waiting && is_in_gap);
+        let is_in_rollout = failure.has_code(ErrorCode::UnexpectedCodeVersion) || (expects_version && is_in_gap);
         if !is_in_rollout {
             return Err(failure);
         }

@@ -153,6 +153,10 @@ struct RegisterBody {
     /// Keep services private that are private now. Otherwise the endpoint decides.
     #[serde(default)]
     keep_private: bool,
+    /// Keep the headers, the role, the authentication and the labels of a replaced deployment, unless this request has
+    /// others. Otherwise they are removed.
+    #[serde(default)]
+    keep_omitted: bool,
     /// Validate the request and return the response without storing anything.
     #[serde(default)]
     dry_run: bool,
@@ -272,8 +276,13 @@ async fn register(
         return unchanged(version, &schema, known, Vec::from_iter(note));
     }
     requests.check(&context)?;
-    let request = DiscoverRequest { uri: address, role, id_token, use_http_11: body.use_http_11, additional_headers };
-    let discovered = discover(&context, request, body.metadata, &versions).await?;
+    let mut request =
+        DiscoverRequest { uri: address, role, id_token, use_http_11: body.use_http_11, additional_headers };
+    let mut labels = body.metadata;
+    if let Some(replaced) = known.filter(|_| body.keep_omitted) {
+        keep_omitted(replaced, &mut request, &mut labels);
+    }
+    let discovered = discover(&context, request, labels, &versions).await?;
     let options = RegisterOptions {
         id: DeploymentId(ulid::Ulid::generate().into()),
         at: Timestamp::from_system(abide_clock::time_of_day()),
@@ -304,6 +313,22 @@ async fn register(
         notes.extend(unfinished_at(&context, &schema, replaced).await);
     }
     may_block(|| registration(version, &next, registered, body.dry_run, notes))
+}
+
+/// Completes a registration from the deployment that it replaces, so that a pipeline needs none of its secrets.
+fn keep_omitted(replaced: &Deployment, request: &mut DiscoverRequest, labels: &mut BTreeMap<String, String>) {
+    if request.role.is_none() {
+        request.role.clone_from(&replaced.role);
+    }
+    if request.id_token.is_none() {
+        request.id_token.clone_from(&replaced.id_token);
+    }
+    if request.additional_headers.is_empty() {
+        request.additional_headers.clone_from(&replaced.additional_headers);
+    }
+    if labels.is_empty() {
+        labels.clone_from(&replaced.metadata);
+    }
 }
 
 /// Asks an endpoint for its services. The result has the default settings for requests.

@@ -288,3 +288,20 @@ async fn the_rescue_moves_an_order_on_which_the_new_code_throws() {
     production.reaches(&id, "completed").await;
     assert_eq!(production.effects("old"), ["charge", "ship"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_registration_with_a_version_waits_for_a_process_that_starts() {
+    let cluster = Cluster::start(1, Options::small()).await;
+    let port = free_port().to_string();
+    let mut register = Command::new(beside_the_test("abide"));
+    register.args(["--admin", &cluster.admin(0), "services", "register", "--expect-version", "1"]);
+    register.arg(format!("http://127.0.0.1:{port}"));
+    let registration =
+        Process::start("the registration", &mut register, &cluster.folder().join("register.log")).unwrap();
+    until("it waits", async || registration.output().contains("trying again")).await;
+
+    let mut build = Command::new(node());
+    build.args([SCRIPT, "first"]).env("PORT", port);
+    let _build = Process::start("the build", &mut build, &cluster.folder().join("build.log")).unwrap();
+    until("it lists the services", async || registration.output().contains("Expense")).await;
+}

@@ -31,7 +31,12 @@ async fn a_registration_waits_for_its_version_and_old_invocations_stay_counted()
     ];
     assert_eq!(abide.json("services versions Order"), expected);
 
+    let path = format!("/deployments/{}", abide.json("deployments")[0]["id"].as_str().unwrap());
+    let headers = json!({"x-team": "shop"});
+    shop.cluster.configure(http::Method::PATCH, &path, &json!({"additional_headers": headers})).await;
     let lowered = abide.run(&format!("{register} --force --code-version 1"));
     assert!(lowered.stderr.contains("lowers the code version of Order from 2 to 1"), "{lowered:?}");
     assert_eq!(abide.json("services")[0]["code_version"], 1);
+    let replaced = shop.cluster.ask(0, http::Method::GET, &path, &Value::Null).await.expect_success();
+    assert_eq!(replaced["additional_headers"], headers);
 }

@@ -145,6 +145,28 @@ async fn the_settings_for_requests_stay_until_they_are_unset() {
 }
 
 #[tokio::test]
+async fn a_registration_can_keep_the_credentials_and_labels_that_it_omits() {
+    let api = api();
+    let first = json!({
+        "additional_headers": {"x-api-key": "old"},
+        "auth": {"GoogleIdToken": {}},
+        "metadata": {"team": "shop"},
+    });
+    assert_eq!(replace(&api, first).await, "201");
+    for (fields, expected) in [
+        (json!({"keep_omitted": true}), json!(["old", true, "shop"])),
+        (json!({"keep_omitted": true, "additional_headers": {"x-api-key": "new"}}), json!(["new", true, "shop"])),
+        (json!({}), json!([null, false, null])),
+    ] {
+        assert_eq!(replace(&api, fields).await, "200");
+        let schema = api.schema();
+        let stored = schema.latest_deployment_of("greeter").unwrap();
+        let key = stored.additional_headers.get("x-api-key");
+        assert_eq!(json!([key, stored.id_token.is_some(), stored.metadata.get("team")]), expected);
+    }
+}
+
+#[tokio::test]
 async fn before_the_finalization_new_settings_are_refused_and_a_version_gets_a_warning() {
     let api = api();
     *api.state_machine.lock().unwrap() = BEFORE_FINALIZATION;
