@@ -83,7 +83,7 @@ impl Shop {
 
 fn deployment(abide: &Abide, url: &str) -> Value {
     let mut all = abide.json("deployments").into_iter();
-    all.find(|deployment| deployment["address"].as_str().unwrap().starts_with(url)).unwrap()
+    all.find(|deployment| deployment["address"].as_str().unwrap().trim_end_matches('/') == url).unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -19,7 +19,8 @@ async fn a_registration_waits_for_its_version_and_old_invocations_stay_counted()
     let unforced = abide.run(&format!("{register} --expect-version 2"));
     assert!(unforced.code == Some(1) && unforced.stderr.contains("use `--force`"), "{unforced:?}");
     abide.rejects(&format!("{register} --expect-version 2 --expect-version 3"), 2, "name each service once");
-    abide.rejects(&format!("{register} --code-version Order=0"), 2, "a whole number");
+    let zero = abide.run(&format!("{register} --code-version Order=0"));
+    assert!(zero.code == Some(2) && zero.stderr.contains("a whole number"), "{zero:?}");
     let registered = abide.run(&format!("{register} --force --expect-version 2"));
     assert_eq!(registered.code, Some(0), "{registered:?}");
     assert!(registered.stderr.contains("Order has no code version, but 2 is expected"), "{registered:?}");
