@@ -93,6 +93,8 @@ impl UserCommand {
             if start.elapsed() > PAUSE_MAX {
                 pause = PAUSE_MIN;
             }
+            // Between two looks, a service can start, be registered, and crash in its first call.
+            self.has_listened |= self.service.was_discovered();
             let command = self.text.clone();
             let file = match end {
                 End::Exited(code) if !self.has_listened => {

@@ -1,5 +1,8 @@
 //! Registers the services at a URL. Start at [`Endpoint`].
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use abide_admin_types::deployments::{ListDeploymentsResponse, RegisterDeploymentResponse};
 use abide_admin_types::services::ServiceMetadata;
 use reqwest::{Client, ClientBuilder, Method, Url};
@@ -22,6 +25,8 @@ pub(crate) struct Endpoint {
     pub(crate) uses_http_11: bool,
     /// Whether streams over HTTP/1.1 are safe, because no proxy can stand before it.
     pub(crate) may_stream: bool,
+    /// Whether [`Self::discover`] has ever succeeded. All clones share this.
+    pub(crate) was_discovered: Arc<AtomicBool>,
 }
 
 impl Endpoint {
@@ -33,7 +38,7 @@ impl Endpoint {
             message: format!("invalid service '{text}'"),
             hint: "use a URL such as http://localhost:9080, or a port; write a command after `--`".to_owned(),
         })?;
-        Ok(Self { url, uses_http_11: false, may_stream: false })
+        Ok(Self { url, uses_http_11: false, may_stream: false, was_discovered: Arc::default() })
     }
 
     /// Notes that this command starts the program at the address.
@@ -65,6 +70,10 @@ impl Endpoint {
         TcpStream::connect(format!("{host}:{port}")).await.ok()
     }
 
+    pub(crate) fn was_discovered(&self) -> bool {
+        self.was_discovered.load(Ordering::Relaxed)
+    }
+
     /// A client for its version of HTTP.
     pub(crate) fn client(&self) -> Result<Client, Failure> {
         let version = if self.uses_http_11 { ClientBuilder::http1_only } else { ClientBuilder::http2_prior_knowledge };
@@ -81,6 +90,7 @@ impl Endpoint {
             found = self.post(server, true).await;
         }
         let mut services = found?.services;
+        self.was_discovered.store(true, Ordering::Relaxed);
         for service in &mut services {
             (service.deployment_id, service.revision) = Default::default();
         }
