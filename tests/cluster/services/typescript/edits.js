@@ -21,6 +21,10 @@ function endpoint(edit) {
     if (edit === "inserted") await step("screen");
     if (ctx.request().headers.has("authorization")) await step("identify");
     await step("charge");
+    if (order === "documented") {
+      const document = { edit, text: "x".repeat(700_000) };
+      ctx.serviceSendClient({ name: "Expense" }).approve(document, restate.rpc.sendOpts({ delay: HOUR }));
+    }
     if (order === "bulky") {
       for (const half of ["a", "b"]) await ctx.run("attach", () => half.repeat(17 << 20));
     }

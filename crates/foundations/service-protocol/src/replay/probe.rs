@@ -8,8 +8,8 @@ use crate::{Command, Frame, FrameDecoder, MessageClass, MessageType, RawEntry, d
 
 /// The header that marks the requests of a replay, with the value `true`.
 pub const HEADER: &str = "x-abide-replay";
-/// The limits for a message of the endpoint, and for the part of its text that is kept.
-const MESSAGE_BYTES_MAX: usize = 1 << 20;
+/// The default limit of an attempt. The error about a mismatch quotes both values, so it can be that large.
+const MESSAGE_BYTES_MAX: usize = 32 << 20;
 const TEXT_CHARACTERS_MAX: usize = 1000;
 
 /// The result of a replay.

@@ -177,6 +177,16 @@ async fn a_difference_after_a_secret_header_is_unchecked() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_change_to_a_large_input_is_incompatible() {
+    let production = Production::start().await;
+    production.begin("Order/buy", "documented").await;
+    let texts = ["Order/buy incompatible", "'Expense/approve', but the handler has other arguments"];
+    assert_says(&production.check_build("another-document", &[]), 1, &texts);
+    production.deploy("another-document");
+    assert_says(&production.abide.run(&["deployments", "check", &production.url]), 1, &texts);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_journal_that_is_too_large_is_unchecked() {
     let production = Production::start().await;
     production.begin("Order/buy", "bulky").await;
