@@ -77,9 +77,14 @@ pub(super) async fn check(
     cli: &Cli,
 ) -> Result<String, Failure> {
     let filter = filter_of(server, traffic, options).await?;
+    // A deployment must also continue its own invocations of the services that it has dropped.
+    let services = if filter.on.as_ref() == Some(&candidate.id) {
+        vec![None]
+    } else {
+        candidate.services.iter().map(|service| Some(service.name.clone())).collect()
+    };
     let mut all = Vec::new();
-    for service in &candidate.services {
-        let service = Some(service.name.clone());
+    for service in services {
         all.push(Pages::count(server, Filter { service, ..filter.clone() }).await?);
     }
     let counts = replay(server, &Request::check_at(&candidate.id), None, all, cli.json).await?;

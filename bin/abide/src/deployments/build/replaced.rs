@@ -56,7 +56,10 @@ impl Replaced {
             }
         }
         if replaced.ids.is_empty() {
-            note!("warning: none of the build's services is registered, or your token does not cover them whole");
+            note!(
+                "warning: none of the build's services is registered, or your token does not cover them whole; \
+                 if it replaces other services, name their URL with `--from`"
+            );
         }
         Ok(replaced)
     }

@@ -103,6 +103,10 @@ async fn a_build_gets_the_verdicts_of_a_deployment() {
     }
     let dropped = ["drops these handlers: Expense/approve", "1 invocation of Expense/approve incompatible"];
     assert_says(&production.check_build("dropped", &[]), 1, &dropped);
+    production.roll_out("dropped");
+    let registered = production.abide.run(&["services", "register", &production.url, "--force"]);
+    let advice = registered.stderr.split('`').find_map(|part| part.strip_prefix("abide ")).unwrap();
+    assert_says(&production.abide.run(advice), 1, &["1 invocation of Expense/approve incompatible"]);
     assert_eq!(production.abide.json("deployments").len(), 1);
     assert_eq!(production.effects("a"), ["charge"]);
 }
