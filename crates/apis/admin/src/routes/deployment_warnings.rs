@@ -48,7 +48,7 @@ pub(super) fn notes_on_code(context: &Context, before: &Schema, after: &Schema, 
     if !lost.is_empty() {
         let mut message = format!("This registration {}.", lost.join(", and "));
         if before.deployment(id).is_some() {
-            message += " If an old process has answered, register again after the rollout.";
+            message += " If that is not intended, an old process may have answered: register again after the rollout.";
         }
         messages.push(message);
     }
