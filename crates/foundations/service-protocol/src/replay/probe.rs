@@ -8,8 +8,9 @@ use crate::{Command, Frame, FrameDecoder, MessageClass, MessageType, RawEntry, d
 
 /// The header that marks the requests of a replay, with the value `true`.
 pub const HEADER: &str = "x-abide-replay";
-/// The default limit of an attempt. The error about a mismatch quotes both values, so it can be that large.
+/// The limit for a message of the endpoint, as in an attempt. The error about a mismatch quotes both values.
 const MESSAGE_BYTES_MAX: usize = 32 << 20;
+/// The part of an error's text that is kept.
 const TEXT_CHARACTERS_MAX: usize = 1000;
 
 /// The result of a replay.

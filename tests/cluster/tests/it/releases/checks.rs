@@ -191,12 +191,22 @@ async fn a_change_to_a_large_input_is_incompatible() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_journal_that_is_too_large_is_unchecked() {
+async fn a_journal_that_is_too_large_is_unchecked_and_moves_by_a_resume() {
     let production = Production::start().await;
-    production.begin("Order/buy", "bulky").await;
+    let id = production.begin("Order/buy", "bulky").await;
     let texts = ["larger than 32 MiB", "0 incompatible, 0 unknown, 1 unchecked"];
     assert_says(&production.check_build("first", &[]), 1, &texts);
     assert_says(&production.check_build("first", &["--allow-unchecked"]), 0, &texts);
+
+    production.deploy("inserted");
+    let abide = &production.abide;
+    let standby = abide.json(&["services", "register", &production.url.replace("live", "first"), "--standby"]);
+    abide.prints(&["invocations", "pause", &id]);
+    abide.prints(&["invocations", "resume", &id, "--deployment", standby[0]["id"].as_str().unwrap()]);
+    production.reaches(&id, "suspended").await;
+    abide.prints(&["invocations", "wake", &id]);
+    production.reaches(&id, "completed").await;
+    assert_eq!(production.effects("bulky"), ["charge", "ship"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
