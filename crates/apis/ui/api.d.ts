@@ -602,7 +602,7 @@ export type ReplayRequest = {
 };
 export type ReplayResult = {
     cause: string | null;
-    doubts?: Array<"signals" | "unnamed-steps">;
+    doubts?: Array<"signals" | "unnamed-steps" | "old-sdk">;
     invocation_id: string;
     message: string | null;
     moved?: boolean;

@@ -56,7 +56,7 @@ names! {
     /// `unknown` if the journal was not replayed, or the replay failed.
     VerdictName { Compatible = "compatible", Incompatible = "incompatible", Unknown = "unknown" }
     /// `signals` means that it may wait for an awakeable or a signal.
-    Doubt { Signals = "signals", UnnamedSteps = "unnamed-steps" }
+    Doubt { Signals = "signals", UnnamedSteps = "unnamed-steps", OldSdk = "old-sdk" }
     /// Why a compatible invocation was not moved.
     MoveObstacle {
         NoStep = "no-step",

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use abide_admin_types::replays::Doubt;
 use abide_service_protocol::replay::Recording;
-use abide_service_protocol::{MessageType, RawEntry};
+use abide_service_protocol::{MessageType, ProtocolVersion, RawEntry};
 
 use crate::facts::Facts;
 
@@ -29,6 +29,10 @@ pub fn doubts_of(recording: &Recording, facts: &Facts) -> Vec<Doubt> {
     if recording.journal.iter().any(is_unnamed_step) {
         doubts.push(Doubt::UnnamedSteps);
     }
+    // Before protocol 6, each SDK derived the random seed in a way of its own, which later versions have changed.
+    if facts.is_pinned && recording.protocol == ProtocolVersion::V5 {
+        doubts.push(Doubt::OldSdk);
+    }
     doubts
 }
 
@@ -38,6 +42,7 @@ pub struct Doubts {
     has_invocations: bool,
     with_signals: BTreeSet<String>,
     with_unnamed_steps: BTreeSet<String>,
+    with_old_sdk: BTreeSet<String>,
 }
 
 impl Doubts {
@@ -48,6 +53,7 @@ impl Doubts {
             let handlers = match doubt {
                 Doubt::Signals => &mut self.with_signals,
                 Doubt::UnnamedSteps => &mut self.with_unnamed_steps,
+                Doubt::OldSdk => &mut self.with_old_sdk,
                 Doubt::Other(_) => continue,
             };
             handlers.insert(format!("{service}/{handler}"));
@@ -60,6 +66,7 @@ impl Doubts {
         for (title, handlers) in [
             ("handlers that may wait for an awakeable or a signal", &self.with_signals),
             ("handlers with unnamed steps", &self.with_unnamed_steps),
+            ("handlers whose random values can change with a newer SDK, which needs a new URL", &self.with_old_sdk),
         ] {
             let names: Vec<&str> = handlers.iter().map(String::as_str).collect();
             warnings.extend(names.chunks(HANDLERS_PER_WARNING).map(|names| format!("{title}: {}", names.join(", "))));

@@ -48,6 +48,13 @@ fn only_unfinished_invocations_have_doubts() {
 }
 
 #[test]
+fn a_journal_without_a_random_seed_depends_on_its_sdk() {
+    let old = Recording { protocol: ProtocolVersion::V5, ..recording() };
+    let result = result_of(&old, &unfinished(), Verdict::Compatible).unwrap();
+    assert_eq!(result.doubts, [Doubt::Signals, Doubt::UnnamedSteps, Doubt::OldSdk]);
+}
+
+#[test]
 fn an_error_after_the_last_step_passes_only_with_a_known_cause() {
     let facts = Facts { failure_cause: Some("order * is locked".to_owned()), ..unfinished() };
     for (message, expected) in [("order 7 is locked", VerdictName::Compatible), ("no total", VerdictName::Unknown)] {

@@ -206,7 +206,7 @@ fn unused_limit(deployment: &Deployment) -> Option<SchemaInfo> {
 fn repeated_random_values(deployment: &Deployment) -> Option<SchemaInfo> {
     let message = "The SDK of this deployment supports only service protocol 5, so `ctx.rand` can depend on the invocation ID. \
         A workflow key or an idempotency key that is used again then repeats its random values, such as payment keys, \
-        and a restart from a step changes them. Upgrade the SDK.";
+        and a restart from a step changes them. Upgrade the SDK at a new URL.";
     (deployment.max_protocol_version == 5).then(|| SchemaInfo { code: None, message: message.to_owned() })
 }
 

@@ -110,6 +110,8 @@ export const enJobs = {
     doubts: {
         signals: (handlers: string) => `Handlers that may wait for an awakeable or a signal: ${handlers}`,
         "unnamed-steps": (handlers: string) => `Handlers with unnamed steps: ${handlers}`,
+        "old-sdk": (handlers: string) =>
+            `Handlers whose random values can change with a newer SDK, which needs a new URL: ${handlers}`,
     },
     journals: "Journals",
     scopes: { all: "All journals", unfinished: "Only unfinished", completed: "Only completed" },
@@ -175,6 +177,7 @@ export const zhJobs: typeof enJobs = {
     doubts: {
         signals: (handlers) => `可能在等待 Awakeable 或信号的处理器：${handlers}`,
         "unnamed-steps": (handlers) => `含有未命名步骤的处理器：${handlers}`,
+        "old-sdk": (handlers) => `以下处理器的随机值可能随 SDK 升级而改变，升级时请使用新的 URL：${handlers}`,
     },
     journals: "执行记录",
     scopes: { all: "全部执行记录", unfinished: "仅未结束的", completed: "仅已结束的" },
