@@ -5,9 +5,7 @@ import string
 from typing import Any
 
 import restate
-
-# Only the benchmark installs it.
-from fastapi import FastAPI  # type: ignore[import-not-found]
+from fastapi import FastAPI
 
 STEP_BYTES = 3000
 WORDS = ["".join(random.choices(string.ascii_lowercase, k=3 + index % 7)) for index in range(3000)]

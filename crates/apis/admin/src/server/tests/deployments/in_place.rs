@@ -67,7 +67,7 @@ async fn only_a_process_with_the_expected_version_is_registered() {
         (json!({"expected_versions": {"*": 3}}), "409", "Order has code version 2, but 3 is expected"),
         (json!({"expected_versions": {"Order": 1}}), "409", "Order has code version 2, but 1 is expected"),
         (json!({"expected_versions": {"*": 2, "Mail": 2}}), "409", "Mail has no code version"),
-        (json!({"expected_versions": {"Oder": 2}}), "409", "'Oder' is not among the services Mail, Order"),
+        (json!({"expected_versions": {"Billing": 2}}), "409", "'Billing' is not among the services Mail, Order"),
         (json!({"expected_versions": {"*": 2}, "force": false}), "400", "use `--force`"),
         (json!({"expected_version": {"*": 3}}), "422", "did you mean `expected_versions`?"),
     ] {
