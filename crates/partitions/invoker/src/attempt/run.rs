@@ -73,7 +73,8 @@ pub(crate) async fn run(
             return;
         }
     };
-    let mut driver = Driver::new(shared, attempt, started, reporter, messages, token);
+    // Without the box, the task would have room for one driver in each function that takes it.
+    let mut driver = Box::new(Driver::new(shared, attempt, started, reporter, messages, token));
     driver.slot = Some(slot);
     driver.recorder = recorder;
     driver.replay_memory = replay_memory;
@@ -103,7 +104,7 @@ pub(crate) async fn run(
 }
 
 /// Closes the stream of an attempt that has ended.
-async fn close(shared: &Shared, invocation: InvocationId, mut driver: Driver<'_>, ended: StreamEnd) {
+async fn close(shared: &Shared, invocation: InvocationId, mut driver: Box<Driver<'_>>, ended: StreamEnd) {
     let drain_timeout = shared.options.drain_timeout;
     match ended {
         StreamEnd::Drain => {
