@@ -3,7 +3,7 @@
 //! Start at [`confirm`]. The plan and the question go to stderr, because stdout is for data. `--yes` skips the
 //! question. The end of the input counts as no.
 
-use std::io::{self, BufRead, Write};
+use std::io::{self, BufRead, IsTerminal as _, Write};
 
 use crate::escape::{LINE_CHARACTERS_MAX, escape, one_line};
 
@@ -24,7 +24,12 @@ pub fn confirm(plan: &[String], answer: &Answer, yes: bool) -> bool {
         // Another thread can hold the lock of stdin for good, as that of an MCP server does.
         return ask(plan, answer, yes, &mut io::empty(), &mut stderr.lock());
     }
-    ask(plan, answer, yes, &mut stdin.lock(), &mut stderr.lock())
+    let is_confirmed = ask(plan, answer, yes, &mut stdin.lock(), &mut stderr.lock());
+    if !stdin.is_terminal() {
+        // Only a terminal echoes the answer, which ends the line of the question.
+        let _ = writeln!(stderr.lock());
+    }
+    is_confirmed
 }
 
 fn ask(plan: &[String], answer: &Answer, yes: bool, input: &mut dyn BufRead, output: &mut dyn Write) -> bool {
