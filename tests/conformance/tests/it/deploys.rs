@@ -58,8 +58,16 @@ async fn survives_rolling_updates(server: &'static str, transport: Transport) {
     // The handlers do not end yet, so the old process can exit only after they have moved.
     let _new = site.start(2).await;
     old.signal("TERM");
+    // Some of these requests are on their way while the server announces its stop.
+    let crossing = Vec::from_iter((0..8).map(|number| format!("crossing{number}")));
+    for name in &crossing {
+        site.cluster.send(0, "Order/place", &json!(name)).await;
+    }
     let during = site.place("during").await;
     assert!(old.wait_for_exit(STOPPED_WITHIN).await, "the old process has not stopped");
+    for name in &crossing {
+        site.until_begun(name).await;
+    }
     site.abide(&register(2)).await;
     let after = site.place("after").await;
     fs::write(site.project.path().join("done"), "").unwrap();
@@ -125,9 +133,13 @@ impl Site {
     /// Sends an order, waits until it has recorded a step, and returns its ID.
     async fn place(&self, name: &str) -> String {
         let id = self.cluster.send(0, "Order/place", &json!(name)).await;
+        self.until_begun(name).await;
+        id
+    }
+
+    async fn until_begun(&self, name: &str) {
         let second_parcel = format!("{name} 1");
         until(&second_parcel, async || self.effects().contains(&second_parcel)).await;
-        id
     }
 
     /// The steps that have begun in any process.
