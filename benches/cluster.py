@@ -46,7 +46,7 @@ class Setup:
     nodes_max: int = 3
     typescript: bool = False
     snapshots: bool = False
-    # Environment variables, which only Abide reads.
+    # Environment variables. Each server reads those with its own prefix.
     settings: dict[str, str] = field(default_factory=dict)
     # Unless it is 0, the nodes reach each other through a relay.
     round_trip_ms: float = 0

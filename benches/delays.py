@@ -27,10 +27,15 @@ def measure_slow_syncs(measuring: Round) -> None:
     sync = measuring.arguments.sync or SYNC_MS
     # Abide opens the files of its log with O_DSYNC, so each write is a sync.
     call = "pwrite64" if measuring.side.is_abide else "fdatasync"
+    with measuring.bench(Setup(wrapper=strace_delay(call, sync))) as bench:
+        measure_latencies(bench, "slow-syncs", "syncs", sync, measuring.arguments.rate or 100)
+
+
+def strace_delay(call: str, milliseconds: float) -> list[str]:
+    """The command that delays a system call of a server."""
     # With -D, the server keeps the process ID that cluster.sh has noted.
     strace = [require("strace"), "-D", "-f", "--seccomp-bpf", "-o", "/dev/null", "-e", f"trace={call}"]
-    with measuring.bench(Setup(wrapper=[*strace, "-e", f"inject={call}:delay_exit={round(sync * 1000)}"])) as bench:
-        measure_latencies(bench, "slow-syncs", "syncs", sync, measuring.arguments.rate or 100)
+    return [*strace, "-e", f"inject={call}:delay_exit={round(milliseconds * 1000)}"]
 
 
 def measure_latencies(bench: Bench, case: str, unit: str, delay_ms: float, rate: float) -> None:

@@ -3,6 +3,8 @@
 import os
 import re
 import time
+from collections import Counter
+from contextlib import suppress
 from pathlib import Path
 
 SAMPLE = re.compile(r"^(\w+)(\{.*\})? (\S+)$", re.MULTILINE)
@@ -50,6 +52,16 @@ def processor_seconds(pids: list[int]) -> float:
 
 def written_bytes(pids: list[int]) -> int:
     return sum(int(Path(f"/proc/{pid}/io").read_text().split("\nwrite_bytes:")[1].split()[0]) for pid in pids)
+
+
+def reads_by_thread(pids: list[int]) -> Counter[str]:
+    """The system calls that have read from files, by the names of the threads."""
+    reads: Counter[str] = Counter()
+    for thread in [thread for pid in pids for thread in Path(f"/proc/{pid}/task").iterdir()]:
+        # The thread may have ended.
+        with suppress(OSError):
+            reads[(thread / "comm").read_text().strip()] += int((thread / "io").read_text().split("syscr:")[1].split()[0])
+    return reads
 
 
 def written_until_quiet(pids: list[int]) -> int:

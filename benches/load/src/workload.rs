@@ -21,6 +21,8 @@ pub enum Workload {
     SlowSteps,
     /// A workflow with three steps and a new key.
     Workflow,
+    /// The same, and the workflow stores `--bytes` of state.
+    Order,
     /// Increments one of a thousand counters.
     Counter,
     /// Increments always the same counter.
@@ -49,7 +51,7 @@ pub struct Parameters {
     /// Milliseconds that the sleep workload sleeps.
     #[arg(long, default_value_t = 100)]
     sleep_ms: u64,
-    /// Size of each result of the results and document workloads.
+    /// Size of each result of the results and document workloads, and of the state of an order.
     #[arg(long, default_value_t = 10_000)]
     bytes: usize,
     /// Bytes of random white space after each input.
@@ -116,6 +118,7 @@ impl Workload {
             Workload::Steps => (bench("steps"), number, steps),
             Workload::SlowSteps => (bench("slow_steps"), number, steps),
             Workload::Workflow => (workflow(random.random()), number, steps),
+            Workload::Order => (order(random.random()), bytes, Number(3 * bytes + 6)),
             Workload::Counter => (counter(random.random_range(0..KEYS)), 1, Count),
             Workload::Hot => ("/BenchCounter/hot/add".to_owned(), 1, Count),
             Workload::Fanout => (bench("fanout"), number, Number(10 * number + 45)),
@@ -151,6 +154,10 @@ fn counter(key: u32) -> String {
 
 fn workflow(key: u64) -> String {
     format!("/BenchWorkflow/{key}/run")
+}
+
+fn order(key: u64) -> String {
+    format!("/BenchOrder/{key}/run")
 }
 
 fn document(number: u64, bytes: u64) -> String {

@@ -152,6 +152,23 @@ impl BenchWorkflow {
     }
 }
 
+struct BenchOrder;
+
+#[workflow]
+impl BenchOrder {
+    /// Stores a text of this size, and records three steps.
+    #[handler]
+    async fn run(&self, ctx: WorkflowContext<'_>, bytes: u32) -> HandlerResult<u64> {
+        let mut random = StdRng::seed_from_u64(ctx.random_seed());
+        ctx.set("order", random_text(&mut random, bytes as usize));
+        let mut sum = 0;
+        for step in 1..=3 {
+            sum += ctx.run(move || async move { Ok(u64::from(bytes) + step) }).await?;
+        }
+        Ok(sum)
+    }
+}
+
 struct BenchCounter;
 
 #[object]
@@ -190,7 +207,13 @@ impl BenchDocument {
 #[tokio::main]
 async fn main() -> std::io::Result<()> {
     let arguments = Arguments::parse();
-    let endpoint = Endpoint::builder().bind(Bench).bind(BenchWorkflow).bind(BenchCounter).bind(BenchDocument).build();
+    let endpoint = Endpoint::builder()
+        .bind(Bench)
+        .bind(BenchWorkflow)
+        .bind(BenchOrder)
+        .bind(BenchCounter)
+        .bind(BenchDocument)
+        .build();
     let listener = tokio::net::TcpListener::bind(arguments.listen).await?;
     eprintln!("listening at http://{}", listener.local_addr()?);
     HttpServer::new(endpoint).serve(listener).await;
