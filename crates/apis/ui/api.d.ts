@@ -910,6 +910,7 @@ export type WaitingChain = {
 export type WaitingInvocation = {
     actions: Array<"resume" | "resume-on-latest" | "wake" | "complete-awakeable" | "pause" | "cancel" | "kill" | "restart" | "purge">;
     ahead?: number | null;
+    awaits_connection?: boolean | null;
     awakeables: Array<string>;
     blocked_by?: string | null;
     can_roll_back?: boolean | null;

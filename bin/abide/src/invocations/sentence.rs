@@ -100,6 +100,9 @@ fn clause(link: &Link, now: Timestamp) -> String {
         }
         "retry" => format!("keeps failing and tries again {when}"),
         "paused" => "is paused".to_owned(),
+        "running" if link.awaits_connection == Some(true) => {
+            "waits for a connection to its deployment, because its node has opened all that it may".to_owned()
+        }
         "running" => format!("is running{again}"),
         "ready" => "is about to start".to_owned(),
         "completed" if link.failure.is_some() => "has failed".to_owned(),
@@ -173,6 +176,10 @@ pub(crate) fn advice(chain: &Chain) -> Option<String> {
         _ if link.blocked_by.as_deref() == Some("cluster-paused") => {
             "run `abidectl backup resume` to let the cluster call services".to_owned()
         }
+        _ if link.awaits_connection == Some(true) => {
+            "raise the hard limit on open files of the nodes and restart them, or serve the deployment over HTTP/2"
+                .to_owned()
+        }
         _ if link.cancelling == Some(true) => format!("{} to end it now, without its compensation", run("kill")),
         _ if chain.end == "cut" => format!("{} to continue", run("why")),
         _ if link.waits_for == "completed" => format!("{} to see its steps", run("show")),
@@ -245,6 +252,19 @@ mod tests {
             expect![[r#"
                 Service0/run waits because the cluster is paused.
                 run `abidectl backup resume` to let the cluster call services
+            "#]],
+        );
+    }
+
+    #[test]
+    fn an_attempt_without_a_connection_is_not_called_running() {
+        check(
+            json!([{"waits_for": "running", "awaits_connection": true}]),
+            "cause",
+            "",
+            expect![[r#"
+                Service0/run waits for a connection to its deployment, because its node has opened all that it may.
+                raise the hard limit on open files of the nodes and restart them, or serve the deployment over HTTP/2
             "#]],
         );
     }

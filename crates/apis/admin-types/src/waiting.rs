@@ -80,6 +80,9 @@ pub struct Link {
     /// Its step has begun under an earlier leader or over an earlier tunnel. No attempt starts until the step ends.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub held: Option<bool>,
+    /// Its attempt has not reached the deployment, because its node uses all connections that it may open there.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub awaits_connection: Option<bool>,
     /// It was cancelled during its running step, and its handler has not reacted yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cancelling: Option<bool>,

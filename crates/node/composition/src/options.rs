@@ -354,12 +354,11 @@ pub(crate) fn invoker(config: &Config) -> Result<InvokerOptions, NodeError> {
         headers.retain(|(known, _)| !known.eq_ignore_ascii_case(name));
         headers.push((name.clone(), value.clone()));
     }
-    let defaults = InvokerOptions::default();
     let sockets_max = sizing(config).files.services;
     Ok(InvokerOptions {
         sockets_max,
         // One deployment must not take all of them.
-        connections_max: (sockets_max / 2).min(defaults.connections_max),
+        connections_max: sockets_max / 2,
         concurrency_max: invoker.concurrent_invocations_limit.get() as usize,
         memory_bytes_max: invoker.memory_limit.as_usize(),
         message_bytes_max: config.invoker_message_bytes_max().as_usize().saturating_add(MESSAGE_OVERHEAD),
@@ -375,7 +374,7 @@ pub(crate) fn invoker(config: &Config) -> Result<InvokerOptions, NodeError> {
         identity: identity(config)?,
         proxy: proxy(config)?,
         scopes: true,
-        ..defaults
+        ..InvokerOptions::default()
     })
 }
 

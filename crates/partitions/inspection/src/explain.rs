@@ -160,6 +160,7 @@ async fn links_of(
         return Ok(Vec::new());
     };
     let mut causes = match inspected.stored.info.status {
+        _ if inspected.stored.attempt.awaits_connection => Vec::new(),
         // A running invocation can wait too, because its handler stays connected until its inactivity timeout.
         InvocationStatus::Suspended | InvocationStatus::Running => awaited(&inspected),
         _ => Vec::new(),

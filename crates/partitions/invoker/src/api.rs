@@ -251,6 +251,8 @@ pub enum Effect {
     /// Whether a handler that cannot suspend only awaits a call. It does not count toward limits meanwhile, because its
     /// callee may need the place.
     Idle(bool),
+    /// Whether the attempt waits for a connection, because its deployment or its node uses all that it may.
+    AwaitsConnection(bool),
     /// The attempt waits for the steps of an orphan, and reports their results.
     Held,
     /// Terminal: the wait for an orphan has ended, and the invocation needs an ordinary attempt.

@@ -121,7 +121,7 @@ impl Default for InvokerOptions {
             messages_max: 1024,
             connect_timeout: Duration::from_secs(10),
             streams_per_connection_max: 128,
-            connections_max: 1024,
+            connections_max: usize::MAX,
             sockets_max: usize::MAX,
             idle_timeout: Duration::from_secs(300),
             keep_alive_interval: Duration::from_secs(40),

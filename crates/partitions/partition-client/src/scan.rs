@@ -95,6 +95,8 @@ pub struct AttemptInfo {
     pub is_retried: bool,
     /// Whether the leader waits for a step that has begun under another leader or over another tunnel.
     pub is_held: bool,
+    /// Whether the running attempt waits for a connection to its deployment.
+    pub awaits_connection: bool,
 }
 
 /// Why a page was not read.

@@ -123,6 +123,7 @@ fn link(schema: &Schema, inspected: &Inspected, cause: &Cause) -> Link {
         actions: actions(schema, inspected),
         dismissed: inspected.stored.row.is_dismissed.then_some(true),
         held: inspected.stored.attempt.is_held.then_some(true),
+        awaits_connection: inspected.stored.attempt.awaits_connection.then_some(true),
         cancelling: (matches!(cause, Cause::Working(_) | Cause::Running) && inspected.has_unanswered_cancellation())
             .then_some(true),
         ..Link::default()

@@ -1,7 +1,7 @@
 //! Runs one attempt, from the choice of its endpoint until its stream is closed. Start at [`run`].
 
 use std::future::{Future, poll_fn};
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::task::Poll;
 
 use abide_clock::{now, sleep_until, timeout};
@@ -28,6 +28,7 @@ use crate::options::InvokerOptions;
 use crate::outages::Cause;
 use crate::registry::balancer::NoInstance;
 use crate::transport::exchange::Exchange;
+use crate::transport::pool::Remote;
 
 /// The maximum number of instances to which an attempt tries to connect before it fails.
 const INSTANCES_MAX: u32 = 3;
@@ -50,7 +51,7 @@ pub(crate) async fn run(
     let started = async {
         shared.unfinished.reset(&attempt.invocation).await;
         let memory = OptionFuture::from(memory).await;
-        let started = start_exchange(shared, &mut attempt, &mut recorder, &mut outage_waiter).await;
+        let started = start_exchange(shared, &mut attempt, &reporter, &mut recorder, &mut outage_waiter).await;
         (started, memory)
     };
     let (started, replay_memory) = tokio::select! {
@@ -131,6 +132,7 @@ async fn close(shared: &Shared, invocation: InvocationId, mut driver: Box<Driver
 async fn start_exchange(
     shared: &Shared,
     attempt: &mut Attempt,
+    reporter: &Reporter,
     recorder: &mut Option<Recorder>,
     outage_waiter: &mut Option<OutageWaiter>,
 ) -> Result<Started, StartError> {
@@ -180,7 +182,8 @@ async fn start_exchange(
                 Err(error) => Err(((&error).into(), Some(plan.deployment))),
             };
         }
-        let error = match Exchange::start(&remote, plan.http_version, request).await {
+        let started = report_wait(pin!(Exchange::start(&remote, plan.http_version, request)), &remote, reporter).await;
+        let error = match started {
             Ok(exchange) => {
                 return Ok(Started { exchange, plan, remote, origin: None });
             }
@@ -199,6 +202,26 @@ async fn start_exchange(
             return Err(((&error).into(), Some(plan.deployment)));
         }
     }
+}
+
+/// Awaits the start of an exchange. Tells the leader if that waits for a connection, so that the invocation does not
+/// seem to be running.
+async fn report_wait<T>(mut starting: Pin<&mut impl Future<Output = T>>, remote: &Remote, reporter: &Reporter) -> T {
+    let without_wait = poll_fn(|cx| match starting.as_mut().poll(cx) {
+        Poll::Pending if remote.lacks_connections() => Poll::Ready(None),
+        polled => polled.map(Some),
+    });
+    if let Some(started) = without_wait.await {
+        return started;
+    }
+    // Box the future, so that it does not enlarge the tasks of all other attempts.
+    Box::pin(async {
+        reporter.send(vec![Effect::AwaitsConnection(true)]).await;
+        let started = starting.await;
+        reporter.send(vec![Effect::AwaitsConnection(false)]).await;
+        started
+    })
+    .await
 }
 
 /// `None` if the attempt cannot outlive its leader.

@@ -42,6 +42,7 @@ impl Recorder {
     pub(crate) fn record(&mut self, effect: &Effect) {
         match effect {
             Effect::Idle(_)
+            | Effect::AwaitsConnection(_)
             | Effect::Held
             | Effect::Released
             | Effect::Pinned(_)

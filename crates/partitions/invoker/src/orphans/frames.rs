@@ -31,6 +31,7 @@ pub(super) fn put_effect(effect: Effect, out: &mut BytesMut) {
         | Effect::Awaiting(_)
         | Effect::Unreachable(_)
         | Effect::Idle(_)
+        | Effect::AwaitsConnection(_)
         | Effect::Held
         | Effect::Released => {}
     }

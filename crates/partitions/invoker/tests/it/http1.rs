@@ -136,3 +136,48 @@ async fn a_reused_connection_that_is_closed_does_not_count_as_a_failed_attempt()
     assert!(failed.starts_with("failed RT0010") && failed.ends_with("Resend not counted\n"), "{failed}");
     assert_eq!(run(&mut leader).await, DONE);
 }
+
+/// An endpoint that accepts connections and never answers. Also returns the connections.
+fn silent_endpoint() -> (String, tokio::sync::mpsc::UnboundedReceiver<tokio::net::TcpStream>) {
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    let listener = socket.listen(128).unwrap();
+    let uri = format!("http://{}/", listener.local_addr().unwrap());
+    let (sender, connections) = tokio::sync::mpsc::unbounded_channel();
+    tokio::spawn(async move { while sender.send(listener.accept().await.unwrap().0).is_ok() {} });
+    (uri, connections)
+}
+
+#[tokio::test]
+async fn three_thousand_attempts_have_a_connection_at_once() {
+    let (uri, mut connections) = silent_endpoint();
+    let mut leader = leader(&uri);
+    let mut running = Vec::new();
+    for _ in 0..3000 {
+        let attempt = leader.attempt("Plain", "h");
+        let handle = leader.start(attempt).await;
+        running.push((handle, tokio::time::timeout(TIMEOUT, connections.recv()).await.unwrap()));
+    }
+    assert_eq!(leader.invoker.load().slots_used, 3000);
+}
+
+#[tokio::test]
+async fn an_attempt_reports_the_beginning_and_the_end_of_its_wait_for_a_connection() {
+    let (uri, mut connections) = silent_endpoint();
+    let mut leader = Leader::with(&uri, "BIDI_STREAM", 6, HttpVersion::Http11, |options| options.connections_max = 1);
+    let attempts = [(); 2].map(|()| leader.attempt("Plain", "h"));
+    let waiting = attempts[1].attempt;
+    let [first, second] = attempts;
+    let first = leader.start(first).await;
+    let _connection = connections.recv().await;
+    let _second = leader.start(second).await;
+    let mut next_report = async || loop {
+        let effects = leader.next().await;
+        if effects.attempt == waiting {
+            return describe(&effects.effects[0]);
+        }
+    };
+    assert_eq!(next_report().await, "AwaitsConnection(true)");
+    drop(first);
+    assert_eq!(next_report().await, "AwaitsConnection(false)");
+}

@@ -92,7 +92,7 @@ async fn drive(leader: &mut Leader, handler: &str, input: &'static str) -> (Outc
                 let mut notifications = Vec::new();
                 match effect {
                     Effect::Pinned(now) => pinned = Some(now),
-                    Effect::Awaiting(_) | Effect::Idle(_) => {}
+                    Effect::Awaiting(_) | Effect::Idle(_) | Effect::AwaitsConnection(_) => {}
                     Effect::Held | Effect::Released => panic!("the leader never changes"),
                     Effect::Unreachable(_) => panic!("the endpoint is unreachable"),
                     Effect::Command { entry, .. } => {

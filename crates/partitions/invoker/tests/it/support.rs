@@ -22,7 +22,7 @@ use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::timeout;
 
 /// Longer than a successful test waits.
-const TIMEOUT: Duration = Duration::from_secs(10);
+pub const TIMEOUT: Duration = Duration::from_secs(10);
 
 pub const DEPLOYMENT: DeploymentId = DeploymentId(7);
 
@@ -374,11 +374,12 @@ impl Leader {
         timeout(TIMEOUT, self.effects.recv()).await.expect("effects come").unwrap()
     }
 
-    /// All effects up to the terminal one, as text.
+    /// All effects up to the terminal one, as text. Waits for connections are left out, because they depend on timing.
     pub async fn transcript(&mut self) -> String {
         let mut text = String::new();
         loop {
-            for effect in self.next().await.effects {
+            let effects = self.next().await.effects;
+            for effect in effects.into_iter().filter(|effect| !matches!(effect, Effect::AwaitsConnection(_))) {
                 text += &describe(&effect);
                 text.push('\n');
                 if effect.is_terminal() {
@@ -434,7 +435,7 @@ pub fn describe(effect: &Effect) -> String {
             format!("suspended on {}", leaves.join(", "))
         }
         Effect::ReadState { completion, name } => format!("read {completion} {name:?}"),
-        Effect::Idle(_) | Effect::Held | Effect::Released => format!("{effect:?}"),
+        Effect::Idle(_) | Effect::AwaitsConnection(_) | Effect::Held | Effect::Released => format!("{effect:?}"),
         Effect::Awaiting(_) => "awaiting".into(),
         Effect::Unreachable(_) => "unreachable".into(),
         Effect::End => "end".into(),

@@ -95,6 +95,7 @@ impl AttemptInfo {
             retries_limited: self.retries_limited,
             is_retried: self.is_retried,
             is_held: self.is_held,
+            awaits_connection: self.awaits_connection,
         }
     }
 
@@ -118,6 +119,7 @@ impl AttemptInfo {
             retries_limited: attempt.retries_limited,
             is_retried: attempt.is_retried,
             is_held: attempt.is_held,
+            awaits_connection: attempt.awaits_connection,
         })
     }
 }

@@ -261,6 +261,7 @@ impl Metrics {
                 | Effect::Pinned(_)
                 | Effect::Awaiting(_)
                 | Effect::Idle(_)
+                | Effect::AwaitsConnection(_)
                 | Effect::Held
                 | Effect::Released
                 | Effect::ReadState { .. }

@@ -24,6 +24,30 @@ async fn a_deployment_streams_only_with_its_setting_and_keeps_that() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn only_the_limit_on_open_files_caps_slow_handlers_and_the_advice_works() {
+    // A deployment gets a tenth of the files.
+    let mut cluster = Cluster::prepare(1, Options::small().with_config(ONE_ATTEMPT));
+    cluster.set_environment(0, vec![port_variable(free_port())]);
+    cluster.set_wrapper(0, &["prlimit", "--nofile=12000"]);
+    let mut farm = Farm::start_prepared(cluster).await;
+    let (service, port) = farm.listening("http1").await;
+    farm.abide.prints(&["services", "register", &format!("http://127.0.0.1:{port}/api/restate")]);
+    let hold = farm.hold();
+    let mut jobs = farm.send(1200, &hold.input()).await;
+    until_started(&service, 1200).await;
+    jobs.extend(farm.send(1, &hold.input()).await);
+    farm.expect_reason(&jobs[1200], "waits for a connection").await;
+    assert_eq!(steps(&service).len(), 1200);
+
+    farm.cluster.set_wrapper(0, &["prlimit", "--nofile=14000"]);
+    farm.cluster.kill_and_restart(0).await;
+    farm.expect_reason(&jobs[1200], "is running").await;
+    farm.cluster.call(0, "Render/echo", &json!("quick")).await.expect_success();
+    hold.release();
+    farm.expect_results(&jobs, "v1").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_timeout_and_a_cancellation_interrupt_a_step() {
     let farm = Farm::start(1, ONE_ATTEMPT).await;
     let (service, port) = farm.listening("duplex").await;

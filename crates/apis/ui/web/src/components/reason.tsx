@@ -91,8 +91,9 @@ function causeText(link: WaitingLink): string {
             return link.awakeables.length > 0 ? t.awakeable : t.signal;
         case "retry":
             return link.retries_limited ? t.limited(failureOf(link)) : t.retry(when, failureOf(link));
-        case "paused":
         case "running":
+            return link.awaits_connection ? t.connection : t.running;
+        case "paused":
         case "ready":
         case "completed":
             return t[cause];

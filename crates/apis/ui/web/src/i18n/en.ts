@@ -753,6 +753,8 @@ export const en = {
         paused: "is paused and continues after you resume it.",
         scheduled: (when: string) => `is scheduled to start ${when}.`,
         running: "is running.",
+        connection:
+            "waits for a connection to its deployment, because its node has opened all that it may. Raise the limit on open files, or use HTTP/2.",
         working: (name: string) => `is running ${name}.`,
         ready: "is ready and starts soon.",
         completed: "has completed. Its result arrives shortly.",

@@ -714,6 +714,7 @@ export const zh: Messages = {
         },
         rule: (pattern) => `正在等待 ${pattern} 的限制。`,
         held: "在迁移或重启之前的尝试完成其步骤前，不会开始新的尝试。",
+        connection: "正在等待与其部署的连接，因为其节点的连接数已达上限。请提高打开文件数的上限，或改用 HTTP/2。",
         cancelling: "其取消正在等待该步骤结束。",
         lostCallee: "无法继续，因为集群恢复时丢失了以下调用的结果：",
         callee: "正在等待以下调用的结果：",

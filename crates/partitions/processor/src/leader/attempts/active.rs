@@ -77,6 +77,8 @@ pub(crate) struct ActiveInvocation {
     pub(super) is_cancelled: bool,
     /// Whether the last attempt waits for the steps of an orphan.
     pub(super) is_held: bool,
+    /// Whether the last attempt waits for a connection to its deployment.
+    pub(super) awaits_connection: bool,
     /// Whether an earlier attempt has lost its leader or its connection, so that its runner may still have it.
     pub(super) may_have_orphan: bool,
 }
@@ -135,6 +137,7 @@ impl ActiveInvocation {
             span: 0,
             is_cancelled: false,
             is_held: false,
+            awaits_connection: false,
             may_have_orphan: false,
         }
     }

@@ -73,6 +73,7 @@ fn sort(partition: &Partition<'_>, active: &mut ActiveInvocation, effects: Vec<E
             Ok(effect) => sorted.proposed.push(effect),
             Err(NotStored::Failure(failed)) => sorted.failure = Some(failed),
             Err(NotStored::Idle(idle)) => sorted.is_idle = Some(idle),
+            Err(NotStored::AwaitsConnection(awaits)) => active.awaits_connection = awaits,
             Err(NotStored::Held) => active.is_held = true,
             Err(NotStored::Released) => sorted.is_released = true,
             Err(NotStored::Read(read)) => sorted.reads.push(read),
@@ -361,6 +362,7 @@ enum NotStored {
     OutageWaiter(OutageWaiter),
     Awaiting(Await),
     Idle(bool),
+    AwaitsConnection(bool),
     Held,
     Released,
 }
@@ -396,6 +398,7 @@ fn into_stored(effect: Effect, schema: &watch::Receiver<Arc<Schema>>) -> Result<
         Effect::Unreachable(outage_waiter) => return Err(NotStored::OutageWaiter(outage_waiter)),
         Effect::Awaiting(tree) => return Err(NotStored::Awaiting(tree)),
         Effect::Idle(is_idle) => return Err(NotStored::Idle(is_idle)),
+        Effect::AwaitsConnection(awaits) => return Err(NotStored::AwaitsConnection(awaits)),
         Effect::Held => return Err(NotStored::Held),
         Effect::Released => return Err(NotStored::Released),
         Effect::ReadState { completion, name } => {

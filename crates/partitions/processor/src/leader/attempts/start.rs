@@ -157,6 +157,7 @@ pub(super) fn prepare(
     active.started += 1;
     active.last_start_at = Some(partition.context.now());
     active.is_held = false;
+    active.awaits_connection = false;
     active.last_awakeable = row.last_awakeable;
     active.replayed = row.journal_length;
     active.span = trace.as_ref().map_or(0, |trace| trace.context.span_id);

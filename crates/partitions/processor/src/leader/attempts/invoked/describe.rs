@@ -64,6 +64,7 @@ impl Attempts {
 
     fn describe_active(&self, id: &InvocationId, active: &ActiveInvocation, time: Timestamp) -> AttemptInfo {
         let wait = |at: Instant| time.plus(at.saturating_duration_since(abide_clock::now()));
+        let is_running = matches!(active.phase, Phase::Running { .. });
         AttemptInfo {
             in_flight: !matches!(active.phase, Phase::Waiting),
             started: active.started,
@@ -74,7 +75,8 @@ impl Attempts {
             failure: active.last_failure.as_deref().cloned(),
             awaiting: active.awaiting.clone(),
             is_retried: active.is_stuck(time),
-            is_held: active.is_held && matches!(active.phase, Phase::Running { .. }),
+            is_held: active.is_held && is_running,
+            awaits_connection: active.awaits_connection && is_running,
             ..self.scheduler.why(id).map(reason).unwrap_or_default()
         }
     }
