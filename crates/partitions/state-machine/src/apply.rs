@@ -159,6 +159,18 @@ impl StateMachine {
         })
     }
 
+    /// A key before which the index of expiry has no page.
+    pub fn expiry_head(&self) -> &Bytes {
+        self.heads.expiry.key()
+    }
+
+    /// A state machine of the same partition and version for [dry runs](Self::dry_run), which must not change the
+    /// caches of this one.
+    #[must_use]
+    pub fn for_dry_runs(&self) -> Self {
+        Self { term: self.term, ..Self::new(self.partition, self.partitions) }
+    }
+
     /// Decodes a record's payload.
     pub fn decode(lsn: Lsn, payload: Bytes) -> Result<proto::Batch, ApplyError> {
         decode_record(payload).map_err(|source| ApplyError::Decode { lsn, source })
@@ -202,13 +214,25 @@ impl StateMachine {
         at: Timestamp,
         change: impl FnOnce(&mut Transaction<'_>) -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
+        self.outside_of_log(store, lsn, at, |transaction| {
+            // Start above all indexes that the record has used, so that other partitions accept the new messages.
+            transaction.next_index = 1 << 31;
+            change(transaction)?;
+            transaction.deliver_local()
+        })
+    }
+
+    /// Passes the transaction of an empty record to `work`.
+    pub(crate) fn outside_of_log<T>(
+        &mut self,
+        store: &mut dyn Store,
+        lsn: Lsn,
+        at: Timestamp,
+        work: impl FnOnce(&mut Transaction<'_>) -> Result<T, StoreError>,
+    ) -> Result<T, StoreError> {
         let batch = proto::Batch { at: at.0, ..proto::Batch::default() };
         let reads = Reads::default();
-        let mut transaction = self.begin(store, &reads, lsn, &batch)?;
-        // Start above all indexes that the record has used, so that other partitions accept the new messages.
-        transaction.next_index = 1 << 31;
-        change(&mut transaction)?;
-        transaction.deliver_local()
+        work(&mut self.begin(store, &reads, lsn, &batch)?)
     }
 
     fn begin<'a>(

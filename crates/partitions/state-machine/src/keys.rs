@@ -321,6 +321,11 @@ pub(crate) fn parse_tally(key: &[u8]) -> Option<TallyId> {
     Some(TallyId { until: Timestamp(number_in(key)?), hash: u128::from_be_bytes(key.get(1 + 8..)?.try_into().ok()?) })
 }
 
+/// Prefix of the rows for a time in [`Table::Expiry`].
+pub fn expiring_at(due: Timestamp) -> Bytes {
+    with_number(Table::Expiry, due.0, 0).into()
+}
+
 /// Key of [`Table::Expiry`].
 pub(crate) fn expiry(tally: TallyId, page: &proto::PageLink) -> Bytes {
     let mut key = with_number(Table::Expiry, page.due, 16 + 4);

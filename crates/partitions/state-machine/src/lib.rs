@@ -6,7 +6,7 @@
 //! | module | subject |
 //! | --- | --- |
 //! | `record`, `apply`, `action` | the bytes of a record, how it is applied, and what the leader does afterwards |
-//! | `store`, [`keys`], `convert` | the interface to the rows, their layout, and their types |
+//! | `store`, [`keys`], `prefixes`, `convert` | the interface to the rows, their layout, and their types |
 //! | `term` | the version of the behaviour, and the term of the current leader |
 //! | [`lineage`] | which leaders have written the log, to tell two histories apart |
 //! | `invocations` | an invocation from its creation to its completion |
@@ -38,6 +38,7 @@ pub mod keys;
 mod legacy;
 pub mod lineage;
 mod messages;
+mod prefixes;
 mod record;
 mod salvage;
 mod schedules;
@@ -59,6 +60,7 @@ pub use action::{
 };
 pub use apply::{Applied, ApplyError, Expired, JOURNAL_ROWS_MAX, StateMachine, Upkeep};
 pub use convert::{outcome_from_stored, outcome_to_stored};
+pub use deletion::dry_run::{Deletion, DuePage, DuePages, due_pages};
 pub use deletion::expiry::read_page;
 pub use deletion::retention::journal_expires_at;
 pub use deletion::tallies::{CAUSES_MAX, decode_tally};
@@ -79,6 +81,7 @@ pub use journal::rows::PACKED_ENTRIES_MAX;
 pub use legacy::indexed::is_indexed;
 pub use messages::outbox::{value_of_message, whole_message};
 pub use messages::position::OutboxPosition;
+pub use prefixes::{OWNER_PREFIX_NAME, owner_prefix};
 pub use record::{RecordError, batch_bytes, encode_record};
 pub use salvage::{Loss, LossKind, Salvage, salvage};
 pub use schedules::schedule_id;

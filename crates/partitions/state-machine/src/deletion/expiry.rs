@@ -142,7 +142,7 @@ impl Transaction<'_> {
     ///
     /// Deletes at most `rows` rows, and subtracts them from `rows`. An id for which there is nothing to delete counts
     /// as one row.
-    fn expire(
+    pub(super) fn expire(
         &mut self,
         id: &InvocationId,
         due: u64,
@@ -176,7 +176,7 @@ impl Transaction<'_> {
 
 /// The result of processing one id of a page.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Step {
+pub(super) enum Step {
     /// The invocation is deleted completely. The id leaves the page.
     Deleted,
     /// Only the journal had expired and is deleted, or there was nothing to delete. The id leaves the page.

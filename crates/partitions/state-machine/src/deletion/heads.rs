@@ -44,6 +44,16 @@ impl Head {
         Self { table, from: keys::table_start(table) }
     }
 
+    /// The head of a table that is taken to be empty.
+    pub(super) fn at_end_of(table: Table) -> Self {
+        Self { table, from: keys::table_end(table) }
+    }
+
+    /// A key before which the table has no row.
+    pub(crate) fn key(&self) -> &Bytes {
+        &self.from
+    }
+
     /// Moves the head back if `key` is before it. Must be called for each row that is added to the table.
     pub(crate) fn note(&mut self, key: &Bytes) {
         if *key < self.from {

@@ -13,7 +13,10 @@
 //!
 //! For example, a record that writes three journal entries may delete six expired rows. If the first expired invocation
 //! has ten rows, the record deletes six of them and leaves the id on its page. A later record deletes the other four.
+//!
+//! Expired rows are old, so they are only on the disk. `dry_run` lets other threads read them in advance.
 
+pub(crate) mod dry_run;
 pub(crate) mod expiry;
 pub(crate) mod heads;
 pub(crate) mod retention;

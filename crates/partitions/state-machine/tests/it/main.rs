@@ -16,6 +16,7 @@ mod bounds;
 mod code_versions;
 mod compensations;
 mod costs;
+mod dry_runs;
 mod events;
 mod expiry;
 mod harness;
