@@ -39,6 +39,7 @@ impl Config {
             query_threads: or(self.admin.query_engine.query_parallelism, default.query_threads),
             log_reader_threads: or(log.reader_threads, default.log_reader_threads),
             spill_threads: or(storage.spill_threads, default.spill_threads),
+            read_ahead_threads: default.read_ahead_threads,
             background_jobs: or(storage.rocksdb_max_background_jobs, default.background_jobs),
             sub_compactions: or(storage.rocksdb_max_sub_compactions, default.sub_compactions),
             cache_shards: or(storage.rocksdb_cache_shards, shards).next_power_of_two(),

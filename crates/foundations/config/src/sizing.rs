@@ -11,6 +11,8 @@ use crate::validate::{DATABASE_FILES_MIN, DATABASE_MEMORY_MIN};
 const CORES_PER_LEADER: usize = 4;
 /// Spills take less than one core in this many on a busy node.
 const CORES_PER_SPILL_THREAD: usize = 4;
+/// These threads mostly wait. At a millisecond for each read, four of them can use a disk with 3,000 IOPS.
+const READ_AHEAD_THREADS_MIN: usize = 4;
 /// Storage uses one core for this much memory, because each compaction and each open file has buffers outside of the
 /// budgets.
 const MEMORY_PER_STORAGE_CORE: ByteCount = ByteCount::mib(256);
@@ -44,6 +46,8 @@ pub struct Sizing {
     pub log_reader_threads: usize,
     /// Threads that pass the changes of partitions to their database.
     pub spill_threads: usize,
+    /// Threads that read expiring rows from that database in advance.
+    pub read_ahead_threads: usize,
     /// Concurrent flushes and compactions of that database.
     pub background_jobs: usize,
     /// Threads that share one compaction of level 0.
@@ -112,6 +116,7 @@ impl Sizing {
             // One slow read must not delay all others.
             log_reader_threads: cores.max(2),
             spill_threads: cores.div_ceil(CORES_PER_SPILL_THREAD),
+            read_ahead_threads: storage_cores.max(READ_AHEAD_THREADS_MIN),
             background_jobs: (storage_cores / 2).clamp(2, 32),
             sub_compactions: (storage_cores / 8).clamp(1, 4),
             cache_shards: cache_shards.min(cache_shards_max(budgets.databases)),

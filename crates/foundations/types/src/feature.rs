@@ -163,6 +163,9 @@ features! {
     DialIn = Announced("dial-in"),
     /// The schema document has each distinct handler and service once, and deployments refer to them.
     SharedDefinitions = Announced("shared-definitions"),
+    /// The table files of large partitions have their filters and indexes in small blocks. Older programs can read such
+    /// files, but their salvage would lose the rows.
+    SplitFilters = Announced("split-filters"),
 }
 
 impl Feature {

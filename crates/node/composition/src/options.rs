@@ -79,6 +79,7 @@ pub(crate) fn stores(config: &Config) -> StoreOptions {
         open_files_max: sizing.files.store,
         parallelism: Parallelism {
             spill_threads: sizing.spill_threads,
+            read_ahead_threads: sizing.read_ahead_threads,
             background_jobs: sizing.background_jobs,
             sub_compactions: sizing.sub_compactions,
             cache_shards: sizing.cache_shards,

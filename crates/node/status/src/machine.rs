@@ -26,6 +26,7 @@ fn log(sizing: &Sizing) {
         query_threads = sizing.query_threads,
         log_reader_threads = sizing.log_reader_threads,
         spill_threads = sizing.spill_threads,
+        read_ahead_threads = sizing.read_ahead_threads,
         background_jobs = sizing.background_jobs,
         sub_compactions = sizing.sub_compactions,
         cache_shards = sizing.cache_shards,

@@ -1,9 +1,12 @@
 //! The configuration of RocksDB.
 
 use rocksdb::{
-    BlockBasedOptions, Cache, DBCompressionType, DBWithThreadMode, LogLevel, LruCacheOptions, MultiThreaded, Options,
+    BlockBasedOptions, Cache, DBCompressionType, DBWithThreadMode, LogLevel, MultiThreaded, Options,
     WriteBufferManager, WriteOptions,
 };
+
+use crate::filters;
+use crate::memory::Memory;
 
 /// The type of the database.
 pub(crate) type Db = DBWithThreadMode<MultiThreaded>;
@@ -13,8 +16,7 @@ pub(crate) const BLOB_BYTES_MIN: usize = 4096;
 
 /// The share of the memory budget for overlays, in percent. RocksDB gets the rest.
 const OVERLAY_PERCENT: usize = 25;
-/// The share of RocksDB's memory for memtables, in percent. Memtables are charged to the block
-/// cache.
+/// The share of RocksDB's memory for memtables, in percent. The block cache gets what they do not use.
 const MEMTABLES_PERCENT: usize = 60;
 /// The share of the memory for memtables that the empty ones of all partitions may take, in percent.
 const EMPTY_MEMTABLES_PERCENT: usize = 25;
@@ -35,6 +37,8 @@ const FILES_PER_SHARD: usize = 128;
 pub struct Parallelism {
     /// The threads that write overlays to RocksDB.
     pub spill_threads: usize,
+    /// The threads of the [`BackgroundReader`](crate::BackgroundReader)s. With 0, their callers read.
+    pub read_ahead_threads: usize,
     /// The number of concurrent flushes and compactions.
     pub background_jobs: usize,
     /// The threads that share one compaction of level 0.
@@ -47,7 +51,7 @@ pub struct Parallelism {
 impl Default for Parallelism {
     /// For two cores.
     fn default() -> Self {
-        Self { spill_threads: 1, background_jobs: 2, sub_compactions: 1, cache_shards: 4 }
+        Self { spill_threads: 1, read_ahead_threads: 4, background_jobs: 2, sub_compactions: 1, cache_shards: 4 }
     }
 }
 
@@ -55,6 +59,8 @@ impl Default for Parallelism {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Budget {
     pub overlay_bytes: usize,
+    /// The size of a partition's table files from which it [splits its filters](crate::filters).
+    pub split_filters_from_bytes: u64,
     cache_bytes: usize,
     memtable_bytes: usize,
     empty_memtable_bytes: usize,
@@ -66,8 +72,10 @@ impl Budget {
         let cache_bytes = memory_bytes - overlay_bytes;
         let memtable_bytes = cache_bytes / 100 * MEMTABLES_PERCENT;
         let share = memtable_bytes / 100 * EMPTY_MEMTABLES_PERCENT / partitions.max(1);
+        let cache_share = (cache_bytes / partitions.max(1)) as u64;
         Self {
             overlay_bytes,
+            split_filters_from_bytes: cache_share.saturating_mul(filters::SPLIT_FROM_CACHE_SHARES),
             cache_bytes,
             memtable_bytes,
             empty_memtable_bytes: share.clamp(EMPTY_MEMTABLE_BYTES_MIN, EMPTY_MEMTABLE_BYTES_MAX),
@@ -85,23 +93,16 @@ impl Budget {
 pub(crate) struct Settings {
     pub database: Options,
     pub family: Options,
-    pub memtables: WriteBufferManager,
+    pub memory: Memory,
 }
 
 impl Settings {
     pub fn new(budget: Budget, flush_after_bytes: usize, open_files_max: usize, parallelism: Parallelism) -> Self {
-        let mut cache_options = LruCacheOptions::default();
-        cache_options.set_capacity(budget.cache_bytes);
-        cache_options.set_num_shard_bits(shard_bits(parallelism.cache_shards));
-        let cache = Cache::new_lru_cache_opts(&cache_options);
-        // Memtables are charged to the cache, so that one limit covers both. RocksDB must not
-        // stall writers, because a failed flush would block them forever. Spills wait instead.
-        let memtables =
-            WriteBufferManager::new_write_buffer_manager_with_cache(budget.memtable_bytes, false, cache.clone());
+        let memory = Memory::new(budget.cache_bytes, budget.memtable_bytes, shard_bits(parallelism.cache_shards));
         Self {
-            database: database(&memtables, open_files_max, parallelism),
-            family: family(&cache, budget, flush_after_bytes),
-            memtables,
+            database: database(&memory.memtables, open_files_max, parallelism),
+            family: family(&memory.cache, budget, flush_after_bytes),
+            memory,
         }
     }
 
@@ -151,8 +152,9 @@ fn database(memtables: &WriteBufferManager, open_files_max: usize, parallelism: 
     // Each flush appends to the manifest, and each snapshot contains the whole manifest, so keep it small. RocksDB
     // starts a new manifest when the old one has reached both this size and twice the size that it needs.
     options.set_max_manifest_file_size(128 << 10);
+    // Without the second option, an iterator could end with the prefix of its first key; see `filters::bounds`.
     options
-        .get_options_from_string("max_manifest_space_amp_pct=100")
+        .get_options_from_string("max_manifest_space_amp_pct=100;prefix_seek_opt_in_only=true")
         .expect("the option is constant and supported by the linked RocksDB")
 }
 
@@ -164,7 +166,9 @@ fn family(cache: &Cache, budget: Budget, flush_after_bytes: usize) -> Options {
     // Share key prefixes in index blocks. With full keys, the indexes of so many blocks would evict each other from a
     // small cache.
     table.set_index_block_restart_interval(16);
-    table.set_bloom_filter(10.0, false);
+    // A lookup asks up to 16 files of level 0, and reads one in 250 in vain. Compactions write Ribbon filters, which need
+    // only 8.5 bits a key for that rate, but more time to build.
+    table.set_hybrid_ribbon_filter(12.0, 1);
     table.set_optimize_filters_for_memory(true);
     // Charge filters and indexes to the budget.
     table.set_cache_index_and_filter_blocks(true);
@@ -175,6 +179,7 @@ fn family(cache: &Cache, budget: Budget, flush_after_bytes: usize) -> Options {
 
     let mut options = Options::default();
     options.set_block_based_table_factory(&table);
+    options.set_prefix_extractor(filters::prefix_extractor());
     // The processor normally requests the flushes. This size is only the upper limit of a memtable.
     let most = flush_after_bytes.saturating_mul(2);
     let most = most.clamp(1 << 20, budget.memtable_bytes.max(1 << 20));

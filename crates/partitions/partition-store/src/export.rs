@@ -23,7 +23,7 @@ use crate::layout::{APPLIED_KEY, FORMAT, ROWS_START, decode_applied};
 use crate::partition::PartitionStore;
 use crate::shared::Shared;
 use crate::stores::family_name;
-use crate::writers::Write;
+use crate::write::Write;
 
 /// A completed export. Delete the directory after use.
 #[derive(Debug, Clone)]

@@ -13,6 +13,7 @@
 //! a complete replacement is on the disk; see [`PartitionStore::begin_load`].
 
 mod aside;
+mod background;
 mod blobs;
 mod compacted_rows;
 mod current;
@@ -21,11 +22,13 @@ mod engine;
 mod error;
 mod export;
 mod files;
+mod filters;
 mod flush_times;
 mod full_disk;
 mod health;
 mod idle;
 mod layout;
+mod memory;
 mod merge;
 mod overlay;
 mod partition;
@@ -36,10 +39,12 @@ mod salvage;
 mod scrub;
 mod shared;
 mod stores;
+mod threads;
 mod verify;
-mod writers;
+mod write;
 
 pub use aside::ASIDE_FOLDER;
+pub use background::BackgroundReader;
 pub use engine::Parallelism;
 pub use error::{OpenError, is_corruption, needs_reopening};
 pub use export::{Export, ExportError, Exported};

@@ -10,6 +10,7 @@ use abide_state_machine::{Store, StoreError};
 use abide_types::{Epoch, Lsn, PartitionId};
 use bytes::Bytes;
 
+use crate::background::BackgroundReader;
 use crate::engine::BLOB_BYTES_MIN;
 use crate::error::{OpenError, is_damage, is_no_space, is_out_of_files};
 use crate::flush_times::FlushTimes;
@@ -18,10 +19,10 @@ use crate::layout::{OWN_TABLE, ROWS_START};
 use crate::merge;
 use crate::overlay::{Below, Tables};
 use crate::reader::PartitionReader;
-use crate::shared::{Frozen, Shared, bounds};
+use crate::shared::{Frozen, Shared};
 use crate::stores::{PartitionLock, PartitionStores, open_error};
 use crate::verify::Verifier;
-use crate::writers::Write;
+use crate::write::Write;
 
 /// How often [`PartitionStore::maintain`] checks the time and the files.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -45,6 +46,7 @@ pub struct PartitionStore {
     pub(crate) next_flush: Instant,
     flush_times: FlushTimes,
     pub(crate) verifier: Verifier,
+    background: BackgroundReader,
     pub(crate) load: Load,
     lock: PartitionLock,
 }
@@ -91,6 +93,7 @@ impl PartitionStore {
         let flush_times = FlushTimes::new(lock.partition, interval, now);
         let mut store = Self {
             verifier: Verifier::new(&shared),
+            background: BackgroundReader::new(Arc::clone(&shared)),
             shared,
             writer: None,
             counted_bytes: 0,
@@ -241,11 +244,7 @@ impl PartitionStore {
         };
         let mut overlays = vec![&*active];
         overlays.extend(frozen.as_ref().map(|frozen| &*frozen.overlay));
-        let first = Tables::of(from);
-        let last = Tables::of(to);
-        let family = if (first..=last).any(|table| tables.contains(table)) { self.shared.family() } else { None };
-        let db = self.shared.stores.db();
-        let base = family.map(|family| db.raw_iterator_cf_opt(&family, bounds(from, to)));
+        let base = self.shared.rows_between(tables, from, to);
         merge::scan(&overlays, base, from, to, visit).map_err(|source| self.shared.error("scan rows", source))
     }
 
@@ -308,6 +307,11 @@ impl PartitionStore {
     /// Creates a handle for reading from other threads.
     pub fn reader(&self) -> PartitionReader {
         PartitionReader::new(Arc::clone(&self.shared))
+    }
+
+    /// The handle for bringing rows into the cache on other threads.
+    pub fn background(&self) -> &BackgroundReader {
+        &self.background
     }
 
     /// Keeps the overlay, the memtables and the files within their limits. Call it between records
@@ -415,6 +419,7 @@ impl PartitionStore {
         if let Some(limit) = self.shared.stores.full_disk.flush_limit() {
             self.flush_within(limit);
         }
+        self.shared.stores.memory.balance();
         let written = self.join_writer(false)?;
         let (applied, spilled) = {
             let current = self.shared.current.lock();
@@ -518,7 +523,7 @@ impl PartitionStore {
             }
             Ok(())
         });
-        self.shared.stores.writers().run(self.partition(), job);
+        self.shared.stores.writers().run(self.partition().0.into(), job);
         self.writer = Some(write);
     }
 }
@@ -535,6 +540,7 @@ fn has_applied_row(stores: &PartitionStores, replacement: &str) -> Result<bool, 
 impl Drop for PartitionStore {
     fn drop(&mut self) {
         self.verifier.stop();
+        self.background.close();
         // Wait for the writer before another owner can open the partition.
         if let Err(error) = self.join_writer(true) {
             tracing::error!(partition = %self.partition(), %error, "cannot spill the last changes");
@@ -611,7 +617,7 @@ mod tests {
             let _ = writes.recv();
             Ok(())
         });
-        stores.writers().run(PartitionId(1), job);
+        stores.writers().run(1, job);
         store.writer = Some(write);
         store.put(vec![1, 1], vec![0; 3_000]);
         store.set_applied(Lsn(1));

@@ -11,11 +11,12 @@ use parking_lot::MutexGuard;
 use rocksdb::{BoundColumnFamily, ReadOptions, SnapshotWithThreadMode};
 
 use crate::engine::Db;
+use crate::filters::bounds;
 use crate::health::Health;
 use crate::layout::ROWS_START;
 use crate::merge;
 use crate::overlay::Overlay;
-use crate::shared::{Current, Shared, bounds};
+use crate::shared::{Current, Shared};
 
 /// How long a view waits for the record that is being applied.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(1);

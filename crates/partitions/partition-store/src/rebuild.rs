@@ -22,7 +22,6 @@ use abide_state_machine::StoreError;
 use abide_types::{Epoch, Lsn};
 use rocksdb::{ReadOptions, WriteBatch};
 
-use crate::blobs::Blobs;
 use crate::engine::{BLOB_BYTES_MIN, without_wal};
 use crate::error::OpenError;
 use crate::files;
@@ -203,7 +202,7 @@ impl PartitionStore {
             current.tables = Tables::default();
         }
         self.shared.unflushed_bytes.store(0, Ordering::Relaxed);
-        *self.shared.blobs.lock() = Blobs::default();
+        self.shared.reset_format();
         self.durable = Lsn::ZERO;
         self.count_overlay(0);
         let dropped = self.shared.stores.drop_family(self.shared.family_name());
@@ -244,7 +243,9 @@ impl PartitionStore {
         for (key, value) in rows {
             batch.put_cf(&family, key, value);
         }
-        shared.stores.db().write_opt(batch, &without_wal()).map_err(failed)
+        shared.stores.db().write_opt(batch, &without_wal()).map_err(failed)?;
+        shared.stores.memory.balance();
+        Ok(())
     }
 
     fn write_own<'r>(&self, rows: impl IntoIterator<Item = (&'r [u8], &'r [u8])>) -> Result<(), StoreError> {
@@ -261,8 +262,9 @@ impl PartitionStore {
             tables.insert(Tables::of(key));
             batch.put_cf(&family, key, value);
         }
-        shared.blobs.lock().adjust(shared.stores.db(), &family, wants_blobs);
+        shared.adjust_format(&family, wants_blobs);
         shared.stores.db().write_opt(batch, &without_wal()).map_err(|source| shared.error("load rows", source))?;
+        shared.stores.memory.balance();
         shared.current.lock().tables = tables;
         Ok(())
     }

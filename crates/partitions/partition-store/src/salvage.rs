@@ -19,10 +19,11 @@ use bytes::Bytes;
 use crate::engine::without_wal;
 use crate::error::is_unreadable;
 use crate::files::{Row, TableFile, is_damaged_file};
+use crate::filters::bounds;
 use crate::layout::{APPLIED_KEY, ROWS_START, decode_applied};
 use crate::merge;
 use crate::partition::{Load, PartitionStore};
-use crate::shared::{Shared, bounds};
+use crate::shared::Shared;
 
 /// What a salvage could not read.
 #[derive(Debug, Default)]

@@ -2,18 +2,22 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use abide_state_machine::StoreError;
 use abide_state_machine::keys::Table;
 use abide_types::{Epoch, Lsn, PartitionId};
 use bytes::Bytes;
 use parking_lot::{Condvar, Mutex};
-use rocksdb::{BoundColumnFamily, FlushOptions, ReadOptions, ReadTier, WriteBatch, WriteOptions};
+use rocksdb::{
+    AsColumnFamilyRef, BoundColumnFamily, DBRawIteratorWithThreadMode, FlushOptions, ReadOptions, ReadTier, WriteBatch,
+    WriteOptions,
+};
 
 use crate::blobs::{Blobs, FILES_PROPERTY, blob_files};
-use crate::engine::BLOB_BYTES_MIN;
+use crate::engine::{BLOB_BYTES_MIN, Db};
 use crate::error::{OpenError, is_damage};
+use crate::filters;
 use crate::health::Health;
 use crate::layout::{APPLIED_KEY, FORMAT, decode_applied, encode_applied};
 use crate::overlay::{Below, Overlay, Tables};
@@ -35,7 +39,9 @@ pub(crate) struct Shared {
     pub settled: Condvar,
     /// The number of bytes written to RocksDB since the last flush started.
     pub unflushed_bytes: AtomicUsize,
-    pub blobs: Mutex<Blobs>,
+    blobs: Mutex<Blobs>,
+    /// Whether the new files of the column family [split their filters](crate::filters).
+    splits_filters: AtomicBool,
 }
 
 /// The latest state of a partition. A read looks in `active` first, then in `frozen`, and then in RocksDB.
@@ -118,6 +124,7 @@ impl Shared {
             settled: Condvar::new(),
             unflushed_bytes: AtomicUsize::new(0),
             blobs: Mutex::default(),
+            splits_filters: AtomicBool::new(false),
         })
     }
 
@@ -142,6 +149,35 @@ impl Shared {
         let value = self.stores.db().get_pinned_cf(&family, key);
         let value = value.map_err(|source| self.error("read a row", source))?;
         Ok(value.map(|value| Bytes::copy_from_slice(&value)))
+    }
+
+    /// An iterator over RocksDB's rows in `[from, to)`. `None` if the range has none of `tables`.
+    pub fn rows_between(&self, tables: Tables, from: &[u8], to: &[u8]) -> Option<DBRawIteratorWithThreadMode<'_, Db>> {
+        if !(Tables::of(from)..=Tables::of(to)).any(|table| tables.contains(table)) {
+            return None;
+        }
+        Some(self.stores.db().raw_iterator_cf_opt(&self.family()?, filters::bounds(from, to)))
+    }
+
+    /// Adapts the format of new files to the size of the partition and its values. Call it before each write. See
+    /// [`Blobs::adjust`] for `wants_blobs`.
+    pub fn adjust_format(&self, family: &impl AsColumnFamilyRef, wants_blobs: bool) {
+        let db = self.stores.db();
+        self.blobs.lock().adjust(db, family, wants_blobs);
+        if self.splits_filters.load(Ordering::Relaxed) || !self.stores.needs_split_filters(family) {
+            return;
+        }
+        match filters::split(db, family) {
+            Ok(()) => self.splits_filters.store(true, Ordering::Relaxed),
+            // The write succeeds with whole filters as well.
+            Err(error) => tracing::warn!(%error, "cannot change the options for filters"),
+        }
+    }
+
+    /// Forgets what [`Self::adjust_format`] has set, because the column family is dropped.
+    pub fn reset_format(&self) {
+        *self.blobs.lock() = Blobs::default();
+        self.splits_filters.store(false, Ordering::Relaxed);
     }
 
     /// The name of the column family that a load fills while the store keeps its rows.
@@ -224,7 +260,7 @@ impl Shared {
                 }
             }
         }
-        self.blobs.lock().adjust(db, &family, large_bytes > 0);
+        self.adjust_format(&family, large_bytes > 0);
         // Blobs are written once, so collecting more of them in memory gains nothing.
         let weight = batch.size_in_bytes() + large_bytes * (BLOB_WEIGHT - 1);
         self.unflushed_bytes.fetch_add(weight, Ordering::Relaxed);
@@ -233,6 +269,7 @@ impl Shared {
         // The rows are sorted, so each is inserted into the memtable next to the previous one.
         options.set_memtable_insert_hint_per_batch(true);
         db.write_opt(batch, &options)?;
+        self.stores.memory.balance();
         self.stores.note_deleted_pieces(self.partition, deleted_pieces);
         let mut current = self.current.lock();
         current.frozen = None;
@@ -284,14 +321,6 @@ impl Shared {
     fn spills_are_durable(&self) -> bool {
         self.stores.options().simulation == Some(Simulation::Spills)
     }
-}
-
-/// Read options for `[from, to)`.
-pub(crate) fn bounds(from: &[u8], to: &[u8]) -> ReadOptions {
-    let mut options = ReadOptions::default();
-    options.set_iterate_lower_bound(from);
-    options.set_iterate_upper_bound(to);
-    options
 }
 
 /// Reads the metadata row of a partition, or returns `None` if it has none. All writes except those of a load include

@@ -10,7 +10,7 @@ use std::time::Duration;
 use abide_types::{Lsn, PartitionId};
 use parking_lot::Mutex;
 use rocksdb::{
-    BoundColumnFamily, ColumnFamilyDescriptor, DEFAULT_COLUMN_FAMILY_NAME, Options, WriteBatch, WriteBufferManager,
+    AsColumnFamilyRef, BoundColumnFamily, ColumnFamilyDescriptor, DEFAULT_COLUMN_FAMILY_NAME, Options, WriteBatch,
     WriteOptions,
 };
 
@@ -22,8 +22,9 @@ use crate::full_disk::FullDisk;
 use crate::health::Health;
 use crate::idle::Idle;
 use crate::layout::{APPLIED_KEY, decode_applied};
+use crate::memory::Memory;
 use crate::scrub::Scrubber;
-use crate::writers::Writers;
+use crate::threads::{Job, Threads};
 
 /// Marks the database as damaged, so that it is not opened again. Contains the reason.
 const CONDEMNED_FILE: &str = "CONDEMNED";
@@ -101,8 +102,11 @@ pub struct PartitionStores {
     options: StoreOptions,
     family_options: Options,
     budget: Budget,
-    memtables: WriteBufferManager,
-    writers: Writers,
+    pub(crate) memory: Memory,
+    writers: Threads,
+    readers: Threads,
+    /// The number of jobs that `readers` have received. The threads take turns.
+    reads: AtomicUsize,
     /// `None` in simulations.
     scrubber: Option<Scrubber>,
     health: Mutex<BTreeMap<PartitionId, Health>>,
@@ -110,6 +114,7 @@ pub struct PartitionStores {
     /// The memory used by all overlays, as of each partition's last maintenance.
     overlays_bytes: AtomicUsize,
     allows_blobs: AtomicBool,
+    allows_split_filters: AtomicBool,
     pub(crate) full_disk: FullDisk,
     pub(crate) idle: Mutex<Idle>,
     pub(crate) deleted_pieces: Mutex<DeletedPieces>,
@@ -147,10 +152,12 @@ impl PartitionStores {
         let families = families.into_iter().map(|name| ColumnFamilyDescriptor::new(name, settings.family.clone()));
         let db =
             Db::open_cf_descriptors(&settings.database, &dir, families).map_err(|source| open_error(&dir, source))?;
-        let writers = match options.simulation {
-            Some(_) => Writers::default(),
-            None => Writers::start(options.parallelism.spill_threads).map_err(OpenError::Thread)?,
+        let start = |name, count| {
+            let count = if options.simulation.is_some() { 0 } else { count };
+            Threads::start(name, count).map_err(OpenError::Thread)
         };
+        let writers = start("spill", options.parallelism.spill_threads)?;
+        let readers = start("read-ahead", options.parallelism.read_ahead_threads)?;
         let scrubber = options.simulation.is_none().then(Scrubber::start);
         Ok(Arc::new(Self {
             scrubber: scrubber.transpose().map_err(OpenError::Thread)?,
@@ -160,11 +167,14 @@ impl PartitionStores {
             options,
             family_options: settings.family,
             budget,
-            memtables: settings.memtables,
+            memory: settings.memory,
             writers,
+            readers,
+            reads: AtomicUsize::new(0),
             open: Mutex::default(),
             overlays_bytes: AtomicUsize::new(0),
             allows_blobs: AtomicBool::new(false),
+            allows_split_filters: AtomicBool::new(false),
             full_disk: FullDisk::default(),
             idle: Mutex::default(),
             deleted_pieces: Mutex::default(),
@@ -174,6 +184,11 @@ impl PartitionStores {
     /// Writes large values in the format of `Feature::BlobFiles` from now on.
     pub fn allow_blobs(&self) {
         self.allows_blobs.store(true, Ordering::Relaxed);
+    }
+
+    /// Writes the files of large partitions in the format of `Feature::SplitFilters` from now on.
+    pub fn allow_split_filters(&self) {
+        self.allows_split_filters.store(true, Ordering::Relaxed);
     }
 
     /// Deletes all rows of a partition that is not open, because it has moved to another node.
@@ -318,9 +333,14 @@ impl PartitionStores {
         }
     }
 
-    /// An integer property of the whole database, such as `rocksdb.block-cache-usage`.
-    pub fn database_property(&self, name: &str) -> Option<u64> {
-        self.db.property_int_value(name).ok().flatten()
+    /// The memory that the block cache and the memtables use together.
+    pub fn cache_bytes(&self) -> u64 {
+        self.memory.used() as u64
+    }
+
+    /// The limit of [`Self::cache_bytes`].
+    pub fn cache_bytes_max(&self) -> u64 {
+        self.memory.bytes as u64
     }
 
     /// The memory used by changes of all partitions that are not in RocksDB yet.
@@ -374,10 +394,10 @@ impl PartitionStores {
     /// Blocks while the memtables exceed their budget and a flush is about to free some.
     pub(crate) fn wait_for_memtables(&self) {
         // RocksDB starts flushes just below the budget. The margin lets spills continue during those.
-        let bytes_max = self.memtables.get_buffer_size() / 4 * 5;
+        let bytes_max = self.memory.memtables.get_buffer_size() / 4 * 5;
         let is_flushing = || matches!(self.property("rocksdb.num-immutable-mem-table"), Some(1..));
         for _ in 0..MEMTABLES_CHECKS_MAX {
-            if self.memtables.get_usage() <= bytes_max || !is_flushing() {
+            if self.memory.memtables.get_usage() <= bytes_max || !is_flushing() {
                 return;
             }
             std::thread::sleep(MEMTABLES_CHECK_INTERVAL);
@@ -388,8 +408,18 @@ impl PartitionStores {
         self.open.lock().clone()
     }
 
-    pub(crate) fn writers(&self) -> &Writers {
+    pub(crate) fn writers(&self) -> &Threads {
         &self.writers
+    }
+
+    pub(crate) fn read_ahead(&self, job: Job) {
+        self.readers.run(self.reads.fetch_add(1, Ordering::Relaxed), job);
+    }
+
+    /// Whether a column family may and should [split its filters](crate::filters).
+    pub(crate) fn needs_split_filters(&self, family: &impl AsColumnFamilyRef) -> bool {
+        self.allows_split_filters.load(Ordering::Relaxed)
+            && self.number(family, "rocksdb.live-sst-files-size") >= self.budget.split_filters_from_bytes
     }
 
     pub(crate) fn scrubber(&self) -> Option<&Scrubber> {

@@ -105,10 +105,13 @@ fn use_features(view: &View, member: &Member) {
             server.seal_wal();
         }
     }
-    if let Some(stores) = member.stores.as_ref().and_then(Weak::upgrade)
-        && view.has(Feature::BlobFiles)
-    {
-        stores.allow_blobs();
+    if let Some(stores) = member.stores.as_ref().and_then(Weak::upgrade) {
+        if view.has(Feature::BlobFiles) {
+            stores.allow_blobs();
+        }
+        if view.has(Feature::SplitFilters) {
+            stores.allow_split_filters();
+        }
     }
 }
 

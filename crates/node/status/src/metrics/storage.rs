@@ -39,11 +39,10 @@ pub(super) fn update(member: &Member) {
     gauge!("abide_partition_store_compacted_rows").set(number(stores.compacted_rows()));
     // All column families share the block cache. Summing it over them would count it several times.
     database("partitions", |name| match name {
-        BLOCK_CACHE => stores.database_property(name),
+        BLOCK_CACHE => Some(stores.cache_bytes()),
         _ => Some(stores.property(name).unwrap_or(0)),
     });
-    let shared = |name| stores.database_property(name).unwrap_or(0);
-    pool("partition-store-cache", shared(BLOCK_CACHE), shared("rocksdb.block-cache-capacity"));
+    pool("partition-store-cache", stores.cache_bytes(), stores.cache_bytes_max());
 }
 
 /// Updates the metrics of one RocksDB database.

@@ -3,6 +3,9 @@
 //! A file is a sequence of blocks and a footer. The last block lists the other blocks with metadata. One of these is
 //! the index, which lists the blocks with rows. Each block is followed by `compression(1) checksum(4)`. Numbers are
 //! little endian.
+//!
+//! In a file with [split filters](crate::filters), the index and the filter have two levels: the block that the last
+//! block lists is only an index of their parts.
 
 use std::fs::File;
 use std::io::{self, BufReader, Read as _};
@@ -27,6 +30,8 @@ const LZ4: u8 = 4;
 const LZ4_RATIO_MAX: usize = 256;
 /// Each key of a row is followed by its sequence number and its type.
 const KEY_SUFFIX_BYTES: usize = 8;
+/// The beginning of the name of a split filter. The stores split the index of a file together with its filter.
+const SPLIT_FILTER: &[u8] = b"partitionedfilter.";
 
 /// A table file whose footer and index are intact.
 pub(crate) struct TableFile {
@@ -40,6 +45,8 @@ pub(crate) struct TableFile {
     row_blocks: Vec<Extent>,
     /// The filter, the properties and the index.
     other_blocks: Vec<Extent>,
+    /// The block that lists the parts of the filter, if that is split.
+    split_filter: Option<Extent>,
 }
 
 /// A version of a row, which can be outdated or a deletion.
@@ -79,6 +86,7 @@ impl TableFile {
             salt,
             row_blocks: Vec::new(),
             other_blocks: Vec::new(),
+            split_filter: None,
         };
         let invalid = |extent: Extent| damaged("the block", extent.offset);
         let mut index = None;
@@ -86,16 +94,22 @@ impl TableFile {
             let extent = take_extent(&mut &value[..]).ok_or_else(|| invalid(last_block))?;
             table.other_blocks.push(extent);
             index = index.or((key == b"rocksdb.index").then_some(extent));
+            table.split_filter = table.split_filter.or(key.starts_with(SPLIT_FILTER).then_some(extent));
         }
         let index = index.ok_or_else(|| invalid(last_block))?;
-        let row_blocks = indexed_blocks(&table.intact_content(index)?);
-        table.row_blocks = row_blocks.ok_or_else(|| invalid(index))?;
+        let indexes = if table.split_filter.is_some() { table.listed_by(index)? } else { vec![index] };
+        for index in indexes {
+            let blocks = table.listed_by(index)?;
+            table.row_blocks.extend(blocks);
+        }
         Ok(table)
     }
 
     /// Verifies the checksums of all blocks. `throttle` receives the size of each block.
     pub(super) fn check(&mut self, throttle: &mut dyn FnMut(u64)) -> io::Result<()> {
-        for extent in [&self.row_blocks[..], &self.other_blocks].concat() {
+        // Only the check reads the filter, so that a salvage can list the rows of a file whose filter is damaged.
+        let filter_parts = self.split_filter.map(|filter| self.listed_by(filter)).transpose()?.unwrap_or_default();
+        for extent in [&self.row_blocks[..], &filter_parts, &self.other_blocks].concat() {
             if !self.read(extent)?.is_intact {
                 return Err(damaged("the block", extent.offset));
             }
@@ -118,6 +132,11 @@ impl TableFile {
             key.truncate(key.len().saturating_sub(KEY_SUFFIX_BYTES));
         }
         Ok((rows, is_intact))
+    }
+
+    /// The blocks that an index lists.
+    fn listed_by(&mut self, index: Extent) -> io::Result<Vec<Extent>> {
+        indexed_blocks(&self.intact_content(index)?).ok_or_else(|| damaged("the block", index.offset))
     }
 
     fn intact_content(&mut self, extent: Extent) -> io::Result<Vec<u8>> {

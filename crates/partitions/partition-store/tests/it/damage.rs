@@ -136,6 +136,35 @@ fn every_part_of_a_file_is_checked_before_it_enters_a_snapshot() {
 }
 
 #[test]
+fn each_part_of_split_filters_and_indexes_is_checked_and_a_salvage_knows_their_rows() {
+    let dir = tempfile::tempdir().unwrap();
+    let data = dir.path().join("data");
+    let mut store = crate::filters::open(&data, true).partition(P1).unwrap();
+    // The second file is the first with split filters. They take its last few percent.
+    write(&mut store, 0..100, 16);
+    write(&mut store, 0..10 * ROWS, 96);
+    let file = latest(&data, "sst");
+    assert!(fs::read(&file).unwrap().windows(17).any(|name| name == b"partitionedfilter"));
+    let (sender, receiver) = mpsc::channel();
+    store.begin_export(dir.path().join("export"), move |export| sender.send(export).unwrap()).unwrap();
+    let export = receiver.recv().unwrap().unwrap();
+    for offset in (length(&file) * 97 / 100..length(&file)).step_by(499) {
+        flip(&file, offset);
+        assert!(!export.is_intact(), "at {offset}");
+        flip(&file, offset);
+    }
+    assert!(export.is_intact());
+    drop((export, store));
+
+    flip(&file, length(&file) / 20);
+    let mut store = crate::filters::open(&data, true).partition(P1).unwrap();
+    let (lost, has_unknown_keys) = salvage(&mut store, Lsn(2));
+    assert!((5..30).contains(&lost.len()) && has_unknown_keys, "{lost:?}");
+    let kept = (0..10 * ROWS).filter(|number| store.get(&key(*number)).unwrap() == Some(noise(*number, 96)));
+    assert!(kept.count() > 10 * ROWS as usize - 30);
+}
+
+#[test]
 fn a_damaged_value_costs_only_its_row() {
     let dir = tempfile::tempdir().unwrap();
     let mut store = open(dir.path()).partition(P1).unwrap();
@@ -165,7 +194,7 @@ fn a_damaged_block_costs_only_its_rows_and_revives_no_older_ones() {
 
     let mut store = open(dir.path()).partition(P1).unwrap();
     let (lost, has_unknown_keys) = salvage(&mut store, Lsn(2));
-    // The block has ten rows, and the bloom filter lets one in a hundred others through.
+    // The block has ten rows, and the filter lets one in 250 others through.
     assert!((5..20).contains(&lost.len()) && has_unknown_keys, "{lost:?}");
     for number in 0..ROWS {
         let expected = noise(number, if number % 20 == 0 { 200 } else { 16 });

@@ -2,10 +2,12 @@
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod background;
 mod compactions;
 mod crash;
 mod damage;
 mod export;
+mod filters;
 mod full_disk;
 mod load;
 mod model;

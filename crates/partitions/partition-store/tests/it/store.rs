@@ -208,7 +208,7 @@ fn blocks_of_deleted_files_are_evicted_from_the_cache() {
     let dir = dir();
     let stores = open(dir.path());
     let mut store = stores.partition(P1).unwrap();
-    let used = || stores.database_property("rocksdb.block-cache-usage").unwrap();
+    let used = || stores.cache_bytes();
     // Incompressible values.
     let value = |round: u64, key: u64| -> String {
         let mut state = (round * KEYS + key + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15);

@@ -1,19 +1,17 @@
-//! The threads that write overlays to RocksDB.
+//! The write of an overlay to RocksDB, which runs on another thread.
 //!
-//! A node has only a few of these threads, to save memory. A write needs two copies of its rows, and glibc keeps freed
+//! A node has only a few such threads, to save memory. A write needs two copies of its rows, and glibc keeps freed
 //! memory for each thread that allocated it.
 
 use std::future::poll_fn;
-use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, OnceLock, mpsc};
+use std::sync::{Arc, OnceLock};
 use std::task::Poll;
-use std::thread;
 
-use abide_types::PartitionId;
 use futures::task::AtomicWaker;
 
-type Job = Box<dyn FnOnce() + Send>;
+use crate::threads::Job;
+
 /// The result of a write, or `None` if it panicked.
 type Outcome = Option<Result<(), rocksdb::Error>>;
 
@@ -57,42 +55,18 @@ impl Write {
     }
 }
 
-/// The queues of the writer threads. The threads end when the queues are dropped. The default has no threads.
-#[derive(Default)]
-pub(crate) struct Writers(Vec<mpsc::Sender<Job>>);
-
-impl Writers {
-    pub fn start(threads: usize) -> io::Result<Self> {
-        let mut queues = Vec::new();
-        for _ in 0..threads {
-            let (queue, jobs) = mpsc::channel::<Job>();
-            let thread = thread::Builder::new().name("spill".to_owned());
-            thread.spawn(move || jobs.into_iter().for_each(|job| job()))?;
-            queues.push(queue);
-        }
-        Ok(Self(queues))
-    }
-
-    /// Queues a job for the thread of a partition. Without threads, the caller runs it.
-    pub fn run(&self, partition: PartitionId, job: Job) {
-        match usize::from(partition.0).checked_rem(self.0.len()) {
-            Some(index) => self.0[index].send(job).expect("a thread lives as long as its queue"),
-            None => job(),
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::threads::Threads;
 
     #[test]
     fn a_panic_fails_only_its_own_write() {
-        let writers = Writers::start(1).expect("threads");
+        let writers = Threads::start("spill", 1).expect("threads");
         let (first, job) = Write::new(|| panic!("a fault"));
-        writers.run(PartitionId(1), job);
+        writers.run(1, job);
         let (second, job) = Write::new(|| Ok(()));
-        writers.run(PartitionId(1), job);
+        writers.run(1, job);
         assert_eq!((first.wait(), second.wait()), (None, Some(Ok(()))));
     }
 }
