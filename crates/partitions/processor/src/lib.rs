@@ -17,6 +17,7 @@ mod leader;
 mod limits;
 mod log_trim;
 mod node;
+mod read_ahead;
 mod readers;
 mod replica;
 mod reporting;

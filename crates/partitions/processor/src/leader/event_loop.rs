@@ -36,6 +36,7 @@ use super::time::rewind::Rewind;
 use crate::error::PartitionError;
 use crate::event::{Event, Incoming, Notice};
 use crate::node::context::Context;
+use crate::read_ahead::PagesAhead;
 use crate::reporting::status::{PartitionLoad, PartitionRole, Throughput};
 use crate::store_writes;
 
@@ -69,6 +70,7 @@ pub(crate) struct Leader<'a> {
     partition: Partition<'a>,
     parts: Parts<'a>,
     machine: StateMachine,
+    pages: PagesAhead,
     metadata: AppliedMetadata,
     maintenance: Maintenance<'a>,
     rewind: Rewind,
@@ -114,6 +116,7 @@ impl<'a> Leader<'a> {
         let partition = Partition::new(context, leadership.epoch, store);
         Self {
             machine: StateMachine::new(partition.id, context.partitions),
+            pages: PagesAhead::default(),
             metadata: AppliedMetadata::default(),
             maintenance: Maintenance::new(context, leadership.first),
             rewind: Rewind::new(),
@@ -215,6 +218,10 @@ impl<'a> Leader<'a> {
                 () = poll_fn(|cx| self.parts.attempts.runners.poll(cx)) => {
                     self.partition.deadlines.touch(Deadline::Attempts);
                 }
+                () = poll_fn(|cx| self.parts.timers.poll_read(cx)) => {}
+                () = poll_fn(|cx| self.pages.poll(cx)) => if self.maintenance.cleanup_awaits_read() {
+                    self.partition.deadlines.touch(Deadline::Retention);
+                },
                 Some(outcome) = self.maintenance.next_outcome() => {
                     self.maintenance.on_outcome(outcome, &mut self.partition, self.log.sequencer_mut());
                 }
@@ -407,6 +414,7 @@ impl<'a> Leader<'a> {
         if !parts.attempts.scheduler.is_paused {
             self.rewind.run(partition.context, partition.store, &mut partition.proposals, time)?;
         }
+        self.pages.refill(partition.store, &self.machine, time);
         self.schedule(Deadline::Timers, now);
         // Nearly every pass has records to send or replies of log servers to process, so this part always runs.
         self.partition.deadlines.touch(Deadline::Log);
@@ -435,7 +443,7 @@ impl<'a> Leader<'a> {
             Deadline::Timers => {
                 let count = partition.timers_allowed();
                 let proposals = &mut partition.proposals;
-                parts.timers.fire_due(context, partition.store, proposals, count)?;
+                parts.timers.fire_due(context, partition.store, &self.machine, proposals, count)?;
             }
             Deadline::Attempts => {
                 let attempts = &mut parts.attempts;
@@ -473,7 +481,7 @@ impl<'a> Leader<'a> {
                 let store = &*partition.store;
                 parts.index.answer_waiting(Known { attempts, store }, now);
             }
-            Deadline::Retention => self.maintenance.clean_up(now, partition, &mut self.machine)?,
+            Deadline::Retention => self.maintenance.clean_up(now, partition, &mut self.machine, &mut self.pages)?,
             Deadline::StateExpiry => self.maintenance.expire_state(now, partition)?,
             Deadline::Backup => self.maintenance.update_hold(now, partition),
             Deadline::SnapshotCheck => self.maintenance.snapshot_and_trim(now, partition, self.log.sequencer_mut())?,

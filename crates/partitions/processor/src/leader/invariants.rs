@@ -152,7 +152,9 @@ impl Invariants {
         if partition.proposals.lacks_space || parts.attempts.scheduler.is_paused {
             return;
         }
-        if let Some(timer) = self.timers.first().and_then(|key| keys::parse_timer(key)) {
+        // The end of a read wakes the leader too.
+        let first = self.timers.iter().find(|key| !parts.timers.awaits_read(key));
+        if let Some(timer) = first.and_then(|key| keys::parse_timer(key)) {
             require(Deadline::Timers, now + timer.due.since(time) + ROUNDING);
         }
     }

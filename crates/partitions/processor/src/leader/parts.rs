@@ -40,7 +40,7 @@ impl<'a> Parts<'a> {
             attempts: Attempts::new(options, context.partitions, &context.load, now),
             slots: Slots::new(id, context.slot_queue.clone(), context.invoker.clone()),
             grants: Grants::new(epoch),
-            timers: Timers::default(),
+            timers: Timers::new(options.timers_in_memory_max),
             outbox: Outbox::new(options),
             inbound: Inbound::default(),
             waiters: Waiters::new(options.waiters_max),

@@ -13,12 +13,11 @@ use abide_clock::Instant;
 use abide_log::{Found, LogChain, LogReader, ReadError};
 use abide_memory::Reservation;
 use abide_partition_client::protocol::Response;
-use abide_state_machine::StateMachine;
 use abide_types::{Epoch, Lsn, PartitionId};
 use tokio::sync::SemaphorePermit;
 
 use self::learner::Learner;
-use super::apply::{READ_AGAIN_AFTER, TURN_BYTES, apply_found, check_history};
+use super::apply::{Applier, READ_AGAIN_AFTER, TURN_BYTES, check_history};
 use super::assignment::{Assignment, request_epoch};
 use super::progress;
 use super::state::Replica;
@@ -87,7 +86,7 @@ async fn apply_log(
     let mut schedule = Schedule::new(&context, assignment.as_ref(), led);
     let mut reads = context.catch_ups.reads();
     let mut read_after = abide_clock::now();
-    let mut machine = StateMachine::new(partition, context.partitions);
+    let mut applier = Applier::new(partition, context.partitions);
     loop {
         let applied = replica.store.applied();
         let durable = replica.store.durable_applied();
@@ -133,7 +132,7 @@ async fn apply_log(
                 if !check_history(&mut replica.store, &chain)? {
                     let is_behind = is_behind(&context, &chain, &found);
                     let paid_at = spend_bandwidth(&context, partition, &found, learner);
-                    apply_found(&context, &mut machine, &mut replica.store, found, memory).await?;
+                    applier.apply_found(&context, &mut replica.store, found, memory).await?;
                     if !is_behind {
                         replica.on_caught_up();
                         store_writes::maintain(&mut replica.store).await?;

@@ -12,10 +12,9 @@ use abide_log::{
 };
 use abide_metadata::{PartitionEntry, View};
 use abide_probe::{self as probe, Probe};
-use abide_state_machine::StateMachine;
 use abide_types::{Epoch, Lsn, PartitionId, error_chain};
 
-use super::apply::{READ_AGAIN_AFTER, apply, apply_found, check_history};
+use super::apply::{Applier, READ_AGAIN_AFTER, check_history};
 use super::assignment::{Assignment, request_epoch};
 use super::rebuild::until_recovered;
 use super::restore::origin;
@@ -166,7 +165,7 @@ async fn catch_up(
     let partition = replica.partition;
     let store = &mut replica.store;
     check_history(store, chain)?;
-    let mut machine = StateMachine::new(partition, context.partitions);
+    let mut applier = Applier::new(partition, context.partitions);
     let base = suffix.first().map_or(tail, Record::lsn);
     let bytes_max = context.options.read_bytes_max;
     let begun = abide_clock::now();
@@ -182,7 +181,7 @@ async fn catch_up(
         match reads.read(read).await {
             Ok(None) => {}
             Ok(Some((found, memory))) => {
-                apply_found(context, &mut machine, store, found, memory).await?;
+                applier.apply_found(context, store, found, memory).await?;
                 progress_at = abide_clock::now();
             }
             Err(error @ ReadError::Lost { .. }) if progress_at + LOST_AFTER <= abide_clock::now() => {
@@ -195,7 +194,7 @@ async fn catch_up(
             Err(error) => return Err(error.into()),
         }
     }
-    apply(context, &mut machine, store, suffix).await?;
+    applier.apply(context, store, suffix).await?;
     // A store that is ahead of the log would skip the first records of this leader.
     PartitionError::check_sequence(store.applied(), tail)
 }

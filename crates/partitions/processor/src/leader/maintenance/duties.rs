@@ -27,6 +27,7 @@ use crate::leader::partition::Partition;
 use crate::leader::proposals::{Callback, Proposals};
 use crate::limits::ProcessorOptions;
 use crate::node::context::Context;
+use crate::read_ahead::PagesAhead;
 use crate::reporting::status::SnapshotHealth;
 
 /// At most one in this many unapplied commands may be an `ExpireState`. A single one is always allowed.
@@ -72,8 +73,14 @@ impl<'a> Maintenance<'a> {
         now: Instant,
         partition: &mut Partition<'_>,
         machine: &mut StateMachine,
+        pages: &mut PagesAhead,
     ) -> Result<(), StoreError> {
-        self.retention.step(partition, machine, now)
+        self.retention.step(partition, machine, pages, now)
+    }
+
+    /// Whether [`Self::clean_up`] waits for its rows to be read ahead.
+    pub(crate) fn cleanup_awaits_read(&self) -> bool {
+        self.retention.awaits_read
     }
 
     /// For how long the oldest expired invocation has waited for its deletion.

@@ -6,8 +6,10 @@ mod lazy;
 mod memory_log;
 mod memory_rows;
 mod paused;
+mod read_ahead;
 mod samples;
 mod services;
+mod slow_disk;
 mod world;
 
 use abide_clock::simulated::Simulated;

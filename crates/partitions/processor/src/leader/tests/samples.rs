@@ -24,6 +24,16 @@ pub(super) fn clock(key: &str) -> InvocationTarget {
     }
 }
 
+pub(super) fn workflow(key: &str) -> InvocationTarget {
+    InvocationTarget {
+        service: "Order".to_owned(),
+        key: Some(key.to_owned()),
+        handler: "run".to_owned(),
+        service_kind: ServiceKind::Workflow,
+        handler_kind: HandlerKind::Workflow,
+    }
+}
+
 pub(super) fn command(ty: MessageType, message: &impl prost::Message, ack: bool) -> Effect {
     let entry = RawEntry { ty: ty.code(), payload: message.encode_to_vec().into() };
     Effect::Command { entry, callee: None, ack }

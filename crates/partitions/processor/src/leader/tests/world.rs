@@ -6,6 +6,7 @@
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
@@ -19,7 +20,7 @@ use abide_metadata::{ClusterDocument, PartitionEntry, PartitionTable, Versioned,
 use abide_partition_client::Responder;
 use abide_partition_client::api::{DeploymentChoice, Outcome};
 use abide_partition_client::protocol::{Mode, Request, Response};
-use abide_partition_store::{PartitionStore, PartitionStores, StoreOptions};
+use abide_partition_store::{PartitionReader, PartitionStore, PartitionStores};
 use abide_rpc::proto::partition::{
     AskForStarts, DeliveryAcks, Hold, Position, Post, Progress, SnapshotReply, SnapshotRequest, post, snapshot_reply,
     snapshot_request,
@@ -27,6 +28,7 @@ use abide_rpc::proto::partition::{
 use abide_rpc::{Fabric, FabricOptions, Identity};
 use abide_schema::{Limits, Precondition, RuleBook, RuleChange};
 use abide_service_protocol::{Failure, MessageType, Notification, RawEntry, proto as protocol};
+use abide_state_machine::keys::{Table, table_end, table_start};
 use abide_state_machine::proto::{self as state, command::Kind};
 use abide_state_machine::{StateMachine, VERSION};
 use abide_types::{
@@ -41,8 +43,9 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use super::memory_log::{MemoryChains, MemoryLog};
-use super::samples::{clock, command, greeter, id, name, pinned};
+use super::samples::{clock, command, greeter, id, name, pinned, workflow};
 use super::services::{schema, state_of};
+use super::slow_disk::SlowDisk;
 use crate::event::{Event, Incoming, Notice, queues};
 use crate::leader::event_loop::{Leader, Leadership, StepDown};
 use crate::limits::ProcessorOptions;
@@ -148,6 +151,9 @@ async fn pass(time: Duration) {
 type LeaderTask = JoinHandle<(StepDown, PartitionStore, Incoming)>;
 
 pub struct World {
+    /// It is dropped first, because a stalled read would keep the store from closing.
+    disk: SlowDisk,
+    rows: PartitionReader,
     pub(crate) context: Arc<Context>,
     log: Arc<MemoryLog>,
     handlers: Arc<Handlers>,
@@ -176,7 +182,7 @@ impl World {
     /// Starts a partition, which leads when this returns.
     pub async fn new(options: ProcessorOptions) -> Self {
         let dir = tempfile::tempdir().expect("a directory");
-        let stores = PartitionStores::open(dir.path().join("stores"), StoreOptions::default());
+        let stores = PartitionStores::open(dir.path().join("stores"), SlowDisk::options());
         let store = stores.and_then(|stores| stores.partition(PARTITION));
         let store = store.expect("a new store");
         let identity = Identity { fingerprint: 1, node: NODE.node, generation: NODE.generation };
@@ -219,6 +225,8 @@ impl World {
             statuses: Statuses::new(2),
         });
         let mut world = Self {
+            disk: SlowDisk::of(&store),
+            rows: store.reader(),
             context,
             log,
             handlers,
@@ -303,6 +311,7 @@ impl World {
                     self.invoke(name, &greeter(), Mode::Send, Duration::ZERO);
                 }
             }
+            ["run", "workflow", name] => self.invoke(name, &workflow(name), Mode::Send, Duration::ZERO),
             ["schedule", "every", interval] => self.schedule(seconds(interval)),
             ["attach", name] => self.ask(Request::Attach(id(name))),
             ["output", name] => self.ask(Request::Output(id(name))),
@@ -362,6 +371,7 @@ impl World {
             }
             ["break", "stream", "of", name] => self.end_attempt(name, Retry::Resend).await,
             ["count", "records"] => self.count_records(),
+            ["count", "rows"] => self.count_rows(),
             ["signal", peer, "from", name] => self.signal(name, peer).await,
             ["cancel", name] => self.operate(name, state::Operation::Cancel),
             ["kill", name] => self.operate(name, state::Operation::Kill),
@@ -383,6 +393,8 @@ impl World {
             ["pause", "the", "cluster"] => self.pause_cluster(true),
             ["resume", "the", "cluster"] => self.pause_cluster(false),
             ["stall", "log"] => self.log.stall(),
+            ["stall", "reads"] => self.disk.stall(),
+            ["resume", "reads"] => self.disk.resume(),
             ["resume", "log"] => self.log.resume(),
             ["resume", name] => self.ask(Request::Resume(id(name), DeploymentChoice::Keep)),
             ["commit", count] => self.log.answer(count.parse().expect("a number")),
@@ -411,6 +423,19 @@ impl World {
         let applied = self.context.statuses.all()[&PARTITION].applied;
         let count = std::mem::replace(&mut self.counted, applied).until(applied);
         let _ = writeln!(self.transcript, "{} records: {count}", self.step);
+    }
+
+    fn count_rows(&mut self) {
+        let view = self.rows.view().expect("no record is being applied");
+        let [invocations, states] = [Table::Invocation, Table::State].map(|table| {
+            let mut rows = 0;
+            let scanned = view.scan(&table_start(table), &table_end(table), &mut |_, _| {
+                rows += 1;
+                ControlFlow::Continue(())
+            });
+            scanned.map(|()| rows).expect("an intact store")
+        });
+        let _ = writeln!(self.transcript, "{} invocations: {invocations}, states: {states}", self.step);
     }
 
     fn set_time(&self, time: Timestamp) {
@@ -615,11 +640,9 @@ impl World {
         self.publish(|view| view.set_raw(keys::LIMITS, stored));
     }
 
-    /// Lets the leader run until it waits for the next message. It has no other thread than this one.
+    /// Lets the leader run until it waits for the next message.
     async fn settle(&mut self) {
-        for _ in 0..100 {
-            tokio::task::yield_now().await;
-        }
+        self.disk.settle().await;
         let mut lines = Vec::new();
         if self.leader.as_ref().is_some_and(JoinHandle::is_finished)
             && let Some(leader) = self.leader.take()

@@ -1,7 +1,9 @@
 //! Fires the stored timers: those of sleeps, delayed invocations, expired workflows and schedules. Start at [`timers`].
 
+mod expiries;
 pub(crate) mod jumps;
 mod overdue;
+mod queue;
 pub(crate) mod rewind;
 mod schedules;
 pub(super) mod timers;

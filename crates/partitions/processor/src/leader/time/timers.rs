@@ -2,51 +2,69 @@
 //!
 //! The timers in memory are the first rows of the timer table. Later rows stay in the store until the earlier ones have
 //! fired; see [`Timers::pop_due`]. If more timers are due than can fire at once, they wait in [`Overdue`].
+//! Those that delete the state of workflows always wait in [`Expiries`].
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
+use std::task::Poll;
 use std::time::Duration;
 
 use abide_clock::Instant;
+use abide_partition_store::PartitionStore;
 use abide_probe::{self as probe, Probe};
 use abide_state_machine::keys::{self, Table, TimerKind};
 use abide_state_machine::proto::{FireTimer, command::Kind};
-use abide_state_machine::{Store, StoreError};
+use abide_state_machine::{StateMachine, Store, StoreError};
 use abide_types::Timestamp;
 use bytes::Bytes;
 
-use super::overdue::{EXAMINED_MAX, Overdue};
+use super::expiries::Expiries;
+use super::overdue::Overdue;
+use super::queue::EXAMINED_MAX;
 use super::schedules;
 use crate::leader::proposals::{Callback, Proposals};
 use crate::node::context::Context;
+use crate::read_ahead::is_expiry_timer;
 
 /// The next timers of a partition. Keys sort by due time.
-#[derive(Default)]
 pub(crate) struct Timers {
     near: BTreeSet<Bytes>,
     /// Rows from this key on are only in the store. Earlier timers are in `near`, are overdue, or are about to fire.
     horizon: Option<Bytes>,
-    /// How many timers are loaded at a time.
+    /// How many timers a new leader loads.
     in_memory_max: usize,
     overdue: Overdue,
-    /// The time of day at which the last timer was added to `overdue`. An earlier time shows that the clock was set
-    /// back.
+    expiries: Expiries,
+    /// The time of day at which the last timer was added to `overdue` or `expiries`. An earlier time shows that the
+    /// clock was set back.
     overdue_at: Timestamp,
 }
 
 impl Timers {
+    /// No timers.
+    pub(crate) fn new(in_memory_max: usize) -> Self {
+        Self {
+            near: BTreeSet::new(),
+            horizon: None,
+            in_memory_max,
+            overdue: Overdue::new(in_memory_max),
+            expiries: Expiries::new(in_memory_max),
+            overdue_at: Timestamp(0),
+        }
+    }
+
     /// Reads the first timers from the store.
     pub(crate) fn load(store: &dyn Store, in_memory_max: usize) -> Result<Self, StoreError> {
-        let mut timers = Self { in_memory_max, overdue: Overdue::new(in_memory_max), ..Self::default() };
-        timers.read_from(keys::table_start(Table::Timer), store)?;
+        let mut timers = Self::new(in_memory_max);
+        timers.read_from(keys::table_start(Table::Timer), in_memory_max, store)?;
         Ok(timers)
     }
 
-    fn read_from(&mut self, from: Bytes, store: &dyn Store) -> Result<(), StoreError> {
+    fn read_from(&mut self, from: Bytes, count: usize, store: &dyn Store) -> Result<(), StoreError> {
         self.horizon = None;
         store.scan(&from, &keys::table_end(Table::Timer), &mut |key, _| {
             let key = Bytes::copy_from_slice(key);
-            if self.near.len() >= self.in_memory_max {
+            if self.near.len() >= count {
                 probe::reached(Probe::TimerWindowFull);
                 self.horizon = Some(key);
                 return ControlFlow::Break(());
@@ -69,7 +87,7 @@ impl Timers {
 
     /// Number of timers in memory.
     pub(crate) fn len(&self) -> usize {
-        self.near.len() + self.overdue.in_memory()
+        self.near.len() + self.overdue.in_memory() + self.expiries.in_memory()
     }
 
     pub(crate) fn disarm(&mut self, key: &Bytes) {
@@ -79,7 +97,7 @@ impl Timers {
     /// Returns when the next timer is due on the monotonic clock, or when to load more timers. `None` if there are no
     /// timers. The time of day can jump, so the result must be computed again in each pass.
     pub(crate) fn deadline(&self, context: &Context, now: Instant) -> Option<Instant> {
-        if !self.overdue.is_empty() {
+        if !self.overdue.is_empty() || self.expiries.has_work() {
             return Some(now);
         }
         let wait = self.next_due()?.since(context.now());
@@ -90,6 +108,16 @@ impl Timers {
         Some(now + wait + Duration::from_micros(500))
     }
 
+    /// Ready when the rows of timers were read ahead, so that the deadline has changed.
+    pub(crate) fn poll_read(&mut self, cx: &mut std::task::Context<'_>) -> Poll<()> {
+        self.expiries.poll_read(cx)
+    }
+
+    /// Whether a timer cannot fire before the end of a read that is in progress.
+    pub(crate) fn awaits_read(&self, key: &Bytes) -> bool {
+        !self.expiries.has_work() && is_expiry_timer(key) && self.expiries.has(key)
+    }
+
     fn next_due(&self) -> Option<Timestamp> {
         due(self.near.first().or(self.horizon.as_ref())?)
     }
@@ -98,11 +126,16 @@ impl Timers {
     pub(crate) fn fire_due(
         &mut self,
         context: &Context,
-        store: &dyn Store,
+        store: &PartitionStore,
+        machine: &StateMachine,
         proposals: &mut Proposals<'_>,
         count: usize,
     ) -> Result<(), StoreError> {
-        for key in self.take_due(count.min(proposals.room()), context.now(), store)? {
+        let count = count.min(proposals.room());
+        let mut due = self.take_due(count, context.now(), store)?;
+        // Expiries come last, because the upkeep deletes the state of a workflow anyway when its invocation expires.
+        due.extend(self.expiries.take(count - due.len(), store, machine)?);
+        for key in due {
             context.metrics.timer_fired();
             let command = match keys::parse_timer(&key) {
                 Some(timer) if timer.kind == TimerKind::Schedule => schedules::step(context, store, &timer.invocation)?,
@@ -118,23 +151,24 @@ impl Timers {
     /// Removes up to `count` timers that are due at `now`. Timers are taken in the order of their times while none are
     /// overdue. Due timers beyond `count` become overdue, and their parties take turns.
     fn take_due(&mut self, count: usize, now: Timestamp, store: &dyn Store) -> Result<Vec<Bytes>, StoreError> {
-        if now < self.overdue_at && !self.overdue.is_empty() {
-            // The clock was set back, so some overdue timers may no longer be due.
+        if now < self.overdue_at && !(self.overdue.is_empty() && self.expiries.is_empty()) {
+            // The clock was set back, so some waiting timers may no longer be due.
             *self = Self::load(store, self.in_memory_max)?;
         }
         let mut taken = Vec::new();
-        while taken.len() < count
-            && self.overdue.is_empty()
-            && let Some(key) = self.pop_due(now, store)?
-        {
-            taken.push(key);
-        }
         let mut examined = 0;
         while examined < EXAMINED_MAX
             && self.overdue.has_room()
             && let Some(key) = self.pop_due(now, store)?
         {
-            self.overdue.add(key, store);
+            if is_expiry_timer(&key) {
+                self.expiries.add(key);
+            } else if taken.len() < count && self.overdue.is_empty() {
+                taken.push(key);
+                continue;
+            } else {
+                self.overdue.add(key, store);
+            }
             self.overdue_at = now;
             examined += 1;
         }
@@ -156,7 +190,7 @@ impl Timers {
             && let Some(horizon) = self.horizon.take()
         {
             probe::reached(Probe::TimerWindowRefilled);
-            self.read_from(horizon, store)?;
+            self.read_from(horizon, self.in_memory_max.min(EXAMINED_MAX), store)?;
         }
         if self.near.first().and_then(due).is_some_and(|due| due <= now) {
             return Ok(self.near.pop_first());
@@ -182,7 +216,8 @@ impl Timers {
         for key in stored.difference(&self.near).take_while(is_near) {
             let timer = keys::parse_timer(key);
             let steps = timer.is_some_and(|timer| stepping.contains(&timer.invocation.to_bytes()[..]));
-            assert!(firing.contains(key) || steps || self.overdue.has(key), "{timer:?} is in memory or fires");
+            let waits = self.overdue.has(key) || self.expiries.has(key);
+            assert!(firing.contains(key) || steps || waits, "{timer:?} is in memory or fires");
         }
         // If the horizon moves back over a timer that is firing, that timer is loaded again. Its second firing has no
         // effect.
