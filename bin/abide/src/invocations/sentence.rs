@@ -177,7 +177,7 @@ pub(crate) fn advice(chain: &Chain) -> Option<String> {
             "run `abidectl backup resume` to let the cluster call services".to_owned()
         }
         _ if link.awaits_connection == Some(true) => {
-            "raise the hard limit on open files of the nodes and restart them, or serve the deployment over HTTP/2"
+            "raise the hard limit on open files of the nodes and restart them; over HTTP/1.1, each attempt needs a connection"
                 .to_owned()
         }
         _ if link.cancelling == Some(true) => format!("{} to end it now, without its compensation", run("kill")),
@@ -264,7 +264,7 @@ mod tests {
             "",
             expect![[r#"
                 Service0/run waits for a connection to its deployment, because its node has opened all that it may.
-                raise the hard limit on open files of the nodes and restart them, or serve the deployment over HTTP/2
+                raise the hard limit on open files of the nodes and restart them; over HTTP/1.1, each attempt needs a connection
             "#]],
         );
     }

@@ -13,7 +13,6 @@ use bytes::Bytes;
 use h2::client::ResponseFuture;
 use h2::{Reason, RecvStream, SendStream};
 use http::{HeaderMap, Request, Response};
-use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::sync::CancellationToken;
 
 use crate::connection::error::ExchangeError;
@@ -21,7 +20,7 @@ use crate::transport::function::FunctionExchange;
 use crate::transport::http1::{BeyondLimit, Http1};
 use crate::transport::http2_pool::Lease;
 use crate::transport::outgoing::{Outgoing, PIECE_MAX};
-use crate::transport::pool::Remote;
+use crate::transport::pool::{OwnConnection, Remote};
 
 /// The most header bytes that a request on a shared connection may add to the headers of its deployment. A request with
 /// more gets a connection of its own. Servers close the whole connection if the headers of one request exceed their
@@ -50,7 +49,7 @@ pub(crate) struct Http2 {
 
 /// What a stream occupies until it is dropped.
 enum Carrier {
-    Pooled { lease: Lease, _own_connection: Option<OwnedSemaphorePermit> },
+    Pooled { lease: Lease, _own_connection: Option<OwnConnection> },
     Tunnel(Slot),
 }
 

@@ -11,12 +11,11 @@ use futures::channel::mpsc;
 use futures::{Sink as _, SinkExt as _};
 use http::{HeaderMap, HeaderValue, Request, Response, Uri, header};
 use hyper::body::{Body as _, Incoming};
-use tokio::sync::OwnedSemaphorePermit;
 
 use crate::connection::error::ExchangeError;
 use crate::transport::http1_pool::{Connection, RequestBody};
 use crate::transport::outgoing::{Outgoing, PIECE_MAX};
-use crate::transport::pool::Remote;
+use crate::transport::pool::{OwnConnection, Remote};
 
 /// Connections are closed this long before the keep-alive timeout of the endpoint, to avoid a race.
 const KEEP_ALIVE_MARGIN: Duration = Duration::from_secs(1);
@@ -35,7 +34,7 @@ pub(crate) struct Http1 {
     connection: Option<Connection>,
     keep: Duration,
     pub(super) is_reusable: bool,
-    _permit: Option<OwnedSemaphorePermit>,
+    _permit: Option<OwnConnection>,
 }
 
 /// Marks a request that must not wait for the limit on connections, because it examines why they hang. Over

@@ -54,6 +54,14 @@ pub(crate) struct Remote {
     /// One permit for each exchange that needs a connection of its own. These are all exchanges over HTTP/1.1, and
     /// those over HTTP/2 with large headers.
     own_connections: Arc<Semaphore>,
+    /// Each of these exchanges also needs a permit of this semaphore, or else of [`Sockets::shared`].
+    guaranteed: Arc<Semaphore>,
+}
+
+/// The right of an exchange to a connection of its own.
+pub(crate) struct OwnConnection {
+    _of_address: OwnedSemaphorePermit,
+    _of_node: OwnedSemaphorePermit,
 }
 
 #[derive(Default)]
@@ -140,6 +148,7 @@ impl Remote {
             http2: Mutex::default(),
             idle_http1: IdleConnections::default(),
             own_connections: Arc::new(Semaphore::new(exchanges_max)),
+            guaranteed: Arc::new(Semaphore::new(sockets.guaranteed())),
         });
         sockets.add(Arc::<Self>::downgrade(&remote));
         Ok(remote)
@@ -198,13 +207,20 @@ impl Remote {
 
     /// Waits until the number of connections allows another exchange with a connection of its own.
     /// `None` if the node stops.
-    pub(crate) async fn own_connection(&self) -> Option<OwnedSemaphorePermit> {
-        self.own_connections.clone().acquire_owned().await.ok()
+    pub(crate) async fn own_connection(&self) -> Option<OwnConnection> {
+        let of_address = self.own_connections.clone().acquire_owned().await.ok()?;
+        let of_node = tokio::select! {
+            biased;
+            permit = self.guaranteed.clone().acquire_owned() => permit,
+            permit = self.sockets.shared.clone().acquire_owned() => permit,
+        };
+        Some(OwnConnection { _of_address: of_address, _of_node: of_node.ok()? })
     }
 
     /// Whether a further exchange over HTTP/1.1 would have to wait for a connection.
     pub(crate) fn lacks_connections(&self) -> bool {
-        self.own_connections.available_permits() == 0 || self.sockets.is_exhausted()
+        let of_node = self.guaranteed.available_permits() + self.sockets.shared.available_permits();
+        self.own_connections.available_permits() == 0 || of_node == 0 || self.sockets.is_exhausted()
     }
 
     /// Reserves a stream on an open connection. Opens a new one if all have reached their limit.

@@ -1,5 +1,8 @@
 //! Limits the connections to all deployments together, so that storage and clients keep their file descriptors. Start
 //! at [`Sockets::acquire`].
+//!
+//! Slow handlers over HTTP/1.1 keep a connection each, so a few deployments could take all sockets. Each address
+//! therefore has a few such connections for itself, and all further ones share three quarters of the sockets.
 
 use std::pin::pin;
 use std::sync::{Arc, Weak};
@@ -14,6 +17,11 @@ use crate::connection::error::ConnectError;
 /// How often unused connections are closed while requests wait for a socket.
 const RECLAIM_INTERVAL: Duration = Duration::from_millis(100);
 
+/// One in this many sockets is left out of the shared ones.
+const RESERVED_ONE_OF: usize = 4;
+/// Each address can have one in this many sockets without waiting for a shared one.
+const GUARANTEED_ONE_OF: usize = 256;
+
 /// An owner of connections, which can close those that no request needs.
 pub(crate) trait HoldsSockets: Send + Sync {
     /// Closes idle connections, and old ones after their last stream.
@@ -24,6 +32,8 @@ pub(crate) trait HoldsSockets: Send + Sync {
 pub(crate) struct Sockets {
     permits: Arc<Semaphore>,
     max: usize,
+    /// One permit for each exchange that has a connection to itself, beyond those that its address is guaranteed.
+    pub(crate) shared: Arc<Semaphore>,
     remotes: Mutex<Vec<Weak<dyn HoldsSockets>>>,
     reclaimed_at: Mutex<Option<Instant>>,
 }
@@ -31,7 +41,18 @@ pub(crate) struct Sockets {
 impl Sockets {
     pub(crate) fn new(max: usize) -> Self {
         let max = max.clamp(1, Semaphore::MAX_PERMITS);
-        Self { permits: Arc::new(Semaphore::new(max)), max, remotes: Mutex::default(), reclaimed_at: Mutex::default() }
+        Self {
+            permits: Arc::new(Semaphore::new(max)),
+            max,
+            shared: Arc::new(Semaphore::new(max - max / RESERVED_ONE_OF)),
+            remotes: Mutex::default(),
+            reclaimed_at: Mutex::default(),
+        }
+    }
+
+    /// The exchanges with connections of their own that each address can have, whatever the others use.
+    pub(crate) fn guaranteed(&self) -> usize {
+        self.max.div_ceil(GUARANTEED_ONE_OF)
     }
 
     /// Adds a remote whose unused connections can be closed.

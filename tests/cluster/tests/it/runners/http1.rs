@@ -26,12 +26,8 @@ async fn a_deployment_streams_only_with_its_setting_and_keeps_that() {
 #[tokio::test(flavor = "multi_thread")]
 async fn only_the_limit_on_open_files_caps_slow_handlers_and_the_advice_works() {
     // A deployment gets a tenth of the files.
-    let mut cluster = Cluster::prepare(1, Options::small().with_config(ONE_ATTEMPT));
-    cluster.set_environment(0, vec![port_variable(free_port())]);
-    cluster.set_wrapper(0, &["prlimit", "--nofile=12000"]);
-    let mut farm = Farm::start_prepared(cluster).await;
-    let (service, port) = farm.listening("http1").await;
-    farm.abide.prints(&["services", "register", &format!("http://127.0.0.1:{port}/api/restate")]);
+    let mut farm = farm_with_files(12_000).await;
+    let service = register_http1(&farm).await;
     let hold = farm.hold();
     let mut jobs = farm.send(1200, &hold.input()).await;
     until_started(&service, 1200).await;
@@ -45,6 +41,39 @@ async fn only_the_limit_on_open_files_caps_slow_handlers_and_the_advice_works() 
     farm.cluster.call(0, "Render/echo", &json!("quick")).await.expect_success();
     hold.release();
     farm.expect_results(&jobs, "v1").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_slow_deployments_leave_connections_to_a_third() {
+    // All deployments together get 400 sockets.
+    let farm = farm_with_files(2000).await;
+    let hold = farm.hold();
+    let mut jobs = Vec::new();
+    let mut services = Vec::new();
+    for running in [200, 100] {
+        let service = register_http1(&farm).await;
+        jobs.extend(farm.send(250, &hold.input()).await);
+        until_started(&service, running).await;
+        services.push(service);
+    }
+    let _healthy = register_http1(&farm).await;
+    farm.cluster.call(0, "Render/echo", &json!("quick")).await.expect_success();
+    hold.release();
+    farm.expect_results(&jobs, "v1").await;
+}
+
+/// One node with this limit on open files.
+async fn farm_with_files(files: usize) -> Farm {
+    let mut cluster = Cluster::prepare(1, Options::small().with_config(ONE_ATTEMPT));
+    cluster.set_environment(0, vec![port_variable(free_port())]);
+    cluster.set_wrapper(0, &["prlimit", &format!("--nofile={files}")]);
+    Farm::start_prepared(cluster).await
+}
+
+async fn register_http1(farm: &Farm) -> Process {
+    let (service, port) = farm.listening("http1").await;
+    farm.abide.prints(&["services", "register", &format!("http://127.0.0.1:{port}/api/restate")]);
+    service
 }
 
 #[tokio::test(flavor = "multi_thread")]
