@@ -30,12 +30,15 @@ def in_flight(calls: int) -> list[str]:
     return ["--in-flight", str(calls)]
 
 
+STATE_OF_1_KB = ["--bytes", "1000"]
 LOADS = {
     "echo-1": Load("echo", in_flight(1)),
     "echo-256": Load("echo", IN_FLIGHT),
     "steps-1": Load("steps", in_flight(1)),
     "steps-256": Load("steps", IN_FLIGHT),
     "workflow-256": Load("workflow", IN_FLIGHT),
+    "order-256": Load("order", [*IN_FLIGHT, *STATE_OF_1_KB]),
+    "order-rate": Load("order", [*rate_of(300), *STATE_OF_1_KB]),
     "slow-steps-1": Load("slow-steps", in_flight(1)),
     "low-rate": Load("steps", LOW_RATE),
     "counter-256": Load("counter", IN_FLIGHT),

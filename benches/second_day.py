@@ -9,16 +9,17 @@ import time
 from pathlib import Path
 from typing import NamedTuple
 
-from bench import IN_FLIGHT, LOW_RATE, UNLIMITED, WARMUP, Bench, Round, wait_for
+from bench import LOW_RATE, UNLIMITED, WARMUP, Bench, Round, wait_for
 from cluster import Setup, require
 from delays import strace_delay
 from figures import quotient
 from history import EXPIRED, EXPIRY_LAG, RETENTION_SECONDS, STEADY_SECONDS
+from loads import LOADS
 from programs import ROOT, WORK
 from usage import reads_by_thread
 
 CASE = "second-day"
-ORDERS = ["--bytes", "1000", *IN_FLIGHT]
+ORDERS = LOADS["order-256"].options
 READ_MS = 0.6
 PARTITIONS = "3"
 # The cache of Abide is three quarters of the memory for its stores, which is a share of that for all databases.
@@ -77,8 +78,8 @@ def partition_settings(measuring: Round) -> dict[str, str]:
 
 def cache_settings(measuring: Round) -> dict[str, str]:
     if not measuring.side.is_abide:
-        # The peer accepts no less memory. By default, it would look for expired invocations once an hour.
-        return {"RESTATE_ROCKSDB_TOTAL_MEMORY_SIZE": "256 MiB", "RESTATE_WORKER__CLEANUP_INTERVAL": "30s"}
+        # The peer has one cache for all its databases. By default, it would look for expired invocations once an hour.
+        return {"RESTATE_ROCKSDB_TOTAL_MEMORY_SIZE": f"{DATABASES_MIB} MiB", "RESTATE_WORKER__CLEANUP_INTERVAL": "30s"}
     return {
         "ABIDE_ROCKSDB_TOTAL_MEMORY_SIZE": f"{DATABASES_MIB} MiB",
         "ABIDE_WORKER__STORAGE__ROCKSDB_MEMORY_RATIO": str(CACHE_MIB / 0.75 / DATABASES_MIB),
