@@ -28,6 +28,8 @@ DATABASES_MIB = 64
 # What Abide stores for one workflow, and how many of them are ten times its cache.
 WORKFLOW_BYTES = 2400
 STORED = 10 * CACHE_MIB * 2**20 // WORKFLOW_BYTES
+# The peer would need many minutes for as many. A smaller history is to its advantage.
+STORED_BY_PEER = STORED // 5
 RETENTIONS = ["workflow_completion_retention", "idempotency_retention", "journal_retention"]
 # The first letters of the names of the threads that run partitions, and of those that compact.
 RUNTIME_THREADS = "tokio"
@@ -56,7 +58,8 @@ def measure_second_day(measuring: Round) -> None:
     measuring.note(f"{CASE}: rate with an empty store", "per s", empty["rate"])
 
     with measuring.bench(Setup(settings=settings | cache_settings(measuring), wrapper=slow_reads(measuring))) as bench:
-        bench.load("order", [*ORDERS, "--count", str(STORED)], UNLIMITED, 0)
+        stored = STORED if measuring.side.is_abide else STORED_BY_PEER
+        bench.load("order", [*ORDERS, "--count", str(stored)], UNLIMITED, 0)
         if measuring.side.is_abide:
             measure_creation(bench)
         bench.admin("PATCH", "/services/BenchOrder", dict.fromkeys(RETENTIONS, f"{RETENTION_SECONDS}s"))
@@ -109,8 +112,7 @@ def measure_creation(bench: Bench) -> None:
 def measure_wave(bench: Bench) -> None:
     """After a load has ended, its workflows expire as fast as they came. Counts their reads, and measures other calls meanwhile."""
     metrics, before = bench.cluster.metrics(), Reads.of(bench)
-    seconds = RETENTION_SECONDS - 2 * WARMUP
-    during = bench.load("steps", LOW_RATE, seconds, WARMUP)
+    during = bench.load("steps", LOW_RATE, RETENTION_SECONDS - 2 * WARMUP, WARMUP)
     # An idle leader notices within five seconds that more has expired.
     time.sleep(2 * WARMUP + 5)
     wait_for("the deletions", lambda: not bench.cluster.metrics().highest(EXPIRY_LAG), 600)
@@ -123,6 +125,6 @@ def measure_wave(bench: Bench) -> None:
         "reads of compactions for an expiry": compactions,
     }.items():
         bench.note(f"{CASE}: {what}", "per node", quotient(reads, deletions))
-    without = bench.load("steps", LOW_RATE, seconds, WARMUP)
+    without = bench.load("steps", LOW_RATE, bench.round.arguments.duration, WARMUP)
     bench.note(f"{CASE}: p99 of a neighbour during a wave of expiry", "ms", during["p99_ms"])
     bench.note(f"{CASE}: the same / without the wave", "", during["p99_ms"] / without["p99_ms"])
