@@ -30,7 +30,7 @@ impl BackgroundReader {
     /// Starts `work` on one of the threads. The result is `None` if the store was closed before, or if `work` has
     /// panicked.
     ///
-    /// `work` gets a scratch store, whose changes only `work` itself sees. That store is no consistent state: it shows
+    /// `work` gets a scratch store, whose changes only `work` itself sees. That store is not consistent: it shows
     /// halves of records, and its scans miss the changes that RocksDB has not received yet. Use it only to fill the
     /// cache.
     pub fn read<T, Work>(&self, work: Work) -> impl Future<Output = Option<T>> + Send + use<T, Work>

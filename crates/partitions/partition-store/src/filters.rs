@@ -5,13 +5,14 @@
 //!
 //! The filter and the index of a file take 1 % of its size, and RocksDB loads each of them whole. That is fastest while
 //! they fit into the cache. Beyond it, one lookup would read hundreds of kilobytes, so the files of a large partition
-//! *split* them into blocks of 4 KiB; see [`split`].
+//! *split* them into blocks of 4 KiB; see [`SPLIT`].
 
 use abide_state_machine::{OWNER_PREFIX_NAME, keys, owner_prefix};
-use rocksdb::{AsColumnFamilyRef, ReadOptions, SliceTransform};
+use rocksdb::{ReadOptions, SliceTransform};
 
-use crate::engine::Db;
-
+/// The option with which a column family splits the filters and indexes of its new files, until it is closed.
+pub(crate) const SPLIT: (&str, &str) =
+    ("block_based_table_factory", "{index_type=kTwoLevelIndexSearch;partition_filters=true}");
 /// A partition splits its filters when its table files are this many times as large as its share of the cache. Whole
 /// filters and indexes then take about a quarter of that share, and memtables can take more than half.
 pub(crate) const SPLIT_FROM_CACHE_SHARES: u64 = 25;
@@ -32,10 +33,4 @@ pub(crate) fn bounds(from: &[u8], to: &[u8]) -> ReadOptions {
     let has_one_owner = owner_prefix(from).is_some_and(|prefix| to <= &keys::prefix_end(prefix)[..]);
     options.set_prefix_same_as_start(has_one_owner);
     options
-}
-
-/// Splits the filters and indexes of the files that a column family writes until it is closed.
-pub(crate) fn split(db: &Db, family: &impl AsColumnFamilyRef) -> Result<(), rocksdb::Error> {
-    let table = "{index_type=kTwoLevelIndexSearch;partition_filters=true}";
-    db.set_options_cf(family, &[("block_based_table_factory", table)])
 }

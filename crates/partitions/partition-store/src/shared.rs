@@ -167,7 +167,7 @@ impl Shared {
         if self.splits_filters.load(Ordering::Relaxed) || !self.stores.needs_split_filters(family) {
             return;
         }
-        match filters::split(db, family) {
+        match db.set_options_cf(family, &[filters::SPLIT]) {
             Ok(()) => self.splits_filters.store(true, Ordering::Relaxed),
             // The write succeeds with whole filters as well.
             Err(error) => tracing::warn!(%error, "cannot change the options for filters"),
