@@ -13,7 +13,7 @@ from bench import LOW_RATE, UNLIMITED, WARMUP, Bench, Round, wait_for
 from cluster import Setup, require
 from delays import strace_delay
 from figures import quotient
-from history import EXPIRED, EXPIRY_LAG, RETENTION_SECONDS, STEADY_SECONDS
+from history import EXPIRED, EXPIRY_LAG, RETENTION_SECONDS
 from loads import LOADS
 from programs import ROOT, WORK
 from usage import reads_by_thread
@@ -63,7 +63,8 @@ def measure_second_day(measuring: Round) -> None:
         if measuring.side.is_abide:
             measure_creation(bench)
         bench.admin("PATCH", "/services/BenchOrder", dict.fromkeys(RETENTIONS, f"{RETENTION_SECONDS}s"))
-        steady = bench.load("order", ORDERS, seconds, STEADY_SECONDS)
+        # What a fast minute has begun slows the next one by its expiry, so the rate swings. Two retentions cover a whole swing.
+        steady = bench.load("order", ORDERS, 2 * RETENTION_SECONDS, RETENTION_SECONDS)
         bench.note(f"{CASE}: rate", "per s", steady["rate"])
         bench.note(f"{CASE}: rate / that with an empty store", "", steady["rate"] / empty["rate"])
         bench.note(f"{CASE}: CPU / that with an empty store", "", steady["cpu_s_per_1000"] / empty["cpu_s_per_1000"])
