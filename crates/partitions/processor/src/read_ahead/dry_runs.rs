@@ -79,7 +79,7 @@ impl<T> Pending<T> {
         }
     }
 
-    /// Returns the result of the read once. Pending while there is no read.
+    /// Returns the result of the read once. Stays pending if no read has been started.
     pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<T> {
         let Some(read) = &mut self.0 else { return Poll::Pending };
         let result = std::task::ready!(read.poll_unpin(cx));
