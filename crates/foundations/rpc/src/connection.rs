@@ -2,7 +2,8 @@
 //!
 //! The task reads before it writes, so that immediate replies leave in the same iteration without
 //! waking a task. Payloads are slices of the read buffer: a small payload that is kept for long
-//! retains up to [`READ_BYTES`], so copy it. Start at [`Connection::run`].
+//! retains up to [`READ_BYTES`], so copy it. Start at [`Connection::run`] and
+//! [`Connection::serve`].
 
 use std::future::poll_fn;
 use std::io;
@@ -15,7 +16,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 
 use crate::frame::Header;
-use crate::outbox::{Batch, Outbox, Taken};
+use crate::outbox::{Batch, CallError, Outbox, Taken};
 use crate::status::LastReceived;
 
 /// Size of a read buffer.
@@ -49,16 +50,45 @@ pub(crate) struct Connection<S> {
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
-    /// Runs until the connection ends. `on_frame` receives all frames in order.
-    pub async fn run(self, on_frame: impl FnMut(Header, Bytes) -> Result<(), &'static str>) -> Ended {
+    /// Runs a connection that this node has opened, until it ends. `on_frame` receives the frames in order, except
+    /// those that report a missing response, which fail their calls.
+    pub async fn run(self, mut on_frame: impl FnMut(Header, Bytes) -> Result<(), &'static str>) -> Ended {
+        let outbox = Arc::clone(&self.outbox);
+        let on_frame = |header: Header, payload| match CallError::of_missing_response(header) {
+            Some(error) => {
+                outbox.answered(header.correlation, Err(error));
+                Ok(())
+            }
+            None => on_frame(header, payload),
+        };
+        self.drive(Side::Calling, on_frame).await
+    }
+
+    /// Runs a connection that the peer has opened, until it ends. `on_frame` receives all frames in order.
+    ///
+    /// Reading pauses while the responses exceed the limit of the queue. A peer that does not read them then shows no
+    /// sign of life, and loses the connection like any silent peer.
+    pub async fn serve(self, on_frame: impl FnMut(Header, Bytes) -> Result<(), &'static str>) -> Ended {
+        self.drive(Side::Responding, on_frame).await
+    }
+
+    async fn drive(self, side: Side, on_frame: impl FnMut(Header, Bytes) -> Result<(), &'static str>) -> Ended {
         let mut driver =
-            Driver { connection: self, read: BytesMut::new(), batch: Batch::default(), is_full: false, on_frame };
+            Driver { connection: self, side, read: BytesMut::new(), batch: Batch::default(), is_full: false, on_frame };
         poll_fn(|cx| driver.poll(cx)).await
     }
 }
 
+/// The role of this node in a connection.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Side {
+    Calling,
+    Responding,
+}
+
 struct Driver<S, F> {
     connection: Connection<S>,
+    side: Side,
     read: BytesMut,
     batch: Batch,
     /// Whether the stream accepted no more data.
@@ -76,17 +106,24 @@ where
             return Poll::Ready(Ended::Here);
         }
         loop {
-            let read = self.poll_read(cx);
+            let was_paused = self.is_paused();
+            let read = if was_paused { Poll::Pending } else { self.poll_read(cx) };
             if let Poll::Ready(Err(ended)) = read {
                 return Poll::Ready(ended);
             }
             if let Poll::Ready(ended) = self.poll_write(cx) {
                 return Poll::Ready(ended);
             }
-            if read.is_pending() {
+            let resumes = was_paused && !self.is_paused();
+            if read.is_pending() && !resumes {
                 return Poll::Pending;
             }
         }
+    }
+
+    /// Whether reading waits for room in the queue. The calling side always reads, or the two could wait for each other.
+    fn is_paused(&self) -> bool {
+        self.side == Side::Responding && self.connection.outbox.is_overfull()
     }
 
     /// Reads once and dispatches the complete frames.

@@ -2,7 +2,7 @@
 //!
 //! After the [`PREFACE`], both nodes exchange frames: payload length (u32), kind (u8), service
 //! (u8), correlation ID (u64), payload. Integers are big-endian. The first frame in each direction
-//! is a hello. In an error frame, the service byte distinguishes rejected from dropped calls. A pong
+//! is a hello. In an error frame, the service byte says why the call has failed. A pong
 //! repeats the correlation ID of its ping. See [`crate::clocks`] for the times in pongs and hellos.
 
 use abide_types::{Generation, NodeId};
@@ -43,8 +43,13 @@ impl Kind {
 
 /// Service byte of an error frame: the call was rejected and not executed.
 pub(crate) const ERROR_REFUSED: u8 = 0;
-/// Service byte of an error frame: the call or its response was dropped. The call may have been executed.
+/// Service byte of an error frame: the call or its response was dropped. The call may have been executed. A node assumes
+/// the same for each byte that it does not know.
 pub(crate) const ERROR_DROPPED: u8 = 1;
+/// Service byte of an error frame: the send queue had no room for the response.
+pub(crate) const ERROR_NO_ROOM: u8 = 2;
+/// Service byte of an error frame: the response exceeds the maximum frame size.
+pub(crate) const ERROR_TOO_LARGE: u8 = 3;
 
 /// The header of a frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -36,7 +36,7 @@ pub trait Handler: Send + Sync + 'static {
     fn on_call(&self, from: NodeId, payload: Bytes, reply: Reply);
 }
 
-/// Sends the response to a call. If it is dropped, the caller receives [`CallError::Broken`].
+/// Sends the response to a call. If it is dropped, the caller receives [`CallError::Dropped`].
 pub struct Reply(Option<Return>);
 
 impl Reply {
@@ -64,7 +64,7 @@ impl Reply {
 impl Drop for Reply {
     fn drop(&mut self) {
         if let Some(to) = self.0.take() {
-            to.give(Err(CallError::Broken));
+            to.give(Err(CallError::Dropped));
         }
     }
 }

@@ -78,7 +78,7 @@ where
     let ended = tokio::select! {
         biased;
         () = shared.stop.cancelled() => Ended::Here,
-        ended = connection.run(on_frame) => ended,
+        ended = connection.serve(on_frame) => ended,
     };
     drop(admitted);
     shared.wake_watchers();

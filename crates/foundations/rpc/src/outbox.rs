@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use tokio::io::AsyncWrite;
 use tokio::sync::oneshot;
 
-use crate::frame::{ERROR_DROPPED, ERROR_REFUSED, Header, Kind};
+use crate::frame::{ERROR_DROPPED, ERROR_NO_ROOM, ERROR_REFUSED, ERROR_TOO_LARGE, Header, Kind};
 
 /// Larger payloads are queued by reference. For smaller ones, copying is cheaper than writing
 /// another slice.
@@ -75,12 +75,33 @@ pub enum CallError {
     /// Not executed: the other node rejected the call for this reason.
     #[error("refused: {0}")]
     Refused(String),
-    /// Outcome unknown: the connection broke, the handler dropped the call, or the response found no room.
+    /// Outcome unknown: the connection broke.
     #[error("the connection closed before the response arrived")]
     Broken,
+    /// Outcome unknown: the handler dropped the call.
+    #[error("the node dropped the call without a response")]
+    Dropped,
+    /// Outcome unknown: the handler responded while the send queue of its node was full.
+    #[error("the node has no room for the response in its send queue")]
+    NoRoomForResponse,
+    /// Outcome unknown: the response of the handler exceeds the maximum frame size.
+    #[error("the response exceeds the maximum message size")]
+    ResponseTooLarge,
     /// Outcome unknown: the deadline expired.
     #[error("the call timed out")]
     TimedOut,
+}
+
+impl CallError {
+    /// The error that a frame reports, if it stands in for a response that the other node could not send.
+    pub(crate) fn of_missing_response(header: Header) -> Option<Self> {
+        match (header.kind, header.service) {
+            (Kind::Error, ERROR_DROPPED) => Some(Self::Dropped),
+            (Kind::Error, ERROR_NO_ROOM) => Some(Self::NoRoomForResponse),
+            (Kind::Error, ERROR_TOO_LARGE) => Some(Self::ResponseTooLarge),
+            _ => None,
+        }
+    }
 }
 
 impl From<SendError> for CallError {
@@ -170,6 +191,11 @@ impl Outbox {
         self.state.lock().bytes
     }
 
+    /// Whether the queued frames exceed the limit of the queue.
+    pub fn is_overfull(&self) -> bool {
+        self.queued_bytes() > self.limits.queue_bytes_max
+    }
+
     /// Called when a connection is established. Starts to accept frames.
     pub fn open(&self) {
         self.heard.store(true, Ordering::Relaxed);
@@ -236,22 +262,20 @@ impl Outbox {
     /// Queues a response. One that does not fit fails its call, because a missing response would look like a slow one.
     ///
     /// The connection stays open, because a few large responses can fill the queue of a healthy peer. For example, a
-    /// node that catches up can ask for three records of 30 MB at once. The connection is closed only if not even an
-    /// error fits.
+    /// node that catches up can ask for three records of 30 MB at once. Errors are therefore queued even beyond the
+    /// limit. Their number is bounded, because the connection reads no calls while the queue [`Self::is_overfull`].
     pub fn answer(&self, kind: Kind, service: u8, correlation: u64, payload: Bytes) {
         let mut state = self.state.lock();
         if !state.open {
             return;
         }
-        let waker = if self.has_room(&state, payload.len()) {
+        let waker = if kind == Kind::Error || self.has_room(&state, payload.len()) {
             state.push(kind, service, correlation, payload)
-        } else if kind == Kind::Reply && self.has_room(&state, 0) {
-            state.push(Kind::Error, ERROR_DROPPED, correlation, Bytes::new())
+        } else if kind == Kind::Reply {
+            state.push(Kind::Error, ERROR_NO_ROOM, correlation, Bytes::new())
         } else {
-            drop(state);
-            tracing::warn!("peer does not read its responses; closing the connection");
-            self.close();
-            return;
+            // A pong is not needed, because the queued frames are signs of life too.
+            None
         };
         drop(state);
         wake(waker);
@@ -262,7 +286,7 @@ impl Outbox {
             Ok(payload) if payload.len() <= self.limits.payload_bytes_max => (Kind::Reply, 0, payload),
             Ok(payload) => {
                 tracing::error!(bytes = payload.len(), "response exceeds the maximum frame size");
-                (Kind::Error, ERROR_DROPPED, Bytes::new())
+                (Kind::Error, ERROR_TOO_LARGE, Bytes::new())
             }
             Err(CallError::Refused(reason)) => (Kind::Error, ERROR_REFUSED, Bytes::from(reason)),
             Err(_) => (Kind::Error, ERROR_DROPPED, Bytes::new()),

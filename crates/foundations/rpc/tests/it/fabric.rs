@@ -228,7 +228,7 @@ async fn failed_calls_tell_whether_they_were_executed() {
     let (one, two) = pair().await;
     for (me, name) in [(&one, "over the wire"), (&two, "to itself")] {
         assert_eq!(me.call(2, "no").await, Err(CallError::Refused("not today".into())), "{name}");
-        assert_eq!(me.call(2, "drop").await, Err(CallError::Broken), "{name}");
+        assert_eq!(me.call(2, "drop").await, Err(CallError::Dropped), "{name}");
         let hold = Bytes::from_static(b"hold");
         let short = Duration::from_millis(20);
         let late = me.fabric.call(NodeId(2), Service::Log, hold, short).await;
@@ -490,14 +490,37 @@ async fn a_response_without_room_fails_only_its_call() {
     };
     // The calls leave in one write, so all responses are queued before the first one is sent.
     let responses = tokio::join!(call(400), call(400), call(400), call(10));
-    assert_eq!(responses, (Ok(400), Ok(400), Err(CallError::Broken), Ok(10)));
+    assert_eq!(responses, (Ok(400), Ok(400), Err(CallError::NoRoomForResponse), Ok(10)));
+    assert_eq!(call(400).await, Ok(400));
+    assert_eq!(two.fabric.connection(NodeId(1)), connection);
+}
+
+#[tokio::test]
+async fn a_queue_that_is_full_to_its_last_byte_keeps_the_connection() {
+    let narrow = FabricOptions { queue_bytes_max: 1000, ..options() };
+    let one = Node::start_with(identity(1, 1), narrow, "127.0.0.1:0").await;
+    let two = Node::start(2, 1).await;
+    two.meet(&[(1, 1, &one.address)]);
+    two.connected(1).await;
+    let connection = two.fabric.connection(NodeId(1));
+    let call = async |bytes: usize| {
+        let response = two.fabric.call(NodeId(1), Service::Log, vec![b'e'; bytes].into(), TEST_TIMEOUT).await;
+        response.map(|payload| payload.len())
+    };
+    // With its header, the first response exceeds the limit. A refusal must still say that the call was not executed.
+    let without_handler = two.fabric.call(NodeId(1), Service::Orphans, Bytes::new(), TEST_TIMEOUT);
+    let (first, second, third, refused) = tokio::join!(call(1000), call(1), call(1), without_handler);
+    let no_room = Err(CallError::NoRoomForResponse);
+    assert_eq!([first, second, third], [Ok(1000), no_room.clone(), no_room]);
+    assert!(matches!(refused, Err(CallError::Refused(_))), "{refused:?}");
     assert_eq!(call(400).await, Ok(400));
     assert_eq!(two.fabric.connection(NodeId(1)), connection);
 }
 
 #[tokio::test]
 async fn unread_responses_close_the_connection() {
-    let narrow = FabricOptions { queue_bytes_max: 256 * 1024, ..options() };
+    let silence_timeout = Duration::from_millis(200);
+    let narrow = FabricOptions { queue_bytes_max: 256 * 1024, silence_timeout, ..options() };
     let one = Node::start_with(identity(1, 1), narrow, "127.0.0.1:0").await;
     let mut stream = TcpStream::connect(&one.address).await.unwrap();
     let mut hello = b"ABIDEFB1".to_vec();
