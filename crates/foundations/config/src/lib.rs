@@ -21,6 +21,7 @@ mod problems;
 mod registry_file;
 mod restate;
 mod root;
+mod secrets;
 mod sizing;
 mod snapshots;
 mod spelling;

@@ -5,6 +5,7 @@
 
 use std::path::Path;
 
+use abide_input::shape::{self, Shape};
 use abide_input::text::{decode, line_of, parse_toml};
 use config::{ConfigError as SourceError, File, FileFormat};
 use toml::Table;
@@ -13,6 +14,7 @@ use crate::machine::Machine;
 use crate::obsolete;
 use crate::problems::{ConfigError, Warning};
 use crate::root::Config;
+use crate::secrets::{without_source_line, without_value};
 use crate::variables::{self, Variables};
 use crate::{registry_file, spelling};
 
@@ -64,8 +66,10 @@ impl Config {
         let mut tables = Vec::new();
         let mut errors = Vec::new();
         if let Some((path, text)) = &file {
-            let syntax =
-                |problem: String| ConfigError::Syntax { path: path.to_path_buf(), problem: hide_secrets(&problem) };
+            let syntax = |problem: String| ConfigError::Syntax {
+                path: path.to_path_buf(),
+                problem: without_source_line(&problem),
+            };
             let mut file = parse_toml(text).map_err(syntax)?;
             let origin = path.display().to_string();
             let obsolete = obsolete::upgrade(&mut file).into_iter();
@@ -158,6 +162,10 @@ struct ValueSources<'a> {
 impl ValueSources<'_> {
     fn locate(&self, error: &SourceError) -> ConfigError {
         let (key, problem) = explain(error);
+        let path: Vec<&str> = key.iter().flat_map(|key| key.split('.')).collect();
+        // A secret can be in any text, list or table.
+        let is_flag = shape::at::<Config>(&path) == Shape::Flag;
+        let problem = if is_flag { problem } else { without_value(&problem) };
         self.error(key, problem)
     }
 
@@ -179,7 +187,7 @@ impl ValueSources<'_> {
     /// Warnings about the values of `written` that `config` may have misread.
     fn doubts(&self, written: config::Config, config: &Config) -> Vec<Warning> {
         let written: Table = written.try_deserialize().unwrap_or_default();
-        let stored = Table::try_from(config).unwrap_or_default();
+        let stored = Table::try_from(config.without_secrets()).unwrap_or_default();
         let warning = |(key, reading): spelling::Remark| Warning::Doubtful {
             origin: self.of(&key).unwrap_or_default(),
             key,
@@ -201,17 +209,6 @@ impl ValueSources<'_> {
         let (path, text) = self.file.as_ref()?;
         Some(format!("{}:{}", path.display(), line_of(text, parts(key))?))
     }
-}
-
-/// Removes the values of secret options from a syntax error, which quotes its line. A reload writes the error to the
-/// log. The key in such a line can be mistyped too, so secrets are recognized by a word instead of by their full names.
-fn hide_secrets(problem: &str) -> String {
-    let is_secret = |key: &str| ["secret", "token"].iter().any(|word| key.to_ascii_lowercase().contains(word));
-    let hide = |line: &str| match line.match_indices('=').find(|(at, _)| is_secret(&line[..*at])) {
-        Some((at, _)) => format!("{}= (hidden)\n", &line[..at]),
-        None => line.to_owned(),
-    };
-    problem.split_inclusive('\n').map(hide).collect()
 }
 
 /// Splits an error of the `config` library into the key and the description.

@@ -9,7 +9,7 @@ use toml::{Table, Value};
 
 use crate::problems::Warning;
 use crate::root::Config;
-use crate::variables::PREFIX;
+use crate::variables::{PREFIX, sets_list};
 
 const RESTATE_PREFIX: &str = "RESTATE_";
 /// The variable with the path of a configuration file.
@@ -94,11 +94,12 @@ fn sets_an_option(path: Option<&Path>, environment: &[(String, String)], name: &
 fn translate((name, value): (String, String)) -> (String, String) {
     let option = name.strip_prefix(RESTATE_PREFIX).unwrap_or(&name);
     let section = if TOP_LEVEL_INVOKER_OPTIONS.contains(&option) { "WORKER__INVOKER__" } else { "" };
+    let is_list = sets_list(&format!("{section}{option}"));
     let name = format!("{PREFIX}{section}{option}");
     let value = if name == "ABIDE_LOG_FILTER" {
         // Log filters contain names of modules.
         value.replace("restate", "abide")
-    } else if let Some(list) = unquoted_list(&value) {
+    } else if is_list && let Some(list) = unquoted_list(&value) {
         list
     } else {
         value

@@ -11,6 +11,7 @@ use toml::{Table, Value};
 use crate::obsolete::OBSOLETE_KEYS;
 use crate::problems::{ConfigError, Warning};
 use crate::root::Config;
+use crate::secrets::without_value;
 
 /// Prefix of environment variables.
 pub(crate) const PREFIX: &str = "ABIDE_";
@@ -51,8 +52,7 @@ pub(crate) fn sort(
             continue;
         };
         let key = rest.to_ascii_lowercase().replace(NESTING, ".").replace('_', "-");
-        let words: Vec<&str> = rest.split('_').filter(|word| !word.is_empty()).collect();
-        let meant = option_of(&[], &words).filter(|meant| *meant != key);
+        let meant = option_named(rest).filter(|meant| *meant != key);
         let section = key.split('.').next().unwrap_or_default();
         let value = unquoted(&value).to_owned();
         let replacement = if let Some(obsolete) = OBSOLETE_KEYS.iter().find(|obsolete| obsolete.key == key) {
@@ -82,11 +82,27 @@ pub(crate) fn sort(
     Ok(variables)
 }
 
+/// Whether the variable with this name, without its prefix, sets a list.
+pub(crate) fn sets_list(name: &str) -> bool {
+    option_named(name).is_some_and(|key| shape_of(&key) == Shape::List)
+}
+
+fn shape_of(key: &str) -> Shape {
+    let path: Vec<&str> = key.split('.').collect();
+    shape::at::<Config>(&path)
+}
+
 fn fields(path: &[&str]) -> &'static [&'static str] {
     match shape::at::<Config>(path) {
         Shape::Fields(fields) => fields,
         _ => &[],
     }
+}
+
+/// The key of the option that a variable with this name, without its prefix, means.
+fn option_named(name: &str) -> Option<String> {
+    let words: Vec<&str> = name.split('_').filter(|word| !word.is_empty()).collect();
+    option_of(&[], &words)
 }
 
 /// The key of the option in the section `path` that has these words, however they are separated.
@@ -111,20 +127,12 @@ fn is_list_or_table(value: &str) -> bool {
     }
 }
 
-/// Converts the variables to a tree. Values that look like a list or a table are parsed as TOML.
-/// Other values stay text, which is converted to a number or a boolean where necessary.
+/// Converts the variables to a tree.
 pub(crate) fn nest(variables: &Variables) -> Result<Table, ConfigError> {
     let mut root = Table::new();
     for (key, Variable { name, value }) in variables {
         let invalid = |problem: String| ConfigError::Value { origin: name.clone(), problem };
-        let value = if is_list_or_table(value) {
-            let line: Table = format!("value = {value}")
-                .parse()
-                .map_err(|error| invalid(format!("invalid list or table: {error}")))?;
-            line["value"].clone()
-        } else {
-            Value::String(value.clone())
-        };
+        let value = read(key, value).map_err(invalid)?;
         let (parents, last) = key.rsplit_once('.').unwrap_or(("", key));
         let mut table = &mut root;
         for part in parents.split('.').filter(|part| !part.is_empty()) {
@@ -134,4 +142,26 @@ pub(crate) fn nest(variables: &Variables) -> Result<Table, ConfigError> {
         table.insert(last.to_owned(), value);
     }
     Ok(root)
+}
+
+/// Reads the value of a variable. It is TOML only if the option takes a list or a table. Other values stay text, which
+/// is later converted to a number or a boolean where necessary.
+fn read(key: &str, text: &str) -> Result<Value, String> {
+    let as_text = Value::from(text);
+    if !is_list_or_table(text) || accepts(key, as_text.clone()) {
+        return Ok(as_text);
+    }
+    let is_collection = shape_of(key) == Shape::List || accepts(key, Table::new().into());
+    match format!("value = {text}").parse::<Table>() {
+        Ok(line) => Ok(line["value"].clone()),
+        Err(error) if is_collection => Err(format!("invalid list or table: {}", without_value(error.message()))),
+        // The parser of the option explains what it expects.
+        Err(_) => Ok(as_text),
+    }
+}
+
+/// Whether the type of the option `key` can hold `value`.
+fn accepts(key: &str, value: Value) -> bool {
+    let wrap = |inner, name: &str| Value::Table(Table::from_iter([(name.to_owned(), inner)]));
+    key.rsplit('.').fold(value, wrap).try_into::<Config>().is_ok()
 }

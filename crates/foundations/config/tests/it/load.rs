@@ -474,9 +474,77 @@ fn two_configurations_differ_in_their_keys() {
 }
 
 #[test]
-fn a_syntax_error_does_not_quote_a_secret() {
-    for line in ["aws-secret-access-key = \"hunter2", "s = { aws-region = 'a', aws-session-token = hunter2 }"] {
-        let error = error_message(&format!("[worker.snapshots]\n{line}\n"), &[]);
-        assert!(error.contains("line 2") && error.contains("= (hidden)") && !error.contains("hunter2"), "{error}");
+fn the_type_of_an_option_decides_how_a_variable_is_read() {
+    for text in ["[k9Zq", "{k9Zq", "[k9Zq]", "[1]", "{}", "00731"] {
+        let environment = [
+            ("ABIDE_WORKER__SNAPSHOTS__AWS_SECRET_ACCESS_KEY", text),
+            ("RESTATE_WORKER__SNAPSHOTS__AWS_SESSION_TOKEN", text),
+            ("ABIDE_TRACING_HEADERS__X_TEAM", text),
+        ];
+        let (environment, _) = adopt_restate_variables(None, owned(&environment));
+        let (config, _) = Config::load(None, environment).unwrap();
+        assert_eq!(config.worker.snapshots.aws_secret_access_key.unwrap(), text);
+        assert_eq!(config.worker.snapshots.aws_session_token.unwrap(), text);
+        assert_eq!(config.tracing_headers["x-team"], text);
     }
+    let file = "default-replication = { zone = 2, node = 3 }\ntracing-headers = { a = 'b' }\n\
+        ingress.kafka-clusters = [{ name = 'k', brokers = ['b:1'] }]\nworker.invoker.no-proxy = ['[::1]:80']";
+    let variables = [
+        ("ABIDE_DEFAULT_REPLICATION", "{ zone = 2, 'node' = 3 }"),
+        ("ABIDE_TRACING_HEADERS", "{ a = 'b' }"),
+        ("ABIDE_INGRESS__KAFKA_CLUSTERS", "[{ name = 'k', brokers = ['b:1'] }]"),
+        ("ABIDE_WORKER__INVOKER__NO_PROXY", "[::1]:80"),
+    ];
+    assert_eq!(load("", &variables).unwrap(), load(file, &[]).unwrap());
+    let error = error_message("", &[("ABIDE_WORKER__CLEANUP_INTERVAL", "[1h")]);
+    assert!(error.contains("invalid duration '[1h'"), "{error}");
+}
+
+/// Digits, so that it is also read as a number.
+const SECRET: &str = "73190428";
+
+#[test]
+fn an_error_in_a_file_names_its_line_and_no_secret() {
+    let files = [
+        ("[worker.snapshots]\naws-secret-access-key = \"SECRET", "line 2"),
+        ("[worker.snapshots]\naws-secret-access-key: SECRET", "line 2"),
+        ("[worker]\nsnapshots = { aws-region = 'a', aws-session-token = xSECRET }", "line 2"),
+        ("[worker.snapshots]\naws-session-token = SECRETSECRETSECRET", "line 2"),
+        ("[worker.snapshots]\naws-session-token = ['SECRET']", "FILE:2"),
+        ("[worker.snapshots]\naws-sesion-token = 'SECRET'", "FILE:2"),
+        ("[worker.invoker]\nhttp-proxy = http://user:SECRET@proxy", "line 2"),
+        ("[worker.invoker]\nadditional-request-headers = 'authorization: SECRET'", "FILE:2"),
+        ("[tracing-headers]\nx-team = 'SECRET", "line 2"),
+        ("[[ingress.kafka-clusters]]\n'ssl.key.pem' = \"\"\"\nSECRET\\q\n\"\"\"", "line 3"),
+        ("[[ingress.kafka-clusters]]\nname = 'k'\nbrokers = []\n'sasl.password' = SECRET", "FILE:1"),
+    ];
+    for (file, place) in files {
+        let error = error_message(&file.replace("SECRET", SECRET), &[]);
+        assert!(error.contains(place) && !error.contains(SECRET), "{file}: {error}");
+    }
+}
+
+#[test]
+fn an_error_in_a_variable_names_it_and_no_secret() {
+    let variables = [
+        ("ABIDE_WORKER__SNAPSHOTS", "{ aws-secret-access-key = 'SECRET' "),
+        ("ABIDE_WORKER__SNAPSHOTS", "aws-secret-access-key=SECRET"),
+        ("ABIDE_WORKER__SNAPSHOTS__AWS_SECRET_KEY", "[SECRET"),
+        ("ABIDE_TRACING_HEADERS", "x-team=SECRET, expected SECRET"),
+        ("ABIDE_TRACING_HEADERS", "{ x-team: 'SECRET' }"),
+        ("ABIDE_TRACING_HEADERS", "{ x-team = SECRETSECRETSECRET }"),
+        ("ABIDE_INGRESS__KAFKA_CLUSTERS", "name=k,sasl.password=SECRET"),
+        ("ABIDE_INGRESS__KAFKA_CLUSTERS", "['sasl.password=SECRET']"),
+        ("ABIDE_INGRESS__KAFKA_CLUSTERS", "[{ name = 'k', brokers = [], 'sasl.password' = SECRET }]"),
+    ];
+    for (name, value) in variables {
+        let error = error_message("", &[(name, &value.replace("SECRET", SECRET))]);
+        assert!(error.starts_with(name) && !error.contains(SECRET), "{value}: {error}");
+    }
+}
+
+#[test]
+fn a_warning_quotes_no_secret() {
+    let (_, warnings) = load_with_warnings(&format!("tracing-headers.x-key-file = '${SECRET}'"), &[]).unwrap();
+    assert_eq!(warnings, [""; 0]);
 }

@@ -56,6 +56,9 @@ Variables and command-line options still override the file. A node in a terminal
 | environment variable | `ABIDE_WORKER__INVOKER__ABORT_TIMEOUT=5m`. `__` separates the levels. |
 | list or table in an environment variable | `ABIDE_METADATA_CLIENT__ADDRESSES='[\"node1:5122\", \"node2:5122\"]'`, in TOML syntax |
 
+An option that takes text gets the value of its variable as text, even if it begins with `[` or `{`. An error in the syntax or
+in a type names the line or the variable. It does not quote the text, which can contain a secret.
+
 [Input](input.md) describes values, other spellings of keys, and what happens to unknown ones.
 ";
 
