@@ -1,5 +1,6 @@
 //! The state that all parts of a metadata server share. Start at [`Core`].
 
+use std::collections::BTreeSet;
 use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -205,7 +206,8 @@ impl Core {
     /// Transfers leadership if this server is the leader, then stops.
     pub(crate) async fn shutdown(&self) {
         if let Some(raft) = self.raft() {
-            self.hand_over(&raft).await;
+            let voters = raft.server_metrics().borrow_watched().membership_config.voter_ids().collect();
+            self.hand_over(&raft, &voters).await;
         }
         self.stop().await;
     }
@@ -236,23 +238,24 @@ impl Core {
         }
     }
 
-    async fn hand_over(&self, raft: &Raft) {
+    /// Transfers the leadership to the server among `successors` that has the most log entries. Returns whether
+    /// another server leads as a result.
+    pub(super) async fn hand_over(&self, raft: &Raft, successors: &BTreeSet<u64>) -> bool {
         if !raft.is_leader() {
-            return;
+            return false;
         }
         let own = raft.server_metrics().borrow_watched().id;
         let replication = raft.data_metrics().borrow_watched().replication.clone();
-        let voters = raft.server_metrics().borrow_watched().membership_config.clone();
         let next = replication
             .unwrap_or_default()
             .into_iter()
-            .filter(|(node, _)| *node != own && voters.voter_ids().any(|voter| voter == *node))
+            .filter(|(node, _)| *node != own && successors.contains(node))
             .max_by_key(|(_, matched)| *matched);
         let Some((next, _)) = next else {
-            return;
+            return false;
         };
         if raft.trigger().transfer_leader(next).await.is_err() {
-            return;
+            return false;
         }
         let mut leader = self.leader.subscribe();
         let handed_over = leader.wait_for(|leader| leader.is_some_and(|leader| u64::from(leader.0) != own));
@@ -262,6 +265,7 @@ impl Core {
             done = in_time.is_ok(),
             "transferred leadership of the metadata plane"
         );
+        in_time.is_ok()
     }
 
     /// Returns the signs that this server's directory has gone back in time, or that its configured addresses lead to

@@ -4,6 +4,9 @@
 //!
 //! Raft uses a new set of voters as soon as it is in the log, and undoing that needs a majority of the
 //! new set. The leader therefore proposes only sets whose majority answers.
+//!
+//! Raft lets a leader continue without a vote, and stopping it would then force an election. A leader that is about to
+//! lose its vote therefore hands over first, and its successor makes the change ([`successors`]).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -96,6 +99,19 @@ pub(crate) fn next_change(nodes: &Nodes, members: &Members, voters_max: usize) -
         .map(|node| Change::RemoveLearner(*node))
 }
 
+/// Returns the servers to which the leader can hand over, if it has no vote after `change`. They vote both before and
+/// after the change. If there is no such server, the leader makes the change itself, and hands over afterwards.
+fn successors(members: &Members, change: Option<&Change>) -> BTreeSet<u64> {
+    let [voters] = members.voter_sets.as_slice() else {
+        return BTreeSet::new();
+    };
+    let staying = match change {
+        Some(Change::SetVoters(next)) => voters & next,
+        _ => voters.clone(),
+    };
+    if staying.contains(&members.leader) { BTreeSet::new() } else { &staying & &members.answering }
+}
+
 /// Whether more than half of `voters` are among `answering`.
 fn has_majority(voters: &BTreeSet<u64>, answering: &BTreeSet<u64>) -> bool {
     voters.len() / 2 < voters.intersection(answering).count() || flaw::is_planted(Flaw::VotersWithoutMajority)
@@ -106,6 +122,9 @@ pub(crate) async fn manage(core: Arc<Core>, raft: Raft) {
     let mut applied = core.shared.applied();
     let mut server = raft.server_metrics();
     let mut data = raft.data_metrics();
+    // A failed handover costs an election, which this server can win again while it has a vote. The change then goes
+    // first.
+    let mut has_handover_failed = false;
     loop {
         applied.borrow_and_update();
         let leads = core.is_leader() && has_applied_own_entry(&core, &raft);
@@ -117,10 +136,21 @@ pub(crate) async fn manage(core: Arc<Core>, raft: Raft) {
             waits_for_answers = members.learners.len() > members.caught_up.len()
                 || voters.any(|voter| !members.answering.contains(voter));
             let nodes = core.nodes();
-            if let Some(change) = next_change(&nodes, &members, core.options.voters_max) {
+            let change = next_change(&nodes, &members, core.options.voters_max);
+            let successors = successors(&members, change.as_ref());
+            let changes_first = has_handover_failed && change.is_some();
+            let outcome = if !successors.is_empty() && !changes_first {
+                has_handover_failed = !hand_over(&core, &raft, &successors).await;
+                Some(!has_handover_failed)
+            } else if let Some(change) = change {
                 tracing::info!(?change, "changing the membership of the metadata servers");
-                let is_made = make(&core, &raft, change).await;
-                drop(lock);
+                has_handover_failed = false;
+                Some(make(&core, &raft, change).await)
+            } else {
+                None
+            };
+            drop(lock);
+            if let Some(is_made) = outcome {
                 if is_made {
                     continue;
                 }
@@ -234,6 +264,16 @@ async fn confirm_majority(core: &Core, raft: &Raft, voters: &BTreeSet<u64>) -> b
     };
     let confirmed = abide_clock::timeout(core.options.election_timeout_max, confirmed);
     confirmed.await.unwrap_or(false)
+}
+
+/// Hands over to one of `successors` that still answers. Returns whether another server leads as a result.
+async fn hand_over(core: &Core, raft: &Raft, successors: &BTreeSet<u64>) -> bool {
+    let since = abide_clock::now();
+    if !confirm_majority(core, raft, successors).await {
+        return false;
+    }
+    let confirmed = successors & &answering(raft, |at| since <= at);
+    core.hand_over(raft, &confirmed).await
 }
 
 async fn make(core: &Core, raft: &Raft, change: Change) -> bool {
@@ -468,6 +508,33 @@ mod tests {
         assert_eq!(change(&[3], &[1, 2, 3, 4]), None);
         assert_eq!(change(&[], &[1, 2, 3, 4]), voters(&[1, 2, 4]));
         assert_eq!(change(&[3], &[1, 2, 4]), voters(&[1, 2, 4]));
+    }
+
+    #[test]
+    fn a_leader_hands_over_before_it_loses_its_vote_or_else_afterwards() {
+        let successors = |states: &str, voters: &[u64], down: &[u64]| {
+            let all: BTreeSet<u64> = (1..=states.len() as u64).collect();
+            let voters: BTreeSet<u64> = voters.iter().copied().collect();
+            let members = Members {
+                leader: 1,
+                learners: &all - &voters,
+                caught_up: &all - &voters,
+                answering: all.into_iter().filter(|node| !down.contains(node)).collect(),
+                voter_sets: vec![voters],
+                ..Members::default()
+            };
+            let change = next_change(&nodes(states), &members, 5);
+            Vec::from_iter(successors(&members, change.as_ref()))
+        };
+        for states in ["daaa", "maaa", "raaa", "-aaa"] {
+            assert_eq!(successors(states, &[1, 2, 3], &[]), [2, 3], "{states}");
+        }
+        assert_eq!(successors("ddaaa", &[1, 2, 3], &[]), [3], "the second server leaves too");
+        assert_eq!(successors("daaa", &[1, 2, 3], &[2]), [3]);
+        assert!(successors("adaa", &[1, 2, 3], &[]).is_empty());
+        assert!(successors("daa", &[1, 2, 3], &[2]).is_empty(), "the majority needs the leader's vote");
+        assert!(successors("da", &[1], &[]).is_empty(), "the successor needs a vote first");
+        assert_eq!(successors("da", &[2], &[]), [2]);
     }
 
     #[test]

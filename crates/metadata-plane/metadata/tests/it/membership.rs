@@ -52,7 +52,7 @@ async fn a_new_node_receives_a_snapshot_if_the_log_was_purged() {
 async fn a_removed_node_loses_its_vote_and_cannot_return() {
     let mut three = three().await;
     let leader = three.leader().await;
-    // Removing the leader is the hardest case, because it must commit the removal of its own vote.
+    // Removing the leader is the hardest case, because it must hand over in the middle of the request.
     let removed = three.joined[leader].node;
     let client = three.clients[(leader + 1) % 3].clone();
     soon("removal", client.remove_node(removed)).await.unwrap();
@@ -102,6 +102,28 @@ async fn a_draining_server_regains_its_vote_when_it_is_active() {
         let version = client.commit(Txn::new().replace(&nodes)).await.unwrap();
         client.view_at_least(version, WAIT).await.unwrap();
         until("the voters", &three.nodes, |status| status.voters.len() == voters).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn draining_leaders_hand_over_until_one_voter_is_left() {
+    let three = three().await;
+    for voters in [2, 1] {
+        let leader = three.leader().await;
+        let node = three.joined[leader].node;
+        let client = &three.clients[leader];
+        let mut nodes = (*client.view().nodes).clone();
+        nodes.nodes.get_mut(&node).unwrap().state = NodeState::Draining;
+        let version = client.commit(Txn::new().replace(&nodes)).await.unwrap();
+        for client in &three.clients {
+            client.view_at_least(version, WAIT).await.unwrap();
+        }
+        until("a leader with a vote", &three.nodes, |status| {
+            let has_vote = status.leader.is_some_and(|leader| status.voters.contains(&leader));
+            status.voters.len() == voters && !status.changing && has_vote
+        })
+        .await;
+        assert_ne!(three.leader().await, leader);
     }
 }
 
