@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_types::{ReplicationSpec, Role};
+use tokio::sync::watch;
 
 use crate::connector::{Connector, Http2};
 use crate::disk::Disk;
@@ -32,6 +33,8 @@ pub struct MetadataOptions {
     /// The random number of this node's previous directory, if that was found to be outdated. The server then joins
     /// with the node ID of that directory.
     pub former_directory: Option<u64>,
+    /// Receives the errors of the servers while the node cannot register its start.
+    pub join_errors: watch::Sender<Option<String>>,
     /// The largest difference between the clocks of two nodes at which they still count as agreeing.
     pub clock_offset_max: Duration,
     /// Interval of the leader's heartbeats.
@@ -81,6 +84,7 @@ impl Default for MetadataOptions {
             provision_defaults: ProvisionSettings::default(),
             has_joined_before: false,
             former_directory: None,
+            join_errors: watch::Sender::new(None),
             clock_offset_max: Duration::from_millis(500),
             heartbeat_interval: Duration::from_millis(100),
             election_timeout_min: Duration::from_millis(700),

@@ -50,6 +50,7 @@ pub(super) async fn join_with_retries(route: &Route, join: pb::JoinRequest) -> R
             }
             Err(CallError::NotDone(detail) | CallError::Unknown(detail)) => {
                 tracing::warn!(detail, "waiting for the cluster");
+                route.options.join_errors.send_replace(Some(detail));
                 abide_clock::sleep(jittered(route.options.retry_pause_max, 0.5..1.0)).await;
             }
         }

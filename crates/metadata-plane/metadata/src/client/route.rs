@@ -4,6 +4,7 @@
 //! other known servers. If a server names the leader, that leader is asked next. Start at [`Route::call`].
 
 use std::collections::VecDeque;
+use std::error::Error as _;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +13,7 @@ use crate::connector::Channel;
 use abide_pacing::Backoff;
 use abide_rpc::proto::metadata as pb;
 use abide_rpc::proto::metadata::metadata_client::MetadataClient;
-use abide_types::Role;
+use abide_types::{Role, error_chain};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
@@ -26,6 +27,8 @@ use crate::view::View;
 
 /// The maximum number of redirects that a request follows in one round. Two servers may name each other as the leader.
 const HINTS_MAX: u32 = 3;
+/// The maximum number of servers whose errors a failed request reports.
+const ERRORS_MAX: usize = 8;
 
 /// The known servers and the connections to them.
 pub(crate) struct Route {
@@ -123,8 +126,8 @@ struct Search {
     maybe_done: bool,
     any_response: bool,
     refused: Option<(Target, String)>,
-    /// The error of the last attempt.
-    last: String,
+    /// The last error of each server. The last one alone would often hide the cause, which another server has shown.
+    errors: VecDeque<(Target, String)>,
 }
 
 impl Search {
@@ -137,7 +140,7 @@ impl Search {
             maybe_done: false,
             any_response: false,
             refused: None,
-            last: "no known metadata server".into(),
+            errors: VecDeque::new(),
         }
     }
 
@@ -172,12 +175,25 @@ impl Search {
         Ok(())
     }
 
-    fn timed_out(self) -> CallError {
-        if self.maybe_done || !self.asked.is_empty() {
-            CallError::Unknown(self.last)
-        } else {
-            CallError::NotDone(self.last)
+    fn record(&mut self, target: &Target, error: String) {
+        self.errors.retain(|(other, _)| other != target);
+        if self.errors.len() == ERRORS_MAX {
+            self.errors.pop_front();
         }
+        self.errors.push_back((target.clone(), error));
+    }
+
+    fn timed_out(mut self) -> CallError {
+        let is_unknown = self.maybe_done || !self.asked.is_empty();
+        for silent in std::mem::take(&mut self.asked) {
+            if self.errors.iter().all(|(target, _)| *target != silent) {
+                self.record(&silent, "no response".to_owned());
+            }
+        }
+        let mut errors: Vec<String> = self.errors.iter().map(|(target, error)| format!("{target}: {error}")).collect();
+        errors.sort();
+        let detail = if errors.is_empty() { "no known metadata server".to_owned() } else { errors.join("; ") };
+        if is_unknown { CallError::Unknown(detail) } else { CallError::NotDone(detail) }
     }
 }
 
@@ -283,34 +299,34 @@ impl Route {
 
     /// Records an unsuccessful attempt in `search`. If the server has named the leader, that leader is asked next.
     fn note_failure<T>(&self, search: &mut Search, target: Target, attempt: Attempt<T>) {
-        let failed = |detail: &str| format!("{target}: {detail}");
         match attempt {
             Attempt::Done(_) => {}
             Attempt::Elsewhere(not_leader) => {
                 search.any_response = true;
                 self.forget(&target);
-                search.last = failed(&match not_leader.leader {
+                let error = match not_leader.leader {
                     0 => "the leader is unknown".into(),
-                    node => format!("the leader is N{node} at '{}'", not_leader.address),
-                });
+                    node => format!("the leader is N{node} with the `advertised-address` '{}'", not_leader.address),
+                };
+                search.record(&target, error);
                 self.follow(&not_leader, &target, search);
             }
             Attempt::NotYet(detail) => {
                 search.any_response = true;
-                search.last = failed(&detail);
+                search.record(&target, detail);
             }
             Attempt::NotSent(detail) => {
                 self.forget(&target);
-                search.last = failed(&detail);
+                search.record(&target, detail);
             }
             Attempt::Unknown(detail) => {
                 self.forget(&target);
                 search.maybe_done = true;
-                search.last = failed(&detail);
+                search.record(&target, detail);
             }
             Attempt::Refused(detail) => {
                 self.forget(&target);
-                search.last = failed(&detail);
+                search.record(&target, detail.clone());
                 search.refused = Some((target, detail));
             }
         }
@@ -386,7 +402,11 @@ impl Route {
         match abide_clock::timeout(left, asked).await {
             Ok(Ok(reply)) => Ok(reply.into_inner()),
             Ok(Err(status)) => {
-                let detail = format!("{}: {}", status.code(), status.message());
+                // If the connection has failed, only the source says why.
+                let detail = match status.source() {
+                    Some(source) => error_chain(source),
+                    None => format!("{}: {}", status.code(), status.message()),
+                };
                 match status.code() {
                     Code::FailedPrecondition | Code::InvalidArgument | Code::OutOfRange | Code::ResourceExhausted => {
                         Err(Attempt::Refused(status.message().to_owned()))
@@ -414,7 +434,8 @@ mod tests {
     use futures::future::BoxFuture;
 
     use super::*;
-    use crate::connector::Connector;
+    use crate::client::operations::Read;
+    use crate::connector::{ChannelError, Connector};
 
     /// Connects to any address.
     #[derive(Debug)]
@@ -449,6 +470,39 @@ mod tests {
         fn outcome(&self, (): ()) -> Outcome<()> {
             Outcome::Done(())
         }
+    }
+
+    /// Fails with another error for each address.
+    #[derive(Debug)]
+    struct Failing;
+
+    impl Connector for Failing {
+        fn connect(&self, address: &str) -> BoxFuture<'static, Result<Channel, String>> {
+            let alert = |_| async { Err(ChannelError::new("received fatal alert")) };
+            let connected = match address {
+                "n1:5122" => Ok(Channel::new(tower::service_fn(alert))),
+                _ => Err("connection refused".to_owned()),
+            };
+            Box::pin(async { connected })
+        }
+    }
+
+    #[tokio::test]
+    async fn a_failed_request_names_the_error_of_each_server() {
+        let options = MetadataOptions {
+            addresses: vec!["n1:5122".into(), "n2:5122".into()],
+            connector: Arc::new(Failing),
+            ..MetadataOptions::default()
+        };
+        let channels = Arc::new(Channels::new(&options));
+        let route = Route::new(options, channels, 1, None);
+        let mut search = Search::new(Vec::new());
+        for target in route.round() {
+            let attempt = route.attempt(&Read::new("nodes", &[]), &target, Duration::from_secs(60)).await;
+            route.note_failure(&mut search, target, attempt);
+        }
+        let errors = "n1:5122: received fatal alert; n2:5122: connection refused";
+        assert_eq!(search.timed_out(), CallError::Unknown(errors.to_owned()));
     }
 
     #[tokio::test]
