@@ -22,6 +22,7 @@ use crate::handler::{Handler, NO_HANDLER, Reply, Service};
 use crate::options::{FabricOptions, Identity, MayBe, Peer};
 use crate::outbox::{CallError, Return, SendError};
 use crate::peer_dialer::PeerDialer;
+use crate::proto::cluster::LinkFailure;
 use crate::shared::{Shared, tick};
 use crate::status::PeerState;
 use crate::{inbound, outbound};
@@ -151,6 +152,20 @@ impl Fabric {
     /// Subscribes to the states of the connections to all peers.
     pub fn peers(&self) -> watch::Receiver<Arc<BTreeMap<NodeId, PeerState>>> {
         self.shared.states()
+    }
+
+    /// The last error of each peer to which this node has no connection.
+    pub fn link_failures(&self) -> Vec<LinkFailure> {
+        let states = Arc::clone(&self.shared.states().borrow());
+        let failure = |(node, state): (&NodeId, &PeerState)| {
+            Some(LinkFailure {
+                node: node.0,
+                error: state.problem.as_deref()?.to_owned(),
+                answer: state.answer.into(),
+                has_inbound: self.is_accepted(*node),
+            })
+        };
+        states.iter().filter_map(failure).collect()
     }
 
     /// Identifies the current connection to `node`; `None` while there is none. When the number

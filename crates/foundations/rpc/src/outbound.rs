@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use abide_clock::{now, sleep, timeout};
 use abide_pacing::Backoff;
+use abide_tls::is_tls_error;
 use abide_types::{Generation, NodeId};
 use tokio::io::AsyncWriteExt;
 
@@ -15,6 +16,7 @@ use crate::dialer::Stream;
 use crate::frame::{Hello, Kind, PREFACE};
 use crate::inbound::{frame, read_frame};
 use crate::link::Link;
+use crate::proto::cluster::link_failure::Answer;
 use crate::shared::Shared;
 
 /// The pause between two attempts to connect to a departed peer. They only keep its reported state up to date, because
@@ -28,11 +30,11 @@ enum DialError {
     Connect { address: String, source: io::Error },
     #[error("connecting to {address} timed out after {deadline:?}")]
     TimedOut { address: String, deadline: Duration },
-    #[error("handshake: {0}")]
-    Handshake(io::Error),
+    #[error("the handshake with {address} failed: {source}")]
+    Handshake { address: String, source: io::Error },
     #[error("rejected: {0}")]
     Rejected(String),
-    #[error("{address} belongs to {actual}, not {expected}")]
+    #[error("the `advertised-address` {address} leads to {actual}, not {expected}")]
     WrongNode { address: String, expected: NodeId, actual: NodeId },
     #[error("expected generation {expected} or later, found {actual}")]
     Stale { expected: Generation, actual: Generation },
@@ -44,6 +46,20 @@ impl DialError {
     fn is_refusal(&self) -> bool {
         matches!(self, Self::Connect { source, .. }
             if source.kind() == io::ErrorKind::ConnectionRefused)
+    }
+
+    fn answer(&self) -> Answer {
+        use io::ErrorKind::{ConnectionReset, UnexpectedEof};
+        match self {
+            Self::Connect { source, .. } | Self::Handshake { source, .. } if is_tls_error(source) => Answer::TlsError,
+            // The connection was open, and ended during the TLS handshake.
+            Self::Connect { source, .. } if matches!(source.kind(), ConnectionReset | UnexpectedEof) => {
+                Answer::Declined
+            }
+            Self::Connect { .. } | Self::TimedOut { .. } => Answer::None,
+            Self::WrongNode { .. } => Answer::OtherNode,
+            Self::Handshake { .. } | Self::Rejected(_) | Self::Stale { .. } | Self::WrongCluster => Answer::Declined,
+        }
     }
 }
 
@@ -80,18 +96,32 @@ pub(crate) async fn keep_connected(shared: Arc<Shared>, link: Arc<Link>) {
 
 fn note_failure(shared: &Shared, link: &Link, error: &DialError) {
     let refused = error.is_refusal();
+    let answer = error.answer();
     let problem: Arc<str> = error.to_string().into();
     shared.update(link, |state| {
         if state.problem.as_ref() != Some(&problem) {
-            tracing::info!(node = %link.node, %problem, "cannot connect to peer");
+            match answer {
+                // Each restart of a peer causes these.
+                Answer::None | Answer::Declined => {
+                    tracing::info!(node = %link.node, %problem, "cannot connect to peer")
+                }
+                Answer::TlsError | Answer::OtherNode => {
+                    tracing::warn!(node = %link.node, %problem, "cannot connect to peer");
+                }
+            }
         }
         state.refused = refused;
+        state.answer = answer;
         state.problem = Some(problem);
     });
 }
 
 async fn dial(shared: &Shared, link: &Link) -> Result<(Box<dyn Stream>, Generation), DialError> {
     let address = &link.peer.address;
+    // A node keeps one connection from each peer, so a second one to the same address would close the first.
+    if let Some(actual) = connected_at(shared, address) {
+        return Err(DialError::WrongNode { address: address.clone(), expected: link.node, actual });
+    }
     let timed_out = |deadline| DialError::TimedOut { address: address.clone(), deadline };
     let options = &shared.options;
     let mut stream = timeout(options.connect_timeout, options.dialer.dial(address))
@@ -104,35 +134,51 @@ async fn dial(shared: &Shared, link: &Link) -> Result<(Box<dyn Stream>, Generati
     Ok((stream, generation))
 }
 
+/// The peer that has answered at `address`, while that connection is open.
+fn connected_at(shared: &Shared, address: &str) -> Option<NodeId> {
+    let links = shared.links.read();
+    links.values().find(|link| link.peer.address == address && link.outbox.is_open()).map(|link| link.node)
+}
+
 async fn send_handshake(shared: &Shared, link: &Link, stream: &mut Box<dyn Stream>) -> Result<Generation, DialError> {
+    let address = &link.peer.address;
+    let failed = |source| DialError::Handshake { address: address.clone(), source };
+    let wrong_node = |actual| DialError::WrongNode { address: address.clone(), expected: link.node, actual };
     let asked = now();
     let mut start = PREFACE.to_vec();
     start.extend_from_slice(&frame(Kind::Hello, &shared.hello().encode()));
-    stream.write_all(&start).await.map_err(DialError::Handshake)?;
-    let (kind, payload) = read_frame(stream).await.map_err(DialError::Handshake)?;
+    stream.write_all(&start).await.map_err(failed)?;
+    let (kind, payload) = read_frame(stream).await.map_err(name_early_end).map_err(failed)?;
     if kind == Kind::Error {
-        let reason = String::from_utf8_lossy(&payload).into_owned();
-        return Err(DialError::Rejected(reason));
+        let reason = String::from_utf8_lossy(&payload).replace(char::is_control, " ");
+        // A rejection consists of this text only. It means that this node has connected to itself.
+        let own = shared.identity.node;
+        let is_own = reason == format!("{own} is this node's own ID");
+        return Err(if is_own { wrong_node(own) } else { DialError::Rejected(reason) });
     }
     let hello = match Hello::decode(&payload) {
         Some(hello) if kind == Kind::Hello => hello,
-        _ => return Err(DialError::Handshake(io::ErrorKind::InvalidData.into())),
+        _ => return Err(failed(io::ErrorKind::InvalidData.into())),
     };
     if hello.fingerprint != shared.identity.fingerprint {
         return Err(DialError::WrongCluster);
     }
     if hello.node != link.node {
-        return Err(DialError::WrongNode {
-            address: link.peer.address.clone(),
-            expected: link.node,
-            actual: hello.node,
-        });
+        return Err(wrong_node(hello.node));
     }
     if hello.generation < link.known.generation() {
         return Err(DialError::Stale { expected: link.known.generation(), actual: hello.generation });
     }
     link.clock.lock().record(asked, &payload[Hello::LENGTH..]);
     Ok(hello.generation)
+}
+
+/// Replaces the texts of libraries for a closed connection, which mean nothing to an operator.
+fn name_early_end(error: io::Error) -> io::Error {
+    match error.kind() {
+        kind @ io::ErrorKind::UnexpectedEof => io::Error::new(kind, "the connection was closed without an answer"),
+        _ => error,
+    }
 }
 
 /// Serves the connection until it ends. Returns its duration.
@@ -152,6 +198,7 @@ async fn run_connection(
         state.connected = true;
         state.refused = false;
         state.problem = None;
+        state.answer = Answer::None;
     });
     tracing::info!(node = %link.node, %generation, "peer connected");
     let connection = Connection { stream, outbox: Arc::clone(&link.outbox), heard: Arc::clone(&link.known.heard) };

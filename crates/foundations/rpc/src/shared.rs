@@ -17,6 +17,7 @@ use crate::link::Link;
 use crate::node::Node;
 use crate::options::{FabricOptions, Identity, Peer};
 use crate::outbox::{Limits, Outbox};
+use crate::proto::cluster::link_failure::Answer;
 use crate::status::{PeerState, PeerStates};
 
 /// Maximum number of connected nodes that are not peers. A node that has just joined can connect before this node has
@@ -152,6 +153,7 @@ impl Shared {
                             last_heard: states.get(node).and_then(|state| state.last_heard),
                             refused: false,
                             problem: None,
+                            answer: Answer::None,
                         },
                     };
                     (*node, state)

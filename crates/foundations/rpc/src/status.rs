@@ -7,6 +7,8 @@ use std::time::{Duration, Instant};
 
 use abide_types::Generation;
 
+use crate::proto::cluster::link_failure::Answer;
+
 /// The state of the connection to a peer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerState {
@@ -22,6 +24,8 @@ pub struct PeerState {
     pub refused: bool,
     /// Why the last connection attempt failed.
     pub problem: Option<Arc<str>>,
+    /// What the last failed attempt found at the address of the peer.
+    pub answer: Answer,
 }
 
 /// The states of all peers. Replaced as a whole.

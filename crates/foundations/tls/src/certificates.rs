@@ -3,20 +3,19 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
 use parking_lot::RwLock;
+use rustls::client::WebPkiServerVerifier;
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{ServerSessionMemoryCache, WebPkiClientVerifier};
 use rustls::{CipherSuite, ClientConfig, RootCertStore, ServerConfig};
-use tokio_util::sync::CancellationToken;
 
+use crate::defect::{Defect, Holder, Verifiers};
 use crate::expiry::Lifetimes;
 
-/// The interval at which the files are compared with what was read.
-const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// Sessions that clients can resume without a complete handshake. A port accepts as many connections.
 const SESSIONS_MAX: usize = 4_096;
 
@@ -66,10 +65,20 @@ pub enum CertificateError {
     },
 }
 
-/// Certificates as they are in the files.
+/// What is wrong with the files of a node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CertificateProblem {
+    /// The file and its defect.
+    pub reason: String,
+    /// Whether the node uses the defective certificate. Otherwise it uses the former one until it restarts.
+    pub is_in_use: bool,
+}
+
+/// The last usable certificates that the files have contained.
 pub struct Certificates {
     files: CertificateFiles,
     loaded: RwLock<Loaded>,
+    problem: RwLock<Option<CertificateProblem>>,
 }
 
 #[derive(Clone)]
@@ -78,6 +87,15 @@ struct Loaded {
     lifetimes: Lifetimes,
     server: Arc<ServerConfig>,
     client: Arc<ClientConfig>,
+    chain: Vec<CertificateDer<'static>>,
+    server_verifier: Arc<WebPkiServerVerifier>,
+    client_verifier: Arc<dyn ClientCertVerifier>,
+}
+
+impl Loaded {
+    fn check(&self, holder: Holder<'_>) -> Result<(), Defect> {
+        holder.check(&self.chain, &Verifiers { of_servers: &*self.server_verifier, of_clients: &*self.client_verifier })
+    }
 }
 
 #[derive(Clone, PartialEq, Eq)]
@@ -95,45 +113,68 @@ impl Certificates {
     pub async fn load(files: CertificateFiles) -> Result<Self, CertificateError> {
         let content = read(&files).await?;
         let loaded = configure(&files, content)?;
-        Ok(Self { files, loaded: RwLock::new(loaded) })
+        Ok(Self { files, loaded: RwLock::new(loaded), problem: RwLock::new(None) })
     }
 
-    /// Reads the files again if they have changed. Returns whether they have.
+    /// Reads the files again, and records their problem. `holder` is `None` if the node has no peers.
     ///
-    /// # Errors
-    /// A file is missing or invalid. The former certificates stay in use.
-    pub async fn reload(&self) -> Result<bool, CertificateError> {
-        let content = read(&self.files).await?;
-        if content == self.loaded.read().content {
-            return Ok(false);
+    /// The certificate is checked even if the files are unchanged, because the time decides whether it is valid.
+    pub(crate) async fn reload(&self, holder: Option<Holder<'_>>) {
+        let problem = match self.read_changes().await {
+            Ok(offered) => self.choose(offered, holder),
+            Err(error) => Some(CertificateProblem { reason: error.to_string(), is_in_use: false }),
+        };
+        let before = std::mem::replace(&mut *self.problem.write(), problem.clone());
+        // Once, because the files can stay invalid for a long time.
+        if problem == before {
+            return;
         }
-        let loaded = configure(&self.files, content)?;
-        *self.loaded.write() = loaded;
-        Ok(true)
+        match problem {
+            Some(CertificateProblem { reason, is_in_use: true }) => {
+                tracing::error!(error = reason, "the certificate is invalid; new connections between nodes will fail");
+            }
+            Some(CertificateProblem { reason, is_in_use: false }) => {
+                tracing::error!(error = reason, "cannot reload the certificates; the former ones stay in use");
+            }
+            None => tracing::info!("the certificates are valid again"),
+        }
     }
 
-    /// Reloads changed files until `stop`. New connections use the new certificates.
-    pub async fn follow(&self, stop: CancellationToken) {
-        let mut problem = None;
-        loop {
-            tokio::select! {
-                () = stop.cancelled() => return,
-                () = tokio::time::sleep(CHECK_INTERVAL) => {}
-            }
-            let found = match self.reload().await {
-                Ok(true) => {
-                    tracing::info!("reloaded the certificates");
-                    None
-                }
-                Ok(false) => None,
-                Err(error) => Some(error.to_string()),
-            };
-            // Once, because the files can stay invalid for a long time.
-            if let Some(error) = found.as_ref().filter(|_| found != problem) {
-                tracing::error!(error, "cannot reload the certificates; the former ones stay in use");
-            }
-            problem = found;
+    async fn read_changes(&self) -> Result<Loaded, CertificateError> {
+        let content = read(&self.files).await?;
+        let in_use = self.loaded.read().clone();
+        if content == in_use.content { Ok(in_use) } else { configure(&self.files, content) }
+    }
+
+    /// Uses the `offered` certificate, unless it has a defect and the former one has none.
+    ///
+    /// The offered authorities apply in both cases. A defective certificate must not keep a removed authority trusted,
+    /// or keep a new one out.
+    fn choose(&self, offered: Loaded, holder: Option<Holder<'_>>) -> Option<CertificateProblem> {
+        let check = |loaded: &Loaded| holder.map_or(Ok(()), |holder| loaded.check(holder));
+        let Err(defect) = check(&offered) else {
+            self.install(offered);
+            return None;
+        };
+        let former = Content { authority: offered.content.authority.clone(), ..self.loaded.read().content.clone() };
+        let former = configure(&self.files, former).ok().filter(|former| check(former).is_ok());
+        let is_in_use = former.is_none();
+        self.install(former.unwrap_or(offered));
+        let reason = format!("other nodes reject {}: {defect}", self.files.certificate.display());
+        Some(CertificateProblem { reason, is_in_use })
+    }
+
+    fn install(&self, next: Loaded) {
+        let mut loaded = self.loaded.write();
+        if loaded.content != next.content {
+            *loaded = next;
+            tracing::info!("reloaded the certificates");
         }
+    }
+
+    /// What was wrong with the files when they were last read again.
+    pub fn problem(&self) -> Option<CertificateProblem> {
+        self.problem.read().clone()
     }
 
     /// When the certificates in use expire.
@@ -180,27 +221,38 @@ fn configure(files: &CertificateFiles, content: Content) -> Result<Loaded, Certi
     let provider = Arc::new(provider());
     let roots = Arc::new(roots);
     // Clients of the ingress have no certificate.
-    let verifier = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider))
+    let client_verifier = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider))
         .allow_unauthenticated()
         .build()
         .map_err(|error| unusable(&error))?;
     let mut server = ServerConfig::builder_with_provider(Arc::clone(&provider))
         .with_safe_default_protocol_versions()
         .map_err(|error| unusable(&error))?
-        .with_client_cert_verifier(verifier)
+        .with_client_cert_verifier(Arc::clone(&client_verifier))
         .with_single_cert(chain.clone(), key.clone_key())
         .map_err(|error| unusable(&error))?;
     // Otherwise most clients choose AES with 256 bits, which is slower.
     server.ignore_client_order = true;
     server.session_storage = ServerSessionMemoryCache::new(SESSIONS_MAX);
     server.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+    let server_verifier = WebPkiServerVerifier::builder_with_provider(roots, Arc::clone(&provider))
+        .build()
+        .map_err(|error| unusable(&error))?;
     let client = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map_err(|error| unusable(&error))?
-        .with_root_certificates(roots)
-        .with_client_auth_cert(chain, key)
+        .with_webpki_verifier(Arc::clone(&server_verifier))
+        .with_client_auth_cert(chain.clone(), key)
         .map_err(|error| unusable(&error))?;
-    Ok(Loaded { content, lifetimes, server: Arc::new(server), client: Arc::new(client) })
+    Ok(Loaded {
+        content,
+        lifetimes,
+        server: Arc::new(server),
+        client: Arc::new(client),
+        chain,
+        server_verifier,
+        client_verifier,
+    })
 }
 
 /// The algorithms, the fastest cipher for this processor first.

@@ -6,16 +6,17 @@
 
 mod certificates;
 mod channel;
+mod defect;
 mod expiry;
 mod identity;
 mod resolver;
 mod stream;
 mod tls;
 
-pub use certificates::{CertificateError, CertificateFiles, Certificates};
+pub use certificates::{CertificateError, CertificateFiles, CertificateProblem, Certificates};
 pub use channel::{connect_channel, connect_channel_as_client};
 pub use expiry::{Lifetime, Lifetimes};
 pub use identity::{PeerIdentity, Role, name_of, own_name_of};
 pub use resolver::open;
 pub use stream::Stream;
-pub use tls::{Accepted, Tls, TlsMode};
+pub use tls::{Accepted, Tls, TlsMode, is_tls_error};

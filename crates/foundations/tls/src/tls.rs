@@ -5,15 +5,19 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rustls::pki_types::ServerName;
+use rustls::pki_types::{ServerName, UnixTime};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, copy, sink};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
+use tokio_util::sync::CancellationToken;
 
 use crate::certificates::{CertificateError, Certificates};
+use crate::defect::Holder;
 use crate::identity::{Names, PeerIdentity};
 use crate::stream::{Rewound, Stream};
 
+/// The interval at which the files of the certificates are read again.
+const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum time for the first byte and for the handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The first byte of a TLS connection: the type of a handshake record (RFC 8446, section 5.1). No other
@@ -73,6 +77,21 @@ impl Tls {
     /// The certificates of this node.
     pub fn certificates(&self) -> &Certificates {
         &self.certificates
+    }
+
+    /// Reloads the certificates of the node with the name `node` until `stop`. New connections use the new ones.
+    ///
+    /// While the node `has_peers`, a certificate that they would reject does not replace one that they accept. Without
+    /// peers, only clients see the certificate, and they may trust other authorities.
+    pub async fn follow(&self, node: &str, has_peers: impl Fn() -> bool, stop: CancellationToken) {
+        loop {
+            let holder = Holder { names: &self.names, node, now: UnixTime::now() };
+            self.certificates.reload(has_peers().then_some(holder)).await;
+            tokio::select! {
+                () = stop.cancelled() => return,
+                () = sleep(RELOAD_INTERVAL) => {}
+            }
+        }
     }
 
     /// Accepts a connection, with TLS if the client wants it.
@@ -145,6 +164,11 @@ impl Certificates {
         let stream = timeout(HANDSHAKE_TIMEOUT, connecting).await??;
         Ok(Stream::Tls(Box::new(TlsStream::Client(stream))))
     }
+}
+
+/// Whether a connection failed because one of its ends rejected the other's certificate or TLS messages.
+pub fn is_tls_error(error: &io::Error) -> bool {
+    error.get_ref().is_some_and(|cause| cause.is::<rustls::Error>())
 }
 
 #[cfg(test)]

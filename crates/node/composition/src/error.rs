@@ -67,7 +67,7 @@ pub enum NodeError {
     Join(#[from] JoinError),
     /// No cluster was found in time.
     #[error(
-        "no cluster found at {addresses} within {waited:?}; run `abidectl provision` to create one, check \
+        "no cluster found at {addresses} within {waited:?}{errors}; run `abidectl provision` to create one, check \
          `metadata-client.addresses`, or raise `initialization-timeout`"
     )]
     NoCluster {
@@ -75,6 +75,8 @@ pub enum NodeError {
         waited: Duration,
         /// The addresses that it asked.
         addresses: String,
+        /// Their errors in parentheses, or nothing.
+        errors: String,
     },
     /// The node has not joined in time, and a new cluster would not solve that.
     #[error(

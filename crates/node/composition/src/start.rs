@@ -59,7 +59,7 @@ pub(crate) async fn start(
     let (tracer, exporting) = options::tracing(&config)?;
     let access = options::access(&config)?;
     let background = CancellationToken::new();
-    let tls = tls::load(&config, &background).await?;
+    let tls = tls::load(&config).await?;
     let options = options::member(&config, tls.clone(), &tracer)?;
     duplicate::refuse(&config, tls.clone()).await?;
     let listeners = Listeners::bind(&config)?;
@@ -69,6 +69,7 @@ pub(crate) async fn start(
     let state = NodeState::new(config, tls, ports, log_filter, audit, commit);
     let state = Arc::new(state);
     let storage = databases::open(&state, Arc::clone(&snapshots), &fatal).await?;
+    tls::follow(&state, &background);
     let running = Running {
         state: Arc::clone(&state),
         clients: CancellationToken::new(),

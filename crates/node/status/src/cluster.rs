@@ -53,8 +53,13 @@ pub fn describe(state: &NodeState, member: &Member, statuses: NodeStatuses) -> C
     let health = member.controller.health().borrow().clone();
     let document = view.cluster.clone().unwrap_or_default();
     let mut cluster = outline(&document, &view.nodes, &view.partition_table, &health, statuses);
+    let link_failures = member.fabric.link_failures();
     for node in &mut cluster.nodes {
         node.failure = state.failures.of(NodeId(node.node));
+        let link_failure = link_failures.iter().find(|failure| failure.node == node.node);
+        if let Some(failure) = link_failure.filter(|_| node.status.is_none()) {
+            node.unreachable = format!("{}: {}", node.unreachable, failure.error);
+        }
     }
     let local_leader = state.server.get().and_then(|server| *server.leader().borrow());
     let now = Timestamp::from_system(abide_clock::time_of_day());

@@ -1,8 +1,8 @@
-//! The certificates and tokens that will expire, for the status and the metrics.
+//! The certificates and tokens that are invalid or will expire, for the status and the metrics.
 
 use abide_access::Tokens;
 use abide_metadata::{View, keys};
-use abide_rpc::proto::cluster::Credential;
+use abide_rpc::proto::cluster::{CertificateProblem, Credential};
 use abide_tls::Lifetime;
 use abide_types::Timestamp;
 
@@ -14,6 +14,12 @@ pub(crate) fn of_node(state: &NodeState) -> Vec<Credential> {
     let named =
         lifetimes.flat_map(|lifetimes| [("certificate", lifetimes.certificate), ("authority", lifetimes.authority)]);
     named.filter_map(|(name, lifetime)| Some(credential(name, lifetime?))).collect()
+}
+
+/// What is wrong with the files of this node's certificate.
+pub(crate) fn problem_of_node(state: &NodeState) -> Option<CertificateProblem> {
+    let problem = state.tls.as_ref()?.certificates().problem()?;
+    Some(CertificateProblem { reason: problem.reason, is_in_use: problem.is_in_use })
 }
 
 /// The tokens that are still valid, but not for ever.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use abide_config::Config;
-use abide_metadata::{MetadataOptions, NodeDescription, ProvisionSettings};
+use abide_metadata::{MetadataOptions, MetadataServer, NodeDescription, ProvisionSettings};
 
 use crate::ports::Port;
 use crate::state::NodeState;
@@ -27,6 +27,7 @@ pub fn metadata_options(state: &NodeState) -> MetadataOptions {
         request_timeout: client.request_timeout,
         connect_timeout: client.connect_timeout,
         memory_bytes: config.metadata_server_memory().as_usize(),
+        join_errors: state.join_errors.clone(),
         clock_offset_max: config.networking.max_clock_offset,
         ..MetadataOptions::default()
     }
@@ -52,6 +53,21 @@ pub fn description(state: &NodeState) -> NodeDescription {
         admin_address: advertised(Port::Admin),
         roles: config.roles.clone(),
         location: config.location.clone(),
+    }
+}
+
+/// Whether the cluster has other members. A node that knows no members yet goes by its configured addresses.
+pub fn has_peers(state: &NodeState) -> bool {
+    let nodes = match state.member.get() {
+        Some(member) => Some(Arc::clone(&member.metadata.view().nodes)),
+        None => state.server.get().map(MetadataServer::nodes),
+    };
+    match nodes.map_or(0, |nodes| nodes.members().count()) {
+        0 => {
+            let own = description(state).address;
+            state.config.metadata_client.hosts_and_ports().iter().any(|address| *address != own)
+        }
+        members => members > 1,
     }
 }
 

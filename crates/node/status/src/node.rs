@@ -40,6 +40,8 @@ pub fn describe(state: &NodeState) -> NodeStatus {
         clock: agreement::fault().map(clock),
         outages: member.map(outages).unwrap_or_default(),
         credentials: crate::credentials::of_node(state),
+        certificate_problem: crate::credentials::problem_of_node(state),
+        link_failures: member.map(|member| member.fabric.link_failures()).unwrap_or_default(),
         duplicate: incarnation.and_then(|own| state.duplicates.of(own.node)),
         files: Some(file_status(state)),
         dial_in_address: dial_in.map(|bound| bound.advertised.clone()).unwrap_or_default(),

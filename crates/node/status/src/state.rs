@@ -20,6 +20,7 @@ use abide_processor::PartitionManager;
 use abide_rpc::Fabric;
 use abide_tls::Tls;
 use abide_types::{NodeId, NodeIncarnation};
+use tokio::sync::watch;
 use tonic::Status;
 
 use crate::failures::Failures;
@@ -72,6 +73,8 @@ pub enum JoinBlocker {
     Outdated,
     /// The node runs no metadata server and found no other one.
     Server,
+    /// TLS is required, and other nodes reject its certificate.
+    Certificate,
     /// It has a new volume, and this node of the cluster has its name.
     FormerSelf(NodeId),
 }
@@ -90,9 +93,10 @@ impl std::fmt::Display for JoinBlocker {
             }
             Self::Outdated => {
                 "the data directory is older than the state that another node has seen; \
-                 waiting for a majority without it"
+                 waiting for a majority without it; if all disks are copies, run `abidectl recover`"
             }
             Self::Server => "waiting for a metadata server at the metadata addresses",
+            Self::Certificate => "waiting for a valid certificate; the node reads its files again without a restart",
             Self::FormerSelf(node) => {
                 return write!(
                     f,
@@ -105,16 +109,33 @@ impl std::fmt::Display for JoinBlocker {
     }
 }
 
-impl From<JoinBlocker> for Status {
+/// What a node that has not joined waits for, and the errors that it has seen.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct NotJoined {
+    blocker: JoinBlocker,
+    errors: Option<String>,
+}
+
+impl std::fmt::Display for NotJoined {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match &self.errors {
+            Some(errors) => write!(f, "{} ({errors})", self.blocker),
+            None => self.blocker.fmt(f),
+        }
+    }
+}
+
+impl From<NotJoined> for Status {
     /// `unavailable` resolves itself; `failed_precondition` needs an operator.
-    fn from(blocker: JoinBlocker) -> Self {
-        match blocker {
-            JoinBlocker::Cluster => Self::failed_precondition(blocker.to_string()),
+    fn from(not_joined: NotJoined) -> Self {
+        match not_joined.blocker {
+            JoinBlocker::Cluster => Self::failed_precondition(not_joined.to_string()),
             JoinBlocker::OwnCluster
             | JoinBlocker::Majority
             | JoinBlocker::Outdated
             | JoinBlocker::Server
-            | JoinBlocker::FormerSelf(_) => Self::unavailable(blocker.to_string()),
+            | JoinBlocker::Certificate
+            | JoinBlocker::FormerSelf(_) => Self::unavailable(not_joined.to_string()),
         }
     }
 }
@@ -137,6 +158,8 @@ pub struct NodeState {
     pub member: OnceLock<Member>,
     /// Set if this pod has lost its volume.
     pub former_self: OnceLock<NodeId>,
+    /// The last errors of the metadata servers at which it has tried to join.
+    pub join_errors: watch::Sender<Option<String>>,
     /// The commit from which the program was built.
     pub commit: &'static str,
     /// Changes what the node logs.
@@ -212,6 +235,7 @@ impl NodeState {
             server: OnceLock::new(),
             member: OnceLock::new(),
             former_self: OnceLock::new(),
+            join_errors: watch::Sender::new(None),
             commit,
             log_filter,
             audit,
@@ -238,14 +262,29 @@ impl NodeState {
     }
 
     /// The parts of the joined node, or why it has not joined.
-    pub fn joined(&self) -> Result<&Member, JoinBlocker> {
-        self.member.get().ok_or_else(|| self.join_blocker())
+    pub fn joined(&self) -> Result<&Member, NotJoined> {
+        self.member.get().ok_or_else(|| NotJoined { blocker: self.join_blocker(), errors: self.errors_of_join() })
+    }
+
+    /// The errors that keep the node from joining, as far as it has seen any. Meaningless once it has joined.
+    pub fn errors_of_join(&self) -> Option<String> {
+        // A defect of its own certificate explains the errors of all servers.
+        self.certificate_defect().or_else(|| self.join_errors.borrow().clone())
+    }
+
+    /// Why other nodes reject the certificate in use, if the node cannot connect to them without TLS.
+    fn certificate_defect(&self) -> Option<String> {
+        let tls = self.tls.as_ref().filter(|tls| tls.is_required())?;
+        tls.certificates().problem().filter(|problem| problem.is_in_use).map(|problem| problem.reason)
     }
 
     /// Why the node has not joined. Meaningless once it has.
     pub fn join_blocker(&self) -> JoinBlocker {
         if let Some(node) = self.former_self.get() {
             return JoinBlocker::FormerSelf(*node);
+        }
+        if self.certificate_defect().is_some() {
+            return JoinBlocker::Certificate;
         }
         let server = self.server.get();
         if server.is_some_and(|server| server.conflicts().outdated_by.is_some()) {

@@ -77,7 +77,7 @@ async fn status_reports_problems_and_probes_distinguish_live_from_ready() {
     let degraded = cluster.tool(0, "status --json").await;
     assert!(degraded.code == Some(1) && degraded.stdout.contains("node-dead"), "{degraded:?}");
     let message = problem["message"].as_str().unwrap();
-    assert!(message.ends_with("(node3) is dead"), "{message}");
+    assert!(message.contains("(node3) is dead: "), "{message}");
     let found = observe::shown(&cluster, "/api/v1/cluster/stats", |stats| {
         stats["status"] == "degraded" && stats["partitions_active"] == stats["partitions_total"]
     })

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use abide_test_cluster::drill::{self, Ledger, wait_until_known};
-use abide_test_cluster::observe::until;
+use abide_test_cluster::observe::{self, eventually, require, until};
 use abide_test_cluster::{Api, Certificates, Clients, Cluster, CommandLine, Load, Options, ToolOutput};
 use http::Method;
 
@@ -67,6 +67,15 @@ impl Secured {
         let certificates = ["--certificates", self.certificates.folder()];
         let with_tls = [certificates.to_vec(), arguments.words()].concat();
         if self.has_tls { self.cluster.tool(node, &with_tls).await } else { self.cluster.tool(node, arguments).await }
+    }
+
+    /// Waits until the status at a node contains `text`, and returns it.
+    async fn status_shows(&self, node: usize, text: &str) -> String {
+        eventually(text, async || {
+            let status = self.tool(node, "status").await;
+            require(status.stdout.contains(text), &status).map(|()| status.stdout)
+        })
+        .await
     }
 
     /// Changes the modes of a node from its next start.
@@ -195,6 +204,31 @@ async fn certificates_and_tokens_are_renewed_while_clients_use_them() {
     users.wait_for_progress("with new certificates").await;
     replace_token(&mut secured, &users, &new).await;
     users.stop_and_audit().await;
+    secured.cluster.assert_running();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_certificate_of_another_authority_is_named_before_and_after_a_restart() {
+    const DEFECT: &str = "node3.pem: no authority in `tls.authority-file` has signed it";
+    let mut secured = Secured::start(PROTECTED).await;
+    let other = secured.certificates.create_next(&secured.cluster).await;
+    let files = ["node3.key", "node3.pem"].map(|file| Path::new(secured.certificates.folder()).join(file));
+    let valid = files.map(|file| (fs::read(&file).unwrap(), file));
+    secured.certificates.replace("node3", &other);
+    // The node answers `abidectl`, so it still uses the former certificate.
+    secured.status_shows(2, DEFECT).await;
+    observe::logged(&secured.cluster, 2, DEFECT).await;
+
+    secured.cluster.kill(2);
+    secured.cluster.start_node(2);
+    observe::logged(&secured.cluster, 2, "the certificate is invalid").await;
+    let page = secured.status_shows(0, "invalid peer certificate").await;
+    assert!(!page.contains("remove"), "{page}");
+
+    for (content, file) in valid {
+        fs::write(file, content).unwrap();
+    }
+    secured.status_shows(2, "is healthy").await;
     secured.cluster.assert_running();
 }
 

@@ -309,7 +309,7 @@ async fn other_clusters_and_unexpected_nodes_are_rejected() {
     let three = Node::start(3, 1).await;
     one.meet(&[(2, 1, &three.address)]);
     let state = one.until(2, |state| state.problem.is_some()).await;
-    assert!(state.problem.unwrap().ends_with("belongs to N3, not N2"));
+    assert!(state.problem.unwrap().ends_with("leads to N3, not N2"));
 }
 
 #[tokio::test]

@@ -4,3 +4,4 @@
 
 mod departed;
 mod fabric;
+mod link_failures;

@@ -1,5 +1,7 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod renewal;
+
 use std::path::Path;
 
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
@@ -123,7 +125,8 @@ async fn nodes_and_operators_are_recognized_by_their_certificates() {
     }
     let stranger = Authority::new();
     let stranger = stranger.tls(TlsMode::Required, Role::Node, "prod").await;
-    assert!(exchange(&stranger, &node).await.is_err());
+    assert!(is_tls_error(&exchange(&stranger, &node).await.unwrap_err()));
+    assert!(!is_tls_error(&io::ErrorKind::ConnectionRefused.into()));
 }
 
 /// Sends bytes without TLS. Returns what the server answers if it rejects them.
@@ -164,18 +167,21 @@ async fn changed_certificates_are_reloaded_and_invalid_ones_are_not() {
     let client = Tls::new(TlsMode::Required, "prod", Arc::clone(&certificates)).unwrap();
     let node = authority.tls(TlsMode::Required, Role::Node, "prod").await;
     assert_eq!(exchange(&client, &node).await.unwrap(), Some(Role::Operator));
-    assert!(!certificates.reload().await.unwrap());
+    certificates.reload(None).await;
+    assert_eq!(certificates.problem(), None);
 
     authority.issue(path, vec![name_of(Role::Node, "prod")]);
-    assert!(certificates.reload().await.unwrap());
+    certificates.reload(None).await;
     assert_eq!(exchange(&client, &node).await.unwrap(), Some(Role::Node));
 
     // Half of a renewal: the key does not match the certificate.
     let other = KeyPair::generate().unwrap().serialize_pem();
     std::fs::write(path.join("key.pem"), other).unwrap();
-    assert!(certificates.reload().await.is_err());
+    certificates.reload(None).await;
+    assert!(!certificates.problem().unwrap().is_in_use);
     std::fs::write(path.join("key.pem"), "?").unwrap();
-    let error = certificates.reload().await.unwrap_err().to_string();
+    certificates.reload(None).await;
+    let error = certificates.problem().unwrap().reason;
     assert!(error.ends_with("key.pem contains no private key in PEM format"), "{error}");
     assert_eq!(exchange(&client, &node).await.unwrap(), Some(Role::Node));
 }

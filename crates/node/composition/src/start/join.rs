@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use abide_metadata::{JoinError, Joined, Metadata};
 use abide_node_operations::kubernetes::{StatefulSet, replacing};
-use abide_node_status::state::NodeState;
+use abide_node_status::state::{JoinBlocker, NodeState};
 use futures::FutureExt as _;
 
 use crate::error::NodeError;
@@ -53,6 +53,7 @@ async fn register(state: &NodeState) -> Result<(Metadata, Joined), NodeError> {
         tracing::info!(
             addresses = ?config.metadata_client.addresses,
             reason = %state.join_blocker(),
+            errors = state.errors_of_join(),
             "not a member of a cluster yet"
         );
         pending::<()>().await;
@@ -70,13 +71,15 @@ fn timed_out(state: &NodeState) -> NodeError {
     let config = &state.config;
     let waited = state.config.initialization_timeout;
     let obstacle = state.server.get().and_then(|server| server.provisioning_obstacle());
+    let errors = state.errors_of_join().map(|errors| format!(" ({errors})")).unwrap_or_default();
     let reason = match obstacle {
+        _ if state.join_blocker() == JoinBlocker::Certificate => format!("the certificate is invalid{errors}"),
         Some(obstacle) => obstacle,
         None if !data_dir::is_claimed(&config.node_dir()) => {
             let addresses = config.metadata_client.addresses.join(", ");
-            return NodeError::NoCluster { waited, addresses };
+            return NodeError::NoCluster { waited, addresses, errors };
         }
-        None => "no majority of the cluster that owns the data directory has answered".to_owned(),
+        None => format!("no majority of the cluster that owns the data directory has answered{errors}"),
     };
     NodeError::NotJoined { waited, reason }
 }

@@ -4,8 +4,8 @@ use abide_rpc::proto::cluster::{ClusterStatus, Problem};
 
 use super::report::Report;
 use super::{
-    backups, credentials, disks, documents, expiry, exposure, locations, log_copies, metadata, moves, nodes, outages,
-    partitions, replicas, snapshots, spread, surroundings,
+    backups, credentials, disks, documents, expiry, exposure, links, locations, log_copies, metadata, moves, nodes,
+    outages, partitions, replicas, snapshots, spread, surroundings,
 };
 use crate::survival::{Layout, Survival};
 
@@ -18,6 +18,8 @@ pub(crate) fn problems(cluster: &ClusterStatus, layout: &Layout, survival: &Surv
     log_copies::check_commits(cluster, &mut report);
     replicas::check(cluster, survival, &mut report);
     log_copies::check(cluster, &mut report);
+    credentials::check_defects(cluster, &mut report);
+    links::check(cluster, &mut report);
     surroundings::check(cluster, &mut report);
     nodes::check(cluster, survival, &mut report);
     locations::check(cluster, layout, survival, &mut report);

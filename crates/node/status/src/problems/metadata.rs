@@ -1,9 +1,13 @@
 //! Checks the quorum and the leader of the metadata servers, and that they have one history.
 
 use abide_rpc::proto::cluster::ClusterStatus;
+use abide_types::{NodeId, Role};
 
-use super::report::{Report, Severity, name_of, node_name, node_subject};
+use super::links::Missing;
+use super::report::{Report, Severity, has_role, name_of, node_name, node_subject};
 use crate::survival::{Layout, Quorum, Survival};
+
+const RECOVER: &str = "if their disks are lost for good, run `abidectl recover`";
 
 pub(super) fn check(cluster: &ClusterStatus, layout: &Layout, survival: &Survival, report: &mut Report) {
     let missing = |set: &Quorum| {
@@ -20,25 +24,34 @@ pub(super) fn check(cluster: &ClusterStatus, layout: &Layout, survival: &Surviva
     let majority = weakest.needed;
     let reachable = total - missing.len();
     let names = missing.join(", ");
+    let voters = Missing::among(cluster, |node| weakest.nodes.contains(&NodeId(node.node)));
+    // A voter can also be missing because it runs without its role, or because this node does not know it yet.
+    let start = |stopped: &str| format!("start {} again", if voters.answering().is_empty() { &names } else { stopped });
     if total > 0 && !survival.metadata.serves {
-        report.add(
-            Severity::Critical,
-            "metadata-quorum-lost",
-            missing,
-            format!(
-                "{reachable} of {total} voting metadata servers are reachable, but {majority} are required: \
+        report
+            .add(
+                Severity::Critical,
+                "metadata-quorum-lost",
+                missing,
+                format!(
+                    "{reachable} of {total} voting metadata servers are reachable, but {majority} are required: \
                  metadata cannot change and leaders cannot fail over"
-            ),
-            format!("start {names} again; if their disks are lost for good, run `abidectl recover`"),
-        );
+                ),
+                format!("{}; {RECOVER}", voters.advice(start)),
+            )
+            .with("answering", &voters.answering());
     } else if cluster.metadata_leader == 0 && total == 0 {
-        report.add(
-            Severity::Critical,
-            "metadata-without-leader",
-            vec!["metadata".to_owned()],
-            "no metadata server has reported its state".to_owned(),
-            "start the nodes with the role metadata-server; if their disks are lost for good, run `abidectl recover`",
-        );
+        let servers = Missing::among(cluster, |node| has_role(node, Role::MetadataServer));
+        let advice = servers.advice(|_| "start the nodes with the role metadata-server".to_owned());
+        report
+            .add(
+                Severity::Critical,
+                "metadata-without-leader",
+                vec!["metadata".to_owned()],
+                "no metadata server has reported its state".to_owned(),
+                format!("{advice}; {RECOVER}"),
+            )
+            .with("answering", &servers.answering());
     } else if cluster.metadata_leader == 0 {
         report.add(
             Severity::Critical,
@@ -49,16 +62,18 @@ pub(super) fn check(cluster: &ClusterStatus, layout: &Layout, survival: &Surviva
              check the logs of the nodes with the role metadata-server and the network between them",
         );
     } else if !missing.is_empty() && survival.metadata.tolerance.nodes == 0 {
-        report.add(
-            Severity::Warning,
-            "metadata-at-risk",
-            missing,
-            format!(
-                "{reachable} of {total} voting metadata servers are reachable: after one more failure, \
+        report
+            .add(
+                Severity::Warning,
+                "metadata-at-risk",
+                missing,
+                format!(
+                    "{reachable} of {total} voting metadata servers are reachable: after one more failure, \
                  metadata cannot change and leaders cannot fail over"
-            ),
-            format!("start {names} again, or remove it so that another node gets its vote"),
-        );
+                ),
+                voters.advice(|stopped| format!("{}, or remove it so that another node gets its vote", start(stopped))),
+            )
+            .with("answering", &voters.answering());
     }
 }
 

@@ -10,6 +10,7 @@ mod documents;
 mod expiry;
 mod exposure;
 pub(crate) mod find;
+mod links;
 mod locations;
 mod log_copies;
 mod metadata;

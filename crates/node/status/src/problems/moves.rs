@@ -4,6 +4,7 @@ use abide_rpc::ReplicaState;
 use abide_rpc::proto::cluster::{ClusterStatus, NodeEntry, PartitionEntry, ReplicaStatus};
 use abide_types::PartitionId;
 
+use super::links::Missing;
 use super::report::{
     Report, Severity, can_hold_replicas, duration, is_reachable, list_partitions, node_name, node_subject, replica,
 };
@@ -52,13 +53,15 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
              `abidectl partitions placement show` lists frozen partitions",
         )
     };
-    report.add_partitions(
+    let missing = Missing::among(cluster, can_hold_replicas);
+    let problem = report.add_partitions(
         Severity::Notice,
         "drain-blocked",
         &stranded,
         |partitions| format!("{cause}: {partitions}"),
-        advice,
+        &missing.advice(|_| advice.to_owned()),
     );
+    missing.note(problem);
 }
 
 /// Whether a partition that moves has enough replicas without those that are still copying.

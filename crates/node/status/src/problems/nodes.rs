@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use abide_rpc::proto::cluster::{ClusterStatus, NodeEntry, NodeStatus};
 use abide_types::{PartitionId, Role};
 
+use super::links::{self, Obstacle};
 use super::report::{Report, Severity, duration, has_role, is_reachable, node_name, node_subject, time};
 use crate::survival::Survival;
 
@@ -19,7 +20,7 @@ pub(super) fn check(cluster: &ClusterStatus, survival: &Survival, report: &mut R
         cluster.partitions.iter().filter_map(|entry| survival.partitions.get(&PartitionId(entry.partition as u16)));
     let allows_removal = survival.metadata.serves && placed.all(|partition| partition.has_all_records);
     for node in &cluster.nodes {
-        check_reachability(node, allows_removal, report);
+        check_reachability(cluster, node, allows_removal, report);
         let status = node.status.as_ref().filter(|_| node.liveness != "dead");
         // Nodes that are not ready because of a partition are covered by the partition's problem.
         if let Some(status) = status
@@ -47,30 +48,33 @@ pub(super) fn check(cluster: &ClusterStatus, survival: &Survival, report: &mut R
     }
 }
 
-fn check_reachability(node: &NodeEntry, allows_removal: bool, report: &mut Report) {
-    if node.liveness == "dead" {
-        let message = match &node.failure {
-            Some(failure) => format!("{} is dead: {}", node_name(node), failure.reason),
-            None => format!("{} is dead", node_name(node)),
-        };
-        report
-            .add(
-                Severity::Warning,
-                "node-dead",
-                vec![node_subject(node.node)],
-                message,
-                restart_or_remove(node, allows_removal),
-            )
-            .with("cause", node.failure.as_ref().map_or("", |failure| &failure.reason));
-    } else if node.status.is_none() {
-        report.add(
-            Severity::Warning,
-            "node-unreachable",
-            vec![node_subject(node.node)],
-            format!("{} does not answer: {}", node_name(node), node.unreachable),
-            "check that the process is running and that the nodes can connect to each other's node ports",
-        );
+fn check_reachability(cluster: &ClusterStatus, node: &NodeEntry, allows_removal: bool, report: &mut Report) {
+    if is_reachable(node) {
+        return;
     }
+    let is_dead = node.liveness == "dead";
+    let link = links::failure(cluster, cluster.node, node.node);
+    let obstacle = link.and_then(Obstacle::of);
+    // The failure that has stopped a node says more than its closed port.
+    let failure = node.failure.as_ref().filter(|_| is_dead && obstacle.is_none());
+    let cause = match (failure, link) {
+        (Some(failure), _) => &failure.reason,
+        (None, Some(link)) => &link.error,
+        (None, None) => &node.unreachable,
+    };
+    let state = if is_dead && obstacle.is_none() { "is dead" } else { "does not answer" };
+    let separator = if cause.is_empty() { "" } else { ": " };
+    let message = format!("{} {state}{separator}{cause}", node_name(node));
+    let advice = if is_dead || obstacle.is_some() {
+        bring_back(cluster, node, allows_removal)
+    } else {
+        "check that the process is running and that the nodes can connect to each other's node ports".to_owned()
+    };
+    let code = if is_dead { "node-dead" } else { "node-unreachable" };
+    report
+        .add(Severity::Warning, code, vec![node_subject(node.node)], message, advice)
+        .with("cause", cause)
+        .with("obstacle", obstacle.map_or("", Obstacle::name));
 }
 
 /// Reports that clients have no ingress, or lose their last one before anything else stops.
@@ -112,9 +116,17 @@ fn check_roles(cluster: &ClusterStatus, node: &NodeEntry, report: &mut Report) {
     }
 }
 
-/// The advice for a node that does not answer. It names a removal only if that would be accepted.
-fn restart_or_remove(node: &NodeEntry, allows_removal: bool) -> String {
-    if node.liveness == "dead" && allows_removal {
+/// The advice for a node that does not answer. It names a removal only if that would be accepted, and if no process
+/// answers.
+fn bring_back(cluster: &ClusterStatus, node: &NodeEntry, allows_removal: bool) -> String {
+    let link = links::failure(cluster, cluster.node, node.node);
+    let obstacle = link.and_then(Obstacle::of);
+    let runs = link.is_some_and(|link| link.has_inbound);
+    if let Some(obstacle) = obstacle {
+        // A new machine can have the address of a lost one.
+        let if_lost = if runs { "" } else { "; if its disk is lost, see docs/operate/recovery.md" };
+        format!("{}{if_lost}", obstacle.advice(node.node))
+    } else if node.liveness == "dead" && allows_removal {
         format!("start it again, or run `abidectl nodes remove N{} --force` if it is lost for good", node.node)
     } else if node.liveness == "dead" {
         "start it again; if its disk is lost, `abidectl recover --dry-run` shows what remains".to_owned()
@@ -159,7 +171,7 @@ fn report_drain(
         }
         Some(0) => (format!("{name} is drained"), wait_and_remove(cluster, id, status)),
         Some(left) => (format!("{name} is draining: {left} replicas left"), "wait until no replica is left".to_owned()),
-        None => (format!("{name} is draining but does not answer"), restart_or_remove(node, allows_removal)),
+        None => (format!("{name} is draining but does not answer"), bring_back(cluster, node, allows_removal)),
     };
     report.add(Severity::Notice, "node-draining", vec![node_subject(id)], message, advice);
 }

@@ -8,6 +8,7 @@ use abide_rpc::ReplicaState;
 use abide_rpc::proto::cluster::ClusterStatus;
 use abide_types::{NodeId, PartitionId, Role};
 
+use super::links::Missing;
 use super::report::{
     Report, Severity, can_hold_replicas, is_reachable, list_partitions, name_of, node_name, node_subject, replica,
     subjects,
@@ -76,6 +77,8 @@ impl Stopped<'_> {
         }
         let remedy = if awaited.is_empty() {
             "start a further node with the roles worker and log-server"
+        } else if !self.missing(&awaited).answering().is_empty() {
+            "the other replicas have all records, so the partitions continue as soon as these nodes are back"
         } else {
             "the other replicas have all records, so you can remove these nodes if they are lost for good"
         };
@@ -114,9 +117,10 @@ impl Stopped<'_> {
         if !awaited.is_empty() {
             message += &format!("; waiting for {names}");
         }
+        let missing = self.missing(awaited);
         let mut advice = Vec::new();
         if awaited.iter().any(|node| !self.layout.answers(*node)) {
-            advice.push("start the dead nodes again".to_owned());
+            advice.push(missing.advice(|_| "start the dead nodes again".to_owned()));
         }
         if awaited.iter().any(|node| self.layout.answers(*node)) {
             advice.push("restart the nodes that lack a role with the roles worker and log-server".to_owned());
@@ -125,7 +129,12 @@ impl Stopped<'_> {
         report
             .add(Severity::Critical, code, subjects(self.partitions), message, advice.join("; "))
             .partitions(self.partitions)
-            .with("nodes", &names);
+            .with("nodes", &names)
+            .with("answering", &missing.answering());
+    }
+
+    fn missing(&self, awaited: &BTreeSet<NodeId>) -> Missing {
+        Missing::among(self.cluster, |node| awaited.contains(&NodeId(node.node)))
     }
 
     fn awaited(&self) -> BTreeSet<NodeId> {

@@ -1,9 +1,12 @@
 //! Checks that each partition has a quorum, a leader and enough complete copies.
 
+use std::collections::BTreeSet;
+
 use abide_rpc::proto::cluster::{ClusterStatus, PartitionEntry};
 use abide_rpc::{ReplicaRole, ReplicaState};
 use abide_types::{NodeId, PartitionId, Role};
 
+use super::links::Missing;
 use super::moves::is_handover;
 use super::outages::{self, Lack, Stopped};
 use super::report::{Report, Severity, can_hold_replicas, has_role, reachable_leader, replica};
@@ -48,8 +51,8 @@ pub(super) fn check(cluster: &ClusterStatus, layout: &Layout, survival: &Surviva
     let partitions = Partitions::group(cluster, layout, survival, target.possible);
     Stopped { cluster, layout, partitions: &partitions.without_quorum }.report_lack_of_quorum(survival, report);
     Stopped { cluster, layout, partitions: &partitions.without_store }.report_lack_of_store(report);
-    partitions.report_unavailable(report);
-    partitions.report_redundancy(report, target.possible);
+    partitions.report_unavailable(cluster, report);
+    partitions.report_redundancy(cluster, report, target.possible);
     let write_quorum = match cluster.write_quorum {
         0 => target.configured as u32 / 2 + 1,
         configured => configured,
@@ -116,7 +119,7 @@ impl Partitions {
         groups
     }
 
-    fn report_unavailable(&self, report: &mut Report) {
+    fn report_unavailable(&self, cluster: &ClusterStatus, report: &mut Report) {
         report.add_partitions(
             Severity::Critical,
             "partitions-without-leader",
@@ -125,13 +128,15 @@ impl Partitions {
             "wait a second for the failover; if the problem persists, check the metadata servers and the logs of the \
              nodes that hold replicas; `abidectl recover --dry-run` shows whether data is lost",
         );
-        report.add_partitions(
+        let missing = Missing::among(cluster, can_hold_replicas);
+        let problem = report.add_partitions(
             Severity::Critical,
             "partitions-not-placed",
             &self.unplaced,
             |partitions| format!("not placed on any node yet: {partitions}"),
-            "start a node with the roles worker and log-server",
+            &missing.advice(|_| "start a node with the roles worker and log-server".to_owned()),
         );
+        missing.note(problem);
         report.add_partitions(
             Severity::Warning,
             "partitions-taking-over",
@@ -141,22 +146,28 @@ impl Partitions {
         );
     }
 
-    fn report_redundancy(&self, report: &mut Report, target: usize) {
-        report.add_partitions(
+    fn report_redundancy(&self, cluster: &ClusterStatus, report: &mut Report, target: usize) {
+        let missing = missing_replicas(cluster, &self.at_risk);
+        let advice = "start the dead nodes again, or remove them so that their replicas move to other nodes";
+        let problem = report.add_partitions(
             Severity::Warning,
             "partitions-at-risk",
             &self.at_risk,
             |partitions| format!("no spare replica, one more failure stops writes: {partitions}"),
-            "start the dead nodes again, or remove them so that their replicas move to other nodes",
+            &missing.advice(|_| advice.to_owned()),
         );
-        report.add_partitions(
+        missing.note(problem);
+        let missing = Missing::among(cluster, |node| has_role(node, Role::LogServer));
+        let advice = "start the dead nodes, if there are any; the cluster adds replicas on its own where nodes are \
+                      available, unless `abidectl partitions placement show` lists a partition as frozen";
+        let problem = report.add_partitions(
             Severity::Warning,
             "partitions-under-replicated",
             &self.under_replicated,
             |partitions| format!("fewer than {target} reachable replicas: {partitions}"),
-            "start the dead nodes, if there are any; the cluster adds replicas on its own where nodes are available, \
-             unless `abidectl partitions placement show` lists a partition as frozen",
+            &missing.advice(|_| advice.to_owned()),
         );
+        missing.note(problem);
         report.add_partitions(
             Severity::Warning,
             "copies-not-replaced",
@@ -166,6 +177,13 @@ impl Partitions {
              check the logs of the nodes with the new replicas",
         );
     }
+}
+
+/// The unreachable nodes with a replica of one of `partitions`.
+fn missing_replicas(cluster: &ClusterStatus, partitions: &[u32]) -> Missing {
+    let entries = cluster.partitions.iter().filter(|entry| partitions.contains(&entry.partition));
+    let replicas: BTreeSet<u32> = entries.flat_map(|entry| entry.replicas.iter().copied()).collect();
+    Missing::among(cluster, |node| replicas.contains(&node.node))
 }
 
 /// How many replicas each partition should have.

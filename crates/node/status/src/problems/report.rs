@@ -64,11 +64,12 @@ impl Report {
         partitions: &[u32],
         message: impl FnOnce(&str) -> String,
         advice: &str,
-    ) {
-        if !partitions.is_empty() {
-            let message = message(&list_partitions(partitions));
-            self.add(severity, code, subjects(partitions), message, advice).partitions(partitions);
+    ) -> Option<Values<'_>> {
+        if partitions.is_empty() {
+            return None;
         }
+        let message = message(&list_partitions(partitions));
+        Some(self.add(severity, code, subjects(partitions), message, advice).partitions(partitions))
     }
 
     /// The most severe first. Of the same severity, a missing node comes first, because other problems follow from it.

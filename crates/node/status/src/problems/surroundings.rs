@@ -1,4 +1,4 @@
-//! Checks what the nodes depend on: clocks, links, file descriptors, deployments and Kafka.
+//! Checks what the nodes depend on: clocks, file descriptors, deployments and Kafka.
 
 use std::collections::BTreeMap;
 
@@ -6,13 +6,12 @@ use abide_rpc::proto::cluster::clock_status::Fault;
 use abide_rpc::proto::cluster::outage::Kind;
 use abide_rpc::proto::cluster::{ClockStatus, ClusterStatus, NodeEntry, Outage};
 
-use super::report::{Report, Severity, duration, name_of, node_name, node_subject};
+use super::report::{Report, Severity, duration, node_name, node_subject};
 
 /// A shorter outage is not reported: services restart, and consumers rebalance.
 const OUTAGE_MS_MAX: u64 = 5000;
 
 pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
-    check_links(cluster, report);
     for node in &cluster.nodes {
         let Some(status) = &node.status else {
             continue;
@@ -36,23 +35,6 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
         }
     }
     check_outages(cluster, report);
-}
-
-fn check_links(cluster: &ClusterStatus, report: &mut Report) {
-    for link in &cluster.broken_links {
-        report.add(
-            Severity::Warning,
-            "link-broken",
-            vec![node_subject(link.one), node_subject(link.other)],
-            format!(
-                "the link between {} and {} is broken in at least one direction",
-                name_of(cluster, link.one),
-                name_of(cluster, link.other)
-            ),
-            "check firewalls, routes and the MTU: \
-             each node must be able to connect to the node port of each other node",
-        );
-    }
 }
 
 fn report_clock(node: &NodeEntry, clock: &ClockStatus, report: &mut Report) {

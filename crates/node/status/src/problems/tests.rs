@@ -1,6 +1,7 @@
 //! Each test breaks a healthy cluster in one way.
 
 mod damage;
+mod links;
 mod scaling;
 mod survival;
 

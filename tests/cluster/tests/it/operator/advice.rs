@@ -42,6 +42,26 @@ async fn a_dead_node_is_removed_as_advised() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_advertises_the_address_of_another_one_is_corrected_as_advised() {
+    let mut cluster = start().await;
+    cluster.terminate(2).await;
+    cluster.set_environment(2, vec![("ABIDE_ADVERTISED_ADDRESS".into(), cluster.node_address(0))]);
+    cluster.start_node(2);
+    for node in 0..2 {
+        observe::logged(&cluster, node, "the `advertised-address`").await;
+        eventually("status names the option, and offers no removal", async || {
+            let page = cluster.tool(node, "status").await.stdout;
+            require(page.contains("set `advertised-address` of") && !page.contains("remove"), page)
+        })
+        .await;
+    }
+    cluster.kill(2);
+    cluster.set_environment(2, Vec::new());
+    cluster.start_node(2);
+    observe::healthy(&cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_drained_node_is_removed_as_advised() {
     let cluster = start().await;
     cluster.operator("nodes drain node3 --yes").await;
