@@ -162,6 +162,15 @@ test("a replica that is being copied has not failed", () => {
     assert.deepEqual(["rebuilding", "stopped"].map(look), ["behind", "broken"]);
 });
 
+test("the Chinese advice offers no removal for a node whose address answers", () => {
+    const advice = (values: Record<string, string>) => zh.problems("node-dead", ["N3"], values)?.[1] ?? "";
+    assert.match(advice({}), /nodes remove/);
+    assert.match(advice({ obstacle: "other-node" }), /advertised-address/);
+    for (const obstacle of ["other-node", "tls", "declined", "one-way"]) {
+        assert.doesNotMatch(advice({ obstacle }), /nodes remove/);
+    }
+});
+
 test("every problem of the server has a Chinese text", () => {
     const folder = `${process.cwd()}/../../../node/status/src/problems/`;
     const names = readdirSync(folder).filter((name) => name.endsWith(".rs"));

@@ -2,6 +2,16 @@ import type { Messages } from "./en";
 
 const number = (count: number) => count.toLocaleString("zh-CN");
 
+/** The advice for a node that may be running and cannot be reached, by the value `obstacle`. */
+const obstacles: Record<string, string> = {
+    "other-node": "请把无法连接的节点的 `advertised-address` 设为其他节点能够访问它的地址，然后重新启动该节点",
+    tls: "请检查两端的证书和 `tls.authority-file`；节点会在日志中说明自己证书的缺陷",
+    declined:
+        "该地址上有进程响应，请查看它的日志；它可能尚未加入集群，或 `tls.mode` 不同；如果是其他程序或集群，请更正 `advertised-address`",
+    "one-way":
+        "该节点正在运行并能连接其他节点；请检查它的 `advertised-address` 是否指向其节点端口，以及网络是否允许连接该端口",
+};
+
 /** The problems of a cluster in Chinese. The server sends their codes and values, and the English texts. */
 export const zhProblems: Messages["problems"] = (code, subjects, values) => {
     const names = subjects.join("、");
@@ -15,6 +25,10 @@ export const zhProblems: Messages["problems"] = (code, subjects, values) => {
     const remove = `重新启动该节点；如果无法恢复且其余节点仍构成多数，请运行 \`abidectl nodes remove ${names} --force\``;
     const texts: Record<string, [string, string]> = {
         "node-dead": [`${names} 已失联${cause}`, remove],
+        "certificate-invalid": [
+            `${names} 的 TLS 证书文件无效${cause}`,
+            "请在重新启动任何节点之前，按照 docs/operate/security.md 替换这些文件；节点会在 10 秒内读取",
+        ],
         "node-failed": [
             `${names} 曾发生故障，现已重新运行${cause}`,
             "如果错误信息提到了某个目录，请检查磁盘；否则请附上该节点的日志，提交缺陷报告",
@@ -24,7 +38,7 @@ export const zhProblems: Messages["problems"] = (code, subjects, values) => {
             "请检查该节点的磁盘、日志以及它与领导者之间的网络；在它补齐之前，部分分区的冗余会减少",
         ],
         "link-broken": [
-            `${names} 之间的连接至少在一个方向上中断`,
+            `${names} 之间的连接至少在一个方向上中断${cause}`,
             "请检查防火墙、路由和 MTU：每个节点都必须能连接其他节点的节点端口",
         ],
         "clock-wrong": [
@@ -60,7 +74,7 @@ export const zhProblems: Messages["problems"] = (code, subjects, values) => {
             `${partitions}的记录无法提交，请求正在等待（${values.nodes} 的日志服务器未存储记录）`,
             "请检查这些节点的磁盘以及它们与领导者之间的网络",
         ],
-        "node-unreachable": [`${names} 没有响应`, "请检查进程是否在运行，以及节点端口之间的网络是否连通"],
+        "node-unreachable": [`${names} 没有响应${cause}`, "请检查进程是否在运行，以及节点端口之间的网络是否连通"],
         "node-not-ready": [`${names} 尚未就绪`, "请稍候"],
         "node-draining": [`${names} 处于迁出状态`, "等所有副本迁出后，停止该节点并将其移除"],
         "node-panicked": [
@@ -246,5 +260,11 @@ export const zhProblems: Messages["problems"] = (code, subjects, values) => {
         ],
         "versions-mixed": ["节点运行的版本不一致", "请完成升级"],
     };
-    return texts[code] ?? null;
+    const text = texts[code];
+    if (!text) return null;
+    const [title, advice] = text;
+    const reconnect = values.answering
+        ? `${values.answering} 的地址上仍有进程，请勿移除，而应按照相应问题的建议修复连接。对于已停止的节点：`
+        : "";
+    return [title, obstacles[values.obstacle ?? ""] ?? reconnect + advice];
 };
