@@ -45,6 +45,8 @@ pub struct Schedule {
     damaged_count: usize,
     /// The id and the time of the last backup of an operator or of a former schedule.
     unscheduled: Option<(String, u64)>,
+    /// The destination of that backup. Version 0.6.0 and earlier drop it.
+    unscheduled_url: Option<String>,
     is_turned_off: bool,
     /// The number of backups that the last schedule kept. It applies again if the next one does not name a number.
     former_keep: Option<u32>,
@@ -116,11 +118,15 @@ impl Schedule {
     /// Changes the settings. The first backup at a new destination is due at once.
     pub fn set(&mut self, settings: Option<Settings>, now: Timestamp) {
         if settings.as_ref().map(|settings| &settings.url) != self.url() {
+            let is_scheduled = self.last_backup() != self.unscheduled;
+            let last_url = if is_scheduled { self.url() } else { self.unscheduled_url.as_ref() };
+            let unscheduled_url = last_url.cloned();
             *self = Self {
                 version: self.version,
                 claim: self.claim.take(),
                 good_at: now.0,
                 unscheduled: self.last_backup(),
+                unscheduled_url,
                 former_keep: self.keep(),
                 ..Self::default()
             };
@@ -139,7 +145,10 @@ impl Schedule {
     pub fn note(&mut self, url: &str, id: &str, event: Event) -> bool {
         let before = self.clone();
         match event {
-            Event::Created { at } => self.unscheduled = Some((id.to_owned(), at)),
+            Event::Created { at } => {
+                self.unscheduled = Some((id.to_owned(), at));
+                self.unscheduled_url = Some(url.to_owned());
+            }
             Event::Lost => _ = self.unscheduled.take_if(|(last, _)| last == id),
             Event::Verified => {}
         }
@@ -158,6 +167,11 @@ impl Schedule {
     pub fn last_backup(&self) -> Option<(String, u64)> {
         let scheduled = (!self.last_id.is_empty()).then(|| (self.last_id.clone(), self.good_at));
         scheduled.into_iter().chain(self.unscheduled.clone()).max_by_key(|(_, at)| *at)
+    }
+
+    /// The destinations of the schedule and of the last other backup.
+    pub fn destinations(&self) -> impl Iterator<Item = &String> {
+        self.url().into_iter().chain(&self.unscheduled_url)
     }
 
     /// Whether no operator has set the schedule or turned it off.
@@ -288,6 +302,17 @@ mod tests {
             schedule.set(settings, Timestamp(0));
             assert_eq!(schedule.keep(), Some(2));
         }
+    }
+
+    #[test]
+    fn the_destination_of_the_last_backup_outlasts_its_schedule() {
+        let mut schedule = Schedule::default();
+        schedule.note("manual", "first", Event::Created { at: 1 });
+        schedule.set(hourly("a"), Timestamp(2));
+        assert_eq!(Vec::from_iter(schedule.destinations()), ["a", "manual"]);
+        run(&mut schedule, "a", HOUR, None);
+        schedule.set(None, Timestamp(2 * HOUR));
+        assert_eq!(Vec::from_iter(schedule.destinations()), ["a"]);
     }
 
     #[test]

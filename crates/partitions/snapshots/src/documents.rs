@@ -151,6 +151,17 @@ pub struct BackupManifest {
     /// Set if the cluster was restored from a backup. Version 0.3.0 and earlier do not record it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restored_from: Option<RestoredFrom>,
+    /// How many recoveries all logs together had before the backup. Version 0.6.0 and earlier do not record it.
+    #[serde(default)]
+    pub recoveries: usize,
+}
+
+impl BackupManifest {
+    /// Whether the schedule of `cluster`, whose logs have had so many `recoveries`, may delete this backup. A backup
+    /// from before a recovery can have records that exist nowhere else. A recovery of the metadata changes `cluster`.
+    pub fn belongs_to_schedule(&self, cluster: &ClusterId, recoveries: usize) -> bool {
+        self.scheduled && self.cluster == *cluster && self.recoveries == recoveries
+    }
 }
 
 /// The backup from which a cluster was restored.

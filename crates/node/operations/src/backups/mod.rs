@@ -1,8 +1,10 @@
 //! Backups that the cluster creates by itself. [`runner`] creates them, as `backup_schedule` in the status says.
 //! [`verify`] checks backups for operators.
 
+mod destinations;
 mod key;
 pub mod runner;
 pub(crate) mod verify;
 
+pub(crate) use destinations::check_destination;
 pub use key::read_key;

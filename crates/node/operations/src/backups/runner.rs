@@ -11,7 +11,7 @@ use abide_metadata::{Metadata, Txn};
 use abide_node_status::backup_schedule::{Claim, Outcome, Schedule, Settings};
 use abide_node_status::state::NodeState;
 use abide_processor::SnapshotRepository;
-use abide_processor::backup::{Order, back_up};
+use abide_processor::backup::{Order, back_up, recoveries};
 use abide_snapshots::{Backups, ClusterId, Destination, History, RepositoryError, Retention, new_id};
 use abide_types::{Timestamp, error_chain};
 use futures::FutureExt as _;
@@ -131,11 +131,15 @@ impl Runner<'_> {
             }
             let backups = Backups::at(destination);
             let within = CHECKED_WITHIN.max(Duration::from_millis(settings.every_ms));
-            let read = History::read(&backups, &cluster, latest, self.repository.known_files());
+            let recovered = recoveries(&self.metadata.view());
+            let read = History::read(&backups, &cluster, recovered, latest, self.repository.known_files());
             let read = timeout(within, read.boxed()).await;
             let read = read.map_err(|_| format!("cannot check all backups within {within:?}"))?;
             let history = history.insert(read.map_err(failed("check the backups"))?);
-            self.prune(&backups, history, &settings.url).await?;
+            // After a recovery during the check, all backups that it has found are from before that recovery.
+            if recovered == recoveries(&self.metadata.view()) {
+                self.prune(&backups, history, &settings.url).await?;
+            }
             // Fails the run if one of its markers has stayed, so that it does not block operators for an hour.
             backups.abandon(&cluster, None).await.map_err(failed("remove markers"))?;
             // Damage to an older backup is a problem of its own, and a retry would not repair it.
@@ -151,12 +155,18 @@ impl Runner<'_> {
         Outcome { history, failure }
     }
 
-    /// A failure does not prevent a backup: the store may only refuse deletions.
+    /// Also removes the markers of runs before a recovery of the metadata, which have a former fingerprint. A failure
+    /// does not prevent a backup: the store may only refuse deletions.
     async fn remove_markers(&self, url: &str, cluster: &ClusterId, interrupted: Option<&str>) {
-        if let Ok(destination) = self.repository.destination(url)
-            && let Err(error) = Backups::at(destination).abandon(cluster, interrupted).await
-        {
-            tracing::warn!(error = error_chain(&error), "cannot remove the markers of earlier backups");
+        let Ok(backups) = self.repository.destination(url).map(Backups::at) else {
+            return;
+        };
+        let former = self.metadata.view().cluster.as_ref().map(|document| document.former_fingerprints.clone());
+        for fingerprint in former.into_iter().flatten().chain([cluster.fingerprint.clone()]) {
+            let owner = ClusterId { name: cluster.name.clone(), fingerprint };
+            if let Err(error) = backups.abandon(&owner, interrupted).await {
+                tracing::warn!(error = error_chain(&error), "cannot remove the markers of earlier backups");
+            }
         }
     }
 

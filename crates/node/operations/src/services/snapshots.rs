@@ -25,7 +25,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
-use crate::backups::{read_key, verify};
+use crate::backups::{check_destination, read_key, verify};
 use crate::{commit, salvage, snapshots};
 
 /// A warning before the deletion of a backup from which this cluster was restored.
@@ -268,7 +268,7 @@ impl SnapshotsService {
         let view = self.state.joined()?.metadata.view();
         let cluster = view.cluster.as_ref().map(|cluster| ClusterId::new(&cluster.name, cluster.fingerprint));
         let cluster = cluster.ok_or_else(|| Status::unavailable("the node is starting"))?;
-        let count = self.backups(url)?.count_scheduled(&cluster).await;
+        let count = self.backups(url)?.count_scheduled(&cluster, backup::recoveries(&view)).await;
         let count = count.map_err(|error| to_status(&error))?;
         Ok(u32::try_from(count).unwrap_or(u32::MAX))
     }
@@ -278,12 +278,7 @@ impl SnapshotsService {
     }
 
     fn destination(&self, url: &str) -> Result<Destination, Status> {
-        let allowed = &self.state.config.worker.snapshots.backup_destinations;
-        if !is_allowed(url, allowed) {
-            return Err(Status::permission_denied(format!(
-                "backups at '{url}' are not allowed; see `worker.snapshots.backup-destinations`"
-            )));
-        }
+        check_destination(&self.state.config, url).map_err(Status::permission_denied)?;
         let destination = self.repository.destination(url);
         destination.map_err(|error| to_status(&error))
     }
@@ -319,18 +314,6 @@ async fn note(state: &NodeState, url: &str, id: &str, event: Event) {
     }
 }
 
-/// Whether `url` is one of the `allowed` ones or below it. An empty list allows all.
-fn is_allowed(url: &str, allowed: &[String]) -> bool {
-    let is_below = |allowed: &String| {
-        let allowed = allowed.trim_end_matches('/');
-        let rest = url.strip_prefix(allowed);
-        rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-    };
-    // Some stores resolve `..`.
-    let leaves = url.split('/').any(|part| part == "..");
-    allowed.is_empty() || (!leaves && allowed.iter().any(is_below))
-}
-
 type Running = Pin<Box<dyn Future<Output = Result<Backup, String>> + Send>>;
 
 /// Runs an operation in its own task and streams its steps and its result to the client.
@@ -358,25 +341,5 @@ fn to_status(error: &RepositoryError) -> Status {
         RepositoryError::Missing { .. } => Status::not_found(message),
         RepositoryError::Store { .. } => Status::unknown(message),
         _ => Status::data_loss(message),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn backups_stay_at_the_allowed_destinations() {
-        let allowed = ["s3://backups/prod/".to_owned()];
-        for (url, expected) in [
-            ("s3://backups/prod", true),
-            ("s3://backups/prod/daily", true),
-            ("s3://backups/production", false),
-            ("s3://backups/prod/../other", false),
-            ("file:///etc", false),
-        ] {
-            assert_eq!(is_allowed(url, &allowed), expected, "{url}");
-            assert!(is_allowed(url, &[]));
-        }
     }
 }

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use abide_clock::{now, sleep, time_of_day, timeout};
 use abide_encryption::BackupKey;
+use abide_log::LogChain;
 use abide_metadata::{Metadata, View, keys};
 use abide_partition_client::PartitionClient;
 use abide_rpc::proto::partition::{
@@ -194,11 +195,19 @@ async fn one_attempt(
         secrets,
         scheduled: order.is_scheduled,
         restored_from: restored_from(&view),
+        recoveries: recoveries(&view),
     };
     match backups.finish(&manifest).await {
         Err(error @ RepositoryError::Missing { .. }) => Err(BackupError::Incomplete(error)),
         finished => Ok(finished.map(|()| manifest)?),
     }
+}
+
+/// How many recoveries all logs together have had. The number never decreases, because chains keep their marks.
+pub fn recoveries(view: &View) -> usize {
+    let documents = view.partition_table.partitions.keys().filter_map(|partition| view.raw(&keys::log(*partition)));
+    let chains = documents.filter_map(|document| LogChain::from_json(&document.value).ok());
+    chains.map(|chain| chain.recoveries().len()).sum()
 }
 
 /// The backup from which this cluster was restored, if its id is known.

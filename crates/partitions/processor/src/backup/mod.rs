@@ -3,5 +3,5 @@
 mod create;
 mod restore;
 
-pub use create::{BackupError, Order, Progress, back_up, notify};
+pub use create::{BackupError, Order, Progress, back_up, notify, recoveries};
 pub use restore::{plan_restore, summary};

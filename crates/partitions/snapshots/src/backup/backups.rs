@@ -112,13 +112,13 @@ impl Backups {
         Ok(found)
     }
 
-    /// The number of backups that the schedule of a cluster has created. Only these may be deleted by the schedule.
+    /// The number of backups that the schedule of a cluster may delete; see [`BackupManifest::belongs_to_schedule`].
     ///
     /// # Errors
     /// The store cannot list its objects.
-    pub async fn count_scheduled(&self, cluster: &ClusterId) -> Result<usize, RepositoryError> {
+    pub async fn count_scheduled(&self, cluster: &ClusterId, recoveries: usize) -> Result<usize, RepositoryError> {
         let manifests = self.list().await?.into_iter().flat_map(|backup| backup.manifest);
-        Ok(manifests.filter(|manifest| manifest.scheduled && manifest.cluster == *cluster).count())
+        Ok(manifests.filter(|manifest| manifest.belongs_to_schedule(cluster, recoveries)).count())
     }
 
     /// Returns a backup, or the latest one if `id` is `None`, even if it is damaged.

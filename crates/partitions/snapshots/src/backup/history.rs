@@ -22,7 +22,7 @@ pub struct Retention {
 #[derive(Debug)]
 pub struct History {
     cluster: ClusterId,
-    /// The ids and times of the scheduled backups, oldest first.
+    /// The ids and times of the scheduled backups since the last recovery, oldest first.
     scheduled: Vec<(String, u64)>,
     /// The backups that cannot be restored now, by ID, each with the reason. Includes backups that operators have
     /// created, and all backups whose manifest is unreadable.
@@ -31,13 +31,14 @@ pub struct History {
 
 impl History {
     /// Checks the backups of a cluster. The backup `latest` counts as the latest, even if a wrong clock makes it look
-    /// old.
+    /// old. For `recoveries`, see [`BackupManifest::belongs_to_schedule`](crate::BackupManifest::belongs_to_schedule).
     ///
     /// # Errors
     /// The store cannot list the backups.
     pub async fn read(
         backups: &Backups,
         cluster: &ClusterId,
+        recoveries: usize,
         latest: &str,
         known: &KnownFiles,
     ) -> Result<Self, RepositoryError> {
@@ -47,7 +48,7 @@ impl History {
         for backup in backups.list().await? {
             let checked = match backup.manifest {
                 Ok(manifest) if manifest.cluster != *cluster => continue,
-                Ok(manifest) if manifest.scheduled => {
+                Ok(manifest) if manifest.belongs_to_schedule(cluster, recoveries) => {
                     scheduled.push((backup.id.clone(), backup.created_at));
                     check.backup(&manifest, Depth::Changed).await
                 }

@@ -113,6 +113,7 @@ impl World {
         let snapshot = stored.await?.0;
         Ok(BackupManifest {
             restored_from: None,
+            recoveries: 0,
             format: 1,
             id: hour.to_string(),
             cluster: self.cluster.clone(),
@@ -128,7 +129,7 @@ impl World {
 
     async fn prune(&self, hour: u64) -> Outcome<History> {
         self.backups.abandon(&self.cluster, None).await?;
-        let mut history = History::read(&self.backups, &self.cluster, &hour.to_string(), &self.known).await?;
+        let mut history = History::read(&self.backups, &self.cluster, 0, &hour.to_string(), &self.known).await?;
         history.prune(&self.backups, DAILY, hour * HOUR).await?;
         Ok(history)
     }
@@ -342,9 +343,24 @@ async fn a_damaged_backup_does_not_count_and_does_not_affect_others() {
 }
 
 #[tokio::test]
+async fn a_schedule_deletes_no_backup_from_before_a_recovery() {
+    let world = World::with_backups(&[0, 24, 48, 72]).await;
+    for hour in [96, 120, 144, 168] {
+        let manifest = BackupManifest { recoveries: 1, ..world.upload(hour).await.unwrap() };
+        world.backups.finish(&manifest).await.unwrap();
+    }
+    assert_eq!(world.backups.count_scheduled(&world.cluster, 1).await.unwrap(), 4);
+    let mut history = History::read(&world.backups, &world.cluster, 1, "168", &world.known).await.unwrap();
+    history.prune(&world.backups, DAILY, 168 * HOUR).await.unwrap();
+    let mut kept = world.restorable().await.0;
+    kept.sort_unstable();
+    assert_eq!(kept, [0, 24, 48, 72, 120, 144, 168]);
+}
+
+#[tokio::test]
 async fn a_backup_that_is_deleted_after_the_check_does_not_count() {
     let (world, _) = four_backups().await;
-    let mut history = History::read(&world.backups, &world.cluster, "72", &world.known).await.unwrap();
+    let mut history = History::read(&world.backups, &world.cluster, 0, "72", &world.known).await.unwrap();
     world.backups.delete("48", 0).await.unwrap();
     history.prune(&world.backups, DAILY, 0).await.unwrap();
     assert_eq!(world.restorable().await, (vec![0, 24, 72], 0));
@@ -361,7 +377,7 @@ async fn a_damaged_shared_file_is_uploaded_again_and_an_intact_one_is_read_once(
         world.bucket.lock().damage(key, damage);
         if matches!(damage, Damage::Decayed | Damage::Unreadable) {
             // Only reading shows it. Another node does so.
-            let history = History::read(&world.backups, &world.cluster, "48", &KnownFiles::default()).await;
+            let history = History::read(&world.backups, &world.cluster, 0, "48", &KnownFiles::default()).await;
             assert_eq!(history.unwrap().problems.len(), 3);
         }
         world.create(72).await.unwrap();

@@ -302,6 +302,7 @@ async fn stored(world: &World, backups: &Backups, id: &str, lsn: u64, contents: 
     let (snapshot, sent) = stored.unwrap();
     let manifest = BackupManifest {
         restored_from: None,
+        recoveries: 0,
         format: 1,
         id: id.to_owned(),
         cluster: cluster(),
@@ -367,7 +368,7 @@ async fn pruning_keeps_the_latest_backup_and_those_of_operators() {
         backups.finish(&manifest).await.unwrap();
     }
     let _crashed = backups.begin(Some(&cluster()), 1000).await.unwrap();
-    let mut history = History::read(&backups, &cluster(), "latest", &world.known).await.unwrap();
+    let mut history = History::read(&backups, &cluster(), 0, "latest", &world.known).await.unwrap();
     let retention = Retention { keep: 2, every_ms: 0 };
     assert!(history.prune(&backups, retention, 2000).await.is_err());
     backups.abandon(&cluster(), None).await.unwrap();

@@ -193,6 +193,7 @@ async fn back_up(backups: &Backups, id: &str, new: NewSnapshot) -> u64 {
     let (snapshot, sent) = stored.await.unwrap();
     let manifest = BackupManifest {
         restored_from: None,
+        recoveries: 0,
         format: 1,
         id: id.to_owned(),
         cluster,
