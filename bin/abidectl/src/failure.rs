@@ -62,7 +62,7 @@ pub(crate) enum Failure {
     #[error("cannot recover: no available metadata server has data of a cluster")]
     NoMetadata,
     #[error("the recovery is not complete: {what}")]
-    RecoveryPending { what: String },
+    RecoveryPending { what: String, hint: &'static str },
     #[error("{name} skips the recovery: a majority of the metadata servers has returned")]
     RecoverySkipped { name: String },
     #[error("aborted: not confirmed")]
@@ -125,7 +125,7 @@ impl Failure {
             }
             Self::NoChange { hint } => hint,
             Self::TimedOut { .. } => "run the same command again to continue waiting",
-            Self::RecoveryPending { .. } => "run the same command again to see the progress",
+            Self::RecoveryPending { hint, .. } => hint,
             Self::RecoverySkipped { name } => {
                 return Some(format!("start {name} again unless a supervisor does so, then run `abidectl status`"));
             }

@@ -18,6 +18,9 @@ pub(crate) struct Recover {
     /// Use a copy that gets further than the others, even if its history is not proven
     #[arg(long)]
     pub(crate) accept_unproven: bool,
+    /// Look for backups here too, beside the destinations that the cluster knows
+    #[arg(long, value_name = "URL", value_parser = abide_input::address::store)]
+    pub(crate) backups: Option<String>,
 }
 
 #[derive(Debug, Subcommand)]

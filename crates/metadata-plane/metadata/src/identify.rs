@@ -35,17 +35,25 @@ pub(crate) async fn identify_at(
         .unwrap_or_else(|_| Err(format!("{address} did not respond within {timeout:?}")))
 }
 
-/// Whether `reply` lists `fingerprint` among the former fingerprints of its cluster. If so, the caller's cluster was
-/// recovered without the caller.
-pub(crate) fn was_recovered_without(reply: &pb::IdentifyReply, fingerprint: u64) -> bool {
-    fingerprint != 0 && reply.former.contains(&fingerprint)
+/// What `reply` says about the recoveries of its cluster.
+pub(crate) fn recovered_cluster(reply: &pb::IdentifyReply) -> pb::RecoveredCluster {
+    pb::RecoveredCluster {
+        fingerprint: reply.fingerprint,
+        former: reply.former.clone(),
+        addresses: reply.servers.iter().map(|server| server.address.clone()).collect(),
+    }
 }
 
-/// The error message when a running server learns about the recovery.
-pub(crate) fn superseded_by(reply: &pb::IdentifyReply) -> String {
+/// Whether `recovered` once had `fingerprint`. If so, it was recovered without the nodes that still have it.
+pub(crate) fn supersedes(recovered: &pb::RecoveredCluster, fingerprint: u64) -> bool {
+    fingerprint != 0 && recovered.former.contains(&fingerprint)
+}
+
+/// The error message when a running node learns about the recovery.
+pub(crate) fn superseded_by(recovered: &pb::RecoveredCluster) -> String {
     format!(
         "the cluster was recovered without this node and now has the fingerprint {:016x}; \
          restart this node to join it again",
-        reply.fingerprint
+        recovered.fingerprint
     )
 }

@@ -39,7 +39,7 @@ pub use errors::{
 };
 pub use metadata_server::MetadataServer;
 pub use options::{MetadataOptions, NodeDescription, ProvisionSettings};
-pub use server::{Conflicts, Holdings, LogPosition, ServerState, ServerStatus};
+pub use server::{Conflicts, Directories, Holdings, LogPosition, ServerState, ServerStatus};
 pub use txn::Txn;
 pub use upgrade::{Formats, Upgrade};
 pub use view::View;

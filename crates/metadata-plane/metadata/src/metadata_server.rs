@@ -11,9 +11,13 @@ use tonic::service::Routes;
 use crate::client::{Joined, Metadata, join_until_stopped};
 use crate::documents::Nodes;
 use crate::errors::{CommitError, JoinError, ProvisionError, RecoveryError, ServerFailure, StartError};
+use crate::identify::supersedes;
 use crate::options::{MetadataOptions, NodeDescription, ProvisionSettings};
-use crate::server::{Conflicts, Core, Holdings, LogPosition, ServerStatus, recovery, service, transaction};
+use crate::server::{
+    Conflicts, Core, Directories, Holdings, LogPosition, ServerStatus, recovery, service, transaction,
+};
 use crate::txn::Txn;
+use crate::view::View;
 
 /// A metadata server. Cheap to clone.
 #[derive(Clone)]
@@ -54,6 +58,7 @@ impl MetadataServer {
         identity.node = joined.node.0;
         identity.fingerprint = joined.fingerprint;
         identity.generation = identity.generation.max(joined.generation.0);
+        identity.successor.take_if(|successor| !supersedes(successor, joined.fingerprint));
         core.store_identity(identity).await?;
         core.start_raft().await?;
         core.begin_to_serve(version).await?;
@@ -170,13 +175,26 @@ impl MetadataServer {
         self.core.nodes()
     }
 
+    /// The current and the former fingerprints of this server's cluster. Empty if it belongs to none.
+    pub fn fingerprints(&self) -> Vec<u64> {
+        let mut all = self.core.former_fingerprints();
+        all.extend(self.core.node().map(|_| self.core.fingerprint()));
+        all
+    }
+
+    /// All documents, as far as this server has applied their changes. Needs no majority.
+    pub fn view(&self) -> View {
+        let all = self.core.shared.read(|state| state.changes_since(0));
+        View::default().with(&all.unwrap_or_default())
+    }
+
     /// Orders this server to continue as the only voter after its next start, and returns the cluster's new
     /// fingerprint. The process should exit afterwards.
     ///
     /// `last` is the last log entry that the operator has confirmed. Later entries that only other servers have are
     /// lost, so the caller must ensure that most voters are lost permanently.
-    pub async fn order_recovery(&self, last: LogPosition) -> Result<u64, RecoveryError> {
-        recovery::order(&self.core, last).await
+    pub async fn order_recovery(&self, last: LogPosition, directories: Directories) -> Result<u64, RecoveryError> {
+        recovery::order(&self.core, last, directories).await
     }
 
     /// Records the address of another server, for example after it connected.

@@ -3,12 +3,14 @@
 //! `abidectl` and the simulation both run this code, each as an [`Operator`]. The nodes make the plan; see `recovery` in
 //! `abide-node-operations`. Start at [`recover`].
 
+mod advice;
 mod confirmation;
 mod metadata;
 mod operator;
 mod procedure;
 
+pub use advice::{Advice, Comparison};
 pub use confirmation::{changes, is_covered};
-pub use metadata::{MetadataOutcome, best_server, metadata_outcome};
+pub use metadata::{MetadataOutcome, best_server, is_abandoned, metadata_outcome};
 pub use operator::{Operator, Progress, Recovered, Stop};
-pub use procedure::{check, find_lost_calls, recover};
+pub use procedure::{check, find_backups, find_lost_calls, recover};

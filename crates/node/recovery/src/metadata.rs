@@ -15,12 +15,20 @@ pub enum MetadataOutcome {
 
 /// The server with the latest metadata. `None` if no server that answers has any.
 pub fn best_server(survey: &MetadataSurvey) -> Option<&MetadataHolding> {
-    survey.servers.iter().find(|server| server.node != 0 && server.node == survey.best)
+    let mut current = survey.servers.iter().filter(|server| !is_abandoned(server, &survey.servers));
+    current.find(|server| server.node != 0 && server.node == survey.best)
+}
+
+/// Whether one of `servers` belongs to a cluster that was recovered without `server`.
+pub fn is_abandoned(server: &MetadataHolding, servers: &[MetadataHolding]) -> bool {
+    servers.iter().any(|other| other.former.contains(&server.fingerprint))
 }
 
 /// What has become of the order to recover the cluster from `confirmed`, under the new `fingerprint`.
 pub fn metadata_outcome(survey: &MetadataSurvey, confirmed: &MetadataHolding, fingerprint: u64) -> MetadataOutcome {
-    let Some(server) = survey.servers.iter().find(|server| server.node == confirmed.node) else {
+    let Some(server) =
+        survey.servers.iter().find(|server| server.node == confirmed.node && server.name == confirmed.name)
+    else {
         return MetadataOutcome::Pending;
     };
     if server.fingerprint == fingerprint {

@@ -1,8 +1,8 @@
 //! What a recovery needs from the program that runs it, and what it reports.
 
 use abide_rpc::proto::recovery::{
-    CarriedOut, CarryOutPlan, FindLostCalls, LostCall, LostCalls, MetadataRecovered, PartitionPlan, PlanOptions,
-    RecoverMetadata, RecoveryPlan,
+    BackupsSurvey, CarriedOut, CarryOutPlan, FindBackups, FindLostCalls, LostCall, LostCalls, MetadataRecovered,
+    PartitionPlan, PlanOptions, RecoverMetadata, RecoveryPlan, StrandedInvocation,
 };
 
 /// The connection to a cluster, and the person who decides. Nodes restart during a recovery, so each request must
@@ -13,6 +13,8 @@ pub trait Operator {
 
     /// Sends `PlanRecovery`.
     fn plan(&self, options: PlanOptions) -> impl Future<Output = Result<RecoveryPlan, Self::Error>>;
+    /// Sends `SurveyBackups`, and adds the destination that the operator has named.
+    fn backups(&self, request: FindBackups) -> impl Future<Output = Result<BackupsSurvey, Self::Error>>;
     /// Sends `GoOnWithMetadata`.
     fn recover_metadata(&self, order: RecoverMetadata) -> impl Future<Output = Result<MetadataRecovered, Self::Error>>;
     /// Sends `CarryOut`.
@@ -20,8 +22,8 @@ pub trait Operator {
     /// Sends `ListLostCalls`.
     fn lost_calls(&self, page: FindLostCalls) -> impl Future<Output = Result<LostCalls, Self::Error>>;
 
-    /// Shows a plan, and returns whether it is confirmed.
-    fn confirm(&mut self, plan: &RecoveryPlan) -> bool;
+    /// Shows a plan beside the backups, and returns whether it is confirmed.
+    fn confirm(&mut self, plan: &RecoveryPlan, backups: &BackupsSurvey) -> bool;
     /// Shows what the recovery is doing. Called when that changes.
     fn report(&mut self, progress: &Progress);
 }
@@ -71,6 +73,8 @@ pub struct Recovered {
     pub partitions: Vec<PartitionPlan>,
     /// The calls that wait in vain, also because of earlier recoveries.
     pub lost_calls: Vec<LostCall>,
+    /// The invocations whose deployments the metadata lacks.
+    pub stranded: Vec<StrandedInvocation>,
     /// The last plan, which has nothing left to do.
     pub last: RecoveryPlan,
 }
@@ -89,5 +93,10 @@ pub enum Stop<E> {
     /// This node has not recovered the metadata, because a majority has returned.
     Skipped(String),
     /// Nothing has changed for a long time.
-    TimedOut(Progress),
+    TimedOut {
+        /// What the recovery waits for.
+        progress: Progress,
+        /// What has happened when the nodes that it waits for were last asked.
+        errors: Vec<String>,
+    },
 }

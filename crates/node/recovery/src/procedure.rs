@@ -8,7 +8,8 @@ use std::time::Duration;
 use abide_clock::{Instant, now, sleep};
 use abide_rpc::proto::recovery::partition_plan::Step;
 use abide_rpc::proto::recovery::{
-    CarryOutPlan, FindLostCalls, LostCall, MetadataHolding, PartitionPlan, PlanOptions, RecoverMetadata, RecoveryPlan,
+    BackupsSurvey, CarryOutPlan, FindBackups, FindLostCalls, LostCalls, MetadataHolding, PartitionPlan, PlanOptions,
+    RecoverMetadata, RecoveryPlan,
 };
 
 use crate::confirmation::{changes, is_covered};
@@ -32,6 +33,7 @@ pub async fn recover<O: Operator>(operator: &mut O, options: PlanOptions) -> Res
         reported: Vec::new(),
         advanced_at: now(),
         has_asked: false,
+        backup_urls: Vec::new(),
         done: Recovered::default(),
     };
     while !procedure.step(&plan).await? {
@@ -53,12 +55,22 @@ pub fn check<E>(plan: &RecoveryPlan) -> Result<Option<&MetadataHolding>, Stop<E>
     Ok((!survey.quorum).then_some(best))
 }
 
-/// Lists the calls whose results can never arrive. All partitions must serve.
+/// Lists the backups, also those at `urls`. A failure is part of the result, because a recovery needs no backup.
+pub async fn find_backups<O: Operator>(operator: &O, urls: Vec<String>) -> BackupsSurvey {
+    let listed = operator.backups(FindBackups { urls: urls.clone() }).await;
+    listed.unwrap_or_else(|error| BackupsSurvey {
+        urls,
+        latest: None,
+        problems: vec![format!("cannot list the backups: {error}")],
+    })
+}
+
+/// Lists the calls whose results can never arrive, and the invocations without a deployment. All partitions must serve.
 ///
 /// # Errors
 /// A request has failed.
-pub async fn find_lost_calls<O: Operator>(operator: &mut O, partitions: u32) -> Result<Vec<LostCall>, O::Error> {
-    let mut calls = Vec::new();
+pub async fn find_lost_calls<O: Operator>(operator: &mut O, partitions: u32) -> Result<LostCalls, O::Error> {
+    let mut all = LostCalls::default();
     let mut report_at = now() + SEARCH_REPORT_INTERVAL;
     for partition in 0..partitions {
         let mut next = Some(FindLostCalls { partition, ..FindLostCalls::default() });
@@ -68,11 +80,12 @@ pub async fn find_lost_calls<O: Operator>(operator: &mut O, partitions: u32) -> 
                 report_at = now() + SEARCH_REPORT_INTERVAL;
             }
             let found = operator.lost_calls(page).await?;
-            calls.extend(found.calls);
+            all.calls.extend(found.calls);
+            all.stranded.extend(found.stranded);
             next = found.next.map(|from| FindLostCalls { partition, from });
         }
     }
-    Ok(calls)
+    Ok(all)
 }
 
 struct Procedure<'a, O> {
@@ -83,6 +96,8 @@ struct Procedure<'a, O> {
     reported: Vec<Progress>,
     advanced_at: Instant,
     has_asked: bool,
+    /// The destinations of backups that were listed. The recovered metadata may lack one that a node still knew.
+    backup_urls: Vec<String>,
     done: Recovered,
 }
 
@@ -103,8 +118,9 @@ impl<O: Operator> Procedure<'_, O> {
             self.wait(progress).await?;
         } else {
             match find_lost_calls(self.operator, plan.partition_count).await {
-                Ok(lost_calls) => {
-                    self.done.lost_calls = lost_calls;
+                Ok(found) => {
+                    self.done.lost_calls = found.calls;
+                    self.done.stranded = found.stranded;
                     return Ok(true);
                 }
                 Err(error) => self.wait(Progress::Retrying(error.to_string())).await?,
@@ -119,7 +135,9 @@ impl<O: Operator> Procedure<'_, O> {
 
     /// Whether a log can continue now, or an empty node needs the name of a lost one.
     fn has_work(&self, plan: &RecoveryPlan) -> bool {
-        let needs_name = plan.missing.iter().any(|node| node.is_name_taken && self.confirmed.missing.contains(node));
+        let is_confirmed =
+            |name: &str| self.confirmed.missing.iter().any(|node| node.is_name_taken && node.name == name);
+        let needs_name = plan.missing.iter().any(|node| node.is_name_taken && is_confirmed(&node.name));
         changes(plan).any(|partition| partition.step() == Step::Continue || needs_name)
     }
 
@@ -130,7 +148,9 @@ impl<O: Operator> Procedure<'_, O> {
         }
         self.has_asked = true;
         self.confirmed.partitions.clear();
-        if !self.operator.confirm(plan) {
+        let backups = find_backups(self.operator, self.backup_urls.clone()).await;
+        self.backup_urls.clone_from(&backups.urls);
+        if !self.operator.confirm(plan, &backups) {
             return Err(Stop::NotConfirmed);
         }
         self.advance();
@@ -158,13 +178,20 @@ impl<O: Operator> Procedure<'_, O> {
         let mut awaited = [&plan.running[..], &plan.starting].concat();
         awaited.sort_unstable();
         awaited.dedup();
+        let mut errors = Vec::new();
         while !awaited.is_empty() {
-            self.wait(Progress::Restarting(awaited.clone())).await?;
-            let Ok(current) =
-                self.operator.plan(PlanOptions { without_snapshots: true, accepts_unproven: false }).await
-            else {
-                continue;
-            };
+            self.wait_despite(Progress::Restarting(awaited.clone()), &errors).await?;
+            let current =
+                match self.operator.plan(PlanOptions { without_snapshots: true, accepts_unproven: false }).await {
+                    Ok(current) => current,
+                    Err(error) => {
+                        errors = vec![error.to_string()];
+                        continue;
+                    }
+                };
+            let silent = current.missing.iter().filter(|node| awaited.contains(&node.name));
+            errors = silent.map(|node| format!("{}: {}", node.name, node.error)).collect();
+            errors.extend(Some(current.unexamined).filter(|reason| !reason.is_empty()));
             match metadata_outcome(&current.metadata.unwrap_or_default(), server, fingerprint) {
                 MetadataOutcome::Pending => {}
                 MetadataOutcome::Recovered => awaited.retain(|name| !current.running.contains(name)),
@@ -203,9 +230,14 @@ impl<O: Operator> Procedure<'_, O> {
     }
 
     async fn wait(&mut self, progress: Progress) -> Result<(), Stop<O::Error>> {
+        self.wait_despite(progress, &[]).await
+    }
+
+    /// Waits a moment. `errors` are expected while nodes restart, so only a timeout reports them.
+    async fn wait_despite(&mut self, progress: Progress, errors: &[String]) -> Result<(), Stop<O::Error>> {
         self.report(&progress);
         if now() > self.advanced_at + STALL_MAX {
-            return Err(Stop::TimedOut(progress));
+            return Err(Stop::TimedOut { progress, errors: errors.to_vec() });
         }
         sleep(POLL_INTERVAL).await;
         Ok(())

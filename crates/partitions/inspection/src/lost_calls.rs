@@ -1,4 +1,7 @@
-//! Finds calls whose result can never arrive. Start at [`page`].
+//! Finds the invocations that a recovery has left without a way to finish. Start at [`page`].
+//!
+//! Recovered metadata can lack the latest deployments. An invocation that is pinned to one of them is *stranded*:
+//! registering the code again creates a deployment with another ID.
 //!
 //! A recovery takes some partitions back in time, and not others. A partition can thus forget a call or a result whose
 //! message it had acknowledged, and the sender never repeats that message.
@@ -13,10 +16,11 @@ use std::time::Duration;
 use abide_partition_client::PartitionClient;
 use abide_partition_client::rows::{only_key, page_of};
 use abide_partition_client::scan::{ScanError, ScanRequest};
+use abide_schema::Schema;
 use abide_state_machine::OutboxPosition;
 use abide_state_machine::keys::{self, Table};
 use abide_state_machine::proto::{Invocation, Status};
-use abide_types::{InvocationId, PartitionId};
+use abide_types::{DeploymentId, InvocationId, PartitionId};
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use prost::Message as _;
@@ -40,6 +44,28 @@ pub struct LostCall {
     pub callee: InvocationId,
 }
 
+/// An unfinished invocation whose deployment is not registered.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Stranded {
+    /// The invocation.
+    pub id: InvocationId,
+    /// Its service, key and handler.
+    pub target: String,
+    /// The deployment to which it is pinned.
+    pub deployment: DeploymentId,
+}
+
+/// What the check of some invocations has found.
+#[derive(Debug, Default)]
+pub struct Page {
+    /// One lost call of each caller that has any.
+    pub calls: Vec<LostCall>,
+    /// The invocations whose deployment is not registered.
+    pub stranded: Vec<Stranded>,
+    /// The key of the next page.
+    pub next: Option<Bytes>,
+}
+
 /// What is known of an open call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Prospect {
@@ -50,13 +76,13 @@ pub(crate) enum Prospect {
     Lost,
 }
 
-/// Checks some invocations of `partition`, from the key `from` on. Returns one lost call of each caller that has any,
-/// and the key of the next page. Waits while a message of such a caller is on its way.
+/// Checks some invocations of `partition`, from the key `from` on. Waits while a message of a caller is on its way.
 pub async fn page(
     client: &PartitionClient,
+    schema: &Schema,
     partition: PartitionId,
     from: &Bytes,
-) -> Result<(Vec<LostCall>, Option<Bytes>), ScanError> {
+) -> Result<Page, ScanError> {
     let mut request = ScanRequest {
         statuses: vec![Status::Invoked, Status::Suspended, Status::Paused],
         value_bytes_max: Some(0),
@@ -64,20 +90,36 @@ pub async fn page(
         ..page_of(vec![keys::table_start(Table::Invocation)..keys::table_end(Table::Invocation)])
     };
     request.continue_at(from);
-    let page = client.scan(partition, request).await?;
-    let callers: Vec<InvocationId> = page.rows.iter().filter_map(|row| keys::parse_invocation(&row.key)).collect();
-    let checks = stream::iter(callers).map(|caller| first_lost_call(client, caller));
-    let found: Vec<Option<LostCall>> = checks.buffered(CONCURRENT_CHECKS).try_collect().await?;
-    Ok((found.into_iter().flatten().collect(), page.next))
+    let scanned = client.scan(partition, request).await?;
+    let ids: Vec<InvocationId> = scanned.rows.iter().filter_map(|row| keys::parse_invocation(&row.key)).collect();
+    let mut checks = stream::iter(ids).map(|id| check(client, schema, id)).buffered(CONCURRENT_CHECKS);
+    let mut page = Page { next: scanned.next, ..Page::default() };
+    while let Some((call, stranded)) = checks.try_next().await? {
+        page.calls.extend(call);
+        page.stranded.extend(stranded);
+    }
+    Ok(page)
 }
 
-async fn first_lost_call(client: &PartitionClient, caller: InvocationId) -> Result<Option<LostCall>, ScanError> {
-    let Some(inspected) = inspect(client, caller, Detail::Waits).await? else {
-        return Ok(None);
+async fn check(
+    client: &PartitionClient,
+    schema: &Schema,
+    id: InvocationId,
+) -> Result<(Option<LostCall>, Option<Stranded>), ScanError> {
+    let Some(inspected) = inspect(client, id, Detail::Waits).await? else {
+        return Ok((None, None));
     };
+    let info = &inspected.stored.info;
+    let unknown = info.deployment.filter(|deployment| schema.deployment(*deployment).is_none());
+    let stranded = unknown.map(|deployment| Stranded { id, target: info.target.to_string(), deployment });
+    Ok((first_lost_call(client, &inspected).await?, stranded))
+}
+
+async fn first_lost_call(client: &PartitionClient, inspected: &Inspected) -> Result<Option<LostCall>, ScanError> {
+    let caller = inspected.stored.info.id;
     for (_, callee) in inspected.open_calls() {
         loop {
-            match prospect(client, &inspected, callee).await? {
+            match prospect(client, inspected, callee).await? {
                 Prospect::Answered => break,
                 Prospect::InTransit => abide_clock::sleep(CHECK_AGAIN_AFTER).await,
                 Prospect::Lost => {

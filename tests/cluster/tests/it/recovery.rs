@@ -2,11 +2,14 @@
 
 #![allow(clippy::too_many_lines, reason = "tests")]
 
+mod backups;
 mod callers;
 mod copies;
+mod deployments;
 pub mod disks;
 mod moments;
 mod regions;
+mod volumes;
 
 use std::fs;
 

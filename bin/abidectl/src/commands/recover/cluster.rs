@@ -2,14 +2,15 @@
 
 use std::time::{Duration, Instant};
 
-use abide_recovery::{Operator, Progress, Stop, changes, check, find_lost_calls, recover};
+use abide_recovery::{Operator, Progress, Stop, changes, check, find_backups, find_lost_calls, recover};
 use abide_rpc::proto::recovery::{
-    CarriedOut, CarryOutPlan, FindLostCalls, LostCalls, MetadataRecovered, PlanOptions, RecoverMetadata, RecoveryPlan,
+    BackupsSurvey, CarriedOut, CarryOutPlan, FindBackups, FindLostCalls, LostCalls, MetadataRecovered, PlanOptions,
+    RecoverMetadata, RecoveryPlan,
 };
 use abide_terminal::note;
 
 use super::confirmation::{confirm_loss, word};
-use super::{objects, sentences};
+use super::{objects, plan, sentences};
 use crate::cli::{self, Target};
 use crate::client::Node;
 use crate::failure::Failure;
@@ -23,12 +24,17 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Shows the plan, and carries it out after a confirmation.
 pub(crate) async fn run(asked: &Node, wanted: &cli::Recover, json: bool) -> Result<String, Failure> {
-    let mut terminal = Terminal::new(asked, json);
+    let mut terminal = Terminal { backup_url: wanted.backups.clone(), ..Terminal::new(asked, json) };
     let options = PlanOptions { without_snapshots: wanted.without_snapshots, accepts_unproven: wanted.accept_unproven };
     if wanted.dry_run {
         let plan = terminal.plan(options).await?;
         check(&plan).map_err(failure)?;
-        return Ok(if json { json_lines([objects::plan(&plan)]) } else { text(&sentences::plan(&plan)) });
+        let backups = find_backups(&terminal, Vec::new()).await;
+        return Ok(if json {
+            json_lines([objects::plan(&plan, &backups)])
+        } else {
+            text(&plan::plan(&plan, &backups))
+        });
     }
     let recovered = recover(&mut terminal, options).await.map_err(failure)?;
     Ok(if json { json_lines([objects::result(&recovered)]) } else { text(&sentences::result(&recovered)) })
@@ -41,7 +47,10 @@ pub(super) async fn note_lost_calls(asked: &Node) {
         find_lost_calls(&mut Terminal::new(asked, false), partitions).await
     };
     match tokio::time::timeout(asked.target().request_timeout(), search).await {
-        Ok(Ok(calls)) => sentences::lost_calls(&calls).iter().for_each(|line| note!("{line}")),
+        Ok(Ok(found)) => {
+            let lines = [sentences::lost_calls(&found.calls), sentences::stranded(&found.stranded)].concat();
+            lines.iter().for_each(|line| note!("{line}"));
+        }
         _ => note!("when all partitions serve, `abidectl recover` lists the invocations that wait for lost results"),
     }
 }
@@ -63,20 +72,30 @@ fn failure(stop: Stop<Failure>) -> Failure {
         },
         Stop::NotConfirmed => Failure::ConfirmationMismatch,
         Stop::Skipped(name) => Failure::RecoverySkipped { name },
-        Stop::TimedOut(progress) => Failure::RecoveryPending { what: sentences::progress(&progress) },
+        Stop::TimedOut { progress, errors } => {
+            let what = [vec![sentences::progress(&progress)], errors].concat().join("; ");
+            Failure::RecoveryPending { what, hint: sentences::remedy(&progress) }
+        }
     }
 }
 
 struct Terminal {
     target: Target,
     json: bool,
+    /// The destination of backups that the operator has named.
+    backup_url: Option<String>,
     /// When the state of the partitions was last shown.
     shown_at: Option<Instant>,
 }
 
 impl Terminal {
     fn new(asked: &Node, json: bool) -> Self {
-        Self { target: asked.target().with_request_timeout_min(REQUEST_TIMEOUT_MIN), json, shown_at: None }
+        Self {
+            target: asked.target().with_request_timeout_min(REQUEST_TIMEOUT_MIN),
+            json,
+            backup_url: None,
+            shown_at: None,
+        }
     }
 }
 
@@ -95,6 +114,12 @@ impl Operator for Terminal {
         }
     }
 
+    async fn backups(&self, mut request: FindBackups) -> Result<BackupsSurvey, Failure> {
+        request.urls.extend(self.backup_url.clone());
+        let node = Node::connect(&self.target).await?;
+        node.reply(node.recovery().survey_backups(request).await)
+    }
+
     async fn recover_metadata(&self, order: RecoverMetadata) -> Result<MetadataRecovered, Failure> {
         let node = Node::connect(&self.target).await?;
         node.reply(node.recovery().go_on_with_metadata(order).await)
@@ -110,15 +135,15 @@ impl Operator for Terminal {
         node.reply(node.recovery().list_lost_calls(page).await)
     }
 
-    fn confirm(&mut self, plan: &RecoveryPlan) -> bool {
-        if self.json && output::print(&json_lines([objects::plan(plan)])).is_err() {
+    fn confirm(&mut self, plan: &RecoveryPlan, backups: &BackupsSurvey) -> bool {
+        if self.json && output::print(&json_lines([objects::plan(plan, backups)])).is_err() {
             return false;
         }
         let word = match sentences::metadata_source(plan) {
             Some((server, _)) => server.name.clone(),
             None => word(changes(plan).map(|partition| partition.partition)),
         };
-        confirm_loss(&sentences::plan(plan), word).is_ok()
+        confirm_loss(&plan::plan(plan, backups), word).is_ok()
     }
 
     fn report(&mut self, progress: &Progress) {

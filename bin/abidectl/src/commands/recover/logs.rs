@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use super::confirmation::{confirm_loss, word};
-use super::{cluster, sentences};
+use super::{cluster, partitions};
 use crate::client::Node;
 use crate::failure::Failure;
 use crate::output::{self, json_lines, node, or_dash, table, unless_empty};
@@ -20,16 +20,17 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Recovers logs from their remaining replicas.
-pub(crate) async fn run(asked: &Node, partitions: &[u32], json: bool) -> Result<String, Failure> {
-    let survey = asked.survey_logs(partitions).await?;
+pub(crate) async fn run(asked: &Node, selected: &[u32], json: bool) -> Result<String, Failure> {
+    let survey = asked.survey_logs(selected).await?;
     let stuck: Vec<&LogSurvey> = survey.iter().filter(|log| log.stuck).collect();
-    let shown = if partitions.is_empty() { stuck.clone() } else { survey.iter().collect() };
+    let shown = if selected.is_empty() { stuck.clone() } else { survey.iter().collect() };
     output::print(&logs_survey(&shown, json))?;
     if stuck.is_empty() {
         return Err(Failure::NothingToRecover { what: "all logs have enough available replicas".to_owned() });
     }
     if let Some(log) = stuck.iter().find(|log| !log.obstacle.is_empty()) {
-        return Err(Failure::RecoveryPending { what: format!("log {}: {}", log.partition, log.obstacle) });
+        let what = format!("log {}: {}", log.partition, log.obstacle);
+        return Err(Failure::RecoveryPending { what, hint: "run `abidectl recover`, which can wait and ask" });
     }
     confirm_loss(&logs_plan(&stuck), word(stuck.iter().map(|log| log.partition)))?;
     let mut ordered = Vec::new();
@@ -88,7 +89,8 @@ async fn wait_for_logs(asked: &Node, ordered: &[(u32, u64)]) -> Result<(), Failu
             return Ok(());
         }
         if deadline < Instant::now() {
-            return Err(Failure::RecoveryPending { what: format!("logs without a leader: {}", waiting.join(" ")) });
+            let what = format!("logs without a leader: {}", waiting.join(" "));
+            return Err(Failure::RecoveryPending { what, hint: "run `abidectl recover` to see what they wait for" });
         }
         sleep(POLL_INTERVAL).await;
     }
@@ -194,7 +196,7 @@ fn logs_plan(stuck: &[&LogSurvey]) -> Vec<String> {
             write!(line, "Later records are lost, if the lost replicas had any.")
         };
         if let Some(planned) = &log.plan {
-            let _ = write!(line, " It {}.", sentences::source(planned));
+            let _ = write!(line, " It {}.", partitions::source(&[planned]));
         } else if log.restarts_from_store {
             line.push_str(
                 " The log restarts from the most recent partition store, because no log server has all records that \

@@ -55,7 +55,9 @@ async fn wait_for_metadata(asked: &Node, best: &MetadataHolding, fingerprint: u6
             MetadataOutcome::Skipped => return Err(Failure::RecoverySkipped { name: best.name.clone() }),
         }
         if deadline < Instant::now() {
-            return Err(Failure::RecoveryPending { what: format!("{} has not restarted", best.name) });
+            let error = survivor.err().map(|error| format!(": {error}")).unwrap_or_default();
+            let what = format!("{} has not restarted{error}", best.name);
+            return Err(Failure::RecoveryPending { what, hint: "start that node, and then run `abidectl recover`" });
         }
         sleep(POLL_INTERVAL).await;
     }
@@ -72,6 +74,7 @@ fn metadata_survey(survey: &MetadataSurvey, json: bool) -> String {
 fn metadata_row(server: &MetadataHolding) -> Vec<String> {
     let member = server.node != 0;
     let state = match (member, server.unreachable.is_empty()) {
+        (true, _) if server.is_outdated => "outdated".to_owned(),
         (true, _) => "available".to_owned(),
         (false, true) => "empty".to_owned(),
         (false, false) => format!("unreachable: {}", server.unreachable),
@@ -114,48 +117,28 @@ pub(super) fn metadata_object(server: &MetadataHolding) -> Value {
     })
 }
 
-pub(super) fn metadata_plan(best: &MetadataHolding, survey: &MetadataSurvey) -> Vec<String> {
-    let last = best.last.as_ref().map_or(0, |last| last.index);
-    let gone: Vec<u32> = best
-        .voters
-        .iter()
-        .copied()
-        .filter(|voter| *voter != best.node)
-        .filter(|voter| !survey.servers.iter().any(|server| server.node == *voter))
-        .collect();
-    let mut plan = vec![
-        format!(
-            "{} ({}) will become the only voting metadata server. It has {} and log entries up to {last}.",
-            best.name,
-            node(best.node),
-            output::count(best.documents.len(), "document"),
-        ),
-        format!(
-            "Later entries of the lost servers cannot be recovered, such as registrations and configuration changes. \
-             Nothing is lost if {} was up to date.",
-            best.name
-        ),
+/// What the recovery of the metadata does, without what it loses.
+pub(super) fn metadata_steps(best: &MetadataHolding, survey: &MetadataSurvey) -> Vec<String> {
+    let mut steps = vec![
+        format!("The metadata continues from {}. Each node then exits, and needs a restart.", best.name),
+        "Other metadata servers set their metadata aside and rejoin, also if they return.".to_owned(),
     ];
-    for server in &survey.servers {
-        if server.node != 0 && server.node != best.node {
-            let held = server.last.as_ref().map_or(0, |last| last.index);
-            plan.push(format!(
-                "{} ({}) has entries up to {held}. It will move its metadata directory away and rejoin.",
-                server.name,
-                node(server.node),
-            ));
-        }
+    let outdated = survey.servers.iter().filter(|server| server.is_outdated);
+    let names: Vec<&str> = outdated.map(|server| server.name.as_str()).collect();
+    if !names.is_empty() {
+        steps.push(format!("Older copies of their directories, which cannot vote: {}", names.join(", ")));
     }
-    if !gone.is_empty() {
-        plan.push(format!(
-            "{} are considered lost. If they return with their disks, they move their metadata away and rejoin.",
-            nodes(&gone)
-        ));
-    }
-    plan.push(
-        "The cluster gets a new fingerprint, and all nodes stop. Start them again unless a supervisor does so."
-            .to_owned(),
-    );
+    steps
+}
+
+/// What the recovery of the metadata from `best` loses.
+pub(super) fn metadata_loss(best: &MetadataHolding) -> String {
+    format!("Changes of deployments, settings and tokens that {} has missed, if any.", best.name)
+}
+
+fn metadata_plan(best: &MetadataHolding, survey: &MetadataSurvey) -> Vec<String> {
+    let mut plan = metadata_steps(best, survey);
+    plan.push(format!("What is lost: {}", metadata_loss(best)));
     plan
 }
 
@@ -197,6 +180,7 @@ mod tests {
             servers: vec![survivor(), gone("10.0.0.1:5122"), gone("10.0.0.2:5122")],
             quorum: false,
             best: 3,
+            ..MetadataSurvey::default()
         };
         expect![[r#"
             NODE  NAME   ADDRESS        TERM  LAST   COMMITTED  APPLIED  VOTERS    STATE
@@ -206,10 +190,10 @@ mod tests {
         "#]]
         .assert_eq(&metadata_survey(&survey, false));
         expect![[r#"
-            node3 (N3) will become the only voting metadata server. It has 1 document and log entries up to 118.
-            Later entries of the lost servers cannot be recovered, such as registrations and configuration changes. Nothing is lost if node3 was up to date.
-            N1 N2 are considered lost. If they return with their disks, they move their metadata away and rejoin.
-            The cluster gets a new fingerprint, and all nodes stop. Start them again unless a supervisor does so."#]].assert_eq(&metadata_plan(&survivor(), &survey).join("\n"));
+            The metadata continues from node3. Each node then exits, and needs a restart.
+            Other metadata servers set their metadata aside and rejoin, also if they return.
+            What is lost: Changes of deployments, settings and tokens that node3 has missed, if any."#]]
+        .assert_eq(&metadata_plan(&survivor(), &survey).join("\n"));
         expect![[r#"
             {"address":"10.0.0.3:5122","applied":117,"committed":117,"documents":{"nodes":9},"fingerprint":"0000000000000abc","last":118,"last_term":4,"name":"node3","node":"N3","term":4,"unreachable":null,"voters":["N1","N2","N3"]}
             {"address":"10.0.0.1:5122","applied":0,"committed":0,"documents":{},"fingerprint":null,"last":null,"last_term":null,"name":"","node":null,"term":0,"unreachable":"connection refused","voters":[]}

@@ -8,5 +8,8 @@ mod confirmation;
 pub(super) mod logs;
 pub(super) mod metadata;
 mod objects;
+mod partitions;
+mod plan;
 pub(super) mod purge;
 mod sentences;
+mod verdict;

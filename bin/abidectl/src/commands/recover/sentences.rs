@@ -1,15 +1,12 @@
-//! The plan, the progress and the result of a recovery as text. Start at [`plan`].
+//! The progress and the result of a recovery as text. Start at [`progress`] and [`result`].
 
-use abide_recovery::{Progress, Recovered, best_server, changes};
-use abide_rpc::proto::recovery::partition_copy::Kind;
-use abide_rpc::proto::recovery::partition_plan::Step;
-use abide_rpc::proto::recovery::{
-    LostCall, MetadataHolding, MetadataSurvey, PartitionCopy, PartitionPlan, RecoveryPlan,
-};
+use std::collections::BTreeMap;
+
+use abide_recovery::{Progress, Recovered, best_server};
+use abide_rpc::proto::recovery::{LostCall, MetadataHolding, MetadataSurvey, RecoveryPlan, StrandedInvocation};
 use abide_terminal::inline;
 
-use super::metadata::metadata_plan;
-use crate::output::{count, duration, known_node, nodes};
+use crate::output::count;
 
 /// The server from which `plan` recovers the metadata, if it has to.
 pub(super) fn metadata_source(plan: &RecoveryPlan) -> Option<(&MetadataHolding, &MetadataSurvey)> {
@@ -17,123 +14,9 @@ pub(super) fn metadata_source(plan: &RecoveryPlan) -> Option<(&MetadataHolding, 
     Some((best_server(survey)?, survey))
 }
 
-/// The lines that the operator confirms.
-pub(super) fn plan(plan: &RecoveryPlan) -> Vec<String> {
-    let metadata = metadata_source(plan);
-    if metadata.is_none() && plan.partitions.is_empty() && plan.unexamined.is_empty() {
-        return [vec![NOTHING.to_owned()], replacements(plan)].concat();
-    }
-    let mut lines = Vec::new();
-    if !plan.missing.is_empty() {
-        let names: Vec<&str> = plan.missing.iter().map(|node| node.name.as_str()).collect();
-        lines.push(format!("Missing nodes: {}", names.join(", ")));
-        lines.push("If their disks still exist, start them instead: that loses nothing.".to_owned());
-        lines.push("Never recover while they run behind a network partition.".to_owned());
-        lines.push(String::new());
-    }
-    if let Some((best, survey)) = metadata {
-        lines.push("Metadata:".to_owned());
-        lines.extend(metadata_plan(best, survey).iter().map(|line| format!("  {line}")));
-        lines.push(
-            "  The command then plans again, and asks before it loses anything that is not shown here.".to_owned(),
-        );
-    }
-    if !plan.unexamined.is_empty() {
-        lines.push("The partitions can be examined only when the nodes have joined the cluster.".to_owned());
-        return lines;
-    }
-    lines.extend(plan.partitions.iter().flat_map(partition));
-    lines.push(String::new());
-    lines.extend(consequences(plan));
-    lines
-}
-
-const NOTHING: &str = "Nothing to recover: the metadata has a majority, and all partitions serve.";
-
-fn partition(plan: &PartitionPlan) -> Vec<String> {
-    let number = plan.partition;
-    if plan.step() == Step::Wait {
-        return vec![format!("Partition {number} does not serve yet: {}.", plan.waits_for)];
-    }
-    let age = match plan.written_at {
-        _ if plan.best.is_none() => String::new(),
-        0 => "Its age is unknown. ".to_owned(),
-        written_at => format!("It is at most {} old. ", age(written_at)),
-    };
-    let mut lines = vec![format!("Partition {number} {}.", source(plan)), format!("  {age}{}", loss(plan))];
-    if plan.best.as_ref().is_some_and(|best| !best.is_proven) {
-        lines.push(format!("  Warning: the history of this copy is not proven. {UNPROVEN}"));
-    }
-    if let Some(offered) = &plan.offered {
-        lines.push(format!("  Not used, because its history is not proven: {}. {UNPROVEN}", copy(offered)));
-        lines.push("  To use it, run `abidectl recover --accept-unproven` instead.".to_owned());
-    }
-    lines.extend(plan.ignored.iter().map(|reason| format!("  Not used: {reason}.")));
-    lines
-}
-
-const UNPROVEN: &str = "It is valid unless data directories were put back since it was written.";
-
-/// From which copy and on which nodes a partition continues, after the subject of the sentence.
-pub(super) fn source(plan: &PartitionPlan) -> String {
-    let place = if plan.step() == Step::Continue { format!(" on {}", nodes(&plan.replicas)) } else { String::new() };
-    match &plan.best {
-        Some(best) => format!("continues{place} from {}", copy(best)),
-        None => format!("begins EMPTY{place}, because no copy is left"),
-    }
-}
-
-fn copy(copy: &PartitionCopy) -> String {
-    let name = known_node(copy.node).map_or_else(|| copy.name.clone(), |node| format!("{} ({node})", copy.name));
-    let last = copy.reach.saturating_sub(1);
-    let state = match copy.kind() {
-        Kind::Log => return format!("the log, up to record {last}"),
-        Kind::Store => format!("the store of {name}"),
-        Kind::DamagedStore => format!("the damaged store of {name}"),
-        Kind::FormerStore => format!("the former store of {name}"),
-        Kind::Snapshot => format!("the snapshot {name}"),
-        Kind::Backup => format!("the restored backup {name}"),
-    };
-    let log = if last > copy.applied { " and the log" } else { "" };
-    format!("{state}{log}, up to record {last}")
-}
-
-fn loss(plan: &PartitionPlan) -> String {
-    if plan.is_lossless {
-        "No record is lost.".to_owned()
-    } else if plan.best.is_none() {
-        "All its state and invocations are lost.".to_owned()
-    } else if plan.known > plan.kept {
-        format!("Records {} to {} are lost, and any later ones.", plan.kept, plan.known - 1)
-    } else {
-        "Later records are lost, if the lost disks had any.".to_owned()
-    }
-}
-
-fn consequences(plan: &RecoveryPlan) -> Vec<String> {
-    let mut lines = Vec::new();
-    if changes(plan).any(|partition| !partition.is_lossless) {
-        lines.push("Lost records can include calls, results and steps that were acknowledged.".to_owned());
-        if !plan.outdated.is_empty() {
-            let names = plan.outdated.join(", ");
-            lines.push(format!(
-                "Warning: upgrade {names} first. Their version deletes copies that have the lost records."
-            ));
-        }
-    }
-    if let Some(short) = changes(plan).find(|partition| partition.step() == Step::AddNodes) {
-        lines.push(format!("After your confirmation, {}.", add_nodes(short.replicas.len(), short.write_quorum)));
-    }
-    lines.push(match &plan.backup {
-        Some(backup) => format!(
-            "The latest backup is {}, and is {} old. Restoring it instead takes all partitions back to that time.",
-            backup.id,
-            age(backup.created_at)
-        ),
-        None => "The cluster knows of no backup.".to_owned(),
-    });
-    lines
-}
+pub(super) const NOTHING: &str = "Nothing to recover: the metadata has a majority, and all partitions serve.";
+/// The number of invocations that are named for each missing deployment.
+const STRANDED_MAX: usize = 20;
 
 fn add_nodes(running: usize, needed: u32) -> String {
     let more = count((needed as usize).saturating_sub(running), "more node");
@@ -145,10 +28,6 @@ fn add_nodes(running: usize, needed: u32) -> String {
     }
 }
 
-fn age(millis: u64) -> String {
-    duration(jiff::Timestamp::now().as_millisecond().unsigned_abs().saturating_sub(millis))
-}
-
 pub(super) fn progress(progress: &Progress) -> String {
     match progress {
         Progress::Returned(names) => {
@@ -156,8 +35,7 @@ pub(super) fn progress(progress: &Progress) -> String {
         }
         Progress::PlanChanged => "the plan has changed, and needs another confirmation".to_owned(),
         Progress::Restarting(names) => format!(
-            "waiting for the restart of {}; start each node when it has exited, unless a supervisor does so. \
-             If this command is interrupted, run it again",
+            "waiting for the restart of {}; start each node when it has exited, unless a supervisor does so",
             names.join(", ")
         ),
         Progress::Preparing => "preparing the recovery of the partitions".to_owned(),
@@ -167,6 +45,23 @@ pub(super) fn progress(progress: &Progress) -> String {
         }
         Progress::Searching { percent } => format!("looking for invocations that wait for lost results: {percent} %"),
         Progress::Retrying(reason) => format!("trying again: {reason}"),
+    }
+}
+
+/// What lets a recovery continue that has timed out. Repeating the command alone would not.
+pub(super) fn remedy(progress: &Progress) -> &'static str {
+    match progress {
+        Progress::Restarting(_) => {
+            "start these nodes, or read in their logs why they cannot join. Then run `abidectl recover` again"
+        }
+        Progress::NeedsNodes { .. } => "start the nodes, and then run `abidectl recover` again",
+        Progress::Partitions { .. } | Progress::Preparing => {
+            "`abidectl status` and the logs of the nodes name the cause. Remove it, or stop a node that cannot \
+             finish its start. Then run `abidectl recover` again"
+        }
+        Progress::Retrying(_) | Progress::Returned(_) | Progress::PlanChanged | Progress::Searching { .. } => {
+            "remove the cause of this error, or set `--address` to another node. Then run `abidectl recover` again"
+        }
     }
 }
 
@@ -181,11 +76,12 @@ pub(super) fn result(recovered: &Recovered) -> Vec<String> {
     lines.push(if lines.is_empty() { NOTHING } else { serves }.to_owned());
     lines.extend(replacements(&recovered.last));
     lines.extend(lost_calls(&recovered.lost_calls));
+    lines.extend(stranded(&recovered.stranded));
     lines
 }
 
 /// How to bring the missing nodes back.
-fn replacements(plan: &RecoveryPlan) -> Vec<String> {
+pub(super) fn replacements(plan: &RecoveryPlan) -> Vec<String> {
     let advice = plan.missing.iter().map(|node| {
         let name = &node.name;
         if node.is_name_taken {
@@ -211,5 +107,26 @@ pub(super) fn lost_calls(calls: &[LostCall]) -> Vec<String> {
     let commands =
         calls.iter().map(|call| format!("  abide invocations cancel {}  # {}", call.caller, inline(&call.target)));
     lines.extend(commands);
+    lines
+}
+
+pub(super) fn stranded(invocations: &[StrandedInvocation]) -> Vec<String> {
+    let mut by_deployment: BTreeMap<&str, Vec<&StrandedInvocation>> = BTreeMap::new();
+    for invocation in invocations {
+        by_deployment.entry(&invocation.deployment).or_default().push(invocation);
+    }
+    let mut lines = Vec::new();
+    for (deployment, pinned) in by_deployment {
+        lines.push(format!(
+            "These invocations cannot continue, because their deployment {deployment} is not registered:"
+        ));
+        lines
+            .extend(pinned.iter().take(STRANDED_MAX).map(|found| format!("  {}  {}", found.id, inline(&found.target))));
+        if pinned.len() > STRANDED_MAX {
+            lines.push(format!("  and {} more, which `--json` lists", pinned.len() - STRANDED_MAX));
+        }
+        lines.push("Register the same code again, which gives it a new ID. Then move them to its URL:".to_owned());
+        lines.push(format!("  abide deployments move {deployment} --to URL --resume --force"));
+    }
     lines
 }

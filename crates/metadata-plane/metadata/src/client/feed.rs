@@ -13,7 +13,7 @@ use bytes::Bytes;
 
 use super::route::Route;
 use crate::documents::Versioned;
-use crate::identify::{identify_at, superseded_by, was_recovered_without};
+use crate::identify::{identify_at, recovered_cluster, superseded_by, supersedes};
 use crate::server::Core;
 use crate::transport::request;
 use crate::view::Change;
@@ -83,8 +83,9 @@ async fn check_superseded(route: &Route, address: &str) {
     let Ok(reply) = identify_at(&route.channels, address, 0, message, timeout).await else {
         return;
     };
-    if was_recovered_without(&reply, route.fingerprint) {
-        route.superseded.send_replace(Some(superseded_by(&reply)));
+    let recovered = recovered_cluster(&reply);
+    if supersedes(&recovered, route.fingerprint) {
+        route.superseded.send_replace(Some(superseded_by(&recovered)));
     }
 }
 

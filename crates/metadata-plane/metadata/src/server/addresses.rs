@@ -10,10 +10,16 @@ use parking_lot::RwLock;
 
 use crate::documents::Nodes;
 
+/// The maximum number of waiting nodes that are remembered. Further ones are ignored.
+const WAITING_MAX: usize = 256;
+
 /// Addresses, each with the generation that reported it.
 #[derive(Default)]
 pub(crate) struct AddressBook {
     known: RwLock<BTreeMap<NodeId, (Generation, String)>>,
+    /// The addresses, by name, of the nodes that have asked to be registered since the `nodes` document last changed.
+    /// Without a majority, nothing else tells a recovery where a node runs that has moved.
+    waiting: RwLock<BTreeMap<String, String>>,
 }
 
 impl AddressBook {
@@ -42,8 +48,23 @@ impl AddressBook {
         }
     }
 
+    /// Records that a node asks to be registered.
+    pub(crate) fn note_waiting(&self, name: &str, address: &str) {
+        let mut waiting = self.waiting.write();
+        if waiting.len() < WAITING_MAX || waiting.contains_key(name) {
+            waiting.insert(name.to_owned(), address.to_owned());
+        }
+    }
+
+    /// The names and addresses of the nodes that wait for their registration. Some may have stopped since they asked.
+    pub(crate) fn waiting(&self) -> Vec<(String, String)> {
+        self.waiting.read().clone().into_iter().collect()
+    }
+
     /// Records the addresses of the metadata servers in `nodes`, and forgets the nodes that were removed.
     pub(crate) fn update(&self, nodes: &Nodes) {
+        // A node that still waits asks again.
+        self.waiting.write().clear();
         for (node, entry) in nodes.with_role(Role::MetadataServer) {
             let known = self.known.read().get(&node).map(|(newer, _)| *newer);
             if known.is_none_or(|known| known < entry.generation) {

@@ -17,7 +17,7 @@ use super::foreign::ForeignServer;
 use super::marks::MARK_INTERVAL;
 use super::progress::Progress;
 use crate::errors::ServerFailure;
-use crate::identify::{identify_at, superseded_by, was_recovered_without};
+use crate::identify::{identify_at, recovered_cluster};
 use crate::transport::host_and_port;
 
 /// The time limit for one round of announcements. A server that has not answered by then is asked again in the next
@@ -75,10 +75,10 @@ impl Core {
     /// Records the server at `address` as foreign if it belongs to another cluster, and otherwise forgets it. A former
     /// fingerprint of this cluster does not count as another cluster.
     fn note_server(&self, address: &str, fingerprint: u64, node: u32) {
-        let identity = self.identity();
-        let is_known = [0, identity.fingerprint].contains(&fingerprint) || identity.former.contains(&fingerprint);
+        let own = self.fingerprint();
+        let is_known = [0, own].contains(&fingerprint) || self.former_fingerprints().contains(&fingerprint);
         let mut foreign = self.foreign.lock();
-        if is_known || identity.fingerprint == 0 {
+        if is_known || own == 0 {
             foreign.remove(address);
         } else {
             let server = ForeignServer { fingerprint, node };
@@ -105,7 +105,7 @@ async fn announce_at(core: &Core, address: String, from: pb::ServerAddress) {
         return look_for_other_cluster(core, &address).await;
     };
     core.foreign.lock().remove(&address);
-    check(core, &reply);
+    check(core, &reply).await;
     core.compare_marks(reply.node, &reply.marks.unwrap_or_default());
     for server in reply.servers {
         let node = NodeId(server.node);
@@ -115,7 +115,8 @@ async fn announce_at(core: &Core, address: String, from: pb::ServerAddress) {
 }
 
 /// Finds out why the server at `address` did not accept an announcement. It may belong to another cluster or to a
-/// recovered one. The request is therefore repeated without a fingerprint, which any server answers.
+/// recovered one, or a recovery may have replaced it. The request is therefore repeated without a fingerprint, which
+/// any server answers.
 async fn look_for_other_cluster(core: &Core, address: &str) {
     let identity = core.identity();
     let nodes = core.nodes();
@@ -127,12 +128,13 @@ async fn look_for_other_cluster(core: &Core, address: &str) {
             fingerprint: identity.fingerprint,
             caller: core.description.address.clone(),
         }),
+        recovered: core.as_recovered_cluster(),
         ..pb::IdentifyRequest::default()
     };
     let timeout = core.options.attempt_timeout;
     let reply = identify_at(&core.channels, address, 0, message, timeout).await;
     let reply = reply.unwrap_or_default();
-    check(core, &reply);
+    check(core, &reply).await;
     // Another cluster may have taken over the former address of a member, for example that of a pod. This is harmless,
     // unless the address is configured or the server there has the member's name.
     let is_configured = core.options.addresses.iter().any(|configured| host_and_port(configured) == address);
@@ -141,10 +143,9 @@ async fn look_for_other_cluster(core: &Core, address: &str) {
     }
 }
 
-fn check(core: &Core, reply: &pb::IdentifyReply) {
-    if was_recovered_without(reply, core.fingerprint()) {
-        core.fail(ServerFailure::Superseded(superseded_by(reply)));
-    } else if reply.member_removed && reply.fingerprint == core.fingerprint() {
+async fn check(core: &Core, reply: &pb::IdentifyReply) {
+    core.stop_if_superseded(&recovered_cluster(reply)).await;
+    if reply.member_removed && reply.fingerprint == core.fingerprint() {
         let node = NodeId(core.identity().node);
         core.fail(ServerFailure::Removed { node });
     }
@@ -162,7 +163,7 @@ pub(crate) async fn identify(
         marks: from.is_some().then(|| core.marks(Memory::Unchecked)),
         from,
         member: core.identity().node,
-        expected: None,
+        ..pb::IdentifyRequest::default()
     };
     let timeout = core.options.attempt_timeout;
     identify_at(&core.channels, address, fingerprint, message, timeout).await

@@ -28,12 +28,13 @@ mod stalls;
 mod start;
 mod status;
 mod storage;
+mod superseded;
 mod trimming;
 mod types;
 
 pub(crate) use self::core::Core;
 pub(crate) use self::leader::transaction;
-pub use self::recovery::{Holdings, LogPosition};
+pub use self::recovery::{Directories, Holdings, LogPosition};
 pub(crate) use self::status::status_from;
 pub use self::status::{Conflicts, ServerState, ServerStatus};
 pub(crate) use self::storage::LocalDisk;

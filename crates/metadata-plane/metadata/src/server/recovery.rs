@@ -10,42 +10,36 @@
 //!
 //! The recovered cluster gets a new fingerprint. Calls between it and the replaced servers are
 //! therefore rejected, as between two different clusters, and replaced voters that return cannot
-//! form a quorum with recovered ones. The server records the former fingerprints. A replaced server
-//! that finds its own fingerprint among them renames its directory and joins as a new server
-//! ([`rename_if_superseded`]). It keeps its node ID, which raft normally forbids. This is safe,
-//! because votes and entries from before the recovery no longer count.
+//! form a quorum with recovered ones. [`super::superseded`] makes them rejoin.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::num::NonZeroU16;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
 use abide_rpc::proto::metadata as pb;
-use abide_types::{Epoch, NodeId, Role};
+use abide_types::{Epoch, NodeId, PartitionId, Role};
 use openraft::impls::leader_id_adv::LeaderId;
 use openraft::{EmptyNode, EntryPayload};
 use prost::Message as _;
 use rocksdb::WriteBatch;
 
-use super::addresses::AddressBook;
 use super::codec::{log_id_from, log_id_to};
 use super::core::Core;
 use super::leader::new_transaction_id;
 use super::storage::{Database, Effects, Key, LogStore, State, write_whole};
 use super::types::{LogId, Membership, StoredMembership, Vote, to_node};
-use crate::disk::Disk;
-use crate::documents::{ClusterDocument, Document as _, Nodes, PartitionTable};
-use crate::errors::{RecoveryError, StartError};
-use crate::identify::{identify_at, was_recovered_without};
-use crate::options::{MetadataOptions, NodeDescription};
-use crate::transport::{Channels, host_and_port};
+use crate::documents::{ClusterDocument, Document as _, Nodes, PartitionTable, keys};
+use crate::errors::RecoveryError;
 
-/// How long a starting server waits for other servers to report that the cluster was recovered without it. A stopped
-/// server refuses the connection at once, so only slow or starting servers cause this wait. [`super::announce`] handles
-/// reports that arrive later.
-const SUPERSEDED_CHECK_TIMEOUT: Duration = Duration::from_millis(150);
+/// What is known about the data directories of the remaining nodes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Directories {
+    /// None is known to have gone back in time.
+    Current,
+    /// Some were put back from older copies, such as snapshots of volumes.
+    OldCopies,
+}
 
 /// A position in raft's log: term and node of the leader, and the index. Positions are ordered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
@@ -99,6 +93,12 @@ pub struct Holdings {
     pub documents: Vec<(String, u64)>,
     /// The known addresses of the other servers.
     pub servers: Vec<(NodeId, String)>,
+    /// The names and addresses of the nodes that have asked this server in vain to register them.
+    pub waiting: Vec<(String, String)>,
+    /// Whether another server has seen a later state of this directory. The server then does not vote.
+    pub is_outdated: bool,
+    /// When the node last ran as a member, in milliseconds since 1970, or 0 if that is unknown.
+    pub last_run_ms: u64,
 }
 
 /// Returns the state of this server.
@@ -123,11 +123,13 @@ pub(crate) fn holdings(core: &Core) -> io::Result<Holdings> {
     })?;
     let sets = membership.get_joint_config();
     let voters: BTreeSet<NodeId> = membership.voter_ids().map(to_node).collect();
+    let is_outdated = core.progress.borrow().outdated_by().is_some();
+    let last_run_ms = core.progress.borrow().last_run_ms();
     Ok(Holdings {
         name: core.description.name.clone(),
         node: core.node(),
         fingerprint: identity.fingerprint,
-        former: identity.former,
+        former: core.former_fingerprints(),
         term: log.stored_vote()?.map_or(0, |vote| vote.leader_id.term),
         last,
         committed,
@@ -137,13 +139,16 @@ pub(crate) fn holdings(core: &Core) -> io::Result<Holdings> {
         voters: voters.into_iter().collect(),
         documents,
         servers: core.addresses.all().into_iter().map(|(node, _, address)| (node, address)).collect(),
+        waiting: core.addresses.waiting(),
+        is_outdated,
+        last_run_ms,
     })
 }
 
 /// Orders this server to become the only voter at its next start. Returns the cluster's new
 /// fingerprint. `last` is the position that the operator confirmed. If a majority has committed a
 /// later entry, now or at the next start, the order is rejected.
-pub(crate) async fn order(core: &Core, last: LogPosition) -> Result<u64, RecoveryError> {
+pub(crate) async fn order(core: &Core, last: LogPosition, directories: Directories) -> Result<u64, RecoveryError> {
     let storage = |error: io::Error| RecoveryError::Storage(error.to_string());
     let mut identity = core.identity();
     if identity.node == 0 {
@@ -157,7 +162,8 @@ pub(crate) async fn order(core: &Core, last: LogPosition) -> Result<u64, Recover
         return Err(RecoveryError::Moved { expected: last.index, actual: held.index });
     }
     let fingerprint = abide_clock::random::bits().max(1);
-    identity.recovery = Some(pb::RecoveryOrder { last: Some(log_id_to(&last.id())), fingerprint });
+    let has_old_copies = directories == Directories::OldCopies;
+    identity.recovery = Some(pb::RecoveryOrder { last: Some(log_id_to(&last.id())), fingerprint, has_old_copies });
     core.store_identity(identity).await.map_err(|error| RecoveryError::Storage(error.to_string()))?;
     Ok(fingerprint)
 }
@@ -196,7 +202,7 @@ pub(crate) async fn execute_order(
         .map_err(|error| database.corrupt(error))?;
     let documents = fully_applied(log, state)?;
     let transaction =
-        changed_documents(&documents, identity.node, order.fingerprint).map_err(|detail| database.corrupt(detail))?;
+        changed_documents(&documents, identity.node, &order).map_err(|detail| database.corrupt(detail))?;
     let joined = LogId::new(leader, next);
     let end = LogId::new(leader, next + 1);
     let mut state = documents;
@@ -251,7 +257,8 @@ fn fully_applied(log: &LogStore, state: &State) -> io::Result<State> {
 
 /// Updates the documents: sets the new fingerprint, starts a new range of epochs, and allows replaced
 /// servers to return with new directories. Preserves unknown fields.
-fn changed_documents(state: &State, survivor: u32, fingerprint: u64) -> Result<pb::Transaction, String> {
+fn changed_documents(state: &State, survivor: u32, order: &pb::RecoveryOrder) -> Result<pb::Transaction, String> {
+    let fingerprint = order.fingerprint;
     let read = |key: &str| -> Result<serde_json::Value, String> {
         let stored = state.documents.get(key);
         let stored = stored.ok_or_else(|| format!("document '{key}' does not exist"))?;
@@ -284,12 +291,28 @@ fn changed_documents(state: &State, survivor: u32, fingerprint: u64) -> Result<p
         key: key.to_owned(),
         value: value.to_string().into_bytes().into(),
     };
-    Ok(pb::Transaction {
-        id: new_transaction_id(),
-        preconditions: Vec::new(),
-        puts: vec![put(ClusterDocument::KEY, cluster), put(Nodes::KEY, nodes), put(PartitionTable::KEY, table)],
-        deletes: Vec::new(),
-    })
+    let mut puts = vec![put(ClusterDocument::KEY, cluster), put(Nodes::KEY, nodes), put(PartitionTable::KEY, table)];
+    if order.has_old_copies {
+        let logs = (0..=u16::MAX).map(PartitionId).take_while(|partition| u64::from(partition.0) < partitions);
+        for key in logs.map(keys::log).filter(|key| state.documents.contains_key(key)) {
+            puts.push(put(&key, without_votes(read(&key)?, fingerprint)));
+        }
+    }
+    Ok(pb::Transaction { id: new_transaction_id(), preconditions: Vec::new(), puts, deletes: Vec::new() })
+}
+
+/// Makes the voters of a log's open segment count as replaced disks, by recording a storage ID that none of them has.
+///
+/// An old copy of a log server has forgotten records that it acknowledged. Two such copies would form a quorum, and
+/// their takeover would drop the records that only a later copy has. Without votes, no takeover succeeds, and the
+/// recovery continues each log from its best copy. The records remain readable.
+fn without_votes(mut chain: serde_json::Value, unused_id: u64) -> serde_json::Value {
+    let open = chain["segments"].as_array_mut().and_then(|segments| segments.last_mut());
+    let replicas = open.and_then(|open| open["replicas"].as_array_mut()).into_iter().flatten();
+    for storage in replicas.filter_map(|replica| replica.get_mut("storage")) {
+        *storage = format!("{unused_id:016x}").into();
+    }
+    chain
 }
 
 /// Moves all partitions to a new range of epochs, including those that have no entry in `table` yet.
@@ -313,74 +336,4 @@ fn with_new_epochs(
         entry["epoch"] = next.0.into();
     }
     Ok(table)
-}
-
-/// Closes and renames the directory if another server reports that the cluster was recovered without this one. Returns
-/// `true` in that case, and the caller must open a new, empty directory.
-///
-/// The check precedes the start of Raft, because two replaced servers that return together could elect a leader of
-/// their own.
-pub(crate) async fn rename_if_superseded(
-    database: &Database,
-    fingerprint: u64,
-    addresses: &AddressBook,
-    node: &NodeDescription,
-    options: &MetadataOptions,
-) -> Result<bool, StartError> {
-    if fingerprint == 0 {
-        return Ok(false);
-    }
-    let channels = Channels::new(options);
-    let own = host_and_port(&node.address);
-    let known = addresses.all();
-    let known = known.iter().map(|(_, _, address)| address.as_str());
-    let asked: BTreeSet<&str> = options
-        .addresses
-        .iter()
-        .map(|address| host_and_port(address))
-        .chain(known)
-        .filter(|address| *address != own)
-        .collect();
-    let asked = asked.into_iter().map(|address| {
-        let identified = identify_at(&channels, address, 0, pb::IdentifyRequest::default(), SUPERSEDED_CHECK_TIMEOUT);
-        abide_clock::timeout(SUPERSEDED_CHECK_TIMEOUT, identified)
-    });
-    let replies = futures::future::join_all(asked).await;
-    let newer = replies
-        .into_iter()
-        .filter_map(|reply| reply.ok()?.ok())
-        .find(|reply| was_recovered_without(reply, fingerprint));
-    let Some(newer) = newer else {
-        return Ok(false);
-    };
-    let directory = database.directory();
-    let aside = backup_directory(&*options.disk, directory, fingerprint);
-    database.close();
-    options.disk.rename(directory, &aside).map_err(|error| StartError::Corrupt {
-        directory: directory.to_owned(),
-        detail: format!(
-            "the cluster was recovered without this store, which cannot be moved to {}: {error}",
-            aside.display()
-        ),
-    })?;
-    tracing::warn!(
-        cluster = format!("{:016x}", newer.fingerprint),
-        aside = %aside.display(),
-        "the cluster was recovered without this server's metadata; renamed its directory"
-    );
-    Ok(true)
-}
-
-fn backup_directory(disk: &dyn Disk, directory: &Path, fingerprint: u64) -> PathBuf {
-    let mut name = directory.file_name().unwrap_or_default().to_owned();
-    name.push(format!(".superseded-{fingerprint:016x}"));
-    let mut aside = directory.with_file_name(&name);
-    let mut count = 1;
-    while disk.exists(&aside) {
-        count += 1;
-        let mut other = name.clone();
-        other.push(format!("-{count}"));
-        aside = directory.with_file_name(other);
-    }
-    aside
 }

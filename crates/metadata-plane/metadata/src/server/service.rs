@@ -249,6 +249,9 @@ impl pb::metadata_server::Metadata for Service {
                 marks = Some(core.marks(core.compare_marks(from.node, &theirs)));
             }
         }
+        if let Some(recovered) = &request.get_ref().recovered {
+            core.stop_if_superseded(recovered).await;
+        }
         if let Some(expected) = &request.get_ref().expected {
             core.note_expectation(request.get_ref().member, expected);
         }
@@ -272,7 +275,7 @@ impl pb::metadata_server::Metadata for Service {
                 })
                 .collect(),
             leader: core.leader.borrow().map_or(0, |node| node.0),
-            former: identity.former,
+            former: core.former_fingerprints(),
             member_removed: core.is_removed(NodeId(request.get_ref().member)),
             marks,
         }))
@@ -304,6 +307,10 @@ impl pb::metadata_server::Metadata for Service {
 
     async fn join(&self, request: Request<pb::JoinRequest>) -> Result<Response<pb::JoinReply>, Status> {
         self.check(&request, Fingerprint::Optional)?;
+        let pb::JoinRequest { cluster_name, name, address, .. } = request.get_ref();
+        if *cluster_name == self.core.description.cluster_name {
+            self.core.addresses.note_waiting(name, address);
+        }
         self.check_directory()?;
         Ok(Response::new(self.core.register(request.get_ref()).await))
     }

@@ -16,7 +16,7 @@ use super::core::{Core, Raft};
 use super::network::Network;
 use super::storage::{Database, LogStore, StateMachine};
 use super::types::to_node;
-use super::{announce, heartbeats, marks, members, recovery, trimming};
+use super::{announce, heartbeats, marks, members, recovery, superseded, trimming};
 use crate::documents::{Document as _, Nodes};
 use crate::errors::{ServerFailure, StartError};
 use crate::options::{MetadataOptions, NodeDescription};
@@ -31,13 +31,24 @@ impl Core {
         description: NodeDescription,
         options: MetadataOptions,
     ) -> Result<Arc<Self>, StartError> {
+        Self::open_as_part_of(None, directory, description, options).await
+    }
+
+    /// `successor` is the recovered cluster, if this start has just renamed a directory that it has superseded.
+    async fn open_as_part_of(
+        successor: Option<pb::RecoveredCluster>,
+        directory: &Path,
+        description: NodeDescription,
+        mut options: MetadataOptions,
+    ) -> Result<Arc<Self>, StartError> {
         options.validate().map_err(StartError::Options)?;
         let database = Arc::new(Database::open(&*options.disk, directory, options.memory_bytes)?);
         let unreadable = |error: std::io::Error| database.start_error(&error);
-        let mut identity = next_identity(&database, &description).await?;
+        let mut identity = next_identity(&database, &description, successor).await?;
         let mut state = StateMachine::load(&database).map_err(unreadable)?;
         trimming::check_and_trim(&database, &state, options.snapshot_every_bytes).await.map_err(unreadable)?;
-        if let Some(order) = identity.recovery.take() {
+        // A server that is superseded must not begin a cluster of its own.
+        if let Some(order) = identity.recovery.take().filter(|_| identity.successor.is_none()) {
             let log = LogStore::new(Arc::clone(&database));
             identity = recovery::execute_order(&database, &log, &state, identity, order).await.map_err(unreadable)?;
             state = StateMachine::load(&database).map_err(unreadable)?;
@@ -50,11 +61,12 @@ impl Core {
             })?;
             addresses.update(&nodes);
         }
-        let superseded =
-            recovery::rename_if_superseded(&database, identity.fingerprint, &addresses, &description, &options);
-        if superseded.await? {
-            return Box::pin(Self::open(directory, description, options)).await;
+        let renamed = superseded::rename_if_superseded(&database, &identity, &addresses, &description, &options);
+        if let Some(successor) = renamed.await? {
+            return Box::pin(Self::open_as_part_of(Some(successor), directory, description, options)).await;
         }
+        // The configuration may list no server of the recovered cluster.
+        options.addresses.extend(identity.successor.iter().flat_map(|successor| successor.addresses.clone()));
         let progress = marks::load(&database, identity.directory).map_err(unreadable)?;
         let core = Arc::new(Self::new(description, options, database, state, addresses, identity, progress));
         if core.node().is_some() {
@@ -129,8 +141,12 @@ async fn elect_only_voter(raft: &Raft) -> Result<(), String> {
     Ok(())
 }
 
-/// Reads the identity of the directory and increases its generation.
-async fn next_identity(database: &Database, description: &NodeDescription) -> Result<pb::IdentityRecord, StartError> {
+/// Reads the identity of the directory and increases its generation. A new identity remembers `successor`.
+async fn next_identity(
+    database: &Database,
+    description: &NodeDescription,
+    successor: Option<pb::RecoveredCluster>,
+) -> Result<pb::IdentityRecord, StartError> {
     let unreadable = |error: std::io::Error| database.start_error(&error);
     let identity = match database.identity().map_err(unreadable)? {
         Some(mut identity) => {
@@ -153,6 +169,7 @@ async fn next_identity(database: &Database, description: &NodeDescription) -> Re
             provisioning: None,
             former: Vec::new(),
             recovery: None,
+            successor,
         },
     };
     database.save_identity(&identity).await.map_err(unreadable)?;

@@ -4,7 +4,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use abide_metadata::{
-    CommitError, LogPosition, PartitionEntry, PartitionTable, ProvisionSettings, RecoveryError, ServerFailure, Txn,
+    CommitError, Directories, LogPosition, PartitionEntry, PartitionTable, ProvisionSettings, RecoveryError,
+    ServerFailure, Txn,
 };
 use abide_types::{Epoch, PartitionId};
 use tempfile::TempDir;
@@ -17,7 +18,7 @@ const WAIT: Duration = Duration::from_secs(30);
 async fn order_at_the_third(three: &mut Three) -> u64 {
     let third = three.nodes.pop().unwrap();
     let last = third.server.holdings().unwrap().last;
-    let fingerprint = third.server.order_recovery(last).await.unwrap();
+    let fingerprint = third.server.order_recovery(last, Directories::Current).await.unwrap();
     third.kill().await;
     fingerprint
 }
@@ -145,7 +146,7 @@ async fn a_replaced_server_detects_the_recovered_cluster_and_stops() {
     three.nodes.remove(0).kill().await;
     let third = three.nodes.pop().unwrap();
     let last = third.server.holdings().unwrap().last;
-    third.server.order_recovery(last).await.unwrap();
+    third.server.order_recovery(last, Directories::Current).await.unwrap();
     third.kill().await;
     let [port] = ports::<1>().await;
     let address = port.address.clone();
@@ -165,6 +166,63 @@ async fn a_replaced_server_detects_the_recovered_cluster_and_stops() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_replaced_server_rejoins_when_any_recovered_one_reaches_it() {
+    let mut three = three().await;
+    lose_two(&mut three).await;
+    let fingerprint = order_at_the_third(&mut three).await;
+    let mut recovered = vec![start_the_third(&three).await];
+    recovered[0].join().await;
+    let directories = [TempDir::new().unwrap(), TempDir::new().unwrap()];
+    for (name, directory) in ["n4", "n5"].into_iter().zip(&directories) {
+        let node = start(name, directory.path(), &[recovered[0].address.clone()]).await;
+        node.join().await;
+        recovered.push(node);
+    }
+    until("three voters", &recovered, |status| status.voters.len() == 3 && !status.changing).await;
+    recovered.remove(0).kill().await;
+
+    // The returning server knows no address of a running one.
+    let directory = TempDir::new().unwrap();
+    let store = directory.path().join("metadata");
+    std::fs::rename(three.directories[0].path(), &store).unwrap();
+    let returned = start("n1", &store, &[]).await;
+    let former = three.joined[0];
+    recovered[0].server.learn_address(former.node, former.generation, &returned.address);
+    let mut failure = returned.server.failure();
+    let failed = soon("the failure", failure.wait_for(Option::is_some)).await.unwrap().clone();
+    assert!(matches!(failed, Some(ServerFailure::Superseded(_))), "{failed:?}");
+    returned.kill().await;
+
+    let (_, joined) = start("n1", &store, &[]).await.join().await;
+    assert_eq!((joined.node, joined.fingerprint), (former.node, fingerprint));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn only_a_recovery_among_old_copies_takes_the_votes_of_log_servers() {
+    let segment = r#"{"replicas":[{"node":1,"storage":"0a"},{"node":2}]}"#;
+    let chain = format!(r#"{{"segments":[{segment},{segment}]}}"#);
+    for directories in [Directories::Current, Directories::OldCopies] {
+        let mut three = three().await;
+        let version = soon("commit", three.clients[0].commit(Txn::new().put("log/3", chain.clone()))).await.unwrap();
+        three.clients[2].view_at_least(version, WAIT).await.unwrap();
+        lose_two(&mut three).await;
+        let third = three.nodes.pop().unwrap();
+        let last = third.server.holdings().unwrap().last;
+        let fingerprint = third.server.order_recovery(last, directories).await.unwrap();
+        third.kill().await;
+
+        let survivor = start_the_third(&three).await;
+        let open = match directories {
+            Directories::Current => segment.to_owned(),
+            Directories::OldCopies => segment.replace("0a", &format!("{fingerprint:016x}")),
+        };
+        let stored = survivor.server.view().raw("log/3").unwrap().value.clone();
+        assert_eq!(stored, format!(r#"{{"segments":[{segment},{open}]}}"#));
+        survivor.kill().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn entries_that_no_majority_committed_do_not_cancel_a_recovery() {
     // The first server stays the leader, because it does not notice the loss during the test.
     let mut three = three_with(|options| {
@@ -178,7 +236,7 @@ async fn entries_that_no_majority_committed_do_not_cancel_a_recovery() {
     let leader = three.nodes.pop().unwrap();
     let confirmed = leader.server.holdings().unwrap().last;
     append_without_a_majority(&leader, "before the order").await;
-    let fingerprint = leader.server.order_recovery(confirmed).await.unwrap();
+    let fingerprint = leader.server.order_recovery(confirmed, Directories::Current).await.unwrap();
     append_without_a_majority(&leader, "after the order").await;
     leader.kill().await;
 
@@ -200,11 +258,11 @@ async fn an_outdated_recovery_order_is_ignored() {
     let mut three = three().await;
     let third = three.nodes.pop().unwrap();
     let wrong = LogPosition { index: 1, ..LogPosition::default() };
-    let refused = third.server.order_recovery(wrong).await;
+    let refused = third.server.order_recovery(wrong, Directories::Current).await;
     assert!(matches!(refused, Err(RecoveryError::Moved { .. })), "{refused:?}");
 
     let last = third.server.holdings().unwrap().last;
-    third.server.order_recovery(last).await.unwrap();
+    third.server.order_recovery(last, Directories::Current).await.unwrap();
     // The majority is still available.
     let version = soon("commit", three.clients[0].commit(Txn::new().put("a", "1"))).await.unwrap();
     three.clients[2].view_at_least(version, WAIT).await.unwrap();

@@ -5,10 +5,9 @@
 
 use std::cmp::Reverse;
 
-use abide_rpc::proto::cluster::StoreEnd;
 use abide_rpc::proto::recovery::PartitionCopy;
 use abide_rpc::proto::recovery::partition_copy::Kind;
-use abide_types::{Lsn, NodeId};
+use abide_types::{Epoch, Lsn, NodeId};
 
 use super::facts::{Facts, PartitionFacts};
 use super::remains::Remains;
@@ -42,15 +41,35 @@ impl Choice {
     }
 }
 
+/// The node that has a copy. `None` for the log, a snapshot and a backup.
+pub(super) fn holder(copy: &PartitionCopy) -> Option<NodeId> {
+    match copy.kind() {
+        Kind::Store | Kind::DamagedStore | Kind::FormerStore => Some(NodeId(copy.node)),
+        Kind::Log | Kind::Snapshot | Kind::Backup => None,
+    }
+}
+
+/// Which recoveries of its log a store knows.
+#[derive(Clone, Copy)]
+enum Knows {
+    /// All of them, because it follows the log.
+    All,
+    /// Those up to this epoch.
+    UpTo(Epoch),
+}
+
 /// The store of a voter or a learner.
 fn store(facts: &Facts, partition: &PartitionFacts, node: NodeId) -> Option<PartitionCopy> {
     let replica = facts.replica(node, partition.id)?;
-    // Earlier versions report a position only for a store that follows the log.
-    let followed = StoreEnd { applied: replica.applied, last_recovery: u64::MAX, is_loading: false };
-    let end = replica.store.or(replica.state().has_usable_store().then_some(followed))?;
+    let (applied, knows) = match replica.store {
+        Some(end) => (Lsn(end.applied), Knows::UpTo(Epoch(end.last_recovery))),
+        // Earlier versions report a position only for a store that follows the log.
+        None if replica.state().has_usable_store() => (Lsn(replica.applied), Knows::All),
+        None => return None,
+    };
     let kind = if replica.damage.is_empty() { Kind::Store } else { Kind::DamagedStore };
-    let copy = PartitionCopy { kind: kind.into(), applied: end.applied, is_proven: true, ..PartitionCopy::default() };
-    is_usable(partition, end.applied, end.last_recovery).then_some(copy)
+    let copy = PartitionCopy { kind: kind.into(), applied: applied.0, is_proven: true, ..PartitionCopy::default() };
+    is_usable(partition, applied, knows).then_some(copy)
 }
 
 fn former_store(facts: &Facts, partition: &PartitionFacts, remains: &Remains, node: NodeId) -> Option<PartitionCopy> {
@@ -65,11 +84,14 @@ fn former_store(facts: &Facts, partition: &PartitionFacts, remains: &Remains, no
         is_proven: store.is_proven || cannot_compare && is_of_voter,
         ..PartitionCopy::default()
     };
-    is_usable(partition, store.applied, store.last_recovery).then_some(copy)
+    is_usable(partition, Lsn(store.applied), Knows::UpTo(Epoch(store.last_recovery))).then_some(copy)
 }
 
 /// Whether a store has records, and none that an earlier recovery has discarded.
-fn is_usable(partition: &PartitionFacts, applied: u64, last_recovery: u64) -> bool {
-    let mut missed = partition.chain.recoveries().iter().filter(|mark| mark.epoch.0 > last_recovery);
-    applied > 0 && missed.all(|mark| applied < mark.at.0)
+fn is_usable(partition: &PartitionFacts, applied: Lsn, knows: Knows) -> bool {
+    let mut missed = partition.chain.recoveries().iter().filter(|mark| match knows {
+        Knows::All => false,
+        Knows::UpTo(epoch) => mark.epoch > epoch,
+    });
+    applied > Lsn::ZERO && missed.all(|mark| applied < mark.at)
 }

@@ -19,6 +19,7 @@ use futures::future::try_join_all;
 use prost::Message as _;
 use tonic::Status;
 
+use super::copies::holder;
 use super::facts::{Facts, PartitionFacts, is_name_taken};
 use super::overview::repository_problem;
 use super::plan::plan;
@@ -153,13 +154,13 @@ impl Recovery<'_> {
 
     /// Lets the replicas copy the best store if its node has no proof, and makes room for the leader's replica.
     async fn decide_on_former_stores(&self, member: &Member) -> Result<(), Status> {
-        let source = self.plan.best.as_ref().map(|best| best.node);
-        let leader = self.plan.replicas.first().copied().filter(|leader| Some(*leader) != source);
+        let source = self.plan.best.as_ref().and_then(holder);
+        let leader = self.plan.replicas.first().copied().map(NodeId).filter(|leader| Some(*leader) != source);
         if let Some(source) = source {
-            self.decide(member, NodeId(source), request::Kind::AcceptFormerStore).await?;
+            self.decide(member, source, request::Kind::AcceptFormerStore).await?;
         }
         if let Some(leader) = leader {
-            self.decide(member, NodeId(leader), request::Kind::RejectFormerStore).await?;
+            self.decide(member, leader, request::Kind::RejectFormerStore).await?;
         }
         Ok(())
     }
@@ -170,9 +171,10 @@ impl Recovery<'_> {
         };
         let request = Request { partition: store.partition, kind: Some(decision(store.applied)) };
         let answer = member.fabric.call(node, Service::Partition, request.encode_to_vec().into(), ANSWER_WITHIN).await;
+        let name = self.facts.name(node);
         answer
             .map(drop)
-            .map_err(|error| Status::unavailable(format!("cannot reach the former store of {node}: {error}")))
+            .map_err(|error| Status::unavailable(format!("cannot reach the former store of {name}: {error}")))
     }
 
     /// Adds the new chain to `txn`, and changes the partition's `entry`.

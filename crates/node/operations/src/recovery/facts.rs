@@ -1,6 +1,6 @@
 //! The input of a recovery's plan: the metadata, and what the nodes and the repository report.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use abide_log::LogChain;
@@ -16,11 +16,23 @@ pub(crate) struct Facts {
     pub(super) nodes: Arc<Nodes>,
     pub(super) replication: Replication,
     pub(super) statuses: NodeStatuses,
-    /// The members whose processes run, but cannot tell yet what their disks have.
-    pub(super) starting: BTreeSet<NodeId>,
+    pub(super) processes: Processes,
     /// Whether the metadata is recovered first, after which all epochs are in a later range.
     pub(super) recovers_metadata: bool,
+    /// Whether that recovery takes the votes of all log servers, because directories were put back from older copies.
+    pub(super) revokes_votes: bool,
     pub(super) partitions: Vec<PartitionFacts>,
+}
+
+/// What has become of the nodes that do not serve.
+#[derive(Debug, Default)]
+pub(crate) struct Processes {
+    /// The members whose processes run, but cannot tell yet what their disks have.
+    pub(super) starting: BTreeSet<NodeId>,
+    /// What has happened when each of the other members was asked.
+    pub(super) errors: BTreeMap<NodeId, String>,
+    /// The names of the nodes that wait to join, and that the metadata does not know.
+    pub(super) unknown: Vec<String>,
 }
 
 /// What the metadata and the repository have of a partition.
@@ -47,7 +59,7 @@ impl Facts {
 
     /// The members that neither answer nor start.
     pub(super) fn missing(&self) -> impl Iterator<Item = (NodeId, &NodeEntry)> {
-        self.nodes.members().filter(|(node, _)| self.status(*node).is_none() && !self.starting.contains(node))
+        self.nodes.members().filter(|(node, _)| self.status(*node).is_none() && !self.processes.starting.contains(node))
     }
 
     pub(super) fn name(&self, node: NodeId) -> String {

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use abide_clock::timeout;
-use abide_metadata::{Channel, Holdings, LogPosition, NodeDescription};
+use abide_metadata::{Channel, Holdings, LogPosition, MetadataServer, NodeDescription};
 use abide_node_status::joining::{self, host_and_port};
 use abide_node_status::node_order::NodeOrder;
 use abide_node_status::state::NodeState;
@@ -14,11 +14,39 @@ use abide_node_status::survival::Quorum;
 use abide_rpc::proto::recovery::recovery_client::RecoveryClient;
 use abide_rpc::proto::recovery::{
     DocumentVersion, LogPosition as Position, MetadataHolding, MetadataSurvey, SurveyLogs, SurveyMetadata, VoterSet,
+    WaitingNode,
 };
 use abide_types::{NodeId, Role};
 
 /// Time that a server has to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// What a node says about itself.
+pub(super) struct Answer {
+    /// `None` for an older version without a metadata server.
+    pub(super) name: Option<String>,
+    pub(super) directory: Directory,
+}
+
+/// What a node has of the metadata.
+pub(super) enum Directory {
+    /// The node lacks the role `metadata-server`.
+    NoServer,
+    /// Its server belongs to no cluster.
+    Empty(MetadataHolding),
+    Metadata(MetadataHolding),
+}
+
+/// The ID of a server. `None` if it does not answer, or belongs to no cluster.
+fn id(server: &MetadataHolding) -> Option<NodeId> {
+    (server.node != 0).then_some(NodeId(server.node))
+}
+
+/// Whether data directories of the cluster were put back from older copies.
+pub(crate) fn has_old_copies(survey: &MetadataSurvey) -> bool {
+    let cluster = abide_recovery::best_server(survey).map(|best| best.fingerprint);
+    survey.servers.iter().any(|server| server.is_outdated && Some(server.fingerprint) == cluster)
+}
 
 /// What the metadata server of this node stores. `None` without the role.
 pub(crate) fn own(state: &NodeState) -> Option<MetadataHolding> {
@@ -37,22 +65,27 @@ pub(crate) async fn survey(state: &NodeState) -> MetadataSurvey {
     let asked = addresses(state)
         .into_iter()
         .filter(|address| *address != own_address)
-        .map(|address| async move { ask(state, &address).await });
+        .map(|address| async move { (ask(state, &address).await, address) });
     let mut servers: Vec<MetadataHolding> = own.into_iter().collect();
-    for answer in futures::future::join_all(asked).await {
-        // A server may be known by several addresses. Nodes without a metadata server send an empty answer.
-        let known = |found: &MetadataHolding| answer.node != 0 && found.node == answer.node;
-        let is_empty = answer.name.is_empty() && answer.unreachable.is_empty();
-        if !is_empty && !servers.iter().any(known) {
-            servers.push(answer);
+    for (answer, address) in futures::future::join_all(asked).await {
+        let server = match answer.map(|answer| answer.directory) {
+            Ok(Directory::NoServer) => continue,
+            Ok(Directory::Empty(server) | Directory::Metadata(server)) => server,
+            Err(unreachable) => MetadataHolding { address, unreachable, ..MetadataHolding::default() },
+        };
+        // A server may be known by several addresses.
+        let is_same = |found: &MetadataHolding| id(found) == id(&server) && found.fingerprint == server.fingerprint;
+        if id(&server).is_none() || !servers.iter().any(is_same) {
+            servers.push(server);
         }
     }
-    servers.sort_by_cached_key(|server| (server.node == 0, NodeOrder::of(&server.name)));
+    servers.sort_by_cached_key(|server| (id(server).is_none(), NodeOrder::of(&server.name)));
     let best = best(&servers);
     MetadataSurvey {
         quorum: best.is_some_and(|best| has_quorum(best, &servers)),
         best: best.map_or(0, |best| best.node),
         servers,
+        answered_by: state.config.node_name.clone(),
     }
 }
 
@@ -66,7 +99,7 @@ pub(crate) async fn delegate(state: &NodeState) -> Option<RecoveryClient<Channel
     }
     let survey = survey(state).await;
     let best = abide_recovery::best_server(&survey)?;
-    if own(state).is_none_or(|own| own.node != best.node) {
+    if own(state).is_none_or(|own| id(&own) != id(best) || own.fingerprint != best.fingerprint) {
         return client(state, &best.address).await.ok();
     }
     let nodes = state.server.get().filter(|_| !survey.quorum)?.nodes();
@@ -96,28 +129,41 @@ fn addresses(state: &NodeState) -> BTreeSet<String> {
     addresses
 }
 
-/// What the node at `address` stores. The answer is empty if it runs no metadata server.
-pub(super) async fn ask(state: &NodeState, address: &str) -> MetadataHolding {
+/// Asks the node at `address` what it stores. The error says why it has not answered.
+pub(super) async fn ask(state: &NodeState, address: &str) -> Result<Answer, String> {
     let asked = async {
         let mut client = client(state, address).await?;
         let survey = client.metadata(SurveyMetadata { local: true }).await;
-        let survey = survey.map_err(|status| status.message().to_owned())?;
-        let mut servers = survey.into_inner().servers.into_iter();
-        Ok(servers.next().unwrap_or_default())
+        survey.map(tonic::Response::into_inner).map_err(|status| format!("{address}: {}", status.message()))
     };
-    let answer = timeout(ANSWER_TIMEOUT, asked).await;
-    let answer = answer.unwrap_or_else(|_| Err(format!("no answer within {ANSWER_TIMEOUT:?}")));
-    answer.unwrap_or_else(|reason| MetadataHolding {
-        address: address.to_owned(),
-        unreachable: reason,
-        ..MetadataHolding::default()
-    })
+    let survey = timeout(ANSWER_TIMEOUT, asked).await;
+    let mut survey = survey.map_err(|_| format!("no answer from {address} within {ANSWER_TIMEOUT:?}"))??;
+    let server = survey.servers.pop();
+    let name = server.as_ref().map_or(survey.answered_by, |server| server.name.clone());
+    let directory = match server {
+        None => Directory::NoServer,
+        Some(server) if !server.unreachable.is_empty() => return Err(server.unreachable),
+        Some(server) if id(&server).is_none() => Directory::Empty(server),
+        Some(server) if is_foreign(state, &server) => {
+            return Err(format!("a node of another cluster answers at {address}"));
+        }
+        Some(server) => Directory::Metadata(server),
+    };
+    Ok(Answer { name: Some(name).filter(|name| !name.is_empty()), directory })
+}
+
+/// Whether `server` shares no fingerprint with this node, neither a current nor a former one. Another cluster can have
+/// taken over an address that stale metadata still lists. A node without metadata cannot tell.
+fn is_foreign(state: &NodeState, server: &MetadataHolding) -> bool {
+    let mut own = state.server.get().map(MetadataServer::fingerprints).unwrap_or_default();
+    own.extend(state.member.get().map(|member| member.joined.fingerprint));
+    !own.is_empty() && !own.iter().any(|own| server.fingerprint == *own || server.former.contains(own))
 }
 
 /// A connection to the recovery service of another node.
 pub(crate) async fn client(state: &NodeState, address: &str) -> Result<RecoveryClient<Channel>, String> {
     let connecting = timeout(ANSWER_TIMEOUT, state.connector.connect(host_and_port(address))).await;
-    let channel = connecting.map_err(|_| format!("no connection within {ANSWER_TIMEOUT:?}"))??;
+    let channel = connecting.map_err(|_| format!("no connection to {address} within {ANSWER_TIMEOUT:?}"))??;
     Ok(RecoveryClient::new(channel))
 }
 
@@ -141,6 +187,9 @@ fn holding_of(holdings: Holdings, address: String) -> MetadataHolding {
             .collect(),
         quorum: u32::try_from(holdings.quorum).unwrap_or(u32::MAX),
         documents: holdings.documents.into_iter().map(|(key, version)| DocumentVersion { key, version }).collect(),
+        is_outdated: holdings.is_outdated,
+        last_run_at: holdings.last_run_ms,
+        waiting: holdings.waiting.into_iter().map(|(name, address)| WaitingNode { name, address }).collect(),
     }
 }
 
@@ -150,21 +199,17 @@ pub(crate) fn position(last: Option<&Position>) -> LogPosition {
 }
 
 /// The server with the most committed changes: the one with the highest last entry, as in an election. Servers that
-/// an earlier recovery abandoned do not count.
+/// an earlier recovery abandoned do not count. Of two copies with the same entries, the later one is better.
 fn best(servers: &[MetadataHolding]) -> Option<&MetadataHolding> {
-    let is_abandoned = |found: &MetadataHolding| {
-        let fingerprint = found.fingerprint;
-        servers.iter().any(|other| other.former.contains(&fingerprint))
-    };
     servers
         .iter()
-        .filter(|found| found.node != 0 && found.fingerprint != 0 && !is_abandoned(found))
+        .filter(|found| id(found).is_some() && !abide_recovery::is_abandoned(found, servers))
         // Among equals the first one wins, so that all nodes give the same answer.
         .rev()
-        .max_by_key(|found| position(found.last.as_ref()))
+        .max_by_key(|found| (position(found.last.as_ref()), !found.is_outdated))
 }
 
-/// Whether enough voters answer to elect a leader. `best` knows the current voters.
+/// Whether enough voters answer to elect a leader. `best` knows the current voters. An outdated server refuses to vote.
 fn has_quorum(best: &MetadataHolding, servers: &[MetadataHolding]) -> bool {
     let ids = |voters: &[u32]| voters.iter().copied().map(NodeId).collect::<BTreeSet<_>>();
     let sets = best.voter_sets.iter();
@@ -174,7 +219,9 @@ fn has_quorum(best: &MetadataHolding, servers: &[MetadataHolding]) -> bool {
         quorums.push(Quorum { nodes: ids(&best.voters), needed: best.quorum as usize });
     }
     Quorum::all_met(&quorums, |node| {
-        servers.iter().any(|found| found.node == node.0 && found.fingerprint == best.fingerprint)
+        servers
+            .iter()
+            .any(|found| id(found) == Some(node) && found.fingerprint == best.fingerprint && !found.is_outdated)
     })
 }
 
@@ -224,6 +271,15 @@ mod tests {
         };
         assert_eq!(judge(&[1, 2, 3].map(changing)), (1, false));
         assert_eq!(judge(&[1, 2, 4].map(changing)), (1, true));
+    }
+
+    #[test]
+    fn old_copies_do_not_vote_and_lose_against_a_later_one() {
+        let old = |node, index| MetadataHolding { is_outdated: true, ..holding(node, 7, 2, index) };
+        assert_eq!(judge(&[old(1, 9), old(2, 9), holding(3, 7, 2, 9)]), (3, false));
+        assert_eq!(judge(&[old(1, 9), holding(2, 7, 2, 9), holding(3, 7, 2, 9)]), (2, true));
+        // The latest copy is of a server that lagged.
+        assert_eq!(judge(&[old(1, 9), holding(3, 7, 2, 8)]), (1, false));
     }
 
     #[test]

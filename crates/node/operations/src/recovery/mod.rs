@@ -4,12 +4,14 @@
 //! from the nodes and the repository, `plan` is a pure function of those, and [`execute`] commits its result. The
 //! crate `abide-recovery` has the operator's side, which calls these steps in their order.
 
+pub(crate) mod backups;
 mod copies;
 pub(crate) mod execute;
 mod facts;
 pub(crate) mod metadata;
 pub(crate) mod overview;
 mod plan;
+mod processes;
 mod remains;
 pub(crate) mod snapshots;
 mod successors;

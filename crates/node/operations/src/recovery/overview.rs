@@ -3,37 +3,36 @@
 use std::time::Duration;
 
 use abide_log::{ReadOutcome, ReadRequest, Segment};
+use abide_metadata::{MetadataServer, View};
 use abide_node_status::backup_schedule::Schedule;
 use abide_node_status::node_order::NodeOrder;
 use abide_node_status::state::{Member, NodeState};
 use abide_processor::{RestoreSource, describe};
 use abide_rpc::proto::recovery::partition_plan::Step;
 use abide_rpc::proto::recovery::{
-    LatestBackup, LogSurvey, MetadataSurvey, MissingNode, PartitionPlan, PartitionStore, RecoveryPlan,
+    ExpectedReplicas, LatestBackup, LogSurvey, MetadataSurvey, MissingNode, PartitionPlan, PartitionStore, RecoveryPlan,
 };
 use abide_types::{Lsn, NodeId, PartitionId};
 use tonic::Status;
 
 use super::facts::{Facts, PartitionFacts, is_name_taken};
 use super::plan::plan;
+use super::processes;
 use super::remains::Remains;
-use super::survey::{ANSWER_WITHIN, Survey, starting};
+use super::survey::{ANSWER_WITHIN, Survey};
 
 /// The first version of the state machine whose nodes set aside what is ahead of a recovered log.
 const SETS_ASIDE_SINCE: u32 = 10;
 
 /// The plan of a node that has joined the cluster.
-pub(crate) async fn whole_plan(survey: &Survey<'_>, metadata: MetadataSurvey) -> Result<RecoveryPlan, Status> {
-    let facts = Facts { recovers_metadata: !metadata.quorum, ..survey.facts().await? };
-    let view = survey.member.metadata.view();
-    let restored = RestoreSource::of(&view, PartitionId(0)).map(|origin| (origin.backup, origin.snapshot.created_at));
-    let backup = Schedule::of(&view).and_then(|schedule| schedule.last_backup()).or(restored);
+pub(crate) async fn whole_plan(survey: &Survey<'_>) -> Result<RecoveryPlan, Status> {
+    let facts = survey.facts().await?;
     let mut whole = RecoveryPlan {
-        metadata: Some(metadata),
+        metadata: survey.servers.cloned(),
         running: facts.running().map(|(_, member)| member.name.clone()).collect(),
-        starting: facts.starting.iter().map(|node| facts.name(*node)).collect(),
+        starting: starting_nodes(&facts),
         missing: missing_nodes(&facts),
-        backup: backup.map(|(id, created_at)| LatestBackup { id, created_at }),
+        backup: recorded_backup(&survey.member.metadata.view()),
         outdated: outdated_nodes(&facts),
         partition_count: survey.member.partition_count().into(),
         ..RecoveryPlan::default()
@@ -48,21 +47,44 @@ pub(crate) async fn whole_plan(survey: &Survey<'_>, metadata: MetadataSurvey) ->
         }
         whole.partitions.push(plan);
     }
+    whole.ends = (0..whole.partition_count).map(|number| end(&facts, &whole.partitions, number)).collect();
     Ok(whole)
 }
 
-/// The plan of a node that cannot examine the partitions, for this `reason`.
-pub(crate) async fn metadata_plan(state: &NodeState, metadata: MetadataSurvey, reason: String) -> RecoveryPlan {
-    let nodes = state.server.get().map(|server| server.nodes()).unwrap_or_default();
-    let mut facts = Facts { nodes, ..Facts::default() };
-    facts.starting = starting(state, &facts).await;
+/// The plan of a node that cannot examine the partitions, for this `reason`. It has what the node's metadata says.
+pub(crate) async fn metadata_plan(state: &NodeState, servers: MetadataSurvey, reason: String) -> RecoveryPlan {
+    let view = state.server.get().map(MetadataServer::view).unwrap_or_default();
+    let mut facts = Facts { nodes: view.nodes.clone(), ..Facts::default() };
+    facts.processes = processes::find(state, &facts, &servers).await;
+    let placed = view.partition_table.partitions.iter().filter(|(_, entry)| !entry.replicas.is_empty());
+    let expected = placed.map(|(partition, entry)| {
+        let running = entry.replicas.iter().filter(|node| facts.processes.starting.contains(node));
+        ExpectedReplicas { partition: partition.0.into(), running: running.map(|node| facts.name(*node)).collect() }
+    });
     RecoveryPlan {
         missing: missing_nodes(&facts),
-        starting: facts.starting.iter().map(|node| facts.name(*node)).collect(),
-        metadata: Some(metadata),
+        starting: starting_nodes(&facts),
+        backup: recorded_backup(&view),
+        expected: expected.collect(),
+        metadata: Some(servers),
         unexamined: reason,
         ..RecoveryPlan::default()
     }
+}
+
+fn recorded_backup(view: &View) -> Option<LatestBackup> {
+    let restored = RestoreSource::of(view, PartitionId(0)).map(|origin| (origin.backup, origin.snapshot.created_at));
+    let (id, created_at) = Schedule::of(view).and_then(|schedule| schedule.last_backup()).or(restored)?;
+    Some(LatestBackup { id, created_at })
+}
+
+/// The first record that a partition lacks after the recovery.
+fn end(facts: &Facts, plans: &[PartitionPlan], number: u32) -> u64 {
+    if let Some(plan) = plans.iter().find(|plan| plan.partition == number) {
+        return plan.kept;
+    }
+    let intact = facts.partitions.iter().find(|partition| u32::from(partition.id.0) == number);
+    intact.map_or(Lsn::FIRST.0, |partition| Remains::of(facts, partition).tail)
 }
 
 /// What remains of each log that has had a leader, and the nodes that are missing.
@@ -84,15 +106,24 @@ pub(super) fn repository_problem(partition: &PartitionFacts, plan: &PartitionPla
     matters.then(|| format!("cannot read the snapshots of partition {}: {problem}", partition.id))
 }
 
+fn starting_nodes(facts: &Facts) -> Vec<String> {
+    let members = facts.processes.starting.iter().map(|node| facts.name(*node));
+    members.chain(facts.processes.unknown.iter().cloned()).collect()
+}
+
 fn missing_nodes(facts: &Facts) -> Vec<MissingNode> {
-    let members = facts
-        .missing()
-        .map(|(_, member)| MissingNode { name: member.name.clone(), is_name_taken: is_name_taken(member) });
+    let members = facts.missing().map(|(node, member)| MissingNode {
+        name: member.name.clone(),
+        is_name_taken: is_name_taken(member),
+        error: facts.processes.errors.get(&node).cloned().unwrap_or_default(),
+    });
     // Recovered metadata can lack the nodes that joined last. Only the chains from the log servers name them.
     let voters = facts.partitions.iter().filter_map(|partition| partition.chain.last()).flat_map(Segment::nodes);
-    let unknown = voters.filter(|node| !facts.nodes.nodes.contains_key(node));
-    let unknown =
-        unknown.map(|node| MissingNode { name: format!("the node that had joined as {node}"), is_name_taken: false });
+    let unknown = voters.filter(|node| !facts.nodes.nodes.contains_key(node)).map(|node| MissingNode {
+        name: format!("the node that had joined as {node}"),
+        is_name_taken: false,
+        error: "the metadata has neither its name nor its address".to_owned(),
+    });
     let mut missing: Vec<MissingNode> = members.chain(unknown).collect();
     missing.sort_by_cached_key(|node| NodeOrder::of(&node.name));
     missing.dedup();

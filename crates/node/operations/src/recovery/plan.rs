@@ -5,9 +5,9 @@ use abide_rpc::proto::recovery::partition_copy::Kind;
 use abide_rpc::proto::recovery::partition_plan::Step;
 use abide_rpc::proto::recovery::{PartitionCopy, PartitionPlan};
 use abide_rpc::{ReplicaRole, ReplicaState};
-use abide_types::{Lsn, NodeId, Role};
+use abide_types::{Lsn, Role};
 
-use super::copies::Choice;
+use super::copies::{Choice, holder};
 use super::facts::{Facts, PartitionFacts};
 use super::remains::Remains;
 use super::successors::{Successors, has_roles, running_voters, write_quorum};
@@ -69,7 +69,7 @@ impl Planner<'_> {
         } else if self.heals(&plan) {
             plan.waits_for = self.activity();
         } else {
-            let source = plan.best.as_ref().map(|best| NodeId(best.node));
+            let source = plan.best.as_ref().and_then(holder);
             plan.replicas = successors.choose(partition, remains, source).iter().map(|node| node.0).collect();
             plan.set_step(if plan.replicas.len() < write_quorum { Step::AddNodes } else { Step::Continue });
         }
@@ -83,7 +83,7 @@ impl Planner<'_> {
         let stores_data =
             |member: &NodeEntry| member.roles.contains(&Role::Worker) || member.roles.contains(&Role::LogServer);
         if let Some(member) =
-            facts.starting.iter().filter_map(|node| facts.nodes.get(*node)).find(|member| stores_data(member))
+            facts.processes.starting.iter().filter_map(|node| facts.nodes.get(*node)).find(|member| stores_data(member))
         {
             return Some(format!("{} is starting, and may have a copy", member.name));
         }
@@ -116,7 +116,7 @@ impl Planner<'_> {
     /// Whether the replicas continue from `copy` without an operator.
     fn is_found_by_replicas(&self, copy: &PartitionCopy) -> bool {
         // The nodes report at different moments, so a replica that runs can seem to be ahead of its log.
-        let replica = self.facts.replica(NodeId(copy.node), self.partition.id);
+        let replica = holder(copy).and_then(|node| self.facts.replica(node, self.partition.id));
         let follows = replica.is_some_and(|replica| replica.state() != ReplicaState::Stopped);
         copy.is_proven && (copy.reach == self.remains.tail || follows || copy.kind() == Kind::Backup)
     }

@@ -1,5 +1,6 @@
 //! What the running log servers still have of one log. Start at [`Remains::of`].
 
+use std::num::NonZeroU16;
 use std::ops::Range;
 
 use abide_log::Segment;
@@ -43,8 +44,10 @@ impl Remains {
             held.extend(segment.nodes().filter_map(|node| Held::of(node, facts.log(node, partition.id)?, segment)));
         }
         held.sort_by_key(|held| held.records.start);
+        let granted = partition.entry.epoch;
+        let recovered = granted.next_range(NonZeroU16::MIN).filter(|_| facts.recovers_metadata);
         Self {
-            needed: open.fence_quorum(if facts.recovers_metadata { Epoch(u64::MAX) } else { partition.entry.epoch }),
+            needed: open.fence_quorum(recovered.unwrap_or(granted)),
             tail: voters.iter().map(|voter| voter.tail).fold(open.base().0, u64::max),
             committed: voters.iter().map(|voter| voter.committed).fold(open.base().0, u64::max),
             voters,
@@ -105,7 +108,7 @@ fn voter(facts: &Facts, partition: &PartitionFacts, open: &Segment, node: NodeId
         };
         return Some(voter);
     };
-    if log.storage != voter.storage {
+    if log.storage != voter.storage || facts.revokes_votes {
         voter.set_state(State::OtherDisk);
         return Some(voter);
     }

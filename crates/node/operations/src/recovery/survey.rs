@@ -1,20 +1,19 @@
 //! Asks the nodes and the repository what they have. It changes nothing. Start at [`Survey::facts`].
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use abide_log::{LogChain, PublishedChain};
 use abide_metadata::{PartitionEntry, View, keys};
 use abide_node_status::peer_calls::describe_members;
-use abide_node_status::state::{Member, NodeState, Phase};
+use abide_node_status::state::{Member, NodeState};
 use abide_processor::SnapshotRepository;
-use abide_rpc::proto::recovery::{PlanOptions, SnapshotCopies};
-use abide_types::{NodeId, PartitionId, error_chain};
+use abide_rpc::proto::recovery::{MetadataSurvey, PlanOptions, SnapshotCopies};
+use abide_types::{PartitionId, error_chain};
 use futures::future::{join_all, try_join_all};
 use tonic::Status;
 
-use super::facts::{Facts, PartitionFacts, is_name_taken};
-use super::{metadata, plan, snapshots};
+use super::facts::{Facts, PartitionFacts};
+use super::{metadata, plan, processes, snapshots};
 
 /// The time that a node has for one request.
 pub(super) const ANSWER_WITHIN: Duration = Duration::from_secs(5);
@@ -25,6 +24,8 @@ pub(crate) struct Survey<'a> {
     pub(crate) member: &'a Member,
     pub(crate) repository: &'a SnapshotRepository,
     pub(crate) options: PlanOptions,
+    /// The metadata servers. Steps that follow the recovery of the metadata do without them.
+    pub(crate) servers: Option<&'a MetadataSurvey>,
 }
 
 impl Survey<'_> {
@@ -39,9 +40,16 @@ impl Survey<'_> {
             statuses = describe_members(self.member, false).await;
         }
         let cluster = view.cluster.as_ref().ok_or_else(|| Status::unavailable("the node is starting"))?;
-        let mut facts =
-            Facts { nodes: view.nodes.clone(), replication: cluster.replication, statuses, ..Facts::default() };
-        facts.starting = starting(self.state, &facts).await;
+        let without_majority = self.servers.filter(|servers| !servers.quorum);
+        let mut facts = Facts {
+            nodes: view.nodes.clone(),
+            replication: cluster.replication,
+            statuses,
+            recovers_metadata: without_majority.is_some(),
+            revokes_votes: without_majority.is_some_and(metadata::has_old_copies),
+            ..Facts::default()
+        };
+        facts.processes = processes::find(self.state, &facts, self.servers.unwrap_or(&MetadataSurvey::default())).await;
 
         let mut affected = Vec::new();
         for (id, entry) in view.partition_table.partitions.iter().filter(|(_, entry)| !entry.replicas.is_empty()) {
@@ -87,23 +95,6 @@ impl Survey<'_> {
         }
         Ok(())
     }
-}
-
-/// The members whose processes run without having reported their disks. After a recovery of the metadata, each node
-/// passes through this state, and must not be taken for a lost one.
-pub(super) async fn starting(state: &NodeState, facts: &Facts) -> BTreeSet<NodeId> {
-    let checks = facts.nodes.members().map(|(node, member)| async move {
-        if let Some(status) = facts.status(node) {
-            return (status.state == Phase::Starting.name()).then_some(node);
-        }
-        let has_successor = facts.running().any(|(_, other)| other.address == member.address);
-        let process = metadata::ask(state, &member.address).await;
-        // A node that is connected has joined, and was only too busy to report.
-        let is_connected = state.member.get().is_some_and(|own| own.fabric.connection(node).is_some());
-        let is_refused = process.node == 0 && is_name_taken(member) && !is_connected;
-        (process.unreachable.is_empty() && !has_successor && !is_refused).then_some(node)
-    });
-    join_all(checks).await.into_iter().flatten().collect()
 }
 
 /// What the metadata has of a partition.

@@ -43,6 +43,8 @@ enum Fact {
     /// A recovery has continued the log at this record, on the first three nodes.
     RecoveredAt(u64),
     AcceptsUnproven,
+    /// The directories were put back from copies of different moments.
+    OldCopies,
 }
 
 use Fact::*;
@@ -72,6 +74,8 @@ const CASES: &[(&[Fact], &str)] = &[
     (&[UnprovenFormer(4, 70), Empty(5), Snapshot(20), AcceptsUnproven], "unproven FormerStore 70, log 71..71 of 71, on [4, 5]"),
     (&[UnprovenFormer(4, 70), Empty(5), Snapshot(70), AcceptsUnproven], "Snapshot 70, log 71..71 of 71, on [5, 4]"),
     (&[StaleVoters([4, 5]), Log(1, 60..90), UnprovenFormer(1, 80), Log(2, 60..90)], "FormerStore 80, log 50..90 of 90, on [1, 2], lossless"),
+    // Copies of different moments prove nothing, although all voters answer.
+    (&[OldCopies, Log(1, 1..60), Store(1, 59), Leads(1), Log(2, 1..70), Log(3, 1..90), Store(3, 80)], "Store 80, log 1..90 of 90, on [3, 1, 2]"),
     // A second loss.
     (&[RecoveredAt(71), Log(1, 80..90), Log(2, 0..0), Snapshot(70)], "waits: node1 takes the log over"),
     (&[RecoveredAt(71), Log(1, 80..90), Store(1, 89), Log(2, 0..0), Snapshot(20)], "Snapshot 20, log 21..21 of 71, on [1, 2]"),
@@ -189,7 +193,7 @@ fn add(facts: &mut Facts, fact: Fact) {
         }
         UnreadableRepository => facts.partitions[0].snapshots.problem = "refused".to_owned(),
         WithoutRoles(node) => Arc::make_mut(&mut facts.nodes).nodes.get_mut(&NodeId(node)).unwrap().roles.clear(),
-        Starting(node) => _ = facts.starting.insert(NodeId(node)),
+        Starting(node) => _ = facts.processes.starting.insert(NodeId(node)),
         Zone(node, zone) => {
             Arc::make_mut(&mut facts.nodes).nodes.get_mut(&NodeId(node)).unwrap().location = zone.to_owned()
         }
@@ -203,5 +207,6 @@ fn add(facts: &mut Facts, fact: Fact) {
         }
         RecoveredAt(at) => facts.partitions[0].chain = facts.partitions[0].chain.continued(Lsn(at), segment(3, at)),
         AcceptsUnproven => {}
+        OldCopies => facts.revokes_votes = true,
     }
 }

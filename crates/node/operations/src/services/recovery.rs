@@ -6,23 +6,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_inspection::lost_calls;
-use abide_metadata::RecoveryError;
+use abide_metadata::{Directories, MetadataServer, RecoveryError};
 use abide_node_status::peer_calls::delete_stores_set_aside;
 use abide_node_status::state::{Member, NodeState};
-use abide_partition_client::PartitionClient;
-use abide_processor::SnapshotRepository;
+use abide_processor::{PartitionManager, SnapshotRepository};
 use abide_rpc::proto::partition::{Empty, SnapshotRequest, snapshot_reply, snapshot_request};
 use abide_rpc::proto::recovery::recovery_server::Recovery;
 use abide_rpc::proto::recovery::{
-    CarriedOut, CarryOutPlan, CopiesPurged, FindLostCalls, LogRecoveryOrdered, LogsSurvey, LostCall, LostCalls,
-    MetadataHolding, MetadataRecovered, MetadataSurvey, PlanOptions, PurgeCopies, RecoverLog, RecoverMetadata,
-    RecoveryPlan, SnapshotsSurvey, SurveyLogs, SurveyMetadata,
+    BackupsSurvey, CarriedOut, CarryOutPlan, CopiesPurged, FindBackups, FindLostCalls, LogRecoveryOrdered, LogsSurvey,
+    LostCall, LostCalls, MetadataHolding, MetadataRecovered, MetadataSurvey, PlanOptions, PurgeCopies, RecoverLog,
+    RecoverMetadata, RecoveryPlan, SnapshotsSurvey, StrandedInvocation, SurveyLogs, SurveyMetadata,
 };
 use abide_types::{NodeId, PartitionId, error_chain};
 use tonic::{Request, Response, Status};
 
+use crate::backups::check_destination;
 use crate::recovery::survey::Survey;
-use crate::recovery::{execute, metadata, overview, snapshots};
+use crate::recovery::{backups, execute, metadata, overview, snapshots};
 
 /// Time for the reply to reach the client before the node stops.
 const REPLY_DELAY: Duration = Duration::from_millis(500);
@@ -44,12 +44,11 @@ impl RecoveryService {
     }
 
     fn survey(&self, options: PlanOptions) -> Result<Survey<'_>, Status> {
-        Ok(Survey { state: &self.state, member: self.member()?, repository: &self.repository, options })
+        Ok(Survey { state: &self.state, member: self.member()?, repository: &self.repository, options, servers: None })
     }
 
-    fn partitions(&self) -> Result<PartitionClient, Status> {
-        let processors = self.member()?.processors.get();
-        Ok(processors.ok_or_else(|| Status::unavailable("the node is starting"))?.router())
+    fn processors(&self) -> Result<&Arc<PartitionManager>, Status> {
+        self.member()?.processors.get().ok_or_else(|| Status::unavailable("the node is starting"))
     }
 
     fn partition(&self, number: u32) -> Result<PartitionId, Status> {
@@ -63,24 +62,21 @@ impl RecoveryService {
         &self,
         request: RecoverMetadata,
         survey: &MetadataSurvey,
-        own: &MetadataHolding,
     ) -> Result<Response<MetadataRecovered>, Status> {
         if survey.quorum {
             return Err(Status::aborted(
                 "a majority of the metadata servers is reachable and elects a leader on its own",
             ));
         }
-        if survey.best != request.node {
-            return Err(Status::aborted(format!("N{} has more recent metadata", survey.best)));
-        }
-        if own.fingerprint != request.fingerprint {
-            return Err(Status::aborted(format!("N{} belongs to cluster {:016x}", own.node, own.fingerprint)));
+        if let Some(best) = abide_recovery::best_server(survey).filter(|best| !is_confirmed(best, &request)) {
+            return Err(Status::aborted(format!("{} has more recent metadata", best.name)));
         }
         let Some(server) = self.state.server.get() else {
             return Err(Status::aborted("this node does not run a metadata server"));
         };
         let last = metadata::position(request.last.as_ref());
-        let fingerprint = server.order_recovery(last).await;
+        let directories = if metadata::has_old_copies(survey) { Directories::OldCopies } else { Directories::Current };
+        let fingerprint = server.order_recovery(last, directories).await;
         let fingerprint = fingerprint.map_err(|error| match error {
             RecoveryError::Storage(_) => Status::internal(error.to_string()),
             RecoveryError::NoMember | RecoveryError::Moved { .. } => Status::aborted(error.to_string()),
@@ -95,12 +91,18 @@ impl RecoveryService {
     }
 }
 
+/// Whether `server` is the one that an operator has confirmed. Servers of two clusters can have the same ID.
+fn is_confirmed(server: &MetadataHolding, request: &RecoverMetadata) -> bool {
+    server.node == request.node && server.fingerprint == request.fingerprint
+}
+
 #[tonic::async_trait]
 impl Recovery for RecoveryService {
     async fn metadata(&self, request: Request<SurveyMetadata>) -> Result<Response<MetadataSurvey>, Status> {
         if request.get_ref().local {
             return Ok(Response::new(MetadataSurvey {
                 servers: metadata::own(&self.state).into_iter().collect(),
+                answered_by: self.state.config.node_name.clone(),
                 ..MetadataSurvey::default()
             }));
         }
@@ -114,12 +116,11 @@ impl Recovery for RecoveryService {
         let request = request.into_inner();
         let survey = metadata::survey(&self.state).await;
         let mut servers = survey.servers.iter();
-        let Some(chosen) = servers.find(|found| found.node == request.node) else {
-            return Err(Status::aborted(format!("N{} does not answer", request.node)));
+        let Some(chosen) = servers.find(|found| is_confirmed(found, &request)) else {
+            return Err(Status::aborted("the server with the confirmed metadata no longer answers"));
         };
-        let own = metadata::own(&self.state).map(|own| own.node);
-        if own == Some(request.node) {
-            return self.recover_own_metadata(request, &survey, chosen).await;
+        if metadata::own(&self.state).is_some_and(|own| is_confirmed(&own, &request)) {
+            return self.recover_own_metadata(request, &survey).await;
         }
         let address = &chosen.address;
         let client = metadata::client(&self.state, address).await;
@@ -168,9 +169,15 @@ impl Recovery for RecoveryService {
         };
         let name = &self.state.config.node_name;
         let reason = match self.state.joined() {
-            Err(_) => format!("{name} has not joined the cluster yet"),
+            Err(_) => {
+                let errors = self.state.errors_of_join().map(|errors| format!(" ({errors})"));
+                format!("{name} has not joined the cluster yet{}", errors.unwrap_or_default())
+            }
             Ok(member) if is_superseded(member) => format!("{name} has to restart"),
-            Ok(_) => return overview::whole_plan(&self.survey(options)?, servers).await.map(Response::new),
+            Ok(_) => {
+                let survey = Survey { servers: Some(&servers), ..self.survey(options)? };
+                return overview::whole_plan(&survey).await.map(Response::new);
+            }
         };
         Ok(Response::new(overview::metadata_plan(&self.state, servers, reason).await))
     }
@@ -192,22 +199,50 @@ impl Recovery for RecoveryService {
         Ok(Response::new(SnapshotsSurvey { partitions: snapshots::read_all(&self.repository, &view, &ids?).await }))
     }
 
+    async fn survey_backups(&self, request: Request<FindBackups>) -> Result<Response<BackupsSurvey>, Status> {
+        let request = request.into_inner();
+        if let Some(mut delegate) = metadata::delegate(&self.state).await {
+            return delegate.survey_backups(request).await;
+        }
+        let view = match self.state.member.get() {
+            Some(member) => member.metadata.view(),
+            None => Arc::new(self.state.server.get().map(MetadataServer::view).unwrap_or_default()),
+        };
+        let mut allowed = Vec::new();
+        let mut refusals = Vec::new();
+        for url in request.urls {
+            match check_destination(&self.state.config, &url) {
+                Ok(()) => allowed.push(url),
+                Err(refusal) => refusals.push(refusal),
+            }
+        }
+        let mut survey = backups::survey(&self.repository, &view, &allowed).await;
+        survey.problems.extend(refusals);
+        Ok(Response::new(survey))
+    }
+
     async fn list_lost_calls(&self, request: Request<FindLostCalls>) -> Result<Response<LostCalls>, Status> {
         let request = request.into_inner();
         if let Some(mut delegate) = metadata::delegate(&self.state).await {
             return delegate.list_lost_calls(request).await;
         }
-        let client = self.partitions()?;
-        let page = lost_calls::page(&client, self.partition(request.partition)?, &request.from);
+        let client = self.processors()?.router();
+        let schema = self.processors()?.schema();
+        let page = lost_calls::page(&client, &schema, self.partition(request.partition)?, &request.from);
         let page = abide_clock::timeout(PARTITION_WITHIN, page).await;
         let page = page.map_err(|_| Status::unavailable("messages between partitions are still on their way"))?;
-        let (calls, next) = page.map_err(|error| Status::unavailable(error_chain(&error)))?;
-        let calls = calls.into_iter().map(|call| LostCall {
+        let page = page.map_err(|error| Status::unavailable(error_chain(&error)))?;
+        let calls = page.calls.into_iter().map(|call| LostCall {
             caller: call.caller.to_string(),
             target: call.target,
             callee: call.callee.to_string(),
         });
-        Ok(Response::new(LostCalls { calls: calls.collect(), next }))
+        let stranded = page.stranded.into_iter().map(|stranded| StrandedInvocation {
+            id: stranded.id.to_string(),
+            target: stranded.target,
+            deployment: stranded.deployment.to_string(),
+        });
+        Ok(Response::new(LostCalls { calls: calls.collect(), next: page.next, stranded: stranded.collect() }))
     }
 
     async fn purge(&self, request: Request<PurgeCopies>) -> Result<Response<CopiesPurged>, Status> {
@@ -216,7 +251,7 @@ impl Recovery for RecoveryService {
         for (node, answer) in delete_stores_set_aside(&self.member()?.fabric, nodes).await {
             answer.map_err(|error| Status::unavailable(format!("cannot delete the stores on {node}: {error}")))?;
         }
-        let client = self.partitions()?;
+        let client = self.processors()?.router();
         for number in partitions {
             let request = SnapshotRequest { kind: Some(snapshot_request::Kind::DeleteSetAside(Empty {})) };
             let reason = match client.ask_about_snapshots(self.partition(number)?, request, PARTITION_WITHIN).await {

@@ -62,6 +62,7 @@ pub struct Dependencies {
 pub struct PartitionManager {
     context: Option<Arc<Context>>,
     router: PartitionClient,
+    schema: watch::Receiver<Arc<Schema>>,
     figures: Arc<Figures>,
     stop: CancellationToken,
     task: Mutex<Option<JoinHandle<()>>>,
@@ -87,6 +88,7 @@ impl PartitionManager {
         )
         .with_service_keys(dependencies.metadata.view().service_keys());
         let stop = CancellationToken::new();
+        let schema = dependencies.schema.clone();
         let mut task = None;
         let mut context = None;
         if let Some((stores, invoker)) = worker {
@@ -126,7 +128,12 @@ impl PartitionManager {
             task = Some(abide_supervisor::spawn("partitions", &stop, placement.follow(chains)));
             context = Some(shared);
         }
-        Arc::new(Self { context, router, figures, stop, task: Mutex::new(task) })
+        Arc::new(Self { context, router, schema, figures, stop, task: Mutex::new(task) })
+    }
+
+    /// The registered services, as this node knows them.
+    pub fn schema(&self) -> Arc<Schema> {
+        Arc::clone(&self.schema.borrow())
     }
 
     /// A client for all partitions of the cluster.
@@ -268,9 +275,9 @@ impl Placement {
 
     async fn end(&self, partition: PartitionId, placed: Placed) {
         placed.stop.cancel();
-        self.context.metrics.removed(partition);
         // A panic in the task was reported when it happened.
         let _ = placed.task.await;
+        self.context.metrics.removed(partition);
         self.context.inbox.remove(partition);
         self.context.statuses.remove(partition);
     }

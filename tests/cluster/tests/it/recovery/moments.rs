@@ -1,6 +1,6 @@
 //! A node returns at the wrong moment.
 
-use abide_test_cluster::observe;
+use abide_test_cluster::observe::{self, eventually, require};
 
 use super::disks::{Disks, questions};
 
@@ -41,4 +41,44 @@ async fn a_replica_that_returns_too_late_sets_its_store_aside() {
     disks.start_nodes(&[0]);
     disks.expect_health().await;
     observe::problem(&disks.cluster, 2, "stores-set-aside").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_majority_that_returns_while_the_survivor_is_stopped_rejoins() {
+    let mut disks = Disks::start(3, "").await;
+    disks.cluster.operator("partitions placement unfreeze 0").await;
+    disks.flush().await;
+    let own = serde_json::to_string(&[0, 1, 2].map(|node| format!("http://{}", disks.cluster.node_address(node))));
+    for node in [0, 1] {
+        disks.cluster.kill(node);
+        let listed = ("ABIDE_METADATA_CLIENT__ADDRESSES".to_owned(), own.as_ref().unwrap().clone());
+        disks.cluster.set_environment(node, vec![listed]);
+    }
+    disks.entry = disks.cluster.add_node();
+    disks.cluster.add_node();
+    observe::listening(&disks.cluster.node_address(disks.entry)).await;
+    disks.recover(&[]).await;
+    disks.call(5).await;
+    eventually("the cluster survives another failure", async || {
+        let nodes = disks.cluster.tool(3, "nodes list --json").await.json();
+        let voters =
+            nodes.iter().filter(|node| matches!(node["metadata_server"].as_str(), Some("leader" | "follower")));
+        let replicas = disks.cluster.tool(3, "partitions list --replicas --json").await.json();
+        let active = replicas.iter().filter(|replica| replica["state"] == "active");
+        require(voters.count() == 3 && active.count() == 3, (&nodes, &replicas))
+    })
+    .await;
+    disks.flush().await;
+
+    disks.cluster.kill(2);
+    disks.start_nodes(&[0, 1]);
+    eventually("the returned nodes rejoin", async || {
+        disks.cluster.restart_exited_nodes();
+        let nodes = disks.cluster.tool(3, "nodes list --json").await.json();
+        require(nodes.iter().filter(|node| node["liveness"] == "alive").count() == 4, nodes)
+    })
+    .await;
+    disks.cluster.wait_until_node_serves(0).await;
+    disks.entry = 0;
+    disks.call(5).await;
 }
