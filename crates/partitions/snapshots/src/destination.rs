@@ -24,6 +24,7 @@ use tokio::io::AsyncReadExt as _;
 
 use crate::error::RepositoryError;
 use crate::settings::StoreSettings;
+use crate::uploader::Uploader;
 use crate::{blocking, directory, s3};
 
 /// The timeout for one request.
@@ -47,7 +48,7 @@ pub struct Destination {
 #[derive(Clone)]
 enum Backend {
     Directory(Arc<Path>),
-    Bucket { store: Arc<dyn ObjectStore>, prefix: ObjectPath },
+    Bucket { store: Arc<dyn ObjectStore>, uploader: Arc<Uploader>, prefix: ObjectPath },
 }
 
 /// The size, time and version of an object, as a listing reports them.
@@ -99,10 +100,8 @@ impl Destination {
                 return Err(wrong(format!("use {scheme}://BUCKET/PREFIX")));
             }
             let prefix = ObjectPath::parse(prefix.trim_matches('/'));
-            Backend::Bucket {
-                prefix: prefix.map_err(|error| wrong(error.to_string()))?,
-                store: bucket_of(scheme, bucket, settings).map_err(|error| wrong(abide_types::error_chain(&error)))?,
-            }
+            let prefix = prefix.map_err(|error| wrong(error.to_string()))?;
+            bucket_of(scheme, bucket, prefix, settings).map_err(|error| wrong(abide_types::error_chain(&error)))?
         };
         Ok(Self { backend, url: url.trim_end_matches('/').into() })
     }
@@ -147,7 +146,7 @@ impl Destination {
                     Stored { version: Version::Content(bytes.clone()), bytes }
                 }))
             }
-            Backend::Bucket { store, prefix } => {
+            Backend::Bucket { store, prefix, .. } => {
                 let found = match store.get(&below(prefix, path)).await {
                     Err(StoreError::NotFound { .. }) => return Ok(None),
                     found => found.map_err(|source| self.store_error("read", path, source))?,
@@ -175,9 +174,9 @@ impl Destination {
                 let write = move |path: &Path| directory::write(path, &bytes);
                 self.on_disk("write", root.join(path), write).await
             }
-            Backend::Bucket { store, prefix } => {
-                let put = store.put(&below(prefix, path), bytes.into()).await;
-                put.map(drop).map_err(|source| self.store_error("write", path, source))
+            Backend::Bucket { uploader, prefix, .. } => {
+                let put = put_object(uploader, &below(prefix, path), bytes.into(), PutMode::Overwrite).await;
+                put.map_err(|source| self.store_error("write", path, source))
             }
         }
     }
@@ -201,7 +200,7 @@ impl Destination {
                 let replace = move |path: &Path| directory::replace(path, &bytes, expected.as_deref());
                 self.on_disk("write", root.join(path), replace).await
             }
-            Backend::Bucket { store, prefix } => {
+            Backend::Bucket { uploader, prefix, .. } => {
                 let mode = match expected {
                     Some(Version::Tag(tag)) => PutMode::Update(tag),
                     Some(Version::Content(_)) => return Ok(false),
@@ -209,7 +208,7 @@ impl Destination {
                 };
                 let at = below(prefix, path);
                 let bytes = Bytes::from(bytes);
-                let put = store.put_opts(&at, bytes.clone().into(), PutOptions::from(mode));
+                let put = put_object(uploader, &at, bytes.clone(), mode);
                 let Err(error) = put.await else {
                     return Ok(true);
                 };
@@ -226,23 +225,35 @@ impl Destination {
 
     /// Uploads a file. Uses the memory of a few chunks, independent of the size of the file.
     pub(crate) async fn upload(&self, from: &Path, path: &str) -> Result<(), RepositoryError> {
-        let (store, to) = match &self.backend {
+        let (uploader, to) = match &self.backend {
             Backend::Directory(root) => {
                 let from = from.to_owned();
                 let copy = move |to: &Path| directory::copy(&from, to);
                 return self.on_disk("write", root.join(path), copy).await;
             }
-            Backend::Bucket { store, prefix } => (store, below(prefix, path)),
+            Backend::Bucket { uploader, prefix, .. } => (uploader, below(prefix, path)),
         };
         let io_error = |source| RepositoryError::of_file("read", from, source);
-        let store_error = |source| self.store_error("write", path, source);
-        let mut file = tokio::fs::File::open(from).await.map_err(io_error)?;
-        let bytes = file.metadata().await.map_err(io_error)?.len();
+        let bytes = tokio::fs::metadata(from).await.map_err(io_error)?.len();
         if bytes <= CHUNK_BYTES as u64 {
             let content = tokio::fs::read(from).await.map_err(io_error)?;
             return self.put(path, content).await;
         }
-        let upload = store.put_multipart(&to).await.map_err(store_error)?;
+        uploader.run(|store| self.upload_in_parts(store, from, &to, path)).await
+    }
+
+    /// Uploads a file to the object `to`, which errors call `path`.
+    async fn upload_in_parts(
+        &self,
+        store: Arc<dyn ObjectStore>,
+        from: &Path,
+        to: &ObjectPath,
+        path: &str,
+    ) -> Result<(), RepositoryError> {
+        let io_error = |source| RepositoryError::of_file("read", from, source);
+        let store_error = |source| self.store_error("write", path, source);
+        let mut file = tokio::fs::File::open(from).await.map_err(io_error)?;
+        let upload = store.put_multipart(to).await.map_err(store_error)?;
         let mut upload = WriteMultipart::new_with_chunk_size(upload, CHUNK_BYTES);
         let sent = async {
             loop {
@@ -267,11 +278,11 @@ impl Destination {
         }
     }
 
-    /// Copies an object within the destination.
+    /// Copies an object within the destination. The request has no content, so it needs no checksum.
     pub(crate) async fn copy(&self, from: &str, to: &str) -> Result<(), RepositoryError> {
         match &self.backend {
             Backend::Directory(root) => self.upload(&root.join(from), to).await,
-            Backend::Bucket { store, prefix } => {
+            Backend::Bucket { store, prefix, .. } => {
                 let copied = store.copy(&below(prefix, from), &below(prefix, to)).await;
                 copied.map_err(|source| self.store_error("copy", from, source))
             }
@@ -301,7 +312,7 @@ impl Destination {
                 });
                 Ok(pieces.boxed())
             }
-            Backend::Bucket { store, prefix } => {
+            Backend::Bucket { store, prefix, .. } => {
                 let found = store.get(&below(prefix, path)).await;
                 let found = found.map_err(|source| self.store_error("read", path, source))?;
                 let path = path.to_owned();
@@ -333,7 +344,7 @@ impl Destination {
                 };
                 self.on_disk("list", root.join(path), list).await
             }
-            Backend::Bucket { store, prefix } => {
+            Backend::Bucket { store, prefix, .. } => {
                 let depth = prefix.parts().count();
                 let listed = store.list(Some(&below(prefix, path)));
                 let paths = listed.map_ok(|found| {
@@ -362,7 +373,7 @@ impl Destination {
                 }
                 Ok(())
             }
-            Backend::Bucket { store, prefix } => {
+            Backend::Bucket { store, prefix, .. } => {
                 let paths: Vec<_> = paths.iter().map(|path| Ok(below(prefix, path))).collect();
                 let mut deleted = store.delete_stream(stream::iter(paths).boxed());
                 while let Some(outcome) = deleted.next().await {
@@ -377,6 +388,15 @@ impl Destination {
     }
 }
 
+async fn put_object(uploader: &Uploader, at: &ObjectPath, bytes: Bytes, mode: PutMode) -> Result<(), StoreError> {
+    let put = |store: Arc<dyn ObjectStore>| {
+        let payload = bytes.clone().into();
+        let options = PutOptions::from(mode.clone());
+        async move { store.put_opts(at, payload, options).await.map(drop) }
+    };
+    uploader.run(put).await
+}
+
 /// Reads up to 1 MiB, and returns the bytes and the file. The bytes are empty at the end of the file.
 fn read_piece(mut file: File) -> std::io::Result<(Bytes, File)> {
     let mut piece = vec![0; 1 << 20];
@@ -389,7 +409,7 @@ fn below(prefix: &ObjectPath, path: &str) -> ObjectPath {
     path.split('/').fold(prefix.clone(), |path, part| path.join(part))
 }
 
-fn bucket_of(scheme: &str, bucket: &str, settings: &StoreSettings) -> Result<Arc<dyn ObjectStore>, StoreError> {
+fn bucket_of(scheme: &str, bucket: &str, prefix: ObjectPath, settings: &StoreSettings) -> Result<Backend, StoreError> {
     // Keep the provider if the process has already installed one.
     #[allow(deprecated, reason = "the post-quantum provider needs another C library")]
     let _ = rustls::crypto::ring::default_provider().install_default();
@@ -409,7 +429,8 @@ fn bucket_of(scheme: &str, bucket: &str, settings: &StoreSettings) -> Result<Arc
     // then still apply.
     let key = ClientConfigKey::Timeout;
     let within = format!("{}s", REQUEST_WITHIN.as_secs());
-    Ok(match scheme {
+    let mut s3 = None;
+    let store: Arc<dyn ObjectStore> = match scheme {
         "gs" => Arc::new(
             GoogleCloudStorageBuilder::from_env()
                 .with_bucket_name(bucket)
@@ -424,14 +445,17 @@ fn bucket_of(scheme: &str, bucket: &str, settings: &StoreSettings) -> Result<Arc
                 .with_config(AzureConfigKey::Client(key), within)
                 .build()?,
         ),
-        _ => Arc::new(
-            s3::builder(settings, std::env::vars_os())
+        _ => {
+            let builder = s3::builder(settings, std::env::vars_os())
                 .with_bucket_name(bucket)
                 .with_retry(retry)
-                .with_config(AmazonS3ConfigKey::Client(key), within)
-                .build()?,
-        ),
-    })
+                .with_config(AmazonS3ConfigKey::Client(key), within);
+            s3 = Some(builder.clone());
+            Arc::new(builder.build()?)
+        }
+    };
+    let uploader = Arc::new(Uploader::new(Arc::clone(&store), s3));
+    Ok(Backend::Bucket { store, uploader, prefix })
 }
 
 impl std::fmt::Debug for Destination {

@@ -23,6 +23,7 @@ mod partition_snapshots;
 mod provenance;
 mod s3;
 mod settings;
+mod uploader;
 
 pub use backup::{Backups, Check, History, ListedBackup, MADE_WITHIN, Marker, Retention};
 pub use destination::Destination;

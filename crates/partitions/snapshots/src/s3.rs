@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 
-use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key};
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key, Checksum};
 
 use crate::settings::StoreSettings;
 
@@ -27,6 +27,11 @@ pub(crate) fn builder(
     let mut builder = AmazonS3Builder::new();
     for (key, value) in variables.into_iter().chain(options) {
         builder = builder.with_config(key, value);
+    }
+    // Amazon S3 accepts checksums in all buckets. Other stores get them on demand: see `crate::uploader`.
+    let is_unset = |key| builder.get_config_value(&key).is_none();
+    if [Key::Endpoint, Key::S3Endpoint, Key::Checksum].into_iter().all(is_unset) {
+        builder = builder.with_checksum_algorithm(Checksum::SHA256);
     }
     if settings.aws_allow_http { builder.with_allow_http(true) } else { builder }
 }
@@ -65,6 +70,21 @@ mod tests {
         let keys = [Key::S3Endpoint, Key::AccessKeyId, Key::SecretAccessKey, Key::Token];
         let values = keys.map(|key| builder.get_config_value(&key).unwrap_or_else(|| "-".into()));
         values.join(" ")
+    }
+
+    #[test]
+    fn uploads_to_amazon_have_checksums_and_a_variable_selects_them_for_other_stores() {
+        let checksum = |variables: &[(&str, &str)]| {
+            let variables = variables.iter().map(|(name, value)| (name.into(), value.into()));
+            builder(&StoreSettings::default(), variables).get_config_value(&Key::Checksum)
+        };
+        let endpoint = ("AWS_ENDPOINT_URL", "http://127.0.0.1:1");
+        let algorithm = ("AWS_CHECKSUM_ALGORITHM", "crc64nvme");
+        assert_eq!(checksum(&[]).as_deref(), Some("sha256"));
+        assert_eq!(checksum(&[algorithm]).as_deref(), Some("crc64nvme"));
+        assert_eq!(checksum(&[endpoint]), None);
+        assert_eq!(checksum(&VARIABLES), None);
+        assert_eq!(checksum(&[endpoint, algorithm]).as_deref(), Some("crc64nvme"));
     }
 
     #[test]

@@ -34,6 +34,16 @@ pub(crate) enum Damage {
     Unreadable,
 }
 
+/// How a bucket treats the checksums of uploads.
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
+pub(crate) enum Checksums {
+    #[default]
+    Optional,
+    /// As with Object Lock.
+    Demanded,
+    Rejected,
+}
+
 #[derive(Clone)]
 pub(crate) struct Object {
     pub(crate) content: Vec<u8>,
@@ -46,6 +56,9 @@ pub(crate) struct Bucket {
     pub(crate) objects: BTreeMap<String, Object>,
     /// The methods and keys of the requests since [`Bucket::fail`].
     pub(crate) requests: Vec<String>,
+    pub(crate) checksums: Checksums,
+    /// The keys of the uploads that were refused because they had a checksum, or because they had none.
+    pub(crate) refused: Vec<String>,
     failing: Range<usize>,
     fault: Fault,
     writes: usize,
@@ -151,6 +164,13 @@ impl Bucket {
     fn answer(&mut self, request: &Request) -> (u16, Vec<u8>) {
         let Request { method, key, fields, body } = request;
         let has = |name: &str| fields.contains_key(name);
+        if let Some(message) = self.checksum_problem(request) {
+            self.refused.push(key.clone());
+            return (
+                400,
+                format!("<Error><Code>InvalidRequest</Code><Message>{message}</Message></Error>").into_bytes(),
+            );
+        }
         let object = self.objects.get(key);
         let is_changed = |tag: &String| object.is_none_or(|object| object.tag.to_string() != *tag);
         let mut xml = String::new();
@@ -186,6 +206,17 @@ impl Bucket {
             }
         }
         (200, format!("<Result>{xml}</Result>").into_bytes())
+    }
+
+    fn checksum_problem(&self, request: &Request) -> Option<&'static str> {
+        let has_checksum = request.fields.keys().any(|name| name.starts_with("x-amz-checksum-"));
+        match self.checksums {
+            Checksums::Demanded if request.method == "PUT" && !has_checksum => {
+                Some("Content-MD5 OR x-amz-checksum- HTTP header is required with Object Lock parameters")
+            }
+            Checksums::Rejected if has_checksum && !request.fields.contains_key("delete") => Some("Unsupported header"),
+            _ => None,
+        }
     }
 
     fn write(&mut self, key: &str, content: Vec<u8>) {

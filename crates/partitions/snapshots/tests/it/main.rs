@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod checksums;
 mod faults;
 mod faulty_store;
 mod partition_snapshots;
