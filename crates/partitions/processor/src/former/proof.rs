@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use abide_log::{LogChain, ReadOutcome, ReadRequest, Segment, StorageId};
+use abide_log::{LogChain, LogClient, ReadOutcome, ReadRequest, Segment, StorageId};
 use abide_partition_store::PartitionStore;
 use abide_state_machine::lineage::{self, Announcement, Lineage};
 use abide_types::{Epoch, Lsn, NodeId, PartitionId};
@@ -41,9 +41,14 @@ impl End {
     /// Whether the log server beside the store has received the store's last record exactly as the log has it. A record
     /// contains its time, so two histories share none after their fork. This needs no leader, but an untrimmed record.
     pub(super) async fn matches_log(&self, context: &Context, chain: &LogChain) -> bool {
+        self.matches(context.log.as_ref(), context.node.node, chain).await
+    }
+
+    /// As [`Self::matches_log`], for a store on the node `own`.
+    async fn matches(&self, servers: &impl LogServers, own: NodeId, chain: &LogChain) -> bool {
         // The last record may be trimmed. The next one of the same leader proves as much.
         for lsn in [self.applied, self.applied.next()] {
-            if self.compare(context, chain, lsn).await == Some(true) {
+            if self.compare(servers, own, chain, lsn).await == Some(true) {
                 return true;
             }
         }
@@ -51,50 +56,55 @@ impl End {
     }
 
     /// `None` if this node's copy or the committed record cannot be read.
-    async fn compare(&self, context: &Context, chain: &LogChain, lsn: Lsn) -> Option<bool> {
-        let own = context.node.node;
+    async fn compare(&self, servers: &impl LogServers, own: NodeId, chain: &LogChain, lsn: Lsn) -> Option<bool> {
         let epoch = self.epoch?;
         let segment = chain.segment_at(lsn)?;
         let request = ReadRequest { partition: self.partition, epoch, from: lsn, end: Some(lsn.next()), bytes_max: 1 };
-        let received = read(context, own, request).await?.payload;
+        let received = servers.first_record(own, request).await?.payload;
         // A takeover copies the last records into its own segment, which commits them. The log servers learn that only
         // with the next record, and a leader that waits for this store writes none. Any record there that the takeover
         // has not copied is a new one, and cannot be equal.
         let is_taken_over = epoch < segment.epoch();
         let end = if is_taken_over { request.end } else { segment.end() };
-        for node in segment.nodes().filter(|node| is_witness(context, segment, *node)) {
+        for node in segment.nodes().filter(|node| can_confirm(segment, *node, own)) {
             let request = ReadRequest { epoch: segment.epoch(), end, ..request };
-            if let Some(committed) = read(context, node, request).await {
+            if let Some(committed) = servers.first_record(node, request).await {
                 return Some(committed.payload == received);
             }
         }
         // The log servers of an open segment may not know that its last record is committed. The new replicas do not
         // tell them, because they take no log over while they wait for this store.
-        let is_committed = end.is_none() && is_on_write_quorum(context, segment, request, &received).await;
+        let is_committed = end.is_none() && is_on_write_quorum(servers, own, segment, request, &received).await;
         is_committed.then_some(true)
     }
 }
 
 /// Whether a write quorum of the open `segment` stores `payload` as the requested record. Each takeover then keeps it.
-async fn is_on_write_quorum(context: &Context, segment: &Segment, request: ReadRequest, payload: &Bytes) -> bool {
+async fn is_on_write_quorum(
+    servers: &impl LogServers,
+    own: NodeId,
+    segment: &Segment,
+    request: ReadRequest,
+    payload: &Bytes,
+) -> bool {
     let request = ReadRequest { epoch: segment.epoch(), ..request };
     let mut holders = Vec::new();
     for node in segment.nodes() {
-        if let Some(copy) = read(context, node, request).await
+        if let Some(copy) = servers.first_record(node, request).await
             && segment.storage(node) == Some(copy.storage)
             && copy.payload == *payload
         {
             holders.push(node);
         }
     }
-    let has_witness = holders.iter().any(|node| is_witness(context, segment, *node));
-    has_witness && holders.len() >= segment.write_quorum()
+    let is_confirmed = holders.iter().any(|node| can_confirm(segment, *node, own));
+    is_confirmed && holders.len() >= segment.write_quorum()
 }
 
-/// Whether the copy of `node` can confirm this node's record. This node's own copy can only if `segment` has no other,
-/// because it is then the log by definition.
-fn is_witness(context: &Context, segment: &Segment, node: NodeId) -> bool {
-    node != context.node.node || segment.members().len() == 1
+/// Whether the copy of `node` can confirm the record of `own`. The copy of `own` itself can only if `segment` has no
+/// other, because it is then the log by definition.
+fn can_confirm(segment: &Segment, node: NodeId, own: NodeId) -> bool {
+    node != own || segment.members().len() == 1
 }
 
 /// A record as one log server stores it.
@@ -103,12 +113,22 @@ struct RecordCopy {
     payload: Bytes,
 }
 
-/// Reads the first requested record from `node`.
-async fn read(context: &Context, node: NodeId, request: ReadRequest) -> Option<RecordCopy> {
-    let reply = context.log.read(node, request, Duration::ZERO, READ_WITHIN).await.ok()?;
-    let ReadOutcome::Records { records, .. } = reply.outcome else {
-        return None;
-    };
-    let record = records.into_iter().find(|record| record.lsn() == request.from)?;
-    Some(RecordCopy { storage: reply.storage, payload: record.into_payload() })
+/// The log servers of all nodes.
+trait LogServers {
+    /// Reads the first requested record from `node`.
+    async fn first_record(&self, node: NodeId, request: ReadRequest) -> Option<RecordCopy>;
 }
+
+impl LogServers for LogClient {
+    async fn first_record(&self, node: NodeId, request: ReadRequest) -> Option<RecordCopy> {
+        let reply = self.read(node, request, Duration::ZERO, READ_WITHIN).await.ok()?;
+        let ReadOutcome::Records { records, .. } = reply.outcome else {
+            return None;
+        };
+        let record = records.into_iter().find(|record| record.lsn() == request.from)?;
+        Some(RecordCopy { storage: reply.storage, payload: record.into_payload() })
+    }
+}
+
+#[cfg(test)]
+mod tests;
