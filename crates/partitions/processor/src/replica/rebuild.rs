@@ -352,7 +352,7 @@ async fn fetch_piece(
         let call = context.fabric.call(node, Service::Partition, payload.clone(), PIECE_WITHIN);
         match call.await {
             Ok(answer) => break answer,
-            Err(CallError::TimedOut | CallError::Full) if attempts < PIECE_ATTEMPTS => {
+            Err(CallError::TimedOut | CallError::Full | CallError::NoRoomForResponse) if attempts < PIECE_ATTEMPTS => {
                 abide_clock::sleep(RETRY_AFTER.0).await;
             }
             Err(error) => return Err(FetchError::Call(error)),
