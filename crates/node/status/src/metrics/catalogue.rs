@@ -141,7 +141,7 @@ pub const FAMILIES: &[Family] = &[
     gauge("abide_invoker_streams", &[], "Open HTTP/2 streams to deployments."),
     // Partitions.
     gauge("restate_partition_applied_lsn_lag", &["partition"], "Committed records that the replica on this node has not applied.").when(WORKER),
-    gauge("abide_partition_applied_lsn", &["partition"], "LSN of the last record that the leader applied.").when(WORKER),
+    gauge("abide_partition_applied_lsn", &["partition"], "LSN of the last record that the leader applied; 0 on other nodes.").when(WORKER),
     gauge("abide_partition_durable_lsn_lag", &["partition"], "Applied records that this node would have to apply again after a restart.").when(WORKER),
     gauge("restate_partition_time_since_last_status_update_seconds", &["partition"], "Time since the replica last reported its status. Rises when its task hangs.").when(WORKER),
     gauge("restate_partition_snapshot_age_seconds", &["partition"], "Age of the latest snapshot of a partition that this node leads; 0 without a snapshot.").when(WORKER),

@@ -125,12 +125,25 @@ async fn lead_term(replica: &mut Replica, epoch: Epoch, taken: Taken, begun: Ins
         log: SegmentWriter::new(log, chains, taken.sequencer, taken.mailbox),
         first: taken.chain.first_lsn(),
     };
+    let term = Term { context: &context, partition };
     let leader = Leader::new(&context, &mut replica.store, &mut replica.incoming, leadership);
     let step_down = leader.run().await;
-    end_term(&context, partition);
+    drop(term);
     let step_down = step_down?;
     tracing::info!(%partition, %epoch, ?step_down, "no longer leads");
     Ok(())
+}
+
+/// Calls [`end_term`] when it is dropped, because a leader can also be cancelled or panic.
+struct Term<'a> {
+    context: &'a Context,
+    partition: PartitionId,
+}
+
+impl Drop for Term<'_> {
+    fn drop(&mut self) {
+        end_term(self.context, self.partition);
+    }
 }
 
 /// Unregisters the log of a leader that has ended or was cancelled, and resets its status and metrics.
@@ -147,9 +160,7 @@ pub(super) fn end_term(context: &Context, partition: PartitionId) {
         status.load = PartitionLoad::default();
         status.backlogs = Arc::default();
     });
-    context.metrics.snapshot_age(partition, Duration::ZERO);
-    context.metrics.snapshot_overdue(partition, Duration::ZERO);
-    context.metrics.expiry_lag(partition, Duration::ZERO);
+    context.metrics.term_ended(partition);
 }
 
 /// Applies all records below `tail`. The takeover has already read the last ones, `suffix`, and the others are read

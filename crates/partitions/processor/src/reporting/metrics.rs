@@ -187,6 +187,15 @@ impl Metrics {
         }
     }
 
+    /// Clears the gauges that only the leader of the partition sets.
+    pub(crate) fn term_ended(&self, partition: PartitionId) {
+        if let Some(metrics) = self.of(partition) {
+            for gauge in [&metrics.applied, &metrics.snapshot_age, &metrics.snapshot_overdue, &metrics.expiry_lag] {
+                gauge.set(0.0);
+            }
+        }
+    }
+
     /// Counts the expired invocations that a record of this leader has deleted, and the rows that it read for that.
     pub(crate) fn expired(&self, expired: Expired) {
         if expired.rows_read > 0 {

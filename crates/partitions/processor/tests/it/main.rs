@@ -4,6 +4,7 @@
 
 mod contradiction;
 mod full_disk;
+mod gauges;
 mod panic;
 #[path = "../../../partition-store/tests/it/full_disk.rs"]
 mod store_on_full_disk;

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use abide_invoker::{Invoker, InvokerOptions};
 use abide_log::{LocalLog, LogClient};
@@ -49,7 +50,7 @@ impl Node {
         Self { _server: server, metadata, joined }
     }
 
-    fn incarnation(&self) -> NodeIncarnation {
+    pub fn incarnation(&self) -> NodeIncarnation {
         NodeIncarnation { node: self.joined.node, generation: self.joined.generation }
     }
 
@@ -61,9 +62,16 @@ impl Node {
             leader: leads.then(|| self.incarnation()),
             ..PartitionEntry::default()
         };
-        let table = PartitionTable { partitions: [(PARTITION, placed)].into(), ..PartitionTable::default() };
+        self.place(placed).await;
+    }
+
+    /// Replaces the entry of the partition in the partition table.
+    pub async fn place(&self, placed: PartitionEntry) {
+        let version = self.metadata.view().partition_table.version;
+        let table = PartitionTable { version, partitions: [(PARTITION, placed)].into(), ..PartitionTable::default() };
         let txn = Txn::new().replace(&table);
-        self.metadata.commit(txn).await.unwrap();
+        let version = self.metadata.commit(txn).await.unwrap();
+        self.metadata.view_at_least(version, Duration::from_secs(60)).await.unwrap();
     }
 
     /// Starts the partition.
