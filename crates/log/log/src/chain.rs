@@ -258,8 +258,8 @@ impl LogChain {
 
     /// Returns a copy of the chain with the operator's `order`; `None` if the order does not refer to the last
     /// segment.
-    #[must_use]
-    pub fn with_order(&self, order: RecoveryOrder) -> Option<Self> {
+    #[cfg(test)]
+    pub(crate) fn with_order(&self, order: RecoveryOrder) -> Option<Self> {
         let mut chain = self.clone();
         (chain.last()?.epoch == order.segment).then_some(())?;
         chain.order = Some(order);

@@ -58,6 +58,8 @@ impl Model for Space {
             discarded: BTreeMap::new(),
             restarts: self.restarts,
             wipes: self.wipes,
+            recoveries: self.recoveries,
+            fenced: None,
             orders: self.orders,
             trims: self.trims,
             corruptions: self.corruptions,
@@ -124,6 +126,11 @@ impl Model for Space {
                 actions.extend(records.map(|(epoch, lsn)| Action::Corrupt(replica, *epoch, *lsn)));
             }
         }
+        if state.recoveries > 0 {
+            actions.push(Action::FenceRemaining);
+            let applied = state.committed.keys().map(|lsn| lsn.next());
+            actions.extend([Lsn::FIRST].into_iter().chain(applied).map(Action::Recover));
+        }
         if state.orders > 0 {
             actions.push(Action::Order);
         }
@@ -170,7 +177,15 @@ impl Model for Space {
                 space.learners_read_committed(state)
             }),
             Property::always("a new candidate that reaches all replicas takes over", |space: &Self, state: &State| {
-                !space.progress || space.can_take_over(state)
+                let is_recovered = state.recoveries < space.recoveries;
+                !(space.progress || is_recovered) || space.can_take_over(state)
+            }),
+            Property::sometimes("a candidate wins after a recovery with a loss", |space: &Self, state: &State| {
+                let leads = |writer: &Arc<Writer>| {
+                    writer.epoch == state.chain.epoch() && matches!(writer.phase, Phase::Leading(_))
+                };
+                let has_lost = !state.discarded.is_empty();
+                space.recoveries == 0 || has_lost && state.writers[1..].iter().any(leads)
             }),
             Property::sometimes("every candidate wins", |space: &Self, state: &State| {
                 let second = space.proposals[1] == 0 || state.committed.values().any(|by| *by == 2);

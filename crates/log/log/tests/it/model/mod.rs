@@ -23,17 +23,20 @@
 //! - In some spaces, replicas trim committed records, a copy of a record becomes unreadable, and
 //!   candidates do not reach all replicas when they read.
 //! - A learner is in no segment. At any time, it may read from any replica what that replica knows to be committed.
-//! - If too many disks are lost for a takeover, an operator may order one without them. When it is
-//!   published, records beyond the longest remaining replica no longer count as committed.
+//! - If too many disks are lost for a takeover, an operator may recover the log: fence the remaining replicas, and later
+//!   cut the chain with [`LogChain::continued`]. Records beyond the cut no longer count as committed.
+//! - Version 0.5.0 instead writes an order into the chain, which lets the next takeover make that cut.
 //!
 //! In small spaces, the model also checks progress: in each state, a new candidate that reaches all
 //! replicas takes over.
 //!
 //! Each property has a mutation that violates it, which proves that the checker detects violations.
 //!
-//! This file has the states and the tests, `steps.rs` the actions, and `exploration.rs` the properties.
+//! This file has the states and the tests, `steps.rs` the actions, `recovery.rs` those of an operator, and
+//! `exploration.rs` the properties.
 
 mod exploration;
+mod recovery;
 mod steps;
 
 use std::collections::BTreeMap;
@@ -78,6 +81,10 @@ enum Mutation {
     LateReplicaVotes,
     /// A learner reads all records of a replica, also those that are not known to be committed.
     LearnerReadsAhead,
+    /// A recovery does not fence the remaining replicas.
+    RecoveryWithoutFence,
+    /// A recovery keeps one record more than the remaining replicas have.
+    RecoveryKeepsLostRecord,
 }
 
 /// The bounds of a check.
@@ -91,7 +98,9 @@ struct Space {
     proposals: [usize; 3],
     restarts: usize,
     wipes: usize,
-    /// The number of recovery orders that an operator may give.
+    /// The number of times that an operator may recover the log.
+    recoveries: usize,
+    /// The number of recovery orders that a node of version 0.5.0 may write.
     orders: usize,
     /// The number of times that a replica may trim its records.
     trims: usize,
@@ -116,11 +125,14 @@ struct State {
     version: u64,
     /// The records that a writer considered committed: LSN and the epoch that proposed it.
     committed: BTreeMap<Lsn, u8>,
-    /// Committed records that a recovery order discarded. Their deposed leader still considers them
+    /// Committed records that a recovery discarded. Their deposed leader still considers them
     /// committed.
     discarded: BTreeMap<Lsn, u8>,
     restarts: usize,
     wipes: usize,
+    recoveries: usize,
+    /// The open segment that a recovery in progress has fenced.
+    fenced: Option<Segment>,
     orders: usize,
     trims: usize,
     corruptions: usize,
@@ -163,6 +175,9 @@ enum Action {
     Promote(usize),
     Restart(usize),
     Wipe(usize),
+    FenceRemaining,
+    /// Recovers the log from a partition store that has applied the records below this LSN.
+    Recover(Lsn),
     Order,
     Trim(usize, Lsn),
     Corrupt(usize, Epoch, Lsn),
@@ -270,6 +285,7 @@ fn space(first: usize, second: usize) -> Space {
         proposals: [first, second, 0],
         restarts: 0,
         wipes: 0,
+        recoveries: 0,
         orders: 0,
         trims: 0,
         corruptions: 0,
@@ -297,8 +313,34 @@ fn one_lost_disk_loses_nothing() {
     check("one lost disk, one candidate", Space { wipes: 1, candidates: 1, ..space(1, 1) });
 }
 
+/// Two of three disks may be lost, and an operator may recover the log.
+fn with_recovery(first: usize, second: usize) -> Space {
+    Space { wipes: 2, recoveries: 1, candidates: 1, ..space(first, second) }
+}
+
 #[test]
-fn a_recovery_order_keeps_the_records_of_the_last_disk() {
+fn a_recovery_keeps_the_records_of_the_last_disk() {
+    check("two lost disks, a recovery", with_recovery(1, 0));
+}
+
+#[test]
+fn a_recovery_may_cut_between_two_records() {
+    let sets = [vec![0, 1], vec![0, 1], vec![0, 1]];
+    check("one of two disks lost, a recovery", Space { sets, write_quorum: 1, wipes: 1, ..with_recovery(2, 1) });
+}
+
+#[test]
+fn a_recovery_must_fence_the_remaining_replicas() {
+    refute(Mutation::RecoveryWithoutFence, with_recovery(1, 0));
+}
+
+#[test]
+fn a_recovery_must_keep_only_stored_records() {
+    refute(Mutation::RecoveryKeepsLostRecord, with_recovery(1, 0));
+}
+
+#[test]
+fn an_order_of_version_0_5_keeps_the_records_of_the_last_disk() {
     check("two lost disks, one candidate", Space { wipes: 2, orders: 1, candidates: 1, ..space(1, 0) });
 }
 

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use abide_log::{
-    Admission, AppendOutcome, AppendReply, FenceOutcome, FenceReply, Record, RecoveryOrder, ReplicaLog,
-    SequencerLimits, StorageId, StoredSegment, Takeover, Wants, fence_quorum,
+    Admission, AppendOutcome, AppendReply, FenceOutcome, FenceReply, Record, ReplicaLog, SequencerLimits, StorageId,
+    StoredSegment, Takeover, Wants,
 };
-use abide_types::{Epoch, Lsn, NodeId};
+use abide_types::{Epoch, Lsn};
 use bytes::Bytes;
 
 use super::{Action, LOG, Mutation, Phase, Space, State, Writer, node, value};
@@ -77,6 +77,7 @@ impl Space {
 
     fn ack(&self, state: &mut State, writer: usize, replica: usize, reply: AppendReply) {
         let found = Arc::make_mut(&mut state.writers[writer]);
+        let epoch = found.epoch;
         match &mut found.phase {
             Phase::Taking(takeover) => {
                 let outcome = takeover.on_append_reply(node(replica), reply);
@@ -87,7 +88,7 @@ impl Space {
                 match sequencer.on_ack(node(replica), reply) {
                     Ok(_) => {
                         let tail = sequencer.committed();
-                        state.mark_committed(Epoch(writer as u64 + 1), held.into_iter().filter(|(lsn, _)| *lsn < tail));
+                        state.mark_committed(epoch, held.into_iter().filter(|(lsn, _)| *lsn < tail));
                     }
                     Err(_) => found.phase = Phase::Over,
                 }
@@ -97,6 +98,7 @@ impl Space {
     }
 
     fn publish(&self, state: &mut State, writer: usize) -> Option<()> {
+        let epoch = state.writers[writer].epoch;
         let Phase::Taking(takeover) = &mut Arc::make_mut(&mut state.writers[writer]).phase else {
             return None;
         };
@@ -110,7 +112,6 @@ impl Space {
         let suffix: Vec<(Lsn, u8)> = sequencer.held().map(|record| (record.lsn(), value(record))).collect();
         if expected == state.version {
             // The reply is delayed or lost: a retry finds the own segment in the chain.
-            let epoch = Epoch(writer as u64 + 1);
             let discarded = chain.recoveries().last().filter(|mark| mark.epoch == epoch);
             if let Some(mark) = discarded {
                 let lost = state.committed.split_off(&mark.at);
@@ -244,7 +245,8 @@ impl Space {
     pub(super) fn can_take_over(&self, state: &State) -> bool {
         let mut state = state.clone();
         let writer = state.writers.len();
-        state.writers.push(Arc::new(Writer { epoch: Epoch(writer as u64 + 1), proposed: 0, phase: Phase::Idle }));
+        let highest = state.writers.iter().map(|writer| writer.epoch).fold(state.chain.epoch(), Epoch::max);
+        state.writers.push(Arc::new(Writer { epoch: highest.next(), proposed: 0, phase: Phase::Idle }));
         self.load(&mut state, writer);
         // Each round does everything that is possible.
         for _ in 0..10 {
@@ -266,7 +268,7 @@ impl Space {
     }
 
     /// The replicas of a writer's segment.
-    fn set(&self, writer: usize) -> &[usize] {
+    pub(super) fn set(&self, writer: usize) -> &[usize] {
         &self.sets[writer.min(2)]
     }
 
@@ -287,28 +289,9 @@ impl Space {
         Some(())
     }
 
-    /// An operator orders a takeover without the lost disks if no other takeover is possible.
-    fn order(state: &mut State) -> Option<()> {
-        let last = state.chain.last()?;
-        let lost: Vec<(NodeId, StorageId)> = last
-            .members()
-            .iter()
-            .filter_map(|member| Some((member.node, member.storage?)))
-            .filter(|(node, storage)| state.replicas[node.0 as usize].storage != *storage)
-            .collect();
-        let present = last.voters() - lost.len();
-        if fence_quorum(last.voters(), last.write_quorum()) <= present {
-            return None;
-        }
-        let order = RecoveryOrder { segment: last.epoch(), lost, floor: Lsn::ZERO, has_gap: false };
-        state.orders = state.orders.checked_sub(1)?;
-        state.chain = state.chain.with_order(order)?;
-        state.version += 1;
-        Some(())
-    }
-
     fn promote_voters(&self, state: &mut State, writer: usize) -> Option<()> {
         let found = Arc::make_mut(&mut state.writers[writer]);
+        let epoch = found.epoch;
         let Phase::Leading(sequencer) = &mut found.phase else {
             return None;
         };
@@ -316,7 +299,7 @@ impl Space {
         if voters.is_empty() {
             return None;
         }
-        let Some(chain) = state.chain.promoted(found.epoch, &voters) else {
+        let Some(chain) = state.chain.promoted(epoch, &voters) else {
             found.phase = Phase::Over;
             return Some(());
         };
@@ -325,7 +308,7 @@ impl Space {
         let held: Vec<(Lsn, u8)> = sequencer.held().map(|record| (record.lsn(), value(record))).collect();
         sequencer.on_promoted(&voters);
         let tail = sequencer.committed();
-        state.mark_committed(Epoch(writer as u64 + 1), held.into_iter().filter(|(lsn, _)| *lsn < tail));
+        state.mark_committed(epoch, held.into_iter().filter(|(lsn, _)| *lsn < tail));
         Some(())
     }
 
@@ -388,6 +371,8 @@ impl Space {
                 }
                 Some(())
             }
+            Action::FenceRemaining => self.fence_remaining(state),
+            Action::Recover(stored) => self.recover(state, stored),
             Action::Order => Self::order(state),
             Action::Trim(replica, lsn) => {
                 state.trims = state.trims.checked_sub(1)?;
