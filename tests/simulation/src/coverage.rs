@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 
 use abide_probe::{self as probe, Probe};
 
+use crate::situation::Situation;
+
 thread_local! {
     /// Of the run on this thread.
     static CURRENT: RefCell<Coverage> = RefCell::default();
@@ -17,6 +19,8 @@ pub struct Coverage {
     pub faults: u64,
     /// How often each rare path was reached.
     pub paths: BTreeMap<Probe, u64>,
+    /// The number of runs that have reached each situation.
+    pub situations: BTreeMap<Situation, u64>,
 }
 
 impl Coverage {
@@ -26,12 +30,20 @@ impl Coverage {
         for (probe, count) in other.paths {
             *self.paths.entry(probe).or_default() += count;
         }
+        for (situation, count) in other.situations {
+            *self.situations.entry(situation).or_default() += count;
+        }
     }
 
     /// The rare paths that were never reached.
     pub fn missed(&self) -> Vec<&'static str> {
         let missed = Probe::ALL.iter().filter(|probe| !self.paths.contains_key(probe));
         missed.map(|probe| probe.name()).collect()
+    }
+
+    /// The situations that were never reached.
+    pub fn missed_situations(&self) -> Vec<Situation> {
+        Situation::ALL.into_iter().filter(|situation| !self.situations.contains_key(situation)).collect()
     }
 }
 
@@ -46,6 +58,12 @@ pub(crate) fn count_fault() {
     CURRENT.with_borrow_mut(|current| current.faults += 1);
 }
 
+/// Notes that the run on this thread has reached a situation.
+pub(crate) fn reach(situation: Situation) {
+    tracing::info!(?situation, "reached");
+    CURRENT.with_borrow_mut(|current| current.situations.insert(situation, 1));
+}
+
 /// How often the run on this thread has reached a path.
 pub(crate) fn count(probe: Probe) -> u64 {
     collect();
@@ -54,5 +72,5 @@ pub(crate) fn count(probe: Probe) -> u64 {
 
 fn collect() {
     let paths = probe::take();
-    CURRENT.with_borrow_mut(|current| current.add(Coverage { faults: 0, paths }));
+    CURRENT.with_borrow_mut(|current| current.add(Coverage { paths, ..Coverage::default() }));
 }

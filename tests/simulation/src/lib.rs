@@ -8,7 +8,7 @@
 //! - [`network::Network`] and [`disk::Disk`] have the properties of the real ones, and faults.
 //! - [`log`] simulates the replicated log, [`control`] the metadata plane with its controllers, and
 //!   [`partitions`] whole nodes that serve clients.
-//! - [`runner`] runs many seeds, and [`coverage`] counts what they reach.
+//! - [`runner`] runs many seeds, and [`coverage`] counts the rare paths and each [`situation`] that they reach.
 
 pub mod control;
 pub mod coverage;
@@ -21,5 +21,6 @@ pub mod partitions;
 pub mod process;
 pub mod random;
 pub mod runner;
+pub mod situation;
 pub mod trace;
 pub mod world;

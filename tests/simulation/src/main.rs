@@ -182,6 +182,9 @@ fn print_paths(coverage: &Coverage) {
         let count = coverage.paths.get(probe).copied().unwrap_or(0);
         println!("{count:>10} {}", probe.name());
     }
+    for (situation, count) in &coverage.situations {
+        println!("{count:>10} {situation:?}");
+    }
 }
 
 fn exit_code(passed: bool) -> ExitCode {

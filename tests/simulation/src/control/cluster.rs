@@ -101,8 +101,8 @@ impl ControlPlane {
         let disks: Vec<MetadataDisk> = (0..nodes).map(|host| MetadataDisk::new(seed, host)).collect();
         let program = |host: HostId| Program {
             host,
-            addresses: addresses.clone(),
-            listed: nodes,
+            address: addresses[host].clone(),
+            listed: addresses.clone(),
             location: String::new(),
             roles: ALL_ROLES,
             replacement_delay: super::state::config().worker.replacement_delay,
@@ -146,7 +146,7 @@ impl ControlPlane {
     pub fn begin_with(&mut self, founders: usize) {
         self.count = founders;
         for node in &mut self.nodes {
-            node.listed = founders;
+            node.listed.truncate(founders);
         }
     }
 
@@ -159,10 +159,27 @@ impl ControlPlane {
     /// Lists the addresses of all hosts in each configuration, from the next start on, so that any node can be
     /// replaced.
     pub fn list_all_addresses(&mut self) {
+        let addresses: Vec<String> = self.nodes.iter().map(|node| node.address.clone()).collect();
         for node in &mut self.nodes {
-            node.listed = node.addresses.len();
+            node.listed.clone_from(&addresses);
             node.auto_provision = false;
         }
+    }
+
+    /// The address of a node.
+    pub fn address(&self, host: HostId) -> &str {
+        &self.nodes[host].address
+    }
+
+    /// Gives a stopped node another address. No configuration of another node changes.
+    pub fn set_address(&mut self, host: HostId, address: String) {
+        tracing::info!(host, address, "new address");
+        self.nodes[host].address = address;
+    }
+
+    /// Whether all configurations list the address of a node.
+    pub fn is_listed(&self, host: HostId) -> bool {
+        self.nodes.iter().all(|node| node.listed.contains(&self.nodes[host].address))
     }
 
     /// Sets the `region.zone` of a node, from its next start on.
@@ -341,6 +358,14 @@ impl ControlPlane {
         self.checks.replaced_cluster();
     }
 
+    /// Replaces the disks of all nodes, which are stopped, with snapshots of different moments.
+    pub fn restore_unequal_disks(&mut self, copies: Vec<MetadataCopy>) {
+        for node in &self.nodes[..copies.len()] {
+            *node.directory.lock() = Directory::Copied;
+        }
+        self.restore_all_disks(copies);
+    }
+
     /// Starts a task in the process of a node.
     pub fn spawn<T: Send + 'static>(
         &self,
@@ -367,10 +392,7 @@ impl ControlPlane {
 
     /// The connection of an operator to a node.
     pub fn ctl(&self, host: HostId) -> Ctl {
-        Ctl {
-            connector: self.nodes[host].grpc.connector(self.outside),
-            address: self.nodes[host].addresses[host].clone(),
-        }
+        Ctl { connector: self.nodes[host].grpc.connector(self.outside), address: self.nodes[host].address.clone() }
     }
 
     /// Starts a task of an operator outside of the cluster.
@@ -452,7 +474,7 @@ impl ControlPlane {
     /// # Errors
     /// The node refuses, or does not answer.
     pub fn provision(&mut self, host: HostId, spec: ProvisionSpec) -> Result<(), Violation> {
-        let address = self.nodes[host].addresses[host].clone();
+        let address = self.nodes[host].address.clone();
         let connector = self.nodes[host].grpc.connector(self.outside);
         let provision = async move {
             let channel = loop {

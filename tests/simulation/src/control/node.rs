@@ -57,10 +57,10 @@ pub trait DataPlane: Send + Sync {
 pub struct Program {
     /// The host of the node.
     pub host: HostId,
-    /// The addresses of all nodes, by host.
-    pub addresses: Vec<String>,
-    /// The number of nodes whose addresses the configuration lists. A new cluster waits for them.
-    pub listed: usize,
+    /// The address at which the node listens.
+    pub address: String,
+    /// The addresses that the configuration lists. A new cluster waits for them.
+    pub listed: Vec<String>,
     /// `region.zone`, or empty.
     pub location: String,
     /// The roles of the node.
@@ -101,7 +101,9 @@ pub enum Directory {
     Complete,
     /// It is an older copy, and the node does not know.
     Restored,
-    /// The node has noticed that. The number identifies the directory.
+    /// It is a copy, as are those of all other nodes. A recovery lets the node join with it.
+    Copied,
+    /// The node has noticed that it has an older copy. The number identifies the directory.
     Outdated(u64),
     /// The stores were replaced, and the cluster may not know.
     Replaces(u64),
@@ -135,10 +137,9 @@ impl Program {
         config.worker.replacement_delay = self.replacement_delay;
         config.auto_provision = self.auto_provision && self.host == 0;
         config.default_num_partitions = self.partitions;
-        let listed = self.addresses[..self.listed].iter();
-        config.metadata_client.addresses = listed.map(|address| format!("http://{address}")).collect();
+        config.metadata_client.addresses = self.listed.iter().map(|address| format!("http://{address}")).collect();
         let connector = self.grpc.connector(self.host);
-        state::node_state(config, &self.addresses[self.host], connector)
+        state::node_state(config, &self.address, connector)
     }
 
     async fn start_server(&self, state: &NodeState) -> Result<(), String> {
@@ -154,7 +155,7 @@ impl Program {
                 Some(former)
             }
             Directory::Replaces(former) => Some(former),
-            Directory::Complete | Directory::Restored => None,
+            Directory::Complete | Directory::Restored | Directory::Copied => None,
         };
         let options =
             MetadataOptions { former_directory, disk: Arc::new(self.disk.clone()), ..joining::metadata_options(state) };
@@ -173,7 +174,7 @@ impl Program {
         let restart = Arc::new(Notify::new());
         let ordered = Arc::clone(&restart);
         let router = grpc::router(state, &snapshots, Arc::new(move |_| ordered.notify_one()));
-        let address = self.addresses[self.host].clone();
+        let address = self.address.clone();
         let routes = Routes::from(router);
         tokio::select! {
             biased;
@@ -187,7 +188,7 @@ impl Program {
     fn on_failure(&self, failure: Option<ServerFailure>) -> String {
         let mut directory = self.directory.lock();
         match (failure, *directory) {
-            (Some(ServerFailure::Outdated { directory: id, .. }), Directory::Restored) => {
+            (Some(ServerFailure::Outdated { directory: id, .. }), Directory::Restored | Directory::Copied) => {
                 *directory = Directory::Outdated(id);
             }
             (Some(failure @ (ServerFailure::Outdated { .. } | ServerFailure::Diverged { .. })), _) => {
@@ -245,7 +246,7 @@ impl Program {
 
     /// Accepts the connections of other nodes.
     pub(crate) async fn accept(&self, member: &Member) {
-        let address = self.addresses[self.host].clone();
+        let address = self.address.clone();
         let mut accepted = self.streams.listen(self.host, address);
         let router = member.invoker.get().and_then(|invoker| invoker.runners());
         while let Some(mut stream) = accepted.recv().await {

@@ -58,6 +58,11 @@ impl Shape {
         self.write_quorum.unwrap_or(self.replicas / 2 + 1)
     }
 
+    /// The hosts with the role `metadata-server`.
+    pub(super) fn metadata_servers(&self) -> Vec<HostId> {
+        (0..self.roles.len()).filter(|host| self.roles[*host].contains(&Role::MetadataServer)).collect()
+    }
+
     /// The founders that can have replicas.
     pub(super) fn workers(&self) -> Vec<HostId> {
         (0..self.founders).filter(|host| self.roles[*host].contains(&Role::Worker)).collect()

@@ -9,6 +9,7 @@ mod log;
 mod outages;
 mod partitions;
 mod promises;
+mod recoveries;
 mod runners;
 mod scale;
 mod seeds;

@@ -12,9 +12,3 @@ fn any_nodes_fail_for_any_time_and_the_cluster_recovers() {
     let coverage = seeds::check(Scenario::Outages, SEEDS);
     assert!(coverage.faults >= 2 * SEEDS, "{coverage:?}");
 }
-
-#[test]
-fn any_disks_are_lost_and_the_cluster_recovers() {
-    let coverage = seeds::check(Scenario::Recoveries, SEEDS);
-    assert!(coverage.faults >= 2 * SEEDS, "{coverage:?}");
-}

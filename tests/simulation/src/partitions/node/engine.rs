@@ -67,10 +67,12 @@ impl Engine {
         self.0.free_bytes() == 0
     }
 
-    /// Copies the directories of a stopped node.
+    /// Copies the directories of a node, as a snapshot of its volume does. The node may run.
     pub(crate) fn copy(&self) -> EngineCopy {
         let stores = tempfile::tempdir_in(&self.0.surroundings.directory).expect("the directory belongs to this run");
-        self.0.open_stores().copy(&stores.path().join("partitions")).expect("the stores are intact");
+        let open = self.0.running.lock().stores.clone();
+        let open = open.unwrap_or_else(|| self.0.open_stores());
+        open.copy(&stores.path().join("partitions")).expect("the stores are intact");
         EngineCopy { logs: self.0.disk.copy(), stores }
     }
 

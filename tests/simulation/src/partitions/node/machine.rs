@@ -73,6 +73,7 @@ pub(super) struct Running {
     pub(super) process: Option<Process>,
     pub(super) metadata: Option<Metadata>,
     pub(super) log_server: Option<Arc<LogServer>>,
+    pub(super) stores: Option<Arc<PartitionStores>>,
     pub(super) partitions: Option<Arc<PartitionManager>>,
     /// Asks the process to hand its partitions over and to end.
     pub(super) stop: Arc<Notify>,

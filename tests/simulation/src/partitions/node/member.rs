@@ -71,9 +71,11 @@ impl Composition {
             log_server = Some(self.start_log_server(process, fail.clone()).await?);
         }
         self.machine.running.lock().log_server.clone_from(&log_server);
+        let stores = roles.contains(&Role::Worker).then(|| self.machine.open_stores());
+        self.machine.running.lock().stores.clone_from(&stores);
         Ok(Storage {
             log_server,
-            stores: roles.contains(&Role::Worker).then(|| self.machine.open_stores()),
+            stores,
             on_failed_stores: Arc::new(move |reason| {
                 tracing::warn!(reason, "fatal error of a partition store");
                 fail();

@@ -24,6 +24,8 @@ use crate::partitions::node::engine::Engine;
 use crate::partitions::parts::Parts;
 use crate::world::Violation;
 
+/// The folder of the backups in the directory of the run.
+pub(crate) const FOLDER: &str = "backups";
 /// How many milliseconds packets are delayed. A node counts as failed only after a longer silence.
 const DELAY_MS: std::ops::Range<u64> = 300..700;
 /// After this time, a node with empty disks answers operators.
@@ -68,11 +70,9 @@ pub fn restore_backup(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), V
 fn lose_all_and_restore(cluster: &mut ControlPlane, parts: &Parts, backup: String) -> Result<(), Violation> {
     let until_loss = cluster.random().millis(0..3000);
     cluster.run_for(until_loss)?;
-    cluster.lose_all();
-    parts.engines.iter().for_each(Engine::wipe);
-    parts.durability.reset();
-    run_lost_jobs_again(cluster, parts)?;
-    restore(cluster, parts, backup)?;
+    replace_all_machines(cluster, parts)?;
+    let host = cluster.random().index(cluster.count());
+    restore(cluster, parts, host, backup)?;
     if cluster.random().chance(0.5) {
         let pause = cluster.random().millis(0..5000);
         cluster.run_for(pause)?;
@@ -81,8 +81,16 @@ fn lose_all_and_restore(cluster: &mut ControlPlane, parts: &Parts, backup: Strin
     wait_until_complete(cluster, parts, MOVED_MAX)
 }
 
+/// Stops all nodes, and gives them empty disks and an empty destination for snapshots.
+pub(crate) fn replace_all_machines(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), Violation> {
+    cluster.lose_all();
+    parts.engines.iter().for_each(Engine::wipe);
+    parts.durability.reset();
+    run_lost_jobs_again(cluster, parts)
+}
+
 /// Lets the clients repeat what a stopped cluster has forgotten by going back to its last backup.
-pub(super) fn run_lost_jobs_again(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), Violation> {
+pub(crate) fn run_lost_jobs_again(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), Violation> {
     cluster.run_for(RESULTS_RECEIVED)?;
     parts.surroundings.visits.restored();
     parts.clients.restore();
@@ -98,7 +106,7 @@ fn create_backup(cluster: &mut ControlPlane, parts: &Parts, failover: Failover) 
     parts.clients.begin_backup();
     parts.clients.begin_relays();
     cluster.run_for(Duration::from_millis(100))?;
-    let backup = cluster.begin(create(cluster.ctl(host), parts.surroundings.url("backups")));
+    let backup = cluster.begin(create(cluster.ctl(host), parts.surroundings.url(FOLDER)));
     match failover {
         Failover::None => {}
         Failover::Restart => {
@@ -178,13 +186,12 @@ pub(crate) async fn outcome(mut steps: tonic::Streaming<BackupProgress>) -> Resu
     Err(Status::aborted("the node has sent no result"))
 }
 
-/// `abidectl backup restore`, which creates a cluster from a backup.
-fn restore(cluster: &mut ControlPlane, parts: &Parts, id: String) -> Result<(), Violation> {
-    let host = cluster.random().index(cluster.count());
+/// `abidectl backup restore`, which creates a cluster from a backup. `host` must be a metadata server.
+pub(crate) fn restore(cluster: &mut ControlPlane, parts: &Parts, host: HostId, id: String) -> Result<(), Violation> {
     tracing::info!(host, "restore the backup");
     cluster.start_all();
     cluster.run_for(STARTED_AFTER)?;
-    let request = PlanRestoreRequest { url: parts.surroundings.url("backups"), id, ..PlanRestoreRequest::default() };
+    let request = PlanRestoreRequest { url: parts.surroundings.url(FOLDER), id, ..PlanRestoreRequest::default() };
     let ctl = cluster.ctl(host);
     let plan = ctl.call(|to| async { SnapshotsClient::new(to).plan_restore(request).await });
     let plan = cluster.ask(plan)?;

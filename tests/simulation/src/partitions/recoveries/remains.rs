@@ -12,7 +12,7 @@ use crate::partitions::node::engine::Engine;
 use crate::partitions::parts::Parts;
 
 /// The copies of one partition just before the loss.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Remains {
     snapshot: Lsn,
     stores: BTreeMap<HostId, Lsn>,
@@ -22,13 +22,21 @@ pub(super) struct Remains {
 
 impl Remains {
     pub(super) fn read(parts: &Parts, view: &View, partition: PartitionId) -> Self {
-        let chain = chain(view, partition);
-        let engines = parts.engines.iter().enumerate();
-        Self {
-            snapshot: parts.durability.in_snapshot(partition),
-            stores: engines.clone().map(|(host, engine)| (host, engine.on_disk(partition))).collect(),
-            records: engines.map(|(host, engine)| (host, committed_records(engine, partition, &chain))).collect(),
-        }
+        let mut remains = Self::default();
+        remains.read_repository(parts, partition);
+        (0..parts.engines.len()).for_each(|host| remains.read_host(parts, view, partition, host));
+        remains
+    }
+
+    pub(super) fn read_repository(&mut self, parts: &Parts, partition: PartitionId) {
+        self.snapshot = parts.durability.in_snapshot(partition);
+    }
+
+    /// Adds what the disks of a host have now.
+    pub(super) fn read_host(&mut self, parts: &Parts, view: &View, partition: PartitionId, host: HostId) {
+        let engine = &parts.engines[host];
+        self.stores.insert(host, engine.on_disk(partition));
+        self.records.insert(host, committed_records(engine, partition, &chain(view, partition)));
     }
 
     pub(super) fn lose(&mut self, host: HostId) {

@@ -34,7 +34,14 @@ pub(crate) struct Orders {
     clients: Clients,
     engines: Vec<Engine>,
     partitions: u16,
-    acknowledged: Arc<Mutex<Vec<Acknowledged>>>,
+    acknowledged: Arc<Mutex<Acknowledgements>>,
+}
+
+#[derive(Default)]
+struct Acknowledgements {
+    /// Orders with an earlier token are ignored.
+    first: Token,
+    orders: Vec<Acknowledged>,
 }
 
 impl Orders {
@@ -64,13 +71,22 @@ impl Orders {
         if let Outcome::Value(_) = tools.api.call(&tools.api.invocation("Programs/order", None, token)).await {
             let partition = partition_of(PartitionKey::of_key(&order_list(token).to_string()), self.partitions);
             let by = self.engines.iter().filter_map(|engine| engine.reader(partition)?.applied()).max();
-            self.acknowledged.lock().extend(by.map(|by| Acknowledged { token, partition, by }));
+            let mut acknowledged = self.acknowledged.lock();
+            if token >= acknowledged.first {
+                acknowledged.orders.extend(by.map(|by| Acknowledged { token, partition, by }));
+            }
         }
     }
 
     /// The orders that were acknowledged since the last call.
     pub(crate) fn take_acknowledged(&self) -> Vec<Acknowledged> {
-        std::mem::take(&mut self.acknowledged.lock())
+        std::mem::take(&mut self.acknowledged.lock().orders)
+    }
+
+    /// Forgets the orders that have begun so far, also if they are acknowledged later.
+    pub(crate) fn forget_begun(&self) {
+        let first = self.clients.tools().ledger.next_token();
+        *self.acknowledged.lock() = Acknowledgements { first, orders: Vec::new() };
     }
 
     /// Cancels an order that is said to wait in vain. Fails if it has received its result after all.
@@ -92,7 +108,7 @@ impl Orders {
         for (list, orders) in by_list {
             let items = self.clients.tools().items(list).await?;
             if let Some(lost) = orders.iter().find(|order| !items.contains(&order.token)) {
-                return Err(format!("a remaining copy had {lost:?}, which is lost"));
+                return Err(format!("the order {lost:?} is lost"));
             }
         }
         Ok(())
