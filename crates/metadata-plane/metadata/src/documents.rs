@@ -130,6 +130,9 @@ pub struct ClusterDocument {
     /// The fingerprints before each recovery, in hexadecimal, the oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former_fingerprints: Vec<String>,
+    /// The addresses of the metadata servers that recoveries have replaced, the oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub former_addresses: Vec<String>,
     /// The number of partitions. Cannot be changed after provisioning.
     pub partitions: u16,
     /// The replication of logs and partitions.

@@ -3,7 +3,7 @@
 //! A recovery never loads single partitions from a backup, because nothing proves that the backup belongs to their
 //! history. If the backup has records that the plan loses, the operator has to choose between the two.
 
-use abide_rpc::proto::recovery::{BackupsSurvey, FoundBackup, RecoveryPlan};
+use abide_rpc::proto::recovery::{BackupsSurvey, FoundBackup, PartitionCopy, RecoveryPlan};
 
 use crate::confirmation::changes;
 
@@ -12,8 +12,12 @@ use crate::confirmation::changes;
 pub enum Advice<'a> {
     /// Restore this backup instead, because it has records that the plan loses.
     Restore(&'a FoundBackup),
-    /// Plan again with the copies that lack proof, unless data directories were put back.
-    AcceptUnproven,
+    /// Plan again with the copies that lack proof, unless data directories were put back. They get further than the
+    /// plan, and at least one gets as far as the backup.
+    AcceptUnproven {
+        /// The backup to restore if those copies are not valid.
+        otherwise: Option<&'a FoundBackup>,
+    },
     /// Confirm the plan.
     Confirm,
 }
@@ -21,10 +25,19 @@ pub enum Advice<'a> {
 impl<'a> Advice<'a> {
     /// The recommendation for `plan`.
     pub fn of(plan: &RecoveryPlan, backups: &'a BackupsSurvey) -> Self {
-        match &backups.latest {
-            Some(backup) if !Comparison::of(plan, backup).ahead.is_empty() => Self::Restore(backup),
-            _ if changes(plan).any(|partition| partition.offered.is_some()) => Self::AcceptUnproven,
-            _ => Self::Confirm,
+        let offered = changes(plan).filter_map(|partition| Some((partition.partition, partition.offered.as_ref()?)));
+        let offered: Vec<(u32, &PartitionCopy)> = offered.collect();
+        let Some(backup) = backups.latest.as_ref().filter(|backup| !Comparison::of(plan, backup).ahead.is_empty())
+        else {
+            return if offered.is_empty() { Self::Confirm } else { Self::AcceptUnproven { otherwise: None } };
+        };
+        // For example, snapshots are taken more often than backups. The next plan can still recommend the restore.
+        let covers_backup =
+            |(number, copy): &(u32, &PartitionCopy)| backup.ends.get(*number as usize) <= Some(&copy.reach);
+        if offered.iter().any(covers_backup) {
+            Self::AcceptUnproven { otherwise: Some(backup) }
+        } else {
+            Self::Restore(backup)
         }
     }
 }
@@ -62,8 +75,8 @@ impl Comparison {
 
 #[cfg(test)]
 mod tests {
+    use abide_rpc::proto::recovery::PartitionPlan;
     use abide_rpc::proto::recovery::partition_plan::Step;
-    use abide_rpc::proto::recovery::{PartitionCopy, PartitionPlan};
 
     use super::*;
 
@@ -80,7 +93,10 @@ mod tests {
         assert_eq!(Comparison::of(&plan, &backup(51)), expected);
         assert_eq!(Advice::of(&plan, &survey(51)), Advice::Restore(&backup(51)));
         assert_eq!(Advice::of(&plan, &survey(50)), Advice::Confirm);
-        plan.partitions[0].offered = Some(PartitionCopy::default());
-        assert_eq!(Advice::of(&plan, &survey(50)), Advice::AcceptUnproven);
+
+        plan.partitions[0].offered = Some(PartitionCopy { reach: 60, ..PartitionCopy::default() });
+        assert_eq!(Advice::of(&plan, &survey(50)), Advice::AcceptUnproven { otherwise: None });
+        assert_eq!(Advice::of(&plan, &survey(60)), Advice::AcceptUnproven { otherwise: Some(&backup(60)) });
+        assert_eq!(Advice::of(&plan, &survey(61)), Advice::Restore(&backup(61)));
     }
 }

@@ -32,6 +32,8 @@ pub struct Schedule {
     ran_at: Option<u64>,
     /// When the last backup was created. A leader of version 0.2.0 counts the interval from it.
     tried_at: Option<u64>,
+    /// When the last run began that has looked for unknown backups. Version 0.6.0 and earlier drop it.
+    known_until: Option<u64>,
     /// Whether an operator has changed the settings or the backups since the last run began.
     is_run_wanted: bool,
     /// The last backup at the destination that has succeeded.
@@ -93,6 +95,8 @@ pub enum Event {
 pub struct Outcome {
     /// The backups at the destination, if they were checked.
     pub history: Option<History>,
+    /// Whether the run has left all unknown backups to the operator.
+    pub has_kept_unknown: bool,
     /// Why it has failed.
     pub failure: Option<String>,
 }
@@ -169,6 +173,12 @@ impl Schedule {
         scheduled.into_iter().chain(self.unscheduled.clone()).max_by_key(|(_, at)| *at)
     }
 
+    /// The time up to which the cluster knows the backups of its schedule. A later one is of the run that has the claim,
+    /// or else the cluster has gone back in time.
+    pub fn known_until(&self) -> u64 {
+        self.known_until.or(self.ran_at).unwrap_or(self.good_at)
+    }
+
     /// The destinations of the schedule and of the last other backup.
     pub fn destinations(&self) -> impl Iterator<Item = &String> {
         self.url().into_iter().chain(&self.unscheduled_url)
@@ -223,6 +233,7 @@ impl Schedule {
         if self.claim.take().is_none_or(|claim| Some(&claim.url) != self.url()) {
             return;
         }
+        self.known_until = Some(if outcome.has_kept_unknown { begun.0 } else { self.known_until() });
         self.ran_at = Some(begun.0);
         self.failure = outcome.failure.clone().unwrap_or_default();
         let Some(history) = &outcome.history else {
@@ -276,7 +287,8 @@ mod tests {
         }
         let history = None;
         let failure = failure.map(str::to_owned);
-        schedule.finish(Timestamp(at), &Outcome { history, failure });
+        let has_kept_unknown = failure.as_deref() != Some("listing");
+        schedule.finish(Timestamp(at), &Outcome { history, has_kept_unknown, failure });
     }
 
     #[test]
@@ -313,6 +325,17 @@ mod tests {
         run(&mut schedule, "a", HOUR, None);
         schedule.set(None, Timestamp(2 * HOUR));
         assert_eq!(Vec::from_iter(schedule.destinations()), ["a"]);
+    }
+
+    #[test]
+    fn a_run_that_cannot_list_the_backups_leaves_later_ones_unknown() {
+        let mut schedule = Schedule::default();
+        schedule.set(hourly("a"), Timestamp(1));
+        run(&mut schedule, "a", HOUR, Some("listing"));
+        assert_eq!(schedule.known_until(), 1);
+        // The store may have completed the backup of a failed run.
+        run(&mut schedule, "a", 2 * HOUR, Some("full"));
+        assert_eq!(schedule.known_until(), 2 * HOUR);
     }
 
     #[test]

@@ -56,7 +56,8 @@ pub fn description(state: &NodeState) -> NodeDescription {
     }
 }
 
-/// Whether the cluster has other members. A node that knows no members yet goes by its configured addresses.
+/// Whether the cluster has other members, or the configuration expects some. A single address can be another name for
+/// this node, so it counts only until the node knows the members.
 pub fn has_peers(state: &NodeState) -> bool {
     let nodes = match state.member.get() {
         Some(member) => Some(Arc::clone(&member.metadata.view().nodes)),
@@ -67,7 +68,7 @@ pub fn has_peers(state: &NodeState) -> bool {
             let own = description(state).address;
             state.config.metadata_client.hosts_and_ports().iter().any(|address| *address != own)
         }
-        members => members > 1,
+        members => members > 1 || state.config.metadata_client.addresses.len() > 1,
     }
 }
 

@@ -55,6 +55,21 @@ impl Secured {
         secured
     }
 
+    /// The test registers its services without TLS, and then restarts all nodes.
+    async fn start_protected() -> Self {
+        let mut secured = Self::start(BOTH).await;
+        for node in 0..NODES {
+            secured.cluster.kill(node);
+            secured.set_modes(node, PROTECTED);
+        }
+        for node in 0..NODES {
+            secured.cluster.start_node(node);
+        }
+        secured.has_tls = true;
+        secured.wait_until_healthy().await;
+        secured
+    }
+
     async fn create_token(&self, name: &str) -> String {
         let create = ["access", "token", "create", name, "--grant", "admin"];
         let output = self.tool(0, &create).await;
@@ -134,16 +149,7 @@ impl Secured {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_protected_cluster_serves_only_clients_with_tls_and_a_token() {
-    let mut secured = Secured::start(BOTH).await;
-    for node in 0..NODES {
-        secured.cluster.kill(node);
-        secured.set_modes(node, PROTECTED);
-    }
-    for node in 0..NODES {
-        secured.cluster.start_node(node);
-    }
-    secured.has_tls = true;
-    secured.wait_until_healthy().await;
+    let mut secured = Secured::start_protected().await;
     let users = secured.start_users("https");
     users.wait_for_progress("with protection").await;
     expect_protection(&secured).await;
@@ -210,7 +216,7 @@ async fn certificates_and_tokens_are_renewed_while_clients_use_them() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_certificate_of_another_authority_is_named_before_and_after_a_restart() {
     const DEFECT: &str = "node3.pem: no authority in `tls.authority-file` has signed it";
-    let mut secured = Secured::start(PROTECTED).await;
+    let mut secured = Secured::start_protected().await;
     let other = secured.certificates.create_next(&secured.cluster).await;
     let files = ["node3.key", "node3.pem"].map(|file| Path::new(secured.certificates.folder()).join(file));
     let valid = files.map(|file| (fs::read(&file).unwrap(), file));

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use abide_recovery::{Operator, Progress, Stop, changes, check, find_backups, find_lost_calls, recover};
+use abide_recovery::{Advice, Operator, Progress, Stop, changes, check, find_backups, find_lost_calls, recover};
 use abide_rpc::proto::recovery::{
     BackupsSurvey, CarriedOut, CarryOutPlan, FindBackups, FindLostCalls, LostCalls, MetadataRecovered, PlanOptions,
     RecoverMetadata, RecoveryPlan,
@@ -10,7 +10,7 @@ use abide_rpc::proto::recovery::{
 use abide_terminal::note;
 
 use super::confirmation::{confirm_loss, word};
-use super::{objects, plan, sentences};
+use super::{objects, plan, sentences, verdict};
 use crate::cli::{self, Target};
 use crate::client::Node;
 use crate::failure::Failure;
@@ -38,6 +38,24 @@ pub(crate) async fn run(asked: &Node, wanted: &cli::Recover, json: bool) -> Resu
     }
     let recovered = recover(&mut terminal, options).await.map_err(failure)?;
     Ok(if json { json_lines([objects::result(&recovered)]) } else { text(&sentences::result(&recovered)) })
+}
+
+/// The lines that recommend a restore, if the latest backup has records that a recovery would lose.
+pub(super) async fn advice_to_restore(asked: &Node) -> Vec<String> {
+    let terminal = Terminal::new(asked, false);
+    // Nodes of earlier versions cannot plan.
+    let Ok(plan) = terminal.plan(PlanOptions::default()).await else {
+        return Vec::new();
+    };
+    let backups = find_backups(&terminal, Vec::new()).await;
+    match Advice::of(&plan, &backups) {
+        Advice::Restore(backup) | Advice::AcceptUnproven { otherwise: Some(backup) } => {
+            verdict::restore(&plan, backup, verdict::RESTORE)
+        }
+        Advice::AcceptUnproven { otherwise: None } | Advice::Confirm => {
+            backups.problems.iter().map(|problem| format!("Warning: {problem}")).collect()
+        }
+    }
 }
 
 /// Names the invocations that wait in vain, or says how to find them later.
@@ -117,7 +135,14 @@ impl Operator for Terminal {
     async fn backups(&self, mut request: FindBackups) -> Result<BackupsSurvey, Failure> {
         request.urls.extend(self.backup_url.clone());
         let node = Node::connect(&self.target).await?;
-        node.reply(node.recovery().survey_backups(request).await)
+        match node.recovery().survey_backups(request).await {
+            Err(status) if status.code() == tonic::Code::Unimplemented => {
+                let problem =
+                    "the nodes have an earlier version, which cannot list backups. Restart them with this one";
+                Ok(BackupsSurvey { problems: vec![problem.to_owned()], ..BackupsSurvey::default() })
+            }
+            answer => node.reply(answer),
+        }
     }
 
     async fn recover_metadata(&self, order: RecoverMetadata) -> Result<MetadataRecovered, Failure> {

@@ -32,7 +32,8 @@ pub(crate) async fn run(asked: &Node, selected: &[u32], json: bool) -> Result<St
         let what = format!("log {}: {}", log.partition, log.obstacle);
         return Err(Failure::RecoveryPending { what, hint: "run `abidectl recover`, which can wait and ask" });
     }
-    confirm_loss(&logs_plan(&stuck), word(stuck.iter().map(|log| log.partition)))?;
+    let plan = [logs_plan(&stuck), cluster::advice_to_restore(asked).await].concat();
+    confirm_loss(&plan, word(stuck.iter().map(|log| log.partition)))?;
     let mut ordered = Vec::new();
     for log in stuck {
         ordered.push((log.partition, order(asked, log).await?));

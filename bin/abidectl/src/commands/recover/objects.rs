@@ -14,7 +14,7 @@ pub(super) fn plan(plan: &RecoveryPlan, backups: &BackupsSurvey) -> Value {
     let expected = plan.expected.iter().map(|found| json!({ "partition": found.partition, "running": found.running }));
     let advice = match Advice::of(plan, backups) {
         Advice::Restore(_) => "restore",
-        Advice::AcceptUnproven => "accept-unproven",
+        Advice::AcceptUnproven { .. } => "accept-unproven",
         Advice::Confirm => "confirm",
     };
     json!({

@@ -75,6 +75,9 @@ pub(super) fn result(recovered: &Recovered) -> Vec<String> {
     let serves = "All partitions serve. `abidectl status` shows when they have all their copies again.";
     lines.push(if lines.is_empty() { NOTHING } else { serves }.to_owned());
     lines.extend(replacements(&recovered.last));
+    if recovered.metadata_from.is_some() && !recovered.last.missing.is_empty() {
+        lines.push("Upgrade such a node first if it has 0.6.0 or earlier, or it can form a second cluster.".to_owned());
+    }
     lines.extend(lost_calls(&recovered.lost_calls));
     lines.extend(stranded(&recovered.stranded));
     lines

@@ -10,9 +10,10 @@ use super::partitions::{begins_empty, numbers};
 use super::sentences::metadata_source;
 use crate::output::{count, time};
 
+pub(super) const RESTORE: &str = "Recommended: restore the backup instead of confirming.";
+
 pub(super) fn verdict(plan: &RecoveryPlan, backups: &BackupsSurvey) -> Vec<String> {
     let mut lines = found_backups(plan, backups);
-    lines.push(String::new());
     lines.push("What is lost:".to_owned());
     lines.extend(losses(plan, backups).iter().map(|line| format!("  {line}")));
     lines.push("What to do:".to_owned());
@@ -22,21 +23,18 @@ pub(super) fn verdict(plan: &RecoveryPlan, backups: &BackupsSurvey) -> Vec<Strin
 
 fn found_backups(plan: &RecoveryPlan, backups: &BackupsSurvey) -> Vec<String> {
     let mut lines: Vec<String> = backups.problems.iter().map(|problem| format!("Warning: {problem}")).collect();
-    let elsewhere = "To look elsewhere, add `--backups URL`.";
-    lines.push(match (&backups.latest, &plan.backup) {
-        (Some(backup), _) => {
-            format!("The latest backup is {}, from {}, at {}", backup.id, time(backup.created_at), backup.url)
-        }
-        (None, Some(recorded)) => format!(
-            "No backup was found, although the cluster has recorded {} from {}. {elsewhere}",
-            recorded.id,
-            time(recorded.created_at)
-        ),
-        (None, None) if backups.urls.is_empty() => {
-            "The cluster knows no destination of backups. To name one, add `--backups URL`.".to_owned()
-        }
-        (None, None) => format!("No backup of this cluster was found at {}. {elsewhere}", backups.urls.join(", ")),
-    });
+    if let Some(backup) = &backups.latest {
+        lines.push(format!("The latest backup is {}, from {}, at {}", backup.id, time(backup.created_at), backup.url));
+        return lines;
+    }
+    if backups.problems.is_empty() && backups.urls.is_empty() {
+        lines.push("The cluster knows no destination of backups. To name one, add `--backups URL`.".to_owned());
+    } else if backups.problems.is_empty() {
+        lines.push(format!("No backup of this cluster was found at {}", backups.urls.join(", ")));
+    }
+    if let Some(recorded) = &plan.backup {
+        lines.push(format!("The cluster has recorded the backup {}, from {}.", recorded.id, time(recorded.created_at)));
+    }
     lines
 }
 
@@ -74,7 +72,7 @@ fn records_known_lost(plan: &PartitionPlan, backups: &BackupsSurvey) -> u64 {
 fn recommendation(plan: &RecoveryPlan, backups: &BackupsSurvey) -> Vec<String> {
     let mut lines = Vec::new();
     if !plan.missing.is_empty() {
-        lines.push("If the missing nodes have their disks, start them instead: that loses nothing.".to_owned());
+        lines.push("If the missing nodes have their disks, start them instead: that loses no call.".to_owned());
         lines.push("Never recover while they run behind a network partition.".to_owned());
     }
     let loses_records = changes(plan).any(|partition| !partition.is_lossless);
@@ -83,37 +81,42 @@ fn recommendation(plan: &RecoveryPlan, backups: &BackupsSurvey) -> Vec<String> {
         lines.push(format!("Upgrade {names} first. Their version deletes copies that have the lost records."));
     }
     match Advice::of(plan, backups) {
-        Advice::Restore(backup) => lines.extend(restore(plan, backup)),
-        Advice::AcceptUnproven => lines.push(
-            "Recommended: run `abidectl recover --accept-unproven` instead, which uses the newer copies. \
-             Confirm this plan only if data directories were put back."
-                .to_owned(),
-        ),
+        Advice::Restore(backup) => lines.extend(restore(plan, backup, RESTORE)),
+        Advice::AcceptUnproven { otherwise } => lines.extend(accept_unproven(plan, otherwise)),
         Advice::Confirm => lines.extend(confirm(plan, backups)),
     }
     lines
 }
 
-fn restore(plan: &RecoveryPlan, backup: &FoundBackup) -> Vec<String> {
+fn accept_unproven(plan: &RecoveryPlan, otherwise: Option<&FoundBackup>) -> Vec<String> {
+    let mut lines = vec![
+        "Recommended: do not confirm. Add `--accept-unproven` to use the newer copies.".to_owned(),
+        "They are valid unless data directories were put back since they were written.".to_owned(),
+    ];
+    match otherwise {
+        Some(backup) => lines.extend(restore(plan, backup, "If they are not valid, restore the backup.")),
+        None => lines.push("If they are not valid, confirm this plan.".to_owned()),
+    }
+    lines
+}
+
+/// What a restore gains and loses, and its steps. The first line begins with `advice`.
+pub(super) fn restore(plan: &RecoveryPlan, backup: &FoundBackup, advice: &str) -> Vec<String> {
     let Comparison { ahead, records_ahead, behind, records_behind } = Comparison::of(plan, backup);
     let records = |number: u64| count(usize::try_from(number).unwrap_or(usize::MAX), "record");
     let price = if behind.is_empty() {
-        "A restore loses nothing that this plan keeps.".to_owned()
+        "A restore loses no record that this plan keeps.".to_owned()
     } else {
-        format!(
-            "A restore takes {} back to {}, which loses {} that this plan keeps.",
-            numbers(behind),
-            time(backup.created_at),
-            records(records_behind)
-        )
+        let partitions = numbers(behind);
+        let time = time(backup.created_at);
+        format!("A restore takes {partitions} back to {time}, and loses {}.", records(records_behind))
     };
     vec![
-        "Recommended: restore the backup instead of confirming.".to_owned(),
-        format!("It has {} of {} that this plan loses.", records(records_ahead), numbers(ahead)),
+        format!("{advice} It has {} of {} that this plan loses.", records(records_ahead), numbers(ahead)),
         price,
-        "Stop all nodes, and move their data directories away. Start them with `auto-provision = false`, and"
-            .to_owned(),
-        "with a new `worker.snapshots.destination` if they have one. Then run:".to_owned(),
+        "It loses the backup schedule, and without `backup-key-file` all tokens and secret headers.".to_owned(),
+        "Stop all nodes, and move their data directories away, also of nodes that return later.".to_owned(),
+        "Start them with `auto-provision = false`, and a new destination if they take snapshots. Run:".to_owned(),
         format!("  abidectl backup restore {} --from {}", backup.id, shell_word(&backup.url)),
     ]
 }
@@ -126,13 +129,17 @@ fn confirm(plan: &RecoveryPlan, backups: &BackupsSurvey) -> Vec<String> {
         _ if loses_records && !backups.problems.is_empty() => {
             "first remove the cause of the warning, if you can. A backup may have the lost records."
         }
-        (Some(_), true) if loses_records => "confirm. The backup has none of the lost records.",
+        (None, true) if loses_records && (!backups.urls.is_empty() || plan.backup.is_some()) => {
+            "first find the backups, and name them with `--backups URL`. Confirm if there are none."
+        }
+        (None, true) if loses_records => "confirm, unless you have backups.",
+        (Some(_), true) if loses_records => "confirm, unless later backups are elsewhere; add `--backups URL` then.",
         _ => "confirm.",
     };
     let mut lines = vec![format!("Recommended: {recommended}")];
     if let Some(short) = changes(plan).find(|partition| partition.step() == Step::AddNodes) {
         let more = count((short.write_quorum as usize).saturating_sub(short.replicas.len()), "more node");
-        lines.push(format!("Then start {more}. An empty disk and the name of a lost node will do."));
+        lines.push(format!("Then {more} must run. An empty disk and the name of a lost node will do."));
     }
     lines
 }

@@ -306,7 +306,10 @@ impl Route {
                 self.forget(&target);
                 let error = match not_leader.leader {
                     0 => "the leader is unknown".into(),
-                    node => format!("the leader is N{node} with the `advertised-address` '{}'", not_leader.address),
+                    node => format!(
+                        "the last known leader is N{node} with the `advertised-address` '{}'",
+                        not_leader.address
+                    ),
                 };
                 search.record(&target, error);
                 self.follow(&not_leader, &target, search);

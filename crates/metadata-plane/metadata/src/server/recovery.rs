@@ -32,6 +32,9 @@ use super::types::{LogId, Membership, StoredMembership, Vote, to_node};
 use crate::documents::{ClusterDocument, Document as _, Nodes, PartitionTable, keys};
 use crate::errors::RecoveryError;
 
+/// The number of addresses of replaced servers that a cluster remembers.
+const FORMER_ADDRESSES_MAX: usize = 32;
+
 /// What is known about the data directories of the remaining nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Directories {
@@ -280,13 +283,19 @@ fn changed_documents(state: &State, survivor: u32, order: &pb::RecoveryOrder) ->
     let table = with_new_epochs(table, partitions, fingerprint)?;
     let mut nodes = read(Nodes::KEY)?;
     let role = Role::MetadataServer.to_string();
+    let mut replaced: Vec<String> = serde_json::from_value(cluster["former_addresses"].take()).unwrap_or_default();
     let entries = nodes["nodes"].as_object_mut().into_iter().flatten();
     for (id, entry) in entries {
         let serves = entry["roles"].as_array().is_some_and(|roles| roles.iter().any(|found| *found == role));
         if serves && *id != survivor.to_string() {
             entry["directory"] = format!("{:016x}", 0).into();
+            if let Some(address) = entry["address"].as_str().filter(|_| entry["state"] != "removed") {
+                replaced.retain(|other| other != address);
+                replaced.push(address.to_owned());
+            }
         }
     }
+    cluster["former_addresses"] = replaced.split_off(replaced.len().saturating_sub(FORMER_ADDRESSES_MAX)).into();
     let put = |key: &str, value: serde_json::Value| pb::Put {
         key: key.to_owned(),
         value: value.to_string().into_bytes().into(),

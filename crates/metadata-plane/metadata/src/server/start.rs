@@ -126,6 +126,7 @@ impl Core {
         self.spawn(guard("metadata trimming", trimming::run(core(), raft.clone())));
         self.spawn(guard("metadata members", members::manage(core(), raft)));
         self.spawn(guard("metadata announcements", announce::run(core())));
+        self.spawn(guard("former metadata servers", superseded::call_former_addresses(core())));
         self.spawn(guard("metadata marks", marks::count(core())));
     }
 }

@@ -5,17 +5,22 @@
 //! that fact and fails ([`Core::stop_if_superseded`]). Its next start renames the directory, and joins the recovered
 //! cluster as a new server ([`rename_if_superseded`]).
 //!
+//! A lost server can return long after its node was removed, or after another machine has taken its name. The recovered
+//! servers therefore keep calling the former addresses ([`call_former_addresses`]).
+//!
 //! The server keeps its node ID, which raft normally forbids. This is safe, because votes and entries from before the
 //! recovery no longer count.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use abide_rpc::proto::metadata as pb;
 
 use super::addresses::AddressBook;
 use super::core::Core;
+use super::marks::MARK_INTERVAL;
 use super::storage::Database;
 use crate::disk::Disk;
 use crate::documents::ClusterDocument;
@@ -58,6 +63,25 @@ impl Core {
             tracing::warn!(%error, "cannot store that the cluster was recovered without this server");
         }
         self.fail(ServerFailure::Superseded(superseded_by(recovered)));
+    }
+}
+
+/// Presents the recovered cluster at the addresses of replaced servers, until this server stops. The announcements do
+/// that for the addresses of members.
+pub(super) async fn call_former_addresses(core: Arc<Core>) {
+    loop {
+        let mut former = core.document::<ClusterDocument>().map(|cluster| cluster.former_addresses).unwrap_or_default();
+        if !former.is_empty() {
+            let members = core.other_addresses();
+            former.retain(|address| !members.contains(address));
+            let message =
+                pb::IdentifyRequest { recovered: core.as_recovered_cluster(), ..pb::IdentifyRequest::default() };
+            let calls =
+                former.iter().map(|address| identify_at(&core.channels, address, 0, message.clone(), MARK_INTERVAL));
+            // Most of them fail, because the lost machines are gone.
+            futures::future::join_all(calls).await;
+        }
+        abide_clock::sleep(MARK_INTERVAL).await;
     }
 }
 

@@ -35,7 +35,8 @@ pub enum DataDirError {
     /// The data belongs to another node.
     #[error(
         "{} holds data of node '{stored}' of cluster '{stored_cluster}', but this is node '{node}' of cluster \
-         '{cluster}'; change `base-dir` or the names", path.display()
+         '{cluster}'; change `base-dir` or the names. If the node has never joined a cluster, because the former names \
+         were a mistake, move the directory away", path.display()
     )]
     Foreign {
         /// The directory.

@@ -114,22 +114,32 @@ impl Runner<'_> {
 
     async fn work(&self, id: &str, schedule: &Schedule, settings: &Settings, abandoned: Option<Claim>) -> Outcome {
         let mut history = None;
+        let mut has_kept_unknown = false;
         let steps = async {
             let cluster = self.metadata.view().cluster.clone().ok_or("the node is starting")?;
             let cluster = ClusterId::new(&cluster.name, cluster.fingerprint);
-            if let Some(claim) = abandoned {
+            if let Some(claim) = &abandoned {
                 self.remove_markers(&claim.url, &cluster, Some(&claim.id)).await;
             } else if !schedule.failure.is_empty() {
                 self.remove_markers(&settings.url, &cluster, None).await;
             }
             let destination = self.repository.destination(&settings.url);
             let destination = destination.map_err(|error| error_chain(&error))?;
+            let backups = Backups::at(destination.clone());
+            let interrupted = abandoned.as_ref().map(|claim| claim.id.as_str());
+            let unknown = backups.keep_unknown(&cluster, schedule.known_until(), interrupted).boxed().await;
+            for id in unknown.map_err(failed("look for unknown backups"))? {
+                tracing::warn!(
+                    id,
+                    "a backup is later than the last one that the cluster knows; the schedule will not delete it"
+                );
+            }
+            has_kept_unknown = true;
             let mut latest = schedule.last_id.as_str();
             if schedule.needs_backup(now()) {
-                self.create(id, destination.clone()).await?;
+                self.create(id, destination).await?;
                 latest = id;
             }
-            let backups = Backups::at(destination);
             let within = CHECKED_WITHIN.max(Duration::from_millis(settings.every_ms));
             let recovered = recoveries(&self.metadata.view());
             let read = History::read(&backups, &cluster, recovered, latest, self.repository.known_files());
@@ -152,7 +162,7 @@ impl Runner<'_> {
         if let Some(error) = &failure {
             tracing::warn!(id, error, "a scheduled backup has failed");
         }
-        Outcome { history, failure }
+        Outcome { history, has_kept_unknown, failure }
     }
 
     /// Also removes the markers of runs before a recovery of the metadata, which have a former fingerprint. A failure

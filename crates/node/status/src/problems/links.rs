@@ -49,7 +49,7 @@ impl Obstacle {
                 "set `advertised-address` of N{node} to an address at which the other nodes reach it, and restart it"
             ),
             Self::Tls => format!(
-                "check the certificates and `tls.authority-file` of N{node} and of the node that connects to it; \
+                "check `tls.mode`, the certificates and `tls.authority-file` of N{node} and of the node that connects to it; \
                  a node names the defect of its own certificate in its log"
             ),
             Self::Declined => format!(

@@ -85,14 +85,20 @@ fn report_damage(cluster: &ClusterStatus, node: &NodeEntry, damaged: &ReplicaSta
 fn report_stop(node: &NodeEntry, replica: &ReplicaStatus, report: &mut Report) {
     let partition = replica.partition;
     let cause = &replica.problem;
+    // A store that was lost is not a bug, and its error names the command.
+    let advice = if cause.contains("`abidectl recover`") {
+        "put the folder `partitions` of the node back if it still exists; otherwise run `abidectl recover`"
+    } else {
+        "report this as a bug and keep the node's data directory and log; other replicas, if there are any, \
+         continue to serve the partition"
+    };
     report
         .add(
             Severity::Critical,
             "replica-stopped",
             vec![node_subject(node.node), format!("partition {partition}")],
             format!("partition {partition} stopped on {}: {cause}", node_name(node)),
-            "report this as a bug and keep the node's data directory and log; other replicas, if there are any, \
-             continue to serve the partition",
+            advice,
         )
         .partitions(&[partition])
         .with("cause", cause);

@@ -68,7 +68,7 @@ impl Node {
     /// Replaces the entry of the partition in the partition table.
     pub async fn place(&self, placed: PartitionEntry) {
         let version = self.metadata.view().partition_table.version;
-        let table = PartitionTable { version, partitions: [(PARTITION, placed)].into(), ..PartitionTable::default() };
+        let table = PartitionTable { version, partitions: [(PARTITION, placed)].into() };
         let txn = Txn::new().replace(&table);
         let version = self.metadata.commit(txn).await.unwrap();
         self.metadata.view_at_least(version, Duration::from_secs(60)).await.unwrap();

@@ -97,6 +97,43 @@ impl Backups {
         }
     }
 
+    /// Leaves to the operator the scheduled backups of `cluster` that it does not know, and returns their IDs.
+    ///
+    /// Those are the ones that began after `last_known`, apart from that of an `interrupted` run. The cluster has then gone
+    /// back in time, for example because its directories were put back, and they may be the only copy of the undone calls.
+    /// Their manifests are changed, because the next backup erases this evidence.
+    ///
+    /// # Errors
+    /// The store failed.
+    pub async fn keep_unknown(
+        &self,
+        cluster: &ClusterId,
+        last_known: u64,
+        interrupted: Option<&str>,
+    ) -> Result<Vec<String>, RepositoryError> {
+        let objects = self.destination.list(BACKUPS).await?;
+        let is_later = |id: &&str| Ulid::from_string(id).is_ok_and(|id| id.timestamp_ms() > last_known);
+        let ids = objects.keys().filter_map(|path| backup_id(path));
+        let unknown: Vec<&str> = ids.filter(is_later).filter(|id| Some(*id) != interrupted).collect();
+        let mut kept = Vec::new();
+        for id in unknown {
+            let path = manifest_path(id)?;
+            let Some(stored) = self.destination.document(&path).await? else {
+                continue;
+            };
+            // A schedule deletes no backup whose manifest is unreadable.
+            let manifest = may_block(|| decode::<BackupManifest>(&path, &stored.bytes)).ok();
+            let Some(manifest) = manifest.filter(|manifest| manifest.scheduled && manifest.cluster == *cluster) else {
+                continue;
+            };
+            let encoded = may_block(|| encode(&BackupManifest { scheduled: false, ..manifest }));
+            if self.destination.replace(&path, encoded, Some(stored.version)).await? {
+                kept.push(id.to_owned());
+            }
+        }
+        Ok(kept)
+    }
+
     /// Lists all backups, oldest first. Their manifests have no `documents`, because each schema can have megabytes.
     ///
     /// # Errors

@@ -358,6 +358,32 @@ async fn a_schedule_deletes_no_backup_from_before_a_recovery() {
 }
 
 #[tokio::test]
+async fn a_schedule_keeps_the_backups_that_its_cluster_has_forgotten() {
+    let world = World::new(0);
+    let id = |hour: u64| ulid::Ulid::from_parts(hour * HOUR, 0).to_string();
+    let create = async |hour| {
+        let manifest = BackupManifest { id: id(hour), ..world.upload(hour).await.unwrap() };
+        world.backups.finish(&manifest).await.unwrap();
+    };
+    for hour in [0, 24, 48, 72] {
+        create(hour).await;
+    }
+    // The directories are from the run at hour 24.
+    let kept = world.backups.keep_unknown(&world.cluster, 0, Some(&id(24))).await.unwrap();
+    assert_eq!(kept, [48, 72].map(id));
+    for hour in [96, 120, 144] {
+        create(hour).await;
+    }
+    let mut history = History::read(&world.backups, &world.cluster, 0, &id(144), &world.known).await.unwrap();
+    history.prune(&world.backups, DAILY, 144 * HOUR).await.unwrap();
+    let listed = world.backups.list().await.unwrap();
+    assert_eq!(Vec::from_iter(listed.iter().map(|backup| backup.id.clone())), [48, 72, 96, 120, 144].map(id));
+    for backup in listed {
+        world.backups.check(&world.known).backup(&backup.manifest.unwrap(), Depth::All).await.unwrap();
+    }
+}
+
+#[tokio::test]
 async fn a_backup_that_is_deleted_after_the_check_does_not_count() {
     let (world, _) = four_backups().await;
     let mut history = History::read(&world.backups, &world.cluster, 0, "72", &world.known).await.unwrap();

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::process::Command;
 
 use abide_test_cluster::{ToolOutput, drill, observe};
 use tempfile::TempDir;
@@ -9,21 +10,25 @@ use tempfile::TempDir;
 use super::disks::Disks;
 
 async fn listed(disks: &Disks, url: &str) -> BTreeSet<String> {
-    let backups = disks.cluster.operate_until_done(&["backup", "list", "--at", url]).await;
+    let backups = disks.cluster.operator(&["backup", "list", "--at", url]).await;
     backups.iter().map(|backup| backup["id"].as_str().unwrap().to_owned()).collect()
 }
 
-/// Waits until the schedule has replaced all its backups, and returns the new ones.
-async fn wait_for_rotation(disks: &Disks, url: &str, kept: &BTreeSet<String>) -> BTreeSet<String> {
-    observe::until("a backup", async || !listed(disks, url).await.is_subset(kept)).await;
-    let old = &listed(disks, url).await - kept;
-    observe::until("newer backups", async || listed(disks, url).await.is_disjoint(&old)).await;
-    listed(disks, url).await
+/// Waits until the schedule has created a further backup and deleted it again. Returns the backups that remain.
+async fn wait_for_rotation(disks: &Disks, url: &str) -> BTreeSet<String> {
+    let before = listed(disks, url).await;
+    let mut created = BTreeSet::new();
+    observe::eventually("the schedule deletes a new backup", async || {
+        let now = listed(disks, url).await;
+        created.extend(&now - &before);
+        observe::require(!created.is_subset(&now), &now).map(|()| now)
+    })
+    .await
 }
 
 async fn schedule(disks: &Disks, folder: &TempDir) -> String {
     let url = format!("file://{}", folder.path().display());
-    disks.cluster.operate_until_done(&["backup", "schedule", "--every", "2s", "--keep", "2", "--to", &url]).await;
+    disks.cluster.operator(&["backup", "schedule", "--every", "2s", "--keep", "2", "--to", &url]).await;
     url
 }
 
@@ -50,7 +55,7 @@ async fn a_schedule_keeps_the_backups_that_are_ahead_of_an_emptied_partition() {
     .await;
     let folder = TempDir::new().unwrap();
     let url = schedule(&disks, &folder).await;
-    wait_for_rotation(&disks, &url, &BTreeSet::new()).await;
+    wait_for_rotation(&disks, &url).await;
     for node in 0..3 {
         disks.cluster.kill(node);
         fs::remove_dir_all(disks.cluster.data(node).join("partitions")).unwrap();
@@ -59,10 +64,15 @@ async fn a_schedule_keeps_the_backups_that_are_ahead_of_an_emptied_partition() {
     observe::problem(&disks.cluster, 0, "partitions-without-store").await;
     let before = listed(&disks, &url).await;
 
+    observe::eventually("the separate command advises a restore too", async || {
+        let declined = disks.cluster.operator_types(0, "recover logs", "no").await;
+        observe::require(declined.stderr.contains("abidectl backup restore"), declined)
+    })
+    .await;
     let recovered = disks.recover(&[]).await;
     assert!(recovered.stderr.contains("Recommended: restore the backup"), "{recovered:?}");
     assert_eq!(drill::count(&disks.cluster, 0, "counter").await, 0);
-    let after = wait_for_rotation(&disks, &url, &before).await;
+    let after = wait_for_rotation(&disks, &url).await;
     assert!(after.is_superset(&before), "{before:?} {after:?}");
 
     restore_as_advised(&mut disks, &recovered).await;
@@ -80,13 +90,11 @@ async fn a_survivor_that_was_down_finds_the_later_backups() {
         }
         let url = schedule(&disks, &folder).await;
         if knows_destination {
-            wait_for_rotation(&disks, &url, &BTreeSet::new()).await;
+            wait_for_rotation(&disks, &url).await;
             disks.cluster.kill(2);
         }
         disks.call(5).await;
-        for _ in 0..2 {
-            wait_for_rotation(&disks, &url, &BTreeSet::new()).await;
-        }
+        wait_for_rotation(&disks, &url).await;
         disks.wipe(&[0, 1]);
         disks.start_nodes(&[0, 1, 2]);
         for node in 0..3 {
@@ -109,4 +117,36 @@ async fn a_survivor_that_was_down_finds_the_later_backups() {
         restore_as_advised(&mut disks, &declined).await;
         disks.call(1).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_schedule_keeps_the_backups_of_calls_that_old_directories_undo() {
+    let mut disks = Disks::start(3, "").await;
+    let folder = TempDir::new().unwrap();
+    let url = schedule(&disks, &folder).await;
+    wait_for_rotation(&disks, &url).await;
+    (0..3).for_each(|node| disks.cluster.pause(node));
+    let copied = Command::new("cp").args(["-a", "data", "copy"]).current_dir(disks.cluster.folder()).status();
+    assert!(copied.unwrap().success());
+    (0..3).for_each(|node| disks.cluster.resume(node));
+    disks.call(5).await;
+    wait_for_rotation(&disks, &url).await;
+
+    disks.wipe(&[0, 1, 2]);
+    let later: BTreeSet<String> = fs::read_dir(folder.path().join("backups"))
+        .unwrap()
+        .map(|entry| entry.unwrap())
+        .filter(|entry| entry.path().join("manifest.json").exists())
+        .map(|entry| entry.file_name().into_string().unwrap())
+        .collect();
+    let data = disks.cluster.folder().join("data");
+    fs::remove_dir_all(&data).unwrap();
+    fs::rename(disks.cluster.folder().join("copy"), data).unwrap();
+    disks.start_nodes(&[0, 1, 2]);
+    disks.cluster.wait_until_serving().await;
+    // The log passes the positions of those backups.
+    disks.calls = 5;
+    disks.call(20).await;
+    let kept = wait_for_rotation(&disks, &url).await;
+    assert!(kept.contains(later.last().unwrap()), "{later:?} {kept:?}");
 }

@@ -45,6 +45,16 @@ async fn a_replica_that_returns_too_late_sets_its_store_aside() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_majority_that_returns_while_the_survivor_is_stopped_rejoins() {
+    return_as_majority(false).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_majority_that_returns_after_its_removal_forms_no_second_cluster() {
+    return_as_majority(true).await;
+}
+
+/// Recovers on two new nodes. The lost ones know only the address of the survivor, which is stopped when they return.
+async fn return_as_majority(are_removed: bool) {
     let mut disks = Disks::start(3, "").await;
     disks.cluster.operator("partitions placement unfreeze 0").await;
     disks.flush().await;
@@ -54,8 +64,14 @@ async fn a_majority_that_returns_while_the_survivor_is_stopped_rejoins() {
         let listed = ("ABIDE_METADATA_CLIENT__ADDRESSES".to_owned(), own.as_ref().unwrap().clone());
         disks.cluster.set_environment(node, vec![listed]);
     }
-    disks.entry = disks.cluster.add_node();
-    disks.cluster.add_node();
+    let new = [disks.cluster.prepare_node(), disks.cluster.prepare_node()];
+    let listed = serde_json::to_string(&[2, 3, 4].map(|node| format!("http://{}", disks.cluster.node_address(node))));
+    for node in new {
+        let listed = ("ABIDE_METADATA_CLIENT__ADDRESSES".to_owned(), listed.as_ref().unwrap().clone());
+        disks.cluster.set_environment(node, vec![listed]);
+    }
+    disks.start_nodes(&new);
+    disks.entry = new[0];
     observe::listening(&disks.cluster.node_address(disks.entry)).await;
     disks.recover(&[]).await;
     disks.call(5).await;
@@ -69,6 +85,10 @@ async fn a_majority_that_returns_while_the_survivor_is_stopped_rejoins() {
     })
     .await;
     disks.flush().await;
+    if are_removed {
+        observe::succeeds(&disks.cluster, 3, "nodes remove node1 --force --yes").await;
+        observe::succeeds(&disks.cluster, 3, "nodes remove node2 --force --yes").await;
+    }
 
     disks.cluster.kill(2);
     disks.start_nodes(&[0, 1]);

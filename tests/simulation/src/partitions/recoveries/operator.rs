@@ -98,7 +98,7 @@ impl Terminal {
     /// Whether a plan that recommends no restore is confirmed, instead of being repeated.
     fn accepts(&self, plan: &RecoveryPlan, backups: &BackupsSurvey) -> bool {
         let mut notes = self.notes();
-        let has_offers = Advice::of(plan, &BackupsSurvey::default()) == Advice::AcceptUnproven;
+        let has_offers = changes(plan).any(|change| change.offered.is_some());
         if has_offers && self.day.cause != Cause::OldCopies {
             coverage::reach(Situation::AcceptedUnproven);
             notes.accepts_unproven = true;
@@ -153,7 +153,9 @@ impl Operator for Terminal {
 
     fn confirm(&mut self, plan: &RecoveryPlan, backups: &BackupsSurvey) -> bool {
         let advice = Advice::of(plan, backups);
-        tracing::info!(?plan.missing, ?plan.partitions, ?backups, ?advice, "read the plan");
+        // The URL of the backups differs between two runs of a seed.
+        let latest = backups.latest.as_ref().map(|backup| (&backup.id, &backup.ends));
+        tracing::info!(?plan.missing, ?plan.partitions, ?latest, "read the plan");
         if backups.urls.is_empty() && self.day.backups != Backups::Never {
             self.notes().names_destination = true;
             return false;
@@ -165,7 +167,12 @@ impl Operator for Terminal {
                 coverage::reach(Situation::UnrecordedBackup);
             }
         }
-        if let Advice::Restore(found) = advice {
+        let recommended = match advice {
+            Advice::Restore(found) => Some(found),
+            Advice::AcceptUnproven { otherwise } => otherwise.filter(|_| self.day.cause == Cause::OldCopies),
+            Advice::Confirm => None,
+        };
+        if let Some(found) = recommended {
             self.note_recommendation(plan, found);
             if self.day.restores {
                 return false;
