@@ -5,7 +5,7 @@ import { textOf } from "../src/components/reason";
 import { canUseHttp1 } from "../src/data/deployments";
 import type { Incident } from "../src/data/incidents";
 import { runnerName } from "../src/data/runners";
-import type { Link } from "../src/data/waiting";
+import { type Link, isWorking } from "../src/data/waiting";
 import { now } from "../src/lib/clock";
 import { language } from "../src/lib/preferences";
 import { queryOf } from "../src/pages/overview/incidents";
@@ -15,6 +15,11 @@ test("each spelling of an address has the same name of runners", () => {
         assert.equal(runnerName(uri), "a.B_1-2", uri);
     for (const uri of ["connect://", "connect://a b", "connect://u@a", "registry://a", "http://connect://a"])
         assert.equal(runnerName(uri), null, uri);
+});
+
+test("an attempt that waits for a connection needs an explanation, although it counts as running", () => {
+    assert.equal(isWorking({ waits_for: "running" } as Link), true);
+    assert.equal(isWorking({ waits_for: "running", awaits_connection: true } as Link), false);
 });
 
 test("HTTP/1.1 is not offered for runners and functions", () => {

@@ -11,6 +11,11 @@ export type Advice = NonNullable<Chain["advice"]>;
 export type Link = api.WaitingInvocation;
 export type Chain = Narrow<api.WaitingChain, { end: "cause" | "deadlock" | "cut" }>;
 
+const working = ["running", "run", "ready", "completed"];
+
+/** Whether an invocation waits for nothing. An attempt without a connection counts as running, but has not begun. */
+export const isWorking = (link: Link): boolean => working.includes(link.waits_for) && !link.awaits_connection;
+
 export function explain(id: string, signal: AbortSignal): Promise<Chain> {
     return getJson<Chain>(route("api", "v1", "invocations", id, "why"), { signal });
 }

@@ -24,7 +24,7 @@ import {
     useJournal,
     useJournalBytes,
 } from "../../data/journal";
-import { type Chain, useChain } from "../../data/waiting";
+import { type Chain, isWorking, useChain } from "../../data/waiting";
 import { messages } from "../../i18n";
 import { now } from "../../lib/clock";
 import { formatBytes, formatDuration, formatNumber, formatRelative, parseTime } from "../../lib/format";
@@ -171,13 +171,12 @@ function hasRecovered(invocation: Invocation, journal: Journal | undefined): boo
 /** Short waits need no explanation. */
 const minWait = 3000;
 
-const working = ["running", "run", "ready", "completed"];
-
 function isWaiting({ status, modified_at: modified }: Invocation, chain: Chain | undefined): boolean {
-    const cause = chain?.links[0]?.waits_for;
+    const link = chain?.links[0];
+    const cause = link?.waits_for;
     // A step that repeats after a failure needs an explanation while it runs.
     if ((cause === "run" || cause === "running") && chain?.advice) return true;
-    if (!cause || working.includes(cause)) return false;
+    if (!link || isWorking(link)) return false;
     return status !== "running" || now.value - (parseTime(modified) ?? 0) > minWait;
 }
 
