@@ -511,7 +511,7 @@ fn an_error_in_a_file_names_its_line_and_no_secret() {
         ("[worker]\nsnapshots = { aws-region = 'a', aws-session-token = xSECRET }", "line 2"),
         ("[worker.snapshots]\naws-session-token = SECRETSECRETSECRET", "line 2"),
         ("[worker.snapshots]\naws-session-token = ['SECRET']", "FILE:2"),
-        ("[worker.snapshots]\naws-sesion-token = 'SECRET'", "FILE:2"),
+        ("[worker.snapshots]\naws-sessions-token = 'SECRET'", "FILE:2"),
         ("[worker.invoker]\nhttp-proxy = http://user:SECRET@proxy", "line 2"),
         ("[worker.invoker]\nadditional-request-headers = 'authorization: SECRET'", "FILE:2"),
         ("[tracing-headers]\nx-team = 'SECRET", "line 2"),

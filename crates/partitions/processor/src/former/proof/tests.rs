@@ -87,7 +87,7 @@ fn a_copy_on_a_replaced_disk_does_not_count() {
 fn a_copy_without_a_vote_does_not_count() {
     let without_vote = SegmentReplica { storage: None, ..voter(2) };
     assert!(!proves(&open([voter(1), without_vote, voter(3)], 2), &[on(1), on(2)]));
-    assert!(!proves(&open([2, 3, 4].map(voter), 2), &[on(1), on(2)]), "the own node is no member");
+    assert!(!proves(&open([2, 3, 4].map(voter), 2), &[on(1), on(2)]), "the segment lacks the own node");
 }
 
 #[test]
