@@ -143,7 +143,8 @@ async fn a_replaced_node_deletes_its_store_only_when_all_voters_have_the_data() 
     site.cluster.kill(voters[1]);
     site.start_nodes(&voters[..1]);
     site.cluster.wait_until_serving().await;
-    site.fail_for_long(&voters[1..2]).await;
+    let has_passed = format!("has been dead for the replacement delay, node: {}", site.id(voters[1]));
+    observe::logged(&site.cluster, 0, &has_passed).await;
     site.call().await;
     assert!(!site.cluster.output(voters[0]).contains(DELETED));
     site.start_nodes(&voters[1..2]);
