@@ -15,9 +15,9 @@ verify *NAMES:
 fix:
     scripts/fix
 
-# Run the tests, or those whose name contains NAME.
+# Run the quick tests. With NAME, run the tests of any stage or suite whose name contains it.
 test *NAME:
-    cargo test --workspace --locked -- {{ NAME }}
+    {{ if NAME == "" { "scripts/test unit" } else { "cargo test --workspace --locked -- " + NAME } }}
 
 # Simulate clusters under random faults: `just sim --seeds 100000`, or `just sim --seed N` for one run and its trace.
 sim *ARGUMENTS:
