@@ -13,7 +13,7 @@ create index on outbox (next_try);
 
 -- Each row is a step whose transaction has committed.
 create table applied_steps (
-    key uuid primary key,
+    key text primary key,
     result jsonb,
     applied_at timestamptz not null default now()
 );

@@ -2,7 +2,7 @@ from collections.abc import Awaitable, Callable
 from typing import TypedDict
 
 import restate
-from providers import charge, refund, release, reserve, ship
+from providers import charge, recall, refund, release, reserve, ship
 
 checkout = restate.Service("Checkout")
 
@@ -27,6 +27,7 @@ async def buy(ctx: restate.Context, purchase: Purchase) -> str:
         undo.append(lambda: ctx.run_typed("refund", refund, key=key))
         await ctx.run_typed("charge", charge, key=key, card=purchase["card"])
 
+        undo.append(lambda: ctx.run_typed("recall", recall, key=key))
         await ctx.run_typed("ship", ship, key=key, address=purchase["address"])
         return f"{purchase['item']} is on its way"
     # Abide retries other errors, so they must not undo anything.

@@ -14,6 +14,7 @@ ledger = restate.Service("Ledger")
 
 
 class Payment(TypedDict):
+    id: str
     account: str
     amount: int
 
@@ -35,6 +36,8 @@ def add(key: str, account: str, amount: int) -> int:
 
 @ledger.handler()
 async def credit(ctx: restate.Context, payment: Payment) -> int:
-    # The key is the same in each attempt.
-    key = str(ctx.uuid())
+    if not payment.get("id"):
+        raise restate.TerminalError("the ID is missing", status_code=400)
+    # The key is the same in each attempt, and in each request for this payment.
+    key = f"credit {payment['id']}"
     return await ctx.run_typed("credit", add, key=key, account=payment["account"], amount=payment["amount"])

@@ -26,6 +26,8 @@ async def result(task_id: str) -> httpx2.Response:
         return await client.get(f"{URL}/restate/attach/{task_id}")
 
 
+# A batch skips a task that is already cancelled, so this request is safe to repeat.
 async def cancel(task_id: str) -> httpx2.Response:
     async with httpx2.AsyncClient() as client:
-        return await client.patch(f"{ADMIN}/invocations/{task_id}/cancel")
+        batch = {"invocation_ids": [task_id]}
+        return await client.post(f"{ADMIN}/internal/invocations_batch_operations/cancel", json=batch)

@@ -60,6 +60,10 @@ def ship(key: str, address: str) -> None:
     perform("ship", key, address)
 
 
+def recall(key: str) -> None:
+    revert("ship", "recall", key)
+
+
 async def render(name: str) -> str:
     """Has no idempotency key, so tests see each execution. A name that starts with "endless" takes an hour."""
     key = str(uuid.uuid4())

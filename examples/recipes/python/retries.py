@@ -1,7 +1,7 @@
 from datetime import timedelta
 
 import restate
-from providers import charge, send_mail
+from providers import charge, refund, send_mail
 
 CANCELLED = 409
 
@@ -27,5 +27,7 @@ async def collect(ctx: restate.Context, card: str) -> str:
     except restate.TerminalError as error:
         if error.status_code == CANCELLED:
             raise
+        # The bank may have charged the card without answering.
+        await ctx.run_typed("refund", refund, key=key)
         await ctx.run_typed("send an invoice", send_mail, key=key, text=f"invoice for {card}")
         return "invoiced"

@@ -8,7 +8,7 @@ from collections.abc import Awaitable
 import httpx2
 import restate
 from agent import ask
-from approval import decide, run, status
+from approval import Answer, decide, run, status
 from compensation import Purchase, buy
 from enqueue import cancel, enqueue, enqueue_later, result
 from fan_out import launch
@@ -49,17 +49,26 @@ class Recipes(unittest.IsolatedAsyncioTestCase):
     async def test_the_first_answer_decides_an_order(self) -> None:
         for approved, decision, shipped in [(True, "approved", ["ship approved-street"]), (False, "rejected", [])]:
             self.assertEqual(await self.ingress.workflow_call(status, decision, None), "undecided")
-            # The promise keeps an early answer, so the test does not race with the shortened timeout.
-            await self.ingress.workflow_call(decide, decision, approved)
-            await self.assert_fails(409, self.ingress.workflow_call(decide, decision, not approved))
+            answer = Answer(code="early", approved=approved)
+            opposite = Answer(code="early", approved=not approved)
+            await self.assert_fails(404, self.ingress.workflow_call(decide, decision, answer))
+            # The test stores a code and answers before the run, so that it does not race with the shortened timeout.
+            store = await asyncio.create_subprocess_exec("abide", "state", "set", "Order", decision, "code", '"early"')
+            self.assertEqual(await store.wait(), 0)
+            await self.ingress.workflow_call(decide, decision, answer)
+            await self.assert_fails(409, self.ingress.workflow_call(decide, decision, opposite))
             self.assertEqual(await self.ingress.workflow_call(run, decision, f"{decision}-street"), decision)
-            self.assertEqual(await self.effects(decision), [f"mail please approve {decision}", *shipped])
+            mail, *others = await self.effects(decision)
+            self.assertIn(f"mail please approve {decision}", mail)
+            self.assertEqual(others, shipped)
 
     async def test_an_order_without_an_answer_expires_and_refuses_a_late_one(self) -> None:
         self.assertEqual(await self.ingress.workflow_call(run, "late", "late-street"), "expired")
-        await self.assert_fails(409, self.ingress.workflow_call(decide, "late", True))
+        [mail] = await self.effects("approve late")
+        answer = Answer(code=mail.split()[-1], approved=True)
+        await self.assert_fails(409, self.ingress.workflow_call(decide, "late", answer))
         self.assertEqual(await self.ingress.workflow_call(status, "late", None), "expired")
-        self.assertEqual(await self.effects("late"), ["mail please approve late"])
+        self.assertEqual(await self.effects("late"), [mail])
 
     async def test_a_webhook_completes_a_contract(self) -> None:
         signed = asyncio.create_task(self.ingress.service_call(sign, "lease"))
@@ -75,20 +84,20 @@ class Recipes(unittest.IsolatedAsyncioTestCase):
         def purchase(item: str, card: str, address: str) -> Awaitable[str]:
             return self.ingress.service_call(buy, Purchase(item=item, card=card, address=address))
 
-        await purchase("tea-a1", "visa-a1", "home-a1")
-        self.assertEqual(await self.effects("-a1"), ["reserve tea-a1", "charge visa-a1", "ship home-a1"])
-        await self.assert_fails(422, purchase("tea-a2", "visa-a2", "nowhere"))
-        undone = ["reserve tea-a2", "charge visa-a2", "refund visa-a2", "release tea-a2"]
-        self.assertEqual(await self.effects("-a2"), undone)
-        await self.assert_fails(402, purchase("tea-a3", "declined-a3", "home-a3"))
-        self.assertEqual(await self.effects("-a3"), ["reserve tea-a3", "release tea-a3"])
+        await purchase("tea_a1", "visa_a1", "home_a1")
+        self.assertEqual(await self.effects("_a1"), ["reserve tea_a1", "charge visa_a1", "ship home_a1"])
+        await self.assert_fails(422, purchase("tea_a2", "visa_a2", "nowhere"))
+        undone = ["reserve tea_a2", "charge visa_a2", "refund visa_a2", "release tea_a2"]
+        self.assertEqual(await self.effects("_a2"), undone)
+        await self.assert_fails(402, purchase("tea_a3", "declined_a3", "home_a3"))
+        self.assertEqual(await self.effects("_a3"), ["reserve tea_a3", "release tea_a3"])
 
     async def test_a_payment_is_retried_and_a_lasting_failure_leads_to_an_invoice(self) -> None:
-        self.assertEqual(await self.ingress.service_call(collect, "flaky-b"), "paid")
-        self.assertEqual(await self.ingress.service_call(collect, "offline-b"), "invoiced")
-        self.assertEqual(await self.ingress.service_call(collect, "declined-b"), "invoiced")
-        expected = ["charge flaky-b", "mail invoice for offline-b", "mail invoice for declined-b"]
-        self.assertEqual(await self.effects("-b"), expected)
+        self.assertEqual(await self.ingress.service_call(collect, "flaky_b"), "paid")
+        self.assertEqual(await self.ingress.service_call(collect, "offline_b"), "invoiced")
+        self.assertEqual(await self.ingress.service_call(collect, "declined_b"), "invoiced")
+        expected = ["charge flaky_b", "mail invoice for offline_b", "mail invoice for declined_b"]
+        self.assertEqual(await self.effects("_b"), expected)
         await self.assert_fails(400, self.ingress.service_call(collect, ""))
 
     async def test_a_campaign_ships_each_parcel_once_and_reports_the_failures(self) -> None:
@@ -122,7 +131,8 @@ class Recipes(unittest.IsolatedAsyncioTestCase):
         self.assertEqual((await result(task)).json(), "sales.pdf")
         self.assertEqual((await result(await enqueue_later("costs", "1s"))).json(), "costs.pdf")
         unwanted = await enqueue_later("endless")
-        self.assertTrue((await cancel(unwanted)).is_success)
+        self.assertEqual((await cancel(unwanted)).json()["succeeded"], [unwanted])
+        self.assertFalse((await result(unwanted)).is_success)
 
     async def test_a_tenant_cannot_approve_the_refund_of_another(self) -> None:
         acme = conversation(self.ingress, "acme", "ada")

@@ -2,13 +2,16 @@ import * as restate from "@restatedev/restate-sdk";
 import { sendMail, ship } from "./providers.ts";
 
 type Decision = "approved" | "rejected" | "expired";
+type Answer = { code: string; approved: boolean };
 
 export const order = restate.workflow({
   name: "Order",
   handlers: {
     run: async (ctx: restate.WorkflowContext, address: string): Promise<Decision> => {
       const id = ctx.rand.uuidv4();
-      await ctx.run("ask for approval", () => sendMail(id, `please approve ${ctx.key}`));
+      const code = ctx.rand.uuidv4();
+      ctx.set("code", code);
+      await ctx.run("ask for approval", () => sendMail(id, `please approve ${ctx.key} with the code ${code}`));
 
       const promise = ctx.promise<Decision>("decision");
       const answer = await restate.RestatePromise.race([promise.get(), ctx.sleep({ days: 3 })]);
@@ -26,10 +29,15 @@ export const order = restate.workflow({
       return decision;
     },
 
-    // A promise is resolved once. A second or late answer fails with status 409.
-    decide: async (ctx: restate.WorkflowSharedContext, approved: boolean): Promise<void> => {
-      if (typeof approved !== "boolean") throw new restate.TerminalError("send true or false", { errorCode: 400 });
-      await ctx.promise<Decision>("decision").resolve(approved ? "approved" : "rejected");
+    decide: async (ctx: restate.WorkflowSharedContext, answer: Answer): Promise<void> => {
+      if (typeof answer?.code !== "string" || typeof answer.approved !== "boolean") {
+        throw new restate.TerminalError("send a code, and true or false", { errorCode: 400 });
+      }
+      if (answer.code !== (await ctx.get<string>("code"))) {
+        throw new restate.TerminalError("no order has asked for this answer", { errorCode: 404 });
+      }
+      // A promise is resolved once. A second answer, or one after the timeout, fails with status 409.
+      await ctx.promise<Decision>("decision").resolve(answer.approved ? "approved" : "rejected");
     },
 
     status: async (ctx: restate.WorkflowSharedContext): Promise<Decision | "undecided"> => {

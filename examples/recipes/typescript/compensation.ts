@@ -1,5 +1,5 @@
 import * as restate from "@restatedev/restate-sdk";
-import { charge, refund, release, reserve, ship } from "./providers.ts";
+import { charge, recall, refund, release, reserve, ship } from "./providers.ts";
 
 type Purchase = { item: string; card: string; address: string };
 
@@ -18,6 +18,7 @@ export const checkout = restate.service({
         undo.push(() => ctx.run("refund", () => refund(id)));
         await ctx.run("charge", () => charge(id, card));
 
+        undo.push(() => ctx.run("recall", () => recall(id)));
         await ctx.run("ship", () => ship(id, address));
         return `${item} is on its way`;
       } catch (error) {

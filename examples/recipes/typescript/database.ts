@@ -30,12 +30,15 @@ async function once<T>(key: string, write: (database: pg.PoolClient) => Promise<
 const CREDIT = `insert into accounts values ($1, $2)
   on conflict (name) do update set balance = accounts.balance + excluded.balance returning balance`;
 
+type Payment = { id: string; account: string; amount: number };
+
 export const ledger = restate.service({
   name: "Ledger",
   handlers: {
-    credit: async (ctx: restate.Context, { account, amount }: { account: string; amount: number }): Promise<number> => {
-      // The key is the same in each attempt.
-      const key = ctx.rand.uuidv4();
+    credit: async (ctx: restate.Context, { id, account, amount }: Payment): Promise<number> => {
+      if (!id) throw new restate.TerminalError("the ID is missing", { errorCode: 400 });
+      // The key is the same in each attempt, and in each request for this payment.
+      const key = `credit ${id}`;
       return ctx.run("credit", () =>
         once(key, async (database) => (await database.query<{ balance: number }>(CREDIT, [account, amount])).rows[0].balance),
       );

@@ -11,4 +11,11 @@ export async function enqueue(name: string, seconds = 0): Promise<string> {
 }
 
 export const result = (id: string): Promise<Response> => fetch(`${url}/restate/attach/${id}`);
-export const cancel = (id: string): Promise<Response> => fetch(`${admin}/invocations/${id}/cancel`, { method: "PATCH" });
+
+// A batch skips a task that is already cancelled, so this request is safe to repeat.
+export const cancel = (id: string): Promise<Response> =>
+  fetch(`${admin}/internal/invocations_batch_operations/cancel`, {
+    method: "POST",
+    headers: { "content-type": "application/json" },
+    body: JSON.stringify({ invocation_ids: [id] }),
+  });

@@ -52,6 +52,10 @@ export function ship(key: string, address: string): void {
   perform("ship", key, address);
 }
 
+export function recall(key: string): void {
+  revert("ship", "recall", key);
+}
+
 // Has no idempotency key, so tests see each execution. A name that starts with "endless" takes an hour.
 export async function render(name: string, signal?: AbortSignal): Promise<string> {
   const key = crypto.randomUUID();

@@ -1,5 +1,6 @@
 // Run with `abide test --repeat-steps --skip-sleeps -- npm test`.
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { before, test } from "node:test";
 import { setTimeout } from "node:timers/promises";
@@ -41,12 +42,17 @@ for (const [approved, decision, shipped] of [
   test(`the first answer decides that an order is ${decision}`, async () => {
     const client = ingress.workflowClient(order, decision);
     assert.equal(await client.status(), "undecided");
-    // The promise keeps an early answer, so the test does not race with the shortened timeout.
-    await client.decide(approved);
-    await assertFails(409, client.decide(!approved));
+    const code = "early";
+    await assertFails(404, client.decide({ code, approved }));
+    // The test stores a code and answers before the run, so that it does not race with the shortened timeout.
+    execFileSync("abide", ["state", "set", "Order", decision, "code", JSON.stringify(code)]);
+    await client.decide({ code, approved });
+    await assertFails(409, client.decide({ code, approved: !approved }));
     await client.workflowSubmit(`${decision}-street`);
     assert.equal(await client.workflowAttach(), decision);
-    assert.deepEqual(await effects(decision), [`mail please approve ${decision}`, ...shipped]);
+    const [mail, ...others] = await effects(decision);
+    assert.ok(mail.startsWith(`mail please approve ${decision}`));
+    assert.deepEqual(others, shipped);
   });
 }
 
@@ -54,9 +60,11 @@ test("an order without an answer expires, and refuses a late one", async () => {
   const client = ingress.workflowClient(order, "late");
   await client.workflowSubmit("late-street");
   assert.equal(await client.workflowAttach(), "expired");
-  await assertFails(409, client.decide(true));
+  const [mail] = await effects("approve late");
+  const code = mail.split(" ").at(-1)!;
+  await assertFails(409, client.decide({ code, approved: true }));
   assert.equal(await client.status(), "expired");
-  assert.deepEqual(await effects("late"), ["mail please approve late"]);
+  assert.deepEqual(await effects("late"), [mail]);
 });
 
 test("a webhook completes a contract", async () => {
@@ -70,20 +78,20 @@ test("a webhook completes a contract", async () => {
 
 test("a purchase undoes what has happened, in reverse order", async () => {
   const { buy } = ingress.serviceClient(checkout);
-  await buy({ item: "tea-a1", card: "visa-a1", address: "home-a1" });
-  assert.deepEqual(await effects("-a1"), ["reserve tea-a1", "charge visa-a1", "ship home-a1"]);
-  await assertFails(422, buy({ item: "tea-a2", card: "visa-a2", address: "nowhere" }));
-  assert.deepEqual(await effects("-a2"), ["reserve tea-a2", "charge visa-a2", "refund visa-a2", "release tea-a2"]);
-  await assertFails(402, buy({ item: "tea-a3", card: "declined-a3", address: "home-a3" }));
-  assert.deepEqual(await effects("-a3"), ["reserve tea-a3", "release tea-a3"]);
+  await buy({ item: "tea_a1", card: "visa_a1", address: "home_a1" });
+  assert.deepEqual(await effects("_a1"), ["reserve tea_a1", "charge visa_a1", "ship home_a1"]);
+  await assertFails(422, buy({ item: "tea_a2", card: "visa_a2", address: "nowhere" }));
+  assert.deepEqual(await effects("_a2"), ["reserve tea_a2", "charge visa_a2", "refund visa_a2", "release tea_a2"]);
+  await assertFails(402, buy({ item: "tea_a3", card: "declined_a3", address: "home_a3" }));
+  assert.deepEqual(await effects("_a3"), ["reserve tea_a3", "release tea_a3"]);
 });
 
 test("a payment is retried, and a lasting failure leads to an invoice", async () => {
   const { collect } = ingress.serviceClient(billing);
-  assert.equal(await collect("flaky-b"), "paid");
-  assert.equal(await collect("offline-b"), "invoiced");
-  assert.equal(await collect("declined-b"), "invoiced");
-  assert.deepEqual(await effects("-b"), ["charge flaky-b", "mail invoice for offline-b", "mail invoice for declined-b"]);
+  assert.equal(await collect("flaky_b"), "paid");
+  assert.equal(await collect("offline_b"), "invoiced");
+  assert.equal(await collect("declined_b"), "invoiced");
+  assert.deepEqual(await effects("_b"), ["charge flaky_b", "mail invoice for offline_b", "mail invoice for declined_b"]);
   await assertFails(400, collect(""));
 });
 
@@ -102,7 +110,8 @@ test("a task is enqueued once, and can be awaited or cancelled", async () => {
   const delayed = await enqueue("costs", 1);
   assert.equal(await (await result(delayed)).json(), "costs.pdf");
   const unwanted = await enqueue("endless", 3600);
-  assert.ok((await cancel(unwanted)).ok);
+  assert.deepEqual((await (await cancel(unwanted)).json()).succeeded, [unwanted]);
+  assert.equal((await result(unwanted)).ok, false);
 });
 
 before(async () => {

@@ -1,5 +1,5 @@
 import * as restate from "@restatedev/restate-sdk";
-import { charge, sendMail } from "./providers.ts";
+import { charge, refund, sendMail } from "./providers.ts";
 
 export const billing = restate.service({
   name: "Billing",
@@ -16,6 +16,8 @@ export const billing = restate.service({
         return "paid";
       } catch (error) {
         if (!(error instanceof restate.TerminalError) || error instanceof restate.CancelledError) throw error;
+        // The bank may have charged the card without answering.
+        await ctx.run("refund", () => refund(id));
         await ctx.run("send an invoice", () => sendMail(id, `invoice for ${card}`));
         return "invoiced";
       }

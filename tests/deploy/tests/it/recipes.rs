@@ -18,7 +18,12 @@ struct Language {
     /// Enters the folder, from the root of the repository.
     enter: &'static str,
     serve: &'static str,
+    /// Serves the recipes with steps that a test can fail.
+    serve_with_faults: &'static str,
     relay: &'static str,
+    erase: &'static str,
+    /// Cancels the task in the variable `id`, as a web route does.
+    cancel: &'static str,
     test: &'static str,
     /// Lines that show that the tests were found.
     passed: &'static str,
@@ -27,7 +32,10 @@ struct Language {
 const TYPESCRIPT: Language = Language {
     enter: "cd examples/recipes/typescript",
     serve: "node --import tsx serve.ts",
+    serve_with_faults: "node --import tsx ../../../tests/deploy/tests/it/recipes/effects/faults.mts",
     relay: "node --import tsx outbox.ts",
+    erase: "npm run erase",
+    cancel: r#"node --import tsx --eval 'import("./enqueue.ts").then(({ cancel }) => cancel(process.env.id))'"#,
     test: "npm test",
     passed: "... pass 20",
 };
@@ -36,7 +44,10 @@ const PYTHON: Language = Language {
     // The path of `examples` is a link to the repository.
     enter: "cd -P examples/recipes/python && PATH=$PWD/../../../tests/conformance/services/python/.venv/bin:$PATH",
     serve: "python serve.py",
+    serve_with_faults: "env PYTHONPATH=. python ../../../tests/deploy/tests/it/recipes/effects/faults.py",
     relay: "python outbox.py",
+    erase: "python erase.py",
+    cancel: r#"python -c 'import asyncio, enqueue, os; asyncio.run(enqueue.cancel(os.environ["id"]))'"#,
     test: "python -m unittest",
     passed: "Ran 11 tests in ...",
 };
@@ -173,7 +184,7 @@ async fn survive_kills(language: &Language) {
     };
     let credit = |amount: u32| {
         format!(
-            r#"insert into outbox (target, input) values ('Ledger/credit', '{{"account": "ada", "amount": {amount}}}')"#
+            r#"insert into outbox (target, input) values ('Ledger/credit', '{{"id": "p{amount}", "account": "ada", "amount": {amount}}}')"#
         )
     };
     let balance = "select balance from accounts";
@@ -201,7 +212,7 @@ async fn survive_kills(language: &Language) {
 
     // Between the write and its record.
     sql("insert into held values ('applied_steps')").await;
-    run(r#"id=$(abide call Ledger/credit '{"account": "ada", "amount": 100}' --send)"#).await;
+    run(r#"id=$(abide call Ledger/credit '{"id": "p100", "account": "ada", "amount": 100}' --send)"#).await;
     until(IS_HELD, "1").await;
     run("./cluster.sh pause 1").await;
     sql("delete from held").await;

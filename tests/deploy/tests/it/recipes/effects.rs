@@ -1,5 +1,11 @@
 //! Counts the effects of the recipes for everyday tasks. Both languages have the same handlers.
 
+mod catalog;
+mod erasure;
+mod incidents;
+mod repeats;
+mod shop;
+
 use std::time::{Duration, Instant};
 
 use abide_test_deploy::Session;
@@ -82,6 +88,7 @@ async fn a_burst_is_debounced(session: &Session) {
         await_count(session, "Preview/burst/refresh", "status <> 'completed'", 0).await;
         assert_effects(session, "burst", &["begin burst", "end burst"].repeat(bursts)).await;
     }
+    assert_alerts(session, "Preview", 0).await;
 }
 
 async fn a_rule_spaces_requests(session: &Session) {
@@ -97,12 +104,13 @@ async fn a_rule_spaces_requests(session: &Session) {
 
 async fn a_failure_is_reported_once(session: &Session) {
     let steps = [
-        (r#"abide call Renewals/renew '"flaky-card"'"#, 0, ""),
-        (r#"abide call Renewals/renew '"offline-card"'"#, 1, ""),
+        (r#"abide call Renewals/renew '{"invoice": "may", "card": "flaky-card"}'"#, 0, ""),
+        (r#"abide call Renewals/renew '{"invoice": "june", "card": "offline-card"}'"#, 1, ""),
     ];
     session.check(&steps).await;
     await_count(session, "Mailer/mail", "invoked_by = 'service' and status = 'completed'", 1).await;
     session.check(&[("grep -c '^mail inv_.* failed: .*the bank does not answer' service.log", 0, "1")]).await;
+    assert_alerts(session, "Renewals", 1).await;
 }
 
 async fn a_step_times_out(session: &Session, name: &str) {
@@ -126,6 +134,12 @@ async fn send_three_together(session: &Session, target: &str) {
         ("abide limits resume service:Preview", 0, ""),
     ];
     session.check(&steps).await;
+}
+
+/// Compares the metric on which `failures.md` alerts.
+async fn assert_alerts(session: &Session, service: &str, count: usize) {
+    let sum = format!(r#"/^abide_handler_failures_total.*"{service}"/ {{ sum += $NF }} END {{ print sum + 0 }}"#);
+    session.check(&[(&format!("curl localhost:9090/metrics | awk '{sum}'"), 0, &count.to_string())]).await;
 }
 
 async fn await_count(session: &Session, target: &str, condition: &str, count: usize) {
