@@ -232,6 +232,7 @@ fn limit_key(headers: &HeaderMap, query: Option<&str>) -> Result<Option<String>,
 
 /// The headers for the handler: the requested path, then the first value of each request header.
 ///
+/// Over HTTP/2, browsers send each cookie in a field of its own, so these are joined (RFC 9113, section 8.2.3).
 /// Handlers trust reserved headers to come from the server, so those of clients are dropped.
 fn handler_headers(parts: &Parts) -> Vec<(String, String)> {
     let mut headers = Vec::with_capacity(parts.headers.keys_len() + 1);
@@ -249,7 +250,10 @@ fn handler_headers(parts: &Parts) -> Vec<(String, String)> {
         {
             continue;
         }
-        if let Some(value) = parts.headers.get(name) {
+        if *name == header::COOKIE {
+            let cookies: Vec<_> = parts.headers.get_all(name).iter().map(text).collect();
+            headers.push((name.as_str().to_owned(), cookies.join("; ")));
+        } else if let Some(value) = parts.headers.get(name) {
             headers.push((name.as_str().to_owned(), text(value).into_owned()));
         }
     }

@@ -355,6 +355,13 @@ fn a_limit_key_requires_a_scope() {
 }
 
 #[test]
+fn handlers_receive_all_cookies_in_one_header() {
+    let fields = [("cookie", "theme=dark"), ("Cookie", "session=s1; lang=de"), ("cookie", "cart=7")];
+    let headers = handler_headers(&parts("POST", "/greeter/greet", &fields));
+    assert_eq!(headers[1..], [("cookie".to_owned(), "theme=dark; session=s1; lang=de; cart=7".to_owned())]);
+}
+
+#[test]
 fn handlers_receive_the_path_and_the_first_value_of_each_header() {
     let parts = parts(
         "POST",
