@@ -55,6 +55,9 @@ pub struct PeriodFigures {
 pub struct Counts {
     pub succeeded: u64,
     pub failed: u64,
+    /// The invocations among `failed` that were cancelled or killed.
+    #[schema(value_type = u64, required = true)]
+    pub cancelled: Option<u64>,
     pub failed_attempts: u64,
     /// Attempts that have reached the service. Each counts when it fails, suspends or completes.
     #[schema(value_type = u64, required = true)]

@@ -39,6 +39,17 @@ pub struct SeriesKey<'a> {
     pub deployment: Option<DeploymentId>,
 }
 
+/// How an invocation has completed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Ending {
+    /// With a value.
+    Succeeded,
+    /// With a failure that belongs to an incident.
+    Failed,
+    /// With the failure that a cancellation or a kill causes.
+    Cancelled,
+}
+
 /// What the attempts of an invocation have sent, and the size of its journal. The leader collects these numbers, and
 /// reports them with the next completion, failure, suspension or pause.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -82,9 +93,10 @@ struct Book {
 
 impl Figures {
     /// Counts an invocation that has completed after `took`.
-    pub fn completed(&self, subject: SeriesKey<'_>, has_failed: bool, took: Duration, usage: Usage, now: Timestamp) {
+    pub fn completed(&self, subject: SeriesKey<'_>, ending: Ending, took: Duration, usage: Usage, now: Timestamp) {
         self.count(subject, now, |period| {
-            period.add_completion(has_failed, millis(took));
+            period.add_completion(ending != Ending::Succeeded, millis(took));
+            period.cancelled += u64::from(ending == Ending::Cancelled);
             usage.add_to(period);
         });
     }
@@ -267,7 +279,7 @@ mod tests {
     fn complete(figures: &Figures, deployment: u128, now: Timestamp) {
         let subject = SeriesKey { service: "S", handler: "h", deployment: Some(DeploymentId(deployment)) };
         let took = Duration::from_millis(3);
-        figures.completed(subject, false, took, Usage::default(), now);
+        figures.completed(subject, Ending::Succeeded, took, Usage::default(), now);
     }
 
     #[test]

@@ -11,6 +11,6 @@ mod recent;
 mod report;
 mod series;
 
-pub use self::book::{Figures, SeriesKey, Usage};
+pub use self::book::{Ending, Figures, SeriesKey, Usage};
 pub use self::ramps::{RampCount, Review};
 pub use self::report::{Collected, Period, Query, Report, Series, collect};

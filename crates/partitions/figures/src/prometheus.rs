@@ -11,7 +11,15 @@ const DURATION: &str = "abide_handler_duration_seconds";
 /// A metric with one value for each series: its name, its help text, and the function that reads the value.
 type Plain = (&'static str, &'static str, fn(&Period) -> u64);
 
-const PLAIN: [Plain; 7] = [
+const PLAIN: [Plain; 9] = [
+    (
+        "abide_handler_failures_total",
+        "Invocations that have failed, without those that were cancelled or killed.",
+        |totals| totals.failed.saturating_sub(totals.cancelled),
+    ),
+    ("abide_handler_cancellations_total", "Invocations that a cancellation or a kill has ended.", |totals| {
+        totals.cancelled
+    }),
     ("abide_handler_failed_attempts_total", "Failed attempts.", |totals| totals.failed_attempts),
     ("abide_handler_attempts_total", "Attempts that have reached their service.", |totals| totals.attempts),
     ("abide_handler_replays_total", "Attempts whose journal had more than the input.", |totals| totals.replays),
@@ -30,7 +38,11 @@ pub(crate) fn write(totals: &[(Names, Period)], of_node: &str) -> String {
         return String::new();
     }
     let head = |name: &str, kind: &str, help: &str| format!("# HELP {name} {help}\n# TYPE {name} {kind}\n");
-    let mut completions = head(COMPLETIONS, "counter", "Completed invocations by outcome: succeeded or failed.");
+    let mut completions = head(
+        COMPLETIONS,
+        "counter",
+        "Completed invocations by outcome: succeeded or failed. Cancelled and killed ones count as failed.",
+    );
     let mut plain =
         PLAIN.map(
             |(name, help, _)| {

@@ -74,7 +74,7 @@ pub struct Period {
     /// Invocations that completed with a value.
     #[prost(uint64, tag = "2")]
     pub succeeded: u64,
-    /// Invocations that completed with a failure.
+    /// Invocations that completed with a failure, including the cancelled ones.
     #[prost(uint64, tag = "3")]
     pub failed: u64,
     /// Attempts that failed.
@@ -107,6 +107,9 @@ pub struct Period {
     /// The longest duration of a completed invocation. 0 in the figures of older nodes.
     #[prost(uint64, tag = "13")]
     pub longest_millis: u64,
+    /// The failed invocations that were cancelled or killed. 0 in the figures of older nodes.
+    #[prost(uint64, tag = "14")]
+    pub cancelled: u64,
 }
 
 /// The figures of a cluster.
@@ -187,6 +190,7 @@ impl Period {
         let sums = [
             &mut self.succeeded,
             &mut self.failed,
+            &mut self.cancelled,
             &mut self.failed_attempts,
             &mut self.millis,
             &mut self.attempts,
@@ -198,6 +202,7 @@ impl Period {
         let terms = [
             &other.succeeded,
             &other.failed,
+            &other.cancelled,
             &other.failed_attempts,
             &other.millis,
             &other.attempts,

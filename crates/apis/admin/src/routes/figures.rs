@@ -121,6 +121,7 @@ fn counts(period: &Period) -> Counts {
     Counts {
         succeeded: period.succeeded,
         failed: period.failed,
+        cancelled: Some(period.cancelled),
         failed_attempts: period.failed_attempts,
         attempts: Some(period.attempts),
         replays: Some(period.replays),

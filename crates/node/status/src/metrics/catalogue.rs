@@ -115,7 +115,9 @@ pub const FAMILIES: &[Family] = &[
     counter("restate_invocation_client_requests_total", &["partition_id", "status"], "Requests from this node to partition leaders by result: success, not-leader, no-leader, overloaded, stopped. All except success are retried."),
     counter("abide_invocations_routed_total", &["leader"], "Calls and sends that this node has passed to a leader: local, or remote if it forwarded them. Retries count again."),
     // Invoker.
-    counter("abide_handler_completions_total", &["service", "handler", "deployment", "outcome"], "Completed invocations by outcome: succeeded or failed.").when(INVOKED),
+    counter("abide_handler_completions_total", &["service", "handler", "deployment", "outcome"], "Completed invocations by outcome: succeeded or failed. Cancelled and killed ones count as failed.").when(INVOKED),
+    counter("abide_handler_failures_total", &["service", "handler", "deployment"], "Invocations that have failed, without those that were cancelled or killed.").when(INVOKED),
+    counter("abide_handler_cancellations_total", &["service", "handler", "deployment"], "Invocations that a cancellation or a kill has ended.").when(INVOKED),
     counter("abide_handler_failed_attempts_total", &["service", "handler", "deployment"], "Failed attempts.").when(INVOKED),
     counter("abide_handler_attempts_total", &["service", "handler", "deployment"], "Attempts that have reached their service.").when(INVOKED),
     counter("abide_handler_replays_total", &["service", "handler", "deployment"], "Attempts whose journal had more than the input.").when(INVOKED),

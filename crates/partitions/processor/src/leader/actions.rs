@@ -60,11 +60,12 @@ pub(crate) fn act(partition: &mut Partition<'_>, parts: &mut Parts<'_>, action: 
         Action::Created { id, target, at, trace } => {
             spans::started(&partition.context.options.tracer, &id, &target, at, &trace)
         }
-        Action::Completed { id, target, outcome, trace, deployment, took } => {
+        Action::Completed { id, target, outcome, is_interruption, trace, deployment, took } => {
             let completion = Completion {
                 target: &target,
                 pinned: deployment.and_then(|id| DeploymentId::from_bytes(&id)),
                 outcome: &outcome.inline,
+                is_interruption,
                 took,
             };
             counts::completed(partition.context, parts.attempts.get(&id), &completion);

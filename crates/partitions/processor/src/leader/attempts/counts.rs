@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use abide_figures::SeriesKey;
+use abide_figures::{Ending, SeriesKey};
 use abide_partition_client::millis;
 use abide_schema::RampCounts;
 use abide_state_machine::proto::{self as state, outcome::Outcome};
@@ -54,6 +54,8 @@ pub(crate) struct Completion<'a> {
     pub(crate) target: &'a InvocationTarget,
     pub(crate) pinned: Option<DeploymentId>,
     pub(crate) outcome: &'a state::Outcome,
+    /// Whether the outcome is the failure that a cancellation or a kill causes.
+    pub(crate) is_interruption: bool,
     pub(crate) took: Duration,
 }
 
@@ -63,7 +65,14 @@ pub(crate) fn completed(context: &Context, active: Option<&ActiveInvocation>, co
     let has_failed = matches!(completion.outcome.outcome, Some(Outcome::Failure(_)));
     let now = context.now();
     let usage = active.map(|active| active.usage).unwrap_or_default();
-    context.figures.completed(subject, has_failed, completion.took, usage, now);
+    let ending = if completion.is_interruption {
+        Ending::Cancelled
+    } else if has_failed {
+        Ending::Failed
+    } else {
+        Ending::Succeeded
+    };
+    context.figures.completed(subject, ending, completion.took, usage, now);
     let attempted = active.filter(|active| active.started > 0);
     if attempted.is_some_and(|active| !active.is_in_ramp) {
         return;
