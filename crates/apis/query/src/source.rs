@@ -55,6 +55,8 @@ pub struct Rule {
     pub paused: bool,
     /// Nothing starts before this time.
     pub closed_until: Option<Timestamp>,
+    /// Whether a pause has created the rule, so that the limits of a wider rule still apply.
+    pub inherits: bool,
     /// What it limits at the moment.
     pub usage: RuleUse,
 }

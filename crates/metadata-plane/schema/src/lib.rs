@@ -44,8 +44,8 @@ pub use json_schema::JsonSchema;
 pub use judgement::Judgement;
 pub use kafka::{KafkaCluster, KafkaProperties, Subscription, is_secret_property};
 pub use limits::{
-    Limits, Pattern, PatternError, Precondition, PreconditionFailed, Rule, RuleBook, RuleBookError, RuleChange,
-    SubjectKind,
+    Limits, Pattern, PatternError, PauseMark, Precondition, PreconditionFailed, Rule, RuleBook, RuleBookError,
+    RuleChange, RuleIntent, SubjectKind,
 };
 pub use losses::{Loss, losses};
 pub use notes::Note;

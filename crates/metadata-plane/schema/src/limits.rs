@@ -5,6 +5,7 @@
 //! and its deployment. It counts for all of them, and for each subject the most specific rule applies. Start at
 //! [`RuleBook::rule`].
 
+mod inheritance;
 mod pattern;
 mod settings;
 
@@ -14,8 +15,9 @@ use std::fmt;
 use abide_types::{Feature, Timestamp};
 use serde::{Deserialize, Serialize};
 
+pub use self::inheritance::RuleIntent;
 pub use self::pattern::{Pattern, PatternError, SubjectKind};
-pub use self::settings::Limits;
+pub use self::settings::{Limits, PauseMark};
 
 /// One rule.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -172,10 +174,10 @@ impl RuleBook {
 
     /// The most specific enabled rule that matches a subject; see [`Pattern`]. A name in an earlier part of a pattern
     /// is more specific than one in a later part. For the subject `a/b`, the order is `a/b`, `a/*`, `*/b`, `*/*`.
+    ///
+    /// That rule can inherit its limits; see [`Self::limiting_rule`] and [`Self::pausing_rule`].
     pub fn rule(&self, subject: &str) -> Option<(&Pattern, &Rule)> {
-        Pattern::matching(subject)
-            .into_iter()
-            .find_map(|pattern| self.rules.get_key_value(&pattern).filter(|(_, rule)| !rule.disabled))
+        self.matching(subject).next()
     }
 
     /// Whether any enabled rule applies to a key, service, handler, deployment or client, instead of a scope.
@@ -204,7 +206,8 @@ impl RuleBook {
             let periods = has_period.then_some(Feature::RatePeriods);
             let is_scoped_key = pattern.kind() == SubjectKind::Key && pattern.scope().is_some();
             let scoped_keys = is_scoped_key.then_some(Feature::ScopedKeyRules);
-            [extended, periods, callbacks, scoped_keys].into_iter().flatten()
+            let marks = rule.limits.pause_mark.map(|_| Feature::InheritingPauses);
+            [extended, periods, callbacks, scoped_keys, marks].into_iter().flatten()
         })
     }
 
@@ -253,6 +256,8 @@ impl RuleBook {
 
     /// Removes the rule of a resumed subject if it has no limits. It would exempt the subject from less specific rules,
     /// so a tenant that was paused once would escape the limit for `*`. Under a pause of `*`, that exemption is wanted.
+    ///
+    /// This also removes an exemption that an operator has set, so it is used only while rules cannot be marked.
     pub fn remove_resumed(&mut self, change: &RuleChange, now: Timestamp) {
         if change.limits != Limits::default() {
             return;
@@ -268,6 +273,12 @@ impl RuleBook {
         } else {
             self.version += 1;
         }
+    }
+
+    /// The enabled rules that match a subject, the most specific one first.
+    fn matching<'a>(&'a self, subject: &str) -> impl Iterator<Item = (&'a Pattern, &'a Rule)> + use<'a> {
+        let rules = Pattern::matching(subject).into_iter().filter_map(|pattern| self.rules.get_key_value(&pattern));
+        rules.filter(|(_, rule)| !rule.disabled)
     }
 
     fn check(&self, pattern: &Pattern, precondition: Precondition) -> Result<(), PreconditionFailed> {

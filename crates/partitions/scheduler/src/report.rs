@@ -29,7 +29,7 @@ impl Scheduler {
                 name: name.clone(),
                 running: level.running,
                 limit: level.concurrency(),
-                rule: level.pattern().map(Pattern::to_string),
+                rule: level.pattern(now).map(Pattern::to_string),
                 blocked: u32::try_from(lanes.clone().count()).unwrap_or(u32::MAX),
                 waiting: lanes.map(Lane::waiting).sum(),
                 since: full.map(|full| full.since).max(),
@@ -75,7 +75,7 @@ impl Scheduler {
         };
         Some(FullLevel {
             level: level.clone(),
-            rule: self.rules.pattern(level),
+            rule: self.rules.pattern(level, now),
             since: now.saturating_duration_since(*since),
         })
     }

@@ -144,13 +144,13 @@ impl Rules {
     /// The head start of a lane with these levels: their highest priority, in seconds.
     pub(crate) fn head_start(&self, levels: &[String]) -> Duration {
         let levels = levels.iter().filter(|_| self.has_priorities);
-        let priorities = levels.filter_map(|level| Some(self.book().rule(level)?.1.limits.priority));
+        let priorities = levels.filter_map(|level| Some(self.book().limiting_rule(level)?.1.limits.priority));
         Duration::from_secs(priorities.max().unwrap_or(0).into())
     }
 
     /// The pattern of the rule that applies to a level.
-    pub(crate) fn pattern(&self, level: &str) -> Option<String> {
-        Some(self.levels.get(level)?.pattern()?.to_string())
+    pub(crate) fn pattern(&self, level: &str, now: Instant) -> Option<String> {
+        Some(self.levels.get(level)?.pattern(now)?.to_string())
     }
 
     /// Whether the first lane that waits at a level could pass it, although no alarm is due that would release it. Only

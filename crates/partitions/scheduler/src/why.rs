@@ -56,7 +56,7 @@ impl Scheduler {
         let retries = lane.description.retries;
         let blocked = if retries && !is_due { Blocked::BackOff } else { self.blocked(lane) };
         let rule = match &lane.lane_state {
-            LaneState::AtLevel(_, level, _) => self.rules.pattern(level),
+            LaneState::AtLevel(_, level, _) => self.rules.pattern(level, self.ranks.now),
             _ => None,
         };
         let parked = &self.handlers[lane.handler].parked[Gate::Retries as usize];

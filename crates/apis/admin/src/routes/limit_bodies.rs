@@ -6,7 +6,7 @@ use std::str::FromStr;
 use abide_input::names::closest;
 use abide_input::number::has_point_of_thousands;
 use abide_input::time::Direction;
-use abide_schema::{Limits, Pattern, Precondition, Rate, Rule, RuleBook, RuleChange, Schema};
+use abide_schema::{Limits, Pattern, Precondition, Rate, Rule, RuleBook, RuleChange, RuleIntent, Schema};
 use abide_types::Timestamp;
 use jiff::tz::TimeZone;
 use serde::{Deserialize, Deserializer, Serialize, de};
@@ -144,6 +144,38 @@ impl RuleRequest {
         self.paused == Some(false)
     }
 
+    /// What the sender wants to achieve. A limit that is `null` counts as set, because that is how to exempt a subject.
+    pub(super) fn intent(&self, missing: Missing) -> RuleIntent {
+        let names_limit = self.limits.concurrency.or(self.concurrency).is_some()
+            || self.rate().is_some()
+            || self.limits.burst.or(self.burst).is_some()
+            || self.priority.is_some()
+            || self.count_callbacks.is_some();
+        if names_limit {
+            return RuleIntent::SetLimits;
+        }
+        if self.paused == Some(true) || self.closed_until().flatten().is_some() {
+            return RuleIntent::Pause;
+        }
+        let ends_pause = self.resumes() || self.closed_until.is_some();
+        match missing {
+            Missing::Keep if ends_pause => RuleIntent::Resume,
+            Missing::Reset if !ends_pause => RuleIntent::SetLimits,
+            Missing::Keep | Missing::Reset => RuleIntent::Other,
+        }
+    }
+
+    /// Warns if the request has left a pause in `book` that has no mark, and therefore changes a limit.
+    pub(super) fn unmarked_pause_warning(&self, book: &RuleBook) -> Option<String> {
+        let pattern = &self.pattern;
+        book.get(pattern).filter(|rule| rule.limits.is_unmarked_pause())?;
+        let (wider, _) = book.wider_rules(pattern).next()?;
+        Some(format!(
+            "`{pattern}` was paused before the upgrade was finalized, so `{wider}` does not apply to it until you resume \
+             it, even after a timed pause; resuming also deletes an exemption, so set that again"
+        ))
+    }
+
     fn rate(&self) -> Option<Option<WrittenRate>> {
         self.limits.rate.or(self.rate)
     }
@@ -201,6 +233,7 @@ impl RuleRequest {
             count_callbacks: self.count_callbacks.unwrap_or(limits.count_callbacks),
             paused: self.paused.unwrap_or(limits.paused),
             closed_until,
+            pause_mark: limits.pause_mark,
         };
         if limits.burst.is_some() && limits.rate.is_none() {
             // It would have no effect.
@@ -244,6 +277,10 @@ pub(super) struct RuleBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(format = DateTime)]
     closed_until: Option<String>,
+    /// Whether a pause has created the rule, so that the limits of a wider rule still apply.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    inherits: Option<bool>,
     #[serde(skip_serializing_if = "Option::is_none")]
     description: Option<String>,
     disabled: bool,
@@ -271,6 +308,7 @@ impl RuleBody {
             count_callbacks: limits.count_callbacks.then_some(true),
             paused: limits.paused.then_some(true),
             closed_until: limits.closed_until.map(|until| time(Timestamp(until))),
+            inherits: limits.inherits().then_some(true),
             description: rule.description.clone(),
             disabled: rule.disabled,
             version: rule.version,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use abide_metadata::keys;
 use abide_schema::{Limits, Pattern, RuleBook, RuleChange};
-use abide_types::{QueueId, Timestamp};
+use abide_types::{Feature, QueueId, Timestamp};
 use axum::Extension;
 use axum::extract::{Path, State};
 use axum::routing::{post, put};
@@ -86,10 +86,17 @@ async fn change(
     missing: Missing,
 ) -> Result<Json<Vec<RuleBody>>, AdminError> {
     let now = Timestamp::from_system(abide_clock::time_of_day());
-    let (_, written) = context
+    let can_mark = context.engine.has(Feature::InheritingPauses);
+    let (book, written) = context
         .change_rules(|book| {
-            let changes = rules.iter().map(|rule| rule.change(book, missing));
-            let changes = changes.collect::<Result<Vec<RuleChange>, _>>()?;
+            let mut changes = Vec::new();
+            for rule in rules {
+                let mut change = rule.change(book, missing)?;
+                if can_mark {
+                    change.limits.pause_mark = book.pause_mark(&change.pattern, &change.limits, rule.intent(missing));
+                }
+                changes.push(change);
+            }
             let mut next = book.with(&changes, now)?;
             if !next.features().all(|feature| context.engine.has(feature)) {
                 return Err(AdminError::RulesUnsupported);
@@ -99,7 +106,7 @@ async fn change(
             for (rule, change) in rules.iter().zip(&changes) {
                 // An empty rule that an operator has set stays.
                 let is_exemption = book.get(&change.pattern).is_some_and(|old| old.limits == Limits::default());
-                if matches!(missing, Missing::Keep) && rule.resumes() && !is_exemption {
+                if !can_mark && matches!(missing, Missing::Keep) && rule.resumes() && !is_exemption {
                     next.remove_resumed(change, now);
                 }
             }
@@ -108,6 +115,9 @@ async fn change(
         .await?;
     let schema = context.schema();
     for warning in rules.iter().flat_map(|rule| rule.warnings(&schema, now)) {
+        warnings.add(&warning);
+    }
+    for warning in rules.iter().filter_map(|rule| rule.unmarked_pause_warning(&book)) {
         warnings.add(&warning);
     }
     Ok(Json(written))
@@ -165,6 +175,8 @@ async fn set_paused(context: &Context, id: &str, paused: bool) -> Result<StatusC
 
 impl Context {
     /// Applies `change` to the stored rules. `change` may run several times, each time with newer rules.
+    ///
+    /// The rules of ended pauses are removed before the change, which must not revive them, and again after it.
     async fn change_rules<T>(
         &self,
         change: impl Fn(&RuleBook) -> Result<(RuleBook, T), AdminError> + Send,
@@ -175,7 +187,11 @@ impl Context {
                 [] => RuleBook::default(),
                 stored => RuleBook::from_json(stored).map_err(|error| StoreError::Broken(error.to_string()))?,
             };
-            let (next, answer) = change(&current)?;
+            let now = Timestamp::from_system(abide_clock::time_of_day());
+            let mut in_force = current.clone();
+            in_force.remove_ended_pauses(now);
+            let (mut next, answer) = change(&in_force)?;
+            next.remove_ended_pauses(now);
             let changed = (next != current).then(|| next.to_json());
             if changed.as_ref().is_some_and(|document| outgrows_limit(stored, document)) {
                 return Err(AdminError::LimitReached {

@@ -122,5 +122,6 @@ fn rule_columns() -> Vec<Column<Rule>> {
         Column::new("num_waiting", Ty::U64, |row| row.usage.waiting.into()),
         Column::new("waiting_since", Ty::Time, |row| row.usage.waiting_since.into()),
         Column::new("count_callbacks", Ty::Bool, |row| row.count_callbacks.into()),
+        Column::new("inherits", Ty::Bool, |row| row.inherits.into()),
     ]
 }

@@ -31,9 +31,43 @@ pub struct Limits {
     /// No attempt starts before this time, in milliseconds since the epoch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub closed_until: Option<u64>,
+    /// Why a rule has a pause but no limits. Needs `Feature::InheritingPauses`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pause_mark: Option<PauseMark>,
+}
+
+/// Tells a rule that a pause has created from a paused exemption. Neither has limits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum PauseMark {
+    /// The rule exists only to pause its subject, or to resume it during a wider pause. The wider limits still apply.
+    Inherits,
+    /// An operator has exempted the subject from wider rules, and the exemption outlasts the pause.
+    Exempt,
 }
 
 impl Limits {
+    /// Whether the limits of a wider rule apply in place of these.
+    pub fn inherits(&self) -> bool {
+        self.pause_mark == Some(PauseMark::Inherits)
+    }
+
+    /// Whether the rule has nothing but a pause, and it is unknown whether that pause has created it.
+    pub fn is_unmarked_pause(&self) -> bool {
+        self.has_pause() && !self.has_limits() && self.pause_mark.is_none()
+    }
+
+    /// Whether the rule has a pause, which can have ended.
+    pub(super) fn has_pause(&self) -> bool {
+        self.paused || self.closed_until.is_some()
+    }
+
+    /// Whether the rule has a setting other than a pause.
+    pub(super) fn has_limits(&self) -> bool {
+        let without_pause = Self { paused: false, closed_until: None, pause_mark: None, ..self.clone() };
+        without_pause != Self::default()
+    }
+
     /// Whether no attempt at all starts at `now`.
     pub fn is_closed(&self, now: Timestamp) -> bool {
         self.paused || self.closed_until.is_some_and(|until| now.0 < until)

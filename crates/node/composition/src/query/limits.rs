@@ -28,10 +28,12 @@ impl ConcurrencyLimits for ClusterLimits {
         let Some(stored) = view.raw(keys::LIMITS) else {
             return Ok(Vec::new());
         };
-        let book = RuleBook::from_json(&stored.value).map_err(|error| error.to_string())?;
+        let mut book = RuleBook::from_json(&stored.value).map_err(|error| error.to_string())?;
+        let now = Timestamp::from_system(abide_clock::time_of_day());
+        // They are stored until the next change of a rule.
+        book.remove_ended_pauses(now);
         let mut uses = BTreeMap::<String, RuleUse>::new();
         if book.rules().next().is_some() {
-            let now = Timestamp::from_system(abide_clock::time_of_day());
             // The rules are known even if a partition does not answer.
             let states = timeout(USE_TIMEOUT, self.queues()).await;
             let states = states.map_or_else(|_| Vec::new(), Result::unwrap_or_default);
@@ -56,6 +58,7 @@ impl ConcurrencyLimits for ClusterLimits {
                 count_callbacks: limits.count_callbacks,
                 paused: limits.paused,
                 closed_until: limits.closed_until.map(Timestamp),
+                inherits: limits.inherits(),
                 usage: uses.remove(pattern.as_str()).unwrap_or_default(),
             }
         });

@@ -57,7 +57,10 @@ struct Granted {
 /// What a rule allows at the moment.
 #[derive(Debug)]
 struct Allowed {
+    /// The pattern of the rule that has the limits.
     pattern: Pattern,
+    /// The pattern of the rule that has the pause.
+    pause_pattern: Option<Pattern>,
     concurrency: Option<u32>,
     counts_callbacks: bool,
     starts: Starts,
@@ -96,7 +99,8 @@ pub(super) struct Context {
 impl Context {
     /// What the rule for a subject allows; `None` without a rule. The remaining starts of the `former` rule carry over.
     fn allowed(&self, subject: &str, former: Option<&Allowed>) -> Option<Allowed> {
-        let (pattern, rule) = self.book.rule(subject)?;
+        let (pattern, rule) = self.book.limiting_rule(subject).or_else(|| self.book.rule(subject))?;
+        let pause = self.book.pausing_rule(subject);
         let limits = &rule.limits;
         let (now, _) = self.clock;
         let is_shared = pattern.kind().spans_partitions() && (limits.rate.is_some() || limits.concurrency.is_some());
@@ -128,8 +132,9 @@ impl Context {
             concurrency: limits.concurrency.map(Into::into),
             counts_callbacks: limits.count_callbacks,
             starts,
-            paused: limits.paused,
-            closed_until: self.end_of_pause(limits),
+            pause_pattern: pause.map(|(pattern, _)| pattern.clone()),
+            paused: pause.is_some_and(|(_, rule)| rule.limits.paused),
+            closed_until: pause.and_then(|(_, rule)| self.end_of_pause(&rule.limits)),
         })
     }
 
@@ -169,7 +174,7 @@ impl Level {
 
     /// Computes the end of a pause again. Returns whether it has moved.
     pub(super) fn set_time(&mut self, name: &str, context: &Context) -> bool {
-        let until = context.book.rule(name).and_then(|(_, rule)| context.end_of_pause(&rule.limits));
+        let until = context.book.pausing_rule(name).and_then(|(_, rule)| context.end_of_pause(&rule.limits));
         self.allowed.as_mut().is_some_and(|allowed| std::mem::replace(&mut allowed.closed_until, until) != until)
     }
 
@@ -344,8 +349,10 @@ impl Level {
         self.allowed.as_ref()?.concurrency
     }
 
-    /// The pattern of the rule that applies.
-    pub(crate) fn pattern(&self) -> Option<&Pattern> {
-        self.allowed.as_ref().map(|allowed| &allowed.pattern)
+    /// The pattern of the rule that pauses the subject at `now`, or else of the rule that limits it.
+    pub(crate) fn pattern(&self, now: Instant) -> Option<&Pattern> {
+        let allowed = self.allowed.as_ref()?;
+        let is_paused = allowed.paused || allowed.closed_until.is_some_and(|until| now < until);
+        if is_paused { allowed.pause_pattern.as_ref() } else { Some(&allowed.pattern) }
     }
 }

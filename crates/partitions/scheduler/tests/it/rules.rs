@@ -3,7 +3,7 @@
 use std::num::NonZeroU32;
 
 use abide_scheduler::Blocked;
-use abide_schema::Limits;
+use abide_schema::{Limits, PauseMark};
 use abide_types::{PartitionId, Timestamp};
 
 use crate::leader::{Leader, at_most, concurrency_scope, id, limits, ms};
@@ -205,6 +205,60 @@ fn a_named_subject_waits_one_interval_after_a_takeover_however_often_other_rules
         leader.set_rules(&[rule.clone(), ("other", at_most(hour))]);
     }
     assert_eq!(leader.after(ms(HOUR_MS)), [0]);
+}
+
+fn inheriting(pause: Limits) -> Limits {
+    Limits { pause_mark: Some(PauseMark::Inherits), ..pause }
+}
+
+/// A wider pattern, a narrower one, and an invocation that both match.
+const NESTED_PATTERNS: [(&str, &str, &str); 6] = [
+    ("*", "s", "S/h in s"),
+    ("s/*", "s/a", "S/h in s/a"),
+    ("*/a", "s/*", "S/h in s/a"),
+    ("*/*/*", "*/a/x", "S/h in s/a/x"),
+    ("key:S/*", "key:S/k", "S/h for key:S/k"),
+    ("key:S@s/*", "key:S@s/k", "S/h for key:S@s/k"),
+];
+
+#[test]
+fn the_wider_limit_applies_after_a_timed_pause_and_can_still_change() {
+    for (wider, narrower, target) in NESTED_PATTERNS {
+        let pause = (narrower, inheriting(closed_until(3000)));
+        let mut leader = leader(&[(wider, at_most(1)), pause.clone()]);
+        let rule_of_last = |leader: &Leader| leader.scheduler.why(&id(3)).unwrap().rule.unwrap();
+        (0..4).for_each(|_| _ = leader.send(target));
+        assert_eq!(leader.start(), NONE, "{narrower}");
+        assert_eq!(rule_of_last(&leader), narrower);
+
+        leader.set_rules(&[(wider, at_most(2)), pause.clone()]);
+        assert_eq!(leader.after(ms(2999)), NONE, "{narrower}");
+        assert_eq!(leader.after(ms(1)), [0, 1], "{narrower}");
+        assert_eq!(rule_of_last(&leader), wider);
+
+        leader.set_rules(&[(wider, paused()), pause.clone()]);
+        assert_eq!(leader.start(), NONE, "{narrower}");
+        leader.set_rules(&[(wider, at_most(3)), pause]);
+        assert_eq!(leader.start(), [2], "{narrower}");
+    }
+}
+
+#[test]
+fn a_pause_neither_refills_nor_empties_a_quota() {
+    for (wider, narrower, target) in NESTED_PATTERNS {
+        for used in 0..=3 {
+            let mut leader = leader(&[(wider, three_a_day())]);
+            leader.after(ms(1000));
+            (0..used).for_each(|_| _ = leader.send(target));
+            assert_eq!(leader.drain().len(), used);
+
+            leader.set_rules(&[(wider, three_a_day()), (narrower, inheriting(paused()))]);
+            (0..4).for_each(|_| _ = leader.send(target));
+            assert_eq!(leader.after(ms(5000)), NONE, "{narrower}");
+            leader.set_rules(&[(wider, three_a_day())]);
+            assert_eq!(leader.start().len(), 3 - used, "{narrower}");
+        }
+    }
 }
 
 #[test]

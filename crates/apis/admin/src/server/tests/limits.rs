@@ -1,5 +1,7 @@
 //! Limit rules and queues. The expected texts are those that clients know.
 
+mod pauses;
+
 use super::*;
 
 #[tokio::test]

@@ -187,7 +187,7 @@ impl Grants {
         let reported = self.reported.get(keeper, &context.views.borrow());
         let mut subjects = Vec::with_capacity(ask.subjects.len());
         for asked in ask.subjects {
-            let Some((pattern, rule)) = book.rule(&asked.subject) else {
+            let Some((pattern, rule)) = book.limiting_rule(&asked.subject) else {
                 continue;
             };
             // Give no standing grant if the two sides have different rules. The asking leader would use it under limits
