@@ -1,6 +1,7 @@
 //! `abide limits`: shows and changes the rules that limit when attempts start. Start at [`run`].
 
 use abide_input::number;
+use abide_input::text::shell_word;
 use abide_terminal::{duration, inline, json_lines, note, or_dash, table};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
@@ -38,8 +39,15 @@ pub(crate) async fn run(server: &Server, options: &Limits, cli: &Cli) -> Result<
                 rule["description"] = note.clone().into();
             }
             let paused = change(server, &rule).await?;
-            let text = match until {
-                Some(until) => format!("{} paused until {}", named(subject), moment(*until)),
+            let stored = Rule::of(&paused);
+            if stored.disabled {
+                note!("warning: the pause has no effect while the rule for {} is disabled", named(subject));
+            }
+            if stored.paused && until.is_some() {
+                note!("warning: an earlier pause has no end, and lasts until you run `{}`", resume_command(subject));
+            }
+            let text = match until.filter(|_| !stored.paused) {
+                Some(until) => format!("{} paused until {}", named(subject), moment(until)),
                 None => format!("{} paused", named(subject)),
             };
             Ok(done(paused, text, cli))
@@ -53,6 +61,19 @@ pub(crate) async fn run(server: &Server, options: &Limits, cli: &Cli) -> Result<
         }
         Command::Delete { subject } => delete(server, &pattern(subject)?, cli).await,
     }
+}
+
+/// The rules that pause their subjects now. They only add to other output, so a failed query returns none.
+pub(crate) async fn pauses(server: &Server) -> Vec<Rule> {
+    let mut rules: Vec<Rule> = server.rows(QUERY).await.unwrap_or_default();
+    rules.retain(|rule| !rule.disabled && (rule.paused || rule.closed_until > Some(Timestamp::now())));
+    rules
+}
+
+/// The command that ends the pause of a subject.
+pub(crate) fn resume_command(subject: &str) -> String {
+    let separator = if subject.starts_with('-') { "-- " } else { "" };
+    format!("abide limits resume {separator}{}", inline(&shell_word(subject)))
 }
 
 /// The subject as the server names it: `key:Cart/1` in the scope `acme` is `key:Cart@acme/1`.
@@ -96,17 +117,15 @@ async fn warn_of_other_pauses(server: &Server, subject: &str) {
             && other.scope.is_some() != resumed.scope.is_some()
             && (other.key == resumed.key || [other.key, resumed.key].contains(&"*"))
     };
-    // The change has succeeded, so a failed query must not fail the command.
-    for rule in server.rows::<Rule>(QUERY).await.unwrap_or_default() {
-        let is_paused = !rule.disabled && (rule.paused || rule.closed_until > Some(Timestamp::now()));
-        if is_paused && KeyPattern::parse(&rule.pattern).is_some_and(overlaps) {
+    for rule in pauses(server).await {
+        if KeyPattern::parse(&rule.pattern).is_some_and(overlaps) {
             note!("warning: {} is still paused; resume that subject too", inline(&rule.pattern));
         }
     }
 }
 
 /// The subject with its kind, which a scope does not show.
-fn named(subject: &str) -> String {
+pub(crate) fn named(subject: &str) -> String {
     if subject.contains(':') { inline(subject) } else { format!("scope {}", inline(subject)) }
 }
 
@@ -204,10 +223,11 @@ fn count_of(name: &str, text: &str) -> Result<u32, Failure> {
     })
 }
 
+/// A row of `sys_rules`.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Rule {
-    pattern: String,
+pub(crate) struct Rule {
+    pub(crate) pattern: String,
     concurrency: Option<u32>,
     rate: Option<String>,
     burst: Option<u32>,
@@ -215,6 +235,7 @@ struct Rule {
     count_callbacks: bool,
     paused: bool,
     closed_until: Option<Timestamp>,
+    inherits: bool,
     disabled: bool,
     num_running: u64,
     num_waiting: u64,
@@ -223,6 +244,18 @@ struct Rule {
 }
 
 impl Rule {
+    /// Such as `the pause of service:Shop until 2027-01-31T09:00:00Z (the database is down)`.
+    pub(crate) fn describe_pause(&self) -> String {
+        let mut text = format!("the pause of {}", named(&self.pattern));
+        if let Some(until) = self.closed_until.filter(|_| !self.paused) {
+            text += &format!(" until {until:.0}");
+        }
+        if let Some(description) = &self.description {
+            text += &format!(" ({})", inline(description));
+        }
+        text
+    }
+
     /// The rule in a response, which has its limits in an object.
     fn of(response: &Value) -> Self {
         let mut fields = response.clone();
@@ -260,6 +293,7 @@ fn limits(rule: &Rule, now: Timestamp) -> String {
         rule.disabled.then(|| "disabled".to_owned()),
         rule.paused.then(|| "paused".to_owned()),
         closed.map(|until| format!("paused until {until:.0}")),
+        rule.inherits.then(|| "inherits its limits".to_owned()),
         rule.concurrency.map(|count| format!("{count} at once")),
         rule.count_callbacks.then(|| "counts callbacks".to_owned()),
         rule.rate.clone(),

@@ -19,7 +19,7 @@ pub(crate) enum LimitsCommand {
     List,
     /// Create or change a rule; options that are not given keep their values
     Set(SetLimit),
-    /// Start no more attempts of a service, handler, key, deployment, client or scope
+    /// Start no more attempts of a service, handler, key, deployment, client or scope; its limits stay
     Pause {
         #[command(flatten)]
         subject: Subject,

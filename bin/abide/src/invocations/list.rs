@@ -1,13 +1,16 @@
 //! `abide invocations list`.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use abide_admin_types::invocations::SummarizedInvocation;
-use abide_terminal::{json_lines, note, table};
+use abide_terminal::{json_lines, note, or_dash, table};
 use serde_json::json;
 
 use super::conditions::{check_spelling, with_ids};
 use super::details::first_line;
 use super::latest::{Filter, latest, shown_status};
 use super::search;
+use super::waiting::Hold;
 use crate::cli::{self, List};
 use crate::failure::Failure;
 use crate::format::ago;
@@ -18,6 +21,10 @@ use crate::server::Server;
 const LIMIT: usize = 50;
 /// The statuses for which the leaders remember the latest invocations. Others need a search.
 const COUNTED: [&str; 6] = ["scheduled", "running", "backing-off", "suspended", "paused", "completed"];
+/// The statuses in which a pause or a rule can hold an invocation.
+const WAITING: [&str; 3] = ["pending", "ready", "backing-off"];
+/// The most pauses for which a list prints advice.
+const HINTS_MAX: usize = 3;
 
 /// The latest invocations as a table or as JSON lines.
 pub(super) async fn list(server: &Server, options: &List, json: bool) -> Result<String, Failure> {
@@ -33,9 +40,17 @@ pub(super) async fn list(server: &Server, options: &List, json: bool) -> Result<
     if found.is_empty() {
         check_spelling(server, &filter).await?;
     }
+    let holds = holds(server, &found).await;
+    let held_by = |row: &SummarizedInvocation| holds.get(&row.id).map(|hold| hold.cause.clone());
     if json {
         let times = ["/created_at", "/modified_at", "/next_retry_at"];
-        let rows = found.iter().map(|row| with_short_times(json!(row), &times));
+        let rows = found.iter().map(|row| {
+            let mut line = json!(row);
+            if let Some(cause) = held_by(row) {
+                line["held_by"] = cause.into();
+            }
+            with_short_times(line, &times)
+        });
         return Ok(json_lines(rows));
     }
     if found.is_empty() {
@@ -48,9 +63,29 @@ pub(super) async fn list(server: &Server, options: &List, json: bool) -> Result<
     }
     let rows = found.iter().map(|row| {
         let target = qualified(&row.target, row.scope.as_deref());
-        vec![row.id.clone(), target, status(row).to_owned(), ago(row.created_at.0), details(row)]
+        let mut cells = vec![row.id.clone(), target, status(row).to_owned(), ago(row.created_at.0), details(row)];
+        if !holds.is_empty() {
+            cells.push(or_dash(held_by(row)));
+        }
+        cells
     });
-    Ok(table(&["ID", "TARGET", "STATUS", "AGE", "FAILURE"], rows))
+    let mut header = vec!["ID", "TARGET", "STATUS", "AGE", "FAILURE"];
+    if !holds.is_empty() {
+        header.push("HELD BY");
+    }
+    Ok(table(&header, rows))
+}
+
+/// Finds what holds the listed invocations, and notes how to end their pauses.
+async fn holds(server: &Server, found: &[SummarizedInvocation]) -> BTreeMap<String, Hold> {
+    let waiting = found.iter().filter(|row| WAITING.contains(&row.status.as_str()));
+    let ids: Vec<&str> = waiting.map(|row| row.id.as_str()).collect();
+    let holds = Hold::of_all(server, &ids).await;
+    let hints: BTreeSet<String> = holds.values().filter_map(Hold::advice).collect();
+    for hint in hints.iter().take(HINTS_MAX) {
+        note!("hint: {hint}");
+    }
+    holds
 }
 
 /// Notes if there are more than `limit`.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use abide_admin_types::waiting::Link;
 use abide_service_protocol::legacy::failure_before_restart;
-use abide_terminal::{inline, json_lines, or_dash, short_duration, size, table};
+use abide_terminal::{inline, json_lines, note, or_dash, short_duration, size, table};
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
@@ -12,7 +12,7 @@ use super::details::Invocation;
 use super::journal::{self, Journal, Outcome, Step};
 use super::latest::shown_status;
 use super::payload::Payload;
-use super::waiting::explain;
+use super::waiting::{Hold, explain};
 use crate::failure::Failure;
 use crate::format::{ago, field_lines, millis_between};
 use crate::server::{Server, quote};
@@ -28,6 +28,11 @@ pub(super) async fn show(server: &Server, id: &str, json: bool) -> Result<String
     let link = link_of(server, id).await?;
     let awaited = &link.awakeables;
     let earlier = earlier_failures(server, &invocation).await?;
+    let hold = Hold::of_link(server, &link).await;
+    if let Some(advice) = hold.as_ref().and_then(Hold::advice) {
+        note!("hint: {advice}");
+    }
+    let held_by = hold.map(|hold| hold.cause);
     if json {
         let all = |steps: &[Step]| steps.iter().map(to_json).collect::<Vec<_>>();
         let shown = json!({
@@ -35,6 +40,7 @@ pub(super) async fn show(server: &Server, id: &str, json: bool) -> Result<String
             "target": invocation.target,
             "scope": invocation.scope,
             "status": status(&invocation),
+            "held_by": held_by,
             "created_at": invocation.created_at.to_string(),
             "completed_at": invocation.completed_at.map(|at| at.to_string()),
             "deployment": invocation.deployment(),
@@ -53,7 +59,7 @@ pub(super) async fn show(server: &Server, id: &str, json: bool) -> Result<String
         });
         return Ok(json_lines([shown]));
     }
-    let mut text = summary(&invocation, &journal, &link);
+    let mut text = summary(&invocation, &journal, &link, held_by);
     text.extend(earlier.into_iter().map(|failure| field_lines(&[("earlier failure", Some(failure))])));
     let mut steps: Vec<&Step> = journal.steps.iter().chain(&journal.signals).collect();
     steps.sort_by_key(|step| step.index);
@@ -103,12 +109,13 @@ fn payload_of<'a>(journal: &'a Journal, kind: &str) -> Option<&'a Payload> {
     step.payload.as_ref()
 }
 
-fn summary(invocation: &Invocation, journal: &Journal, link: &Link) -> String {
+fn summary(invocation: &Invocation, journal: &Journal, link: &Link, held_by: Option<String>) -> String {
     let value = |kind| payload_of(journal, kind).map(|payload| payload.line(LINE_MAX));
     field_lines(&[
         ("id", Some(invocation.id.clone())),
         ("target", Some(inline(&invocation.qualified_target()))),
         ("status", Some(status(invocation).to_owned())),
+        ("held by", held_by),
         ("age", Some(ago(invocation.created_at))),
         ("duration", invocation.completed_at.map(|end| took(invocation.created_at, end))),
         ("deployment", invocation.deployment().map(str::to_owned)),

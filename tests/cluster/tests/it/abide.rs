@@ -5,6 +5,7 @@ mod input;
 mod large_state;
 mod lists;
 mod nested_calls;
+mod pauses;
 mod scoped_objects;
 mod tokens;
 mod warnings;
