@@ -7,6 +7,7 @@ mod apply;
 mod files;
 mod requests;
 mod show;
+mod triggered;
 
 use abide_admin_types::schedules::{ScheduleTimesResponse, TriggerScheduleResponse};
 use abide_input::time::{self, Context, Direction};
@@ -23,10 +24,14 @@ use crate::server::{Server, route};
 pub(crate) async fn run(server: &Server, options: &Schedules, cli: &Cli) -> Result<String, Failure> {
     match options.command.as_ref().unwrap_or(&Command::List) {
         Command::List => Ok(show::list(all(server).await?, cli.json)),
-        Command::Show { name } => details(server, name, cli.json).await,
+        Command::Show { name } => {
+            let schedule = get(server, name).await?;
+            let runs = if cli.json { String::new() } else { triggered::list(server, &schedule.fields).await };
+            Ok(details(server, schedule, cli.json).await? + &runs)
+        }
         Command::Set(options) => {
             apply::replace(server, &options.name, &definition(options)?).await?;
-            details(server, &options.name, cli.json).await
+            details(server, get(server, &options.name).await?, cli.json).await
         }
         Command::Pause { name, note } => {
             let body = json!({ "note": note.as_deref().unwrap_or_default() });
@@ -84,8 +89,8 @@ async fn backfill(
     Ok(done(started, text, json))
 }
 
-async fn details(server: &Server, name: &str, json: bool) -> Result<String, Failure> {
-    let mut schedule = get(server, name).await?;
+async fn details(server: &Server, mut schedule: Schedule, json: bool) -> Result<String, Failure> {
+    let name = show::text(&schedule.fields, "name");
     let next: ScheduleTimesResponse = server.get(&route(&["schedules", name, "times"])).await?;
     let next: Vec<_> = next.times.iter().map(|at| at.0).collect();
     if json {

@@ -70,7 +70,8 @@ pub(super) fn details(schedule: &Schedule, next: &[Timestamp]) -> String {
     shown
 }
 
-fn text<'a>(schedule: &'a Value, field: &str) -> &'a str {
+/// A field of a schedule. Empty if it is missing.
+pub(super) fn text<'a>(schedule: &'a Value, field: &str) -> &'a str {
     schedule[field].as_str().unwrap_or_default()
 }
 
