@@ -23,6 +23,16 @@ fn users_list_workflows_by_key_and_repair_one_in_a_browser() {
 }
 
 #[test]
+fn the_first_advice_is_safe_to_follow_in_a_browser() {
+    run_scenarios("test/cluster/advice.mjs");
+}
+
+#[test]
+fn operators_see_what_needs_attention_in_a_browser() {
+    run_scenarios("test/cluster/attention.mjs");
+}
+
+#[test]
 fn all_pages_show_a_sample_in_a_browser() {
     run_scenarios("test/cluster/pages.mjs");
 }

@@ -21,6 +21,7 @@ import { findKeys, queueOf } from "../src/data/state";
 import { partitionOf } from "../src/data/history";
 import { loadLimits } from "../src/data/limits";
 import { loadLog } from "../src/data/placement";
+import { findTriggered } from "../src/data/schedules";
 import { loadTables } from "../src/data/sql";
 import { getStarts } from "../src/data/starts";
 import { listStreams } from "../src/data/streams";
@@ -96,6 +97,7 @@ test("the queries of the UI are recorded", async () => {
     await partitionOf(id, signal);
     await loadLog(3, signal);
     await loadLimits(signal);
+    await findTriggered({ name: "report", service: "Counter", handler: "add" }, signal);
     await loadTables(signal);
     for (const query of Object.values(examples)) asked.add(query.replace(/\s+/g, " "));
 

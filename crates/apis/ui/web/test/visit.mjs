@@ -144,6 +144,16 @@ export async function chooseLanguage(page, name) {
     await page.getByRole("menuitemradio", { name }).click();
 }
 
+/** Checks that the open dialog is accessible and fits on a phone. It covers the menu of languages. */
+export async function checkDialog(page) {
+    await checkAccess(page);
+    const size = page.viewportSize();
+    await page.setViewportSize({ width: 360, height: 800 });
+    const fits = await page.getByRole("dialog").evaluate((dialog) => dialog.scrollWidth <= dialog.clientWidth);
+    assert.ok(fits, "the dialog scrolls sideways");
+    await page.setViewportSize(size);
+}
+
 /** Checks what every view has to fulfil: accessible in both themes, fits on a phone, and translated. */
 export async function checkView(page) {
     const setTheme = (theme) =>

@@ -11,7 +11,8 @@ import { invalidate } from "../lib/resource";
 import { toast } from "./dialog";
 import { JobProgress } from "./job";
 import { describeError } from "./loaded";
-import { PlanView, explainEmpty } from "./plan";
+import { PlanView } from "./plan";
+import { choose, explainEmpty } from "./recovery";
 
 /** Resolves to null if the user declines. */
 export type Ask = (
@@ -38,7 +39,10 @@ export function useBulkChange(subject: string) {
         examined.value = null;
         if (!plan) return;
         if (plan.ids.length === 0) return explainEmpty(plan);
-        const answer = await ask(plan.ids.length, <PlanView plan={plan} incident={criteria.incident} />);
+        const answer = await ask(
+            plan.ids.length,
+            <PlanView plan={plan} incident={criteria.incident} onChoose={choose} />,
+        );
         if (!answer) return;
         await startChange(plan.ids, action, answer.deployment, { check: answer.check });
         for (const key of ["invocations:", "incidents", "counts"]) invalidate(key);

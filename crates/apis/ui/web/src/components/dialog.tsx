@@ -23,6 +23,8 @@ export function Dialog({ title, onClose, onSubmit, children, footer }: DialogPro
         const element = dialog.current;
         const focused = document.activeElement as HTMLElement | null;
         element?.showModal();
+        // The focus on the last button would scroll the warnings of a long dialog out of sight.
+        element?.scrollTo(0, 0);
         return () => {
             element?.close();
             // The browser does not return the focus from a dialog that is removed.
@@ -70,8 +72,9 @@ export interface Question {
 
 const question = signal<(Question & { answer: (yes: boolean) => void }) | null>(null);
 
-/** Asks before a change. Resolves to false when the dialog is closed. */
+/** Asks before a change. Resolves to false when the dialog is closed, or another question replaces it. */
 export function confirm(asked: Question): Promise<boolean> {
+    question.peek()?.answer(false);
     return new Promise((resolve) => {
         question.value = {
             ...asked,
@@ -170,7 +173,7 @@ export function Dialogs() {
     const asked = question.value;
     return (
         <>
-            {asked && <Confirmation asked={asked} />}
+            {asked && <Confirmation key={asked.title} asked={asked} />}
             <div class="toasts" role="status">
                 {toasts.value.map(({ id, text, tone }) => (
                     <div key={id} class={`toast ${tone}`}>

@@ -10,6 +10,7 @@ import type { IconName } from "./icon";
 export const actionIcons: Record<Action, IconName> = {
     cancel: "close",
     kill: "stop",
+    "kill-as-failure": "stop",
     pause: "pause",
     resume: "play",
     restart: "restart",
@@ -18,7 +19,7 @@ export const actionIcons: Record<Action, IconName> = {
     purge: "trash",
 };
 
-export const isDangerous = (action: string) => action === "kill" || action === "purge";
+export const isDangerous = (action: string) => ["kill", "kill-as-failure", "purge"].includes(action);
 
 interface AskOptions {
     /** Whether a resume can choose the latest deployment. */

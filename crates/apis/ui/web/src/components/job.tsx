@@ -3,7 +3,7 @@ import { type Doubt, type Job, type Outcome, type Problem, handlerOf, isActive }
 import { messages } from "../i18n";
 import { formatNumber } from "../lib/format";
 import { Link } from "../lib/router";
-import { Badge, Button, Note, type Tone } from "./basics";
+import { Badge, Button, Note, Prose, type Tone } from "./basics";
 import { describeError } from "./loaded";
 import "./job.css";
 
@@ -111,7 +111,9 @@ function ProblemItem({ problem: { count, examples } }: { problem: Problem }) {
                 <span>{messages.value.invocations.shown(count)}</span>
                 {step !== null && <span class="muted">{t.step(step)}</span>}
             </div>
-            <div title={message ?? undefined}>{reason}</div>
+            <div title={message ?? undefined}>
+                <Prose text={reason ?? ""} />
+            </div>
             <div class="row wrap">
                 {count > examples.length && <span class="muted">{t.examples}</span>}
                 {examples.map(({ id, target }) => (

@@ -4,7 +4,7 @@ import { usePausedRules, usePauses } from "../data/pauses";
 import { messages } from "../i18n";
 import { Link } from "../lib/router";
 import { shorten } from "../lib/text";
-import { Note } from "./basics";
+import { Note, Prose } from "./basics";
 
 export function HeldBy({ blocker }: { blocker: Blocker }) {
     const t = messages.value.limits.held;
@@ -40,7 +40,7 @@ export function PauseNotes({ service }: { service: string }) {
                 </div>
             ))}
             {pauses.length > shownPauses && <div>{t.limits.held.more(pauses.length - shownPauses)}</div>}
-            {t.limits.held.text}
+            {t.limits.held.text} <Prose text={t.limits.held.status} />
         </Note>
     );
 }

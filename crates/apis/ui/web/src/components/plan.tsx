@@ -1,47 +1,41 @@
 /** A plan within a question: what runs again, which other incidents it reaches, and what it leaves out. */
 import { useIncidents } from "../data/incidents";
-import type { Plan } from "../data/plans";
+import type { Choice, LeftOut, Plan } from "../data/plans";
 import { messages } from "../i18n";
 import { formatDateTime, formatNumber } from "../lib/format";
 import { Link } from "../lib/router";
 import { shorten } from "../lib/text";
-import { Badge, CopyButton, Note } from "./basics";
-import { confirm } from "./dialog";
+import { Badge, Button, CopyButton, Note } from "./basics";
+import { RetentionHint } from "./retention-hint";
+import { StepPreview } from "./step-preview";
 import "./job.css";
 
-const maxSteps = 20;
 const maxScopes = 5;
 /** Reasons that need no decision. */
 const harmless = ["cancelled", "restarted", "caller-restarts"];
 
-/** `incident` is the one for which the plan was made. */
-export function PlanView({ plan, incident }: { plan: Plan; incident?: string }) {
+export const needsDecision = ({ leftOut }: Plan): boolean =>
+    [...leftOut.keys()].some((reason) => !harmless.includes(reason));
+
+interface PlanProps {
+    plan: Plan;
+    /** The incident for which the plan was made. */
+    incident?: string;
+    onChoose: (choice: Choice, left: LeftOut) => void;
+}
+
+export function PlanView({ plan, incident, onChoose }: PlanProps) {
     const t = messages.value.plans;
-    const { restarts, steps, keepsState, leftOut } = plan;
+    const { restarts, steps, kept, keepsState, leftOut } = plan;
     const scopes = [...plan.scopes].sort().slice(0, maxScopes).join(", ") + (plan.scopes.size > maxScopes ? ", …" : "");
     const others = incident ? [...plan.incidents].filter(([id]) => id !== incident) : [];
     return (
         <>
             {scopes && <Note tone="amber">{t.scopes(plan.scopes.size, scopes)}</Note>}
             {restarts > plan.ids.length && <p>{t.withCallees(restarts)}</p>}
-            {steps.some(({ finished }) => finished) && <Note tone="amber">{t.twice}</Note>}
-            {steps.length > 0 && (
-                <section class="plan" aria-label={t.steps}>
-                    <h3>{t.steps}</h3>
-                    {steps.slice(0, maxSteps).map(({ handler, name, finished, count }, at) => (
-                        <div key={at} class="row wrap">
-                            <strong>{shorten(name)}</strong>
-                            <span class="muted">{handler}</span>
-                            {finished && <Badge tone="amber">{t.finished}</Badge>}
-                            <span class="push">× {formatNumber(count)}</span>
-                        </div>
-                    ))}
-                    {steps.length > maxSteps && <p class="muted">{t.more(steps.length - maxSteps)}</p>}
-                </section>
-            )}
+            {plan.action === "repair" && plan.ids.length > 0 && <StepPreview steps={steps} kept={kept} keepsRandom />}
             {keepsState && <p>{t.keepsState}</p>}
             {plan.withoutKey > 0 && <p>{t.withoutKey(plan.withoutKey)}</p>}
-            {leftOut.size > 0 && plan.expiresAt < Infinity && <p>{t.expires(formatDateTime(plan.expiresAt))}</p>}
             {others.length > 0 && <OtherIncidents counts={others} />}
             {leftOut.size > 0 && (
                 <section class="plan" aria-label={t.leftOut}>
@@ -55,26 +49,54 @@ export function PlanView({ plan, incident }: { plan: Plan; incident?: string }) 
                                 {t.reasons[reason] ?? reason}{" "}
                                 <Badge tone={harmless.includes(reason) ? "grey" : "amber"}>{formatNumber(count)}</Badge>
                             </summary>
-                            {examples.map(({ id, target, message, commands = [] }) => (
-                                <p key={id}>
-                                    <Link class="link" to={["invocations", id]} title={id}>
-                                        {shorten(target)}
-                                    </Link>
-                                    <small class="muted">{message}</small>
-                                    {!harmless.includes(reason) &&
-                                        commands.map((command) => (
-                                            <small key={command}>
-                                                <code>{command}</code> <CopyButton text={command} />
-                                            </small>
-                                        ))}
-                                </p>
+                            {examples.map((left) => (
+                                <LeftOutItem key={left.id} left={left} onChoose={onChoose} />
                             ))}
                             {count > examples.length && <p class="muted">{t.more(count - examples.length)}</p>}
                         </details>
                     ))}
                 </section>
             )}
+            {leftOut.size > 0 && plan.expiresAt < Infinity && <Expiry plan={plan} />}
         </>
+    );
+}
+
+function LeftOutItem({ left, onChoose }: { left: LeftOut } & Pick<PlanProps, "onChoose">) {
+    const t = messages.value.plans;
+    const { id, target, reason, message, choices = [], commands = [] } = left;
+    const showsCommands = choices.length === 0 && !harmless.includes(reason);
+    return (
+        <div class="left-out">
+            <Link class="link" to={["invocations", id]} title={id}>
+                {shorten(target)}
+            </Link>
+            <small class="muted">{message}</small>
+            {choices.map((choice, at) => (
+                <div key={choice.command} class="choice">
+                    <Button look={at === 0 ? "small primary" : "small"} onClick={() => onChoose(choice, left)}>
+                        {t.choices[choice.kind]}
+                    </Button>
+                    <small>{t.choiceTexts[choice.kind]}</small>
+                </div>
+            ))}
+            {showsCommands &&
+                commands.map((command) => (
+                    <small key={command}>
+                        <code>{command}</code> <CopyButton text={command} />
+                    </small>
+                ))}
+        </div>
+    );
+}
+
+function Expiry({ plan }: { plan: Plan }) {
+    const examples = [...plan.leftOut.values()].flatMap((group) => group.examples);
+    return (
+        <div>
+            <p>{messages.value.plans.expires(formatDateTime(plan.expiresAt))}</p>
+            <RetentionHint services={examples.flatMap(({ target }) => target.split("/", 1))} />
+        </div>
     );
 }
 
@@ -98,15 +120,4 @@ function OtherIncidents({ counts }: { counts: [string, number][] }) {
             })}
         </section>
     );
-}
-
-/** Says why a plan selects nothing. */
-export async function explainEmpty(plan: Plan) {
-    const { plans, jobs } = messages.value;
-    await confirm({
-        title: plans.nothing,
-        text: [...plan.leftOut.keys()].every((reason) => harmless.includes(reason)) ? jobs.noneMatches : plans.decide,
-        details: <PlanView plan={plan} />,
-        action: null,
-    });
 }

@@ -1,5 +1,6 @@
 /** Workflows and objects with one row for each key. These queries read all invocations: never call them on a timer. */
 import { rows, sql } from "../lib/api";
+import { interruptedInSql } from "../lib/legacy";
 import { type Period, toParameters } from "../lib/period";
 import { type Summary, withBlockers } from "./invocations";
 import { type KeyFilter, type ScopedKey, andInScope, findKeys, idOf } from "./state";
@@ -12,7 +13,8 @@ const conditions = {
     all: "true",
     unfinished: "status <> 'completed'",
     succeeded: "completion_result = 'success'",
-    failed: "completion_result = 'failure'",
+    failed: `completion_result = 'failure' and not ${interruptedInSql}`,
+    cancelled: interruptedInSql,
 };
 
 export type RunFilter = keyof typeof conditions;

@@ -5,7 +5,10 @@ import { getJson, nullOn, route } from "../lib/api";
 import { useResource } from "../lib/resource";
 import type { Release } from "./traffic";
 
-export type Counts = Pick<api.PeriodFigures, "succeeded" | "failed" | "failed_attempts" | "p50_ms" | "p99_ms">;
+export type Counts = Pick<
+    api.PeriodFigures,
+    "succeeded" | "failed" | "cancelled" | "failed_attempts" | "p50_ms" | "p99_ms"
+>;
 
 /** What was sent to a handler. */
 export type Sent = Omit<api.PeriodFigures, keyof Counts | "at">;
@@ -42,8 +45,18 @@ export function useFigures(service: string, last: Range, handler = "") {
     const search = new URLSearchParams({ last, ...(handler && { handler }) });
     const url = `${route("api", "v1", "services", service, "figures")}?${search}`;
     const load = (signal: AbortSignal) =>
-        getJson<Figures>(url, { signal }).catch(nullOn("unknown-route", "service-not-found"));
+        getJson<Figures>(url, { signal }).then(splitFailures, nullOn("unknown-route", "service-not-found"));
     return useResource(`figures:${url}`, load, { every: 10_000 });
+}
+
+/** The server counts cancellations and kills among `failed`. In the UI, `failed` has only the other failures. */
+function splitFailures(figures: Figures): Figures {
+    const periods = figures.deployments.flatMap((history) => history.periods);
+    for (const counts of [...figures.totals, ...periods]) {
+        counts.cancelled ??= 0;
+        counts.failed -= counts.cancelled;
+    }
+    return figures;
 }
 
 /** The sums of all deployments for each handler that had an attempt, the most bytes first. */

@@ -283,7 +283,8 @@ export function createdAt(row: Created): number {
 
 export const newestFirst = (a: Created, b: Created) => createdAt(b) - createdAt(a);
 
-export type Action = "cancel" | "kill" | "pause" | "resume" | "purge" | "restart" | "repair" | "dismiss";
+export type Action =
+    "cancel" | "kill" | "kill-as-failure" | "pause" | "resume" | "purge" | "restart" | "repair" | "dismiss";
 
 export const operationOf = (action: Action) => (action === "restart" ? "restart-as-new" : action);
 
@@ -293,9 +294,9 @@ export function actionsFor(status: Status): Action[] {
         case "completed":
             return ["restart", "purge"];
         case "paused":
-            return ["resume", "cancel", "kill"];
+            return ["resume", "cancel", "kill-as-failure", "kill"];
         case "backing-off":
-            return ["resume", "pause", "cancel", "kill"];
+            return ["resume", "pause", "cancel", "kill-as-failure", "kill"];
         case "running":
         case "suspended":
             return ["cancel", "pause", "kill"];
@@ -316,6 +317,12 @@ export interface Decision {
 }
 
 export async function act(id: string, action: Exclude<Action, "restart" | "repair">, deployment: Deployment) {
+    if (action === "kill-as-failure") {
+        // The server has this action only for batches.
+        const [refusal] = (await actOnAll([id], action, deployment)).failed;
+        if (refusal) throw new Error(refusal.error);
+        return;
+    }
     const search = action === "resume" ? `?deployment=${deployment}` : "";
     const response = await patch(id, action, search);
     await response.body?.cancel();

@@ -9,6 +9,8 @@ export interface Rule {
     concurrency?: number | null;
     /** Such as `100/second`. */
     rate?: string | null;
+    /** A pause has created the rule, and the limits of the wider rule still apply. */
+    inherits?: boolean;
     paused?: boolean;
     closed_until?: string | null;
     num_waiting?: number;
@@ -62,10 +64,8 @@ export interface Limits {
 export const maxScopes = 200;
 
 export function loadRules(signal: AbortSignal): Promise<Rule[]> {
-    return rows<Rule>(
-        "select pattern, concurrency, rate, paused, closed_until, num_waiting, description, disabled, version, last_modified from sys_rules order by pattern",
-        { signal },
-    );
+    // Older servers lack the column `inherits`.
+    return rows<Rule>("select * from sys_rules order by pattern", { signal });
 }
 
 /** Both tables are in the memory of the leaders. */
@@ -92,21 +92,36 @@ export interface RuleDraft {
     pattern: string;
     concurrency: number | null;
     rate: string | null;
-    paused: boolean;
+    /** Undefined leaves the pause as it is. */
+    paused: boolean | undefined;
     description: string;
     disabled: boolean;
 }
 
 /** Writes a rule unless another user changed it since `before`. Without `before`, it must not exist. */
 export async function saveRule(draft: RuleDraft, before: Rule | null) {
-    const { concurrency, rate, description, ...rest } = draft;
     const precondition = before ? { type: "matches", version: before.version } : { type: "does_not_exist" };
+    const rule = { pattern: draft.pattern, ...changesOf(draft, before), precondition };
+    await getJson(route("limits", "rules"), { method: "PATCH", body: [rule] });
+}
+
+/**
+ * Only what the user has changed. An empty limit in a request exempts the subject from wider rules, so a pause must not
+ * mention limits. Likewise, a new limit must not mention the pause, which would lose its end.
+ */
+function changesOf(draft: RuleDraft, before: Rule | null) {
+    const { concurrency, rate, paused, description, disabled } = draft;
+    const changes: Record<string, unknown> = {};
+    const hasOtherLimits = concurrency !== (before?.concurrency ?? null) || rate !== (before?.rate ?? null);
     // A burst without a rate would be an error.
     const limits = rate ? { concurrency, rate } : { concurrency, rate, burst: null };
+    if (hasOtherLimits || (!before && !paused)) changes.limits = limits;
+    if (paused !== undefined) changes.paused = paused;
     // Resuming ends a pause of either kind.
-    const closed = draft.paused ? {} : { closed_until: null };
-    const rule = { ...rest, ...closed, limits, description: description || null, precondition };
-    await getJson(route("limits", "rules"), { method: "PUT", body: [rule] });
+    if (paused === false) changes.closed_until = null;
+    if (description !== (before?.description ?? "")) changes.description = description || null;
+    if (disabled !== (before?.disabled ?? false)) changes.disabled = disabled;
+    return changes;
 }
 
 export async function deleteRule({ pattern, version }: Rule) {

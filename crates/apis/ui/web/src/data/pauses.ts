@@ -1,7 +1,7 @@
 /** Pauses of rules, queues and the cluster. They stop invocations without giving them the status `paused`. */
 import { useResource } from "../lib/resource";
 import { type Blocker, type Summary, getSummary, isHeld, startable } from "./invocations";
-import { type Rule, isPaused, loadRules, subjectOf } from "./limits";
+import { type Rule, type Subject, isPaused, loadRules, subjectOf } from "./limits";
 import { useServices } from "./services";
 
 async function loadPausedRules(signal: AbortSignal): Promise<Rule[]> {
@@ -50,4 +50,41 @@ export function usePauses(only = ""): PausesOf {
         const distinct = new Map(others.map((row) => [row.blocked_by, row]));
         return [...byRule, ...distinct.values()];
     };
+}
+
+/** Invocations that wait for the end of one pause. */
+export interface PausedQueue {
+    blocker: Blocker;
+    /** Whose invocations they are, as far as that is known. */
+    subject: Subject;
+    count: number;
+    /** The count comes from a sample, so more can wait. */
+    isSample: boolean;
+    rule?: Rule;
+}
+
+/** The pauses that keep invocations waiting, the longest queue first. */
+export function usePausedQueues(): PausedQueue[] {
+    const rules = usePausedRules() ?? [];
+    const { data: others = [] } = useResource("paused-queues", sampleQueues, { every: 10_000 });
+    const queues = [...rules.map(queueOfRule), ...others];
+    return queues.filter(({ count }) => count > 0).sort((a, b) => b.count - a.count);
+}
+
+function queueOfRule(rule: Rule): PausedQueue {
+    const blocker = { blocked_by: "rule", waits_for_rule: rule.pattern };
+    return { blocker, subject: subjectOf(rule.pattern), count: rule.num_waiting ?? 0, isSample: false, rule };
+}
+
+/** Only rules count what they hold. The pauses of the cluster and of scopes' queues show in the oldest invocations. */
+async function sampleQueues(signal: AbortSignal): Promise<PausedQueue[]> {
+    const page = await getSummary({ status: "ready", order: "oldest", limit: sampleSize }, signal);
+    const queues = new Map<string | undefined, PausedQueue>();
+    for (const row of page?.latest ?? []) {
+        if (!isHeld(row) || row.blocked_by === "rule") continue;
+        const scope = row.blocked_by === "queue-paused" ? row.scope : undefined;
+        const count = (queues.get(scope)?.count ?? 0) + 1;
+        queues.set(scope, { blocker: row, subject: { scope }, count, isSample: true });
+    }
+    return [...queues.values()];
 }

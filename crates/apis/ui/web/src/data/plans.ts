@@ -4,18 +4,25 @@ import { getJson, route } from "../lib/api";
 import { isBounded, toParameters } from "../lib/period";
 import { persistently } from "../lib/resource";
 import { type Action, type Decision, operationOf } from "./invocations";
+import { loadJournal, toSteps } from "./journal";
 import { type Criteria, countMatches, pagesOf } from "./search";
 
 type Page = api.Plan;
+export type LeftOut = api.LeftOut;
+export type Choice = NonNullable<LeftOut["choices"]>[number];
+export type PlannedStep = api.RepeatedStep;
 type Planned = Criteria & Pick<Decision, "accept">;
 
 /** The sum of all pages. */
 export interface Plan {
+    action: Action;
     /** In the order in which they have to be sent. */
     ids: string[];
     restarts: number;
     /** The finished ones first, then the most frequent. */
-    steps: Page["steps"];
+    steps: PlannedStep[];
+    /** The steps whose results stay. */
+    kept: PlannedStep[];
     keepsState: boolean;
     withoutKey: number;
     /** When the first journal expires, in milliseconds since 1970. */
@@ -36,9 +43,11 @@ export async function loadPlan(
     onProgress?: (matches: number) => void,
 ): Promise<Plan> {
     const plan: Plan = {
+        action,
         ids: [],
         restarts: 0,
         steps: [],
+        kept: [],
         keepsState: false,
         withoutKey: 0,
         expiresAt: Infinity,
@@ -47,16 +56,13 @@ export async function loadPlan(
         incidents: new Map(),
     };
     const ranks = new Map<string, number>();
-    const steps = new Map<string, Page["steps"][number]>();
     let matches = 0;
     let after: string | null = null;
     do {
         const page: Page = await getPage(action, criteria, after, signal);
         for (const { id, rank } of page.selected) ranks.set(id, Math.min(rank, ranks.get(id) ?? rank));
-        for (const step of page.steps) {
-            const key = JSON.stringify([step.handler, step.name, step.finished]);
-            steps.set(key, { ...step, count: step.count + (steps.get(key)?.count ?? 0) });
-        }
+        plan.steps = sumSteps([...plan.steps, ...page.steps]);
+        plan.kept = sumSteps([...plan.kept, ...(page.kept ?? [])]);
         for (const left of page.left_out) {
             const group = plan.leftOut.get(left.reason) ?? { count: 0, examples: [] };
             if (++group.count <= maxLeftOut) group.examples.push(left);
@@ -74,11 +80,38 @@ export async function loadPlan(
         after = page.next;
     } while (after !== null);
     const ids = [...ranks].sort((a, b) => a[1] - b[1]).map(([id]) => id);
-    return {
-        ...plan,
-        ids: await narrowed(ids, criteria, signal),
-        steps: [...steps.values()].sort((a, b) => Number(b.finished) - Number(a.finished) || b.count - a.count),
-    };
+    return { ...plan, ids: await narrowed(ids, criteria, signal) };
+}
+
+/** Counts equal steps together. The finished ones come first, then the most frequent. */
+function sumSteps(steps: PlannedStep[]): PlannedStep[] {
+    const sums = new Map<string, PlannedStep>();
+    for (const step of steps) {
+        const key = JSON.stringify([step.handler, step.name, step.finished]);
+        sums.set(key, { ...step, count: step.count + (sums.get(key)?.count ?? 0) });
+    }
+    return [...sums.values()].sort((a, b) => Number(b.finished) - Number(a.finished) || b.count - a.count);
+}
+
+/** The kinds of steps that have an effect outside of their invocation. */
+const effects = ["Run", "Call", "OneWayCall", "SendSignal", "CompleteAwakeable"];
+
+/** The steps of a restart that keeps the journal up to and including the entry `from`. Reads the whole journal. */
+export async function previewRestart(
+    id: string,
+    from: number,
+    signal: AbortSignal,
+): Promise<Pick<Plan, "steps" | "kept">> {
+    let journal = await loadJournal(id, signal);
+    while (journal.more) journal = await loadJournal(id, signal);
+    const kept: PlannedStep[] = [];
+    const repeated: PlannedStep[] = [];
+    for (const { index, kind, name, end, failed } of toSteps(journal)) {
+        if (!effects.includes(kind)) continue;
+        const list = index <= from && end !== null ? kept : repeated;
+        list.push({ handler: "", name: name || `#${index}`, finished: end !== null && !failed, count: 1 });
+    }
+    return { steps: sumSteps(repeated), kept: sumSteps(kept) };
 }
 
 function getPage(action: Action, criteria: Planned, after: string | null, signal: AbortSignal) {

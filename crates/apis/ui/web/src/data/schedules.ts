@@ -1,7 +1,8 @@
 /** Schedules, which invoke handlers at given times. */
 import type * as api from "../../../api";
-import { getJson, nullOn, route, send } from "../lib/api";
+import { getJson, nullOn, route, rows, send, sql } from "../lib/api";
 import { invalidate, useResource } from "../lib/resource";
+import { type Summary, getInvocations, isFinal, newestFirst } from "./invocations";
 
 export type RunStatus = Run["status"];
 
@@ -36,6 +37,37 @@ export function useSchedule(name: string) {
     return useResource(`schedule:${name}`, load, { every: 3000 });
 }
 
+/**
+ * The IDs of the latest retained runs that were started on request. Reads all invocations of the service, so never call
+ * this on a timer.
+ *
+ * A schedule does not store these runs, but their keys identify them: a regular run has `name@time`, and a triggered
+ * one has `name@time-suffix`. A workflow has that text as its key, and other handlers as their idempotency key.
+ */
+export async function findTriggered(
+    { name, service, handler, key }: Pick<Schedule, "name" | "service" | "handler" | "key">,
+    signal: AbortSignal,
+): Promise<string[]> {
+    const query = sql`select id from sys_invocation_status
+ where target_service_name = ${service} and target_handler_name = ${handler} and scope is null
+ and (starts_with(idempotency_key, ${`${name}@`})
+ or (target_service_ty = 'workflow' and starts_with(target_service_key, ${`${key ?? name}@`})))
+ and coalesce(idempotency_key, target_service_key) like '%@%:%Z-%' order by created_at desc limit 20`;
+    const found = await rows<{ id: string }>(query, { signal, timeout: 30_000 });
+    return found.map(({ id }) => id);
+}
+
+/** The triggered runs, the newest first. Searches once, and then follows the unfinished ones by their IDs. */
+export function useTriggered(schedule: Schedule) {
+    const search = useResource(`triggered:${schedule.name}`, (signal) => findTriggered(schedule, signal));
+    const ids = search.data;
+    const load = async (signal: AbortSignal) => (await getInvocations(ids ?? [], signal)).sort(newestFirst);
+    const runs = useResource<Summary[]>(ids ? `runs:${ids.join()}` : null, load, {
+        every: (found) => (found?.every(isFinal) ? 0 : 3000),
+    });
+    return search.error ? { ...search, data: runs.data } : runs;
+}
+
 function reload() {
     invalidate("schedule");
 }
@@ -63,7 +95,9 @@ export async function resume(name: string) {
 /** Starts an additional run. Returns the id of its invocation. */
 export async function trigger(name: string): Promise<string> {
     const url = route("schedules", name, "trigger");
-    return (await getJson<api.TriggerScheduleResponse>(url, { method: "POST" })).invocation_id;
+    const run = await getJson<api.TriggerScheduleResponse>(url, { method: "POST" });
+    invalidate("triggered:");
+    return run.invocation_id;
 }
 
 export async function remove(name: string) {

@@ -5,11 +5,17 @@ import { getJson, route, send } from "../lib/api";
 import { useResource } from "../lib/resource";
 
 /** An action on one invocation. */
-export type Repair = Link["actions"][number];
+export type Repair = Link["actions"][number] | "kill-as-failure";
 export type Advice = NonNullable<Chain["advice"]>;
 
 export type Link = api.WaitingInvocation;
 export type Chain = Narrow<api.WaitingChain, { end: "cause" | "deadlock" | "cut" }>;
+
+/** Whether an action will work. A kill can keep a failure only while the invocation is paused or waits for a retry. */
+export function offers(link: Link, action: Repair): boolean {
+    if (action !== "kill-as-failure") return link.actions.includes(action);
+    return link.actions.includes("kill") && !!link.failure && ["paused", "retry"].includes(link.waits_for);
+}
 
 const working = ["running", "run", "ready", "completed"];
 

@@ -47,6 +47,9 @@ export function endingOf(failure: string): "killed" | "cancelled" | "failed" {
     return /^\[409[^\]]*\] cancel+ed/i.test(failure) ? "cancelled" : "failed";
 }
 
+/** The condition for the rows of `sys_invocation` that were cancelled or killed. */
+export const interruptedInSql = "(lower(completion_failure) in ('[409] killed', '[409] canceled', '[409] cancelled'))";
+
 const beforeRestart = "before the restart: ";
 
 /** The failure with which a workflow had ended before its restart. Null if the event is about a failed attempt. */

@@ -104,6 +104,13 @@ export class Cluster {
     /** Runs a command of `cluster.sh`, such as `kill node2`. `start` brings back the nodes that were killed. */
     run = (...words) => promisify(execFile)("./cluster.sh", words, this.options);
 
+    /** Runs `abide` against the first node, and returns its output. */
+    async abide(...words) {
+        const [{ admin, ingress }] = this.nodes;
+        const env = { ...process.env, ABIDE_ADMIN_URL: this.urlOf(admin), ABIDE_INGRESS_URL: this.urlOf(ingress) };
+        return (await promisify(execFile)(`${this.programs}/abide`, words, { cwd: this.folder, env })).stdout;
+    }
+
     read = (file) => readFileSync(`${this.folder}/.cluster/${file}`, "utf8");
 
     async createToken(name, grant) {

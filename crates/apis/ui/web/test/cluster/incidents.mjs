@@ -28,7 +28,8 @@ scenario("the overview groups an incident by its cause, and one button repairs e
     await group("bill").getByRole("link", { name: "billing/bill" }).click();
     await page.getByRole("button", { name: "Needs attention 30", pressed: true }).waitFor();
     await go(page, "invocations?service=billing");
-    for (const name of ["All 32", "Paused 30", "Failed 2", "Succeeded 0"]) await button(page, name).waitFor();
+    for (const name of ["All 32", "Paused 30", "Failed or cancelled 2", "Succeeded 0"])
+        await button(page, name).waitFor();
 
     // On a phone, the addresses differ within their column, and the question names the target.
     await page.setViewportSize({ width: 390, height: 800 });

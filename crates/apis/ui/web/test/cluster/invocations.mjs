@@ -61,7 +61,7 @@ scenario("an invocation is paused, resumed, cancelled and killed, and a refusal 
     const page = await open(t, `invocations/${id}`, { expected: /40[49]/ });
     await step(page, "Sleep").waitFor();
     await button(page, "More actions").click();
-    await page.getByRole("menuitem", { name: "Kill" }).click();
+    await page.getByRole("menuitem", { name: "Kill", exact: true }).click();
     await page.getByText("cannot clean up").waitFor();
     await page.keyboard.press("Escape");
     await page.getByRole("dialog").waitFor({ state: "detached" });

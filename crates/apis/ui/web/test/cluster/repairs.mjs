@@ -79,7 +79,7 @@ scenario(
         await page.getByText("Failure dismissed").waitFor();
         await button(page, "Repair").click();
         await page.getByText("was dismissed or cancelled after its failure").waitFor();
-        await button(page, "Accept the doubt").click();
+        await confirm(page, "Continue");
         await repeated.getByText("hand over").waitFor();
         await confirm(page, "Repair");
         await hasContinued();

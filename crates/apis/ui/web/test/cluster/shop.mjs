@@ -5,8 +5,8 @@ import { createRequire } from "node:module";
 import { setTimeout as sleep } from "node:timers/promises";
 
 const services = new URL("../../../../../../tests/cluster/services/typescript/package.json", import.meta.url);
-const { RestatePromise, TerminalError, createEndpointHandler, handlers, object, serde, service, workflow } =
-    createRequire(services)("@restatedev/restate-sdk");
+export const sdk = createRequire(services)("@restatedev/restate-sdk");
+const { RestatePromise, TerminalError, createEndpointHandler, handlers, object, serde, service, workflow } = sdk;
 
 export const hour = 3_600_000;
 

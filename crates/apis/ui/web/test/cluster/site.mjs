@@ -87,6 +87,12 @@ export async function serve(t, services) {
     return endpoint;
 }
 
+/** Starts an endpoint and registers it for the time of a test. */
+export async function deploy(t, ...services) {
+    const { uri } = await serve(t, services);
+    await cluster.admin("POST", "deployments", { uri });
+}
+
 /** Chooses an action of an invocation and confirms it. */
 export async function act(page, name, { confirm = name } = {}) {
     const direct = page.locator(".page-header").getByRole("button", { name, exact: true });

@@ -3,9 +3,9 @@ import { useEffect, useMemo, useState } from "preact/hooks";
 import { Button } from "../../components/basics";
 import { confirm, toast, toastError, useAttempt } from "../../components/dialog";
 import type { IconName } from "../../components/icon";
-import { actionIcons, askBefore, askIfSuperseded, isDangerous } from "../../components/invocation-actions";
+import { actionIcons, askBefore, isDangerous } from "../../components/invocation-actions";
 import { Menu, type MenuItem } from "../../components/menu";
-import { PlanView, explainEmpty } from "../../components/plan";
+import { dismiss, repairTree, restartFrom } from "../../components/recovery";
 import {
     type Action,
     type Invocation,
@@ -13,16 +13,13 @@ import {
     actOnAll,
     getExport,
     refreshInvocations,
-    restart,
     shownStatus,
 } from "../../data/invocations";
-import { loadPlan } from "../../data/plans";
-import { type Chain, type Repair, type Link as WaitingLink, wake } from "../../data/waiting";
+import { type Chain, type Repair, type Link as WaitingLink, offers, wake } from "../../data/waiting";
 import { messages } from "../../i18n";
 import { download } from "../../lib/download";
 import { dropped } from "../../lib/preferences";
-import { invalidate } from "../../lib/resource";
-import { Link, navigate, to } from "../../lib/router";
+import { navigate, to } from "../../lib/router";
 import { AwakeableDialog } from "./awakeable-dialog";
 
 /** The most likely first. The explanation of a wait has the button that ends it. */
@@ -34,6 +31,7 @@ const order: Repair[] = [
     "wake",
     "complete-awakeable",
     "pause",
+    "kill-as-failure",
     "kill",
     "purge",
 ];
@@ -51,7 +49,7 @@ export function Actions({ invocation, chain }: { invocation: Invocation; chain: 
     const { perform, busy, dialog } = useRepair(link);
     // A workflow restarts only from a step that the user or a repair has chosen.
     const isWorkflow = invocation.target_service_ty === "workflow";
-    const offered = order.filter((action) => link?.actions.includes(action) && !(isWorkflow && action === "restart"));
+    const offered = order.filter((action) => link && offers(link, action) && !(isWorkflow && action === "restart"));
     const hasFailed = shownStatus(invocation) === "failed";
     const likely = chain?.advice === "resume-on-latest" && chain.links.length === 1 ? chain.advice : offered[0];
     const first = hasFailed ? undefined : likely;
@@ -84,33 +82,14 @@ export function Actions({ invocation, chain }: { invocation: Invocation; chain: 
 }
 
 /** Continues the tree of calls of a failed invocation from its failed steps. */
-function RepairTree({ invocation: { id, target, target_service_name: service } }: { invocation: Invocation }) {
+function RepairTree({ invocation }: { invocation: Invocation }) {
     const [busy, attempt] = useAttempt();
-    const leaving = useMemo(() => new AbortController(), [id]);
+    const leaving = useMemo(() => new AbortController(), [invocation.id]);
     useEffect(() => () => leaving.abort(), [leaving]);
-    const load = (accept?: string) =>
-        loadPlan("repair", { name: id, service, accept }, leaving.signal).catch((error) => {
+    const repair = () =>
+        repairTree(invocation, leaving.signal).catch((error) => {
             if (!leaving.signal.aborted) throw error;
         });
-    const repair = async () => {
-        let plan = await load();
-        if (!plan) return;
-        const accept = [...plan.leftOut.values()][0]?.examples[0]?.accept?.join(",") || undefined;
-        if (accept) {
-            const t = messages.value.plans;
-            const details = <PlanView plan={plan} />;
-            if (!(await confirm({ title: t.doubt, text: t.decide, details, action: t.accept, danger: true }))) return;
-            plan = await load(accept);
-            if (!plan) return;
-        }
-        if (plan.ids.length === 0) return explainEmpty(plan);
-        const answer = await askBefore("repair", target, { details: <PlanView plan={plan} /> });
-        if (!answer) return;
-        const { started, failed } = await actOnAll([id], "repair", answer.deployment, { accept });
-        for (const next of started) announceNew(next, id, "repair");
-        for (const { error, isSpared } of failed) toast(error, isSpared ? "green" : "red");
-        refreshInvocations();
-    };
     return (
         <Button look="primary" icon={actionIcons.repair} busy={busy} onClick={() => attempt(repair)}>
             {messages.value.invocation.actions.repair}
@@ -118,17 +97,11 @@ function RepairTree({ invocation: { id, target, target_service_name: service } }
     );
 }
 
-function Dismiss({ invocation: { id, target } }: { invocation: Invocation }) {
+function Dismiss({ invocation }: { invocation: Invocation }) {
     const t = messages.value.invocation;
     const [busy, attempt] = useAttempt();
-    const dismiss = async () => {
-        if (!(await askBefore("dismiss", target))) return;
-        await act(id, "dismiss", "keep");
-        toast(t.done.dismiss);
-        refreshInvocations();
-    };
     return (
-        <Button icon={actionIcons.dismiss} busy={busy} onClick={() => attempt(dismiss)}>
+        <Button icon={actionIcons.dismiss} busy={busy} onClick={() => attempt(() => dismiss(invocation))}>
             {t.actions.dismiss}
         </Button>
     );
@@ -161,6 +134,7 @@ function useRepair(link: WaitingLink | undefined) {
     const perform = async (action: Repair) => {
         if (!link) return;
         if (action === "complete-awakeable") return setCompleting(link);
+        if (action === "restart") return attempt(() => startOver(link));
         const change = await (action === "wake" || action === "resume-on-latest"
             ? askForRepair(action, link)
             : askForAction(action, link));
@@ -172,6 +146,12 @@ function useRepair(link: WaitingLink | undefined) {
         <AwakeableDialog id={completing.id} awakeables={completing.awakeables} onClose={() => setCompleting(null)} />
     );
     return { perform, busy, dialog };
+}
+
+function startOver({ id, target }: WaitingLink) {
+    const t = messages.value.invocation;
+    const action = t.actions.restart;
+    return restartFrom(id, 0, { title: t.ask(action, target), text: t.explain.restart, action });
 }
 
 /** Resolves to the change if the user confirms it. */
@@ -195,14 +175,12 @@ async function askForRepair(action: "wake" | "resume-on-latest", link: WaitingLi
 const beforeStart = ["schedule", "key", "queue"];
 const maxDropped = 20;
 
-async function askForAction(action: Exclude<Action, "repair">, { id, target, waits_for: cause }: WaitingLink) {
+async function askForAction(
+    action: Exclude<Action, "repair" | "restart">,
+    { id, target, waits_for: cause }: WaitingLink,
+) {
     if (!(await askBefore(action, target, { offersLatest: false }))) return null;
     return async () => {
-        if (action === "restart") {
-            const decision = await askIfSuperseded(id);
-            if (decision) announceNew(await restart(id, 0, decision), id);
-            return;
-        }
         await act(id, action, "keep");
         if ((action === "cancel" || action === "kill") && beforeStart.includes(cause))
             dropped.value = [{ id, target, action }, ...dropped.value].slice(0, maxDropped);
@@ -217,19 +195,4 @@ async function exportJournal(id: string) {
     } catch (error) {
         toastError(error);
     }
-}
-
-/** Tells that a new invocation started, with a link to it. */
-export function announceNew(id: string, original: string, action: "restart" | "repair" = "restart") {
-    if (id === original) return toast(messages.value.plans.continued);
-    invalidate("restarts");
-    const t = messages.value.invocation;
-    toast(
-        <>
-            {t.done[action]}.{" "}
-            <Link class="link" to={["invocations", id]}>
-                {t.openNew}
-            </Link>
-        </>,
-    );
 }

@@ -1,15 +1,15 @@
 /** What happened in one step: times, payloads, failures, and a restart from here. */
 import { Button, CopyButton, Time } from "../../components/basics";
-import { confirm, useAttempt } from "../../components/dialog";
-import { askIfSuperseded } from "../../components/invocation-actions";
+import { useAttempt } from "../../components/dialog";
 import { PayloadView } from "../../components/payload";
-import { type Invocation, isFinal, refreshInvocations, restart } from "../../data/invocations";
+import { restartFrom } from "../../components/recovery";
+import { type Invocation, isFinal } from "../../data/invocations";
 import { type Step, calleeOf, loadPayload, partsOf } from "../../data/journal";
-import { useChain } from "../../data/waiting";
+import { offers, useChain } from "../../data/waiting";
 import { messages } from "../../i18n";
 import { formatDateTime, formatDuration } from "../../lib/format";
 import { navigate, to } from "../../lib/router";
-import { RepairButton, announceNew } from "./actions";
+import { RepairButton } from "./actions";
 import { kindOf } from "./step-kind";
 
 export function StepDetails({ owner, step, failing }: { owner: Invocation; step: Step; failing: boolean }) {
@@ -113,17 +113,15 @@ function StepActions({ owner, step }: { owner: Invocation; step: Step }) {
     // A new run keeps every entry before this one.
     const from = Math.max(step.index - 1, 0);
     const refusal = isFinal(owner) || owner.target_service_ty === "workflow" ? null : t.restartNotCompleted;
-    const canRestart = useChain(owner.id).data?.links[0]?.actions.includes("restart") ?? false;
+    const link = useChain(owner.id).data?.links[0];
+    const canRestart = link?.actions.includes("restart") ?? false;
     const restartHere = async () => {
         const { continueText, keepsState } = messages.value.plans;
         const text =
             owner.target_service_ty === "workflow" ? `${continueText(name)} ${keepsState}` : t.restartHereText(name);
-        if (!(await confirm({ title: t.ask(t.restartHere, name), text, action: t.restartHere }))) return;
-        await attempt(async () => {
-            const decision = await askIfSuperseded(owner.id);
-            if (decision) announceNew(await restart(owner.id, from, decision), owner.id);
-        });
-        refreshInvocations();
+        await attempt(() =>
+            restartFrom(owner.id, from, { title: t.ask(t.restartHere, name), text, action: t.restartHere }),
+        );
     };
     const open = async () => {
         const callee = await calleeOf(owner.id, step);
@@ -142,6 +140,7 @@ function StepActions({ owner, step }: { owner: Invocation; step: Step }) {
                 </Button>
             )}
             {refusal && <span class="muted">{refusal}</span>}
+            {link && offers(link, "kill-as-failure") && <RepairButton link={link} action="kill-as-failure" />}
             <span class="push" />
             <CopyButton text={() => location.origin + to(["invocations", owner.id], { step: String(step.index) })}>
                 {t.copyLink}

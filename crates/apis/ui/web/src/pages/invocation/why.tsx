@@ -4,7 +4,7 @@ import { describeError } from "../../components/loaded";
 import { Reason } from "../../components/reason";
 import { Rescue } from "../../components/rescue";
 import { startCommand } from "../../data/runners";
-import type { Advice, Chain, Link as WaitingLink } from "../../data/waiting";
+import { type Advice, type Chain, type Link as WaitingLink, offers } from "../../data/waiting";
 import { messages } from "../../i18n";
 import type { Resource } from "../../lib/resource";
 import { Link } from "../../lib/router";
@@ -13,6 +13,7 @@ import { RepairButton } from "./actions";
 export function Why({ chain: { data, error, reload } }: { chain: Resource<Chain> }) {
     const t = messages.value;
     const last = data?.links.at(-1);
+    const isOwn = data?.links.length === 1;
     const named = (id: string) => data?.links.find((link) => link.id === id) ?? { id, target: id };
     return (
         <section class="card why" aria-label={t.invocation.why}>
@@ -53,7 +54,13 @@ export function Why({ chain: { data, error, reload } }: { chain: Resource<Chain>
                     {data.end === "deadlock" && <li>{t.why.deadlock}</li>}
                 </ol>
             )}
-            {data?.advice && last && <Advised advice={data.advice} link={last} isOwn={data.links.length === 1} />}
+            {data?.advice && last && <Advised advice={data.advice} link={last} isOwn={isOwn} />}
+            {isOwn && data.advice !== "kill" && last?.waits_for === "paused" && offers(last, "kill-as-failure") && (
+                <div class="row wrap advice">
+                    <span class="muted">{t.repair.cannotContinue}</span>
+                    <RepairButton link={last} action="kill-as-failure" />
+                </div>
+            )}
         </section>
     );
 }
@@ -81,7 +88,7 @@ function Advised({ advice, link, isOwn }: { advice: Advice; link: WaitingLink; i
     const isShown = isOwn && (action === "resume" || action === "resume-on-latest");
     return (
         <div class="row wrap advice">
-            <span>{advice === "release" && !link.can_roll_back ? t.deployFix : t.advice[advice]}</span>
+            <span>{adviceText(advice, link)}</span>
             {action && !isShown && <RepairButton link={link} action={action} />}
             {advice === "start-runner" && link.runners && <Command text={startCommand(link.runners.name)} />}
             {advice === "change-rule" && (
@@ -91,6 +98,13 @@ function Advised({ advice, link, isOwn }: { advice: Advice; link: WaitingLink; i
             )}
         </div>
     );
+}
+
+function adviceText(advice: Advice, link: WaitingLink): string {
+    const t = messages.value.repair;
+    if (advice === "release" && !link.can_roll_back) return t.deployFix;
+    if (advice === "kill" && ["paused", "retry"].includes(link.waits_for)) return t.outlastsCancellation;
+    return t.advice[advice];
 }
 
 function Target({ link: { id, target } }: { link: Pick<WaitingLink, "id" | "target"> }) {

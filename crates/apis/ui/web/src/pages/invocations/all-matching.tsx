@@ -9,20 +9,20 @@ import { messages } from "../../i18n";
 export function AllMatching({ selection }: { selection: Selection }) {
     const t = messages.value;
     const { counting, isBlocked, perform } = useBulkChange(JSON.stringify(selection));
-    const offer = (action: "repair" | "resume" | "cancel" | "kill") => {
+    const offer = (action: "repair" | "resume" | "cancel" | "kill-as-failure" | "kill") => {
         const criteria = criteriaFor(selection, action);
         if (!criteria) return [];
         const ask: Ask = (count, details) =>
             askBefore(action, t.invocations.shown(count), {
                 details,
-                typed: action === "kill" ? String(count) : undefined,
+                typed: isDangerous(action) ? String(count) : undefined,
             });
         const onSelect = () => perform(action, criteria, ask);
         return [{ label: t.jobs.all[action], icon: actionIcons[action], danger: isDangerous(action), onSelect }];
     };
     const [resume] = offer("resume");
     // These cannot be undone, so they take one more click.
-    const ending = [...offer("cancel"), ...offer("kill")];
+    const ending = [...offer("cancel"), ...offer("kill-as-failure"), ...offer("kill")];
     const [repair] = offer("repair");
     if (repair)
         return (

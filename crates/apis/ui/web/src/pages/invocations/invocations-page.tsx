@@ -5,6 +5,7 @@ import { ChangeProgress } from "../../components/bulk-change";
 import { useDeploymentNames } from "../../components/deployment-name";
 import { Input, Select } from "../../components/fields";
 import { Loaded } from "../../components/loaded";
+import { PausedQueues } from "../../components/paused-queues";
 import { PauseNotes } from "../../components/pauses";
 import { PeriodFilter } from "../../components/period-filter";
 import { invocationColumns } from "../../components/status";
@@ -19,6 +20,7 @@ import {
     useInvocationList,
 } from "../../data/invocation-list";
 import type { BatchResult } from "../../data/invocations";
+import { usePausedQueues } from "../../data/pauses";
 import { useServices } from "../../data/services";
 import { messages } from "../../i18n";
 import { formatNumber } from "../../lib/format";
@@ -45,12 +47,21 @@ function selectionOf(parameters: URLSearchParams): Selection {
     };
 }
 
+/** Whether a selection has conditions besides the status. */
+const isNarrowed = ({ filter: _, ...others }: Selection) => Object.values(others).some(Boolean);
+
 export function InvocationsPage() {
     const t = messages.value.invocations;
     const selection = selectionOf(query.value);
     const list = useInvocationList(selection);
     const start = query.value.get("start");
-    const countOf = useFilterCounts(selection, list);
+    const countListed = useFilterCounts(selection, list);
+    const queues = usePausedQueues();
+    // A queue is counted as a whole, so other filters cannot narrow it.
+    const held = isNarrowed(selection) ? 0 : queues.reduce((sum, { count }) => sum + count, 0);
+    const showsQueues = selection.filter === "attention" && held > 0;
+    const countOf = (filter: Filter) =>
+        filter === "attention" && held > 0 ? held + (countListed(filter) ?? 0) : countListed(filter);
     const { byKey } = messages.value;
     const type = useServices().data?.find(({ name }) => name === selection.service)?.ty;
     return (
@@ -99,8 +110,13 @@ export function InvocationsPage() {
                 </div>
             </div>
             {(selection.service || selection.filter === "paused") && <PauseNotes service={selection.service} />}
+            {showsQueues && (
+                <section class="card">
+                    <PausedQueues queues={queues} />
+                </section>
+            )}
             <ChangeProgress />
-            <List selection={selection} list={list} />
+            <List selection={selection} list={list} explainsEmpty={!showsQueues} />
         </>
     );
 }
@@ -173,7 +189,15 @@ function ServiceFilter({ selection: { service, key } }: { selection: Selection }
     );
 }
 
-function List({ selection, list }: { selection: Selection; list: InvocationList }) {
+function List({
+    selection,
+    list,
+    explainsEmpty,
+}: {
+    selection: Selection;
+    list: InvocationList;
+    explainsEmpty: boolean;
+}) {
     const t = messages.value.invocations;
     const { resource, rows, hasMore, hasGaps, endsEarly, loadMore, loadAll, timedOut, keepLooking } = list;
     const [selected, setSelected] = useState<ReadonlySet<string>>(new Set());
@@ -233,7 +257,10 @@ function List({ selection, list }: { selection: Selection; list: InvocationList 
                         </Note>
                     )}
                     {rows?.length === 0
-                        ? complete && !isPartial && !endsEarly && <NothingFound selection={selection} />
+                        ? explainsEmpty &&
+                          complete &&
+                          !isPartial &&
+                          !endsEarly && <NothingFound selection={selection} />
                         : table}
                     {isLive && rows && !hasMore && <Forgotten shown={rows.length} total={total} />}
                 </div>
@@ -256,9 +283,10 @@ function Forgotten({ shown, total = 0 }: { shown: number; total?: number }) {
     );
 }
 
-function NothingFound({ selection: { filter, ...others } }: { selection: Selection }) {
+function NothingFound({ selection }: { selection: Selection }) {
     const t = messages.value.invocations;
-    const isFiltered = Object.values(others).some(Boolean);
+    const { filter } = selection;
+    const isFiltered = isNarrowed(selection);
     return (
         <section class="card">
             <Empty

@@ -3,6 +3,7 @@ import { useState } from "preact/hooks";
 import { Button } from "../../components/basics";
 import { Dialog, toast, toastError } from "../../components/dialog";
 import { actionIcons, askBefore, isDangerous } from "../../components/invocation-actions";
+import { NewRandomNote } from "../../components/step-preview";
 import {
     type Action,
     type BatchResult,
@@ -15,7 +16,7 @@ import { useServices } from "../../data/services";
 import { messages } from "../../i18n";
 import { Link } from "../../lib/router";
 
-const order: Action[] = ["resume", "pause", "cancel", "kill", "restart", "purge"];
+const order: Action[] = ["resume", "pause", "cancel", "kill-as-failure", "kill", "restart", "purge"];
 
 interface SelectionBarProps {
     selected: Summary[];
@@ -32,7 +33,8 @@ export function SelectionBar({ selected, onClear, onSelectAll, onChange, onRefus
     /** What is in progress. */
     const [busy, setBusy] = useState<Action | "select" | null>(null);
     const perform = async (action: Action, rows: Summary[]) => {
-        const answer = await askBefore(action, t.invocations.shown(rows.length));
+        const details = action === "restart" && <NewRandomNote />;
+        const answer = await askBefore(action, t.invocations.shown(rows.length), { details });
         if (!answer) return;
         setBusy(action);
         try {

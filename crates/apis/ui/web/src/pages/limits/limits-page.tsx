@@ -189,7 +189,7 @@ function ruleColumns(usage: Usage[], onEdit: (rule: Rule) => void, onChange: () 
             align: "end",
             cell: (rule) => {
                 const scopes = limitedBy(rule);
-                const full = scopes.filter(({ usage }) => usage >= (rule.concurrency ?? Infinity)).length;
+                const full = scopes.filter((row) => row.usage >= (row.concurrency_limit ?? Infinity)).length;
                 return scopes.length === 0 ? (
                     <span class="muted">–</span>
                 ) : (
@@ -237,7 +237,8 @@ function Pattern({ pattern }: { pattern: string }) {
 /** What a rule does at present. Its numbers come last, because they do not apply while it is disabled or paused. */
 function Effect({ rule }: { rule: Rule }) {
     const t = messages.value.limits;
-    const numbers = [rule.concurrency && formatNumber(rule.concurrency), rule.rate].filter(Boolean).join(", ");
+    const own = [rule.concurrency && formatNumber(rule.concurrency), rule.rate].filter(Boolean).join(", ");
+    const numbers = rule.inherits ? t.inherited : own;
     if (!rule.disabled && !isPaused(rule))
         return <span class={numbers ? undefined : "muted"}>{numbers || t.noLimit}</span>;
     return (

@@ -19,12 +19,22 @@ export function RuleDialog({ rule, onClose, onChange }: RuleDialogProps) {
     const [pattern, setPattern] = useState(rule?.pattern ?? "");
     const [limit, setLimit] = useState(String(rule?.concurrency ?? ""));
     const [rate, setRate] = useState(rule?.rate ?? "");
-    const [paused, setPaused] = useState(rule !== null && isPaused(rule));
+    // A timed pause can end while the dialog is open.
+    const [wasPaused] = useState(rule !== null && isPaused(rule));
+    const [paused, setPaused] = useState(wasPaused);
     const [description, setDescription] = useState(rule?.description ?? "");
     const [enabled, setEnabled] = useState(!rule?.disabled);
+    const inherits = (rule ? rule.inherits : paused) && limit === "" && rate === "";
     const save = async () => {
         const concurrency = limit === "" ? null : Number(limit);
-        const draft = { pattern, concurrency, rate: rate || null, paused, description, disabled: !enabled };
+        const draft = {
+            pattern,
+            concurrency,
+            rate: rate || null,
+            paused: paused === wasPaused ? undefined : paused,
+            description,
+            disabled: !enabled,
+        };
         await saveRule(draft, rule).catch((error: Error) => {
             throw !rule && hasCode(error, "version-conflict") ? new Error(t.exists(pattern)) : error;
         });
@@ -44,10 +54,10 @@ export function RuleDialog({ rule, onClose, onChange }: RuleDialogProps) {
                     />
                 </Field>
             )}
-            <Field label={t.concurrency} hint={t.concurrencyHint}>
+            <Field label={t.concurrency} hint={inherits ? t.inheritedHint : t.concurrencyHint}>
                 <Input type="number" min="1" autofocus={rule !== null} value={limit} onValue={setLimit} />
             </Field>
-            <Field label={t.rate} hint={t.rateHint}>
+            <Field label={t.rate} hint={inherits ? t.inheritedHint : t.rateHint}>
                 <Input value={rate} onValue={(value) => setRate(value.trim())} />
             </Field>
             <Field label={t.description}>

@@ -5,11 +5,14 @@ import { type Ask, useBulkChange } from "../../components/bulk-change";
 import { DeploymentLink, useDeploymentNames } from "../../components/deployment-name";
 import { confirm } from "../../components/dialog";
 import { Icon } from "../../components/icon";
-import { actionIcons } from "../../components/invocation-actions";
+import { actionIcons, isDangerous } from "../../components/invocation-actions";
 import { Loaded } from "../../components/loaded";
+import { PausedQueues } from "../../components/paused-queues";
 import { Rescue } from "../../components/rescue";
+import { RetentionHint } from "../../components/retention-hint";
 import { type Incident, type Incidents, useIncidents } from "../../data/incidents";
 import type { Action, Deployment } from "../../data/invocations";
+import { usePausedQueues } from "../../data/pauses";
 import { useServices } from "../../data/services";
 import { messages } from "../../i18n";
 import { parseTime } from "../../lib/format";
@@ -22,6 +25,7 @@ const shownDeployments = 2;
 export function IncidentsCard() {
     const t = messages.value.overview;
     const incidents = useIncidents();
+    const queues = usePausedQueues();
     return (
         <section class="card" aria-label={t.attention}>
             <header class="wrap">
@@ -29,8 +33,9 @@ export function IncidentsCard() {
                 {incidents.data?.complete === false && <span class="muted">{messages.value.incidents.incomplete}</span>}
                 {incidents.data && <ListLinks {...incidents.data} />}
             </header>
+            <PausedQueues queues={queues} />
             <Loaded resource={incidents} placeholder={<div class="calm" aria-busy="true" />}>
-                {(data) => data && <List {...data} />}
+                {(data) => data && (data.incidents.length > 0 || queues.length === 0) && <List {...data} />}
             </Loaded>
         </section>
     );
@@ -60,6 +65,7 @@ function List({ incidents, more, complete }: Incidents) {
     const t = messages.value.incidents;
     const [showsAll, setShowsAll] = useState(false);
     const shown = showsAll ? incidents : incidents.slice(0, shownAtFirst);
+    const failed = shown.filter(({ kind }) => kind === "failed");
     if (incidents.length === 0) {
         return (
             <div class="calm">
@@ -81,6 +87,11 @@ function List({ incidents, more, complete }: Incidents) {
                 </li>
             )}
             {showsAll && more > 0 && <li class="calm">{t.leftOut(more)}</li>}
+            {failed.length > 0 && (
+                <li class="incident">
+                    <RetentionHint services={failed.map(({ service }) => service)} />
+                </li>
+            )}
         </ul>
     );
 }
@@ -131,6 +142,11 @@ function Group({ incident }: { incident: Incident }) {
                 <p class="cause" title={text}>
                     {text}
                 </p>
+                {incident.example && (
+                    <p class="cause muted" title={incident.example}>
+                        {t.example} {incident.example}
+                    </p>
+                )}
                 {replaced && (
                     <Rescue deployment={replaced.id} failed={advice === "restart" ? `--incident ${id}` : undefined} />
                 )}
@@ -143,8 +159,15 @@ function Group({ incident }: { incident: Incident }) {
                     </p>
                 )}
             </div>
-            <div class="row">
+            <div class="row wrap">
                 {id && incident.action && <RepairButton id={id} incident={incident} action={incident.action} />}
+                {id && kind === "stuck" && paused > 0 && cause && (
+                    <RepairButton
+                        id={id}
+                        incident={incident}
+                        action={{ operation: "kill-as-failure", deployment: "keep" }}
+                    />
+                )}
                 {id && kind === "failed" && (
                     <RepairButton id={id} incident={incident} action={{ operation: "dismiss", deployment: "keep" }} />
                 )}
@@ -172,7 +195,9 @@ function RepairButton({ id, incident, action: { operation: action, deployment, c
     const text = isMoving ? t.moveText(address) : invocation.explain[action];
     const ask: Ask = async (count, details) => {
         const title = invocation.ask(invocation.actions[action], t.of(invocations.shown(count), nameOf(incident)));
-        return (await confirm({ title, text, details, action: label })) ? { deployment, check } : null;
+        return (await confirm({ title, text, details, action: label, danger: isDangerous(action) }))
+            ? { deployment, check }
+            : null;
     };
     const onClick = () =>
         perform(action, { service, incident: id, statuses: [kind === "stuck" ? "unfinished" : "failed"] }, ask);

@@ -17,6 +17,7 @@ import { Link } from "../../lib/router";
 import { useTitle } from "../../lib/text";
 import { Actions } from "./actions";
 import { RunBadge, timesOf } from "./texts";
+import { TriggeredRuns } from "./triggered-runs";
 import "./schedules.css";
 
 export function SchedulePage({ name }: { name: string }) {
@@ -58,6 +59,7 @@ function Details({ schedule, times }: ScheduleDetails) {
                 <Note>{t.backfill(formatInZone(Date.parse(schedule.backfill.until), zoneOf(schedule)))}</Note>
             )}
             <Facts schedule={schedule} />
+            <TriggeredRuns schedule={schedule} />
             <div class="schedule-columns">
                 <section class="card" aria-labelledby="runs">
                     <header>

@@ -55,7 +55,7 @@ function Runs({ service, handler, keys }: { service: string; handler: string; ke
     const runs = useResource(`by-key:${JSON.stringify([service, keys, filter, period])}`, (signal) =>
         findRuns(service, handler, keys, filter, period, signal),
     );
-    const labels = { ...t.invocations.filters, unfinished: t.byKey.unfinished };
+    const labels = { ...t.status, all: t.common.all, unfinished: t.byKey.unfinished };
     return (
         <>
             <div class="filters">
@@ -99,6 +99,7 @@ function Objects({ service, keys }: { service: string; keys: KeyFilter }) {
         column(t.byKey.unfinished, (row) => formatCount(row.unfinished ?? 0), "80px"),
         column(t.status.succeeded, (row) => formatCount(row.succeeded ?? 0)),
         column(t.status.failed, (row) => formatCount(row.failed ?? 0), "56px"),
+        column(t.status.cancelled, (row) => formatCount(row.cancelled ?? 0)),
         column(t.frame.pages.state, ({ size }) => (size === undefined ? "–" : formatBytes(size))),
         column(t.byKey.lastActive, (row) => <Time at={parseTime(row.active_at)} />),
     ];

@@ -13,7 +13,8 @@ import { Chart, ReleaseMark, seriesClass } from "./chart";
 import { SentCard } from "./sent";
 import "./figures.css";
 
-const counted = ["succeeded", "failed", "failed_attempts"] as const;
+const charted = ["succeeded", "failed", "failed_attempts"] as const;
+const counted = ["succeeded", "failed", "cancelled", "failed_attempts"] as const;
 const shownReleases = 10;
 
 export function FiguresCard({ service }: { service: Service }) {
@@ -92,7 +93,7 @@ function Content({ figures }: { figures: Figures }) {
                             ))}
                         </ul>
                         <div class="charts">
-                            {counted.map((measure) => (
+                            {charted.map((measure) => (
                                 <Chart
                                     key={measure}
                                     title={t[measure]}
@@ -150,7 +151,7 @@ function columnsOf(named: (deployment: string | null) => preact.ComponentChildre
         ...counted.map((measure): Column<Total> => ({
             title: t[measure],
             width: measure === "failed_attempts" ? "112px" : "80px",
-            narrow: measure === "failed_attempts" ? undefined : "64px",
+            narrow: measure === "succeeded" || measure === "failed" ? "64px" : undefined,
             align: "end",
             cell: (row) => (row[measure] > 0 ? formatCount(row[measure]) : <span class="muted">0</span>),
         })),

@@ -86,6 +86,7 @@ function Activity({ service, run }: { service: string; run: string | undefined }
     const counts = useCounts();
     const { data: figures } = useFigures(service, "1d");
     const totals = figures?.totals.filter(({ handler }) => !run || handler === run);
+    const cancelled = totals?.reduce((sum, total) => sum + total.cancelled, 0) ?? 0;
     return (
         <section class="card" aria-label={messages.value.service.activity}>
             <dl class="facts activity body">
@@ -112,6 +113,12 @@ function Activity({ service, run }: { service: string; run: string | undefined }
                         </div>
                     );
                 })}
+                {cancelled > 0 && (
+                    <div title={t.cancelledText}>
+                        <dt>{t.inDay(t.cancelled)}</dt>
+                        <dd class="count-fact">{formatCount(cancelled)}</dd>
+                    </div>
+                )}
             </dl>
         </section>
     );
