@@ -132,6 +132,10 @@ features! {
     CodeVersions = Version(11),
     /// A call records that its caller runs on a standby, so that other calls stay away from unreleased code.
     StandbyCalls = Version(11),
+    /// A kill can end a paused invocation with its last error, so that the invocation stays an incident.
+    KillsAsFailures = Version(11),
+    /// A rule that a pause has created is marked, and inherits its limits. Older nodes would drop the mark.
+    InheritingPauses = Version(11),
     /// Metadata servers store their values with bincode.
     MetadataBincode = Announced("metadata-format-2"),
     /// The write-ahead logs of log servers have salted checksums.

@@ -39,7 +39,7 @@ pub async fn stranded(
             && incident_of(&stored).is_none()
         {
             let since = Timestamp(stored.row.running_at);
-            let one = TroubleSum { count: 1, since, latest: since, message: None };
+            let one = TroubleSum { count: 1, since, latest: since, message: None, example: None };
             let known = found.entry((target.service.clone(), target.handler.clone(), id));
             known.and_modify(|trouble_sum| trouble_sum.add(&one)).or_insert(one);
         }

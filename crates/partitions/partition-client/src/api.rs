@@ -190,6 +190,8 @@ pub enum Operation {
     CancelInBulk,
     /// End the invocation at once, together with the invocations that it called.
     Kill,
+    /// End a paused or retrying invocation with its last error, so that it stays an incident.
+    KillAsFailure,
     /// Continue an invocation that is paused, backing off or suspended.
     Resume,
     /// Start no more attempts until the invocation is resumed.

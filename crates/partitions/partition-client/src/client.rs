@@ -331,10 +331,11 @@ impl PartitionClient {
     pub async fn operate(&self, id: InvocationId, operation: Operation) -> Result<OperateOutcome, RouteError> {
         let partition = self.partition_of(&id);
         let is_bulk = operation == Operation::CancelInBulk;
+        let as_failure = operation == Operation::KillAsFailure;
         let operation = match operation {
             Operation::Dismiss => state::Operation::Dismiss,
             Operation::Cancel | Operation::CancelInBulk => state::Operation::Cancel,
-            Operation::Kill => state::Operation::Kill,
+            Operation::Kill | Operation::KillAsFailure => state::Operation::Kill,
             Operation::Resume => state::Operation::Resume,
             Operation::Pause => state::Operation::Pause,
             Operation::Purge => state::Operation::Purge,
@@ -344,6 +345,7 @@ impl PartitionClient {
             id: Bytes::from(id),
             operation: operation as i32,
             is_bulk,
+            as_failure,
             // Stays the same when the request is retried; see `complete_awakeable`.
             request_id: request_id(),
             ..Default::default()

@@ -61,6 +61,8 @@ pub struct TroubleSum {
     pub latest: Timestamp,
     /// The failure with its ids and numbers, if it is the same for all invocations.
     pub message: Option<String>,
+    /// The failure of one invocation, which may have left the incident since.
+    pub example: Option<String>,
 }
 
 /// The counts of one partition.
@@ -110,13 +112,16 @@ impl TroubleSum {
             let message: String = message.chars().take(CAUSE_CHARS_MAX).collect();
             format!("[{code}] {message}")
         });
-        Self { count: 1, since: trouble.since, latest: trouble.since, message }
+        Self { count: 1, since: trouble.since, latest: trouble.since, example: message.clone(), message }
     }
 
     /// Adds the invocations of another count.
     pub fn add(&mut self, other: &Self) {
         self.count = self.count.saturating_add(other.count);
         self.since = self.since.min(other.since);
+        if other.example.is_some() && (self.example.is_none() || other.latest > self.latest) {
+            self.example.clone_from(&other.example);
+        }
         self.latest = self.latest.max(other.latest);
         if self.message != other.message {
             self.message = None;

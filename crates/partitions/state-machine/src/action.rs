@@ -122,6 +122,8 @@ pub enum Action {
         target: InvocationTarget,
         /// Its result.
         outcome: StoredOutcome,
+        /// Whether the result is the failure that a cancellation or a kill causes, which belongs to no incident.
+        is_interruption: bool,
         /// Its trace, if it has one.
         trace: Option<Box<proto::TraceContext>>,
         /// The id of the deployment to which it is pinned.

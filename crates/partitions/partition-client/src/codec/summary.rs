@@ -105,6 +105,7 @@ impl TroubleCounts {
             since: trouble_sum.since.0,
             latest: trouble_sum.latest.0,
             message: trouble_sum.message,
+            example: trouble_sum.example,
         };
         wire::TroubleCounts { counts: self.counts.into_iter().map(count).collect(), complete: self.complete }
     }
@@ -127,6 +128,7 @@ impl TroubleCounts {
                 count: count.count,
                 since: Timestamp(count.since),
                 latest: Timestamp(count.latest),
+                example: count.example.or_else(|| count.message.clone()),
                 message: count.message,
             };
             Ok((part, trouble_sum))

@@ -319,10 +319,15 @@ impl Transaction<'_> {
         self.release_key(id, &mut invocation)?;
         invocation.completed_at = self.at.0;
         invocation.retained_from = self.retention_start().map_or(0, |latest| latest.0);
+        let is_interruption = match &outcome.inline.outcome {
+            Some(proto::outcome::Outcome::Failure(failure)) => super::trouble::is_interruption(&invocation, failure),
+            _ => false,
+        };
         self.actions.push(Action::Completed {
             id: *id,
             target: InvocationTarget::from(invocation.target.as_ref().unwrap_or(&proto::Target::default())),
             outcome,
+            is_interruption,
             trace: invocation.trace.clone(),
             deployment: invocation.pinned.as_ref().map(|pinned| pinned.deployment.clone()),
             took: self.at.since(Timestamp(invocation.created_at.max(invocation.execute_at))),

@@ -22,6 +22,9 @@ impl Transaction<'_> {
             Operation::Cancel => self.cancel(&id, origin, operate.waits, operate.request_id)?,
             Operation::EndCancelled if self.has(Feature::Terms) => self.end_cancelled(&id)?,
             Operation::EndCancelled => self.cancel(&id, origin, operate.waits, Bytes::new())?,
+            Operation::Kill if operate.as_failure && self.has(Feature::KillsAsFailures) => {
+                self.fail_stuck(&id, operate.last_failure)?
+            }
             Operation::Kill => self.kill(&id, operate.waits, &operate.caller)?,
             Operation::Resume => self.resume(&id, operate.deployment, operate.waits)?,
             Operation::Dismiss => self.dismiss(&id)?,
@@ -166,6 +169,34 @@ impl Transaction<'_> {
             self.complete(&id, *invocation, outcome)?;
         }
         Ok(())
+    }
+
+    /// Completes a paused or retrying invocation with its last error, as if its attempts were used up. Unlike a killed
+    /// invocation, it stays an incident, and its callees continue so that a restart can wait for them again.
+    ///
+    /// Only the leader knows the error of a retrying invocation, and passes it as `retried`.
+    fn fail_stuck(
+        &mut self,
+        id: &InvocationId,
+        retried: Option<Box<proto::AttemptFailure>>,
+    ) -> Result<OperateOutcome, StoreError> {
+        let Some(invocation) = self.load_retained(id)? else {
+            return Ok(OperateOutcome::NotFound);
+        };
+        let last = match invocation.status() {
+            Status::Completed => return Ok(OperateOutcome::AlreadyCompleted),
+            Status::Paused => invocation.last_failure.clone(),
+            Status::Invoked if retried.is_some() => retried,
+            Status::Invoked | Status::Scheduled | Status::Inboxed | Status::Suspended => {
+                return Ok(OperateOutcome::WrongState);
+            }
+        };
+        let outcome = match last.and_then(|last| last.failure) {
+            Some(failure) => proto::Outcome { outcome: Some(proto::outcome::Outcome::Failure(failure)) },
+            None => proto::Outcome::failed(500, "paused and ended by an operator"),
+        };
+        self.complete(id, invocation, outcome)?;
+        Ok(OperateOutcome::Done)
     }
 
     /// Loads the invocation for a command that reports on one of its attempts. Returns `None` unless the invocation is

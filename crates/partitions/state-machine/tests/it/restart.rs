@@ -3,7 +3,7 @@
 use crate::harness::World;
 use crate::harness::effect::*;
 use abide_state_machine::proto::{self as state, Operation, command::Kind};
-use abide_state_machine::{OperateOutcome, Reply, RestartOutcome};
+use abide_state_machine::{OperateOutcome, Reply, RestartOutcome, Trouble};
 use abide_types::InvocationId;
 use bytes::Bytes;
 
@@ -232,5 +232,28 @@ fn a_late_cancellation_dismisses_the_last_restart_and_stops_a_repair_that_was_pl
             second.continuation.as_mut().unwrap().accepts_dismissal = true;
         }
         expect(&mut world, &new, &second, RestartOutcome::Done);
+    }
+}
+
+#[test]
+fn since_version_11_a_kill_can_keep_the_last_error_and_the_callees() {
+    for (version, incident) in [(10, None), (11, Some((503, "token expired".to_owned())))] {
+        let mut world = World::at_version(1, version);
+        let id = world.invoke("Svc", None, "push");
+        world.effects(&id, vec![pin(6), call("Obj", Some("k"), "add", 1)]);
+        world.deliver(1);
+        let order =
+            |operation: Operation| state::Operate { id: id.into(), operation: operation.into(), ..Default::default() };
+        let failure = state::Failure { code: 503, message: "token expired".to_owned(), ..Default::default() };
+        let last_failure = Some(Box::new(state::AttemptFailure { failure: Some(failure), ..Default::default() }));
+        world.command(&id, Kind::Operate(state::Operate { last_failure, ..order(Operation::Pause) }));
+
+        world.command(&id, Kind::Operate(state::Operate { as_failure: true, ..order(Operation::Kill) }));
+        world.deliver(1);
+        let row = world.invocation(&id).unwrap();
+        assert_eq!(row.status(), state::Status::Completed);
+        assert_eq!(Trouble::of(&row).and_then(|trouble| trouble.failure), incident);
+        let callee = world.invocation(&world.id("inv2"));
+        assert_eq!(callee.is_some_and(|callee| callee.status() == state::Status::Invoked), version == 11);
     }
 }

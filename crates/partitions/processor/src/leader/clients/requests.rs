@@ -178,6 +178,13 @@ fn prepare(partition: &Partition<'_>, attempts: &Attempts, command: &mut Kind) -
                 state::Operation::Cancel | state::Operation::Kill => attempts.waits_to_start(partition, &id),
                 _ => attempts.waits_in_scope(partition, &id),
             });
+            if operate.as_failure {
+                let attempt = id.and_then(|id| attempts_of(partition, attempts, &id));
+                let retried = attempt.filter(|attempt| attempt.is_retried);
+                operate.last_failure = retried.and_then(|attempt| attempt.failure).map(Box::new);
+                // Replicas of an older version would kill the invocation.
+                return Feature::KillsAsFailures.is_in(partition.version);
+            }
         }
         Kind::MutateState(change) => {
             let limits = state_limits(&partition.context.schema.borrow(), &change.service);

@@ -31,6 +31,8 @@ pub(super) struct Troubles(BTreeMap<Part, Counted>);
 struct Counted {
     /// See [`TroubleSum::message`].
     message: Option<String>,
+    /// The failure that was added last.
+    example: Option<String>,
     /// The counts by [`Trouble::until`], without their messages. Invariant: not empty.
     sums: BTreeMap<Timestamp, TroubleSum>,
 }
@@ -58,8 +60,7 @@ impl Troubles {
         }
         let counts = all.0.into_iter().filter_map(|(part, counted)| {
             let trouble_sum = sum(counted.sums.values())?;
-            let message = counted.message;
-            Some((part, TroubleSum { message, ..trouble_sum }))
+            Some((part, TroubleSum { message: counted.message, example: counted.example, ..trouble_sum }))
         });
         TroubleCounts { counts: counts.collect(), complete: complete && retried.next().is_none() }
     }
@@ -84,8 +85,11 @@ impl Troubles {
         let parts = self.0.iter().filter_map(|(part, counted)| {
             let sums = counted.sums.iter().filter(|(until, _)| time < **until);
             let trouble_sum = sum(sums.map(|(_, trouble_sum)| trouble_sum))?;
-            let counted =
-                Counted { message: counted.message.clone(), sums: [(Timestamp(u64::MAX), trouble_sum)].into() };
+            let counted = Counted {
+                message: counted.message.clone(),
+                example: counted.example.clone(),
+                sums: [(Timestamp(u64::MAX), trouble_sum)].into(),
+            };
             Some((part.clone(), counted))
         });
         Self(parts.collect())
@@ -116,7 +120,12 @@ impl Troubles {
             part = shared(part);
             message = None;
         }
-        let counted = self.0.entry(part).or_insert_with(|| Counted { message: message.clone(), sums: BTreeMap::new() });
+        let counted = self.0.entry(part).or_insert_with(|| Counted {
+            message: message.clone(),
+            example: None,
+            sums: BTreeMap::new(),
+        });
+        counted.example = one.example.take();
         if counted.message != message {
             counted.message = None;
         }

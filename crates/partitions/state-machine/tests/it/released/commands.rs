@@ -134,6 +134,7 @@ fn operate(leader: &Proposer) -> Option<Kind> {
         waits: leader.one_in(4),
         request_id: leader.request_id(),
         is_bulk: leader.since(7) && leader.one_in(3),
+        as_failure: leader.since(11) && leader.one_in(2),
         awaiting: if leader.since(7) && leader.one_in(2) {
             Await::any_of([NotificationId::CANCEL]).ok()?.into_bytes()
         } else {

@@ -145,7 +145,7 @@ impl Attempts {
             let (service, handler) = self.scheduler.names(first.handler);
             let since = Timestamp(time.0.saturating_sub(millis(abide_clock::now() - first.last_entry)));
             let part = Part::waiting_for_runner(service, handler, deployment_in(waiting.subject)?);
-            Some((part, TroubleSum { count: waiting.count, since, latest: since, message: None }))
+            Some((part, TroubleSum { count: waiting.count, since, latest: since, message: None, example: None }))
         })
     }
 
