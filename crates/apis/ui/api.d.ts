@@ -36,6 +36,13 @@ export type ChangeTrafficRequest = {
     percent?: number | null;
     steps?: Array<number> | null;
 };
+export type Choice = {
+    command: string;
+    description: string;
+    id: string;
+    kind: "repair" | "continue" | "start-over" | "from-step" | "dismiss";
+    step?: number;
+};
 export type ClusterDisk = {
     free_bytes: number | null;
     free_bytes_min: number;
@@ -278,6 +285,7 @@ export type FoundInvocation = {
 };
 export type HandlerFigures = {
     attempts: number;
+    cancelled: number;
     deployment: string | null;
     failed: number;
     failed_attempts: number;
@@ -328,6 +336,7 @@ export type Incident = {
     count: number;
     deployments: Array<IncidentDeployment>;
     error_code: string | null;
+    example?: string;
     handler: string;
     id: string | null;
     kind: "stuck" | "stranded" | "failed" | "waiting";
@@ -410,6 +419,7 @@ export type LeaderRequest = {
 };
 export type LeftOut = {
     accept?: Array<string>;
+    choices?: Array<Choice>;
     commands?: Array<string>;
     id: string;
     message: string;
@@ -493,6 +503,7 @@ export type PauseScheduleRequest = {
 export type PeriodFigures = {
     at: string;
     attempts: number;
+    cancelled: number;
     failed: number;
     failed_attempts: number;
     largest_journal_bytes: number;
@@ -508,6 +519,7 @@ export type Plan = {
     expires_at?: string | null;
     incidents: Record<string, number>;
     keeps_state: boolean;
+    kept?: Array<RepeatedStep>;
     left_out: Array<LeftOut>;
     matches: number;
     next: string | null;
@@ -625,6 +637,7 @@ export type RuleResponse = {
     count_callbacks?: boolean;
     description?: string | null;
     disabled: boolean;
+    inherits?: boolean;
     last_modified_millis_since_epoch: number;
     limits: UserLimits;
     pattern: string;

@@ -30,6 +30,10 @@ pub struct Incident {
     /// The first line of the failure, with `*` for ids and numbers if they differ. Null without a failure or an id.
     #[schema(required = true)]
     pub cause: Option<String>,
+    /// The first line of one failure, if they differ. Its invocation may have left the incident since.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub example: Option<String>,
     /// Such as `RT0007`.
     #[schema(required = true)]
     pub error_code: Option<String>,

@@ -24,6 +24,9 @@ pub struct Plan {
     pub restarts: u64,
     /// The steps and calls that would run again.
     pub steps: Vec<RepeatedStep>,
+    /// The finished steps and calls that a repair would keep.
+    #[serde(default)]
+    pub kept: Vec<RepeatedStep>,
     /// Whether an object or a workflow would be restarted. Its state and promises stay as they are.
     pub keeps_state: bool,
     pub left_out: Vec<LeftOut>,
@@ -74,9 +77,38 @@ pub struct LeftOut {
     /// The commands between which a person can choose.
     #[serde(default)]
     pub commands: Vec<String>,
+    /// The same commands with their meanings. The safest comes first.
+    #[serde(default)]
+    pub choices: Vec<Choice>,
+}
+
+/// One way to settle a failure that a plan leaves out.
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct Choice {
+    #[schema(inline)]
+    pub kind: ChoiceKind,
+    /// The invocation to change, which can be a caller or a callee of the match.
+    pub id: String,
+    /// For `from-step`: the index of the first step that runs again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub step: Option<u32>,
+    pub command: String,
+    /// What the command does, in English.
+    pub description: String,
 }
 
 names! {
+    /// `continue` is a repair that accepts the doubts, and keeps the random values. `start-over` is a restart from the
+    /// beginning, with new ones. `repair` accepts no further doubt.
+    ChoiceKind {
+        Repair = "repair",
+        Continue = "continue",
+        StartOver = "start-over",
+        FromStep = "from-step",
+        Dismiss = "dismiss",
+    }
+
     /// `cancelled` also covers kills and dismissals. It needs no decision, and nor do `restarted` and `caller-restarts`. With
     /// all other reasons, a person has to decide.
     Reason {

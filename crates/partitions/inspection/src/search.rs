@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{ControlFlow, Range};
 
-use abide_partition_client::api::{InvocationInfo, InvocationStatus, MayRead, Outcome};
+use abide_partition_client::api::{InvocationStatus, MayRead, Outcome};
 use abide_partition_client::rows::{described_page_of, only_key, page_of};
 use abide_partition_client::scan::{ScanError, ScanRequest, ScanRow};
 use abide_partition_client::summary::Listed;
@@ -15,7 +15,7 @@ use abide_partition_client::{PartitionClient, Stored};
 use abide_state_machine::keys::{self, Table};
 use abide_state_machine::proto::Status;
 use abide_state_machine::{NAMES_COMPLETE, is_name};
-use abide_types::{DeploymentId, InvocationId, PartitionId, PartitionKey, Timestamp, partition_of};
+use abide_types::{Blocked, DeploymentId, InvocationId, PartitionId, PartitionKey, Timestamp, partition_of};
 use bytes::Bytes;
 use futures::future::try_join_all;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -60,6 +60,8 @@ pub enum StatusFilter {
     Is(InvocationStatus),
     /// Not completed.
     Unfinished,
+    /// Kept from starting by a rule, or by a pause of its queue or of the cluster.
+    Held,
     /// Completed with a value.
     Succeeded,
     /// Completed with a failure.
@@ -148,7 +150,7 @@ pub async fn visit_all(
 }
 
 /// Visits the matches of a partition in the order of their ids.
-async fn visit_matches(
+pub(crate) async fn visit_matches(
     client: &PartitionClient,
     search: &Search,
     partition: PartitionId,
@@ -270,7 +272,7 @@ impl Search {
             && (self.key.is_none() || self.key == target.key)
             && (self.scope.is_none() || self.scope == info.scope)
             && self.handler.as_ref().is_none_or(|handler| *handler == target.handler)
-            && self.status.is_none_or(|status| status.matches(info))
+            && self.status.is_none_or(|status| status.matches(stored))
             && self.since.is_none_or(|since| info.created_at >= since)
             && self.until.is_none_or(|until| info.created_at < until)
             && self.deployment.is_none_or(|wanted| stored.deployment() == Some(wanted))
@@ -302,16 +304,21 @@ impl StatusFilter {
         match self {
             Self::Is(status) => status.stored(),
             Self::Unfinished => vec![Scheduled, Inboxed, Invoked, Suspended, Paused],
+            Self::Held => vec![Invoked],
             Self::Succeeded | Self::Failed => vec![Status::Completed],
         }
     }
 
-    fn matches(self, info: &InvocationInfo) -> bool {
+    fn matches(self, stored: &Stored) -> bool {
+        let info = &stored.info;
         let is_completed = info.status == InvocationStatus::Completed;
         let has_failed = matches!(info.outcome, Some(Outcome::Failure(_)));
         match self {
             Self::Is(status) => info.status == status,
             Self::Unfinished => !is_completed,
+            Self::Held => {
+                matches!(stored.attempt.blocked, Some(Blocked::Rule | Blocked::QueuePaused | Blocked::ClusterPaused))
+            }
             Self::Succeeded => is_completed && !has_failed,
             Self::Failed => is_completed && has_failed,
         }

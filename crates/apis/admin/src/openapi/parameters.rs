@@ -22,10 +22,11 @@ macro_rules! names {
 names! {
     BatchOperation = [
         "cancel", "kill", "pause", "resume", "purge", "purge-journal", "restart-as-new", "repair", "dismiss",
-        "resume-checked",
+        "resume-checked", "kill-as-failure",
     ];
     PlannedOperation = [
         "cancel", "kill", "pause", "resume", "purge", "restart-as-new", "repair", "dismiss", "resume-checked",
+        "kill-as-failure",
     ];
     DeleteModeName = ["Cancel", "Kill", "Purge", "cancel", "kill", "purge"], default "Cancel";
     PayloadName = ["input", "output"];

@@ -11,7 +11,7 @@ use abide_inspection::plan::{Planner, Repaired, Replay};
 use abide_journal_check::rescue_advice;
 use abide_partition_client::Stored;
 use abide_partition_client::api::{DeploymentChoice, InvocationInfo, OperateOutcome, Operation, RestartOptions};
-use abide_types::InvocationId;
+use abide_types::{Feature, InvocationId};
 use axum::Extension;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
@@ -22,7 +22,7 @@ use serde::de::{Error, Visitor};
 use serde::{Deserialize, Deserializer};
 use utoipa::{OpenApi, ToSchema};
 
-use super::doubts::{Asked, audit, parse_accepted};
+use super::doubts::{Asked, audit, message, parse_accepted};
 use super::invocations::{
     dismiss_one, in_body, operation_status, restart_one, restart_result, resume_one, warn_of_other_code,
 };
@@ -33,7 +33,7 @@ use crate::authorize::allow_invocation;
 use crate::context::Context;
 use crate::error::{AdminError, BATCH_MAX};
 use crate::openapi::parameters::BatchOperation;
-use crate::openapi::responses::{BadRequest, InvalidJson};
+use crate::openapi::responses::{BadRequest, Conflict, InvalidJson};
 use crate::request::{Json, Warnings};
 
 /// Concurrent operations of one batch.
@@ -94,7 +94,7 @@ async fn check(context: &Context, sender: &Sender, id: InvocationId) -> Result<(
     responses(
         (status = 200, description = "Successful and failed invocations.", body = BatchOperationResult),
         (status = 404, description = "Unknown operation. The response has no body."),
-        BadRequest, InvalidJson,
+        BadRequest, Conflict, InvalidJson,
     ),
 )]
 async fn batch(
@@ -114,11 +114,15 @@ async fn batch(
     let accepted = &parse_accepted(body.accept.as_deref())?;
     let asked = |default| {
         let deployment = in_body(deployment, default)?;
-        Ok::<_, AdminError>(Asked { is_repair: name == "repair", deployment, accepted: accepted.clone() })
+        Ok::<_, AdminError>(Asked { deployment, accepted: accepted.clone() })
     };
     let result = match name.as_str() {
         "cancel" => operate(context, sender, ids, Operation::CancelInBulk).await,
         "kill" => operate(context, sender, ids, Operation::Kill).await,
+        "kill-as-failure" => {
+            require_kills_as_failures(context)?;
+            operate(context, sender, ids, Operation::KillAsFailure).await
+        }
         "pause" => operate(context, sender, ids, Operation::Pause).await,
         "purge" => operate(context, sender, ids, Operation::Purge).await,
         "purge-journal" => operate(context, sender, ids, Operation::PurgeJournal).await,
@@ -143,7 +147,7 @@ async fn batch(
         "resume" | "resume-checked" | "repair" => {
             let asked = asked(if name == "resume" { DeploymentChoice::Keep } else { DeploymentChoice::Latest })?;
             let replays = &PlannedReplays::new(context, sender, &warnings);
-            let result = if asked.is_repair {
+            let result = if name == "repair" {
                 repair(context, sender, ids, &asked, replays).await
             } else {
                 resume(context, sender, ids, &asked, (name == "resume-checked").then_some(replays)).await
@@ -156,7 +160,32 @@ async fn batch(
         }
         _ => return Ok(StatusCode::NOT_FOUND.into_response()),
     };
+    // Each dismissal has an entry of its own.
+    if name != "dismiss" {
+        audit_changes(context, sender, &result.succeeded);
+    }
     Ok(Json(result).into_response())
+}
+
+fn require_kills_as_failures(context: &Context) -> Result<(), AdminError> {
+    if context.engine.has(Feature::KillsAsFailures) {
+        return Ok(());
+    }
+    let text = "a kill can keep the failure only when all nodes are upgraded and you have run `abidectl upgrade \
+        finalize`; until then, note the ids, kill without `--as-failure`, and restart with `--accept cancelled`";
+    Err(AdminError::Unchanged(text.to_owned()))
+}
+
+/// Records the changed invocations in the audit log. They share one entry, because a thousand entries could overflow
+/// the queue of the log.
+fn audit_changes(context: &Context, sender: &Sender, changed: &[Succeeded]) {
+    let names = changed.iter().map(|change| match change {
+        Succeeded::Id(id) => id.clone(),
+        Succeeded::Restarted { old_invocation_id: old, new_invocation_id: new } => format!("{old} as {new}"),
+    });
+    if !changed.is_empty() {
+        context.access.record_decision(sender, format!("applied to {}", Vec::from_iter(names).join(", ")));
+    }
 }
 
 fn restarted(old: InvocationId, new: InvocationId) -> Succeeded {
@@ -261,9 +290,7 @@ async fn repair(
             }
             Repaired::Before => Ok(None),
             Repaired::NotFound => Err(AdminError::InvocationNotFound(id)),
-            Repaired::LeftOut(obstacles) => {
-                Err(AdminError::Obstacle(asked.left_out(id, String::new(), &obstacles).message))
-            }
+            Repaired::LeftOut(obstacles) => Err(AdminError::Obstacle(message(&obstacles))),
             Repaired::Unreadable(error) => Err(error.into()),
             Repaired::Interrupted(at, outcome) => {
                 // Its callees may have been restarted.
@@ -320,8 +347,8 @@ async fn check_journal(
         Replay::Differs(difference) => {
             return refuse(format!(
                 "stays on its deployment: {difference}. To continue it on the new code, run `abide invocations kill \
-                 {id}`, which also ends its callees and fails its caller, and then `abide invocations restart {id} \
-                 --repair --accept cancelled`"
+                 {id} --as-failure`, and then `abide invocations restart {id} --repair`. Its callers get the error, and \
+                 may compensate"
             ));
         }
         Replay::Impossible(reason) => format!("the replay could not run: {reason}"),

@@ -1,10 +1,10 @@
 //! The doubts of plans as clients see them: their names, their facts, and the commands that resolve them.
 
 use abide_access::Sender;
-use abide_admin_types::plans::{LeftOut, Reason as Name};
-use abide_inspection::plan::{Obstacle, Reason};
+use abide_admin_types::plans::{self as body, ChoiceKind, Reason as Name};
+use abide_inspection::plan::{Choice, LeftOut, Obstacle, Reason};
 use abide_partition_client::api::DeploymentChoice;
-use abide_types::InvocationId;
+use abide_types::{InvocationId, ServiceKind};
 
 use crate::context::Context;
 use crate::error::AdminError;
@@ -26,7 +26,6 @@ const DOUBTS: [Reason; 10] = [
 /// What the user has asked for. A command that resolves a doubt repeats it.
 #[derive(Clone)]
 pub(super) struct Asked {
-    pub(super) is_repair: bool,
     pub(super) deployment: DeploymentChoice,
     pub(super) accepted: Vec<Reason>,
 }
@@ -50,53 +49,76 @@ pub(super) fn audit(context: &Context, sender: &Sender, id: InvocationId, accept
     }
 }
 
+/// The facts of all obstacles.
+pub(super) fn message(obstacles: &[Obstacle]) -> String {
+    let messages: Vec<_> = obstacles.iter().map(|obstacle| obstacle.message.as_str()).collect();
+    messages.join(". ")
+}
+
 impl Asked {
-    pub(super) fn left_out(&self, id: InvocationId, target: String, obstacles: &[Obstacle]) -> LeftOut {
-        let messages: Vec<_> = obstacles.iter().map(|obstacle| obstacle.message.as_str()).collect();
-        let mut accept = Vec::new();
+    pub(super) fn explain(&self, LeftOut { id, target, obstacles, choices }: LeftOut) -> body::LeftOut {
+        let mut doubts = Vec::new();
         if obstacles.iter().all(|obstacle| obstacle.is_doubt) {
-            accept = names(self.accepted.iter().copied().chain(obstacles.iter().map(|obstacle| obstacle.reason)));
+            doubts.extend(&self.accepted);
+            doubts.extend(obstacles.iter().map(|obstacle| obstacle.reason));
         }
-        LeftOut {
+        let choices: Vec<_> = choices.into_iter().map(|choice| self.offer(choice, id, &doubts)).collect();
+        body::LeftOut {
             id: id.to_string(),
             target,
             reason: name(obstacles[0].reason),
-            message: messages.join(". "),
-            commands: self.commands(id, obstacles, &accept),
-            accept,
+            message: message(&obstacles),
+            accept: names(doubts),
+            commands: choices.iter().map(|choice| choice.command.clone()).collect(),
+            choices,
         }
     }
 
-    fn commands(&self, id: InvocationId, obstacles: &[Obstacle], accept: &[String]) -> Vec<String> {
-        let restart = |id: InvocationId, options: &str| {
-            let deployment = match self.deployment {
-                DeploymentChoice::Latest => String::new(),
-                DeploymentChoice::Keep => " --deployment keep".to_owned(),
-                DeploymentChoice::Deployment(id) => format!(" --deployment {id}"),
-            };
-            format!("abide invocations restart {id} {options}{deployment}")
+    fn offer(&self, choice: Choice, matched: InvocationId, doubts: &[Reason]) -> body::Choice {
+        let (kind, id, step) = match choice {
+            Choice::Repair => (ChoiceKind::Repair, matched, None),
+            Choice::Continue => (ChoiceKind::Continue, matched, None),
+            Choice::StartOver(id, _) => (ChoiceKind::StartOver, id, None),
+            Choice::FromStep(id, step) => (ChoiceKind::FromStep, id, Some(step)),
+            Choice::Dismiss => (ChoiceKind::Dismiss, matched, None),
         };
-        let reason = obstacles[0].reason;
-        let mut commands = Vec::new();
-        if matches!(reason, Reason::NotChecked | Reason::NotFinalized | Reason::Workflow) {
-            commands.push(restart(id, "--repair"));
+        let command = self.command(choice, id, doubts);
+        body::Choice { kind, id: id.to_string(), step, command, description: description(choice).to_owned() }
+    }
+
+    /// Only a repair asks for confirmation, so the other restarts are offered as dry runs.
+    fn command(&self, choice: Choice, id: InvocationId, doubts: &[Reason]) -> String {
+        let options = match choice {
+            Choice::Dismiss => return format!("abide invocations dismiss {id}"),
+            Choice::Repair => "--repair".to_owned(),
+            Choice::Continue => format!("--repair --accept {}", names(doubts.iter().copied()).join(",")),
+            Choice::FromStep(_, step) => format!("--from {step} --dry-run"),
+            Choice::StartOver(_, ServiceKind::Workflow) => "--from 0 --dry-run".to_owned(),
+            Choice::StartOver(..) if doubts.contains(&Reason::Restarted) => "--accept restarted --dry-run".to_owned(),
+            Choice::StartOver(..) => "--dry-run".to_owned(),
+        };
+        let deployment = match self.deployment {
+            DeploymentChoice::Latest => String::new(),
+            DeploymentChoice::Keep => " --deployment keep".to_owned(),
+            DeploymentChoice::Deployment(id) => format!(" --deployment {id}"),
+        };
+        format!("abide invocations restart {id} {options}{deployment}")
+    }
+}
+
+fn description(choice: Choice) -> &'static str {
+    match choice {
+        Choice::Repair => "plan a repair, after you have removed the obstacle",
+        Choice::Continue => {
+            "continue with the same payment keys; earlier steps count as done, even if the handler has undone them"
         }
-        // Only the earliest step of an invocation gets around all its doubts.
-        let steps = obstacles.iter().filter_map(|obstacle| obstacle.restart_from);
-        if let Some((id, step)) = steps.reduce(|first, next| if next.0 == first.0 { first.min(next) } else { first }) {
-            commands.push(restart(id, &format!("--from {step} --dry-run")));
+        Choice::StartOver(..) | Choice::FromStep(_, 0 | 1) => {
+            "start over with new payment keys; all steps run again, and the failed step may have taken effect"
         }
-        // With these two, the restart would get stuck or fail again.
-        let is_futile =
-            obstacles.iter().any(|obstacle| matches!(obstacle.reason, Reason::OtherSteps | Reason::RetainedFailure));
-        if !accept.is_empty() && !is_futile {
-            let mode = if self.is_repair { "--repair " } else { "" };
-            commands.push(restart(id, &format!("{mode}--accept {}", accept.join(","))));
+        Choice::FromStep(..) => {
+            "repeat that step and all later ones; earlier steps count as done, even if the handler has undone them"
         }
-        if !matches!(reason, Reason::Cancelled | Reason::Restarted | Reason::CallerRestarts | Reason::NotFinalized) {
-            commands.push(format!("abide invocations dismiss {id}"));
-        }
-        commands
+        Choice::Dismiss => "dismiss the failure, if the work is no longer wanted or you finish it by hand",
     }
 }
 

@@ -172,6 +172,7 @@ fn body(schema: &Schema, visible: &Visible, signature: Signature, incident: Grou
         paused: count(TroubleKind::Paused),
         since: time_of(incident.trouble_sum.since),
         latest: time_of(incident.trouble_sum.latest),
+        example: incident.trouble_sum.example.filter(|_| incident.trouble_sum.message.is_none()),
         cause: incident.trouble_sum.message.or(signature.cause).filter(|cause| !cause.is_empty()),
         deployments,
         action: advice.as_ref().and_then(action),

@@ -173,6 +173,9 @@ pub(super) fn operation_status(
         (OperateOutcome::WrongState, Operation::Dismiss) => Err(AdminError::Unchanged(format!(
             "{id} has no failure to dismiss: it has succeeded, or was cancelled, killed or restarted"
         ))),
+        (OperateOutcome::WrongState, Operation::KillAsFailure) => {
+            Err(AdminError::Unchanged(format!("{id} has no error to fail with: it is neither paused nor retrying")))
+        }
         (OperateOutcome::NotCompleted, _)
         | (OperateOutcome::WrongState, Operation::Purge | Operation::PurgeJournal) => Err(AdminError::NotCompleted(id)),
         (OperateOutcome::AlreadyCompleted, _)
@@ -200,8 +203,25 @@ async fn operate(context: &Context, id: InvocationId, operation: Operation) -> R
         BadRequest, NotFound, Conflict, ServiceUnavailable,
     ),
 )]
-async fn cancel(State(context): State<Arc<Context>>, Path(id): Path<String>) -> Result<StatusCode, AdminError> {
-    operate(&context, parse_id(&id)?, Operation::Cancel).await
+async fn cancel(
+    State(context): State<Arc<Context>>,
+    Extension(sender): Extension<Sender>,
+    Path(id): Path<String>,
+) -> Result<StatusCode, AdminError> {
+    let id = parse_id(&id)?;
+    operation_status(id, Operation::Cancel, cancel_one(&context, &sender, id).await?)
+}
+
+/// A late cancellation dismisses a failure although its status is 409, so the audit log needs an entry for that.
+async fn cancel_one(context: &Context, sender: &Sender, id: InvocationId) -> Result<OperateOutcome, AdminError> {
+    let outcome = context.engine.operate(id, Operation::Cancel).await?;
+    if outcome == OperateOutcome::AlreadyCompleted
+        && let Some(last) = planner(context, &|_| true).latest(id).await?
+        && last.row.is_dismissed
+    {
+        context.access.record_decision(sender, format!("dismissed {}", last.info.id));
+    }
+    Ok(outcome)
 }
 
 /// Kill an invocation
@@ -505,13 +525,14 @@ enum DeleteMode {
 async fn delete(
     State(context): State<Arc<Context>>,
     Path(id): Path<String>,
+    Extension(sender): Extension<Sender>,
     Query(query): Query<DeleteQuery>,
 ) -> Result<StatusCode, AdminError> {
-    let operation = match query.mode {
-        DeleteMode::Cancel => Operation::Cancel,
-        DeleteMode::Kill => Operation::Kill,
-        DeleteMode::Purge => Operation::Purge,
+    let id = parse_id(&id)?;
+    match query.mode {
+        DeleteMode::Cancel => cancel_one(&context, &sender, id).await?,
+        DeleteMode::Kill => context.engine.operate(id, Operation::Kill).await?,
+        DeleteMode::Purge => context.engine.operate(id, Operation::Purge).await?,
     };
-    context.engine.operate(parse_id(&id)?, operation).await?;
     Ok(StatusCode::ACCEPTED)
 }

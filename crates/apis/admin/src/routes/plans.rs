@@ -67,8 +67,8 @@ async fn plan_operation(
 ) -> Result<Json<Plan>, AdminError> {
     let usual = match &*operation {
         // An incident includes those that retry.
-        "resume" | "resume-checked" if query.incident.is_none() => "paused",
-        "cancel" | "kill" | "pause" | "resume" | "resume-checked" => "unfinished",
+        "resume" | "resume-checked" | "kill-as-failure" if query.incident.is_none() => "paused",
+        "cancel" | "kill" | "kill-as-failure" | "pause" | "resume" | "resume-checked" => "unfinished",
         "restart-as-new" | "repair" | "dismiss" => "failed",
         "purge" => "completed",
         _ => return Err(AdminError::Field { field: "operation", reason: format!("'{operation}' has no plan") }),
@@ -82,7 +82,6 @@ async fn plan_operation(
     let next = found.get(limit - 1).map(|last| last.info.id.to_string());
     let scopes = found.iter().filter_map(|stored| stored.info.scope.clone()).collect();
     let asked = Asked {
-        is_repair: operation == "repair",
         deployment: in_body(options.continue_on.as_deref(), DeploymentChoice::Latest)?,
         accepted: parse_accepted(options.accept.as_deref())?,
     };
@@ -106,13 +105,15 @@ async fn plan_operation(
 
 fn body(page: Page, asked: &Asked) -> Plan {
     let steps = page.steps.into_iter();
-    let left_out = page.left_out.into_iter().map(|(id, target, obstacles)| asked.left_out(id, target, &obstacles));
+    let left_out = page.left_out.into_iter().map(|left_out| asked.explain(left_out));
+    let kept = page.kept.into_iter();
     Plan {
         selected: page.selected.into_iter().map(|(id, rank)| Selected { id: id.to_string(), rank }).collect(),
         restarts: page.restarts,
         steps: steps
             .map(|((handler, name, finished), count)| RepeatedStep { handler, name, finished, count })
             .collect(),
+        kept: kept.map(|((handler, name), count)| RepeatedStep { handler, name, finished: true, count }).collect(),
         keeps_state: page.keeps_state,
         left_out: left_out.collect(),
         expires_at: page.expires_at.map(time_of),

@@ -53,7 +53,7 @@ pub(super) struct SearchQuery {
     scope: Option<String>,
     /// Only of this handler.
     handler: Option<String>,
-    /// A status, or `unfinished`, `succeeded` or `failed`.
+    /// A status, or `unfinished`, `succeeded`, `failed`, or `held` by a pause or a rule.
     pub(super) status: Option<String>,
     /// Only those that are pinned to this deployment or, before their first step, had their last attempt there.
     deployment: Option<String>,
@@ -144,11 +144,12 @@ fn status(text: &str) -> Result<StatusFilter, AdminError> {
     let text = text.trim().to_ascii_lowercase().replace('_', "-");
     match text.as_str() {
         "unfinished" => Ok(StatusFilter::Unfinished),
+        "held" => Ok(StatusFilter::Held),
         "succeeded" => Ok(StatusFilter::Succeeded),
         "failed" => Ok(StatusFilter::Failed),
         _ => parse_status(&text).map(StatusFilter::Is).map_err(|error| match error {
             AdminError::Parameter { parameter, reason } => {
-                AdminError::Parameter { parameter, reason: format!("{reason}, unfinished, succeeded, failed") }
+                AdminError::Parameter { parameter, reason: format!("{reason}, unfinished, succeeded, failed, held") }
             }
             other => other,
         }),

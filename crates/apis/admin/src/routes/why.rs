@@ -234,6 +234,12 @@ fn advice(schema: &Schema, inspected: &Inspected, cause: &Cause) -> Option<Advic
         (Cause::Paused | Cause::Retry { .. }, _) if other_deployment(schema, info).is_some() => Advice::ResumeOnLatest,
         (Cause::Retry { .. }, _) if has_left => Advice::Resume,
         (Cause::Paused | Cause::Retry { .. }, Some((_, _, Some(code)))) if code == "RT0010" => Advice::StartService,
+        // A handler notices its cancellation only at a step. This one has none, and so nothing to compensate.
+        (Cause::Paused | Cause::Retry { .. }, _)
+            if inspected.is_cancelled() && inspected.stored.row.command_count <= 1 =>
+        {
+            Advice::Kill
+        }
         (Cause::Paused | Cause::Retry { .. }, _) => Advice::Release,
         (Cause::Sleep(_) | Cause::Scheduled, _) => Advice::Wake,
         (Cause::Signal, _) if !inspected.awakeables().is_empty() => Advice::CompleteAwakeable,

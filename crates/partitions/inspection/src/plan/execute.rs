@@ -12,6 +12,7 @@ use futures::lock::Mutex;
 use futures::{StreamExt as _, stream};
 
 use super::member::successor;
+use super::newer::object_of;
 use super::obstacle::{Obstacle, Reason};
 use super::planner::{CONCURRENCY, Planner};
 use super::replay::Replayer;
@@ -132,8 +133,7 @@ fn waves(mut restarts: Vec<Restart>) -> Vec<Vec<Scheduled>> {
         let info = &restart.member.stored.info;
         let mut earlier = restart.callees.clone();
         if info.target.handler_kind == HandlerKind::Exclusive {
-            let key = (info.scope.clone(), info.target.service.clone(), info.target.key.clone());
-            earlier.extend(last_of_key.insert(key, info.id));
+            earlier.extend(last_of_key.insert(object_of(&restart.member.stored), info.id));
         }
         let wave = earlier.iter().filter_map(|id| wave_of.get(id)).max().map_or(0, |wave| wave + 1);
         wave_of.insert(info.id, wave);

@@ -109,9 +109,10 @@ impl Planner<'_> {
             checks.replay = self.replay(replayer, stored).await;
             checks.ignores_failures = steps.reaction.is_some() && self.ignores_failures(replayer, stored).await;
         }
-        if steps.has_peeked || steps.first_state_read.is_some() {
+        if steps.has_peeked || steps.has_read_state {
             checks.changes = self.changes(stored).await?;
         }
+        checks.newer_call = self.newer_call(stored).await?;
         Ok(checks)
     }
 }

@@ -40,7 +40,18 @@ pub struct Obstacle {
     /// Whether a person can accept it.
     pub is_doubt: bool,
     /// The invocation and the step from which a restart would get around it.
-    pub restart_from: Option<(InvocationId, u32)>,
+    pub(super) restart_from: Option<(InvocationId, u32)>,
+    /// Why a person should not simply accept it.
+    pub(super) hazard: Option<Hazard>,
+}
+
+/// What could go wrong if a tree continued.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Hazard {
+    /// This invocation may have undone the steps that a repair keeps. It could deliver what it has refunded.
+    Undone(InvocationId),
+    /// A person or a caller has settled the matter without this work.
+    Unwanted,
 }
 
 /// The kinds of obstacles.
@@ -58,7 +69,8 @@ pub enum Reason {
     PartRestarted,
     /// A handler has done more work after a failure, or without a result.
     WentOn,
-    /// A kept step has read something that has changed, or the state of an object.
+    /// A kept step has read something that has changed, or the state of an object. Or a later call of the object has
+    /// succeeded.
     ReadState,
     /// A handler begins at its first line in each attempt.
     NoReplay,
@@ -125,7 +137,7 @@ impl<'a> Terms<'a> {
         } else {
             (Reason::NotPermitted, "the token does not cover one of its callers or callees".to_owned())
         };
-        Obstacle { reason, message, is_doubt: reason.is_doubt(), restart_from: None }
+        Obstacle { reason, message, is_doubt: reason.is_doubt(), restart_from: None, hazard: None }
     }
 
     /// Whether a person has accepted the obstacle. A kill ends a whole tree, so `Cancelled` covers its parts.
@@ -176,6 +188,10 @@ impl<'a> Terms<'a> {
 }
 
 impl Obstacle {
+    pub(super) fn with_hazard(self, hazard: Option<Hazard>) -> Self {
+        Self { hazard, ..self }
+    }
+
     pub(super) fn with_restart(self, stored: &Stored, step: u32) -> Self {
         let is_visible = self.reason != Reason::NotPermitted;
         Self { restart_from: is_visible.then_some((stored.info.id, step)), ..self }

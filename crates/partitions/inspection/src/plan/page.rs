@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use abide_partition_client::Stored;
 use abide_types::{InvocationId, Timestamp, parse_generated_key};
 
+use super::choices::Choice;
 use super::obstacle::Obstacle;
 
 /// What an operation does to one page of matches.
@@ -16,16 +17,31 @@ pub struct Page {
     pub restarts: u64,
     /// How often each step runs again: by handler, name, and whether it had finished.
     pub steps: BTreeMap<(String, String, bool), u64>,
+    /// How many finished steps a repair keeps: by handler and name.
+    pub kept: BTreeMap<(String, String), u64>,
     /// Whether an object or a workflow is restarted.
     pub keeps_state: bool,
-    /// The matches that are not changed, with their targets and at least one obstacle.
-    pub left_out: Vec<(InvocationId, String, Vec<Obstacle>)>,
+    /// The matches that are not changed.
+    pub left_out: Vec<LeftOut>,
     /// How many selected invocations a client has started without an idempotency key. It may have tried again.
     pub without_key: u64,
     /// For a repair: when the next journal of a failed match expires.
     pub expires_at: Option<Timestamp>,
     /// The number of restarted invocations by the id of their incident.
     pub incidents: BTreeMap<String, u64>,
+}
+
+/// A match that is not changed.
+#[derive(Debug)]
+pub struct LeftOut {
+    /// The invocation.
+    pub id: InvocationId,
+    /// Its handler and key.
+    pub target: String,
+    /// At least one.
+    pub obstacles: Vec<Obstacle>,
+    /// The safest first.
+    pub choices: Vec<Choice>,
 }
 
 impl Page {
@@ -36,13 +52,20 @@ impl Page {
         self.without_key += u64::from(is_generated);
     }
 
-    pub(super) fn leave_out(&mut self, stored: &Stored, obstacles: Vec<Obstacle>) {
+    pub(super) fn leave_out(&mut self, Stored { info, .. }: &Stored, obstacles: Vec<Obstacle>, choices: Vec<Choice>) {
         debug_assert!(!obstacles.is_empty());
-        self.left_out.push((stored.info.id, stored.info.target.to_string(), obstacles));
+        self.left_out.push(LeftOut { id: info.id, target: info.target.to_string(), obstacles, choices });
     }
 
     pub(super) fn add_step(&mut self, stored: &Stored, name: &str, is_finished: bool, count: u64) {
-        let handler = format!("{}/{}", stored.info.target.service, stored.info.target.handler);
-        *self.steps.entry((handler, name.to_owned(), is_finished)).or_default() += count;
+        *self.steps.entry((handler_of(stored), name.to_owned(), is_finished)).or_default() += count;
     }
+
+    pub(super) fn keep_step(&mut self, stored: &Stored, name: &str, count: u64) {
+        *self.kept.entry((handler_of(stored), name.to_owned())).or_default() += count;
+    }
+}
+
+fn handler_of(Stored { info, .. }: &Stored) -> String {
+    format!("{}/{}", info.target.service, info.target.handler)
 }

@@ -13,6 +13,7 @@ use abide_types::{InvocationId, Timestamp};
 use futures::lock::Mutex;
 
 use super::member::{TreeMember, repair_id};
+use super::newer::{LastSuccess, Object};
 use super::obstacle::Terms;
 use super::steps::Steps;
 
@@ -22,15 +23,17 @@ pub(super) const CONCURRENCY: usize = 16;
 /// Whether an invocation is among those that the user has selected.
 pub type IsMatch<'a> = &'a (dyn Fn(&Stored) -> bool + Sync);
 
-/// Filled by the first of the tasks that need the same caller.
-type Shared = Arc<Mutex<Option<Arc<TreeMember>>>>;
+/// Filled by the first of the tasks that need the same value.
+type Shared<T> = Arc<Mutex<Option<T>>>;
 
 /// Plans for one request.
 pub struct Planner<'a> {
     pub(super) client: &'a PartitionClient,
     pub(super) terms: Terms<'a>,
     /// The callers that were read. Thousands of matches can have the same one.
-    callers: Mutex<BTreeMap<InvocationId, Shared>>,
+    callers: Mutex<BTreeMap<InvocationId, Shared<Arc<TreeMember>>>>,
+    /// The objects whose calls were searched. Thousands of matches can have the same one too.
+    pub(super) successes: Mutex<BTreeMap<Object, Shared<LastSuccess>>>,
     /// The waiting callees that [`Self::order`] has found, by wave.
     pub(super) waiting: Mutex<BTreeMap<u64, Vec<InvocationId>>>,
 }
@@ -38,7 +41,7 @@ pub struct Planner<'a> {
 impl<'a> Planner<'a> {
     /// A planner that reads through `client`.
     pub fn new(client: &'a PartitionClient, terms: Terms<'a>) -> Self {
-        Self { client, terms, callers: Mutex::default(), waiting: Mutex::default() }
+        Self { client, terms, callers: Mutex::default(), successes: Mutex::default(), waiting: Mutex::default() }
     }
 
     /// Reads the row of an invocation. `None` if it does not exist.

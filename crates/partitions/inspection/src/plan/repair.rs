@@ -8,6 +8,7 @@ use abide_state_machine::journal_expires_at;
 use abide_types::{HandlerKind, ServiceKind};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
+use super::choices::{Choice, after_repair};
 use super::member::failure;
 use super::obstacle::{Obstacle, Reason};
 use super::page::Page;
@@ -37,7 +38,8 @@ impl Planner<'_> {
             stream::iter(matches).map(|stored| async { (self.top(&stored).await, stored) }).buffered(CONCURRENCY);
         while let Some((top, found)) = tops.next().await {
             if let Some(obstacle) = self.settled(&found) {
-                page.leave_out(&found, vec![obstacle]);
+                let choices = Vec::from_iter(obstacle.is_doubt.then_some(Choice::Continue));
+                page.leave_out(&found, vec![obstacle], choices);
             } else {
                 let top = top?;
                 let (_, matches) = trees.entry(top.root.info.id).or_insert((top, BTreeMap::new()));
@@ -65,8 +67,9 @@ impl Planner<'_> {
             for member in own.iter().filter(|member| is_wanted(&member.stored)) {
                 found.insert(member.stored.info.id, member.stored.clone());
             }
+            let choices = after_repair(facts.root.stored.info.id, &plan);
             for stored in found.values() {
-                page.leave_out(stored, plan.obstacles.clone());
+                page.leave_out(stored, plan.obstacles.clone(), choices.clone());
             }
         }
         Ok(page)
@@ -93,8 +96,17 @@ fn add_tree(page: &mut Page, root: &Stored, plan: &Plan) {
         let stored = &restart.member.stored;
         page.restarts += 1;
         page.keeps_state |= stored.info.target.service_kind != ServiceKind::Service;
-        for (name, is_finished) in &restart.repeated {
-            page.add_step(stored, name, *is_finished, 1);
+        for name in &restart.retried {
+            page.add_step(stored, name, false, 1);
+        }
+        for (name, count) in &restart.forgotten {
+            page.add_step(stored, name, true, *count);
+        }
+        for (name, count) in &restart.member.steps.finished {
+            let kept = count - restart.forgotten.get(name).unwrap_or(&0);
+            if kept > 0 {
+                page.keep_step(stored, name, kept);
+            }
         }
         if let Some(incident) = incident_of(stored) {
             *page.incidents.entry(incident.to_string()).or_default() += 1;

@@ -9,6 +9,7 @@ use abide_types::ServiceKind;
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
 
+use super::choices::after_restart;
 use super::member::{TreeMember, failure, is_cancelled};
 use super::obstacle::{DEPTH_MAX, NoPlan, Obstacle, Reason, TREE_MAX};
 use super::page::Page;
@@ -26,7 +27,8 @@ impl Planner<'_> {
                 Ok(members) => members,
                 Err(NoPlan::Scan(error)) => return Err(error),
                 Err(NoPlan::Obstacle(obstacle)) => {
-                    page.leave_out(&found, vec![obstacle]);
+                    let choices = after_restart(&found, &obstacle);
+                    page.leave_out(&found, vec![obstacle], choices);
                     continue;
                 }
             };

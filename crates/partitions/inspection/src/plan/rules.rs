@@ -4,7 +4,7 @@
 //! restart of its callee. That needs no question if:
 //!
 //! 1. no handler has reacted to the failure,
-//! 2. nothing that a handler has read has changed since, and
+//! 2. nothing that a handler has read has changed since, no later call of its object has succeeded, and
 //! 3. the fixed code takes the kept steps.
 //!
 //! Anything else is a *doubt*, on which a person decides. Doubts come from the structure of journals and from stored
@@ -21,10 +21,11 @@ use abide_types::{HandlerKind, InvocationId, ServiceKind};
 use bytes::Bytes;
 
 use super::member::{TreeMember, failure, repair_id, successor};
-use super::obstacle::{DEPTH_MAX, Obstacle, Reason, TREE_MAX, Terms};
+use super::obstacle::{DEPTH_MAX, Hazard, Obstacle, Reason, TREE_MAX, Terms};
 use super::reads::Change;
 use super::replay::Replay;
-use super::steps::{Kind, Reaction, Step};
+use super::steps::{Kind, Reaction, Step, Steps};
+use crate::incidents::incident_of;
 
 /// The reasons for an invocation that was ended or restarted.
 const PART: [Reason; 2] = [Reason::PartCancelled, Reason::PartRestarted];
@@ -47,6 +48,8 @@ pub(super) struct Facts {
 #[derive(Default)]
 pub(super) struct Checks {
     pub(super) changes: Vec<Change>,
+    /// An exclusive call of the same object that has succeeded since.
+    pub(super) newer_call: Option<Stored>,
     pub(super) replay: Replay,
     /// Whether the handler takes the steps that follow a failure also without it.
     pub(super) ignores_failures: bool,
@@ -70,8 +73,10 @@ pub(super) struct Restart {
     pub(super) callees: Vec<InvocationId>,
     /// The time of its failure, and its height in the tree. Always above that of its callees.
     pub(super) rank: (u64, usize),
-    /// The names of the steps that can run again, each with whether it had finished.
-    pub(super) repeated: Vec<(String, bool)>,
+    /// The names of the failed and unfinished steps that run again.
+    pub(super) retried: Vec<String>,
+    /// How many finished steps of each name are forgotten, and can run again.
+    pub(super) forgotten: BTreeMap<String, u64>,
 }
 
 /// The part of a journal that a restart keeps.
@@ -139,7 +144,8 @@ impl<'a> Planning<'a> {
         }
         for caller in &facts.callers {
             if let Some(doubt) = self.doubt_of_caller(caller, callee) {
-                self.raise(doubt);
+                let is_wanted = doubt.reason == Reason::NotFailed || compensates_for(caller, callee);
+                self.raise(doubt.with_hazard((!is_wanted).then_some(Hazard::Unwanted)));
             }
             callee = &caller.stored;
         }
@@ -159,11 +165,10 @@ impl<'a> Planning<'a> {
         let checks = &self.facts.checks[&stored.info.id];
         let kept = kept_part(member, checks);
         self.find_reactions(member, &kept);
-        self.find_changes(member, &checks.changes);
+        self.find_changes(member, checks);
         self.judge_replay(member, &checks.replay, &kept)?;
 
         let from = kept.last_entry;
-        let forgotten = kept.forgotten.iter().flat_map(|reaction| &reaction.names);
         let mut restart = Restart {
             member: Arc::clone(member),
             options: RestartOptions {
@@ -173,7 +178,8 @@ impl<'a> Planning<'a> {
             },
             callees: Vec::new(),
             rank: (stored.row.completed_at, 0),
-            repeated: forgotten.map(|name| (name.clone(), true)).collect(),
+            retried: Vec::new(),
+            forgotten: kept.forgotten.map(|reaction| reaction.finished.clone()).unwrap_or_default(),
         };
         let mut reopened = Vec::new();
         for (completion, step) in steps.unfinished.iter().filter(|(_, step)| kept.retries(step)) {
@@ -214,11 +220,9 @@ impl<'a> Planning<'a> {
             Kind::Call(id) => Some(self.callee(id).ok_or_else(|| self.terms.callee_gone(&member.stored, step))?),
             Kind::Run | Kind::Sleep | Kind::Other => None,
         };
-        if let Some((reason, text)) = doubt_of_step(member, step, callee.map(|callee| &callee.stored)) {
-            self.doubt(reason, member, step.index, &text);
-        }
+        self.judge_step(member, step, callee.map(|callee| &callee.stored));
         if step.kind == Kind::Run {
-            restart.repeated.push((step.name.clone(), false));
+            restart.retried.push(step.name.clone());
         }
         let Some(callee) = callee else {
             return Ok(None);
@@ -267,10 +271,10 @@ impl<'a> Planning<'a> {
     /// Rule 1 for an invocation in the tree.
     fn find_reactions(&mut self, member: &TreeMember, kept: &Kept<'_>) {
         let steps = &member.steps;
-        let retried = steps.unfinished.values().find(|step| kept.retries(step));
-        let step = retried.map_or(steps.last_command, |step| step.index);
         if let Some(unwanted) = self.terms.unwanted(&member.stored, PART) {
-            self.raise(unwanted);
+            // A cancelled invocation is an incident if its compensation has failed, and that is still wanted.
+            let hazard = incident_of(&member.stored).is_none().then_some(Hazard::Unwanted);
+            self.raise(unwanted.with_hazard(hazard));
         }
         if let Some(reaction) = &steps.reaction {
             if kept.fails_again {
@@ -281,75 +285,113 @@ impl<'a> Planning<'a> {
                 Some(_) => "forgets that work, which runs again if the handler comes to it",
                 None => "keeps that work",
             };
-            self.doubt(Reason::WentOn, member, step, &format!("{}; an accepted repair {fate}", describe(reaction)));
+            let text = format!("{}; an accepted repair {fate}", describe(reaction));
+            self.went_on(member, &text, kept.forgotten.is_some_and(|reaction| can_undo(reaction, steps)));
         } else if steps.has_late_timer {
             let text = "has a sleep that ended after the failure, and could time out during the repair";
-            self.doubt(Reason::WentOn, member, step, text);
+            self.doubt(Reason::WentOn, member, text);
         } else if steps.ends_unnamed && member.has_failed_itself() {
             let text = "has failed in its own code after a step without a name, which may have compensated";
-            self.doubt(Reason::WentOn, member, step, text);
+            self.went_on(member, text, steps.finished.values().sum::<u64>() > 1);
         }
         if steps.has_rejected_signal {
-            self.doubt(
-                Reason::RetainedFailure,
-                member,
-                step,
-                "would get the rejection of an awakeable or a signal again",
-            );
+            let retried = steps.unfinished.values().find(|step| kept.retries(step));
+            let step = retried.map_or(steps.last_command, |step| step.index);
+            let text = "would get the rejection of an awakeable or a signal again";
+            self.doubt_at(Reason::RetainedFailure, member, step, text);
+        }
+    }
+
+    /// Rule 1 for an unfinished step, and whether it can get another result at all.
+    fn judge_step(&mut self, member: &TreeMember, step: &Step, callee: Option<&Stored>) {
+        let name = &step.name;
+        let steps = &member.steps;
+        let is_retained = step.failure.is_some_and(|failed| match callee {
+            Some(callee) => !is_failure_of(callee, failed.code, &member.stored),
+            None => step.kind == Kind::Other,
+        });
+        // Without an output, the only open run is the step whose attempts were used up.
+        let is_open_run = step.kind == Kind::Run && step.failure.is_none();
+        let runs_again = step.has_effect() && callee.is_none_or(|callee| failure(callee).is_some());
+        let is_abandoned = steps.reaction.is_none() && steps.may_have_given_up(step);
+        let may_have_undone = is_abandoned && steps.last_effect > step.index && steps.last_effect == steps.last_command;
+        if is_retained {
+            let text = format!("would get the failure of '{name}' again");
+            self.doubt_at(Reason::RetainedFailure, member, step.index, &text);
+        } else if is_open_run && (steps.output.is_some() || member.open_runs() > 1) {
+            let text = format!("has ended while '{name}' was running, which may have had its effect");
+            self.went_on(member, &text, may_have_undone);
+        } else if runs_again && is_abandoned {
+            self.went_on(member, &format!("may have gone on without the result of '{name}'"), may_have_undone);
         }
     }
 
     /// Rule 2. Another call can write to an object between the plan and the restart, so each read of one is a doubt.
-    fn find_changes(&mut self, member: &TreeMember, changes: &[Change]) {
-        for Change { step, what } in changes {
-            self.doubt(Reason::ReadState, member, *step, &format!("has read {what} in step {step}, which differs now"));
-        }
+    fn find_changes(&mut self, member: &TreeMember, Checks { changes, newer_call, .. }: &Checks) {
         let is_object = member.stored.info.target.service_kind == ServiceKind::VirtualObject;
-        if let Some(step) = member.steps.first_state_read.filter(|_| is_object && changes.is_empty()) {
+        if let Some(Stored { info, .. }) = newer_call {
+            let is_visible = (self.terms.may_read)(info);
+            let call = if is_visible { format!("{} ({})", info.target, info.id) } else { "another call".to_owned() };
+            let text = format!(
+                "would run after {call}, which has succeeded since, and could override it; dismiss the failure if that \
+                 call has replaced it"
+            );
+            self.doubt(Reason::ReadState, member, &text);
+        } else if is_object && member.steps.has_read_state && changes.is_empty() {
             let text = "has read the state of its object; the values are unchanged, but it would overwrite what another \
                 call or repair of this key writes first";
-            self.doubt_without_repetition(Reason::ReadState, member, step, text);
+            self.doubt(Reason::ReadState, member, text);
+        }
+        for Change { step, what } in changes {
+            let text =
+                format!("has read {what} in step {step}, which differs now; it would continue with the old value");
+            self.doubt(Reason::ReadState, member, &text);
         }
     }
 
     /// Rule 3.
     fn judge_replay(&mut self, member: &TreeMember, replay: &Replay, kept: &Kept<'_>) -> Result<(), Obstacle> {
-        let step = member.steps.first_unfinished();
         match replay {
             Replay::Escaped => return Err(self.terms.no_replay(&member.stored)),
             Replay::Impossible(reason) => {
-                self.doubt(Reason::NotChecked, member, step, &format!("could not be replayed: {reason}"));
+                self.doubt(Reason::NotChecked, member, &format!("could not be replayed: {reason}"));
             }
             Replay::Untested if member.has_failed_itself() => {
                 let text = "has failed in its own code, and replays are not tested with its SDK";
-                self.doubt(Reason::NotChecked, member, step, text);
+                self.doubt(Reason::NotChecked, member, text);
             }
             Replay::Differs(difference) if difference.step <= kept.last_entry => {
                 let text = format!("has taken a step that the fixed code does not: {difference}");
-                self.doubt(Reason::OtherSteps, member, difference.step, &text);
+                self.doubt_at(Reason::OtherSteps, member, difference.step, &text);
             }
             Replay::Same if member.has_failed_itself() => {
                 let text = "has no failed step, and fails in the same way when the code replays its steps; fix the code, or \
                     repeat the step whose result is wrong with `--from`, as `abide invocations show` names it";
-                self.doubt_without_repetition(Reason::RetainedFailure, member, step, text);
+                let step = member.steps.first_unfinished();
+                if step > member.steps.last_effect {
+                    self.doubt_at(Reason::RetainedFailure, member, step, text);
+                } else {
+                    self.doubt(Reason::RetainedFailure, member, text);
+                }
             }
             Replay::Skipped | Replay::Untested | Replay::Differs(_) | Replay::Same => {}
         }
         Ok(())
     }
 
-    /// Raises a doubt that a restart from `step` would get around.
-    fn doubt(&mut self, reason: Reason, member: &TreeMember, step: u32, text: &str) {
+    fn doubt(&mut self, reason: Reason, member: &TreeMember, text: &str) {
+        self.raise(self.terms.obstacle(reason, &member.stored, text));
+    }
+
+    /// Raises a doubt that only a restart from `step` gets around.
+    fn doubt_at(&mut self, reason: Reason, member: &TreeMember, step: u32, text: &str) {
         self.raise(self.terms.obstacle(reason, &member.stored, text).with_restart(&member.stored, step));
     }
 
-    /// The same, but suggests that restart only if it repeats no effect.
-    fn doubt_without_repetition(&mut self, reason: Reason, member: &TreeMember, step: u32, text: &str) {
-        if member.steps.last_effect < step {
-            self.doubt(reason, member, step, text);
-        } else {
-            self.raise(self.terms.obstacle(reason, &member.stored, text));
-        }
+    fn went_on(&mut self, TreeMember { stored, .. }: &TreeMember, text: &str, may_have_undone: bool) {
+        // A cancelled handler replays its cancellation, and so only finishes its compensation.
+        let hazard = (may_have_undone && !stored.row.cancelled).then_some(Hazard::Undone(stored.info.id));
+        self.raise(self.terms.obstacle(Reason::WentOn, stored, text).with_hazard(hazard));
     }
 
     /// A handler that has passed over a failure cannot get another result for it. Its callee can continue alone.
@@ -370,11 +412,14 @@ impl<'a> Planning<'a> {
 
     fn raise(&mut self, doubt: Obstacle) {
         let Plan { obstacles, accepted, .. } = &mut self.plan;
+        // The limit must not hide the only doubt that has a hazard.
+        let is_alike =
+            |named: &&Obstacle| named.reason == doubt.reason && named.hazard.is_some() == doubt.hazard.is_some();
         if self.terms.accepts(&doubt) {
             if !accepted.contains(&doubt.reason) {
                 accepted.push(doubt.reason);
             }
-        } else if obstacles.iter().filter(|obstacle| obstacle.reason == doubt.reason).count() < NAMED_MAX {
+        } else if obstacles.iter().filter(is_alike).count() < NAMED_MAX {
             obstacles.push(doubt);
         }
     }
@@ -410,25 +455,16 @@ impl Kept<'_> {
     }
 }
 
-/// Rule 1 for an unfinished step, and whether it can get another result at all.
-fn doubt_of_step(member: &TreeMember, step: &Step, callee: Option<&Stored>) -> Option<(Reason, String)> {
-    let name = &step.name;
-    let is_retained = step.failure.is_some_and(|failed| match callee {
-        Some(callee) => !is_failure_of(callee, failed.code, &member.stored),
-        None => step.kind == Kind::Other,
-    });
-    // Without an output, the only open run is the step whose attempts were used up.
-    let is_open_run = step.kind == Kind::Run && step.failure.is_none();
-    let runs_again = step.has_effect() && callee.is_none_or(|callee| failure(callee).is_some());
-    if is_retained {
-        Some((Reason::RetainedFailure, format!("would get the failure of '{name}' again")))
-    } else if is_open_run && (member.steps.output.is_some() || member.open_runs() > 1) {
-        Some((Reason::WentOn, format!("has ended while '{name}' was running, which may have had its effect")))
-    } else if runs_again && member.steps.reaction.is_none() && member.steps.may_have_given_up(step) {
-        Some((Reason::WentOn, format!("may have gone on without the result of '{name}'")))
-    } else {
-        None
-    }
+/// Whether a reaction can have undone the earlier steps. One that only writes state has refunded no charge.
+fn can_undo(reaction: &Reaction, steps: &Steps) -> bool {
+    let has_open_effect = steps.unfinished.values().any(|step| step.index >= reaction.index && step.has_effect());
+    has_open_effect || !reaction.finished.is_empty() || steps.finished.is_empty()
+}
+
+/// Whether a caller has made this call after its cancellation or after a failure, as it would for a refund.
+fn compensates_for(caller: &TreeMember, callee: &Stored) -> bool {
+    let follows = |reaction: &Reaction| caller.called_at(callee) >= Some(reaction.index);
+    !callee.row.compensating_caller.is_empty() || caller.steps.reaction.as_ref().is_some_and(follows)
 }
 
 /// Whether a call has failed because its callee has, and not because the key of a workflow was in use.
@@ -442,6 +478,10 @@ fn is_failure_of(callee: &Stored, code: u32, caller: &Stored) -> bool {
     has_failed && !(is_foreign_run && code == KEY_IN_USE)
 }
 
-fn describe(Reaction { cause, names, .. }: &Reaction) -> String {
-    format!("did more work after the failure of '{cause}', and may have compensated: '{}'", names.join("', '"))
+fn describe(Reaction { cause, names, length, .. }: &Reaction) -> String {
+    let more = match length - names.len() {
+        0 => String::new(),
+        count => format!(" and {count} more"),
+    };
+    format!("did more work after the failure of '{cause}', and may have compensated: '{}'{more}", names.join("', '"))
 }

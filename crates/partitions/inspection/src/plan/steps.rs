@@ -26,8 +26,7 @@ pub(super) struct Steps {
     /// The last time that a command other than the output has followed a failure.
     pub(super) reaction: Option<Reaction>,
     pub(super) has_rejected_signal: bool,
-    /// The first command that reads state.
-    pub(super) first_state_read: Option<u32>,
+    pub(super) has_read_state: bool,
     /// The last run or call that has succeeded, or write of state. A restart from there would repeat it.
     pub(super) last_effect: u32,
     /// Whether the handler has asked for a promise or an output without waiting for it.
@@ -71,6 +70,10 @@ pub(super) struct Reaction {
     pub(super) index: u32,
     /// The names of the first commands.
     pub(super) names: Vec<String>,
+    /// The number of all commands.
+    pub(super) length: usize,
+    /// Its part of [`Steps::finished`].
+    pub(super) finished: BTreeMap<String, u64>,
 }
 
 #[derive(Debug)]
@@ -150,6 +153,7 @@ impl Steps {
         let index = self.length;
         let mut name = beginning(&entry.command_name());
         let mut kind = Kind::Other;
+        let mut is_sent = false;
         let mut completion = entry.result_completion();
         match Command::decode(entry) {
             Ok(Command::Output(_)) => {
@@ -169,7 +173,7 @@ impl Steps {
                 name = format!("{}/{}", call.service, call.handler);
                 completion = None;
                 self.unnamed_calls.insert(call.invocation_id_completion, Call { index, completion });
-                self.finish(index, name.clone());
+                is_sent = true;
             }
             Ok(Command::AttachInvocation { target, .. }) => {
                 let id = attach_target_id(&target, VERSION, keys);
@@ -185,7 +189,7 @@ impl Steps {
                 | Command::GetLazyState { .. }
                 | Command::GetLazyStateKeys { .. },
             ) => {
-                self.first_state_read.get_or_insert(index);
+                self.has_read_state = true;
             }
             _ => {}
         }
@@ -197,6 +201,9 @@ impl Steps {
             self.last_kept = index;
         }
         self.note_reaction(&name);
+        if is_sent {
+            self.finish(index, name.clone());
+        }
         self.last_turn = self.last_result;
         self.last_command = index;
         if let Some(completion) = completion {
@@ -207,10 +214,20 @@ impl Steps {
     fn note_reaction(&mut self, name: &str) {
         let previous = self.last_command;
         if let Some((cause, _)) = self.last_failure.as_ref().filter(|(_, index)| previous < *index) {
-            self.reaction = Some(Reaction { cause: cause.clone(), previous, index: self.length, names: Vec::new() });
+            self.reaction = Some(Reaction {
+                cause: cause.clone(),
+                previous,
+                index: self.length,
+                names: Vec::new(),
+                length: 0,
+                finished: BTreeMap::new(),
+            });
         }
-        if let Some(reaction) = self.reaction.as_mut().filter(|reaction| reaction.names.len() < NAMES_MAX) {
-            reaction.names.push(name.to_owned());
+        if let Some(reaction) = &mut self.reaction {
+            reaction.length += 1;
+            if reaction.names.len() < NAMES_MAX {
+                reaction.names.push(name.to_owned());
+            }
         }
     }
 
@@ -275,6 +292,10 @@ impl Steps {
     fn finish(&mut self, index: u32, name: String) {
         self.last_effect = self.last_effect.max(index);
         let has_room = self.finished.len() < NAMES_MAX || self.finished.contains_key(&name);
-        *self.finished.entry(if has_room { name } else { "further steps".to_owned() }).or_default() += 1;
+        let name = if has_room { name } else { "further steps".to_owned() };
+        if let Some(reaction) = self.reaction.as_mut().filter(|reaction| index >= reaction.index) {
+            *reaction.finished.entry(name.clone()).or_default() += 1;
+        }
+        *self.finished.entry(name).or_default() += 1;
     }
 }

@@ -7,7 +7,7 @@
 //! | `run:x`, `sleep:x`, `promise:x` | a step with the name `x` |
 //! | `call:b`, `send:a` | a call, and the id of its callee |
 //! | `ok:x`, `fail:x` | the result of that step or call |
-//! | `get` | a read of state |
+//! | `get`, `set` | a read or a write of state |
 //! | `throw`, `return` | the output |
 //!
 //! Words in capitals are further facts about the invocation.
@@ -27,9 +27,10 @@ use abide_state_machine::{keys, outcome_to_stored};
 use abide_types::{InvocationId, PartitionId, PartitionKey, ServiceKeys, Timestamp};
 use prost::Message;
 
+use super::choices::{Choice, after_repair};
 use super::member::TreeMember;
 use super::reads::Change;
-use super::rules::{Checks, Facts, plan};
+use super::rules::{Checks, Facts, Plan, plan};
 use super::steps::Steps;
 use super::{Reason, Replay, Terms};
 
@@ -62,6 +63,10 @@ fn entries(word: &str) -> Vec<RawEntry> {
             MessageType::GetEagerStateKeys,
             &sdk::GetEagerStateKeysCommand { name, value: Some(Default::default()) },
         )],
+        "set" => {
+            let set = sdk::SetStateCommand { value: Some(Default::default()), ..Default::default() };
+            vec![command(MessageType::SetState, &set)]
+        }
         "ok" => vec![Notification::run(result_completion_id, Outcome::Value("".into())).into_entry()],
         "fail" => vec![Notification::run(result_completion_id, failed()).into_entry()],
         "throw" | "return" => {
@@ -125,6 +130,7 @@ fn checks(journal: &str) -> Checks {
             ("DOWN", _) => checks.replay = Replay::Impossible(String::new()),
             ("UNTESTED", _) => checks.replay = Replay::Untested,
             ("ESCAPED", _) => checks.replay = Replay::Escaped,
+            ("NEWER", _) => checks.newer_call = Some(member("n", "return").stored.clone()),
             ("IGNORES", _) => checks.ignores_failures = true,
             ("CHANGED", _) => checks.changes.push(Change { step: 1, what: String::new() }),
             ("DIFFERS", step) => {
@@ -137,8 +143,7 @@ fn checks(journal: &str) -> Checks {
     checks
 }
 
-/// The reasons against a repair. Without any, each restart with its last kept entry and the steps that run again.
-fn planned(tree: &str, accepted: &[Reason]) -> String {
+fn plan_of(tree: &str, accepted: &[Reason]) -> Plan {
     let journals: BTreeMap<_, _> = tree.split("; ").map(|pair| pair.split_once(" = ").unwrap()).collect();
     let find = |name| journals.get(name).map(|journal| member(name, journal));
     let facts = Facts {
@@ -149,11 +154,16 @@ fn planned(tree: &str, accepted: &[Reason]) -> String {
     };
     let may_read = |info: &InvocationInfo| info.idempotency_key.is_none();
     let terms = Terms { accepted: accepted.to_vec(), ..Terms::new(&may_read, !tree.contains("OLD"), Arc::default()) };
-    let plan = plan(&facts, &terms);
+    plan(&facts, &terms)
+}
+
+/// The reasons against a repair. Without any, each restart with its last kept entry and the steps that run again.
+fn planned(tree: &str, accepted: &[Reason]) -> String {
+    let plan = plan_of(tree, accepted);
     let mut parts: Vec<_> = plan.obstacles.iter().map(|obstacle| format!("{:?}", obstacle.reason)).collect();
     parts.dedup();
     for restart in plan.restarts.values().filter(|_| plan.obstacles.is_empty()) {
-        let repeated: String = restart.repeated.iter().flat_map(|(name, _)| [" ", name]).collect();
+        let repeated: String = restart.forgotten.keys().chain(&restart.retried).flat_map(|name| [" ", name]).collect();
         parts.push(format!("{}..{}{repeated}", restart.member.stored.info.target.service, restart.options.from));
     }
     parts.join(", ")
@@ -197,6 +207,7 @@ fn a_doubt_stops_a_repair_until_it_is_accepted() {
         ("s = run:x ok:x return; a = run:x fail:x throw", PartRestarted, "a..0 x"),
         ("s = send:a throw CANCELLED; a = run:x fail:x throw", PartCancelled, "a..0 x"),
         ("a = call:b fail:b throw; b = run:x fail:x throw DISMISSED", PartCancelled, "a..3, b..0 x"),
+        ("a = run:x fail:x throw OBJECT NEWER", ReadState, "a..0 x"),
         ("a = get run:x fail:x throw OBJECT", ReadState, "a..1 x"),
         ("a = get run:x fail:x throw WORKFLOW CHANGED", ReadState, "a..1 x"),
         ("a = run:x ok:x run:y fail:y throw DOWN", NotChecked, "a..2 y"),
@@ -227,5 +238,82 @@ fn some_obstacles_cannot_be_accepted() {
         ("a = return", Reason::NotFailed),
     ] {
         assert_eq!(planned(tree, &[reason, Reason::PartCancelled]), format!("{reason:?}"), "{tree}");
+    }
+}
+
+fn offered(tree: &str) -> String {
+    let name = |id: InvocationId| char::from(id.uuid()[0]);
+    let choices = after_repair(id_of("a"), &plan_of(tree, &[])).into_iter().map(|choice| match choice {
+        Choice::StartOver(id, _) => format!("start {} over", name(id)),
+        Choice::FromStep(id, step) => format!("{} from {step}", name(id)),
+        other => format!("{other:?}").to_lowercase(),
+    });
+    Vec::from_iter(choices).join(", ")
+}
+
+#[test]
+fn continuing_comes_first_unless_the_work_may_be_undone() {
+    for tree in [
+        "a = get run:x fail:x throw OBJECT",
+        "a = run:x ok:x run:y run:z fail:y throw",
+        "a = run:x ok:x run:y fail:y set throw",
+        // The refund `r` has failed too.
+        "a = run:x ok:x run:y fail:y run:r fail:r throw",
+        "a = run:x ok:x call:b sleep:t ok:t throw DIFFERS:9; b = run:x fail:x throw",
+        "s = call:a fail:a return; a = run:x fail:x throw",
+        "s = run:x fail:x send:a throw; a = run:r fail:r throw",
+    ] {
+        assert_eq!(offered(tree), "continue, start a over, dismiss", "{tree}");
+    }
+}
+
+#[test]
+fn the_outermost_handler_that_may_have_compensated_starts_over() {
+    let saga = "run:x ok:x run:y fail:y run:r ok:r throw";
+    for (tree, first) in [
+        (format!("a = {saga}"), 'a'),
+        (format!("a = get run:x ok:x call:b fail:b throw OBJECT; b = {saga}"), 'b'),
+        (format!("a = run:x ok:x call:b fail:b run:r ok:r throw; b = {saga}"), 'a'),
+        ("a = run:x ok:x run:y fail:y send:c throw".to_owned(), 'a'),
+        ("a = run:x ok:x run:y sleep:t ok:t run:r ok:r throw DIFFERS:9".to_owned(), 'a'),
+    ] {
+        assert_eq!(offered(&tree), format!("start {first} over, continue, dismiss"), "{tree}");
+    }
+}
+
+#[test]
+fn work_that_a_caller_has_settled_is_dismissed_first() {
+    for caller in ["run:x ok:x return", "send:a throw CANCELLED", "call:a fail:a run:r ok:r return"] {
+        let tree = format!("s = {caller}; a = run:x fail:x throw");
+        assert_eq!(offered(&tree), "dismiss, continue, start a over", "{tree}");
+    }
+}
+
+#[test]
+fn a_step_is_advised_only_if_continuing_is_futile() {
+    for (tree, choices) in [
+        ("a = run:x ok:x run:y ok:y throw DIFFERS:3", "a from 3, start a over, dismiss"),
+        ("a = promise:p fail:p throw WORKFLOW", "a from 1, dismiss"),
+        ("a = run:1 fail:1 run:2 ok:2 throw", "dismiss, start a over"),
+        ("a = run:x ok:x run:y fail:y run:r ok:r throw DIFFERS:3", "start a over, a from 3, dismiss"),
+        ("a = run:x ok:x run:y fail:y throw DOWN", "repair, continue, start a over, dismiss"),
+        ("a = return", ""),
+    ] {
+        assert_eq!(offered(tree), choices, "{tree}");
+    }
+}
+
+#[test]
+fn a_loop_with_named_steps_is_counted_whole_and_not_repeated_by_advice() {
+    for (failed, later, choices) in [
+        ('b', 24, "dismiss, start a over"),
+        ('v', 4, "dismiss, start a over"),
+        ('w', 3, "dismiss, start a over, continue"),
+    ] {
+        let step = |name| format!("run:{name} {}:{name} ", if name == failed { "fail" } else { "ok" });
+        let tree = format!("a = {}throw", ('a'..='z').map(step).collect::<String>());
+        assert_eq!(offered(&tree), choices, "{failed}");
+        let accepted = plan_of(&tree, &[Reason::WentOn]);
+        assert_eq!(accepted.restarts[&id_of("a")].forgotten.values().sum::<u64>(), later);
     }
 }
