@@ -3,12 +3,14 @@
 
 mod trees;
 
-use abide_admin_types::Time;
+use std::collections::BTreeSet;
+
 use abide_admin_types::incidents::{Advice, Incident, Incidents, Kind};
 use abide_input::text::shell_word;
 use abide_journal_check::rescue_advice;
 use abide_terminal::{count, json_lines, note, or_dash};
 
+use self::trees::Trees;
 use crate::cli::{Cli, Incidents as Options, Target};
 use crate::failure::Failure;
 use crate::format::ago;
@@ -63,6 +65,7 @@ pub(crate) async fn run(server: &Server, options: &Options, cli: &Cli) -> Result
             if let Some(hint) = rescue(incident, &target) {
                 line["hint"] = hint.into();
             }
+            line["notes"] = notes(incident, trees, &target).into();
             line["command"] = (trees.command(command) + &target).into();
             line["linked"] = trees.linked.iter().map(|linked| linked.id.clone()).collect();
             line["expires_at"] = trees.expires_at.map(|at| at.0.to_string()).into();
@@ -70,12 +73,14 @@ pub(crate) async fn run(server: &Server, options: &Options, cli: &Cli) -> Result
         })));
     }
     let blocks = incidents.iter().zip(&trees).map(|(incident, trees)| {
-        let expiry = trees.expires_at.map(|at| expiry(incident, at)).unwrap_or_default();
+        let example = incident.example.as_ref().map(|example| format!("  for example: {example}\n"));
+        let notes: String = notes(incident, trees, &target).iter().flat_map(|note| ["  ", note, "\n"]).collect();
         let rescue = rescue(incident, &target).map(|advice| format!("  {advice}\n")).unwrap_or_default();
         format!(
-            "{}\n  {}\n{expiry}{rescue}  {}: {}{target}\n",
+            "{}\n  {}\n{}{rescue}  {}: {}{target}\n{notes}",
             headline(incident),
             cause(incident),
+            example.unwrap_or_default(),
             trees.advice(advice),
             trees.command(command)
         )
@@ -155,12 +160,31 @@ fn cause(incident: &Incident) -> &str {
     }
 }
 
-fn expiry(incident: &Incident, at: Time) -> String {
+/// What follows the advice.
+fn notes(incident: &Incident, trees: &Trees<'_>, target: &str) -> Vec<String> {
+    let mut notes = Vec::new();
+    if let Some(id) = incident.id.as_ref().filter(|_| incident.advice == Some(Advice::Release)) {
+        notes.push(last_resort(&format!("--incident {id}{target}")));
+    }
+    if let Some(at) = trees.expires_at {
+        // A repair needs the journals of the whole tree.
+        let incidents = trees.linked.iter().copied().chain([incident]);
+        let services: BTreeSet<_> = incidents.map(|incident| shell_word(&incident.service)).collect();
+        notes.push(format!(
+            "they begin to expire at {}; to keep later failures for a week, raise `journal_retention` and \
+             `idempotency_retention` with: abide services retain {} --for 7d{target}",
+            at.0.strftime("%F %R UTC"),
+            Vec::from_iter(services).join(" ")
+        ));
+    }
+    notes
+}
+
+/// The advice for stuck invocations that no resume can help. `selection` has the arguments that select them.
+pub(crate) fn last_resort(selection: &str) -> String {
     format!(
-        "  they begin to expire at {}; to keep later failures longer, \
-         raise `journal_retention` with `PATCH /services/{}`\n",
-        at.0.strftime("%F %R UTC"),
-        incident.service
+        "if an input or a stored result is at fault, run `abide invocations kill {selection} --as-failure`, and then \
+         dismiss the failure or restart it with `--from STEP`; callers get the error, and may compensate"
     )
 }
 

@@ -59,7 +59,8 @@ pub(crate) async fn run(server: &Server, options: &Invocations, cli: &Cli) -> Re
         Command::Complete(options) => return repair::complete(server, options, cli.json).await,
         Command::Restart(options) => return restart::restart(server, options, cli).await,
         Command::Cancel(selection) => (selection, Action::Cancel),
-        Command::Kill(selection) => (selection, Action::Kill),
+        Command::Kill { selection, as_failure: false } => (selection, Action::Kill),
+        Command::Kill { selection, as_failure: true } => (selection, Action::KillAsFailure),
         Command::Pause(selection) => (selection, Action::Pause),
         Command::Purge(selection) => (selection, Action::Purge),
         Command::Dismiss(selection) => (selection, Action::Dismiss),
@@ -74,7 +75,11 @@ pub(crate) async fn run(server: &Server, options: &Invocations, cli: &Cli) -> Re
 
 async fn why(server: &Server, id: &str, json: bool) -> Result<String, Failure> {
     let chain = waiting::explain(server, id).await?;
-    let advice = sentence::advice(&chain);
+    let hold = match chain.links.last().filter(|link| link.rule.is_some()) {
+        Some(link) => waiting::Hold::of_link(server, link).await,
+        None => None,
+    };
+    let advice = hold.and_then(|hold| hold.advice()).or_else(|| sentence::advice(&chain));
     if json {
         let line = |link| with_short_times(json!(link), &["/until"]);
         let mut links: Vec<Value> = chain.links.iter().map(line).collect();

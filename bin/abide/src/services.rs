@@ -2,6 +2,7 @@
 
 mod listing;
 mod register;
+mod retain;
 mod versions;
 
 use abide_admin_types::figures::{HandlerFigures, ServiceFigures};
@@ -29,6 +30,9 @@ pub(crate) async fn run(server: &Server, options: &Services, json: bool) -> Resu
         Some(ServicesCommand::Versions { service }) => {
             check_names(server, service.as_deref(), None).await?;
             versions::count(server, service.as_deref(), json).await
+        }
+        Some(ServicesCommand::Retain { services, retention }) => {
+            retain::retain(server, services, *retention, json).await
         }
         Some(ServicesCommand::Register(options)) => register::register(server, options, json).await,
     }
@@ -123,12 +127,15 @@ async fn figures(server: &Server, service: &str, last: &str, json: bool) -> Resu
     let totals = figures.body.totals;
     let rows = totals.iter().map(|total| {
         let figures = &total.counts;
-        let counts = [figures.succeeded, figures.failed, figures.failed_attempts].map(|count| count.to_string());
+        let failed = figures.failed.saturating_sub(figures.cancelled.unwrap_or(0));
+        let counts =
+            [Some(figures.succeeded), Some(failed), figures.cancelled, Some(figures.failed_attempts)].map(or_dash);
         let times =
             [figures.p50_ms, figures.p99_ms].map(|ms| or_dash(ms.map(|millis| short_duration(millis.ceil() as u64))));
         [&names(total)[..], &counts, &times].concat()
     });
-    let times = table(&["HANDLER", "DEPLOYMENT", "SUCCEEDED", "FAILED", "FAILED ATTEMPTS", "MEDIAN", "P99"], rows);
+    let times =
+        table(&["HANDLER", "DEPLOYMENT", "SUCCEEDED", "FAILED", "CANCELLED", "FAILED ATTEMPTS", "MEDIAN", "P99"], rows);
     Ok(format!("{times}\n{}", bytes(&totals)))
 }
 

@@ -39,7 +39,14 @@ pub(crate) enum InvocationsCommand {
     /// Cancel invocations; their handlers can clean up
     Cancel(Selection),
     /// End invocations and the invocations that they have called at once, without cleaning up
-    Kill(Selection),
+    Kill {
+        #[command(flatten)]
+        selection: Selection,
+        /// End paused or retrying invocations with their last error, so that they stay incidents and can be repaired;
+        /// their callees continue, and their callers may compensate
+        #[arg(long)]
+        as_failure: bool,
+    },
     /// Stop the attempts of invocations until they are resumed
     Pause(Selection),
     /// Continue paused invocations, and retry failing ones now
@@ -98,7 +105,7 @@ pub(crate) struct Filter {
     /// Select invocations of this handler
     #[arg(long)]
     pub(crate) handler: Option<String>,
-    /// Select invocations with this status, such as `backing-off`, `paused`, `unfinished`, `succeeded` or `failed`
+    /// Select invocations with this status, such as `backing-off`, `paused`, `held`, `unfinished`, `succeeded` or `failed`
     #[arg(long)]
     pub(crate) status: Option<String>,
     /// Select invocations on the deployment with this id or URL
@@ -181,7 +188,7 @@ pub(crate) struct Restart {
     /// invocations
     #[arg(long, value_name = "REASON", value_delimiter = ',')]
     pub(crate) accept: Vec<String>,
-    /// Only show which steps would run again, and what would be left out
+    /// Only show which steps would be kept, which would run again, and what would be left out
     #[arg(long)]
     pub(crate) dry_run: bool,
     #[command(flatten)]

@@ -37,6 +37,15 @@ pub(crate) enum ServicesCommand {
     },
     /// Register the services at a URL
     Register(Register),
+    /// Keep the results and journals of new invocations longer, so that their failures can still be repaired
+    Retain {
+        /// Names of the services
+        #[arg(value_name = "SERVICE", required = true)]
+        services: Vec<String>,
+        /// Keep them for at least this time, such as `7d`; longer retentions stay
+        #[arg(long = "for", value_name = "DURATION", value_parser = duration::explained)]
+        retention: Duration,
+    },
 }
 
 #[derive(Debug, Args)]

@@ -12,7 +12,7 @@ use serde_json::json;
 use super::conditions::{check_spelling, with_ids};
 use super::details::{Invocation, missing};
 use super::names::{Purpose, resolve};
-use super::plan::{Summary, for_a_person};
+use super::plan::{RandomValues, Summary, for_a_person};
 use super::search::Pages;
 use crate::cli::{Cli, Filter, Selection};
 use crate::failure::{Failure, confirm};
@@ -25,6 +25,8 @@ use crate::server::{Server, decode, parameters, route};
 pub(super) enum Action<'a> {
     Cancel,
     Kill,
+    /// Ends a stuck invocation with its last error.
+    KillAsFailure,
     Pause,
     /// Continues on the deployment `keep`, `latest` or an id.
     Resume(Option<&'a str>),
@@ -52,6 +54,7 @@ impl Action<'_> {
         match self {
             Self::Cancel => "cancel",
             Self::Kill => "kill",
+            Self::KillAsFailure => "kill-as-failure",
             Self::Pause => "pause",
             Self::Resume(_) => "resume",
             Self::Restart(_) => "restart-as-new",
@@ -68,6 +71,7 @@ impl Action<'_> {
             (Self::Cancel, true) => "cancelled",
             (Self::Cancel, false) => "is being cancelled",
             (Self::Kill, _) => "killed",
+            (Self::KillAsFailure, _) => "ended with the last error",
             (Self::Pause, true) => "paused",
             (Self::Pause, false) => "pauses; a step that runs now is repeated when it resumes",
             (Self::Resume(_) | Self::ResumeChecked(_), _) => "resumed",
@@ -82,6 +86,9 @@ impl Action<'_> {
         match self {
             Self::Cancel => Some("will be cancelled"),
             Self::Kill => Some("will end at once with all invocations that it has called"),
+            Self::KillAsFailure => {
+                Some("will fail and stay an incident; its callers get the error, and may compensate")
+            }
             Self::Dismiss => Some("will leave its incident, and no repair will restart it"),
             Self::Purge => Some("will be deleted with its result and journal"),
             Self::Pause | Self::Resume(_) | Self::ResumeChecked(_) | Self::Restart(_) | Self::Repair(_) => None,
@@ -92,6 +99,7 @@ impl Action<'_> {
     fn caveat(self) -> Option<&'static str> {
         match self {
             Self::Kill => Some("compensations, such as refunds, end too and are not repeated"),
+            Self::KillAsFailure => Some("they stay incidents; their callers get the error, and may compensate"),
             Self::Restart(_) => Some(
                 "all steps run again; callers do not get the new results; `--repair` repeats only the failed steps",
             ),
@@ -99,6 +107,15 @@ impl Action<'_> {
             Self::Repair(_) => Some("the accepted doubts are recorded in the audit log"),
             Self::Dismiss => Some("their results stay, and no repair will restart them"),
             Self::Cancel | Self::Pause | Self::Resume(_) | Self::ResumeChecked(_) | Self::Purge => None,
+        }
+    }
+
+    /// What becomes of the values of `ctx.rand`. `None` unless the action is a restart.
+    fn random_values(self) -> Option<RandomValues> {
+        match self {
+            Self::Restart(_) => Some(RandomValues::New),
+            Self::Repair(_) => Some(RandomValues::Same),
+            _ => None,
         }
     }
 
@@ -110,7 +127,7 @@ impl Action<'_> {
             Self::Pause | Self::Resume(_) | Self::ResumeChecked(_) | Self::Restart(_) | Self::Repair(_) => {
                 failure.advise(409, format!("run `abide invocations why {id}` to see what it does"))
             }
-            Self::Cancel | Self::Kill | Self::Dismiss => {
+            Self::Cancel | Self::Kill | Self::KillAsFailure | Self::Dismiss => {
                 failure.advise(409, format!("run `abide invocations show {id}` to see how it has ended"))
             }
         };
@@ -207,7 +224,9 @@ pub(super) async fn read_plan(
     if let Action::Restart(terms) | Action::Repair(terms) = action {
         options.extend([("continue_on", terms.deployment), ("accept", terms.accept)]);
     }
-    Summary::read(server, action.name(), filter, &options, &target_options(&cli.target)).await
+    let mut plan = Summary::read(server, action.name(), filter, &options, &target_options(&cli.target)).await?;
+    plan.random_values = action.random_values().filter(|_| !plan.ids.is_empty());
+    Ok(plan)
 }
 
 /// What the user has to know before the plan is carried out.
@@ -314,7 +333,9 @@ async fn change_each(
     for id in &ids {
         let changed = match action {
             Action::Cancel if !names.iter().any(|name| is_same_id(name, id)) => cancel_by_name(server, id).await,
-            Action::ResumeChecked(_) | Action::Dismiss => batch_of_one(server, id, action).await.map(|_| true),
+            Action::ResumeChecked(_) | Action::Dismiss | Action::KillAsFailure => {
+                batch_of_one(server, id, action).await.map(|_| true)
+            }
             _ => one(server, id, action).await,
         };
         match changed {

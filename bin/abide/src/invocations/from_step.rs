@@ -1,24 +1,87 @@
 //! What a restart from a chosen step keeps and repeats. Start at [`plan`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use abide_admin_types::plans::Reason;
-use abide_terminal::{count, inline, json_lines, note};
+use abide_terminal::{count, inline, json_lines};
 use serde_json::json;
 
 use super::conditions::with_ids;
 use super::journal::{self, Outcome, Step};
-use super::plan::page;
+use super::plan::{Fate, RandomValues, STEPS_MAX, page};
 use super::search::Pages;
 use crate::cli::{Filter, Restart};
 use crate::failure::Failure;
 use crate::server::Server;
 
-/// The index of the last entry that is kept, and a warning for each effect that happens twice.
-pub(super) async fn plan(server: &Server, id: &str, wanted: &str) -> Result<(u32, Vec<String>), Failure> {
-    let steps = journal::load(server, id).await?.steps;
-    let kept = last_kept(id, &steps, wanted)?;
-    Ok((kept, steps.iter().filter(|step| kept < step.index).filter_map(repetition).collect()))
+/// What restarts from a step would do.
+#[derive(Default)]
+pub(super) struct Preview {
+    /// The id of each invocation, with the index of the last entry that it keeps.
+    pub(super) restarts: Vec<(String, u32)>,
+    /// A warning for each effect that happens twice. For an incident, a headline comes first.
+    repeated: Vec<String>,
+    /// The number of kept and of retried steps by their names.
+    steps: BTreeMap<(Fate, String), usize>,
+    random_values: BTreeSet<RandomValues>,
+}
+
+impl Preview {
+    /// Adds the restart of an invocation from the `wanted` step. Returns its warnings.
+    async fn add(&mut self, server: &Server, id: &str, wanted: &str) -> Result<Vec<String>, Failure> {
+        let steps = journal::load(server, id).await?.steps;
+        let kept = last_kept(id, &steps, wanted)?;
+        for mut key in steps.iter().filter_map(|step| fate_of(step, kept)) {
+            let named = self.steps.keys().filter(|(fate, _)| *fate == key.0).count();
+            if named >= STEPS_MAX && !self.steps.contains_key(&key) {
+                "further steps".clone_into(&mut key.1);
+            }
+            *self.steps.entry(key).or_default() += 1;
+        }
+        self.random_values.insert(if kept > 0 { RandomValues::Same } else { RandomValues::New });
+        self.restarts.push((id.to_owned(), kept));
+        Ok(steps.iter().filter(|step| kept < step.index).filter_map(repetition).collect())
+    }
+
+    pub(super) fn lines(&self) -> Vec<String> {
+        let mut lines = self.repeated.clone();
+        if lines.is_empty() {
+            lines.push("no finished step or call runs again".to_owned());
+        }
+        for ((fate, name), times) in &self.steps {
+            lines.push(format!("{}: {name}, {}", fate.label(), count(*times, "time")));
+        }
+        let prefix = if self.random_values.len() > 1 { "for some, " } else { "" };
+        lines.extend(self.random_values.iter().map(|values| format!("{prefix}{}", values.sentence())));
+        lines
+    }
+
+    /// The output of `--dry-run`.
+    pub(super) fn output(&self, json: bool) -> String {
+        if !json {
+            return self.lines().join("\n") + "\n";
+        }
+        let steps = |wanted: Fate| {
+            let steps = self.steps.iter().filter(|((fate, _), _)| *fate == wanted);
+            Vec::from_iter(steps.map(|((_, name), count)| json!({ "step": name, "count": count })))
+        };
+        // New values for any of the invocations count for all.
+        let random_values = self.random_values.last().copied();
+        json_lines([json!({
+            "repeated": self.repeated,
+            "kept": steps(Fate::Kept),
+            "retried": steps(Fate::Retried),
+            "keeps_random_values": random_values.map(|values| values == RandomValues::Same),
+            "random_values": random_values.map(RandomValues::sentence),
+        })])
+    }
+}
+
+/// Plans the restart of one invocation.
+pub(super) async fn plan(server: &Server, id: &str, wanted: &str) -> Result<Preview, Failure> {
+    let mut preview = Preview::default();
+    preview.repeated = preview.add(server, id, wanted).await?;
+    Ok(preview)
 }
 
 /// The same for each invocation of an incident, in the order in which they have failed.
@@ -26,7 +89,7 @@ pub(super) async fn plan_incident(
     server: &Server,
     Restart { filter, accept, .. }: &Restart,
     wanted: &str,
-) -> Result<(Vec<(String, u32)>, Vec<String>), Failure> {
+) -> Result<Preview, Failure> {
     if filter.incident.is_none() {
         return Err(Failure::Usage {
             message: "cannot use `--from` without an id or `--incident`".to_owned(),
@@ -44,7 +107,7 @@ pub(super) async fn plan_incident(
         );
     }
     failed.sort();
-    let mut restarts = Vec::new();
+    let mut preview = Preview::default();
     let mut warnings = BTreeMap::<_, usize>::new();
     for (_, _, id) in failed {
         if let Some(reason) = unwanted.get(&id) {
@@ -53,11 +116,8 @@ pub(super) async fn plan_incident(
             *warnings.entry(line).or_default() += 1;
             continue;
         }
-        let lines = match plan(server, &id, wanted).await {
-            Ok((kept, lines)) => {
-                restarts.push((id, kept));
-                lines
-            }
+        let lines = match preview.add(server, &id, wanted).await {
+            Ok(lines) => lines,
             Err(failure @ (Failure::NotFound { .. } | Failure::Usage { .. })) => vec![format!("skipped: {failure}")],
             Err(failure) => return Err(failure),
         };
@@ -65,9 +125,11 @@ pub(super) async fn plan_incident(
             *warnings.entry(line).or_default() += 1;
         }
     }
-    let headline = format!("{} will be restarted from '{}'", count(restarts.len(), "invocation"), inline(wanted));
+    let headline =
+        format!("{} will be restarted from '{}'", count(preview.restarts.len(), "invocation"), inline(wanted));
     let warnings = warnings.into_iter().map(|(line, times)| format!("{line}, {}", count(times, "time")));
-    Ok((restarts, [headline].into_iter().chain(warnings).collect()))
+    preview.repeated = [headline].into_iter().chain(warnings).collect();
+    Ok(preview)
 }
 
 /// The matches about whose trees a person has already decided, each with the reason.
@@ -92,13 +154,19 @@ async fn unwanted(server: &Server, filter: &Filter, accepted: &[String]) -> Resu
     }
 }
 
-/// The output of `--dry-run`.
-pub(super) fn dry_run(lines: &[String], json: bool) -> String {
-    if json {
-        return json_lines([json!({ "repeated": lines })]);
+/// The fate and the name of a step that is kept or retried. [`repetition`] covers the others.
+fn fate_of(step: &Step, last_kept: u32) -> Option<(Fate, String)> {
+    let name = if step.name.is_empty() { format!("step {}", step.index) } else { format!("'{}'", inline(&step.name)) };
+    let is_kept = step.index <= last_kept;
+    match (&*step.kind, step.outcome) {
+        ("Run", Outcome::Open) => Some((Fate::Retried, name)),
+        ("Run", Outcome::Failed(_)) if !is_kept => Some((Fate::Retried, name)),
+        _ if !is_kept => None,
+        (_, Outcome::Failed(_)) => Some((Fate::Kept, format!("the failure of {name}"))),
+        ("Run" | "Call" | "OneWayCall", _) => Some((Fate::Kept, name)),
+        ("GetEagerState" | "GetLazyState", _) => Some((Fate::Kept, format!("the old value of the state {name}"))),
+        _ => None,
     }
-    note!("hint: to restart, repeat the command without `--dry-run`");
-    if lines.is_empty() { "no finished step or call runs again\n".to_owned() } else { lines.join("\n") + "\n" }
 }
 
 /// The warning for a step whose effect happens twice if it is repeated.

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use abide_admin_types::plans::{LeftOut, Plan, Reason};
+use abide_admin_types::plans::{LeftOut, Plan, Reason, RepeatedStep};
 use abide_terminal::{count, inline, one_line};
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -14,7 +14,7 @@ use crate::progress::Progress;
 use crate::server::Server;
 
 /// The most steps that are named. Names can contain the ids of orders.
-const STEPS_MAX: usize = 40;
+pub(super) const STEPS_MAX: usize = 40;
 /// The most invocations that are listed for a person.
 const LISTED_MAX: usize = 1000;
 /// The most scopes that are named.
@@ -30,8 +30,9 @@ pub(super) struct Summary {
     pub(super) restarts: usize,
     /// In the order in which they are changed.
     pub(super) ids: Vec<String>,
-    /// By whether they had not finished, and by their names.
-    steps: BTreeMap<(bool, String), u64>,
+    steps: BTreeMap<(Fate, String), u64>,
+    /// `None` unless something is restarted.
+    pub(super) random_values: Option<RandomValues>,
     keeps_state: bool,
     without_key: usize,
     scopes: BTreeSet<String>,
@@ -40,6 +41,42 @@ pub(super) struct Summary {
     pub(super) for_a_person: Vec<LeftOut>,
     /// One of the matches that were cancelled, killed or dismissed.
     pub(super) cancelled: Option<LeftOut>,
+}
+
+/// What a restart does with a step.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Fate {
+    Kept,
+    Repeated,
+    Retried,
+}
+
+impl Fate {
+    pub(super) fn label(self) -> &'static str {
+        match self {
+            Self::Kept => "kept",
+            Self::Repeated => "FINISHED, runs again",
+            Self::Retried => "failed or unfinished, runs again",
+        }
+    }
+}
+
+/// The values of `ctx.rand` after a restart. Handlers derive the idempotency keys of payments from them.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum RandomValues {
+    Same,
+    New,
+}
+
+impl RandomValues {
+    pub(super) fn sentence(self) -> &'static str {
+        match self {
+            Self::Same => "`ctx.rand` stays the same, and so do the payment keys",
+            Self::New => {
+                "no step is kept, and `ctx.rand` changes: payment keys are new, although a failed step may have taken effect"
+            }
+        }
+    }
 }
 
 /// Reads one page of a plan.
@@ -67,6 +104,17 @@ pub(super) fn for_a_person(id: &str, reason: &str) -> String {
     format!("for a person: {id}: {}", one_line(reason, REASON_CHARS_MAX))
 }
 
+/// The lines with the commands between which a person can choose.
+pub(super) fn options(doubt: &LeftOut) -> Vec<String> {
+    let mut lines = Vec::new();
+    // A server before version 0.7.0 sends only the commands.
+    for (index, command) in doubt.commands.iter().enumerate() {
+        lines.push(format!("  option: {command}"));
+        lines.extend(doubt.choices.get(index).map(|choice| format!("          {}", choice.description)));
+    }
+    lines
+}
+
 impl Summary {
     /// `target` has the options with which an advised command reaches the same server.
     pub(super) async fn read(
@@ -83,8 +131,9 @@ impl Summary {
         loop {
             let options = [options, &[("after", after.as_deref())]].concat();
             let mut page = page(server, operation, filter, &options).await?;
-            for command in page.left_out.iter_mut().flat_map(|group| &mut group.commands) {
-                command.push_str(target);
+            for doubt in &mut page.left_out {
+                let chosen = doubt.choices.iter_mut().map(|choice| &mut choice.command);
+                doubt.commands.iter_mut().chain(chosen).for_each(|command| command.push_str(target));
             }
             for selected in page.selected.drain(..) {
                 ranks
@@ -110,12 +159,11 @@ impl Summary {
         self.without_key += page.without_key as usize;
         self.scopes.extend(page.scopes);
         self.keeps_state |= page.keeps_state;
-        for step in page.steps {
-            let mut key = (!step.finished, format!("'{}' in {}", inline(&step.name), inline(&step.handler)));
-            if self.steps.len() >= STEPS_MAX && !self.steps.contains_key(&key) {
-                "further steps".clone_into(&mut key.1);
-            }
-            *self.steps.entry(key).or_default() += step.count;
+        for step in &page.steps {
+            self.add_step(if step.finished { Fate::Repeated } else { Fate::Retried }, step);
+        }
+        for step in &page.kept {
+            self.add_step(Fate::Kept, step);
         }
         for left_out in page.left_out {
             let why = match left_out.reason {
@@ -136,12 +184,28 @@ impl Summary {
         }
     }
 
-    /// What runs again, and what is left out.
+    fn add_step(&mut self, fate: Fate, step: &RepeatedStep) {
+        let mut key = (fate, format!("'{}' in {}", inline(&step.name), inline(&step.handler)));
+        if self.steps.len() >= STEPS_MAX && !self.steps.contains_key(&key) {
+            "further steps".clone_into(&mut key.1);
+        }
+        *self.steps.entry(key).or_default() += step.count;
+    }
+
+    /// What is kept, what runs again, and what is left out.
     pub(super) fn lines(&self) -> Vec<String> {
-        let mut lines = Vec::from_iter(self.steps.iter().map(|((is_unfinished, name), times)| {
-            let what = if *is_unfinished { "failed or unfinished, runs again" } else { "FINISHED, runs again" };
-            format!("{what}: {name}, {}", count(*times as usize, "time"))
-        }));
+        let mut lines = Vec::new();
+        let mut repeated = 0;
+        for ((fate, name), times) in &self.steps {
+            lines.push(format!("{}: {name}, {}", fate.label(), count(*times as usize, "time")));
+            if *fate == Fate::Repeated {
+                repeated += times;
+            }
+        }
+        if repeated > 1 {
+            lines.push(format!("in total, {repeated} finished steps run again"));
+        }
+        lines.extend(self.random_values.map(|values| values.sentence().to_owned()));
         if !self.scopes.is_empty() {
             let more = (self.scopes.len() > SCOPES_MAX).then_some("…");
             let names = Vec::from_iter(self.scopes.iter().map(String::as_str).take(SCOPES_MAX).chain(more));
@@ -160,18 +224,26 @@ impl Summary {
         }
         for doubt in &self.for_a_person {
             lines.push(format!("{} [{}]", for_a_person(&doubt.id, &doubt.message), doubt.reason.as_str()));
-            lines.extend(doubt.commands.iter().map(|command| format!("  option: {command}")));
+            lines.extend(options(doubt));
         }
         lines
     }
 
     /// The same for programs.
     pub(super) fn json(&self) -> Value {
-        let steps = self.steps.iter().map(|(key, count)| json!({ "step": key.1, "finished": !key.0, "count": count }));
+        let mut kept = Vec::new();
+        let mut steps = Vec::new();
+        for ((fate, name), count) in &self.steps {
+            let list = if *fate == Fate::Kept { &mut kept } else { &mut steps };
+            list.push(json!({ "step": name, "finished": *fate != Fate::Retried, "count": count }));
+        }
         json!({
             "matches": self.matches,
             "restarts": self.restarts,
-            "steps": Vec::from_iter(steps),
+            "steps": steps,
+            "kept": kept,
+            "keeps_random_values": self.random_values.map(|values| values == RandomValues::Same),
+            "random_values": self.random_values.map(RandomValues::sentence),
             "keeps_state": self.keeps_state,
             "without_key": self.without_key,
             "left_out": self.skipped.values().sum::<usize>(),

@@ -10,12 +10,17 @@ use reqwest::Method;
 use super::change::{Action, Terms, announce, change_matches, outcome, read_plan, send_batch};
 use super::conditions::with_ids;
 use super::details::Invocation;
+use super::explain;
+use super::from_step::{self, Preview};
 use super::names::{Purpose, resolve};
-use super::{explain, from_step};
+use super::plan::{RandomValues, Summary, for_a_person, options};
 use crate::cli::{Cli, Filter, Restart};
 use crate::deployments::names::chosen;
 use crate::failure::{Failure, confirm};
+use crate::incidents::target_options;
 use crate::server::{Server, decode, parameters, route};
+
+const AFTER_DRY_RUN: &str = "to restart, repeat the command without `--dry-run`";
 
 /// Starts the new invocation and returns its id. With conditions, it restarts all matches.
 pub(super) async fn restart(server: &Server, options: &Restart, cli: &Cli) -> Result<String, Failure> {
@@ -32,10 +37,15 @@ pub(super) async fn restart(server: &Server, options: &Restart, cli: &Cli) -> Re
         };
     };
     let id = &resolve(server, name, options.filter.scope.as_deref(), Purpose::Change).await?;
-    let status = Invocation::load(server, id).await?.status;
-    let only = Filter { search: Some(id.clone()), status: Some(status), ..Filter::default() };
-    if options.dry_run && options.from.is_none() {
+    let invocation = Invocation::load(server, id).await?;
+    let only = Filter { search: Some(id.clone()), status: Some(invocation.status.clone()), ..Filter::default() };
+    if options.dry_run && invocation.status != "completed" {
+        note!("hint: {}", how_to_end(id, cli));
+    }
+    if options.dry_run && options.repair {
         return show_plan(server, only, action, cli).await;
+    } else if options.dry_run && options.from.is_none() {
+        return preview_start(server, &only, terms, cli).await;
     } else if options.repair {
         return repair(server, id, &only, terms, cli).await;
     }
@@ -44,18 +54,59 @@ pub(super) async fn restart(server: &Server, options: &Restart, cli: &Cli) -> Re
     }
     let mut from = None;
     if let Some(step) = &options.from {
-        let (kept, lines) = from_step::plan(server, id, step).await?;
+        let preview = from_step::plan(server, id, step).await?;
         if options.dry_run {
-            return Ok(from_step::dry_run(&lines, cli.json));
+            return Ok(dry_run(&preview, cli));
         }
-        lines.iter().for_each(|line| note!("{line}"));
-        from = Some(kept);
+        preview.lines().iter().for_each(|line| note!("{line}"));
+        from = preview.restarts.first().map(|(_, kept)| *kept);
+    } else if invocation.completion_failure.is_some() {
+        note!("{}", RandomValues::New.sentence());
     }
-    let new_invocation_id = send(server, id, from, options.force, terms).await?;
+    let sent = send(server, id, from, options.force, terms).await;
+    let new_invocation_id = sent.map_err(|failure| failure.advise(409, how_to_end(id, cli)))?;
     if new_invocation_id == *id {
         note!("the workflow continues under its key; its state and resolved promises stay as they are");
     }
     Ok(started(new_invocation_id, cli))
+}
+
+/// The hint for an invocation that cannot restart because it has not ended. A cancellation or a plain kill would take
+/// it and its callers out of all incidents.
+fn how_to_end(id: &str, cli: &Cli) -> String {
+    let target = target_options(&cli.target);
+    format!(
+        "only a completed invocation can restart; if it is paused or keeps failing, run `abide invocations kill {id} \
+         --as-failure{target}`, and then repeat the restart; its callers get the error, and may compensate"
+    )
+}
+
+fn dry_run(preview: &Preview, cli: &Cli) -> String {
+    if !cli.json {
+        note!("hint: {AFTER_DRY_RUN}");
+    }
+    preview.output(cli.json)
+}
+
+/// What the restart of one invocation from its beginning would do. Unlike a filter, an id overrides what others have
+/// decided about its tree, so those decisions are only warnings.
+async fn preview_start(server: &Server, only: &Filter, terms: Terms<'_>, cli: &Cli) -> Result<String, Failure> {
+    let action = Action::Restart(terms);
+    let mut plan = read_plan(server, action, only, cli).await?;
+    let doubt = plan.for_a_person.first().or(plan.cancelled.as_ref());
+    if let Some(doubt) = doubt.filter(|doubt| !doubt.accept.is_empty()) {
+        note!("warning: {}", for_a_person(&doubt.id, &doubt.message));
+        let accept = format!("{},cancelled,part-restarted", doubt.accept.join(","));
+        let accepted = Action::Restart(Terms { accept: Some(&accept), ..terms });
+        let doubts = plan.for_a_person;
+        plan = read_plan(server, accepted, only, cli).await?;
+        // Programs see no warning.
+        plan.for_a_person.extend(doubts.into_iter().filter(|_| cli.json));
+    }
+    if !cli.json && !plan.ids.is_empty() {
+        note!("hint: {AFTER_DRY_RUN}");
+    }
+    Ok(printed(&plan, action, cli))
 }
 
 /// Fails if the invocation only looks failed, because a restart has taken over its work.
@@ -81,14 +132,15 @@ async fn restart_incident(
     terms: Terms<'_>,
     cli: &Cli,
 ) -> Result<String, Failure> {
-    let (restarts, lines) = from_step::plan_incident(server, options, step).await?;
+    let preview = from_step::plan_incident(server, options, step).await?;
+    let restarts = &preview.restarts;
     if options.dry_run {
-        return Ok(from_step::dry_run(&lines, cli.json));
+        return Ok(dry_run(&preview, cli));
     }
-    confirm(&lines, cli.yes || restarts.is_empty())?;
+    confirm(&preview.lines(), cli.yes || restarts.is_empty())?;
     let mut done = String::new();
     let mut failed = 0;
-    for (id, kept) in &restarts {
+    for (id, kept) in restarts {
         // Another operator may have been faster while this one was asked.
         let restarted = check_successor(server, id).and_then(|()| send(server, id, Some(*kept), options.force, terms));
         match restarted.await {
@@ -114,7 +166,6 @@ async fn send(server: &Server, id: &str, from: Option<u32>, force: bool, terms: 
     let response = server.admin(Method::PATCH, &path, None).await;
     let response = response.map_err(|failure| {
         failure
-            .advise(409, format!("run `abide invocations cancel {id}` first, or wait until it has ended"))
             .advise(400, format!("run `abide invocations show {id}` to see what it has done"))
             .advise(410, "call the handler again with `abide call`")
             .advise(
@@ -136,7 +187,11 @@ fn started(new_invocation_id: String, cli: &Cli) -> String {
 
 async fn show_plan(server: &Server, filter: Filter, action: Action<'_>, cli: &Cli) -> Result<String, Failure> {
     let plan = read_plan(server, action, &with_ids(server, filter).await?, cli).await?;
-    Ok(if cli.json { json_lines([plan.json()]) } else { announce(&plan, action).join("\n") + "\n" })
+    Ok(printed(&plan, action, cli))
+}
+
+fn printed(plan: &Summary, action: Action<'_>, cli: &Cli) -> String {
+    if cli.json { json_lines([plan.json()]) } else { announce(plan, action).join("\n") + "\n" }
 }
 
 /// Repairs the tree of one invocation. Returns the new id of its outermost caller.
@@ -144,8 +199,12 @@ async fn repair(server: &Server, id: &str, only: &Filter, terms: Terms<'_>, cli:
     let action = Action::Repair(terms);
     let mut plan = read_plan(server, action, only, cli).await?;
     if let Some(doubt) = plan.for_a_person.pop().or(plan.cancelled.take()) {
-        let options: String = doubt.commands.iter().flat_map(|command| ["\n  option: ", command]).collect();
-        let hint = format!("run `abide invocations show {id}` to see what it has done{options}");
+        let hint = if plan.status == "completed" {
+            let show = format!("run `abide invocations show {id}` to see what it has done");
+            [vec![show], options(&doubt)].concat().join("\n")
+        } else {
+            how_to_end(id, cli)
+        };
         return Err(Failure::Negative { message: doubt.message, hint: Some(hint) });
     }
     if !plan.ids.is_empty() {

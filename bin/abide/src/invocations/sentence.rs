@@ -6,7 +6,7 @@ use abide_terminal::{count, duration, inline, one_line};
 use jiff::Timestamp;
 
 use crate::format::millis_between;
-use crate::incidents::{KEEP_ALIVE_ADVICE, TIMEOUT_ADVICE};
+use crate::incidents::{KEEP_ALIVE_ADVICE, TIMEOUT_ADVICE, last_resort};
 use crate::legacy::is_mismatch;
 
 /// The length at which the sentence about a differing step is cut. It contains the names of two steps.
@@ -138,6 +138,9 @@ pub(crate) fn advice(chain: &Chain) -> Option<String> {
     let run = |command: &str| format!("run `abide invocations {command} {}`", link.id);
     let on_latest = format!("run `abide invocations resume {} --deployment latest --check`", link.id);
     Some(match &chain.advice {
+        Some(Advice::Kill) if link.failure.is_some() => {
+            format!("it fails before it can react to its cancellation; {} to end it", run("kill"))
+        }
         Some(end @ (Advice::Cancel | Advice::Kill)) => format!("{} to end it", run(end.as_str())),
         Some(Advice::Resume) => format!("{} to continue it", run("resume")),
         Some(Advice::ResumeOnLatest) => format!(
@@ -202,8 +205,9 @@ fn release_advice(link: &Link, on_latest: &str) -> String {
     };
     format!(
         "if the code is at fault, {fix}, and then {on_latest}; \
-         otherwise remove the cause and run `abide invocations resume {}`",
-        link.id
+         otherwise remove the cause and run `abide invocations resume {}`; {}",
+        link.id,
+        last_resort(&link.id)
     )
 }
 

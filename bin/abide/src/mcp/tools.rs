@@ -71,7 +71,13 @@ const ACCEPT: Parameter = optional(
     Kind::Option("--accept"),
 );
 
-const TOOLS: [Tool; 18] = [
+const FROM: Parameter = optional(
+    "from",
+    "Number or name of the first step to repeat; a workflow starts over with 0",
+    Kind::Option("--from"),
+);
+
+const TOOLS: [Tool; 20] = [
     Tool {
         name: "list_services",
         description: "Lists the registered services with their handlers and settings.",
@@ -88,7 +94,8 @@ const TOOLS: [Tool; 18] = [
             optional("service", "Name of a service", Kind::Option("--service")),
             optional(
                 "status",
-                "One of scheduled, pending, ready, running, backing-off, suspended, paused and completed",
+                "One of scheduled, pending, ready, running, backing-off, suspended, paused and completed; \
+                 or held, for those that wait for a pause or a rule",
                 Kind::Option("--status"),
             ),
             optional("since", "Earliest time of creation, such as 2h ago", Kind::Option("--since")),
@@ -177,6 +184,21 @@ const TOOLS: [Tool; 18] = [
         ],
     },
     Tool {
+        name: "retain_invocations",
+        description: "Keeps the results and journals of a service's new invocations longer, until it is registered again.",
+        command: &["services", "retain"],
+        effect: Effect::Change,
+        parameters: &[
+            required("service", "Name of the service"),
+            Parameter {
+                name: "for",
+                description: "Duration, such as 7d",
+                kind: Kind::Option("--for"),
+                is_required: true,
+            },
+        ],
+    },
+    Tool {
         name: "set_state",
         description: "Changes an entry in the state of a virtual object or workflow.",
         command: &["state", "set"],
@@ -227,16 +249,20 @@ const TOOLS: [Tool; 18] = [
         parameters: &[ID],
     },
     Tool {
+        name: "plan_restart",
+        description: "Says which steps restart_invocation would keep, which it would run again, \
+            and whether the payment keys stay the same.",
+        command: &["invocations", "restart", "--dry-run"],
+        effect: Effect::Read,
+        parameters: &[ID, FROM, ACCEPT],
+    },
+    Tool {
         name: "restart_invocation",
         description: "Starts a completed invocation again, from the beginning or from a step. Finished steps, such as \
-            payments, happen twice. After a failure, use repair_invocation instead.",
+            payments, happen twice. After a failure, use it only if plan_repair offers it.",
         command: &["invocations", "restart"],
         effect: Effect::Change,
-        parameters: &[
-            ID,
-            optional("from", "Number or name of the first step to repeat", Kind::Option("--from")),
-            ACCEPT,
-        ],
+        parameters: &[ID, FROM, ACCEPT],
     },
     Tool {
         name: "cancel_invocation",
@@ -251,7 +277,15 @@ const TOOLS: [Tool; 18] = [
             Use it only if cancelling does not help.",
         command: &["invocations", "kill"],
         effect: Effect::Destroy,
-        parameters: &[ID],
+        parameters: &[
+            ID,
+            optional(
+                "as_failure",
+                "End a paused or retrying invocation with its last error, so that it stays an incident and can be \
+                 restarted. Its callers get the error, and may compensate",
+                Kind::Switch("--as-failure"),
+            ),
+        ],
     },
 ];
 
@@ -405,7 +439,7 @@ mod tests {
                 let value = match parameter.kind {
                     Kind::Switch(_) => json!(true),
                     Kind::Json => json!({ "a": 1 }),
-                    Kind::Option("--since" | "--until") => json!("7h"),
+                    Kind::Option("--since" | "--until" | "--for") => json!("7h"),
                     // Also a valid number, for limits.
                     _ => json!("7"),
                 };

@@ -24,7 +24,7 @@ function endpoint(isFixed) {
     else if (step.send) ctx.genericSend(request(step.send));
     else if (step.count) ctx.set("count", ((await ctx.get("count")) ?? 0) + 1);
     else if (step.sleep) await ctx.sleep(step.sleep);
-    else if (!isFixed) throw new restate.TerminalError("a bug in a handler");
+    else if (!isFixed) throw new restate.TerminalError(step.bug === true ? "a bug in a handler" : step.bug);
   }
   async function run(ctx, task) {
     try {

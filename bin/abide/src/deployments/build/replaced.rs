@@ -57,7 +57,7 @@ impl Replaced {
         }
         if replaced.ids.is_empty() {
             note!(
-                "warning: none of the build's services is registered, or your token does not cover them whole; \
+                "warning: none of the build's services is registered, or your token does not cover all their handlers and scopes; \
                  if it replaces other services, name their URL with `--from`"
             );
         }

@@ -5,15 +5,15 @@ use serde_json::{Value, json};
 
 use super::Node;
 
-fn service(steps: Value) -> Value {
+pub(super) fn service(steps: Value) -> Value {
     json!({ "service": "Service", "steps": steps })
 }
 
-fn keyed(service: &str, key: &str, steps: Value) -> Value {
+pub(super) fn keyed(service: &str, key: &str, steps: Value) -> Value {
     json!({ "service": service, "key": key, "steps": steps })
 }
 
-fn broken(effect: &str) -> Value {
+pub(super) fn broken(effect: &str) -> Value {
     json!({ "run": effect, "bug": true, "name": "broken" })
 }
 
@@ -28,13 +28,13 @@ impl Node {
         self.follow(commands.find(|command| command.contains(choice)).unwrap());
     }
 
-    fn follow(&self, command: &str) {
+    pub(super) fn follow(&self, command: &str) {
         let words = command.split(' ').skip(1).filter(|word| *word != "--dry-run");
         let output = self.abide.run(&words.chain(["--yes"]).collect::<Vec<_>>());
         assert!(output.is_success() && !output.stderr.contains("unknown"), "{output:?}");
     }
 
-    async fn ends_with(&self, effects: &str) {
+    pub(super) async fn ends_with(&self, effects: &str) {
         self.settle(0).await;
         assert_eq!(self.ledger().await.into_iter().collect::<Vec<_>>().join(" "), effects);
         assert_eq!(self.abide.json("incidents"), [] as [Value; 0]);
@@ -49,7 +49,6 @@ async fn each_doubt_shows_its_facts_and_ends_with_a_command() {
         node.place(&keyed("Workflow", loan, json!([{ "unless": "stop" }, broken(loan)]))).await;
     }
     for key in ["same", "changed"] {
-        // Only a restart that keeps a step keeps the payment keys, which the ledger checks.
         node.place(&keyed("Object", key, json!([{ "sleep": 1 }, { "count": true }, broken(key)]))).await;
     }
     let claim = node.place(&service(json!([broken("claim")]))).await;
@@ -68,12 +67,14 @@ async fn each_doubt_shows_its_facts_and_ends_with_a_command() {
     node.decide("hotel", "went-on", "may have stopped waiting", "dismiss");
     node.decide("Workflow/withdrawn", "read-state", "the promise 'stop'", "--from");
     node.decide("same", "read-state", "the values are unchanged", "--accept");
-    node.decide("changed", "read-state", "the state 'count' in step 3, which differs now", "--from");
+    node.decide("changed", "read-state", "the state 'count' in step 3, which differs now", "--accept");
     node.abide.rejects(&["invocations", "restart", &order, "--repair", "--accept", "gone"], 1, "cannot accept 'gone'");
     node.decide(&order, "went-on", "may have compensated: 'refund'", "--accept");
     node.ends_with("alert changed charge invoice same wanted").await;
     let audit = node.cluster.operator(&["sql", "select result from sys_audit"]).await;
-    for decision in [format!("accepted went-on for {order}"), format!("dismissed {invalid}")] {
+    for decision in
+        [format!("accepted went-on for {order}"), format!("dismissed {invalid}"), format!("dismissed {claim}")]
+    {
         assert!(audit.iter().any(|row| row["result"] == decision), "{decision}: {audit:?}");
     }
 }

@@ -1,6 +1,7 @@
 //! What operators and failures do to invocations of the TypeScript SDK. `tests/differential` combines operations at
 //! random.
 
+mod choices;
 mod doubts;
 mod incidents;
 mod once;

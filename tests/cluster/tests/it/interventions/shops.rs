@@ -11,7 +11,7 @@
 //! | `count`, `sleep` | reads and changes its state, or sleeps |
 //! | `unless` | returns if a peek finds this promise, which the handler `resolve` resolves |
 //! | `added` | has this effect, but only in the fixed code |
-//! | only `bug` | fails in its own code |
+//! | only `bug` | fails in its own code, with this message if it is a text |
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

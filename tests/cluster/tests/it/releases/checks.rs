@@ -248,7 +248,11 @@ async fn a_viewer_checks_a_build_over_tls_and_keeps_its_token() {
         command.output().unwrap().into()
     };
     assert_says(&check(&token), 0, &["2 compatible, 0 incompatible, 0 unknown"]);
-    assert_says(&check(&tenant), 0, &["1 compatible, 0 incompatible, 0 unknown", "does not cover them whole"]);
+    assert_says(
+        &check(&tenant),
+        0,
+        &["1 compatible, 0 incompatible, 0 unknown", "does not cover all their handlers and scopes"],
+    );
     assert_says(&check("wrong"), 1, &["a valid access token"]);
 }
 

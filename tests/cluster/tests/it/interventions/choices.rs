@@ -1,0 +1,167 @@
+//! Runs the first command that Abide prints, and counts the effects. `shops.rs` describes the tasks.
+
+use abide_test_cluster::Language;
+use serde_json::{Value, json};
+
+use super::Node;
+use super::doubts::{broken, keyed, service};
+
+impl Node {
+    fn repair_plan(&self, id: &str) -> Value {
+        self.abide.json(&["invocations", "restart", id, "--repair", "--dry-run"]).remove(0)
+    }
+
+    /// Runs the first choice for a failure, which must be of this kind.
+    async fn choose_first(&self, id: &str, kind: &str) {
+        let plan = self.repair_plan(id);
+        let first = &plan["for_a_person"][0]["choices"][0];
+        assert_eq!(first["kind"], kind, "{plan}");
+        self.follow(first["command"].as_str().unwrap());
+        self.settle(0).await;
+    }
+
+    async fn run_to_end(&self, task: &Value) -> String {
+        let id = self.place(task).await;
+        self.has(&id, "status", "completed").await;
+        id
+    }
+
+    fn id_in(&self, service: &str, status: &str) -> String {
+        let listed = self.abide.json(&["invocations", "list", "--service", service, "--status", status]);
+        listed[0]["id"].as_str().unwrap().to_owned()
+    }
+}
+
+fn with_refund(mut task: Value) -> Value {
+    task["refund"] = "refund".into();
+    task
+}
+
+/// The first command between backticks that contains `word`.
+fn hinted<'a>(text: &'a str, word: &str) -> &'a str {
+    text.split('`').find(|part| part.starts_with("abide ") && part.contains(word)).expect(text)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_handler_that_has_refunded_starts_over() {
+    let node = Node::with(Language::Shops).await;
+    let shipping = keyed("Object", "parcel", json!([broken("ship")]));
+    let saga = with_refund(keyed("Workflow", "saga", json!([{ "run": "charge" }, { "calls": [shipping] }])));
+    let order = node.run_to_end(&service(json!([{ "run": "fee" }, { "calls": [saga] }, { "run": "receipt" }]))).await;
+    node.fix();
+
+    node.choose_first(&order, "start-over").await;
+    node.choose_first(&node.id_in("Object", "failed"), "dismiss").await;
+    let successor = node.abide.prints(&["invocations", "restart", &order, "--repair"]);
+    node.result(&successor).await;
+
+    assert_eq!(node.notes("done").await, ["fee", "charge", "refund", "charge", "ship", "receipt"]);
+    assert_eq!(node.abide.json("incidents"), [] as [Value; 0]);
+    let audit = node.cluster.operator(&["sql", "select result from sys_audit"]).await;
+    assert!(audit.iter().any(|row| row["result"] == format!("applied to {order} as {successor}")), "{audit:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_dry_run_names_the_kept_steps_and_the_first_choice_keeps_the_payment_key() {
+    let node = Node::with(Language::Shops).await;
+    let id =
+        node.run_to_end(&keyed("Object", "ada", json!([{ "count": true }, { "run": "fee" }, broken("charge")]))).await;
+    node.fix();
+    for (options, is_kept) in
+        [("--repair --accept read-state", true), ("--from broken", true), ("--from 1", false), ("", false)]
+    {
+        let command = format!("invocations restart {id} --dry-run {options}");
+        let plan = node.abide.prints(command.trim());
+        let expected = if is_kept {
+            ["kept: 'work'", "unfinished, runs again: 'broken'", "`ctx.rand` stays"]
+        } else {
+            ["FINISHED, runs again: 'work'", "unfinished, runs again: 'broken'", "may have taken effect"]
+        };
+        assert!(expected.iter().all(|line| plan.contains(line)), "{options}: {plan}");
+        assert_eq!(node.abide.json(command.trim())[0]["keeps_random_values"], is_kept, "{options}");
+    }
+    node.choose_first(&id, "continue").await;
+    node.ends_with("charge fee").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_later_success_of_the_same_key_is_a_doubt() {
+    let node = Node::with(Language::Shops).await;
+    let call = async |key, step| node.run_to_end(&keyed("Object", key, json!([step]))).await;
+    call("bob", json!({ "run": "open" })).await;
+    let deposits = [call("bob", broken("first")).await, call("bob", broken("second")).await];
+    let suspension = call("ada", broken("suspend")).await;
+    let activation = call("ada", json!({ "run": "activate" })).await;
+    node.fix();
+
+    // The repair of the first deposit succeeds after the failure of the second, but is not a later call.
+    for deposit in &deposits {
+        node.result(&node.abide.prints(&["invocations", "restart", deposit, "--repair"])).await;
+    }
+    assert_eq!(node.repair_plan(&suspension)["for_a_person"][0]["reason"], "read-state");
+    node.abide.rejects(&["invocations", "restart", &suspension, "--repair"], 1, &activation);
+    assert_eq!(node.notes("done").await, ["open", "activate", "first", "second"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_hinted_kill_leaves_a_stuck_callee_and_its_caller_as_incidents() {
+    for (callee_service, status) in [("Pausing", "paused"), ("Service", "backing-off")] {
+        let node = Node::with(Language::Shops).await;
+        let steps = json!([{ "run": "login" }, { "run": "push", "name": "push", "bug": true, "stuck": true }]);
+        let callee = json!({ "service": callee_service, "steps": steps });
+        let caller = node.place(&keyed("Workflow", "site", json!([{ "calls": [callee] }, { "run": "live" }]))).await;
+        let why = node.shows(&format!("api/v1/invocations/{caller}/why"), "/advice", "release").await;
+        let callee = why["links"][1]["id"].as_str().unwrap();
+        node.has(callee, "status", status).await;
+        node.abide.rejects(
+            &["invocations", "kill", &caller, "--as-failure", "--yes"],
+            1,
+            "neither paused nor retrying",
+        );
+
+        let restart = ["invocations", "restart", callee, "--from", "push"];
+        node.follow(hinted(&node.abide.run(&restart).stderr, "kill"));
+        node.settle(0).await;
+        let incidents = node.abide.json("incidents");
+        let causes = Vec::from_iter(incidents.iter().map(|incident| incident["cause"].as_str().unwrap()));
+        assert_eq!(causes, ["[500] a bug in a step"; 2]);
+
+        node.fix();
+        node.abide.prints(&restart);
+        node.follow(node.abide.json("incidents")[0]["command"].as_str().unwrap());
+        node.ends_with("live login push").await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_input_that_outlasts_its_cancellation_is_advised_to_be_killed() {
+    let node = Node::with(Language::Shops).await;
+    let id = node.place(&json!({ "service": "Pausing" })).await;
+    node.has(&id, "status", "paused").await;
+    node.operate(&id, "cancel").await;
+    node.has(&id, "status", "paused").await;
+    assert!(hinted(&node.abide.prints("incidents"), "kill").ends_with("--as-failure"));
+    node.follow(hinted(&node.abide.run(&["invocations", "why", &id]).stderr, "invocations"));
+    node.has(&id, "status", "completed").await;
+    assert_eq!(node.abide.json("incidents"), [] as [Value; 0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_incident_has_an_example_and_a_command_that_keeps_failures_for_a_week() {
+    let node = Node::with(Language::Shops).await;
+    let fail = async |status: &str| {
+        let callee = keyed("Workflow", status, json!([{ "bug": format!("status code {status}") }]));
+        node.run_to_end(&service(json!([{ "calls": [callee] }]))).await
+    };
+    fail("401").await;
+    fail("503").await;
+    let incidents = node.abide.prints("incidents");
+    assert!(incidents.contains("status code *\n  for example: [500] status code 503\n"), "{incidents}");
+
+    let hint = &incidents[incidents.find("abide services retain").expect(&incidents)..];
+    node.follow(hint.lines().next().unwrap());
+    node.abide.prints("services retain Service Workflow --for 1h");
+    fail("404").await;
+    let query = "select journal_retention as kept from sys_invocation where completion_failure like '%404'";
+    assert_eq!(node.cluster.query(0, query).await, vec![json!({ "kept": "PT604800S" }); 2]);
+}
