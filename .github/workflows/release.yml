@@ -151,7 +151,7 @@ jobs:
           gh release upload "$GITHUB_REF_NAME" --clobber dist/*
           gh release edit "$GITHUB_REF_NAME" --draft=false
 
-  # Fails in the first release, because npm trusts a workflow only for packages that exist. See CONTRIBUTING.md.
+  # Fails in the first release, because npm trusts a workflow only for packages that exist. See docs/internals/releasing.md.
   npm:
     needs: github
     runs-on: ubuntu-24.04

@@ -4,7 +4,7 @@
 //! Ruby. Each implementation runs in its own process, an [`Endpoint`]. The [`cases`] are written once and use the
 //! ingress and the admin API. Start at [`run`], which runs all cases for one language in one [`Setting`].
 //!
-//! `cargo test` runs a subset (`tests/it/subset.rs`). `scripts/conformance` runs the whole matrix.
+//! `cargo test --workspace` runs a subset (`tests/it/subset.rs`). `scripts/conformance` runs the whole matrix.
 
 #![allow(clippy::too_many_lines, reason = "tests")]
 

@@ -24,7 +24,7 @@ const API: &str = "api.txt";
 /// The output of `--dump-config`.
 const CONFIG: &str = "config.toml";
 
-/// A value that a later release has replaced already. `docs/operate/upgrades.md` names it.
+/// A value that a later release has replaced already. `docs/reference/versions.md` names it.
 const RELEASED_BREAK: &str = r#".status = "well""#;
 /// A released command that only printed a hint. It failed with the exit code of an unknown command.
 const NEVER_WORKED: &str = "abidectl snapshots restore";
