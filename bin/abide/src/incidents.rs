@@ -168,7 +168,8 @@ fn notes(incident: &Incident, trees: &Trees<'_>, target: &str) -> Vec<String> {
     }
     if let Some(at) = trees.expires_at {
         // A repair needs the journals of the whole tree.
-        let incidents = trees.linked.iter().copied().chain([incident]);
+        let registered = trees.linked.iter().copied().filter(|linked| linked.advice.is_some());
+        let incidents = registered.chain([incident]);
         let services: BTreeSet<_> = incidents.map(|incident| shell_word(&incident.service)).collect();
         notes.push(format!(
             "they begin to expire at {}; to keep later failures for a week, raise `journal_retention` and \
@@ -183,8 +184,8 @@ fn notes(incident: &Incident, trees: &Trees<'_>, target: &str) -> Vec<String> {
 /// The advice for stuck invocations that no resume can help. `selection` has the arguments that select them.
 pub(crate) fn last_resort(selection: &str) -> String {
     format!(
-        "if an input or a stored result is at fault, run `abide invocations kill {selection} --as-failure`, and then \
-         dismiss the failure or restart it with `--from STEP`; callers get the error, and may compensate"
+        "if an input or a stored result is at fault, run `abide invocations kill {selection} --as-failure`; callers get \
+         the error, and may compensate; then dismiss the failure, or plan its restart with `--from STEP --dry-run`"
     )
 }
 

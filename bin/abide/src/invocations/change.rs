@@ -101,7 +101,7 @@ impl Action<'_> {
             Self::Kill => Some("compensations, such as refunds, end too and are not repeated"),
             Self::KillAsFailure => Some("they stay incidents; their callers get the error, and may compensate"),
             Self::Restart(_) => Some(
-                "all steps run again; callers do not get the new results; `--repair` repeats only the failed steps",
+                "all steps run again; callers get the new results only in a repair; `--repair` repeats only the failed steps",
             ),
             Self::Repair(Terms { accept: None, .. }) => Some("no finished step or call runs again"),
             Self::Repair(_) => Some("the accepted doubts are recorded in the audit log"),

@@ -3,6 +3,7 @@
 use std::io::IsTerminal as _;
 
 use abide_admin_types::invocations::{RestartAsNewInvocationResponse, Succeeded};
+use abide_admin_types::plans::{ChoiceKind, Reason};
 use abide_terminal::{json_lines, note, report};
 use futures::TryFutureExt as _;
 use reqwest::Method;
@@ -13,7 +14,7 @@ use super::details::Invocation;
 use super::explain;
 use super::from_step::{self, Preview};
 use super::names::{Purpose, resolve};
-use super::plan::{RandomValues, Summary, for_a_person, options};
+use super::plan::{RandomValues, Summary, for_a_person, options, page};
 use crate::cli::{Cli, Filter, Restart};
 use crate::deployments::names::chosen;
 use crate::failure::{Failure, confirm};
@@ -41,6 +42,9 @@ pub(super) async fn restart(server: &Server, options: &Restart, cli: &Cli) -> Re
     let only = Filter { search: Some(id.clone()), status: Some(invocation.status.clone()), ..Filter::default() };
     if options.dry_run && invocation.status != "completed" {
         note!("hint: {}", how_to_end(id, cli));
+    }
+    if !options.repair && invocation.invoked_by_id.is_some() && invocation.completion_failure.is_some() {
+        warn_of_callers(server, id, &only).await;
     }
     if options.dry_run && options.repair {
         return show_plan(server, only, action, cli).await;
@@ -77,8 +81,20 @@ fn how_to_end(id: &str, cli: &Cli) -> String {
     let target = target_options(&cli.target);
     format!(
         "only a completed invocation can restart; if it is paused or keeps failing, run `abide invocations kill {id} \
-         --as-failure{target}`, and then repeat the restart; its callers get the error, and may compensate"
+         --as-failure{target}`, and then repeat the restart; its callers get the error, and may compensate, in which \
+         case start the caller over instead"
     )
+}
+
+/// A restart by id ignores the rest of its tree, so it could deliver what a caller has refunded.
+async fn warn_of_callers(server: &Server, id: &str, only: &Filter) {
+    // The restart does not depend on the plan, which an older server lacks.
+    let plan = page(server, "repair", only, &[("replay", Some("false"))]).await.unwrap_or_default();
+    for doubt in plan.left_out.iter().filter(|doubt| doubt.accept.iter().any(|name| name == Reason::WentOn.as_str())) {
+        if let Some(first) = doubt.choices.first().filter(|first| first.id != id || first.kind == ChoiceKind::Dismiss) {
+            note!("warning: {}; the safer choice is `{}`", for_a_person(id, &doubt.message), first.command);
+        }
+    }
 }
 
 fn dry_run(preview: &Preview, cli: &Cli) -> String {

@@ -9,6 +9,12 @@ import * as restate from "@restatedev/restate-sdk";
 const { json } = restate.serde;
 const request = (task) => ({ service: task.service, method: "run", key: task.key ?? undefined, parameter: task, inputSerde: json, outputSerde: json });
 
+async function callEach(ctx, tasks) {
+  let failures = 0;
+  for (const task of tasks) await ctx.genericCall(request(task)).catch(() => failures++);
+  if (failures > 0) throw new restate.TerminalError(`${failures} failed`);
+}
+
 function endpoint(isFixed) {
   async function take(ctx, step) {
     if (step.run) {
@@ -19,6 +25,7 @@ function endpoint(isFixed) {
         console.log(`note done ${step.run}`);
       });
     } else if (step.calls) await restate.RestatePromise.all(step.calls.map((task) => ctx.genericCall(request(task))));
+    else if (step.each) await callEach(ctx, step.each);
     else if (step.timed) await ctx.genericCall(request(step.timed)).orTimeout(step.within);
     else if (step.begin) ctx.genericCall(request(step.begin));
     else if (step.send) ctx.genericSend(request(step.send));

@@ -77,6 +77,7 @@ impl Asked {
     fn offer(&self, choice: Choice, matched: InvocationId, doubts: &[Reason]) -> body::Choice {
         let (kind, id, step) = match choice {
             Choice::Repair => (ChoiceKind::Repair, matched, None),
+            Choice::RepairCallee(id) => (ChoiceKind::Repair, id, None),
             Choice::Continue => (ChoiceKind::Continue, matched, None),
             Choice::StartOver(id, _) => (ChoiceKind::StartOver, id, None),
             Choice::FromStep(id, step) => (ChoiceKind::FromStep, id, Some(step)),
@@ -90,7 +91,7 @@ impl Asked {
     fn command(&self, choice: Choice, id: InvocationId, doubts: &[Reason]) -> String {
         let options = match choice {
             Choice::Dismiss => return format!("abide invocations dismiss {id}"),
-            Choice::Repair => "--repair".to_owned(),
+            Choice::Repair | Choice::RepairCallee(_) => "--repair".to_owned(),
             Choice::Continue => format!("--repair --accept {}", names(doubts.iter().copied()).join(",")),
             Choice::FromStep(_, step) => format!("--from {step} --dry-run"),
             Choice::StartOver(_, ServiceKind::Workflow) => "--from 0 --dry-run".to_owned(),
@@ -109,11 +110,13 @@ impl Asked {
 fn description(choice: Choice) -> &'static str {
     match choice {
         Choice::Repair => "plan a repair, after you have removed the obstacle",
+        Choice::RepairCallee(_) => "plan the repair of the failed call alone, which keeps its payment keys",
         Choice::Continue => {
             "continue with the same payment keys; earlier steps count as done, even if the handler has undone them"
         }
         Choice::StartOver(..) | Choice::FromStep(_, 0 | 1) => {
-            "start over with new payment keys; all steps run again, and the failed step may have taken effect"
+            "start over with new payment keys, but only if the finished steps were undone, which an alert or a clean-up \
+             does not do; the failed step may have taken effect"
         }
         Choice::FromStep(..) => {
             "repeat that step and all later ones; earlier steps count as done, even if the handler has undone them"

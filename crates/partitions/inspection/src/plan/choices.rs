@@ -12,8 +12,8 @@ use abide_types::{InvocationId, ServiceKind};
 use super::obstacle::{Hazard, Obstacle, Reason};
 use super::rules::{Plan, Restart};
 
-/// The most finished steps that advice may repeat. A journal cannot tell a compensation from the rest of a loop that
-/// has passed over a failure, so this bounds the harm of mistaking one for the other.
+/// The most finished steps after a failure that advice may repeat. A journal cannot tell a compensation from the rest
+/// of a loop that has passed over the failure, so this bounds the harm of mistaking one for the other.
 const REPEATED_MAX: u64 = 3;
 
 /// One way to settle a failure.
@@ -21,6 +21,8 @@ const REPEATED_MAX: u64 = 3;
 pub enum Choice {
     /// Ask for a repair when the obstacle is gone.
     Repair,
+    /// Ask for the repair of this callee alone.
+    RepairCallee(InvocationId),
     /// Accept the doubts, and repair the tree.
     Continue,
     /// Restart an invocation of the tree from its beginning, with new random values.
@@ -48,7 +50,7 @@ pub(super) fn after_repair(root: InvocationId, plan: &Plan) -> Vec<Choice> {
     let forgotten: u64 = plan.restarts.values().flat_map(|restart| restart.forgotten.values()).sum();
     // With these two, an accepted repair would get stuck or fail again.
     let go_on = if has(Reason::OtherSteps) || has(Reason::RetainedFailure) {
-        from_step(obstacles)
+        plan.passed_over.map(Choice::RepairCallee).or_else(|| from_step(obstacles))
     } else {
         (forgotten <= REPEATED_MAX).then_some(Choice::Continue)
     };
@@ -59,7 +61,8 @@ pub(super) fn after_repair(root: InvocationId, plan: &Plan) -> Vec<Choice> {
         choices.insert(if undone.is_some() { 0 } else { choices.len() }, start_over(outermost));
     }
     let is_unwanted = obstacles.iter().any(|obstacle| obstacle.hazard == Some(Hazard::Unwanted));
-    let is_first_safe = !is_unwanted && undone.map_or(go_on.is_some(), repeats_little);
+    let can_start_over = |restart: &Restart| repeats_little(restart) && !restart.has_live_callee;
+    let is_first_safe = !is_unwanted && undone.map_or(go_on.is_some(), can_start_over);
     choices.insert(if is_first_safe { choices.len() } else { 0 }, Choice::Dismiss);
     if has(Reason::NotChecked) {
         choices.insert(0, Choice::Repair);
@@ -82,7 +85,8 @@ fn without_doubt(obstacles: &[Obstacle]) -> Vec<Choice> {
         Reason::CallerRestarts | Reason::NotFailed => Vec::new(),
         Reason::NotFinalized => vec![Choice::Repair],
         Reason::Workflow => vec![Choice::Repair, Choice::Dismiss],
-        _ => from_step(obstacles).into_iter().chain([Choice::Dismiss]).collect(),
+        // Nothing has checked what that restart would repeat.
+        _ => [Choice::Dismiss].into_iter().chain(from_step(obstacles)).collect(),
     }
 }
 

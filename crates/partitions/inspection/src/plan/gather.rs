@@ -23,7 +23,7 @@ pub(super) struct Top {
 
 impl Planner<'_> {
     /// Finds the outermost invocation that has waited for a failed one, and has failed too. A one-way call begins a
-    /// tree of its own.
+    /// tree of its own, and so does a call that a loop has passed over.
     pub(super) async fn top(&self, failed: &Stored) -> Result<Top, ScanError> {
         let mut top = Top { root: failed.clone(), callers: Vec::new() };
         for _ in 0..=DEPTH_MAX {
@@ -31,7 +31,8 @@ impl Planner<'_> {
             let Some(caller) = self.caller_of(callee).await? else {
                 break;
             };
-            if top.callers.is_empty() && caller.awaits(callee) && is_open_failure(&caller.stored) {
+            let needs_result = caller.awaits(callee) && !caller.has_passed_over(callee);
+            if top.callers.is_empty() && needs_result && is_open_failure(&caller.stored) {
                 top.root = caller.stored.clone();
             } else {
                 top.callers.push(caller);
@@ -72,7 +73,10 @@ impl Planner<'_> {
                     continue;
                 }
                 let info = &callee.stored.info;
-                let is_own = is_own && info.id == id && info.invoked_by == Some(caller.stored.info.id);
+                let is_own = is_own
+                    && info.id == id
+                    && info.invoked_by == Some(caller.stored.info.id)
+                    && !caller.has_passed_over(&callee.stored);
                 if is_own && is_planned(&callee.stored) {
                     return Ok(None);
                 } else if is_own {

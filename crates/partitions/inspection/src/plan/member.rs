@@ -36,6 +36,15 @@ impl TreeMember {
         completion.is_some_and(|id| self.steps.unfinished.contains_key(&id)) || !self.has_journal && !callee.row.is_sent
     }
 
+    /// Whether a loop in this handler has passed over the failure of `callee`, which can then continue only alone.
+    pub(super) fn has_passed_over(&self, callee: &Stored) -> bool {
+        let Some(reaction) = self.steps.reaction.as_ref().filter(|reaction| reaction.repeats_cause()) else {
+            return false;
+        };
+        let step = self.call_of(callee).and_then(|call| self.steps.unfinished.get(&call.completion?));
+        step.and_then(|step| step.failure).is_some_and(|failure| failure.index < reaction.index)
+    }
+
     /// The index of the step that has called or sent `callee`. After several restarts, only its partition key is left
     /// of its first id, so this is the first call with that key.
     pub(super) fn called_at(&self, callee: &Stored) -> Option<u32> {

@@ -50,7 +50,7 @@ pub struct Obstacle {
 pub(super) enum Hazard {
     /// This invocation may have undone the steps that a repair keeps. It could deliver what it has refunded.
     Undone(InvocationId),
-    /// A person or a caller has settled the matter without this work.
+    /// A person, a caller or a later call may have settled the matter without this work.
     Unwanted,
 }
 

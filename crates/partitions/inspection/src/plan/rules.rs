@@ -63,6 +63,8 @@ pub(super) struct Plan {
     pub(super) obstacles: Vec<Obstacle>,
     /// The doubts that apply, and that a person has accepted.
     pub(super) accepted: Vec<Reason>,
+    /// A failed callee that a loop has passed over. It needs a repair of its own.
+    pub(super) passed_over: Option<InvocationId>,
 }
 
 /// The restart of one invocation.
@@ -77,6 +79,8 @@ pub(super) struct Restart {
     pub(super) retried: Vec<String>,
     /// How many finished steps of each name are forgotten, and can run again.
     pub(super) forgotten: BTreeMap<String, u64>,
+    /// Whether a failed or open call, at any depth, still runs or has succeeded, for example as a restart.
+    pub(super) has_live_callee: bool,
 }
 
 /// The part of a journal that a restart keeps.
@@ -144,7 +148,8 @@ impl<'a> Planning<'a> {
         }
         for caller in &facts.callers {
             if let Some(doubt) = self.doubt_of_caller(caller, callee) {
-                let is_wanted = doubt.reason == Reason::NotFailed || compensates_for(caller, callee);
+                let is_in_loop = doubt.reason == Reason::WentOn && caller.has_passed_over(callee);
+                let is_wanted = is_in_loop || doubt.reason == Reason::NotFailed || compensates_for(caller, callee);
                 self.raise(doubt.with_hazard((!is_wanted).then_some(Hazard::Unwanted)));
             }
             callee = &caller.stored;
@@ -179,6 +184,7 @@ impl<'a> Planning<'a> {
             callees: Vec::new(),
             rank: (stored.row.completed_at, 0),
             retried: Vec::new(),
+            has_live_callee: false,
             forgotten: kept.forgotten.map(|reaction| reaction.finished.clone()).unwrap_or_default(),
         };
         let mut reopened = Vec::new();
@@ -231,11 +237,13 @@ impl<'a> Planning<'a> {
         // The repair of a failed compensation must not revive the calls that were cancelled with their caller.
         let stays_cancelled = |failure| member.stored.row.cancelled && row.cancelled && is_interruption(row, failure);
         if failure(&callee.stored).is_none_or(stays_cancelled) {
+            restart.has_live_callee |= failure(&callee.stored).is_none();
             return Ok(Some(info.id));
         }
         self.add(callee, successor(&member.stored).into(), depth + 1)?;
         let (failed_at, height) = self.plan.restarts[&info.id].rank;
         restart.rank = restart.rank.max((failed_at, height + 1));
+        restart.has_live_callee |= self.plan.restarts[&info.id].has_live_callee;
         restart.callees.push(info.id);
         Ok(Some(successor(&callee.stored)))
     }
@@ -278,7 +286,7 @@ impl<'a> Planning<'a> {
         }
         if let Some(reaction) = &steps.reaction {
             if kept.fails_again {
-                self.raise(self.doubt_of_loop(member, &reaction.cause));
+                self.doubt_of_loop(member, &reaction.cause);
                 return;
             }
             let fate = match kept.forgotten {
@@ -329,6 +337,7 @@ impl<'a> Planning<'a> {
     /// Rule 2. Another call can write to an object between the plan and the restart, so each read of one is a doubt.
     fn find_changes(&mut self, member: &TreeMember, Checks { changes, newer_call, .. }: &Checks) {
         let is_object = member.stored.info.target.service_kind == ServiceKind::VirtualObject;
+        let are_reads_unchanged = member.steps.has_read_state && changes.is_empty();
         if let Some(Stored { info, .. }) = newer_call {
             let is_visible = (self.terms.may_read)(info);
             let call = if is_visible { format!("{} ({})", info.target, info.id) } else { "another call".to_owned() };
@@ -336,8 +345,10 @@ impl<'a> Planning<'a> {
                 "would run after {call}, which has succeeded since, and could override it; dismiss the failure if that \
                  call has replaced it"
             );
-            self.doubt(Reason::ReadState, member, &text);
-        } else if is_object && member.steps.has_read_state && changes.is_empty() {
+            // Only unchanged reads are evidence that the two calls are about different things.
+            let hazard = (!are_reads_unchanged).then_some(Hazard::Unwanted);
+            self.raise(self.terms.obstacle(Reason::ReadState, &member.stored, &text).with_hazard(hazard));
+        } else if is_object && are_reads_unchanged {
             let text = "has read the state of its object; the values are unchanged, but it would overwrite what another \
                 call or repair of this key writes first";
             self.doubt(Reason::ReadState, member, text);
@@ -395,19 +406,20 @@ impl<'a> Planning<'a> {
     }
 
     /// A handler that has passed over a failure cannot get another result for it. Its callee can continue alone.
-    fn doubt_of_loop(&self, member: &TreeMember, cause: &str) -> Obstacle {
+    fn doubt_of_loop(&mut self, member: &TreeMember, cause: &str) {
         let text = format!(
             "went on with further steps '{cause}', so its failure stays; finish that work alone, and dismiss this"
         );
-        let doubt = self.terms.obstacle(Reason::RetainedFailure, &member.stored, &text);
+        self.doubt(Reason::RetainedFailure, member, &text);
         let mut callees = member.steps.unfinished.values().filter_map(|step| match step.kind {
             Kind::Call(id) => self.callee(id),
             _ => None,
         });
-        match callees.find(|callee| can_restart(callee, self.terms).is_ok() && !callee.stored.row.is_dismissed) {
-            Some(callee) => doubt.with_restart(&callee.stored, callee.steps.first_unfinished()),
-            None => doubt,
-        }
+        let open = callees.find(|callee| {
+            let stored = &callee.stored;
+            member.has_passed_over(stored) && can_restart(callee, self.terms).is_ok() && !stored.row.is_dismissed
+        });
+        self.plan.passed_over = self.plan.passed_over.or(open.map(|callee| callee.stored.info.id));
     }
 
     fn raise(&mut self, doubt: Obstacle) {
@@ -455,10 +467,12 @@ impl Kept<'_> {
     }
 }
 
-/// Whether a reaction can have undone the earlier steps. One that only writes state has refunded no charge.
+/// Whether a reaction can have undone the earlier steps. One that only writes state has refunded no charge, but can
+/// have restored a balance.
 fn can_undo(reaction: &Reaction, steps: &Steps) -> bool {
     let has_open_effect = steps.unfinished.values().any(|step| step.index >= reaction.index && step.has_effect());
-    has_open_effect || !reaction.finished.is_empty() || steps.finished.is_empty()
+    let follows_update = steps.first_update.is_some_and(|index| index < reaction.index);
+    has_open_effect || follows_update || !reaction.finished.is_empty() || steps.finished.is_empty()
 }
 
 /// Whether a caller has made this call after its cancellation or after a failure, as it would for a refund.

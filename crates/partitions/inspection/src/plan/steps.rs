@@ -27,6 +27,8 @@ pub(super) struct Steps {
     pub(super) reaction: Option<Reaction>,
     pub(super) has_rejected_signal: bool,
     pub(super) has_read_state: bool,
+    /// The first write of state that follows a read, such as the debit of a balance.
+    pub(super) first_update: Option<u32>,
     /// The last run or call that has succeeded, or write of state. A restart from there would repeat it.
     pub(super) last_effect: u32,
     /// Whether the handler has asked for a promise or an output without waiting for it.
@@ -180,7 +182,13 @@ impl Steps {
                 kind = Kind::Call(id);
                 self.callees.insert(id, Call { index, completion });
             }
-            Ok(Command::SetState { .. }) => self.last_effect = index,
+            Ok(Command::SetState { key, .. }) => {
+                name = beginning(&format!("set {}", String::from_utf8_lossy(&key)));
+                self.last_effect = index;
+                if self.has_read_state {
+                    self.first_update.get_or_insert(index);
+                }
+            }
             Ok(Command::GetPromise { key, .. }) => name = beginning(&key),
             Ok(Command::PeekPromise { .. } | Command::GetInvocationOutput { .. }) => self.has_peeked = true,
             Ok(

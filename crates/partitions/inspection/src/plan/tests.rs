@@ -246,6 +246,7 @@ fn offered(tree: &str) -> String {
     let choices = after_repair(id_of("a"), &plan_of(tree, &[])).into_iter().map(|choice| match choice {
         Choice::StartOver(id, _) => format!("start {} over", name(id)),
         Choice::FromStep(id, step) => format!("{} from {step}", name(id)),
+        Choice::RepairCallee(id) => format!("repair {}", name(id)),
         other => format!("{other:?}").to_lowercase(),
     });
     Vec::from_iter(choices).join(", ")
@@ -257,6 +258,8 @@ fn continuing_comes_first_unless_the_work_may_be_undone() {
         "a = get run:x fail:x throw OBJECT",
         "a = run:x ok:x run:y run:z fail:y throw",
         "a = run:x ok:x run:y fail:y set throw",
+        "a = get run:x fail:x throw OBJECT NEWER",
+        "s = call:a fail:a call:c ok:c throw; a = run:x fail:x throw",
         // The refund `r` has failed too.
         "a = run:x ok:x run:y fail:y run:r fail:r throw",
         "a = run:x ok:x call:b sleep:t ok:t throw DIFFERS:9; b = run:x fail:x throw",
@@ -274,6 +277,7 @@ fn the_outermost_handler_that_may_have_compensated_starts_over() {
         (format!("a = {saga}"), 'a'),
         (format!("a = get run:x ok:x call:b fail:b throw OBJECT; b = {saga}"), 'b'),
         (format!("a = run:x ok:x call:b fail:b run:r ok:r throw; b = {saga}"), 'a'),
+        ("a = run:x ok:x get set run:y fail:y set throw OBJECT".to_owned(), 'a'),
         ("a = run:x ok:x run:y fail:y send:c throw".to_owned(), 'a'),
         ("a = run:x ok:x run:y sleep:t ok:t run:r ok:r throw DIFFERS:9".to_owned(), 'a'),
     ] {
@@ -290,6 +294,17 @@ fn work_that_a_caller_has_settled_is_dismissed_first() {
 }
 
 #[test]
+fn a_restart_that_would_override_or_repeat_later_work_is_not_first() {
+    for tree in [
+        "a = run:x fail:x throw OBJECT NEWER",
+        "a = get run:x fail:x throw OBJECT NEWER CHANGED",
+        "a = run:x ok:x call:b fail:b run:r ok:r throw; b = return SUCCESSOR",
+    ] {
+        assert!(offered(tree).starts_with("dismiss, "), "{tree}");
+    }
+}
+
+#[test]
 fn a_step_is_advised_only_if_continuing_is_futile() {
     for (tree, choices) in [
         ("a = run:x ok:x run:y ok:y throw DIFFERS:3", "a from 3, start a over, dismiss"),
@@ -297,6 +312,8 @@ fn a_step_is_advised_only_if_continuing_is_futile() {
         ("a = run:1 fail:1 run:2 ok:2 throw", "dismiss, start a over"),
         ("a = run:x ok:x run:y fail:y run:r ok:r throw DIFFERS:3", "start a over, a from 3, dismiss"),
         ("a = run:x ok:x run:y fail:y throw DOWN", "repair, continue, start a over, dismiss"),
+        ("a = call:b fail:b call:c ok:c throw; b = run:x fail:x throw", "repair b, start a over, dismiss"),
+        ("a = call:b fail:b throw", "dismiss, a from 1"),
         ("a = return", ""),
     ] {
         assert_eq!(offered(tree), choices, "{tree}");

@@ -50,6 +50,8 @@ async fn only_the_handler_that_has_refunded_starts_over() {
     let order = node.run_to_end(&service(json!([{ "run": "fee" }, { "calls": [saga] }, { "run": "receipt" }]))).await;
     node.fix();
 
+    let warning = node.abide.run("invocations restart parcel --from broken --dry-run").stderr;
+    assert!(warning.contains("may have compensated: 'refund'"), "{warning}");
     node.choose_first(&order, "start-over").await;
     node.choose_first(&node.id_in("Object", "failed"), "dismiss").await;
     let successor = node.abide.prints(&["invocations", "restart", &order, "--repair"]);
@@ -100,6 +102,7 @@ async fn only_a_later_success_of_the_same_key_is_a_doubt() {
     }
     assert_eq!(node.repair_plan(&suspension)["for_a_person"][0]["reason"], "read-state");
     node.abide.rejects(&["invocations", "restart", &suspension, "--repair"], 1, &activation);
+    node.choose_first(&suspension, "dismiss").await;
     assert_eq!(node.notes("done").await, ["open", "activate", "first", "second"]);
 }
 
@@ -164,4 +167,16 @@ async fn an_incident_has_an_example_and_a_command_that_keeps_failures_for_a_week
     fail("404").await;
     let query = "select journal_retention as kept from sys_invocation where completion_failure like '%404'";
     assert_eq!(node.cluster.query(0, query).await, vec![json!({ "kept": "PT604800S" }); 2]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_call_that_a_loop_has_passed_over_continues_alone_with_its_payment_key() {
+    let node = Node::with(Language::Shops).await;
+    let payouts = [broken("ada"), json!({ "run": "bob" })].map(|step| service(json!([step])));
+    let payroll = node.run_to_end(&service(json!([{ "each": payouts }]))).await;
+    node.fix();
+    let plan = node.repair_plan(&payroll);
+    node.choose_first(plan["for_a_person"][0]["choices"][0]["id"].as_str().unwrap(), "continue").await;
+    node.choose_first(&payroll, "dismiss").await;
+    node.ends_with("ada bob").await;
 }

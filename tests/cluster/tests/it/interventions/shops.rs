@@ -7,6 +7,7 @@
 //! | --- | --- |
 //! | `run` | has the effect with this name, unless the step has a `bug`. With `stuck`, that pauses the invocation |
 //! | `calls`, `begin`, `send` | calls tasks and awaits them, calls one without awaiting it, or sends one |
+//! | `each` | calls tasks one after the other, passes over their failures, and fails at the end |
 //! | `timed` | calls a task with the timeout `within` |
 //! | `count`, `sleep` | reads and changes its state, or sleeps |
 //! | `unless` | returns if a peek finds this promise, which the handler `resolve` resolves |

@@ -33,10 +33,11 @@ export const enPlans = {
         dismiss: "Dismiss",
     },
     choiceTexts: {
-        repair: "Plans the repair again. Remove the obstacle first.",
+        repair: "Plans the repair of the part that can continue. Remove any obstacle first.",
         continue:
             "Continues at the failed step despite the doubt, with the same payment keys. Earlier steps do not run again, even if the handler has undone them.",
-        "start-over": "Runs all steps again, with new payment keys. The failed step may have taken effect.",
+        "start-over":
+            "Runs all steps again, with new payment keys. The failed step may have taken effect. Choose this only if the finished steps were undone, which an alert or a clean-up does not do.",
         "from-step": "Keeps the earlier steps, and runs the others again.",
         dismiss: "Runs nothing, and removes the failure from its incident.",
     },
@@ -95,9 +96,10 @@ export const zhPlans: typeof enPlans = {
     decide: "请核对每个调用的情况，再做选择。每个选项都会先请你确认。",
     choices: { repair: "重试", continue: "继续", "start-over": "从头开始", "from-step": "从某一步", dismiss: "忽略" },
     choiceTexts: {
-        repair: "重新生成修复计划。请先排除障碍。",
+        repair: "为可以继续的部分生成修复计划。如有障碍，请先排除。",
         continue: "接受疑点，从失败的步骤继续，支付幂等键不变。之前的步骤不会重新执行，即使处理器已将其撤销。",
-        "start-over": "使用新的支付幂等键重新执行所有步骤。失败的步骤可能已经生效。",
+        "start-over":
+            "使用新的支付幂等键重新执行所有步骤。失败的步骤可能已经生效。仅当已完成的步骤都被撤销时才选择此项；告警或清理不算撤销。",
         "from-step": "保留之前的步骤，重新执行其余步骤。",
         dismiss: "不执行任何步骤，并将该失败移出故障。",
     },

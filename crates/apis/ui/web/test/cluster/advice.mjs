@@ -107,7 +107,7 @@ scenario("a later call of the key is a doubt, and the old call can be dismissed"
     await deploy(t, sdk.object({ name: "account", handlers: { set } }));
     for (const wanted of ["suspended", "active"]) await complete("account/ada/set", wanted);
     const page = await open(t, "overview");
-    await choicesOf(page, incident(page, "account/set"));
+    assert.equal((await choicesOf(page, incident(page, "account/set")))[0], "Dismiss");
     await page.getByText("may have changed since the failure").waitFor();
     await checkDialog(page);
     await confirm(page, "Dismiss");
