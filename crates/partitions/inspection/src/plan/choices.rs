@@ -61,10 +61,9 @@ pub(super) fn after_repair(root: InvocationId, plan: &Plan) -> Vec<Choice> {
         choices.insert(if undone.is_some() { 0 } else { choices.len() }, start_over(outermost));
     }
     let is_unwanted = obstacles.iter().any(|obstacle| obstacle.hazard == Some(Hazard::Unwanted));
-    let can_start_over = |restart: &Restart| repeats_little(restart) && !restart.has_live_callee;
-    let is_first_safe = !is_unwanted && undone.map_or(go_on.is_some(), can_start_over);
+    let is_first_safe = !is_unwanted && undone.map_or(go_on.is_some(), |restart| can_start_over(restart, plan));
     choices.insert(if is_first_safe { choices.len() } else { 0 }, Choice::Dismiss);
-    if has(Reason::NotChecked) {
+    if has(Reason::NotChecked) && plan.can_check_later {
         choices.insert(0, Choice::Repair);
     }
     choices
@@ -101,10 +100,14 @@ fn from_step(obstacles: &[Obstacle]) -> Option<Choice> {
     Some(Choice::FromStep(id, step))
 }
 
-/// Whether starting over repeats few of the steps after the failure, and few earlier ones beyond those that they can
-/// have undone.
-fn repeats_little(restart: &Restart) -> bool {
+/// Whether the steps after the failure look like a whole compensation of this handler's own work.
+fn can_start_over(restart: &Restart, plan: &Plan) -> bool {
     let later: u64 = restart.forgotten.values().sum();
     let earlier = restart.member.steps.finished.values().sum::<u64>() - later;
-    later <= REPEATED_MAX && earlier <= later + REPEATED_MAX
+    let repeats_little = later <= REPEATED_MAX && earlier <= later + REPEATED_MAX;
+    // A callee without finished steps of its own may have refunded the charge of its caller.
+    let mut callers = plan.restarts.values().filter(|other| other.rank > restart.rank);
+    let may_have_undone_caller =
+        earlier == 0 && later > 0 && callers.any(|caller| !caller.member.steps.finished.is_empty());
+    repeats_little && !may_have_undone_caller && !restart.has_live_callee
 }

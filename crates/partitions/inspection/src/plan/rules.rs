@@ -21,6 +21,7 @@ use abide_types::{HandlerKind, InvocationId, ServiceKind};
 use bytes::Bytes;
 
 use super::member::{TreeMember, failure, repair_id, successor};
+use super::newer::NewerCall;
 use super::obstacle::{DEPTH_MAX, Hazard, Obstacle, Reason, TREE_MAX, Terms};
 use super::reads::Change;
 use super::replay::Replay;
@@ -49,7 +50,7 @@ pub(super) struct Facts {
 pub(super) struct Checks {
     pub(super) changes: Vec<Change>,
     /// An exclusive call of the same object that has succeeded since.
-    pub(super) newer_call: Option<Stored>,
+    pub(super) newer_call: Option<NewerCall>,
     pub(super) replay: Replay,
     /// Whether the handler takes the steps that follow a failure also without it.
     pub(super) ignores_failures: bool,
@@ -63,6 +64,8 @@ pub(super) struct Plan {
     pub(super) obstacles: Vec<Obstacle>,
     /// The doubts that apply, and that a person has accepted.
     pub(super) accepted: Vec<Reason>,
+    /// Whether a replay that could not run may succeed later.
+    pub(super) can_check_later: bool,
     /// A failed callee that a loop has passed over. It needs a repair of its own.
     pub(super) passed_over: Option<InvocationId>,
 }
@@ -337,18 +340,16 @@ impl<'a> Planning<'a> {
     /// Rule 2. Another call can write to an object between the plan and the restart, so each read of one is a doubt.
     fn find_changes(&mut self, member: &TreeMember, Checks { changes, newer_call, .. }: &Checks) {
         let is_object = member.stored.info.target.service_kind == ServiceKind::VirtualObject;
-        let are_reads_unchanged = member.steps.has_read_state && changes.is_empty();
-        if let Some(Stored { info, .. }) = newer_call {
+        if let Some(NewerCall { info, has_effect }) = newer_call {
             let is_visible = (self.terms.may_read)(info);
             let call = if is_visible { format!("{} ({})", info.target, info.id) } else { "another call".to_owned() };
             let text = format!(
                 "would run after {call}, which has succeeded since, and could override it; dismiss the failure if that \
                  call has replaced it"
             );
-            // Only unchanged reads are evidence that the two calls are about different things.
-            let hazard = (!are_reads_unchanged).then_some(Hazard::Unwanted);
+            let hazard = has_effect.then_some(Hazard::Unwanted);
             self.raise(self.terms.obstacle(Reason::ReadState, &member.stored, &text).with_hazard(hazard));
-        } else if is_object && are_reads_unchanged {
+        } else if is_object && member.steps.has_read_state && changes.is_empty() {
             let text = "has read the state of its object; the values are unchanged, but it would overwrite what another \
                 call or repair of this key writes first";
             self.doubt(Reason::ReadState, member, text);
@@ -365,6 +366,7 @@ impl<'a> Planning<'a> {
         match replay {
             Replay::Escaped => return Err(self.terms.no_replay(&member.stored)),
             Replay::Impossible(reason) => {
+                self.plan.can_check_later = true;
                 self.doubt(Reason::NotChecked, member, &format!("could not be replayed: {reason}"));
             }
             Replay::Untested if member.has_failed_itself() => {
@@ -408,7 +410,7 @@ impl<'a> Planning<'a> {
     /// A handler that has passed over a failure cannot get another result for it. Its callee can continue alone.
     fn doubt_of_loop(&mut self, member: &TreeMember, cause: &str) {
         let text = format!(
-            "went on with further steps '{cause}', so its failure stays; finish that work alone, and dismiss this"
+            "went on with more steps like '{cause}', so its failure stays; finish that work alone, and dismiss this"
         );
         self.doubt(Reason::RetainedFailure, member, &text);
         let mut callees = member.steps.unfinished.values().filter_map(|step| match step.kind {
@@ -471,8 +473,7 @@ impl Kept<'_> {
 /// have restored a balance.
 fn can_undo(reaction: &Reaction, steps: &Steps) -> bool {
     let has_open_effect = steps.unfinished.values().any(|step| step.index >= reaction.index && step.has_effect());
-    let follows_update = steps.first_update.is_some_and(|index| index < reaction.index);
-    has_open_effect || follows_update || !reaction.finished.is_empty() || steps.finished.is_empty()
+    has_open_effect || reaction.rewrites_update || !reaction.finished.is_empty()
 }
 
 /// Whether a caller has made this call after its cancellation or after a failure, as it would for a refund.

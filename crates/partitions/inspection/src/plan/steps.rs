@@ -2,9 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use abide_service_protocol::proto::GetEagerStateCommand;
 use abide_service_protocol::{Command, Notification, NotificationId, NotificationResult, RawEntry};
 use abide_state_machine::{VERSION, attach_target_id};
 use abide_types::{InvocationId, ServiceKeys};
+use prost::Message as _;
+use xxhash_rust::xxh3::xxh3_64;
 
 /// The most names of finished steps in one journal. Further ones are counted together.
 const NAMES_MAX: usize = 20;
@@ -27,8 +30,8 @@ pub(super) struct Steps {
     pub(super) reaction: Option<Reaction>,
     pub(super) has_rejected_signal: bool,
     pub(super) has_read_state: bool,
-    /// The first write of state that follows a read, such as the debit of a balance.
-    pub(super) first_update: Option<u32>,
+    /// The hashes of the names of state that were read, each with the first write that has followed.
+    reads: BTreeMap<u64, Option<u32>>,
     /// The last run or call that has succeeded, or write of state. A restart from there would repeat it.
     pub(super) last_effect: u32,
     /// Whether the handler has asked for a promise or an output without waiting for it.
@@ -74,6 +77,8 @@ pub(super) struct Reaction {
     pub(super) names: Vec<String>,
     /// The number of all commands.
     pub(super) length: usize,
+    /// Whether it writes state that the handler had read and changed before the failure, such as a debited balance.
+    pub(super) rewrites_update: bool,
     /// Its part of [`Steps::finished`].
     pub(super) finished: BTreeMap<String, u64>,
 }
@@ -156,6 +161,7 @@ impl Steps {
         let mut name = beginning(&entry.command_name());
         let mut kind = Kind::Other;
         let mut is_sent = false;
+        let mut written = None;
         let mut completion = entry.result_completion();
         match Command::decode(entry) {
             Ok(Command::Output(_)) => {
@@ -184,21 +190,17 @@ impl Steps {
             }
             Ok(Command::SetState { key, .. }) => {
                 name = beginning(&format!("set {}", String::from_utf8_lossy(&key)));
-                self.last_effect = index;
-                if self.has_read_state {
-                    self.first_update.get_or_insert(index);
-                }
+                written = Some(key);
             }
+            Ok(Command::ClearState { key }) => written = Some(key),
+            Ok(Command::ClearAllState) => self.last_effect = index,
             Ok(Command::GetPromise { key, .. }) => name = beginning(&key),
             Ok(Command::PeekPromise { .. } | Command::GetInvocationOutput { .. }) => self.has_peeked = true,
-            Ok(
-                Command::GetEagerState
-                | Command::GetEagerStateKeys
-                | Command::GetLazyState { .. }
-                | Command::GetLazyStateKeys { .. },
-            ) => {
-                self.has_read_state = true;
+            Ok(Command::GetEagerState) => {
+                self.note_read(&GetEagerStateCommand::decode(entry.payload.clone()).unwrap_or_default().key);
             }
+            Ok(Command::GetLazyState { key, .. }) => self.note_read(&key),
+            Ok(Command::GetEagerStateKeys | Command::GetLazyStateKeys { .. }) => self.has_read_state = true,
             _ => {}
         }
         self.ends_unnamed = kind == Kind::Run && name.is_empty();
@@ -209,6 +211,9 @@ impl Steps {
             self.last_kept = index;
         }
         self.note_reaction(&name);
+        if let Some(key) = written {
+            self.note_write(&key);
+        }
         if is_sent {
             self.finish(index, name.clone());
         }
@@ -216,6 +221,22 @@ impl Steps {
         self.last_command = index;
         if let Some(completion) = completion {
             self.unfinished.insert(completion, Step { index, name, kind, failure: None });
+        }
+    }
+
+    fn note_read(&mut self, key: &[u8]) {
+        self.has_read_state = true;
+        self.reads.entry(xxh3_64(key)).or_default();
+    }
+
+    fn note_write(&mut self, key: &[u8]) {
+        self.last_effect = self.length;
+        let Some(first_write) = self.reads.get_mut(&xxh3_64(key)) else {
+            return;
+        };
+        let first_write = *first_write.get_or_insert(self.length);
+        if let Some(reaction) = &mut self.reaction {
+            reaction.rewrites_update |= first_write < reaction.index;
         }
     }
 
@@ -228,6 +249,7 @@ impl Steps {
                 index: self.length,
                 names: Vec::new(),
                 length: 0,
+                rewrites_update: false,
                 finished: BTreeMap::new(),
             });
         }

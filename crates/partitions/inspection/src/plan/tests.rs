@@ -7,7 +7,7 @@
 //! | `run:x`, `sleep:x`, `promise:x` | a step with the name `x` |
 //! | `call:b`, `send:a` | a call, and the id of its callee |
 //! | `ok:x`, `fail:x` | the result of that step or call |
-//! | `get`, `set` | a read or a write of state |
+//! | `get`, `set`, `get:x` | a read or a write of state |
 //! | `throw`, `return` | the output |
 //!
 //! Words in capitals are further facts about the invocation.
@@ -29,6 +29,7 @@ use prost::Message;
 
 use super::choices::{Choice, after_repair};
 use super::member::TreeMember;
+use super::newer::NewerCall;
 use super::reads::Change;
 use super::rules::{Checks, Facts, Plan, plan};
 use super::steps::Steps;
@@ -59,12 +60,13 @@ fn entries(word: &str) -> Vec<RawEntry> {
             let send = sdk::OneWayCallCommand { invocation_id_notification_idx, ..Default::default() };
             vec![command(MessageType::OneWayCall, &send), callee]
         }
-        "get" => vec![command(
-            MessageType::GetEagerStateKeys,
-            &sdk::GetEagerStateKeysCommand { name, value: Some(Default::default()) },
-        )],
+        "get" => {
+            let result = Some(sdk::get_eager_state_command::Result::Value(Default::default()));
+            let get = sdk::GetEagerStateCommand { key: name.into(), result, ..Default::default() };
+            vec![command(MessageType::GetEagerState, &get)]
+        }
         "set" => {
-            let set = sdk::SetStateCommand { value: Some(Default::default()), ..Default::default() };
+            let set = sdk::SetStateCommand { key: name.into(), value: Some(Default::default()), ..Default::default() };
             vec![command(MessageType::SetState, &set)]
         }
         "ok" => vec![Notification::run(result_completion_id, Outcome::Value("".into())).into_entry()],
@@ -130,7 +132,10 @@ fn checks(journal: &str) -> Checks {
             ("DOWN", _) => checks.replay = Replay::Impossible(String::new()),
             ("UNTESTED", _) => checks.replay = Replay::Untested,
             ("ESCAPED", _) => checks.replay = Replay::Escaped,
-            ("NEWER", _) => checks.newer_call = Some(member("n", "return").stored.clone()),
+            ("NEWER", kind) => {
+                let info = member("n", "return").stored.info.clone();
+                checks.newer_call = Some(NewerCall { info, has_effect: kind != "GETTER" });
+            }
             ("IGNORES", _) => checks.ignores_failures = true,
             ("CHANGED", _) => checks.changes.push(Change { step: 1, what: String::new() }),
             ("DIFFERS", step) => {
@@ -258,7 +263,9 @@ fn continuing_comes_first_unless_the_work_may_be_undone() {
         "a = get run:x fail:x throw OBJECT",
         "a = run:x ok:x run:y run:z fail:y throw",
         "a = run:x ok:x run:y fail:y set throw",
-        "a = get run:x fail:x throw OBJECT NEWER",
+        "a = get run:x fail:x throw OBJECT NEWER:GETTER",
+        "a = get:plan set:status run:x fail:x set:status throw OBJECT",
+        "a = run:x ok:x throw UNTESTED",
         "s = call:a fail:a call:c ok:c throw; a = run:x fail:x throw",
         // The refund `r` has failed too.
         "a = run:x ok:x run:y fail:y run:r fail:r throw",
@@ -297,7 +304,8 @@ fn work_that_a_caller_has_settled_is_dismissed_first() {
 fn a_restart_that_would_override_or_repeat_later_work_is_not_first() {
     for tree in [
         "a = run:x fail:x throw OBJECT NEWER",
-        "a = get run:x fail:x throw OBJECT NEWER CHANGED",
+        "a = get run:x fail:x throw OBJECT NEWER",
+        "a = run:x ok:x call:b fail:b throw; b = run:y fail:y run:r ok:r throw",
         "a = run:x ok:x call:b fail:b run:r ok:r throw; b = return SUCCESSOR",
     ] {
         assert!(offered(tree).starts_with("dismiss, "), "{tree}");

@@ -94,6 +94,10 @@ async fn only_a_later_success_of_the_same_key_is_a_doubt() {
     let deposits = [call("bob", broken("first")).await, call("bob", broken("second")).await];
     let suspension = call("ada", broken("suspend")).await;
     let activation = call("ada", json!({ "run": "activate" })).await;
+    let payout = call("eve", broken("payout")).await;
+    for key in ["ada", "eve"] {
+        node.run_to_end(&keyed("Object", key, json!([]))).await;
+    }
     node.fix();
 
     // The repair of the first deposit succeeds after the failure of the second, but is not a later call.
@@ -103,7 +107,8 @@ async fn only_a_later_success_of_the_same_key_is_a_doubt() {
     assert_eq!(node.repair_plan(&suspension)["for_a_person"][0]["reason"], "read-state");
     node.abide.rejects(&["invocations", "restart", &suspension, "--repair"], 1, &activation);
     node.choose_first(&suspension, "dismiss").await;
-    assert_eq!(node.notes("done").await, ["open", "activate", "first", "second"]);
+    node.choose_first(&payout, "continue").await;
+    assert_eq!(node.notes("done").await, ["open", "activate", "first", "second", "payout"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
