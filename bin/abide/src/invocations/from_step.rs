@@ -24,6 +24,7 @@ pub(super) struct Preview {
     /// The number of kept and of retried steps by their names.
     steps: BTreeMap<(Fate, String), usize>,
     random_values: BTreeSet<RandomValues>,
+    has_written_state: bool,
 }
 
 impl Preview {
@@ -39,6 +40,7 @@ impl Preview {
             *self.steps.entry(key).or_default() += 1;
         }
         self.random_values.insert(if kept > 0 { RandomValues::Same } else { RandomValues::New });
+        self.has_written_state |= steps.iter().any(|step| step.kind == "SetState");
         self.restarts.push((id.to_owned(), kept));
         Ok(steps.iter().filter(|step| kept < step.index).filter_map(repetition).collect())
     }
@@ -50,6 +52,9 @@ impl Preview {
         }
         for ((fate, name), times) in &self.steps {
             lines.push(format!("{}: {name}, {}", fate.label(), count(*times, "time")));
+        }
+        if self.has_written_state {
+            lines.push("the state stays as it is now, so the handler can take other steps than before".to_owned());
         }
         let prefix = if self.random_values.len() > 1 { "for some, " } else { "" };
         lines.extend(self.random_values.iter().map(|values| format!("{prefix}{}", values.sentence())));

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use abide_admin_types::services::{ServiceMetadata, ServiceType};
 use abide_input::duration;
-use abide_terminal::{json_lines, note};
+use abide_terminal::{json_lines, note, report};
 use reqwest::Method;
 
 use super::get_of;
@@ -22,6 +22,7 @@ pub(super) async fn retain(server: &Server, names: &[String], wanted: Duration, 
         services.push(get_of(server, name, &route(&["services", name])).await?);
     }
     let mut output = String::new();
+    let mut failed = 0;
     for service in &services {
         let shorter = retentions(service).into_iter().filter(|(_, retention)| *retention < wanted);
         let changes: BTreeMap<_, _> = shorter.map(|(setting, _)| (setting, duration::format(wanted))).collect();
@@ -31,13 +32,37 @@ pub(super) async fn retain(server: &Server, names: &[String], wanted: Duration, 
         for note in &changed.body.info {
             server.warn(&note.message);
         }
+        failed += usize::from(!report_shortfalls(&changed.body, wanted));
         output += &if json { json_lines([changed.json]) } else { summary(&changed.body) };
     }
     note!(
         "hint: the next registration resets these settings; to keep them, also set them in the options of the service \
          in its code"
     );
+    if failed > 0 {
+        return Err(Failure::Partial { done: output, what: "services", failed, total: services.len() });
+    }
     Ok(output)
+}
+
+/// Reports each retention that has stayed shorter. Returns whether there is none.
+fn report_shortfalls(service: &ServiceMetadata, wanted: Duration) -> bool {
+    let mut is_raised = true;
+    for (setting, _) in retentions(service).into_iter().filter(|(_, retention)| *retention < wanted) {
+        let option = setting.replace('_', "-");
+        let error = format!("cannot raise {setting} of {} that far", service.name);
+        report(&error, Some(&format!("raise `max-{option}` in the configuration of the nodes")));
+        is_raised = false;
+    }
+    for handler in &service.handlers {
+        let own = [&handler.journal_retention, &handler.idempotency_retention].into_iter().flatten();
+        if own.filter_map(|text| duration::parse(text).ok()).any(|retention| retention < wanted) {
+            let error = format!("cannot raise the retention of {}/{}: its code sets it", service.name, handler.name);
+            report(&error, Some("raise it in the options of that handler, and register the service again"));
+            is_raised = false;
+        }
+    }
+    is_raised
 }
 
 /// The settings by their names. An absent one keeps nothing.

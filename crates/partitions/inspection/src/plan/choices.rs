@@ -109,5 +109,5 @@ fn can_start_over(restart: &Restart, plan: &Plan) -> bool {
     let mut callers = plan.restarts.values().filter(|other| other.rank > restart.rank);
     let may_have_undone_caller =
         earlier == 0 && later > 0 && callers.any(|caller| !caller.member.steps.finished.is_empty());
-    repeats_little && !may_have_undone_caller && !restart.has_live_callee
+    repeats_little && !may_have_undone_caller && !restart.has_live_callee && !restart.member.steps.leaves_update()
 }

@@ -149,6 +149,14 @@ impl Steps {
         self.unfinished.values().map(|step| step.index).min().unwrap_or(self.last_command)
     }
 
+    /// Whether the handler has changed state that it had read, and has not written it again after its failure. If it
+    /// started over, a flag such as `paid` could make it skip a step that it has undone.
+    pub(super) fn leaves_update(&self) -> bool {
+        let reaction = self.reaction.as_ref();
+        let is_early = |write: &u32| reaction.is_none_or(|reaction| *write < reaction.index);
+        self.reads.values().flatten().any(is_early) && !reaction.is_some_and(|reaction| reaction.rewrites_update)
+    }
+
     /// Whether the handler may have stopped waiting for a step, as after a timeout.
     pub(super) fn may_have_given_up(&self, step: &Step) -> bool {
         let end = self.last_result_of_turn..self.output.unwrap_or(self.length);

@@ -305,6 +305,7 @@ fn a_restart_that_would_override_or_repeat_later_work_is_not_first() {
     for tree in [
         "a = run:x fail:x throw OBJECT NEWER",
         "a = get run:x fail:x throw OBJECT NEWER",
+        "a = get:paid run:x ok:x set:paid run:y fail:y run:r ok:r throw WORKFLOW",
         "a = run:x ok:x call:b fail:b throw; b = run:y fail:y run:r ok:r throw",
         "a = run:x ok:x call:b fail:b run:r ok:r throw; b = return SUCCESSOR",
     ] {

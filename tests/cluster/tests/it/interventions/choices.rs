@@ -164,7 +164,8 @@ async fn an_incident_has_an_example_and_a_command_that_keeps_failures_for_a_week
     fail("401").await;
     fail("503").await;
     let incidents = node.abide.prints("incidents");
-    assert!(incidents.contains("status code *\n  for example: [500] status code 503\n"), "{incidents}");
+    let shows = |status| incidents.contains(&format!("status code *\n  for example: [500] status code {status}\n"));
+    assert!(shows(401) || shows(503), "{incidents}");
 
     let hint = &incidents[incidents.find("abide services retain").expect(&incidents)..];
     node.follow(hint.lines().next().unwrap());

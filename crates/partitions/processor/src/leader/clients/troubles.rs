@@ -31,7 +31,7 @@ pub(super) struct Troubles(BTreeMap<Part, Counted>);
 struct Counted {
     /// See [`TroubleSum::message`].
     message: Option<String>,
-    /// The failure that was added last.
+    /// The failure that was added first. A tally stores the same one, so the next leader shows it too.
     example: Option<String>,
     /// The counts by [`Trouble::until`], without their messages. Invariant: not empty.
     sums: BTreeMap<Timestamp, TroubleSum>,
@@ -116,16 +116,13 @@ impl Troubles {
 
     fn add(&mut self, mut part: Part, until: Timestamp, mut one: TroubleSum) {
         let mut message = one.message.take();
+        let example = one.example.take();
         if !self.0.contains_key(&part) && !self.has_room(&part.signature) {
             part = shared(part);
             message = None;
         }
-        let counted = self.0.entry(part).or_insert_with(|| Counted {
-            message: message.clone(),
-            example: None,
-            sums: BTreeMap::new(),
-        });
-        counted.example = one.example.take();
+        let counted =
+            self.0.entry(part).or_insert_with(|| Counted { message: message.clone(), example, sums: BTreeMap::new() });
         if counted.message != message {
             counted.message = None;
         }
