@@ -171,8 +171,9 @@ fn require_kills_as_failures(context: &Context) -> Result<(), AdminError> {
     if context.engine.has(Feature::KillsAsFailures) {
         return Ok(());
     }
-    let text = "a kill can keep the failure only when all nodes are upgraded and you have run `abidectl upgrade \
-        finalize`; until then, note the ids, kill without `--as-failure`, and restart with `--accept cancelled`";
+    let text = "a kill can keep the failure only when all nodes are upgraded and you have run \
+        `abidectl upgrade finalize`; until then, note the ids, kill without `--as-failure`, and restart with \
+        `--accept cancelled`";
     Err(AdminError::Unchanged(text.to_owned()))
 }
 
