@@ -17,7 +17,7 @@ scenario("an entry that a handler changes in the meantime is not overwritten", a
     const counting = await cluster.send("inventory/C-3315/correct", 5);
     await page.getByRole("region", { name: "Access to the key" }).getByRole("link", { name: "correct" }).waitFor();
     await button(page, "Edit").click();
-    await page.getByLabel("Value").fill("7");
+    await page.getByRole("textbox", { name: "Value" }).fill("7");
     await button(page, "Save").click();
     await page.getByText("An invocation holds the key").waitFor();
     gate("correct C-3315").resolve("counted");
@@ -38,7 +38,7 @@ scenario("a change waits for the invocation that holds the key", async (t) => {
     await page.getByRole("region", { name: "Access to the key" }).getByText("3 waiting").waitFor();
     await button(page, "Add entry").click();
     await page.getByLabel("Name", { exact: true }).fill("note");
-    await page.getByLabel("Value").fill(`"checked"`);
+    await page.getByRole("textbox", { name: "Value" }).fill(`"checked"`);
     await button(page, "Save").click();
     await page.getByText("An invocation holds the key").waitFor();
     gate("correct C-3316").resolve("counted");
