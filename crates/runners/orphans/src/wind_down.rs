@@ -242,6 +242,13 @@ mod tests {
     }
 
     #[test]
+    fn a_handler_that_continues_no_longer_counts_as_waiting() {
+        assert_eq!(play("waits step begin done"), "end at done");
+        assert_eq!(play("step step waits done1 begin done2"), "end at done2");
+        assert_eq!(play("step read waits value begin done"), "end at done");
+    }
+
+    #[test]
     fn timers_and_cancellations_never_overtake_a_result() {
         assert_eq!(play("step begin timer1 result1 timer2 result2"), "timer1 result1 timer2");
         assert_eq!(play("step begin result cancel"), "result cancel");

@@ -9,6 +9,7 @@ mod function;
 mod hostile;
 mod http1;
 mod identity;
+mod orphans;
 mod outages;
 mod platforms;
 mod sdk;

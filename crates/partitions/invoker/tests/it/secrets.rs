@@ -9,7 +9,7 @@ use abide_schema::HttpVersion;
 use abide_service_protocol::{MessageType, RawEntry, proto};
 use bytes::Bytes;
 
-fn secret_headers(key: u8) -> SecretHeaders {
+pub fn secret_headers(key: u8) -> SecretHeaders {
     let cipher = HeaderCipher::default();
     assert!(cipher.set_key(&[key; KEY_BYTES]));
     cipher.enable();
@@ -17,7 +17,7 @@ fn secret_headers(key: u8) -> SecretHeaders {
     SecretHeaders::new(&["authorization".to_owned()], Arc::new(cipher))
 }
 
-fn call() -> Bytes {
+pub fn call() -> Bytes {
     let header = proto::Header { key: "authorization".into(), value: "Bearer x".into() };
     let call = proto::CallCommand {
         service_name: "Plain".into(),
