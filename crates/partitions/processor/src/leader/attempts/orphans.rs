@@ -174,3 +174,6 @@ fn restore(partition: &Partition<'_>, proposed: &[&state::AttemptEffect]) -> Res
     }
     Ok(effects)
 }
+
+#[cfg(test)]
+mod tests;
