@@ -255,7 +255,9 @@ impl ViewState {
     pub(crate) fn lookup(&self, request: &ReadRequest) -> Lookup {
         let epoch = request.epoch;
         let from = request.from;
-        let trimmed = self.trimmed;
+        // Use the trim point of `replica`, even if it is not on disk yet. `replica` counts all positions below it as
+        // committed, also in a former leader's segment, whose records there may have been replaced.
+        let trimmed = self.replica.trim_point();
         if from < trimmed && self.replica.has_reached(epoch) {
             return Lookup::Answer(ReadOutcome::Trimmed { trimmed });
         }
