@@ -87,9 +87,7 @@ impl SealedFiles {
             let is_stored = |file: &u32| sealed.files.contains_key(file);
             if let Some(file) = wal::number_of(&path, wal::EXTENSION).filter(is_stored) {
                 let renamed = disk.rename(&path, &sealed.path(file));
-                renamed
-                    .and_then(|()| disk.sync_directory(directory))
-                    .map_err(|source| wal::error("rename", &path, source))?;
+                renamed.map_err(|source| wal::error("rename", &path, source))?;
             } else if let Some(file) = wal::number_of(&path, EXTENSION)
                 && !is_stored(&file)
             {
@@ -97,6 +95,9 @@ impl SealedFiles {
                 spare.push(path);
             }
         }
+        // Sync even if nothing was renamed. The previous process may have ended between the creation of a file and the
+        // sync of its name. A power failure would then delete the file, with the records that this process adds to it.
+        disk.sync_directory(directory).map_err(failed("sync"))?;
         Ok(OpenedFiles { sealed, spare, file_next: last + 1 })
     }
 
