@@ -31,6 +31,8 @@ mod space;
 mod span;
 mod store;
 mod system;
+#[cfg(test)]
+mod tests;
 mod unsealed;
 mod view;
 mod wal;

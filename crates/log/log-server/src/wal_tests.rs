@@ -2,6 +2,7 @@
 
 use std::fs::{self, OpenOptions};
 use std::os::unix::fs::FileExt as _;
+use std::sync::atomic::AtomicU64;
 
 use super::*;
 use futures::executor::block_on;
@@ -173,6 +174,84 @@ fn damage_is_reported_with_the_name_of_the_file() {
     fs::remove_file(&file).unwrap();
     let error = open(directory.path(), 2).err().unwrap().to_string();
     assert!(error.contains("the write-ahead log is empty"), "{error}");
+}
+
+#[test]
+fn a_single_frame_is_neither_skipped_nor_lost_unnoticed() {
+    let directory = tempfile::tempdir().unwrap();
+    let (mut wal, _) = open(directory.path(), 0).unwrap();
+    append(&mut wal, &[1]);
+    for frame in [2, 3] {
+        block_on(wal.rotate(None, 1)).unwrap();
+        append(&mut wal, &[frame]);
+    }
+    drop(wal);
+    for applied in 0..=3 {
+        let (_, frames) = open(directory.path(), applied.into()).unwrap();
+        assert_eq!(frames.concat(), (applied + 1..=3).collect::<Vec<u8>>());
+    }
+    let refusal = |applied| open(directory.path(), applied).err().unwrap().to_string();
+    assert!(refusal(4).contains("it ends before frame 4"));
+    flip(&path_of(directory.path(), 2), (HEAD + FRAME_HEAD) as u64);
+    assert!(refusal(0).ends_with("2.journal is damaged: frame 2 is invalid"));
+    fs::remove_file(path_of(directory.path(), 1)).unwrap();
+    assert!(refusal(0).contains("frame 1 is missing"));
+}
+
+#[test]
+fn several_damaged_frames_do_not_pass_as_a_torn_write() {
+    let directory = tempfile::tempdir().unwrap();
+    let (mut wal, _) = open(directory.path(), 0).unwrap();
+    let positions = [1, 2, 3].map(|frame| block_on(wal.append(&[frame])).unwrap().position);
+    drop(wal);
+    for at in &positions[..2] {
+        flip(&only_file(directory.path()), *at);
+    }
+    let error = open(directory.path(), 0).err().unwrap().to_string();
+    assert!(error.contains("but frame 3 follows"), "{error}");
+}
+
+/// With a wrong salt, for example, the file would seem to have no frames.
+#[test]
+fn each_byte_of_a_header_is_verified() {
+    let directory = tempfile::tempdir().unwrap();
+    drop(open(directory.path(), 0).unwrap());
+    let file = only_file(directory.path());
+    for at in 0..HEAD_USED as u64 {
+        flip(&file, at);
+        assert!(open(directory.path(), 0).is_err(), "byte {at}");
+        flip(&file, at);
+    }
+    assert!(open(directory.path(), 0).is_ok());
+}
+
+/// Without a salt, the frames of a file's previous use have valid checksums.
+#[test]
+fn old_frames_do_not_hide_the_successor_of_an_empty_file() {
+    let directory = tempfile::tempdir().unwrap();
+    let (mut wal, _) = open_with(directory.path(), 0, false).unwrap();
+    append(&mut wal, b"old");
+    let mut other = block_on(wal.rotate(None, 1)).unwrap().file;
+    append(&mut wal, b"old");
+    // The files change places in each round, because the order of a directory's entries is unknown.
+    for _round in 0..2 {
+        let applied = wal.next - 1;
+        for _ in 0..2 {
+            other = block_on(wal.rotate(Some(other), 1)).unwrap().file;
+        }
+        append(&mut wal, b"new");
+        assert_eq!(open_with(directory.path(), applied, false).unwrap().1, [b"new"]);
+        other = block_on(wal.rotate(Some(other), 1)).unwrap().file;
+        append(&mut wal, b"old");
+    }
+}
+
+#[test]
+fn each_use_of_a_file_has_another_salt() {
+    let next = AtomicU64::new(0);
+    let platform = Platform { random: Arc::new(move || next.fetch_add(1, Ordering::Relaxed)), ..Platform::default() };
+    let options = options(true);
+    assert_ne!(options.salt(&platform), options.salt(&platform));
 }
 
 /// The bytes of a valid frame without a salt.

@@ -375,6 +375,15 @@ fn a_directory_continues_on_a_disk_with_other_sectors() {
 }
 
 #[test]
+fn a_file_with_room_left_is_not_continued_on_a_disk_with_larger_sectors() {
+    let node = Node::new();
+    append(&node.start(), LOG, 1, 10_000, 0);
+    node.counts.has_large_sectors.store(true, Relaxed);
+    append(&node.start(), LOG, 2, 10_000, 0);
+    assert_readable(&node.start(), LOG, 1, 3);
+}
+
+#[test]
 fn a_file_that_ends_early_returns_the_records_before_its_end() {
     let node = Node::filled();
     let file = fs::File::options().write(true).open(&node.oldest_first("sealed")[0]);
