@@ -269,3 +269,7 @@ fn awaited(plan: &RecoveryPlan, reported: &[Progress]) -> Option<Progress> {
     });
     states.clone().find(|state| !reported.contains(state)).or_else(|| states.next())
 }
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests;
