@@ -91,3 +91,7 @@ impl std::fmt::Display for Held {
         f.write_str(&parts.join(", "))
     }
 }
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests;

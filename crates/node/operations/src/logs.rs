@@ -132,50 +132,5 @@ fn holders(state: &TrimState, to: u64) -> String {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn state() -> TrimState {
-        let disk = |node, durable, in_reach| ReplicaDisk { node, durable, in_reach };
-        TrimState {
-            first: 17,
-            safe: 50,
-            possible: 120,
-            snapshot_lsn: 50,
-            disks: vec![disk(1, 90, true), disk(2, 70, true), disk(3, 0, false)],
-            done: false,
-        }
-    }
-
-    fn planned(to: u64, force: bool) -> String {
-        let request = TrimPartition { partition: 4, to, force, dry_run: false };
-        match plan(PartitionId(4), &request, &state()) {
-            Ok((reply, _)) => reply.plan.unwrap_or_default().lines.join("\n"),
-            Err(error) => format!("error: {error}"),
-        }
-    }
-
-    #[test]
-    fn a_safe_trim_names_the_remaining_copies() {
-        let expected = "Log 4 will start at 51 instead of 17.\n\
-             The effects of the trimmed records are safe: snapshots cover records up to 50, N1 has flushed records up to 90, \
-             N2 has flushed records up to 70, N3 (unreachable) has not reported yet.";
-        assert_eq!(planned(0, false), expected);
-        assert_eq!(planned(50, true), expected);
-        assert_eq!(planned(16, false), "Log 4 already starts at 17.");
-    }
-
-    #[test]
-    fn a_forced_trim_names_the_disks_that_have_the_only_copies() {
-        assert!(
-            planned(60, false)
-                .starts_with("error: cannot trim log 4 to 60, only to 50: snapshots cover records up to 50, N1 ")
-        );
-        assert!(planned(60, true).contains("The effects of records 51 to 60 will only be on the disks of N1, N2:"));
-        assert!(planned(80, true).contains("The effects of records 51 to 80 will only be on the disks of N1:"));
-        assert_eq!(
-            planned(121, true),
-            "error: cannot trim log 4 to 121: only records up to 120 are committed and applied"
-        );
-    }
-}
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests;

@@ -1,53 +1,25 @@
-//! A table of losses, and the plan for each.
-//!
-//! Each case begins with five nodes. Partition 0 is on the first three, with a write quorum of two. Its chain has the
-//! segments 1..50 and 50.., and no node answers until the case says what it has.
+//! Tables of [`losses`], and the plan for each. The other tests send requests to a [`scripted`] cluster.
 
-use std::ops::Range;
-use std::sync::Arc;
+mod backups;
+mod execution;
+mod losses;
+mod metadata;
+mod peers;
+mod salvage;
+mod scripted;
+mod snapshots;
+mod survey;
 
-use abide_log::{LogChain, Segment, SegmentReplica, StorageId};
-use abide_rpc::proto::cluster::{FormerStore, LogStatus, NodeStatus, ReplicaStatus, SegmentStatus, StoreEnd};
-use abide_rpc::proto::recovery::partition_copy::Kind;
+use abide_log::LogChain;
 use abide_rpc::proto::recovery::partition_plan::Step;
-use abide_rpc::proto::recovery::{PartitionCopy, SnapshotCopies};
-use abide_types::{Epoch, Lsn, NodeId, PartitionId};
+use abide_types::{Epoch, Role};
 
+use self::losses::Fact::{self, *};
+use self::losses::loss;
 use super::execute::Recovery;
-use super::facts::{Facts, PartitionFacts};
+use super::facts::Facts;
 use super::overview::repository_problem;
 use super::plan::plan;
-use crate::samples;
-
-#[derive(Debug, Clone)]
-enum Fact {
-    /// The node answers with a new disk.
-    Empty(u32),
-    /// The node has its disk, with these records.
-    Log(u32, Range<u64>),
-    Store(u32, u64),
-    DamagedStore(u32, u64),
-    Loading(u32),
-    Leads(u32),
-    ProvenFormer(u32, u64),
-    UnprovenFormer(u32, u64),
-    Snapshot(u64),
-    UnprovenSnapshot(u64),
-    UnreadableRepository,
-    Starting(u32),
-    WithoutRoles(u32),
-    Zone(u32, &'static str),
-    Configured(u8, u8),
-    /// The metadata is from before a move from these nodes.
-    StaleVoters([u32; 2]),
-    /// A recovery has continued the log at this record, on the first three nodes.
-    RecoveredAt(u64),
-    AcceptsUnproven,
-    /// The directories were put back from copies of different moments.
-    OldCopies,
-}
-
-use Fact::*;
 
 #[rustfmt::skip]
 const CASES: &[(&[Fact], &str)] = &[
@@ -92,13 +64,122 @@ const CASES: &[(&[Fact], &str)] = &[
 
 #[test]
 fn each_loss_has_its_plan() {
-    for (case, expected) in CASES {
-        let mut facts = cluster();
-        for fact in *case {
-            add(&mut facts, fact.clone());
-        }
+    check(CASES);
+}
+
+#[test]
+#[rustfmt::skip]
+fn a_partition_is_intact_only_if_its_leader_commits_and_can_be_replaced() {
+    check(&[
+        (&[Log(1, 1..90), Store(1, 89), Log(2, 1..90)], "waits: node1 takes the log over"),
+        (&[Log(1, 1..90), Store(1, 89), Leads(1), Log(2, 1..90), State(1, "no-quorum")], "waits: node1 takes the log over"),
+        (&[Log(1, 1..90), Store(1, 89), Leads(1), Log(2, 1..90), Granted(3)], "waits: node1 takes the log over"),
+        (&[Log(1, 1..90), Store(1, 89), Leads(1), Log(2, 1..90), Quorum(3)], "Store 89, log 1..90 of 90, on [1, 2], lossless"),
+        (&[Log(1, 1..90), Store(1, 89), Leads(1), Empty(2)], "Store 89, log 1..90 of 90, on [1, 2]"),
+    ]);
+}
+
+#[test]
+#[rustfmt::skip]
+fn a_plan_is_lossless_only_if_enough_voters_prove_the_end_of_the_log() {
+    check(&[
+        (&[Quorum(3), Log(3, 1..90), Empty(4)], "Log 0, log 1..90 of 90, on [3, 4], lossless"),
+        (&[Quorum(1), Log(1, 1..90), Log(2, 1..90)], "Log 0, log 1..90 of 90, on [1, 2]"),
+        (&[NoVote(3), Log(3, 1..90), Empty(4)], "Log 0, log 1..90 of 90, on [3, 4]"),
+        (&[Log(1, 1..90), Log(2, 1..90), Committed(1, 95)], "Log 0, log 1..90 of 95, on [1, 2]"),
+        // Recovered metadata may lack a later segment.
+        (&[Quorum(3), Log(3, 1..90), Empty(4), RecoversMetadata], "Log 0, log 1..90 of 90, on [3, 4]"),
+        (&[Quorum(3), Log(3, 1..90), Empty(4), Granted(1 << Epoch::RANGE_BITS)], "Log 0, log 1..90 of 90, on [3, 4]"),
+    ]);
+}
+
+#[test]
+#[rustfmt::skip]
+fn a_partition_is_left_alone_only_if_a_takeover_finds_all_records() {
+    check(&[
+        (&[Log(1, 1..90), Log(2, 1..90), Log(3, 1..90), Store(1, 94)], "waits: node1 takes the log over"),
+        (&[Log(1, 1..90), Log(2, 1..90), Log(3, 1..90), Backup(94)], "waits: node1 takes the log over"),
+        (&[Log(1, 90..90), Lacks(1, 2), Store(1, 89), Log(2, 1..80), Log(3, 1..80)], "waits: node1 takes the log over"),
+        (&[Log(1, 1..90), Log(2, 1..90), Log(3, 1..90), Store(1, 94), State(1, "stopped")], "Store 94, log 95..95 of 95, on [1, 2, 3], lossless"),
+        (&[Log(1, 1..90), Log(2, 1..90), Log(3, 1..90), Store(1, 94), Committed(1, 95)], "Store 94, log 95..95 of 95, on [1, 2, 3], lossless"),
+        (&[Log(1, 1..90), Log(2, 1..90), LostChain], "Log 0, log 1..90 of 90, on [1, 2], lossless"),
+        (&[Log(1, 1..90), Log(2, 1..90), UnprovenFormer(1, 20), UnprovenFormer(2, 20)], "Log 0, log 1..90 of 90, on [1, 2], lossless"),
+        (&[Log(1, 60..90), Log(2, 60..90), Snapshot(70)], "Snapshot 70, log 50..90 of 90, on [1, 2], lossless"),
+        (&[Log(1, 60..90), Log(2, 60..90), Log(3, 60..90), UnprovenSnapshot(70)], "unproven Snapshot 70, log 50..90 of 90, on [1, 2, 3], lossless"),
+    ]);
+}
+
+#[test]
+#[rustfmt::skip]
+fn a_copy_continues_only_with_records_of_the_chain_that_follow_without_a_gap() {
+    check(&[
+        (&[Log(3, 60..90), Store(3, 59), Empty(4)], "Store 59, log 50..90 of 90, on [3, 4]"),
+        (&[Log(3, 60..90), Store(3, 58), Empty(4)], "Store 58, log 59..59 of 90, on [3, 4]"),
+        (&[Quorum(1), Log(1, 70..90), Log(2, 1..75)], "Log 0, log 1..90 of 90, on [1, 2]"),
+        (&[Log(3, 1..90), Lacks(3, 1), Store(3, 20), Empty(4)], "Store 20, log 21..21 of 90, on [3, 4]"),
+        (&[Log(3, 1..90), FirstTail(3, 40), Store(3, 60), Empty(4)], "Store 60, log 50..90 of 90, on [3, 4]"),
+        // The first leader has stored the records 50 to 69, but never committed them.
+        (&[Log(3, 1..60), FirstTail(3, 70), Empty(4)], "Log 0, log 1..60 of 60, on [3, 4]"),
+    ]);
+}
+
+#[test]
+#[rustfmt::skip]
+fn records_that_an_earlier_recovery_has_discarded_do_not_return() {
+    check(&[
+        (&[RecoveredAt(71), Store(3, 70), Empty(4)], "Store 70, log 71..71 of 71, on [3, 4]"),
+        (&[RecoveredAt(71), Store(3, 71), Empty(4)], "empty, log 1..1 of 71, on [3, 4]"),
+        (&[RecoveredAt(71), Store(3, 80), KnowsRecovery(3, 3), Empty(4)], "Store 80, log 81..81 of 81, on [3, 4]"),
+        (&[RecoveredAt(71), RecoveredAt(95), Store(3, 80), Empty(4)], "empty, log 1..1 of 95, on [3, 4]"),
+        (&[RecoveredAt(95), RecoveredAt(71), Store(3, 80), Empty(4)], "empty, log 1..1 of 71, on [3, 4]"),
+        (&[RecoveredAt(71), ProvenFormer(5, 70), Empty(4)], "FormerStore 70, log 71..71 of 71, on [5, 4]"),
+        (&[RecoveredAt(71), ProvenFormer(5, 71), Empty(4)], "empty, log 1..1 of 71, on [4, 5]"),
+        (&[RecoveredAt(71), OldStore(3, 80), Empty(4)], "Store 80, log 81..81 of 81, on [3, 4]"),
+        (&[RecoveredAt(71), OldStore(3, 80), State(3, "stopped"), Empty(4)], "empty, log 1..1 of 71, on [3, 4]"),
+        // A trim point counts only after a later leader has reached the log server.
+        (&[RecoveredAt(71), Log(3, 80..90), Promised(3, 3), Empty(4)], "empty, log 1..1 of 71, on [3, 4]"),
+        (&[RecoveredAt(71), Log(3, 80..90), Promised(3, 4), Empty(4)], "empty, log 1..1 of 80, on [3, 4]"),
+    ]);
+}
+
+#[test]
+#[rustfmt::skip]
+fn the_former_store_of_a_voter_is_proven_only_by_the_open_segment() {
+    check(&[
+        (&[Log(3, 60..90), UnprovenFormer(3, 80), Empty(4)], "FormerStore 80, log 50..90 of 90, on [3, 4]"),
+        (&[Log(3, 60..90), UnprovenFormer(3, 80), FormerEpoch(3, 1), Empty(4)], "unproven FormerStore 80, log 50..90 of 90, on [3, 4]"),
+        (&[Log(3, 60..90), UnprovenFormer(3, 80), FormerEpoch(3, 3), Empty(4)], "unproven FormerStore 80, log 50..90 of 90, on [3, 4]"),
+        (&[Empty(3), UnprovenFormer(3, 80), Empty(4)], "unproven FormerStore 80, log 81..81 of 81, on [3, 4]"),
+    ]);
+}
+
+#[test]
+#[rustfmt::skip]
+fn a_plan_waits_for_each_place_that_may_have_a_better_copy() {
+    check(&[
+        (&[Log(3, 1..90), Empty(4), Starting(5), Roles(5, &[Role::Worker])], "waits: node5 is starting, and may have a copy"),
+        (&[Log(3, 1..90), Empty(4), Starting(5), Roles(5, &[Role::LogServer])], "waits: node5 is starting, and may have a copy"),
+        (&[Log(3, 1..90), Empty(4), Starting(5), Roles(5, &[Role::MetadataServer])], "Log 0, log 1..90 of 90, on [3, 4]"),
+        (&[Log(3, 1..90), Opening(3), Empty(4)], "waits: node3 opens its store"),
+        (&[Log(1, 60..90), Log(2, 60..90), UnprovenFormer(4, 70), UnreadableRepository], "cannot read the snapshots of partition 0: refused"),
+        (&[Log(1, 60..90), Log(2, 60..90), Store(1, 70), UnreadableRepository], "Store 70, log 50..90 of 90, on [1, 2], lossless"),
+    ]);
+}
+
+#[test]
+#[rustfmt::skip]
+fn new_replicas_avoid_nodes_that_cannot_keep_them() {
+    check(&[
+        (&[Log(3, 1..90), Empty(4), Roles(4, &[Role::Worker])], "needs 2 nodes"),
+        (&[Log(3, 1..90), Empty(4), Draining(4)], "needs 2 nodes"),
+        (&[Log(3, 1..90), Empty(4), Draining(3)], "Log 0, log 1..90 of 90, on [3, 4]"),
+    ]);
+}
+
+fn check(cases: &[(&[Fact], &str)]) {
+    for (case, expected) in cases {
         let accepts_unproven = case.iter().any(|fact| matches!(fact, AcceptsUnproven));
-        assert_eq!(describe(&facts, accepts_unproven), *expected, "{case:?}");
+        assert_eq!(describe(&loss(case), accepts_unproven), *expected, "{case:?}");
     }
 }
 
@@ -123,90 +204,4 @@ fn describe(facts: &Facts, accepts_unproven: bool) -> String {
     parts.extend(plan.offered.map(|offered| format!("offers {}", offered.applied)));
     parts.extend(plan.is_lossless.then(|| "lossless".to_owned()));
     parts.join(", ")
-}
-
-fn segment(epoch: u64, base: u64) -> Segment {
-    let members = [1, 2, 3].map(|node| SegmentReplica { node: NodeId(node), storage: Some(StorageId(1)) });
-    Segment::open(Epoch(epoch), Lsn(base), members.into(), 2).unwrap()
-}
-
-fn cluster() -> Facts {
-    let sample = samples::cluster(5);
-    let id = PartitionId(0);
-    let mut entry = sample.table.partitions[&id].clone();
-    entry.epoch = Epoch(2);
-    entry.write_quorum = 2;
-    let chain = LogChain::default().extended(segment(1, 1)).extended(segment(2, 50));
-    let partition =
-        PartitionFacts { id, entry, version: 1, chain, is_chain_lost: false, snapshots: SnapshotCopies::default() };
-    Facts {
-        nodes: sample.nodes,
-        replication: sample.document.replication,
-        partitions: vec![partition],
-        ..Facts::default()
-    }
-}
-
-fn status(facts: &mut Facts, node: u32) -> &mut NodeStatus {
-    let votes = facts.partitions[0].entry.replicas.contains(&NodeId(node));
-    let replica = ReplicaStatus { state: "active".to_owned(), epoch: 2, ..ReplicaStatus::default() };
-    let empty = NodeStatus {
-        logs: vec![LogStatus::default()],
-        replicas: votes.then_some(replica).into_iter().collect(),
-        ..NodeStatus::default()
-    };
-    facts.statuses.entry(NodeId(node)).or_insert(Ok(empty)).as_mut().unwrap()
-}
-
-fn store(facts: &mut Facts, node: u32) -> &mut StoreEnd {
-    status(facts, node).replicas[0].store.get_or_insert_default()
-}
-
-fn add(facts: &mut Facts, fact: Fact) {
-    let is_proven = matches!(fact, ProvenFormer(..) | Snapshot(_));
-    match fact {
-        Empty(node) => _ = status(facts, node),
-        Log(node, records) => {
-            let stored = |epoch, base| SegmentStatus { epoch, base, tail: records.end.max(base), committed: 0 };
-            let segments = vec![stored(1, 1), stored(2, 50)];
-            status(facts, node).logs[0] =
-                LogStatus { storage: 1, trimmed: records.start, segments, ..LogStatus::default() };
-        }
-        Store(node, applied) => store(facts, node).applied = applied,
-        DamagedStore(node, applied) => {
-            store(facts, node).applied = applied;
-            status(facts, node).replicas[0].damage = "a wrong checksum".to_owned();
-        }
-        Loading(node) => store(facts, node).is_loading = true,
-        Leads(node) => status(facts, node).replicas[0].role = "leader".to_owned(),
-        ProvenFormer(node, applied) | UnprovenFormer(node, applied) => {
-            status(facts, node).former_stores.push(FormerStore {
-                applied,
-                is_proven,
-                epoch: 2,
-                ..FormerStore::default()
-            });
-        }
-        Snapshot(applied) | UnprovenSnapshot(applied) => {
-            let copy = PartitionCopy { kind: Kind::Snapshot.into(), applied, is_proven, ..PartitionCopy::default() };
-            facts.partitions[0].snapshots.copies.push(copy);
-        }
-        UnreadableRepository => facts.partitions[0].snapshots.problem = "refused".to_owned(),
-        WithoutRoles(node) => Arc::make_mut(&mut facts.nodes).nodes.get_mut(&NodeId(node)).unwrap().roles.clear(),
-        Starting(node) => _ = facts.processes.starting.insert(NodeId(node)),
-        Zone(node, zone) => {
-            Arc::make_mut(&mut facts.nodes).nodes.get_mut(&NodeId(node)).unwrap().location = zone.to_owned()
-        }
-        Configured(replicas, write_quorum) => {
-            facts.replication.replicas = replicas;
-            facts.replication.write_quorum = write_quorum;
-        }
-        StaleVoters(voters) => {
-            facts.partitions[0].entry.replicas = voters.map(NodeId).into();
-            facts.partitions[0].is_chain_lost = true;
-        }
-        RecoveredAt(at) => facts.partitions[0].chain = facts.partitions[0].chain.continued(Lsn(at), segment(3, at)),
-        AcceptsUnproven => {}
-        OldCopies => facts.revokes_votes = true,
-    }
 }
