@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::cluster::Fence;
+use crate::step::Steps;
 
 const PARTITION: PartitionId = PartitionId(0);
 
@@ -103,4 +104,52 @@ fn a_quorum_that_is_already_low_stays_until_nodes_return() {
     assert_eq!(lose(&mut test, &[2, 3]), (vec![1], 1));
     test.start(2);
     assert_eq!(outcome(&mut test), (vec![1, 2], 2));
+}
+
+/// The voters after one step toward `goal`, if the replicas on `complete` were the last to report a complete copy.
+fn step_toward(test: &mut TestCluster, goal: &[u32], complete: &[u32]) -> Vec<u32> {
+    test.cluster.caught_up.clear();
+    test.cluster.complete = complete.iter().map(|node| (PARTITION, id(*node))).collect();
+    let step = Steps::of(&test.cluster).toward(PARTITION, goal.iter().copied().map(id).collect());
+    step.replicas.iter().map(|node| node.0).collect()
+}
+
+#[test]
+fn a_complete_copy_counts_only_on_a_replica_that_answers() {
+    let mut test = placed(4, 3, None);
+    test.health(1, Health::Lost);
+    test.health(2, Health::Suspect);
+    assert_eq!(step_toward(&mut test, &[2, 3, 4], &[1, 2, 4]), [1, 2, 3]);
+    assert_eq!(step_toward(&mut test, &[2, 3, 4], &[3]), [2, 3, 4]);
+    test.cluster.table.get_mut(&PARTITION).unwrap().next = [2, 3, 4].map(id).into();
+    assert_eq!(step_toward(&mut test, &[2, 3, 4], &[4]), [2, 3, 4], "node 4 is a learner now");
+}
+
+#[test]
+fn a_member_does_not_lose_the_last_copy_together_with_a_removed_node() {
+    let mut test = placed(5, 3, Some(3));
+    test.cluster.nodes.remove(&id(1));
+    test.health(2, Health::Lost);
+    assert_eq!(step_toward(&mut test, &[3, 4, 5], &[]), [1, 2, 3]);
+    assert_eq!(step_toward(&mut test, &[3, 4, 5], &[3]), [3, 4, 5]);
+}
+
+#[test]
+fn a_member_keeps_its_vote_while_the_remaining_voters_could_not_commit() {
+    let mut test = placed(4, 3, Some(3));
+    test.health(1, Health::Lost);
+    test.health(2, Health::Dead);
+    assert_eq!(step_toward(&mut test, &[2, 3, 4], &[3]), [1, 2, 3]);
+    test.start(2);
+    assert_eq!(step_toward(&mut test, &[2, 3, 4], &[3]), [2, 3, 4]);
+}
+
+#[test]
+fn a_removed_node_keeps_its_place_while_the_others_are_fewer_than_the_quorum() {
+    let mut test = placed(4, 3, Some(3));
+    test.cluster.nodes.remove(&id(1));
+    test.health(4, Health::Lost);
+    assert_eq!(step_toward(&mut test, &[2, 3], &[3]), [1, 2, 3]);
+    test.start(4);
+    assert_eq!(step_toward(&mut test, &[2, 3, 4], &[3]), [2, 3, 4]);
 }
