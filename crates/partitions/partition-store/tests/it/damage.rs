@@ -271,3 +271,58 @@ fn a_store_continues_after_a_record_that_has_failed_halfway() {
     let rows = [0, 1, 2].map(|number| store.get(&key(number)).unwrap().is_some());
     assert_eq!((store.applied(), rows), (Lsn(1), [true, false, false]));
 }
+
+#[test]
+fn a_store_without_a_position_stays_listed_and_unreadable_after_an_aborted_load() {
+    let dir = tempfile::tempdir().unwrap();
+    write(&mut open(dir.path()).partition(P1).unwrap(), 0..10, 16);
+    let table = latest(dir.path(), "sst");
+    flip(&table, 4);
+    let stores = open(dir.path());
+    let mut store = stores.partition(P1).unwrap();
+    store.begin_load().unwrap();
+    store.abort_load().unwrap();
+    assert!(store.reader().view().is_err());
+    assert_eq!(stores.partitions().unwrap(), [P1]);
+    assert!(table.exists());
+}
+
+/// A store with one row, and a load of many others that is not finished.
+fn loading(stores: &Arc<PartitionStores>) -> PartitionStore {
+    let mut store = stores.partition(P1).unwrap();
+    write(&mut store, 0..1, 16);
+    store.begin_load().unwrap();
+    let rows: Vec<_> = (1..200).map(|number| (key(number), noise(number, 200))).collect();
+    store.load(rows.iter().map(|(key, value)| (&key[..], &value[..]))).unwrap();
+    store
+}
+
+#[test]
+fn a_replacement_that_the_disk_has_damaged_replaces_nothing() {
+    let dir = tempfile::tempdir().unwrap();
+    let stores = open(&dir.path().join("stores"));
+    let mut store = loading(&stores);
+    // The copy flushes the loaded rows, as a large load does by itself.
+    stores.copy(&dir.path().join("copy")).unwrap();
+    let table = latest(stores.dir(), "sst");
+    flip(&table, length(&table) / 2);
+    assert!(store.finish_load(Lsn(9), Epoch(0)).is_err());
+    store.abort_load().unwrap();
+    assert_eq!(store.get(&key(0)).unwrap(), Some(noise(0, 16)));
+}
+
+#[test]
+fn an_installation_does_not_take_a_damaged_row_for_the_end() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut store = loading(&open(dir.path()));
+    store.finish_load(Lsn(9), Epoch(0)).unwrap();
+    drop(store);
+    let table = latest(dir.path(), "sst");
+    flip(&table, length(&table) / 2);
+    let mut store = open(dir.path()).partition(P1).unwrap();
+    assert!(store.install_some().is_err());
+    assert!(store.reader().view().is_err());
+    flip(&table, length(&table) / 2);
+    store.install_some().unwrap();
+    assert_eq!(store.get(&key(199)).unwrap(), Some(noise(199, 200)));
+}

@@ -206,3 +206,63 @@ fn condemned_stores_do_not_open() {
     assert!(matches!(error, OpenError::Condemned { .. }) && error.is_damage(), "{error:?}");
     assert!(error.to_string().contains("a compaction failed"), "{error}");
 }
+
+#[test]
+fn an_abandoned_load_costs_no_unflushed_row_and_adds_none_to_the_next_load() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut store = open(dir.path()).partition(P1).unwrap();
+    store.begin_load().unwrap();
+    load(&mut store, &[("a", "half")]);
+    store.abort_load().unwrap();
+    put(&mut store, 1, "b", "in memory");
+    store.begin_load().unwrap();
+    load(&mut store, &[("c", "half")]);
+    assert_eq!(all(&store), "b=in memory");
+    store.begin_load().unwrap();
+    load(&mut store, &[("d", "new")]);
+    finish(&mut store, Lsn(9));
+    assert_eq!(all(&store), "d=new");
+}
+
+#[test]
+fn only_a_complete_replacement_survives_an_abort_and_a_restart() {
+    let dir = tempfile::tempdir().unwrap();
+    let stores = open(dir.path());
+    let loading = || {
+        let mut store = stores.partition(P1).unwrap();
+        assert!(!store.is_installing());
+        put(&mut store, 1, "a", "in memory");
+        store.begin_load().unwrap();
+        load(&mut store, &[("b", "new")]);
+        store
+    };
+    drop(loading());
+    let mut store = loading();
+    store.finish_load(Lsn(9), Epoch(0)).unwrap();
+    store.abort_load().unwrap();
+    drop(store);
+    let mut store = stores.partition(P1).unwrap();
+    assert!(store.reader().view().is_err(), "the store must not appear empty");
+    install(&mut store);
+    assert_eq!((store.applied(), all(&store)), (Lsn(9), "b=new".to_owned()));
+}
+
+#[test]
+fn an_emptied_store_forgets_its_positions_and_loaded_rows_are_durable_only_after_a_flush() {
+    let dir = tempfile::tempdir().unwrap();
+    let stores = open(dir.path());
+    let mut store = stores.partition(P1).unwrap();
+    store.set_history(Epoch(2));
+    put(&mut store, 50, "a", "old");
+    store.flush().unwrap();
+    store.begin_empty().unwrap();
+    assert_eq!((store.durable_applied(), store.history()), (Lsn::ZERO, Epoch(0)));
+    store.begin_load().unwrap();
+    finish(&mut store, Lsn(9));
+    assert_eq!(store.durable_applied(), Lsn::ZERO);
+    drop(store);
+    let mut store = stores.partition(P1).unwrap();
+    assert_eq!((store.applied(), store.durable_applied()), (Lsn(9), Lsn::ZERO));
+    store.flush().unwrap();
+    assert_eq!(store.durable_applied(), Lsn(9));
+}
