@@ -23,6 +23,8 @@ mod replica;
 mod reporting;
 mod snapshots;
 mod store_writes;
+#[cfg(test)]
+mod test_node;
 
 pub use abide_log::SequencerLimits;
 pub use abide_partition_client::{PartitionClient as Router, api};

@@ -11,3 +11,6 @@ mod proof;
 
 pub(crate) use custody::{Fate, keep};
 pub(crate) use doubt::Doubt;
+
+#[cfg(test)]
+mod tests;

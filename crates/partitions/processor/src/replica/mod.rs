@@ -403,3 +403,6 @@ fn report_running(replica: &Replica) {
         status.restore_failure = None;
     });
 }
+
+#[cfg(test)]
+mod tests;

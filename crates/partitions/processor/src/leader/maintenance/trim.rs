@@ -307,3 +307,6 @@ impl Trimming {
 fn tell_log_servers(partition: &mut Partition<'_>) {
     partition.proposals.propose(Kind::no_op(), Callback::None);
 }
+
+#[cfg(test)]
+mod tests;

@@ -106,7 +106,10 @@ async fn ask(context: &Context, partition: PartitionId, assignment: &Assignment)
 
 #[cfg(test)]
 mod tests {
+    use abide_types::Epoch;
+
     use super::*;
+    use crate::test_node::{OWN, PARTITION, TestNode};
 
     /// The last record that a learner must have applied after each answer, given as milliseconds and a commit position.
     fn needed(answers: &[(u64, Option<u64>)]) -> Vec<Option<u64>> {
@@ -137,5 +140,21 @@ mod tests {
     fn a_learner_that_no_voter_answers_has_not_caught_up() {
         let answers = [(0, None), (200, Some(11)), (400, None), (9000, Some(21))];
         assert_eq!(needed(&answers), [None, Some(10), None, Some(20)]);
+    }
+
+    #[test]
+    fn the_answer_of_a_slow_voter_does_not_lower_the_target() {
+        let answers = [(0, Some(31)), (200, Some(5001)), (400, Some(41))];
+        assert_eq!(needed(&answers), [30, 4800, 4800].map(Some));
+    }
+
+    #[tokio::test]
+    async fn only_the_segment_of_the_current_epoch_sets_the_target() {
+        let voter = TestNode::new();
+        let assignment = Assignment { epoch: Epoch(2), leader: None, replicas: vec![OWN], write_quorum: 1 };
+        voter.log.store(Epoch(1), 1..10, Lsn(10));
+        assert_eq!(ask(&voter.context, PARTITION, &assignment).await, None);
+        voter.log.store(Epoch(2), 10..30, Lsn(20));
+        assert_eq!(ask(&voter.context, PARTITION, &assignment).await, Some((Lsn(20), OWN)));
     }
 }
