@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod chains;
 mod contradiction;
 mod full_disk;
 mod gauges;
@@ -9,3 +10,4 @@ mod panic;
 #[path = "../../../partition-store/tests/it/full_disk.rs"]
 mod store_on_full_disk;
 mod support;
+mod untrusted_stores;

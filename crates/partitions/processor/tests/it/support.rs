@@ -25,12 +25,13 @@ pub const PARTITION: PartitionId = PartitionId(0);
 /// A node that has joined its own cluster. Its partition does not run yet.
 pub struct Node {
     _server: MetadataServer,
-    metadata: Metadata,
+    pub metadata: Metadata,
+    pub log: Arc<dyn LocalLog>,
     joined: Joined,
 }
 
 impl Node {
-    /// Starts the metadata server of a cluster with this node only.
+    /// Starts the metadata server and the log server of a cluster with this node only.
     pub async fn provision(directory: &Path) -> Self {
         let description = NodeDescription {
             cluster_name: "test".to_owned(),
@@ -43,11 +44,12 @@ impl Node {
         };
         let options =
             MetadataOptions { auto_provision: Some(ProvisionSettings::default()), ..MetadataOptions::default() };
+        let log = LogServer::open(&directory.join("log"), LogServerOptions::default()).unwrap();
         let directory = directory.join("metadata");
         let server = MetadataServer::start(&directory, description, options).await;
         let server = server.unwrap();
         let (metadata, joined) = server.join().await.unwrap();
-        Self { _server: server, metadata, joined }
+        Self { _server: server, metadata, log, joined }
     }
 
     pub fn incarnation(&self) -> NodeIncarnation {
@@ -92,14 +94,12 @@ impl Node {
             staging: directory.join("staging"),
             ..SnapshotOptions::default()
         });
-        let log = LogServer::open(&directory.join("log"), LogServerOptions::default());
-        let log: Arc<dyn LocalLog> = log.unwrap();
         let schema = watch::channel(Arc::new(Schema::default())).1;
         let invoker = Invoker::new(InvokerOptions::default(), schema.clone());
         let dependencies = Dependencies {
             node: self.incarnation(),
             partitions: 1,
-            log: LogClient::new(self.joined.node, fabric.clone(), Some(log)),
+            log: LogClient::new(self.joined.node, fabric.clone(), Some(self.log.clone())),
             fabric,
             metadata: self.metadata.clone(),
             schema,
