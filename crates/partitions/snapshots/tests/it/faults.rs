@@ -2,6 +2,10 @@
 //!
 //! A daily schedule keeps three backups. A backup counts as restorable if its downloaded files equal the original ones.
 
+mod checks;
+mod races;
+mod retention;
+
 use std::fs;
 use std::ops::Range;
 use std::sync::Arc;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use abide_snapshots::{Destination, RetryPolicy, StoreSettings};
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 
 /// When all objects were written, in milliseconds since 1970.
 pub(crate) const MODIFIED_AT: u64 = 1_767_225_600_000;
@@ -63,6 +64,39 @@ pub(crate) struct Bucket {
     fault: Fault,
     writes: usize,
     parts: BTreeMap<String, Vec<u8>>,
+    delay: Option<Arc<Delay>>,
+}
+
+/// Keeps one request waiting before it takes effect.
+#[derive(Default)]
+struct Delay {
+    request: usize,
+    begun: Notify,
+    ended: Notify,
+}
+
+/// Runs `operation`, and runs `other` while the request with the number `at` is delayed. Returns both results, or `None`
+/// if the operation has fewer requests.
+pub(crate) async fn interrupt<A, B>(
+    bucket: &Mutex<Bucket>,
+    at: usize,
+    operation: impl Future<Output = A>,
+    other: impl Future<Output = B>,
+) -> Option<(A, B)> {
+    let request = bucket.lock().requests.len() + at;
+    let delay = Arc::new(Delay { request, ..Delay::default() });
+    bucket.lock().delay = Some(Arc::clone(&delay));
+    let mut operation = Box::pin(operation);
+    tokio::select! {
+        () = delay.begun.notified() => {}
+        _ = &mut operation => {
+            bucket.lock().delay = None;
+            return None;
+        }
+    }
+    let result = other.await;
+    delay.ended.notify_one();
+    Some((operation.await, result))
 }
 
 /// Starts a server. Its client repeats a failed request `retries` times.
@@ -115,6 +149,12 @@ fn read(stream: &mut BufReader<TcpStream>) -> Option<Request> {
 /// Answers one request. Returns `None` to close the connection.
 fn serve(stream: &mut BufReader<TcpStream>, bucket: &Mutex<Bucket>) -> Option<()> {
     let request = read(stream)?;
+    let number = bucket.lock().requests.len();
+    let delay = bucket.lock().delay.take_if(|delay| delay.request == number);
+    if let Some(delay) = delay {
+        delay.begun.notify_one();
+        futures::executor::block_on(delay.ended.notified());
+    }
     let mut bucket = bucket.lock();
     let fault = bucket.failing.contains(&bucket.requests.len()).then_some(bucket.fault);
     bucket.requests.push(format!("{} {}", request.method, request.key));
@@ -184,6 +224,13 @@ impl Bucket {
                 return (412, Vec::new());
             }
             ("PUT", _) if has("partNumber") => drop(self.parts.insert(fields["partNumber"].clone(), body.clone())),
+            ("PUT", _) if has("x-amz-copy-source") => {
+                let (_, source) = fields["x-amz-copy-source"].split_once("abide/").unwrap();
+                let Some(source) = self.objects.get(source) else {
+                    return (404, Vec::new());
+                };
+                self.write(key, source.content.clone());
+            }
             ("PUT", _) => {
                 self.write(key, body.clone());
                 return (200, Vec::new());

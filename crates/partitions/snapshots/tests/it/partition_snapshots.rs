@@ -1,12 +1,16 @@
 //! Retention, sharing, deletion and verification of snapshots and backups.
 
+mod directories;
+mod documents;
+mod recoveries;
+
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use abide_snapshots::{
     BackedUpPartition, BackupManifest, Backups, ClusterId, Destination, History, KnownFiles, LocalFile, NewSnapshot,
-    OwnSnapshots, PartitionSnapshots, Provenance, RepositoryError, Retention, StoreSettings,
+    OwnSnapshots, PartitionSnapshots, Provenance, RepositoryError, Retention, SnapshotRef, StoreSettings,
 };
 use abide_types::{Epoch, Lsn, PartitionId};
 use tempfile::TempDir;
@@ -50,6 +54,18 @@ impl World {
             created_at: 1000 + lsn,
             files: contents.iter().map(file).collect(),
         }
+    }
+
+    /// Publishes a snapshot, and deletes the others.
+    async fn publish(&self, lsn: u64, epoch: u64, contents: &[&str]) -> Result<SnapshotRef, RepositoryError> {
+        let new = self.snapshot(lsn, epoch, contents);
+        let saved = self.snapshots().publish(new, &self.known, &Leader::Current, 1, true).await?;
+        Ok(saved.snapshot)
+    }
+
+    /// The file of an object.
+    fn path(&self, object: &str) -> PathBuf {
+        self.directory.path().join("below").join(object)
     }
 
     fn objects(&self) -> Vec<String> {
