@@ -2,6 +2,9 @@
 
 mod create;
 mod restore;
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests;
 
 pub use create::{BackupError, Order, Progress, back_up, notify, recoveries};
 pub use restore::{plan_restore, summary};

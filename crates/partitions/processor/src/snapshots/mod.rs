@@ -12,6 +12,9 @@ mod options;
 mod records;
 mod repository;
 mod scans;
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+pub(crate) mod tests;
 
 pub(crate) use error::SnapshotError;
 pub(crate) use export::SnapshotAuthor;

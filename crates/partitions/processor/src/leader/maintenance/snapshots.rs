@@ -369,29 +369,5 @@ pub(super) fn author(partition: &Partition<'_>) -> SnapshotAuthor {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_snapshot_from_before_a_recovery_does_not_raise_the_trim_point() {
-        let snapshot = |lsn| SnapshotRef {
-            id: String::new(),
-            lsn,
-            folder: String::new(),
-            created_at: 0,
-            bytes: 0,
-            metadata_sha256: String::new(),
-        };
-        let mut schedule = SnapshotSchedule::new(abide_clock::now());
-        schedule.retained = Some(vec![snapshot(245), snapshot(206)]);
-        assert_eq!(schedule.snapshot_lsn(), Some(Lsn(206)));
-    }
-
-    #[test]
-    fn a_snapshot_from_the_future_does_not_suppress_the_next_one() {
-        let now = Timestamp(1_000_000);
-        assert_eq!(assumed_age(Timestamp(999_000), now), Duration::from_secs(1));
-        assert_eq!(assumed_age(Timestamp(1_001_000), now), Duration::ZERO);
-        assert_eq!(assumed_age(Timestamp(9_000_000), now), Duration::MAX);
-    }
-}
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests;

@@ -10,7 +10,6 @@ use abide_log::{
     FenceRequest, LocalLog, LogChain, PublishedChain, ReadOutcome, ReadReply, ReadRequest, Record, Refusal, ReplicaLog,
     StorageId, TailReply,
 };
-use abide_snapshots::{OwnSnapshots, RecordSnapshots, RepositoryError, SnapshotRef};
 use abide_types::{Epoch, Lsn, PartitionId};
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -195,20 +194,5 @@ impl ChainStore for MemoryChains {
     fn subscribe(&self, partition: PartitionId) -> watch::Receiver<Arc<LogChain>> {
         let mut chains = self.0.lock();
         chains.entry(partition).or_default().1.subscribe()
-    }
-}
-
-/// The leaders of these tests have no destination for snapshots.
-pub struct NoSnapshots;
-
-impl RecordSnapshots for NoSnapshots {
-    fn record<'a>(
-        &'a self,
-        _: PartitionId,
-        _: Epoch,
-        id: &'a str,
-        _: &'a [SnapshotRef],
-    ) -> BoxFuture<'a, Result<OwnSnapshots, RepositoryError>> {
-        panic!("the snapshot {id} was taken without a destination")
     }
 }

@@ -1,9 +1,11 @@
 //! What clients and handlers see of a partition's leader.
 
 mod backlog;
+mod backups;
 mod full_disk;
 mod lazy;
 mod memory_log;
+mod memory_records;
 mod memory_rows;
 mod paused;
 mod read_ahead;
@@ -38,14 +40,16 @@ fn tiny() -> ProcessorOptions {
 
 fn check_with(options: ProcessorOptions, steps: &str, expected: Expect) {
     let mut runtime = tokio::runtime::Builder::new_current_thread();
-    let runtime = runtime.enable_all().build();
-    runtime.expect("a runtime").block_on(async {
+    let runtime = runtime.enable_all().build().expect("a runtime");
+    let (transcript, _directory) = runtime.block_on(async {
         let mut world = World::new(options).await;
         for step in steps.lines().map(str::trim) {
             world.run(step).await;
         }
-        expected.assert_eq(world.transcript());
+        (world.transcript().to_owned(), world.into_directory())
     });
+    drop(runtime);
+    expected.assert_eq(&transcript);
 }
 
 #[test]

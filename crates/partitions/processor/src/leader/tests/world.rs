@@ -22,8 +22,8 @@ use abide_partition_client::api::{DeploymentChoice, Outcome};
 use abide_partition_client::protocol::{Mode, Request, Response};
 use abide_partition_store::{PartitionReader, PartitionStore, PartitionStores};
 use abide_rpc::proto::partition::{
-    AskForStarts, DeliveryAcks, Hold, Position, Post, Progress, SnapshotReply, SnapshotRequest, post, snapshot_reply,
-    snapshot_request,
+    AskForStarts, Cut, DeliveryAcks, Hold, Position, Post, Progress, SnapshotReply, SnapshotRequest, post,
+    snapshot_reply, snapshot_request,
 };
 use abide_rpc::{Fabric, FabricOptions, Identity};
 use abide_schema::{Limits, Precondition, RuleBook, RuleChange};
@@ -43,6 +43,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use super::memory_log::{MemoryChains, MemoryLog};
+use super::memory_records::MemoryRecords;
 use super::samples::{clock, command, greeter, id, name, pinned, workflow};
 use super::services::{schema, state_of};
 use super::slow_disk::SlowDisk;
@@ -175,12 +176,17 @@ pub struct World {
     counted: Lsn,
     step: usize,
     transcript: String,
-    _dir: tempfile::TempDir,
+    dir: tempfile::TempDir,
 }
 
 impl World {
     /// Starts a partition, which leads when this returns.
     pub async fn new(options: ProcessorOptions) -> Self {
+        Self::with_snapshots(options, SnapshotOptions::default()).await
+    }
+
+    /// Like [`Self::new`], on a node with these options for snapshots.
+    pub async fn with_snapshots(options: ProcessorOptions, snapshots: SnapshotOptions) -> Self {
         let dir = tempfile::tempdir().expect("a directory");
         let stores = PartitionStores::open(dir.path().join("stores"), SlowDisk::options());
         let store = stores.and_then(|stores| stores.partition(PARTITION));
@@ -195,10 +201,7 @@ impl World {
         inbox.insert(PARTITION, senders, store.reader());
         let (senders, peer) = queues(&options);
         inbox.insert(PEER, senders, store.reader());
-        let snapshots = SnapshotRepository::open(SnapshotOptions {
-            staging: dir.path().join("staging"),
-            ..SnapshotOptions::default()
-        });
+        let snapshots = SnapshotRepository::open(SnapshotOptions { staging: dir.path().join("staging"), ..snapshots });
         let context = Arc::new(Context {
             value_memory: crate::node::value_memory::ValueMemory::new(&options),
             figures: Arc::default(),
@@ -216,8 +219,8 @@ impl World {
             rule_cache: RuleCache::default(),
             slot_queue: Arc::default(),
             options,
-            snapshots: snapshots.expect("no destination"),
-            snapshot_records: Arc::new(super::memory_log::NoSnapshots),
+            snapshots: snapshots.expect("a valid destination"),
+            snapshot_records: Arc::new(MemoryRecords(views.clone())),
             disk_full: Arc::new(|| false),
             fatal: Arc::new(|reason| panic!("{reason}")),
             now: times,
@@ -243,7 +246,7 @@ impl World {
             counted: Lsn::ZERO,
             step: 0,
             transcript: String::new(),
-            _dir: dir,
+            dir,
         };
         world.lead(store, incoming).await;
         world.count_records();
@@ -401,11 +404,8 @@ impl World {
             ["acknowledge"] => self.acknowledge(),
             ["fence", "log"] => self.fence(),
             ["reelect"] => self.reelect().await,
-            ["hold"] => self.ask(Request::SnapshotRepository(SnapshotRequest {
-                kind: Some(snapshot_request::Kind::Hold(Hold { id: 1, lease_ms: 30_000 })),
-            })),
-            ["release"] => self
-                .ask(Request::SnapshotRepository(SnapshotRequest { kind: Some(snapshot_request::Kind::Release(1)) })),
+            [verb @ ("hold" | "cut" | "release")] => self.ask_for_backup(verb, 1),
+            [verb, "for", "another", "backup"] => self.ask_for_backup(verb, 2),
             _ => panic!("unknown action '{step}'"),
         }
     }
@@ -490,6 +490,17 @@ impl World {
         let inbox = &self.context.inbox;
         inbox.ask(PARTITION, request, Responder::Local(sender));
         self.clients.push((self.step, receiver));
+    }
+
+    fn ask_for_backup(&mut self, verb: &str, id: u64) {
+        let url = format!("file://{}/backups", self.dir.path().display());
+        let kind = match verb {
+            "hold" => snapshot_request::Kind::Hold(Hold { id, lease_ms: 30_000 }),
+            "cut" => snapshot_request::Kind::Cut(Cut { id, url }),
+            "release" => snapshot_request::Kind::Release(id),
+            _ => panic!("unknown request '{verb}'"),
+        };
+        self.ask(Request::SnapshotRepository(SnapshotRequest { kind: Some(kind) }));
     }
 
     fn operate(&mut self, name: &str, operation: state::Operation) {
@@ -606,7 +617,7 @@ impl World {
     }
 
     /// Changes the metadata.
-    fn publish(&self, change: impl FnOnce(&mut View)) {
+    pub fn publish(&self, change: impl FnOnce(&mut View)) {
         let mut view = View::clone(&self.context.view());
         view.version += 1;
         change(&mut view);
@@ -704,6 +715,11 @@ impl World {
     pub fn transcript(&self) -> &str {
         &self.transcript
     }
+
+    /// Returns the directory of the store. It must outlive the leader's task, because an export can hang without it.
+    pub fn into_directory(self) -> tempfile::TempDir {
+        self.dir
+    }
 }
 
 fn times() -> Times {
@@ -719,10 +735,13 @@ fn describe(response: Response) -> String {
             Outcome::Value(value) => format!("'{}'", String::from_utf8_lossy(&value)),
             Outcome::Failure(failure) => format!("failure {}", failure.code),
         },
-        Response::SnapshotRepository(SnapshotReply { kind: Some(snapshot_reply::Kind::Held(_)) }) => "held".to_owned(),
-        Response::SnapshotRepository(SnapshotReply { kind: Some(snapshot_reply::Kind::Released(_)) }) => {
-            "released".to_owned()
-        }
+        Response::SnapshotRepository(SnapshotReply { kind: Some(kind) }) => match kind {
+            snapshot_reply::Kind::Held(_) => "held".to_owned(),
+            snapshot_reply::Kind::Released(_) => "released".to_owned(),
+            snapshot_reply::Kind::Begun(begun) => format!("a cut after record {}", begun.lsn),
+            snapshot_reply::Kind::Refused(_) => "refused".to_owned(),
+            other => format!("{other:?}"),
+        },
         Response::Infos(infos) => {
             let info = infos.first().expect("an invocation");
             let failure = info.last_failure.as_ref().map(|(_, message, _)| message);

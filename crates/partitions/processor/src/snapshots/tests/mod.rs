@@ -1,0 +1,7 @@
+//! What a node records about its snapshots, and what it checks before it stores or trusts one.
+
+mod cluster;
+mod records;
+mod repository;
+
+pub(crate) use self::cluster::{Cluster, recovered_chain};
