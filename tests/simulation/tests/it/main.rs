@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod backups;
 mod commits;
 mod control_plane;
 mod deploys;

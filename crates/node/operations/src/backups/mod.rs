@@ -4,6 +4,9 @@
 mod destinations;
 mod key;
 pub mod runner;
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests;
 pub(crate) mod verify;
 
 pub(crate) use destinations::check_destination;

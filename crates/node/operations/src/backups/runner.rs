@@ -211,3 +211,7 @@ impl Runner<'_> {
 fn failed(step: &'static str) -> impl Fn(RepositoryError) -> String {
     move |error| format!("cannot {step}: {}", error_chain(&error))
 }
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests;

@@ -3,6 +3,8 @@
 //! The new cluster must know everything that clients were told before the backup, and each call between handlers must
 //! take effect once. Start at [`restore_backup`].
 
+pub mod claims;
+
 use std::time::Duration;
 
 use abide_metadata::{Metadata, PartitionTable};

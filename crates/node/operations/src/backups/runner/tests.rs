@@ -1,0 +1,176 @@
+//! Which backups a run deletes. The simulation tests when runs begin and stop.
+
+use std::fs;
+use std::net::TcpListener;
+use std::path::PathBuf;
+use std::process::Command;
+
+use abide_metadata::{
+    MetadataOptions, MetadataServer, NodeDescription, PartitionEntry, PartitionTable, ProvisionSettings, keys,
+};
+use abide_node_status::log_filter::LogFilter;
+use abide_processor::SnapshotOptions;
+use abide_types::{PartitionId, Role};
+
+use super::*;
+use crate::backups::tests::Archive;
+
+const RUN: &str = "run";
+
+/// A node that has claimed a run. Its schedule keeps one backup, knows those from the milliseconds 1 and 2, and needs no
+/// new one.
+struct Node {
+    state: NodeState,
+    metadata: Metadata,
+    repository: Arc<SnapshotRepository>,
+    cluster: ClusterId,
+    _server: MetadataServer,
+    /// Reserves the address of the node.
+    _port: TcpListener,
+    archive: Archive,
+}
+
+impl Node {
+    async fn start() -> Self {
+        let archive = Archive::new();
+        let port = TcpListener::bind("127.0.0.1:0").unwrap();
+        let description = NodeDescription {
+            cluster_name: "test".to_owned(),
+            name: "node1".to_owned(),
+            address: port.local_addr().unwrap().to_string(),
+            ingress_address: None,
+            admin_address: None,
+            roles: Role::ALL.to_vec(),
+            location: String::new(),
+        };
+        let options =
+            MetadataOptions { auto_provision: Some(ProvisionSettings::default()), ..MetadataOptions::default() };
+        let server =
+            MetadataServer::start(&archive.directory.path().join("metadata"), description, options).await.unwrap();
+        let (metadata, joined) = server.join().await.unwrap();
+        let cluster = ClusterId::new("test", joined.fingerprint);
+        archive.add(&cluster, 1).await;
+        let last = archive.add(&cluster, 2).await;
+        let options =
+            SnapshotOptions { staging: archive.directory.path().join("staging"), ..SnapshotOptions::default() };
+        let repository = SnapshotRepository::open(options).unwrap();
+        let filter = LogFilter::new(String::new(), Box::new(|_| Ok(())));
+        let state = NodeState::new(Arc::default(), None, Vec::new(), filter, Default::default(), "test");
+        let node = Self { state, metadata, repository, cluster, _server: server, _port: port, archive };
+        let claim = |schedule: &mut Schedule| {
+            schedule.set(Some(node.settings()), Timestamp(2));
+            schedule.last_id.clone_from(&last);
+            schedule.begin(RUN, &node.archive.url);
+            Ok(true)
+        };
+        commit::change(&node.metadata, claim).await.unwrap();
+        node
+    }
+
+    fn settings(&self) -> Settings {
+        Settings { url: self.archive.url.clone(), every_ms: 2 * now().0, keep: 1 }
+    }
+
+    async fn set(&self, settings: Option<Settings>) {
+        assert!(self.runner().change_claimed(RUN, |schedule| schedule.settings.clone_from(&settings)).await);
+    }
+
+    async fn recover_log(&self) {
+        let mut table = PartitionTable::clone(&self.metadata.view().partition_table);
+        table.partitions.insert(PartitionId(0), PartitionEntry::default());
+        let chain = r#"{"segments": [], "salvaged": [{"epoch": 2, "at": 1}]}"#;
+        let txn = Txn::new().replace(&table).put(keys::log(PartitionId(0)), chain);
+        assert!(commit::commit(&self.metadata, txn).await.unwrap());
+    }
+
+    fn runner(&self) -> Runner<'_> {
+        Runner { state: &self.state, metadata: &self.metadata, repository: &self.repository }
+    }
+
+    fn schedule(&self) -> Schedule {
+        Schedule::of(&self.metadata.view()).unwrap()
+    }
+
+    async fn run(&self, id: &str) -> Outcome {
+        self.runner().work(id, &self.schedule(), &self.settings(), None).boxed().await
+    }
+
+    /// Runs `change` while a run checks the backups. The check waits for a manifest that is a named pipe.
+    async fn run_during(&self, change: impl Future<Output = ()>) {
+        let pipe = self.manifest(0);
+        assert!(Command::new("mkfifo").arg(&pipe).status().unwrap().success());
+        let changed = async {
+            let _writer = tokio::fs::File::create(&pipe).await.unwrap();
+            fs::remove_file(&pipe).unwrap();
+            change.await;
+        };
+        let (outcome, ()) = tokio::join!(self.run(RUN), changed);
+        assert_eq!(outcome.failure, None);
+    }
+
+    /// Adds a backup whose manifest fails to be read, because it is a link to a folder. Returns the link.
+    fn add_unreadable(&self, at: u64) -> PathBuf {
+        let manifest = self.manifest(at);
+        std::os::unix::fs::symlink(".", &manifest).unwrap();
+        manifest
+    }
+
+    /// Creates the folder of a backup, and returns the path of its manifest.
+    fn manifest(&self, at: u64) -> PathBuf {
+        let folder = self.archive.directory.path().join("backups").join(Archive::id(at));
+        fs::create_dir_all(&folder).unwrap();
+        folder.join("manifest.json")
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_run_follows_a_schedule_that_changes_during_its_check() {
+    let node = Node::start().await;
+    let longer = Settings { keep: 2, ..node.settings() };
+    let moved = Settings { url: format!("{}/other", node.archive.url), ..node.settings() };
+    for settings in [Some(longer), Some(moved), None] {
+        node.run_during(node.set(settings)).await;
+        assert_eq!(node.archive.times().await, [1, 2]);
+    }
+    node.run_during(node.set(Some(node.settings()))).await;
+    assert_eq!(node.archive.times().await, [2]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_recovery_during_or_before_the_check_keeps_all_earlier_backups() {
+    let node = Node::start().await;
+    node.run_during(node.recover_log()).await;
+    assert_eq!(node.run(RUN).await.failure, None);
+    assert_eq!(node.archive.times().await, [1, 2]);
+}
+
+#[tokio::test]
+async fn a_run_deletes_nothing_until_it_has_kept_the_unknown_backups() {
+    let node = Node::start().await;
+    node.archive.add(&node.cluster, 4).await;
+    let unreadable = node.add_unreadable(3);
+    assert!(!node.run(RUN).await.has_kept_unknown);
+    fs::remove_file(unreadable).unwrap();
+    assert_eq!(node.archive.times().await, [1, 2, 4]);
+    assert!(node.run(RUN).await.has_kept_unknown);
+    assert_eq!(node.archive.times().await, [2, 4]);
+}
+
+#[tokio::test]
+async fn a_run_fails_if_its_own_backup_is_damaged_or_another_one_is_unreadable() {
+    let node = Node::start().await;
+    fs::write(node.manifest(2), "{").unwrap();
+    assert_eq!(node.run(RUN).await.failure, None);
+    assert!(node.run(&Archive::id(2)).await.failure.unwrap().starts_with("cannot verify"));
+    node.add_unreadable(0);
+    assert!(node.run(RUN).await.failure.unwrap().starts_with("cannot verify"));
+}
+
+#[tokio::test]
+async fn only_the_run_with_the_claim_changes_the_schedule() {
+    let node = Node::start().await;
+    for (id, has_claim) in [("former", false), (RUN, true)] {
+        assert_eq!(node.runner().change_claimed(id, |schedule| schedule.claim = None).await, has_claim);
+        assert_eq!(node.schedule().claim.is_none(), has_claim);
+    }
+}

@@ -1,0 +1,70 @@
+//! A temporary directory with scheduled backups of one partition and one file each.
+
+use std::fs;
+use std::sync::Arc;
+
+use abide_snapshots::{
+    BackedUpPartition, BackupManifest, Backups, ClusterId, Destination, LocalFile, NewSnapshot, StoreSettings,
+};
+use abide_types::{Epoch, Lsn, PartitionId};
+use tempfile::TempDir;
+
+pub(crate) struct Archive {
+    pub(crate) directory: TempDir,
+    pub(crate) url: String,
+    pub(crate) backups: Backups,
+}
+
+impl Archive {
+    pub(crate) fn new() -> Self {
+        let directory = TempDir::new().unwrap();
+        let url = format!("file://{}", directory.path().display());
+        let backups = Backups::at(Destination::open(&url, &StoreSettings::default()).unwrap());
+        Self { directory, url, backups }
+    }
+
+    /// Adds a backup from the millisecond `at`, which has one digit. Returns its ID.
+    pub(crate) async fn add(&self, cluster: &ClusterId, at: u64) -> String {
+        let path = self.directory.path().join("rows");
+        fs::write(&path, at.to_string()).unwrap();
+        let files = vec![LocalFile { name: "rows".to_owned(), path }];
+        let new = NewSnapshot { lsn: Lsn(at), epoch: Epoch(1), node: 1, partitions: 1, created_at: at, files };
+        let (snapshot, _) = self.backups.store(cluster, PartitionId(0), new, &Arc::default()).await.unwrap();
+        let manifest = BackupManifest {
+            format: 1,
+            id: Self::id(at),
+            cluster: cluster.clone(),
+            partitions: 1,
+            version: String::new(),
+            created_at: at,
+            snapshots: vec![BackedUpPartition { partition: 0, snapshot }],
+            documents: Vec::new(),
+            secrets: Vec::new(),
+            scheduled: true,
+            restored_from: None,
+            recoveries: 0,
+        };
+        self.backups.finish(&manifest).await.unwrap();
+        manifest.id
+    }
+
+    /// Like [`Self::add`], but the stored file has other content of the same size.
+    pub(crate) async fn add_damaged(&self, cluster: &ClusterId, at: u64) -> String {
+        let id = self.add(cluster, at).await;
+        let files = fs::read_dir(self.directory.path().join(format!("backup-data/{}/0/files", cluster.fingerprint)));
+        let mut paths = files.unwrap().map(|file| file.unwrap().path());
+        let own = paths.find(|path| fs::read_to_string(path).unwrap() == at.to_string());
+        fs::write(own.unwrap(), "x").unwrap();
+        id
+    }
+
+    /// A ULID with the time `at`.
+    pub(crate) fn id(at: u64) -> String {
+        format!("{at:010}{:016}", 0)
+    }
+
+    /// The times of all backups.
+    pub(crate) async fn times(&self) -> Vec<u64> {
+        self.backups.list().await.unwrap().iter().map(|backup| backup.created_at).collect()
+    }
+}
