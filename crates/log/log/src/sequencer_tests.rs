@@ -110,10 +110,9 @@ fn gaps_and_reconnections_restart_the_stream() {
         sequencer.append("x".into());
         sent(&mut sequencer);
     }
-    let gap = |tail| reply(2, AppendOutcome::Gap { tail: Lsn(tail) });
-    ack(&mut sequencer, gap(6));
+    ack(&mut sequencer, gap(2, 6));
     assert_eq!(sent(&mut sequencer), [(2, 6, 3, 5)]);
-    ack(&mut sequencer, gap(6));
+    ack(&mut sequencer, gap(2, 6));
     assert_eq!(sent(&mut sequencer), [], "a loss is handled once");
     sequencer.on_disconnected(NodeId(3));
     sequencer.append("y".into());
@@ -457,4 +456,170 @@ fn the_reserve_is_used_only_while_a_quorum_needs_a_full_disk() {
     assert_eq!(sent(&mut sequencer), [(1, 6, 0, 6)], "it asks for space");
     ack(&mut sequencer, stored(1, 6));
     assert!(!sequencer.lacks_space() && sequencer.is_settled());
+}
+
+/// A leader that has sent the records 5 and 6. Only node 1 has acknowledged them.
+fn one_vote_short() -> Sequencer {
+    let mut sequencer = leader(SequencerLimits::default());
+    sequencer.append("a".into());
+    sequencer.append("b".into());
+    sent(&mut sequencer);
+    ack(&mut sequencer, stored(1, 7));
+    sequencer
+}
+
+fn gap(node: u32, tail: u64) -> (NodeId, AppendReply) {
+    reply(node, AppendOutcome::Gap { tail: Lsn(tail) })
+}
+
+fn on_disk(storage: u64, (node, reply): (NodeId, AppendReply)) -> (NodeId, AppendReply) {
+    (node, AppendReply { storage: StorageId(storage), ..reply })
+}
+
+#[test]
+fn replies_about_another_segment_commit_nothing() {
+    for (node, own) in [stored(2, 7), gap(2, 7)] {
+        let mut sequencer = one_vote_short();
+        assert!(!ack(&mut sequencer, (node, AppendReply { epoch: Epoch(2), ..own })));
+        assert!(!ack(&mut sequencer, (node, AppendReply { epoch: Epoch(4), ..own })));
+        assert!(!ack(&mut sequencer, (node, AppendReply { partition: PartitionId(8), ..own })));
+        assert!(!ack(&mut sequencer, (NodeId(4), own)));
+        assert!(ack(&mut sequencer, (node, own)));
+    }
+}
+
+#[test]
+fn refusals_repetitions_and_impossible_tails_commit_nothing() {
+    let refusals = [Refusal::DiskFull, Refusal::Overloaded, Refusal::BaseConflict, Refusal::Corrupt];
+    let refused = refusals.map(|refusal| reply(2, AppendOutcome::Refused(refusal)));
+    for reply in refused.into_iter().chain([stored(1, 7), stored(2, 8), gap(2, 8), gap(2, 5)]) {
+        let mut sequencer = one_vote_short();
+        assert!(!ack(&mut sequencer, reply), "{reply:?}");
+        assert!(ack(&mut sequencer, stored(2, 7)));
+    }
+}
+
+#[test]
+fn the_records_of_a_replaced_disk_do_not_count_for_its_successor() {
+    let mut sequencer = one_vote_short();
+    ack(&mut sequencer, on_disk(99, gap(1, 5)));
+    assert!(!ack(&mut sequencer, stored(2, 7)));
+    assert!(!sequencer.on_promoted(&[(NodeId(1), StorageId(99))]));
+    assert!(ack(&mut sequencer, on_disk(99, stored(1, 7))));
+}
+
+#[test]
+fn a_new_disk_is_promoted_only_when_it_has_all_committed_records() {
+    let mut sequencer = one_vote_short();
+    ack(&mut sequencer, stored(2, 7));
+    ack(&mut sequencer, on_disk(99, stored(2, 6)));
+    assert_eq!(sequencer.committed(), Lsn(7), "the loss of a disk takes no commit back");
+    assert_eq!(sequencer.promotable(), []);
+    ack(&mut sequencer, on_disk(99, stored(2, 7)));
+    assert_eq!(sequencer.promotable(), [(NodeId(2), StorageId(99))]);
+}
+
+#[test]
+fn a_disk_that_is_replaced_during_its_promotion_passes_no_vote_on() {
+    let mut sequencer = one_vote_short();
+    ack(&mut sequencer, on_disk(98, stored(2, 7)));
+    let voters = sequencer.promotable();
+    ack(&mut sequencer, on_disk(99, stored(2, 7)));
+    assert!(!sequencer.on_promoted(&voters));
+    assert!(sequencer.on_promoted(&[(NodeId(2), StorageId(99))]));
+}
+
+#[test]
+fn the_write_quorum_holds_above_a_majority_and_without_connections() {
+    let suffix = (5..7).map(|lsn| Record::new(LOG, EPOCH, Lsn(lsn), "x".into())).collect();
+    let mut sequencer = Sequencer::new(LOG, &segment(3, 3), suffix, SequencerLimits::default());
+    for reply in [stored(1, 7), stored(2, 7), stored(3, 6)] {
+        ack(&mut sequencer, reply);
+        assert!(!sequencer.is_safe_to_publish());
+    }
+    ack(&mut sequencer, stored(3, 7));
+    sequencer.on_published();
+    sequencer.append("y".into());
+    sequencer.on_disconnected(NodeId(3));
+    assert!(!ack(&mut sequencer, stored(1, 8)));
+    assert!(!ack(&mut sequencer, stored(2, 8)));
+    assert!(ack(&mut sequencer, stored(3, 8)));
+}
+
+#[test]
+fn replicas_may_trim_only_committed_records_that_the_leader_has_released() {
+    let announced = |sequencer: &mut Sequencer| {
+        let mut out = Vec::new();
+        sequencer.append("x".into());
+        sequencer.poll_send(&mut out);
+        out[0].1.trimmed
+    };
+    let mut sequencer = one_vote_short();
+    ack(&mut sequencer, stored(2, 6));
+    assert_eq!(announced(&mut sequencer), Lsn::ZERO);
+    sequencer.on_trimmed(Lsn(7));
+    assert_eq!(announced(&mut sequencer), Lsn(6));
+    sequencer.on_trimmed(Lsn(5));
+    assert_eq!(announced(&mut sequencer), Lsn(6));
+}
+
+/// A leader that has read `records` for node 3, which lacks the committed records 5 and 6.
+fn catching_up(records: [(Epoch, u64); 2]) -> Sequencer {
+    let mut sequencer = one_vote_short();
+    sequencer.on_disconnected(NodeId(3));
+    ack(&mut sequencer, stored(2, 7));
+    sequencer.on_connected(NodeId(3));
+    sent(&mut sequencer);
+    sequencer.poll_reads(&mut Vec::new());
+    let records = records.map(|(epoch, lsn)| Record::new(LOG, epoch, Lsn(lsn), "x".into()));
+    sequencer.on_read(NodeId(3), records.into());
+    sequencer
+}
+
+#[test]
+fn a_replica_catches_up_only_with_the_next_records_of_its_segment() {
+    assert_eq!(sent(&mut catching_up([(EPOCH, 5), (EPOCH, 6)])), [(3, 5, 2, 7)]);
+    assert_eq!(sent(&mut catching_up([(EPOCH, 5), (Epoch(2), 6)])), []);
+    assert_eq!(sent(&mut catching_up([(EPOCH, 5), (EPOCH, 7)])), []);
+    assert_eq!(sent(&mut catching_up([(EPOCH, 4), (EPOCH, 5)])), []);
+}
+
+#[test]
+fn old_records_do_not_use_the_reserve() {
+    let mut sequencer = catching_up([(EPOCH, 5), (EPOCH, 6)]);
+    ack(&mut sequencer, full(stored(2, 7)));
+    ack(&mut sequencer, full(stored(3, 5)));
+    assert!(sequencer.lacks_space());
+    assert_eq!(sent_to_reserve(&mut sequencer), [0; 0]);
+    sequencer.append("deletion".into());
+    assert_eq!(sent_to_reserve(&mut sequencer), [1, 2, 3]);
+}
+
+#[test]
+fn the_space_of_a_replica_without_a_vote_does_not_count() {
+    let mut sequencer = one_vote_short();
+    ack(&mut sequencer, full(stored(2, 5)));
+    assert!(!sequencer.lacks_space());
+    ack(&mut sequencer, on_disk(99, stored(3, 5)));
+    assert!(sequencer.lacks_space());
+}
+
+#[test]
+fn a_late_reply_takes_no_acknowledgement_back() {
+    for late in [stored(1, 6), gap(1, 6)] {
+        let mut sequencer = one_vote_short();
+        ack(&mut sequencer, late);
+        ack(&mut sequencer, stored(2, 7));
+        assert_eq!(sequencer.committed(), Lsn(7));
+    }
+}
+
+#[test]
+fn a_full_window_drops_only_committed_records() {
+    let mut sequencer = leader(SequencerLimits { window_bytes_max: 1, ..SequencerLimits::default() });
+    sequencer.append("a".into());
+    sequencer.append("b".into());
+    ack(&mut sequencer, stored(1, 7));
+    ack(&mut sequencer, stored(2, 6));
+    assert_eq!(sequencer.held().map(Record::lsn).collect::<Vec<_>>(), [Lsn(6)]);
 }

@@ -82,8 +82,25 @@ fn show(takeover: &mut Takeover) -> String {
     }
 }
 
-/// Runs a script and prints the next step of the takeover after each line.
 fn check(script: &str, transcript: Expect) {
+    transcript.assert_eq(&run(script));
+}
+
+/// Runs the lines of a transcript, and checks the next step after each line that has an arrow.
+#[track_caller]
+fn check_steps(transcript: &str) {
+    let mut script = String::new();
+    for line in transcript.lines().map(str::trim) {
+        let command = line.split_once(" -> ").map_or(line, |(command, _)| command);
+        writeln!(script, "{command}").unwrap();
+        if command != line {
+            assert_eq!(run(&script).lines().last(), Some(line), "after:\n{script}");
+        }
+    }
+}
+
+/// Runs a script and prints the next step of the takeover after each line.
+fn run(script: &str) -> String {
     let mut out = String::new();
     let mut chain = LogChain::default();
     let mut takeover: Option<Takeover> = None;
@@ -94,15 +111,20 @@ fn check(script: &str, transcript: Expect) {
                 chain = chain.extended(segment(&words[1..]));
                 continue;
             }
-            // recover <lost replicas> <floor>
+            // recover <lost replicas> <floor> [gap]
             "recover" => {
                 let order = crate::chain::RecoveryOrder {
                     segment: chain.epoch(),
                     lost: words[1].split(',').map(replica).collect(),
                     floor: lsn(words[2]).unwrap_or_default(),
-                    has_gap: false,
+                    has_gap: words.contains(&"gap"),
                 };
                 chain = chain.with_order(order).unwrap();
+                continue;
+            }
+            // promote <replica>
+            "promote" => {
+                chain = chain.promoted(chain.epoch(), &[replica(words[1])]).unwrap();
                 continue;
             }
             // take <epoch> <replicas>
@@ -181,6 +203,10 @@ fn check(script: &str, transcript: Expect) {
                         chain = chain.trimmed(lsn(words[1]).unwrap());
                         continue;
                     }
+                    "publishing" => {
+                        found.begin_publishing();
+                        Ok(())
+                    }
                     "published" => {
                         let (_, sequencer) = found.on_published().unwrap();
                         writeln!(out, "committed {}", sequencer.committed()).unwrap();
@@ -198,7 +224,7 @@ fn check(script: &str, transcript: Expect) {
             Err(error) => writeln!(out, "{line} -> {error}").unwrap(),
         }
     }
-    transcript.assert_eq(&out);
+    out
 }
 
 #[test]
@@ -675,4 +701,147 @@ fn after_a_recovery_of_the_metadata_one_of_two_replicas_is_no_quorum() {
         takeover.on_fenced(NodeId(1), FenceReply { storage: StorageId(1), outcome }).unwrap();
         assert_eq!(show(&mut takeover), next);
     }
+}
+
+#[test]
+fn only_the_voters_of_the_last_segment_decide_where_it_ends() {
+    check_steps(
+        "segment 1 1 1,2,4
+         segment 2 5 1,2,3
+         take 3 1,2,3
+         promised 1 6 5
+         promised 4 - 0 -> fence e2 at 2,3
+         promised 2 5 5
+         promised 3- - 0
+         unreadable -> read e2 [5..6) from 1,2,3
+         promised 3 - 0
+         unreadable -> write [5..5)",
+    );
+}
+
+#[test]
+fn the_fence_quorum_follows_the_write_quorum_of_the_old_segment() {
+    let members = segment(&["1", "1", "1,2,3"]).members().to_vec();
+    let chain = LogChain::default().extended(Segment::open(Epoch(1), Lsn(1), members, 1).unwrap());
+    let recovered = Epoch(1).next_range(std::num::NonZeroU16::MIN).unwrap();
+    for epoch in [Epoch(2), recovered] {
+        let nodes = (1..=3).map(NodeId).collect();
+        let mut takeover = Takeover::new(LOG, epoch, 1, chain.clone(), nodes, 2, SequencerLimits::default()).unwrap();
+        let outcome = crate::ReplicaLog::default().fence(epoch, Epoch(1));
+        for (word, next) in [("1", "fence e1 at 2,3"), ("2", "fence e1 at 3"), ("3", "write [1..1)")] {
+            let (node, storage) = replica(word);
+            takeover.on_fenced(node, FenceReply { storage, outcome }).unwrap();
+            assert_eq!(show(&mut takeover), next);
+        }
+    }
+}
+
+#[test]
+fn the_suffix_begins_neither_below_its_segment_nor_below_a_trim_point() {
+    check_steps(
+        "segment 1 5 1,2,3
+         take 2 1,2,3
+         promised 1 7 0
+         promised 2 - 0 -> read e1 [5..7) from 1,2,3
+         trimmed 4 -> read e1 [5..7) from 1,2,3
+         take 3 1,2,3
+         promised 1 7 0
+         promised 2 - 0 trimmed 9 -> write [9..9)",
+    );
+}
+
+#[test]
+fn the_suffix_has_each_record_of_its_range_once() {
+    check_steps(
+        "segment 2 1 1,2,3
+         take 3 1,2,3
+         promised 1 8 5
+         promised 2 5 5
+         records 1 5 3 -> read e2 [5..8) from 1,2,3
+         records 2 6 2 -> read e2 [5..8) from 1,2,3
+         records 2 4 3 -> read e2 [7..8) from 1,2,3
+         trimmed 6 -> read e2 [7..8) from 1,2,3
+         records 2 7 2 -> write [6..8)",
+    );
+}
+
+#[test]
+fn a_trim_point_of_a_later_segment_does_not_extend_the_log() {
+    check_steps(
+        "segment 1 1 1,2,3
+         take 2 1,2,3
+         promised 1 8 5
+         promised 2 5 5
+         trimmed 20 -> write [8..8)",
+    );
+}
+
+#[test]
+fn a_promotion_invalidates_the_fence() {
+    // Nodes 2 and 3 may have committed records that node 1 lacks.
+    check_steps(
+        "segment 1 1 1,2,3?
+         take 3 1,2,3
+         promised 1 4 4
+         promote 3
+         conflict 2 -> log 7 changed during the takeover by e3; a new epoch is required",
+    );
+    // The old disk of node 3 knows nothing of the records that its successor has helped to commit.
+    check_steps(
+        "segment 1 1 1,2,3
+         take 3 1,2,3
+         promised 1 4 4 newest 2
+         promised 3 4 4 -> reload
+         promote 3-
+         reloaded 2 -> fence e1 at 1,2,3",
+    );
+}
+
+#[test]
+fn a_reply_during_the_publication_adds_no_voter() {
+    check_steps(
+        "take 1 1,2,3
+         stored 1 1
+         stored 2 1
+         publishing
+         stored 3 1 -> publish on 1: e1[1..]@1,2,3?",
+    );
+}
+
+#[test]
+fn a_recovery_order_gives_up_only_the_disks_that_it_names() {
+    check_steps(
+        "segment 1 1 1,2-,3
+         recover 1,2 -
+         take 2 1,2,3
+         promised 3 9 6 -> fence e1 at 1,2",
+    );
+}
+
+#[test]
+fn a_recovery_order_keeps_records_up_to_its_floor_unless_they_have_a_gap() {
+    check_steps(
+        "segment 1 1 1,2,3
+         recover 1,2 9
+         take 2 1,2,3
+         promised 3 9 6 -> read e1 [6..9) from 3,1,2
+         recover 1,2 4 gap
+         take 3 1,2,3
+         promised 3 9 6 -> write [4..4)",
+    );
+}
+
+#[test]
+fn a_recovery_order_drops_no_unreadable_record_below_its_mark() {
+    // Two voters reply after all, but the mark already says that the records below 7 are kept.
+    check_steps(
+        "segment 1 1 1,2,3,4,5
+         recover 1,2,3 -
+         take 2 1,2,3
+         promised 4 5 5
+         promised 5 7 5
+         promised 1 5 5
+         promised 2 5 5
+         unreadable -> read e1 [5..7) from 5,4,1,2,3",
+    );
 }

@@ -1,0 +1,103 @@
+//! The copies of a chain on the log servers, which restore segments that the metadata plane has lost.
+
+use std::time::Duration;
+
+use abide_clock::sleep;
+
+use crate::cluster::{Cluster, REPLICAS, run, run_on_node_1};
+use crate::metadata::{PublishFault, State};
+use crate::servers::Fault;
+
+/// Commits "b" in a segment of epoch 2, which the metadata plane then forgets.
+async fn write_lost_segment(cluster: &Cluster, nodes: &[u32]) {
+    let version = cluster.metadata.state().version;
+    let outdated = State { version, chain: cluster.metadata.chain(), ..State::default() };
+    cluster.write(2, nodes, "b").await;
+    *cluster.metadata.state() = outdated;
+}
+
+#[test]
+fn a_leader_serves_only_after_a_write_quorum_of_its_own_voters_has_the_chain() {
+    run(async |cluster| {
+        cluster.write(1, REPLICAS, "a").await;
+        cluster.write(2, REPLICAS, "b").await;
+        cluster.write(3, REPLICAS, "c").await;
+        cluster.fail(&[2], Fault::OldVersion);
+        cluster.fail(&[4, 5], Fault::LosesChains);
+        assert_eq!(cluster.inherit(4, &[3, 4, 5]).await, Err("the metadata plane"));
+        let copy = cluster.servers.get(1).chain.clone().unwrap();
+        assert_eq!(copy.chain, cluster.metadata.chain(), "a former replica learns where the log has moved");
+        cluster.fail(&[4], Fault::OldVersion);
+        assert_eq!(cluster.inherit(5, &[3, 4, 5]).await.unwrap(), "abc");
+    });
+}
+
+#[test]
+fn the_newest_copy_is_restored_although_the_first_attempt_fails() {
+    for outdated in REPLICAS {
+        run(async |cluster| {
+            cluster.write(1, REPLICAS, "a").await;
+            cluster.fail(&[*outdated], Fault::LosesChains);
+            write_lost_segment(&cluster, REPLICAS).await;
+            cluster.metadata.state().next_fault = Some(PublishFault::RequestLost);
+            assert_eq!(cluster.inherit(3, REPLICAS).await.unwrap(), "ab");
+        });
+    }
+}
+
+#[test]
+fn a_log_that_the_metadata_does_not_know_is_restored() {
+    run(async |cluster| {
+        write_lost_segment(&cluster, REPLICAS).await;
+        assert_eq!(cluster.inherit(3, REPLICAS).await.unwrap(), "b");
+    });
+}
+
+#[test]
+fn a_takeover_waits_for_the_copy_of_a_server_that_knows_a_later_segment() {
+    run(async |cluster| {
+        cluster.write(1, REPLICAS, "a").await;
+        cluster.fail(&[1], Fault::LosesChains);
+        write_lost_segment(&cluster, REPLICAS).await;
+        cluster.fail(&[2, 3], Fault::HidesChain);
+        assert!(cluster.inherit(3, REPLICAS).await.is_err());
+        cluster.heal(&[2]);
+        assert_eq!(cluster.inherit(4, REPLICAS).await.unwrap(), "ab");
+    });
+}
+
+#[test]
+fn a_search_during_an_outage_does_not_prove_that_the_chain_is_complete() {
+    run(async |cluster| {
+        cluster.write(1, REPLICAS, "a").await;
+        write_lost_segment(&cluster, REPLICAS).await;
+        cluster.fail(REPLICAS, Fault::Down);
+        // The outage ends between the first search, after 200 ms, and the next fence.
+        let outage = async {
+            sleep(Duration::from_millis(201)).await;
+            cluster.heal(REPLICAS);
+        };
+        let (inherited, ()) = tokio::join!(cluster.inherit(3, REPLICAS), outage);
+        assert_eq!(inherited.unwrap(), "ab");
+    });
+}
+
+#[test]
+fn the_new_replicas_have_the_chain_when_the_former_ones_are_gone() {
+    run(async |cluster| {
+        cluster.write(1, REPLICAS, "a").await;
+        write_lost_segment(&cluster, &[4, 5]).await;
+        cluster.fail(REPLICAS, Fault::Down);
+        assert_eq!(cluster.inherit(3, &[4, 5]).await.unwrap(), "ab");
+    });
+}
+
+#[test]
+fn the_own_log_server_has_the_chain_when_the_former_replicas_have_missed_it() {
+    run_on_node_1(async |cluster| {
+        cluster.write(1, &[3, 4, 5], "a").await;
+        cluster.fail(&[3, 4, 5], Fault::LosesChains);
+        write_lost_segment(&cluster, &[1, 2]).await;
+        assert_eq!(cluster.inherit(3, &[1, 2]).await.unwrap(), "ab");
+    });
+}
