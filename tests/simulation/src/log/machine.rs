@@ -19,6 +19,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use super::acknowledgements::Acknowledgements;
 use super::audit::Audit;
 use super::flaws::Flaw;
 use super::history::History;
@@ -38,6 +39,7 @@ pub(super) struct Cluster {
     pub(super) world: World,
     pub(super) metadata: Metadata,
     pub(super) history: History,
+    pub(super) acknowledgements: Arc<Acknowledgements>,
     pub(super) logs: Vec<PartitionId>,
     pub(super) workload: Arc<replica::Workload>,
     pub(super) stores: Arc<BTreeMap<NodeId, Arc<Stores>>>,
@@ -196,6 +198,7 @@ impl Machine {
         let audit = Audit { node: self.node, disk: self.disk.clone(), world, random };
         let transport: Arc<dyn LogTransport> = Arc::new(LogPort {
             audit: audit.clone(),
+            acknowledgements: self.cluster.acknowledgements.clone(),
             port: port.clone(),
             broken: Mutex::default(),
             forgets: self.cluster.flaw == Some(Flaw::ForgottenConnection),
@@ -215,8 +218,10 @@ impl Machine {
                 stores: self.stores.clone(),
                 all_stores: self.cluster.stores.clone(),
                 history: self.cluster.history.clone(),
+                acknowledgements: self.cluster.acknowledgements.clone(),
                 workload: self.cluster.workload.clone(),
                 random: self.cluster.world.random(&format!("replica {own} {log}")),
+                reply_delays: self.cluster.world.random(&format!("late replies {own} {log}")),
             };
             process.spawn(replica::run(context));
         }
@@ -226,6 +231,7 @@ impl Machine {
 /// Carries the messages of the log.
 struct LogPort {
     audit: Audit,
+    acknowledgements: Arc<Acknowledgements>,
     port: Port,
     /// The nodes whose connection has broken.
     broken: Mutex<BTreeSet<NodeId>>,
@@ -236,7 +242,10 @@ struct LogPort {
 impl LogTransport for LogPort {
     fn send(&self, to: NodeId, payload: Bytes) -> Result<(), SendError> {
         if let Ok(Incoming::Replies(replies)) = decode_message(payload.clone()) {
-            replies.iter().for_each(|reply| self.audit.append(reply));
+            for reply in replies {
+                self.audit.append(&reply);
+                self.acknowledgements.on_sent(self.audit.node, reply, to);
+            }
         }
         self.port.send(to, Service::Log, payload)
     }

@@ -5,6 +5,7 @@
 //! checks what they commit. Start at [`scenario::run`]. [`restarts`] has one log server that crashes
 //! during every write. [`flaws`] are deliberate defects that a run must detect.
 
+mod acknowledgements;
 mod audit;
 mod faults;
 pub mod flaws;

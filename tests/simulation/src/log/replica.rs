@@ -12,10 +12,11 @@ use abide_log::{
     ChainStore as _, LogClient, LogReader, ReadError, Record, SegmentWriter, SequencerLimits, TakeOverRequest, Taken,
     take_over,
 };
-use abide_types::{Lsn, NodeId, NodeIncarnation, PartitionId};
+use abide_types::{Epoch, Lsn, NodeId, NodeIncarnation, PartitionId};
 use bytes::Bytes;
 use tokio::sync::watch;
 
+use super::acknowledgements::Acknowledgements;
 use super::history::History;
 use super::metadata::{Assignment, Documents, MetadataClient};
 use super::stores::Stores;
@@ -52,8 +53,10 @@ pub(super) struct Context {
     pub(super) stores: Arc<Stores>,
     pub(super) all_stores: Arc<BTreeMap<NodeId, Arc<Stores>>>,
     pub(super) history: History,
+    pub(super) acknowledgements: Arc<Acknowledgements>,
     pub(super) workload: Arc<Workload>,
     pub(super) random: Random,
+    pub(super) reply_delays: Random,
 }
 
 /// Follows and leads as the assignment says, until the process ends.
@@ -135,6 +138,7 @@ impl Context {
             // This takeover probably fails half-way. Its epoch must not be used again.
             request.deadline = self.random.millis(50..3000);
         }
+        self.repeat_old_replies(current.epoch);
         let moved = |news: &Documents| current.epoch < assignment(news, self.log).epoch;
         let moved = until(documents, moved);
         tokio::pin!(moved);
@@ -156,6 +160,19 @@ impl Context {
         self.client.unregister(self.log);
     }
 
+    /// Delivers the replies to this node's earlier epochs again, during the takeover in `epoch` or soon after it.
+    fn repeat_old_replies(&self, epoch: Epoch) {
+        let replies = self.acknowledgements.before(self.log, epoch, self.own.node);
+        let delay = self.reply_delays.millis(1..100);
+        let client = self.client.clone();
+        self.port.process().spawn(async move {
+            sleep(delay).await;
+            for (replica, reply) in replies {
+                client.deliver(replica, reply);
+            }
+        });
+    }
+
     async fn lead_with(&self, current: &Assignment, taken: Taken) {
         self.history.on_leader(self.own, self.log, current.epoch, taken.tail);
         self.catch_up(&taken).await;
@@ -171,6 +188,7 @@ impl Context {
             if writer.receive().is_err() {
                 return;
             }
+            self.acknowledgements.check(self.own.node, writer.sequencer());
             let committed = writer.sequencer().committed();
             while let Some((lsn, payload)) = in_flight.pop_front_if(|(lsn, _)| *lsn < committed) {
                 self.history.on_committed(self.own, self.log, lsn, &payload);

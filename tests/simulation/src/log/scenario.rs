@@ -42,6 +42,7 @@ pub async fn run_with(world: World, flaw: Option<Flaw>) -> Result<(), Violation>
     let cluster = Cluster {
         metadata: Metadata::new(&world, flaw),
         history: History::new(&world),
+        acknowledgements: Arc::default(),
         logs,
         workload: Arc::default(),
         stores: Arc::new(nodes.iter().map(|node| (*node, Arc::default())).collect()),
