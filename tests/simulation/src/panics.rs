@@ -27,6 +27,15 @@ pub(crate) fn record() {
     RECORDS.set(true);
 }
 
+/// Ends the run if one of its tasks has panicked. The runtime calls this between tasks.
+///
+/// Tokio's `UnhandledPanic::ShutdownRuntime` cannot replace it. That option drops the other tasks while the scheduler is
+/// borrowed. A destructor that wakes two tasks then aborts the process, before the seed is printed.
+pub(crate) fn propagate() {
+    let has_panicked = PANIC.with_borrow(Option::is_some);
+    assert!(!has_panicked, "a task has panicked");
+}
+
 /// Returns the first recorded panic and stops recording.
 pub(crate) fn take() -> Option<String> {
     RECORDS.set(false);

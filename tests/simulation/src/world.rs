@@ -10,7 +10,7 @@ use std::time::Duration;
 use abide_clock::simulated::{self, Simulated};
 use abide_clock::{Instant, now};
 use parking_lot::Mutex;
-use tokio::runtime::{Builder, RngSeed, UnhandledPanic};
+use tokio::runtime::{Builder, RngSeed};
 use tokio::sync::Notify;
 
 use crate::network::Network;
@@ -92,12 +92,14 @@ thread_local! {
 /// More polls at the same time are an endless loop.
 const POLLS_MAX: u32 = 1_000_000;
 
-fn count_poll() {
+fn before_poll() {
+    panics::propagate();
     POLLS.set(POLLS.get() + 1);
     assert!(POLLS.get() < POLLS_MAX, "tasks wake each other endlessly");
 }
 
 fn advance() {
+    panics::propagate();
     POLLS.set(0);
     assert!(simulated::advance(), "all tasks wait forever");
 }
@@ -115,9 +117,8 @@ pub fn run<F: Future<Output = Result<(), Violation>>>(
     abide_clock::random::seed(seed);
     let runtime = Builder::new_current_thread()
         .on_thread_park(advance)
-        .on_before_task_poll(|_| count_poll())
+        .on_before_task_poll(|_| before_poll())
         .rng_seed(RngSeed::from_bytes(&seed.to_le_bytes()))
-        .unhandled_panic(UnhandledPanic::ShutdownRuntime)
         .build()
         .map_err(|error| Violation(format!("cannot start a runtime: {error}")))?;
     let outcome = catch_unwind(AssertUnwindSafe(|| {
@@ -138,5 +139,38 @@ pub fn run<F: Future<Output = Result<(), Violation>>>(
         (Some(panic), _) => Err(Violation(panic)),
         (None, Ok(outcome)) => outcome,
         (None, Err(_)) => Err(Violation("a panic without a message".to_owned())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::pending;
+
+    use abide_clock::sleep;
+    use tokio::sync::oneshot;
+
+    use super::*;
+
+    /// Returns a value that wakes a task when it is dropped.
+    fn awaited_sender() -> oneshot::Sender<()> {
+        let (sender, receiver) = oneshot::channel();
+        tokio::spawn(receiver);
+        sender
+    }
+
+    #[test]
+    fn a_panic_is_reported_although_dropped_tasks_wake_others() {
+        let outcome = run(0, |_| async {
+            for _ in 0..20 {
+                tokio::spawn(async {
+                    let _senders = [awaited_sender(), awaited_sender()];
+                    pending::<()>().await;
+                });
+            }
+            sleep(Duration::from_secs(1)).await;
+            tokio::spawn(async { panic!("a broken rule") });
+            pending().await
+        });
+        assert!(outcome.is_err_and(|violation| violation.0.ends_with("a broken rule")));
     }
 }
