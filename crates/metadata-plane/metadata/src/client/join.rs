@@ -87,8 +87,11 @@ pub(crate) async fn join_until_stopped(core: &Arc<Core>) -> Result<(Joined, u64)
         let identity = identities.borrow_and_update().clone();
         let local = (identity.node != 0).then(|| Arc::clone(core));
         let route = Route::new(core.options.clone(), Arc::clone(&core.channels), identity.fingerprint, local);
+        // Only the first registration replaces the former directory. A recovery can forget that registration, and its
+        // only voter would then wait forever for the removal of its own vote.
+        let former_directory = core.options.former_directory.filter(|_| identity.node == 0);
         let request = pb::JoinRequest {
-            former_directory: core.options.former_directory.unwrap_or(0),
+            former_directory: former_directory.unwrap_or(0),
             ..join_request(&core.description, Some(&identity))
         };
         let join = async {
