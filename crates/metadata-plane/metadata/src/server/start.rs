@@ -108,9 +108,6 @@ impl Core {
         )
         .await
         .map_err(|error| failed(error.to_string()))?;
-        if !self.is_replaying(&raft) {
-            elect_only_voter(&raft).await.map_err(failed)?;
-        }
         self.raft_started(raft.clone());
         self.start_tasks(raft);
         tracing::info!(%node, "metadata server started");
@@ -129,17 +126,6 @@ impl Core {
         self.spawn(guard("former metadata servers", superseded::call_former_addresses(core())));
         self.spawn(guard("metadata marks", marks::count(core())));
     }
-}
-
-/// Elects this server without waiting for the election timeout if it is the only voter.
-async fn elect_only_voter(raft: &Raft) -> Result<(), String> {
-    let metrics = raft.server_metrics().borrow_watched().clone();
-    let mut voters = metrics.membership_config.voter_ids();
-    if voters.next() == Some(metrics.id) && voters.next().is_none() {
-        let elected = raft.trigger().elect(false).await;
-        elected.map_err(|error| error.to_string())?;
-    }
-    Ok(())
 }
 
 /// Reads the identity of the directory and increases its generation. A new identity remembers `successor`.
