@@ -100,7 +100,7 @@ pub(crate) fn next_change(nodes: &Nodes, members: &Members, voters_max: usize) -
 }
 
 /// Returns the servers to which the leader can hand over, if it has no vote after `change`. They vote both before and
-/// after the change. If there is no such server, the leader makes the change itself, and hands over afterwards.
+/// after the change. If no server qualifies, the leader makes the change itself, and hands over afterwards.
 fn successors(members: &Members, change: Option<&Change>) -> BTreeSet<u64> {
     let [voters] = members.voter_sets.as_slice() else {
         return BTreeSet::new();

@@ -29,6 +29,9 @@ mod start;
 mod status;
 mod storage;
 mod superseded;
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests;
 mod trimming;
 mod types;
 

@@ -19,7 +19,11 @@ impl Flusher {
     /// Starts the thread. If `directory` is given, the thread syncs it after each sync of the write-ahead log.
     pub(crate) fn start(db: Arc<DB>, directory: Option<File>) -> io::Result<Self> {
         let (queue, waiting) = mpsc::channel();
-        let thread = abide_supervisor::spawn_thread("metadata-sync", move || run(&db, directory.as_ref(), &waiting))?;
+        let sync = move || {
+            db.flush_wal(true).map_err(io::Error::other)?;
+            directory.as_ref().map_or(Ok(()), File::sync_all)
+        };
+        let thread = abide_supervisor::spawn_thread("metadata-sync", move || run(&waiting, sync))?;
         Ok(Self { queue, thread })
     }
 
@@ -39,7 +43,7 @@ impl Flusher {
     }
 }
 
-fn run(db: &DB, directory: Option<&File>, waiting: &mpsc::Receiver<Synced>) {
+fn run(waiting: &mpsc::Receiver<Synced>, mut sync: impl FnMut() -> io::Result<()>) {
     // A failed sync may have dropped the pages that it could not write, and a later successful sync
     // does not include them. Therefore all syncs after the first failure fail.
     let mut failure: Option<String> = None;
@@ -48,9 +52,7 @@ fn run(db: &DB, directory: Option<&File>, waiting: &mpsc::Receiver<Synced>) {
         batch.extend(waiting.try_iter());
         if failure.is_none() {
             let _busy = abide_supervisor::busy();
-            let synced = db.flush_wal(true).map_err(io::Error::other);
-            let synced = synced.and_then(|()| directory.map_or(Ok(()), File::sync_all));
-            failure = synced.err().map(|error| error.to_string());
+            failure = sync().err().map(|error| error.to_string());
         }
         for done in batch {
             done(match &failure {
@@ -81,5 +83,36 @@ mod tests {
             assert_eq!(result.recv().unwrap().is_ok(), succeeds);
             flusher.stop();
         }
+    }
+
+    /// Queues one write, and a second one during the first sync. Returns whether each is acknowledged.
+    fn acknowledgements(syncs: [io::Result<()>; 2]) -> Vec<bool> {
+        let (done, results) = mpsc::channel();
+        let write = || -> Synced {
+            let done = done.clone();
+            Box::new(move |synced| done.send(synced.is_ok()).unwrap())
+        };
+        let (queue, waiting) = mpsc::channel();
+        queue.send(write()).unwrap();
+        let mut queue = Some(queue);
+        let mut syncs = syncs.into_iter();
+        run(&waiting, || {
+            if let Some(queue) = queue.take() {
+                queue.send(write()).unwrap();
+            }
+            syncs.next().unwrap()
+        });
+        results.try_iter().collect()
+    }
+
+    #[test]
+    fn a_write_during_a_sync_waits_for_the_next_sync() {
+        assert_eq!(acknowledgements([Ok(()), Ok(())]), [true, true]);
+        assert_eq!(acknowledgements([Ok(()), Err(io::Error::other("disk"))]), [true, false]);
+    }
+
+    #[test]
+    fn no_write_is_acknowledged_after_a_failed_sync() {
+        assert_eq!(acknowledgements([Err(io::Error::other("disk")), Ok(())]), [false, false]);
     }
 }

@@ -1,15 +1,19 @@
 //! Openraft's conformance suite, and tests with damaged stores.
 
-use std::sync::Arc;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, mpsc};
 
 use openraft::StorageError;
 use openraft::impls::leader_id_adv::LeaderId;
 use openraft::storage::{RaftLogStorage as _, RaftLogStorageExt as _};
 use openraft::testing::log::{StoreBuilder, Suite};
 use openraft::{EntryPayload, RaftLogReader as _, RaftSnapshotBuilder as _};
-use rocksdb::DB;
+use rocksdb::statistics::Ticker;
+use rocksdb::{DB, Options, WriteBatch};
 use tempfile::TempDir;
 
+use super::flusher::Flusher;
 use super::keys::Key;
 use super::state::State;
 use super::values::Format;
@@ -33,11 +37,11 @@ impl StoreBuilder<RaftTypes, LogStore, StateMachine, TempDir> for Builder {
     }
 }
 
-fn open_database(directory: &std::path::Path) -> Result<Database, StartError> {
+fn open_database(directory: &Path) -> Result<Database, StartError> {
     Database::open(&LocalDisk, directory, MEMORY_BYTES)
 }
 
-fn open(directory: &std::path::Path) -> (LogStore, StateMachine) {
+fn open(directory: &Path) -> (LogStore, StateMachine) {
     let database = Arc::new(open_database(directory).unwrap());
     let state = StateMachine::load(&database).unwrap();
     let shared = Arc::new(SharedState::new(state));
@@ -149,4 +153,78 @@ fn errors_of_invalid_data_name_the_directory() {
 fn a_store_with_another_format_is_rejected() {
     let text = error_with(Key::Format, b"abide metadata 3");
     assert!(text.contains("abide metadata 3"), "{text}");
+}
+
+#[test]
+fn the_flusher_syncs_the_write_ahead_log() {
+    let directory = TempDir::new().unwrap();
+    let mut options = Options::default();
+    options.create_if_missing(true);
+    options.enable_statistics();
+    let db = Arc::new(DB::open(&options, &directory).unwrap());
+    db.put("vote", "N1").unwrap();
+    let before = options.get_ticker_count(Ticker::WalFileSynced);
+    let flusher = Flusher::start(db, None).unwrap();
+    let (done, syncs) = mpsc::channel();
+    flusher.flush(Box::new(move |_| done.send(options.get_ticker_count(Ticker::WalFileSynced)).unwrap()));
+    assert!(syncs.recv().unwrap() > before);
+    flusher.stop();
+}
+
+/// Opens a store, and writes ten rows to its write-ahead log.
+fn with_rows(directory: &Path) -> Database {
+    let database = open_database(directory).unwrap();
+    for index in 0..10 {
+        let mut batch = WriteBatch::default();
+        batch.put(Key::Entry(index).bytes(), [7; 1000]);
+        database.write(batch).unwrap();
+    }
+    database
+}
+
+fn file_with(directory: &Path, extension: &str) -> PathBuf {
+    let mut files = fs::read_dir(directory).unwrap().map(|file| file.unwrap().path());
+    files.find(|path| path.extension().is_some_and(|found| found == extension)).unwrap()
+}
+
+fn flip_byte(file: &Path, offset: usize) {
+    let mut bytes = fs::read(file).unwrap();
+    bytes[offset] ^= 0xff;
+    fs::write(file, bytes).unwrap();
+}
+
+#[test]
+fn a_write_ahead_log_may_end_with_a_torn_write_but_has_no_other_damage() {
+    let directory = TempDir::new().unwrap();
+    drop(with_rows(directory.path()));
+    let file = file_with(directory.path(), "log");
+    let intact = fs::read(&file).unwrap();
+    flip_byte(&file, 2500);
+    assert!(open_database(directory.path()).is_err());
+
+    fs::write(&file, &intact[..intact.len() - 100]).unwrap();
+    let database = open_database(directory.path()).unwrap();
+    assert!(database.get(Key::Entry(8)).unwrap().is_some());
+}
+
+#[test]
+fn a_damaged_table_is_not_taken_for_the_end_of_the_rows() {
+    let directory = TempDir::new().unwrap();
+    let database = with_rows(directory.path());
+    database.compact();
+    flip_byte(&file_with(directory.path(), "sst"), 10);
+    let [from, to] = [0, 2].map(|index| Key::Entry(index).bytes());
+    assert!(database.scan(&from, &to, usize::MAX).is_err());
+    assert!(database.last(&from, &to).is_err());
+}
+
+#[test]
+fn no_new_store_is_created_over_a_remaining_table_or_write_ahead_log() {
+    for name in ["000008.sst", "000008.log"] {
+        let directory = TempDir::new().unwrap();
+        fs::write(directory.path().join(name), "rows").unwrap();
+        assert!(open_database(directory.path()).is_err(), "{name}");
+        assert!(directory.path().join(name).exists(), "{name}");
+        assert!(!directory.path().join("CURRENT").exists(), "{name}");
+    }
 }
