@@ -258,4 +258,13 @@ mod tests {
         claim(&path, 2, &[]).unwrap();
         assert!(claim(&path, 1, &[]).is_err());
     }
+
+    #[test]
+    fn an_unreadable_marker_is_not_replaced() {
+        let node = tempfile::tempdir().unwrap();
+        // Even root cannot read a link to itself.
+        std::os::unix::fs::symlink(MARKER, node.path().join(MARKER)).unwrap();
+        let error = prepare(node.path(), "local", "node1").unwrap_err();
+        assert!(matches!(error, DataDirError::Io { action: "read", .. }), "{error}");
+    }
 }

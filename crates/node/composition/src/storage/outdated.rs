@@ -97,4 +97,32 @@ mod tests {
         let read = |store: &str| fs::read_to_string(aside.join(store).join("file")).unwrap();
         assert_eq!([read("log"), read("log-2")], ["newer", "older"]);
     }
+
+    #[test]
+    fn the_next_start_completes_a_move_that_has_failed() {
+        let node = tempfile::tempdir().unwrap();
+        let node = node.path();
+        let stores = ["log", "partitions", "metadata"];
+        for name in stores {
+            fs::create_dir(node.join(name)).unwrap();
+        }
+        mark(node, 0xab).unwrap();
+        let aside = node.join("outdated-00000000000000ab");
+        fs::write(&aside, "a file in place of the folder").unwrap();
+        move_aside(node).unwrap_err();
+
+        fs::remove_file(&aside).unwrap();
+        assert_eq!(move_aside(node).unwrap(), Some(0xab));
+        for name in stores {
+            assert!(aside.join(name).exists(), "{name}");
+            assert!(!node.join(name).exists(), "{name}");
+        }
+    }
+
+    #[test]
+    fn a_damaged_order_stops_the_start() {
+        let node = tempfile::tempdir().unwrap();
+        fs::write(node.path().join(OUTDATED), "").unwrap();
+        move_aside(node.path()).unwrap_err();
+    }
 }

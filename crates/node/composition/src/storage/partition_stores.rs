@@ -68,4 +68,13 @@ mod tests {
             assert!(names[copies].starts_with("partitions.damaged-"), "{names:?}");
         }
     }
+
+    #[test]
+    fn stores_that_are_in_use_are_not_moved_aside() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("partitions");
+        let _in_use = open(&path, StoreOptions::default()).unwrap();
+        assert!(open(&path, StoreOptions::default()).is_err());
+        assert_eq!(names(dir.path()), ["partitions"]);
+    }
 }

@@ -1,0 +1,140 @@
+//! A start checks and repairs the data directory before it uses the stores. Each test needs a process of its own, as
+//! cargo-nextest provides, because a node installs the recorder of the metrics.
+
+use std::fs;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use abide_config::Config;
+use abide_metadata::{MetadataOptions, MetadataServer, NodeDescription, ProvisionSettings};
+use abide_node::{DataDirError, LogFilter, Node, NodeError};
+use abide_types::Role;
+use tempfile::TempDir;
+
+/// How long a node waits for a cluster that does not exist.
+const JOIN_TIMEOUT: Duration = Duration::from_millis(500);
+const TEST_TIMEOUT: Duration = Duration::from_secs(60);
+
+struct Directory {
+    config: Config,
+    _base: TempDir,
+}
+
+impl Directory {
+    fn new() -> Self {
+        let base = tempfile::tempdir().unwrap();
+        let any = Some(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
+        let mut config = Config {
+            cluster_name: "test".to_owned(),
+            node_name: "node1".to_owned(),
+            base_dir: base.path().to_owned(),
+            default_num_partitions: 1,
+            bind_address: any,
+            ..Config::default()
+        };
+        config.ingress.bind_address = any;
+        config.admin.bind_address = any;
+        fs::create_dir_all(config.node_dir()).unwrap();
+        Self { config, _base: base }
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.config.node_dir().join(name)
+    }
+
+    /// Marks the directory as the data of a cluster with the fingerprint 7.
+    fn claim(&self, cluster: &str) {
+        let marker = format!(r#"{{"cluster_name":"{cluster}","node_name":"node1","fingerprint":"0000000000000007"}}"#);
+        fs::write(self.path("node.json"), marker).unwrap();
+    }
+
+    /// Creates the metadata of a new cluster, and returns its fingerprint.
+    async fn provision(&self) -> u64 {
+        let node = NodeDescription {
+            cluster_name: self.config.cluster_name.clone(),
+            name: self.config.node_name.clone(),
+            address: "127.0.0.1:0".to_owned(),
+            ingress_address: None,
+            admin_address: None,
+            roles: vec![Role::MetadataServer],
+            location: String::new(),
+        };
+        let server = MetadataServer::start(&self.path("metadata"), node, MetadataOptions::default()).await.unwrap();
+        let fingerprint = server.provision(ProvisionSettings { partitions: 1, ..Default::default() }).await.unwrap();
+        server.stop().await;
+        fingerprint
+    }
+
+    async fn run_until_failure(&self) -> NodeError {
+        let log_filter = LogFilter::new(String::new(), Box::new(|_| Ok(())));
+        let node = tokio::spawn(Node::run(self.config.clone(), Box::new(|| unreachable!()), log_filter, "test"));
+        tokio::time::timeout(TEST_TIMEOUT, node).await.expect("the node still runs").unwrap().unwrap_err()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_data_of_a_cluster_with_another_name_is_not_opened() {
+    let mut directory = Directory::new();
+    directory.config.initialization_timeout = JOIN_TIMEOUT;
+    directory.claim("other");
+    let failure = directory.run_until_failure().await;
+    assert!(matches!(failure, NodeError::DataDir(DataDirError::Foreign { .. })), "{failure}");
+    assert!(!directory.path("metadata").exists());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_has_joined_another_cluster_does_not_serve_its_data() {
+    let directory = Directory::new();
+    directory.claim("test");
+    directory.provision().await;
+    let failure = directory.run_until_failure().await;
+    assert!(matches!(failure, NodeError::DataDir(DataDirError::FormerCluster { .. })), "{failure}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_has_lost_its_metadata_waits_for_its_cluster() {
+    let mut directory = Directory::new();
+    directory.config.initialization_timeout = JOIN_TIMEOUT;
+    directory.claim("test");
+    let failure = directory.run_until_failure().await;
+    assert!(matches!(failure, NodeError::NotJoined { .. }), "{failure}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_sets_its_outdated_stores_aside_and_creates_no_cluster() {
+    let mut directory = Directory::new();
+    directory.config.initialization_timeout = JOIN_TIMEOUT;
+    directory.provision().await;
+    fs::write(directory.path("outdated"), "ab").unwrap();
+    let failure = directory.run_until_failure().await;
+    assert!(matches!(failure, NodeError::NoCluster { .. }), "{failure}");
+    assert!(directory.path("outdated-00000000000000ab/metadata").exists());
+    assert!(directory.path("replaces").exists());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_repairs_its_manifest_and_keeps_copies_of_new_files() {
+    let directory = Directory::new();
+    let fingerprint = format!("{:016x}", directory.provision().await);
+    let current = fs::read_to_string(directory.path("metadata/CURRENT")).unwrap();
+    let manifest = directory.path("metadata").join(current.trim());
+    let spare = directory.path("metadata/spare");
+    let intact = fs::read(&manifest).unwrap();
+    let header = [u32::try_from(intact.len()).unwrap(), crc32c::crc32c(&intact)].map(u32::to_be_bytes);
+    fs::create_dir(&spare).unwrap();
+    fs::write(spare.join(current.trim()), [header.as_flattened(), &intact].concat()).unwrap();
+    fs::write(&manifest, "damaged").unwrap();
+
+    let has_joined =
+        || fs::read_to_string(directory.path("node.json")).is_ok_and(|marker| marker.contains(&fingerprint));
+    let started = async {
+        while !has_joined() || !directory.path("partitions/spare").exists() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::select! {
+        () = started => {}
+        failure = directory.run_until_failure() => panic!("{failure}"),
+    }
+}
