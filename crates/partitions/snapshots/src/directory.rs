@@ -36,7 +36,7 @@ pub(crate) fn copy(from: &Path, to: &Path) -> io::Result<()> {
 
 fn finish(path: &Path, fill: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<()> {
     let dir = path.parent().unwrap_or(Path::new("/"));
-    fs::create_dir_all(dir)?;
+    create_directory(dir)?;
     let unfinished = dir.join(format!("{UNFINISHED}{}", ulid::Ulid::generate()));
     let written = || {
         let mut file = File::create(&unfinished)?;
@@ -50,6 +50,17 @@ fn finish(path: &Path, fill: impl FnOnce(&mut File) -> io::Result<()>) -> io::Re
         // The file may not exist.
         let _ = fs::remove_file(&unfinished);
     })
+}
+
+/// Creates a directory with its parents, and syncs each new name. A power failure could otherwise take a durable file
+/// away together with its directory.
+fn create_directory(dir: &Path) -> io::Result<()> {
+    let missing: Vec<_> = dir.ancestors().take_while(|ancestor| !ancestor.exists()).collect();
+    fs::create_dir_all(dir)?;
+    for parent in missing.into_iter().filter_map(Path::parent) {
+        File::open(Path::new(".").join(parent))?.sync_all()?;
+    }
+    Ok(())
 }
 
 /// Writes a file if its content is `expected`, where `None` means that it does not exist. Returns
@@ -105,7 +116,7 @@ struct Lock(PathBuf);
 impl Lock {
     fn take(path: &Path) -> io::Result<Self> {
         let dir = path.parent().unwrap_or(Path::new("/"));
-        fs::create_dir_all(dir)?;
+        create_directory(dir)?;
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         let lock = dir.join(format!("{UNFINISHED}{name}.lock"));
         let mut seen = (None, Instant::now());
