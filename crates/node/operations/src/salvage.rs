@@ -41,7 +41,8 @@ pub(crate) async fn salvage(member: &Member, partition: PartitionId, is_dry_run:
     }
 }
 
-/// The damaged replica that has come furthest. `None` stands for a replica that does not answer.
+/// The damaged leader, or else the damaged replica that has come furthest. `None` stands for a replica that does not
+/// answer.
 ///
 /// A salvage changes rows outside of the log. A replica with an intact store would keep its own rows and differ from
 /// then on, so each of the others must be about to copy the result.

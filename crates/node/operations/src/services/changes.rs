@@ -13,7 +13,7 @@ use tonic::Status;
 /// The services with changes.
 const SERVICES: [&str; 3] = ["abide.operations.Operations", "abide.recovery.Recovery", "abide.snapshots.Snapshots"];
 /// Their methods that only read.
-const READS: [&str; 13] = [
+const READS: [&str; 14] = [
     "Config",
     "List",
     "ListBackups",
@@ -25,6 +25,7 @@ const READS: [&str; 13] = [
     "PlanRecovery",
     "PlanRestore",
     "Rules",
+    "SurveyBackups",
     "SurveySnapshots",
     "VerifyBackup",
 ];
