@@ -9,10 +9,9 @@ use abide_admin_types::figures::{HandlerFigures, ServiceFigures};
 use abide_admin_types::services::{ListServicesResponse, ServiceMetadata, ServiceType};
 use abide_input::names::closest;
 use abide_terminal::{inline, json_lines, note, or_dash, short_duration, size, table};
-use serde::de::DeserializeOwned;
 
-use self::listing::overview;
 pub(crate) use self::listing::{all, handler_names};
+use self::listing::{get_of, overview};
 use crate::cli::{Services, ServicesCommand};
 use crate::failure::Failure;
 use crate::json::{WithJson, items};
@@ -64,24 +63,6 @@ pub(crate) async fn check_names(server: &Server, service: Option<&str>, handler:
         break;
     }
     Ok(())
-}
-
-/// Gets something of a service, and suggests another name if it does not exist.
-async fn get_of<T: DeserializeOwned>(server: &Server, service: &str, path: &str) -> Result<T, Failure> {
-    match server.get(path).await {
-        Err(failure) if failure.has_status(404) => {
-            let services = all(server).await?;
-            let known = services.iter().map(|service| &*service.name);
-            Err(failure.advise(
-                404,
-                match closest(service, known) {
-                    Some(meant) => format!("did you mean {meant}?"),
-                    None => "run `abide services` to see all services".to_owned(),
-                },
-            ))
-        }
-        found => found,
-    }
 }
 
 async fn list(server: &Server, json: bool) -> Result<String, Failure> {

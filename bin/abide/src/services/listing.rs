@@ -1,7 +1,9 @@
 //! Reads the registered services, and shows them as a table.
 
 use abide_admin_types::services::{ListServicesResponse, ServiceMetadata, ServiceType};
+use abide_input::names::closest;
 use abide_terminal::{or_dash, table};
+use serde::de::DeserializeOwned;
 
 use crate::failure::Failure;
 use crate::server::Server;
@@ -43,5 +45,23 @@ fn kind(ty: &ServiceType) -> &str {
         ServiceType::VirtualObject => "object",
         ServiceType::Workflow => "workflow",
         ServiceType::Other(other) => other,
+    }
+}
+
+/// Gets something of a service, and suggests another name if it does not exist.
+pub(super) async fn get_of<T: DeserializeOwned>(server: &Server, service: &str, path: &str) -> Result<T, Failure> {
+    match server.get(path).await {
+        Err(failure) if failure.has_status(404) => {
+            let services = all(server).await?;
+            let known = services.iter().map(|service| &*service.name);
+            Err(failure.advise(
+                404,
+                match closest(service, known) {
+                    Some(meant) => format!("did you mean {meant}?"),
+                    None => "run `abide services` to see all services".to_owned(),
+                },
+            ))
+        }
+        found => found,
     }
 }

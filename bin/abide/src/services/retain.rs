@@ -10,7 +10,7 @@ use abide_input::duration;
 use abide_terminal::{json_lines, note, report};
 use reqwest::Method;
 
-use super::get_of;
+use super::listing::get_of;
 use crate::failure::Failure;
 use crate::json::WithJson;
 use crate::server::{Server, decode, route};

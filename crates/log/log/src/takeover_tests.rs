@@ -1,5 +1,8 @@
 #![allow(clippy::unwrap_used, clippy::too_many_lines, reason = "tests")]
 
+#[path = "takeover_recovery_tests.rs"]
+mod recovery;
+
 use std::fmt::Write as _;
 
 use super::*;
@@ -578,132 +581,6 @@ fn a_commit_missing_from_all_replies_waits_for_other_voters() {
 }
 
 #[test]
-fn a_recovery_order_keeps_the_remaining_records() {
-    // Two of three replicas are lost: their disks reply with other storage IDs.
-    check(
-        "segment 1 1 1,2,3
-         take 2 1,2,3
-         promised 3 9 6
-         recover 1,2 -
-         take 3 1,2,3
-         promised 1- - 0
-         promised 3 9 6
-         records 1 6 3
-         stored 3 9
-         stored 1- 9
-         published",
-        expect![[r#"
-            take 2 1,2,3 -> fence e1 at 1,2,3
-            promised 3 9 6 -> fence e1 at 1,2
-            take 3 1,2,3 -> fence e1 at 1,2,3
-            promised 1- - 0 -> fence e1 at 1,2,3
-            promised 3 9 6 -> read e1 [6..9) from 3,1,2
-            records 1 6 3 -> write [6..9)
-            stored 3 9 -> write [6..9)
-            stored 1- 9 -> publish on 1: e1[1..6]@1,2,3 e3[6..]@1-,2?,3 recovered by e3 at 9
-            committed 9
-            published -> nothing
-        "#]],
-    );
-}
-
-#[test]
-fn a_recovery_order_waits_for_voters_that_are_not_lost() {
-    check(
-        "segment 1 1 1,2,3,4,5
-         recover 1,2,3 -
-         take 2 1,2,3,4,5
-         promised 4 7 5
-         promised 5 9 6",
-        expect![[r#"
-            take 2 1,2,3,4,5 -> fence e1 at 1,2,3,4,5
-            promised 4 7 5 -> fence e1 at 1,2,3,5
-            promised 5 9 6 -> read e1 [6..9) from 5,4,1,2,3
-        "#]],
-    );
-}
-
-#[test]
-fn a_log_shorter_than_a_store_restarts_after_that_store() {
-    check(
-        "segment 1 1 1,2,3
-         recover 1,2 15
-         take 2 1,2,3
-         promised 3 9 6
-         stored 3 15
-         stored 2- 15",
-        expect![[r#"
-            take 2 1,2,3 -> fence e1 at 1,2,3
-            promised 3 9 6 -> write [15..15)
-            stored 3 15 -> write [15..15)
-            stored 2- 15 -> publish on 1: e2[15..]@1?,2-,3 recovered by e2 at 15
-        "#]],
-    );
-    // This also works without any replica.
-    check(
-        "segment 1 1 1,2,3
-         recover 1,2,3 15
-         take 2 1,2,3
-         stored 1- 15
-         stored 2- 15",
-        expect![[r#"
-            take 2 1,2,3 -> write [15..15)
-            stored 1- 15 -> write [15..15)
-            stored 2- 15 -> publish on 1: e2[15..]@1-,2-,3? recovered by e2 at 15
-        "#]],
-    );
-}
-
-#[test]
-fn a_recovery_order_is_ignored_if_a_quorum_replies() {
-    check(
-        "segment 1 1 1,2,3
-         recover 1,2 -
-         take 2 1,2,3
-         promised 1 12 8
-         promised 3 9 6
-         records 1 8 4
-         stored 3 12
-         stored 1 12",
-        expect![[r#"
-            take 2 1,2,3 -> fence e1 at 1,2,3
-            promised 1 12 8 -> fence e1 at 2,3
-            promised 3 9 6 -> read e1 [8..12) from 1,3,2
-            records 1 8 4 -> write [8..12)
-            stored 3 12 -> write [8..12)
-            stored 1 12 -> publish on 1: e1[1..8]@1,2,3 e2[8..]@1,2,3
-        "#]],
-    );
-}
-
-#[test]
-fn only_a_recovery_order_discards_a_lost_commit() {
-    check(
-        "segment 1 1 1,2,3
-         recover 1,2 -
-         take 2 1,2,3
-         promised 3 5 8",
-        expect![[r#"
-            take 2 1,2,3 -> fence e1 at 1,2,3
-            promised 3 5 8 -> write [5..5)
-        "#]],
-    );
-}
-
-#[test]
-fn after_a_recovery_of_the_metadata_one_of_two_replicas_is_no_quorum() {
-    let chain = LogChain::default().extended(segment(&["1", "1", "1,2"]));
-    let recovered = Epoch(1).next_range(std::num::NonZeroU16::MIN).unwrap();
-    for (epoch, next) in [(Epoch(2), "write [1..1)"), (recovered, "fence e1 at 2")] {
-        let nodes = vec![NodeId(1), NodeId(2)];
-        let mut takeover = Takeover::new(LOG, epoch, 1, chain.clone(), nodes, 2, SequencerLimits::default()).unwrap();
-        let outcome = crate::ReplicaLog::default().fence(epoch, Epoch(1));
-        takeover.on_fenced(NodeId(1), FenceReply { storage: StorageId(1), outcome }).unwrap();
-        assert_eq!(show(&mut takeover), next);
-    }
-}
-
-#[test]
 fn only_the_voters_of_the_last_segment_decide_where_it_ends() {
     check_steps(
         "segment 1 1 1,2,4
@@ -732,6 +609,24 @@ fn the_fence_quorum_follows_the_write_quorum_of_the_old_segment() {
             let (node, storage) = replica(word);
             takeover.on_fenced(node, FenceReply { storage, outcome }).unwrap();
             assert_eq!(show(&mut takeover), next);
+        }
+    }
+}
+
+#[test]
+fn the_quorum_of_the_old_segment_decides_whether_an_unreadable_record_is_dropped() {
+    // Record 5 is committed if node 3 has it too, however many replicas the new segment has.
+    for replicas in ["1", "1,2,3,4,5"] {
+        for (tail, next) in [(6, "read e1 [5..6) from 2,1,3"), (5, "write [5..5)")] {
+            check_steps(&format!(
+                "segment 1 1 1,2,3
+                 take 2 {replicas}
+                 promised 1 5 5
+                 promised 2 6 5
+                 unreadable -> read e1 [5..6) from 2,1,3
+                 promised 3 {tail} 5
+                 unreadable -> {next}"
+            ));
         }
     }
 }
@@ -805,43 +700,5 @@ fn a_reply_during_the_publication_adds_no_voter() {
          stored 2 1
          publishing
          stored 3 1 -> publish on 1: e1[1..]@1,2,3?",
-    );
-}
-
-#[test]
-fn a_recovery_order_gives_up_only_the_disks_that_it_names() {
-    check_steps(
-        "segment 1 1 1,2-,3
-         recover 1,2 -
-         take 2 1,2,3
-         promised 3 9 6 -> fence e1 at 1,2",
-    );
-}
-
-#[test]
-fn a_recovery_order_keeps_records_up_to_its_floor_unless_they_have_a_gap() {
-    check_steps(
-        "segment 1 1 1,2,3
-         recover 1,2 9
-         take 2 1,2,3
-         promised 3 9 6 -> read e1 [6..9) from 3,1,2
-         recover 1,2 4 gap
-         take 3 1,2,3
-         promised 3 9 6 -> write [4..4)",
-    );
-}
-
-#[test]
-fn a_recovery_order_drops_no_unreadable_record_below_its_mark() {
-    // Two voters reply after all, but the mark already says that the records below 7 are kept.
-    check_steps(
-        "segment 1 1 1,2,3,4,5
-         recover 1,2,3 -
-         take 2 1,2,3
-         promised 4 5 5
-         promised 5 7 5
-         promised 1 5 5
-         promised 2 5 5
-         unreadable -> read e1 [5..7) from 5,4,1,2,3",
     );
 }

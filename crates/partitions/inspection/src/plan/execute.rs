@@ -12,11 +12,11 @@ use futures::lock::Mutex;
 use futures::{StreamExt as _, stream};
 
 use super::member::successor;
-use super::newer::object_of;
 use super::obstacle::{Obstacle, Reason};
 use super::planner::{CONCURRENCY, Planner};
 use super::replay::Replayer;
 use super::rules::{Restart, plan};
+use super::turns::object_of;
 
 /// The most restarts at a time.
 const RESTARTS_MAX: usize = 32;

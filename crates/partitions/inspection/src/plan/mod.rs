@@ -32,6 +32,7 @@ mod rules;
 mod steps;
 #[cfg(test)]
 mod tests;
+mod turns;
 
 pub use self::choices::Choice;
 pub use self::execute::Repaired;

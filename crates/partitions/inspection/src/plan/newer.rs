@@ -13,28 +13,11 @@ use abide_partition_client::scan::ScanError;
 use abide_types::{HandlerKind, InvocationId};
 
 use super::planner::Planner;
+use super::turns::{LastSuccess, Turn, object_of};
 use crate::search::{Search, StatusFilter, visit_matches};
-
-/// The scope, the service and the key of an object.
-pub(super) type Object = (Option<String>, String, Option<String>);
-
-/// Orders the exclusive calls of one object.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Turn {
-    completed_at: u64,
-    incarnation: u64,
-}
 
 /// The most successful calls of an object whose journals are searched for an effect.
 const EXAMINED_MAX: usize = 16;
-
-/// The last exclusive calls of an object that have succeeded.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct LastSuccess {
-    any: Option<(Turn, InvocationId)>,
-    /// The last one that is not known to have only read.
-    with_effect: Option<(Turn, InvocationId)>,
-}
 
 /// An exclusive call that has succeeded after a failed one.
 pub(super) struct NewerCall {
@@ -135,16 +118,6 @@ impl Planner<'_> {
         }
         Ok(turn)
     }
-}
-
-impl Turn {
-    fn of(Stored { row, .. }: &Stored) -> Self {
-        Self { completed_at: row.completed_at, incarnation: row.incarnation }
-    }
-}
-
-pub(super) fn object_of(Stored { info, .. }: &Stored) -> Object {
-    (info.scope.clone(), info.target.service.clone(), info.target.key.clone())
 }
 
 fn original_of(stored: &Stored) -> Option<InvocationId> {

@@ -13,9 +13,9 @@ use abide_types::{InvocationId, Timestamp};
 use futures::lock::Mutex;
 
 use super::member::{TreeMember, repair_id};
-use super::newer::{LastSuccess, Object};
 use super::obstacle::Terms;
 use super::steps::Steps;
+use super::turns::{LastSuccess, Object};
 
 /// The most invocations or trees that are read at a time.
 pub(super) const CONCURRENCY: usize = 16;

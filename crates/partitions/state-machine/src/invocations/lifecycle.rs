@@ -4,6 +4,7 @@
 //! the leader runs attempts until it completes, is suspended or is paused. Its completion answers its
 //! [waiters](super::waiters), and begins its [retention](super::retention).
 
+use abide_service_protocol::legacy::is_interruption_message;
 use abide_service_protocol::{MessageType, RawEntry};
 use abide_types::{Feature, InvocationId, InvocationTarget, Timestamp};
 use bytes::Bytes;
@@ -320,7 +321,7 @@ impl Transaction<'_> {
         invocation.completed_at = self.at.0;
         invocation.retained_from = self.retention_start().map_or(0, |latest| latest.0);
         let is_interruption = match &outcome.inline.outcome {
-            Some(proto::outcome::Outcome::Failure(failure)) => super::trouble::is_interruption(&invocation, failure),
+            Some(proto::outcome::Outcome::Failure(failure)) => is_interruption(&invocation, failure),
             _ => false,
         };
         self.actions.push(Action::Completed {
@@ -362,6 +363,11 @@ pub fn listed_status(invocation: &Invocation) -> Option<Status> {
     let status = invocation.status();
     let is_kept = status != Status::Completed || invocation.completion_retention_ms > 0;
     is_kept.then_some(status)
+}
+
+/// Whether the failure is the result of a cancellation or a kill.
+pub fn is_interruption(row: &Invocation, failure: &proto::Failure) -> bool {
+    failure.code == 409 && (row.cancelled || is_interruption_message(&failure.message))
 }
 
 /// All stored statuses, in the order of their numbers.

@@ -3,12 +3,11 @@
 //! A [`Trouble`] is derived from a row. A transaction remembers it when it loads the row, and reports the
 //! difference when it saves or deletes the row. Start at [`Trouble::of`].
 
-use abide_service_protocol::legacy::is_interruption_message;
 use abide_types::{DeploymentId, Feature, InvocationId, Timestamp};
 
 use crate::action::{Action, OperateOutcome, Trouble, TroubleKind};
 use crate::apply::Transaction;
-use crate::invocations::lifecycle::listed_status;
+use crate::invocations::lifecycle::{is_interruption, listed_status};
 use crate::invocations::retention::counted_until;
 use crate::proto::{AttemptFailure, Failure, Invocation, Status, Tally, outcome::Outcome};
 use crate::store::StoreError;
@@ -135,11 +134,6 @@ impl Transaction<'_> {
             self.actions.push(Action::TroubleChanged { id: *id, from: from.map(Box::new), to: to.map(Box::new) });
         }
     }
-}
-
-/// Whether the failure is the result of a cancellation or a kill.
-pub fn is_interruption(row: &Invocation, failure: &Failure) -> bool {
-    failure.code == 409 && (row.cancelled || is_interruption_message(&failure.message))
 }
 
 fn first_line(message: &str) -> &str {
