@@ -1,5 +1,4 @@
-//! A start checks and repairs the data directory before it uses the stores. Each test needs a process of its own, as
-//! cargo-nextest provides, because a node installs the recorder of the metrics.
+//! A start checks and repairs the data directory before it uses the stores.
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -11,10 +10,14 @@ use abide_metadata::{MetadataOptions, MetadataServer, NodeDescription, Provision
 use abide_node::{DataDirError, LogFilter, Node, NodeError};
 use abide_types::Role;
 use tempfile::TempDir;
+use tokio::sync::Mutex;
 
 /// How long a node waits for a cluster that does not exist.
 const JOIN_TIMEOUT: Duration = Duration::from_millis(500);
 const TEST_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Two nodes that start at once in one process would both try to install the recorder of the metrics.
+static TURN: Mutex<()> = Mutex::const_new(());
 
 struct Directory {
     config: Config,
@@ -67,6 +70,7 @@ impl Directory {
     }
 
     async fn run_until_failure(&self) -> NodeError {
+        let _turn = TURN.lock().await;
         let log_filter = LogFilter::new(String::new(), Box::new(|_| Ok(())));
         let node = tokio::spawn(Node::run(self.config.clone(), Box::new(|| unreachable!()), log_filter, "test"));
         tokio::time::timeout(TEST_TIMEOUT, node).await.expect("the node still runs").unwrap().unwrap_err()
