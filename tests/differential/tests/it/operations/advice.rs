@@ -71,6 +71,8 @@ impl Operator {
             ("change-rule", _) => self.abide(&["limits", "resume", RULE]).await,
             // No program will complete these, and a handler that awaits them does not compensate.
             ("cancel", _) | ("", "signal" | "promise") if is_at_rest => self.cancel(id).await,
+            // The handler fails before its first step, so it cannot notice its cancellation.
+            ("kill", "paused" | "retry") => self.abide(&["invocations", "kill", id]).await,
             // A kill would end the compensations of its callees. The other member of the deadlock can be cancelled.
             ("cancel" | "kill" | "", _) => return,
             // The invocation has failed for good since it was listed as unfinished.
