@@ -194,11 +194,14 @@ async fn undo_and_finalize(commit: &str, state_machine: u32) {
     let registered = deployments(&cluster, 0).await;
 
     cluster.terminate(2).await;
+    // A release can accept requests for a moment before it finds that it is too old, and its exit resets them.
+    users.expect_down(2);
     cluster.set_program(2, old);
     cluster.start_node(2);
     observe::logged(&cluster, 2, "this version is too old").await;
     cluster.set_program(2, new);
     cluster.kill_and_restart(2).await;
+    users.expect_up(2);
     users.wait_for_progress("after the finalization").await;
     assert_eq!(deployments(&cluster, 2).await, registered);
     users.pause_during(compare_replicas(&cluster, Options::FEW_PARTITIONS)).await;
