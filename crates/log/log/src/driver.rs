@@ -285,6 +285,7 @@ impl Drive<'_> {
         let known = self.ask_for_chain(&takeover.ahead()).await;
         if !known.silent.is_empty() {
             takeover.on_silent(&known.silent);
+            sleep(self.next_pause()).await;
             return Ok(());
         }
         let (version, chain) = self.restore(loaded, known.newest).await;

@@ -61,6 +61,8 @@ fn a_takeover_waits_for_the_copy_of_a_server_that_knows_a_later_segment() {
         write_lost_segment(&cluster, REPLICAS).await;
         cluster.fail(&[2, 3], Fault::HidesChain);
         assert!(cluster.inherit(3, REPLICAS).await.is_err());
+        let fences = cluster.servers.get(2).fences;
+        assert!(fences < 20, "the takeover must pause between its attempts, but has made {fences} in a second");
         cluster.heal(&[2]);
         assert_eq!(cluster.inherit(4, REPLICAS).await.unwrap(), "ab");
     });

@@ -45,6 +45,7 @@ pub struct Server {
     pub fault: Option<Fault>,
     pub last_append: Option<AppendRequest>,
     pub last_fence: Option<FenceRequest>,
+    pub fences: usize,
 }
 
 /// The log servers of the nodes 1 to 5. As a [`LocalLog`], it is the one of node 1.
@@ -95,6 +96,7 @@ impl Server {
 
     fn fence(&mut self, request: FenceRequest) -> FenceReply {
         self.last_fence = Some(request);
+        self.fences += 1;
         let mut outcome = self.log.fence(request.epoch, request.segment);
         if let (FenceOutcome::Promised { newest, .. }, Some(copy)) = (&mut outcome, &self.chain) {
             *newest = copy.chain.epoch().max(*newest);
