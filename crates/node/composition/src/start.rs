@@ -95,6 +95,7 @@ pub(crate) async fn start(
 
     let (metadata, joined) = join::join(&state).await?;
     join::claim_data(&state, &metadata).await?;
+    join::check_membership(&metadata, joined, &options.supports)?;
     let parts = Parts {
         state: Arc::clone(&state),
         metadata,

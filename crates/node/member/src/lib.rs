@@ -10,7 +10,7 @@ mod parts;
 mod start;
 mod stop;
 
-pub use background::membership::{Exclusion, supports};
+pub use background::membership::{Exclusion, check_membership, supports};
 pub use parts::{Options, Parts, Storage, controller_options};
 pub use start::{Engine, join, start};
 pub use stop::stop;

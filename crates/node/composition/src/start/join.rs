@@ -3,9 +3,10 @@
 use std::future::pending;
 use std::time::Duration;
 
-use abide_metadata::{JoinError, Joined, Metadata};
+use abide_metadata::{JoinError, Joined, Metadata, Supports};
 use abide_node_operations::kubernetes::{StatefulSet, replacing};
 use abide_node_status::state::{JoinBlocker, NodeState};
+use abide_types::NodeIncarnation;
 use futures::FutureExt as _;
 
 use crate::error::NodeError;
@@ -97,4 +98,14 @@ pub(super) async fn claim_data(state: &NodeState, metadata: &Metadata) -> Result
         data_dir::claim(&state.config.node_dir(), cluster.fingerprint, former)?;
     }
     Ok(())
+}
+
+/// Fails if this process cannot stay in its cluster, for example because its version is too old. A running member also
+/// finds that out, but it may have accepted calls by then, which its exit would reset.
+pub(super) fn check_membership(metadata: &Metadata, joined: Joined, supports: &Supports) -> Result<(), NodeError> {
+    let own = NodeIncarnation { node: joined.node, generation: joined.generation };
+    match abide_node_member::check_membership(&metadata.view(), own, supports) {
+        Some(exclusion) => Err(exclusion.into()),
+        None => Ok(()),
+    }
 }

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use abide_config::Config;
-use abide_metadata::{MetadataOptions, MetadataServer, NodeDescription, ProvisionSettings};
+use abide_metadata::{ClusterDocument, MetadataOptions, MetadataServer, NodeDescription, ProvisionSettings, Txn};
 use abide_node::{DataDirError, LogFilter, Node, NodeError};
 use abide_types::Role;
 use tempfile::TempDir;
@@ -54,6 +54,10 @@ impl Directory {
 
     /// Creates the metadata of a new cluster, and returns its fingerprint.
     async fn provision(&self) -> u64 {
+        self.provision_with(|_| ()).await
+    }
+
+    async fn provision_with(&self, change: fn(&mut ClusterDocument)) -> u64 {
         let node = NodeDescription {
             cluster_name: self.config.cluster_name.clone(),
             name: self.config.node_name.clone(),
@@ -65,6 +69,10 @@ impl Directory {
         };
         let server = MetadataServer::start(&self.path("metadata"), node, MetadataOptions::default()).await.unwrap();
         let fingerprint = server.provision(ProvisionSettings { partitions: 1, ..Default::default() }).await.unwrap();
+        let (metadata, _) = server.join().await.unwrap();
+        let mut cluster = metadata.view().cluster.as_deref().cloned().unwrap();
+        change(&mut cluster);
+        metadata.commit(Txn::new().replace(&cluster)).await.unwrap();
         server.stop().await;
         fingerprint
     }
@@ -94,6 +102,20 @@ async fn a_node_that_has_joined_another_cluster_does_not_serve_its_data() {
     directory.provision().await;
     let failure = directory.run_until_failure().await;
     assert!(matches!(failure, NodeError::DataDir(DataDirError::FormerCluster { .. })), "{failure}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_does_not_serve_data_in_the_formats_of_a_later_version() {
+    let upgrades: [fn(&mut ClusterDocument); 2] = [
+        |cluster| cluster.state_machine = abide_node_member::supports().state_machine + 1,
+        |cluster| cluster.features.extend(["of-a-later-version".to_owned()]),
+    ];
+    for upgrade in upgrades {
+        let directory = Directory::new();
+        directory.provision_with(upgrade).await;
+        let failure = directory.run_until_failure().await;
+        assert!(matches!(failure, NodeError::TooOld { .. }), "{failure}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -75,7 +75,7 @@ pub(crate) async fn watch_recovery(
 }
 
 /// Why this process cannot be a member of the cluster.
-fn check_membership(view: &View, own: NodeIncarnation, supports: &Supports) -> Option<Exclusion> {
+pub fn check_membership(view: &View, own: NodeIncarnation, supports: &Supports) -> Option<Exclusion> {
     let node = own.node;
     let entry = view.nodes.nodes.get(&node)?;
     if entry.state == MembershipState::Removed {
