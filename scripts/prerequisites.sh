@@ -99,6 +99,8 @@ find_missing_for_the_gate() {
     fi
     # It checks the unit file.
     ! wants deploy || [[ $system != Linux ]] || have systemd-analyze || need systemd systemd -
+    # It shows tests the syncs of their process.
+    ! wants strace || [[ $system != Linux ]] || have strace || need strace strace -
 }
 
 find_missing_for_suites() {

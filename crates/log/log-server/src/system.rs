@@ -77,7 +77,7 @@ struct SystemDisk {
 
 impl Disk for SystemDisk {
     fn create_directory(&self, directory: &Path) -> io::Result<()> {
-        fs::create_dir_all(directory)
+        abide_durable::create_directory(directory)
     }
 
     fn list(&self, directory: &Path) -> io::Result<Vec<PathBuf>> {
@@ -121,11 +121,11 @@ impl Disk for SystemDisk {
 
     fn sync_directory(&self, directory: &Path) -> io::Result<()> {
         wait_for_descriptors();
-        File::open(directory)?.sync_all()
+        abide_durable::sync_directory(directory)
     }
 
     fn open_database(&self, directory: &Path, memory_bytes: usize) -> Result<Arc<dyn Database>, DatabaseError> {
-        fs::create_dir_all(directory)?;
+        abide_durable::create_directory(directory)?;
         let mut options = options(memory_bytes, self.open_files_max);
         // Without its file `CURRENT`, RocksDB would begin an empty database and delete the tables.
         let is_table = |path: &PathBuf| path.extension().is_some_and(|extension| extension == "sst");
@@ -195,7 +195,7 @@ impl Database for SystemDatabase {
             // Files of the write-ahead log are reused after this flush, but RocksDB may have left its own files in the
             // cache of the drive.
             if durable_file::WRITES_NEED_SYNC {
-                File::open(self.db.path())?.sync_all()?;
+                abide_durable::sync_directory(self.db.path())?;
             }
             Ok(())
         };

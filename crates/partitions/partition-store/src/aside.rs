@@ -1,7 +1,7 @@
 //! Keeps stores whose history is not proven, or that are ahead of a recovered log, in a folder beside the database. No
 //! version loads or deletes them there by itself. Start at [`PartitionStore::set_aside`].
 
-use std::fs::{self, DirEntry, File};
+use std::fs::{self, DirEntry};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 
@@ -32,7 +32,7 @@ impl PartitionStore {
             return Err(error);
         }
         for path in dir.ancestors().take(3) {
-            let synced = File::open(path).and_then(|folder| folder.sync_all());
+            let synced = abide_durable::sync_directory(path);
             synced.map_err(|source| ExportError::Io { doing: "sync", path: path.to_owned(), source })?;
         }
         Ok(format!("{ASIDE_FOLDER}/{name}"))

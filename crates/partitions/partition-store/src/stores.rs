@@ -127,7 +127,7 @@ impl PartitionStores {
     /// If [`OpenError::is_damage`] is true, move the directory away and open the stores again.
     pub fn open(dir: impl AsRef<Path>, options: StoreOptions) -> Result<Arc<Self>, OpenError> {
         let dir = dir.as_ref().to_owned();
-        std::fs::create_dir_all(&dir).map_err(|source| OpenError::Directory { dir: dir.clone(), source })?;
+        abide_durable::create_directory(&dir).map_err(|source| OpenError::Directory { dir: dir.clone(), source })?;
         if let Ok(reason) = std::fs::read_to_string(dir.join(CONDEMNED_FILE)) {
             return Err(OpenError::Condemned { dir, reason });
         }

@@ -36,31 +36,10 @@ pub(crate) fn copy(from: &Path, to: &Path) -> io::Result<()> {
 
 fn finish(path: &Path, fill: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<()> {
     let dir = path.parent().unwrap_or(Path::new("/"));
-    create_directory(dir)?;
+    abide_durable::create_directory(dir)?;
     let unfinished = dir.join(format!("{UNFINISHED}{}", ulid::Ulid::generate()));
-    let written = || {
-        let mut file = File::create(&unfinished)?;
-        fill(&mut file)?;
-        file.sync_all()?;
-        fs::rename(&unfinished, path)?;
-        // Log records are trimmed once the file exists, so it has to be durable.
-        File::open(dir)?.sync_all()
-    };
-    written().inspect_err(|_| {
-        // The file may not exist.
-        let _ = fs::remove_file(&unfinished);
-    })
-}
-
-/// Creates a directory with its parents, and syncs each new name. A power failure could otherwise take a durable file
-/// away together with its directory.
-fn create_directory(dir: &Path) -> io::Result<()> {
-    let missing: Vec<_> = dir.ancestors().take_while(|ancestor| !ancestor.exists()).collect();
-    fs::create_dir_all(dir)?;
-    for parent in missing.into_iter().filter_map(Path::parent) {
-        File::open(Path::new(".").join(parent))?.sync_all()?;
-    }
-    Ok(())
+    // Log records are trimmed once the file exists, so it has to be durable.
+    abide_durable::write(path, &unfinished, fill)
 }
 
 /// Writes a file if its content is `expected`, where `None` means that it does not exist. Returns
@@ -116,7 +95,7 @@ struct Lock(PathBuf);
 impl Lock {
     fn take(path: &Path) -> io::Result<Self> {
         let dir = path.parent().unwrap_or(Path::new("/"));
-        create_directory(dir)?;
+        abide_durable::create_directory(dir)?;
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         let lock = dir.join(format!("{UNFINISHED}{name}.lock"));
         let mut seen = (None, Instant::now());
@@ -146,5 +125,31 @@ impl Drop for Lock {
     fn drop(&mut self) {
         // If this fails, the lock expires.
         let _ = fs::remove_file(&self.0);
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod syncs {
+    use abide_disk_trace::trace;
+
+    use super::*;
+
+    #[test]
+    fn each_new_file_is_synced_with_its_name_and_its_folder() {
+        let calls = trace(|root| {
+            write(&root.join("written/file"), b"content").unwrap();
+            copy(&root.join("written/file"), &root.join("copied/file")).unwrap();
+            assert!(replace(&root.join("replaced/file"), b"content", None).unwrap());
+        });
+        for folder in ["written", "copied", "replaced"] {
+            calls.assert_order(&[
+                &format!("mkdir {folder}"),
+                "sync .",
+                &format!("sync {folder}/.*"),
+                &format!("rename * {folder}/file"),
+                &format!("sync {folder}"),
+            ]);
+        }
     }
 }

@@ -89,8 +89,8 @@ fn the_demo_names_all_that_a_build_lacks() {
 #[test]
 fn the_gate_names_the_packages_of_all_stages_before_the_first() {
     for (system, manager, command) in [
-        ("Linux", "apt-get", "recommends nodejs npm python3-venv shellcheck openssl procps chromium systemd\n"),
-        ("Linux", "dnf", "dnf install -y nodejs npm python3 ShellCheck openssl procps-ng chromium systemd\n"),
+        ("Linux", "apt-get", "recommends nodejs npm python3-venv shellcheck openssl procps chromium systemd strace\n"),
+        ("Linux", "dnf", "dnf install -y nodejs npm python3 ShellCheck openssl procps-ng chromium systemd strace\n"),
         ("Darwin", "brew", "brew install node python shellcheck openssl@3 google-chrome\n"),
     ] {
         Machine::new(system, manager, "abide").with_compilers().check("scripts/test", 1, &[command]);

@@ -13,5 +13,6 @@ mod pending_writes;
 mod reads;
 mod repairs;
 mod startup;
+mod syncs;
 mod system_disk;
 mod trims;

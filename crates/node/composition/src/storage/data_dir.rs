@@ -91,7 +91,7 @@ const MARKER: &str = "node.json";
 ///
 /// The lock is shared, so it keeps no process out. The databases do that with their own locks.
 pub(crate) fn hold(path: &Path) -> Result<fs::File, DataDirError> {
-    fs::create_dir_all(path).map_err(DataDirError::io("create", path))?;
+    abide_durable::create_directory(path).map_err(DataDirError::io("create", path))?;
     let directory = fs::File::open(path).map_err(DataDirError::io("open", path))?;
     if let Err(error) = directory.lock_shared() {
         tracing::debug!(%error, "cannot lock the data directory");
@@ -112,7 +112,7 @@ pub(super) fn is_prepared(path: &Path) -> bool {
 
 /// Creates the directory if necessary and checks that it belongs to `node` of `cluster`.
 pub(crate) fn prepare(path: &Path, cluster: &str, node: &str) -> Result<(), DataDirError> {
-    fs::create_dir_all(path).map_err(DataDirError::io("create", path))?;
+    abide_durable::create_directory(path).map_err(DataDirError::io("create", path))?;
     restrict(path).map_err(DataDirError::io("change the permissions of", path))?;
     let file = path.join(MARKER);
     let own = Marker { cluster_name: cluster.to_owned(), node_name: node.to_owned(), fingerprint: None };
@@ -191,17 +191,9 @@ fn check(path: &Path, file: &Path, bytes: &[u8], own: &Marker) -> Result<(), Dat
     })
 }
 
-/// Writes a temporary file and renames it, so that a crash never leaves half a marker.
 fn write(file: &Path, marker: &Marker) -> io::Result<()> {
-    let temporary = file.with_extension("tmp");
-    let mut out = fs::File::create(&temporary)?;
-    out.write_all(&serde_json::to_vec_pretty(marker)?)?;
-    out.sync_all()?;
-    fs::rename(&temporary, file)?;
-    match file.parent() {
-        Some(directory) => fs::File::open(directory)?.sync_all(),
-        None => Ok(()),
-    }
+    let content = serde_json::to_vec_pretty(marker)?;
+    abide_durable::write(file, &file.with_extension("tmp"), |out| out.write_all(&content))
 }
 
 #[cfg(test)]

@@ -6,3 +6,6 @@ pub(crate) mod node_name;
 pub(crate) mod outdated;
 pub(crate) mod partition_stores;
 pub(crate) mod spare_copies;
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod syncs;

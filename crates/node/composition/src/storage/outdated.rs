@@ -3,7 +3,7 @@
 //! A process cannot move stores that it has opened. It leaves a file ([`mark`]), and the next start moves them
 //! ([`move_aside`]). Each step can be repeated after a crash.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io::{self, Write as _};
 use std::path::Path;
 
@@ -16,18 +16,14 @@ const STORES: [&str; 3] = ["log", "partitions", "metadata"];
 /// Orders the next start to move the stores aside.
 pub(crate) fn mark(node: &Path, directory: u64) -> io::Result<()> {
     let unfinished = node.join("outdated.new");
-    let mut file = File::create(&unfinished)?;
-    write!(file, "{directory:016x}")?;
-    file.sync_all()?;
-    fs::rename(unfinished, node.join(OUTDATED))?;
-    File::open(node)?.sync_all()
+    abide_durable::write(&node.join(OUTDATED), &unfinished, |file| write!(file, "{directory:016x}"))
 }
 
 /// Moves the stores if that was ordered. Returns the number of the directory that the new ones replace.
 pub(crate) fn move_aside(node: &Path) -> io::Result<Option<u64>> {
     if let Some(directory) = read(&node.join(OUTDATED))? {
         let aside = node.join(format!("outdated-{directory:016x}"));
-        fs::create_dir_all(&aside)?;
+        abide_durable::create_directory(&aside)?;
         for store in STORES.iter().filter(|store| node.join(store).exists()) {
             // Another copy of the same directory may have been restored before. It can be the newer one, so it stays.
             let mut target = aside.join(store);
@@ -38,9 +34,10 @@ pub(crate) fn move_aside(node: &Path) -> io::Result<Option<u64>> {
             }
             fs::rename(node.join(store), target)?;
         }
-        File::open(node)?.sync_all()?;
-        fs::rename(node.join(OUTDATED), node.join(REPLACES))?;
-        File::open(node)?.sync_all()?;
+        // An earlier start may have moved the stores, and crashed before these syncs.
+        abide_durable::sync_directory(&aside)?;
+        abide_durable::sync_directory(node)?;
+        abide_durable::rename(&node.join(OUTDATED), &node.join(REPLACES))?;
         tracing::warn!(aside = %aside.display(), "moved the outdated stores aside; joining with empty ones");
     }
     read(&node.join(REPLACES))

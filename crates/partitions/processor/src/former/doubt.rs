@@ -12,15 +12,14 @@ use abide_partition_store::PartitionStores;
 use abide_types::PartitionId;
 
 /// The note for one store, which may not exist.
-pub(crate) struct Doubt<'a> {
-    stores: &'a PartitionStores,
+pub(crate) struct Doubt {
     path: PathBuf,
 }
 
-impl<'a> Doubt<'a> {
-    pub(crate) fn about(stores: &'a PartitionStores, partition: PartitionId) -> Self {
+impl Doubt {
+    pub(crate) fn about(stores: &PartitionStores, partition: PartitionId) -> Self {
         let applied = stores.spilled(partition).unwrap_or_default();
-        Self { stores, path: stores.dir().join(format!("unproven-{partition}-{applied}")) }
+        Self { path: stores.dir().join(format!("unproven-{partition}-{applied}")) }
     }
 
     pub(crate) fn is_noted(&self) -> bool {
@@ -29,7 +28,7 @@ impl<'a> Doubt<'a> {
 
     pub(super) fn note(&self) -> io::Result<()> {
         File::create(&self.path)?;
-        self.sync()
+        abide_durable::sync_name(&self.path)
     }
 
     pub(super) fn clear(&self) -> io::Result<()> {
@@ -37,10 +36,24 @@ impl<'a> Doubt<'a> {
             return Ok(());
         }
         fs::remove_file(&self.path)?;
-        self.sync()
+        abide_durable::sync_name(&self.path)
     }
+}
 
-    fn sync(&self) -> io::Result<()> {
-        File::open(self.stores.dir())?.sync_all()
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod syncs {
+    use abide_disk_trace::trace;
+
+    use super::*;
+
+    #[test]
+    fn the_note_and_its_deletion_are_synced() {
+        let calls = trace(|root| {
+            let doubt = Doubt { path: root.join("unproven") };
+            doubt.note().unwrap();
+            doubt.clear().unwrap();
+        });
+        assert_eq!(calls.all(), ["sync .", "unlink unproven", "sync ."]);
     }
 }

@@ -16,6 +16,9 @@ mod state;
 mod state_machine;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
+mod syncs;
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
 mod tests;
 mod values;
 

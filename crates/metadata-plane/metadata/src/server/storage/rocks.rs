@@ -21,6 +21,7 @@ pub(crate) struct LocalDisk;
 
 impl Disk for LocalDisk {
     fn open(&self, directory: &Path, memory_bytes: usize) -> io::Result<Arc<dyn DiskDatabase>> {
+        abide_durable::create_directory(directory)?;
         let mut options = options(memory_bytes);
         // Without its file `CURRENT`, RocksDB would begin an empty database and delete the other files.
         options.create_if_missing(!has_data(directory));
@@ -37,7 +38,7 @@ impl Disk for LocalDisk {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        std::fs::rename(from, to)
+        abide_durable::rename(from, to)
     }
 }
 

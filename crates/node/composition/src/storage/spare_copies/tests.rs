@@ -134,3 +134,24 @@ fn a_deleted_copy_is_written_again_from_the_start_of_its_file() {
     repair_all(node.path());
     assert_eq!(fs::read_to_string(file).unwrap(), "original and more");
 }
+
+mod syncs {
+    use abide_disk_trace::{note, trace};
+
+    use super::*;
+
+    #[test]
+    fn a_repaired_file_is_synced() {
+        let calls = trace(|node| {
+            let [.., mut copies] = databases(node);
+            fs::create_dir(&copies.dir).unwrap();
+            let file = copies.dir.join("7.sst");
+            fs::write(&file, "the content").unwrap();
+            copies.update().unwrap();
+            overwrite(&file, 0);
+            note("damaged");
+            copies.repair(false).unwrap();
+        });
+        calls.assert_order(&["damaged", "write metadata/7.sst", "sync metadata/7.sst"]);
+    }
+}

@@ -1,0 +1,40 @@
+//! The files of a store are synced before a caller relies on them.
+
+use std::fs;
+use std::path::Path;
+
+use abide_disk_trace::{note, trace};
+use abide_partition_store::{PartitionStore, PartitionStores, StoreOptions};
+use abide_types::{Lsn, PartitionId};
+
+fn flushed_store(root: &Path) -> PartitionStore {
+    let stores = PartitionStores::open(root.join("db"), StoreOptions::default()).unwrap();
+    let mut store = stores.partition(PartitionId(3)).unwrap();
+    store.put(vec![1], "row");
+    store.set_applied(Lsn(1));
+    store.flush().unwrap();
+    note("flushed");
+    store
+}
+
+#[test]
+fn a_flush_returns_after_the_syncs_of_the_rows_and_of_the_database_name() {
+    let calls = trace(|root| drop(flushed_store(root)));
+    calls.assert_order(&["mkdir db", "sync .", "sync db/*.sst", "sync db/MANIFEST-*", "flushed"]);
+}
+
+#[test]
+fn a_store_that_is_set_aside_is_synced_with_all_names_above_it() {
+    let calls = trace(|root| drop(flushed_store(root).set_aside().unwrap()));
+    calls.assert_order(&["rename partitions.kept/3-*", "sync partitions.kept/3-*", "sync partitions.kept", "sync ."]);
+}
+
+#[test]
+fn the_repaired_name_of_the_manifest_is_synced() {
+    let calls = trace(|root| {
+        drop(flushed_store(root));
+        fs::remove_file(root.join("db/CURRENT")).unwrap();
+        PartitionStores::open(root.join("db"), StoreOptions::default()).unwrap();
+    });
+    calls.assert_order(&["unlink db/CURRENT", "write db/CURRENT", "sync db/CURRENT"]);
+}
