@@ -3,7 +3,7 @@
 use abide_log::LocalLog as _;
 use abide_types::Epoch;
 
-use super::harness::{FIRST, LOG, Leader, Mode, Request, SECOND, Server, chain};
+use super::harness::{FIRST, LOG, Leader, Mode, OTHER, Request, SECOND, Server, chain};
 
 #[test]
 fn only_a_newer_chain_replaces_the_stored_one() {
@@ -28,5 +28,19 @@ fn a_fence_names_the_newest_epoch_of_the_chain_and_the_segments() {
         server.send(stored.append(stored.base.0..4));
         let reply = server.send(Leader { epoch: Epoch(3), ..FIRST }.fence());
         assert!(reply.ends_with("newest: Epoch(2) }"), "{reply}");
+    }
+}
+
+#[test]
+fn each_log_keeps_its_own_chain() {
+    let server = Server::new(Mode::Sealing);
+    let chains = [(LOG, chain(1, &[FIRST])), (OTHER.log, chain(2, &[OTHER]))];
+    for (log, chain) in chains.clone() {
+        server.log.store_chain(log, chain, Box::new(|_| ()));
+    }
+    server.settle();
+    let server = server.restarted();
+    for (log, chain) in chains {
+        assert_eq!(server.log.tail(log).chain, Some(chain));
     }
 }

@@ -1,6 +1,8 @@
 //! A file is reused or deleted only when the database durably has intact copies of its remaining records.
 
-use super::harness::{FILE_BYTES, FILES, FIRST, Loss, Mode, Operation, Server, WRITER};
+use abide_types::Lsn;
+
+use super::harness::{FILE_BYTES, FILES, FIRST, LOG, Leader, Loss, Mode, OTHER, Operation, Server, WRITER};
 use crate::keys::{FORMAT_PLAIN, Key, read_storage};
 
 #[test]
@@ -102,6 +104,49 @@ fn a_sealed_file_with_a_damaged_index_is_kept_for_its_last_record() {
     assert_eq!(server.corrupt(FIRST, 3..4), [0; 0]);
     server.send(FIRST.trim(4));
     assert_eq!(server.disk.files("sealed").len(), 0);
+}
+
+#[test]
+fn a_sealed_file_is_kept_if_one_of_several_rows_of_its_index_is_damaged() {
+    for last in [1024, 1030] {
+        let server = Server::new(Mode::Sealing);
+        server.store_file(Leader { record_bytes: 16, ..FIRST }, 1..1031);
+        let intact = server.disk.damage_row(FIRST.index_key(last));
+        server.send(FIRST.trim(1020));
+        server.disk.replace_row(FIRST.index_key(last), Some(&intact));
+        assert_eq!(server.corrupt(FIRST, 1020..1031), [0; 0]);
+    }
+}
+
+#[test]
+fn a_file_with_a_damaged_index_is_kept_until_each_of_its_logs_is_restored() {
+    let server = Server::new(Mode::Sealing);
+    server.send(FIRST.append(1..4));
+    server.store_file(OTHER, 1..4);
+    server.disk.damage_row(FIRST.index_key(3));
+    server.disk.damage_row(OTHER.index_key(3));
+    server.log.reader.retained.restore((LOG, FIRST.epoch), &FIRST.append(1..4).records, Lsn(1)).unwrap();
+    // With little room, a half-empty file is emptied too.
+    server.disk.state().free_bytes = 100 * FILE_BYTES;
+    server.send(FIRST.trim(2));
+    assert!(server.disk.row(OTHER.index_key(3)).is_some());
+}
+
+#[test]
+fn a_damaged_row_does_not_count_as_the_copy_of_a_record() {
+    for has_damaged_index in [false, true] {
+        let server = Server::new(Mode::Sealing);
+        server.store_file(FIRST, 1..4);
+        server.log.reader.retained.restore((LOG, FIRST.epoch), &FIRST.append(3..4).records, Lsn(1)).unwrap();
+        server.disk.damage_row(FIRST.record_key(3));
+        if has_damaged_index {
+            server.disk.damage_row(FIRST.index_key(3));
+        } else {
+            server.flip(FIRST, 3);
+        }
+        server.send(FIRST.trim(3));
+        assert!(server.disk.row(FIRST.index_key(3)).is_some(), "{has_damaged_index}");
+    }
 }
 
 #[test]

@@ -1,8 +1,11 @@
 //! Which records the scrubber reports as damaged, and what a repair stores and deletes.
 
+use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
-use abide_log::{LocalLog as _, LogClient};
+use abide_clock::timeout;
+use abide_log::{LocalLog as _, LogClient, Segment, SegmentReplica};
 use abide_types::{Lsn, NodeId};
 
 use super::harness::{FIRST, LOG, Leader, Mode, OTHER, Operation, Peers, SECOND, Server, chain};
@@ -184,4 +187,40 @@ fn a_frame_that_exceeds_one_read_is_not_taken_for_damage() {
     let (mut scrubber, _) = scrubber(&server, &[FIRST]);
     server.run(scrubber.check_all());
     assert_eq!(server.disk.files("journal"), files);
+}
+
+#[test]
+fn a_running_scrubber_finds_damage_that_occurs_after_its_first_check() {
+    let server = filled();
+    let (scrubber, _) = scrubber(&server, &[FIRST]);
+    let mut running = pin!(scrubber.run());
+    assert!(server.run(timeout(Duration::from_secs(30), running.as_mut())).is_err());
+    server.flip(FIRST, 5);
+    assert!(server.run(timeout(Duration::from_secs(90), running.as_mut())).is_err());
+    assert_eq!(status(&server), (1, 0));
+}
+
+#[test]
+fn the_rows_of_a_closed_segment_are_checked() {
+    let server = Server::new(Mode::LittleRoom);
+    server.store_file(FIRST, 1..3);
+    server.send(SECOND.append(3..4));
+    server.disk.damage_row(FIRST.record_key(1));
+    let (mut scrubber, _) = scrubber(&server, &[FIRST, SECOND]);
+    server.run(scrubber.check_all());
+    assert_eq!(status(&server), (1, 0));
+}
+
+#[test]
+fn a_repair_asks_the_replicas_of_the_damaged_segment_after_the_log_has_moved() {
+    let server = filled();
+    server.flip(FIRST, 5);
+    let peers = Arc::<Peers>::default();
+    peers.connect(2, &filled());
+    let replicas = vec![SegmentReplica { node: NodeId(4), storage: None }];
+    let moved = chain(1, &[FIRST]).chain.extended(Segment::open(SECOND.epoch, Lsn(6), replicas, 1).unwrap());
+    let client = LogClient::new(NodeId(1), peers, None);
+    let mut scrubber = Scrubber::new(server.log.clone(), client, Box::new(move |_| Some(moved.clone())));
+    server.run(scrubber.check_all());
+    assert_eq!(status(&server), (0, 1));
 }

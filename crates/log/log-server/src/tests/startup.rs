@@ -86,6 +86,36 @@ fn a_new_file_does_not_get_the_number_of_a_sealed_or_spare_one() {
 }
 
 #[test]
+fn a_new_file_gets_a_number_above_those_of_all_sealed_and_spare_ones() {
+    let server = Server::start(MemoryDisk::default(), Mode::Sealing).unwrap();
+    server.write(OTHER.append(1..11));
+    server.write(OTHER.trim(11));
+    for first in [1, 11, 21] {
+        server.send(FIRST.append(first..first + 10));
+    }
+    let sealed = server.disk.files("sealed");
+    assert!(sealed.len() > 1);
+    assert!(server.disk.files("journal").last() < sealed.last());
+    let spare = sealed[0].with_file_name("00000000.sealed");
+    server.disk.create(&spare, 0).unwrap();
+    let server = Server::start(server.disk.after_crash(Loss::Rows), Mode::Sealing).unwrap();
+    server.write(FIRST.append(31..41));
+    assert_eq!(server.corrupt(FIRST, 1..41), [0; 0]);
+}
+
+#[test]
+fn a_new_file_replaces_no_other_whatever_the_order_of_the_directory() {
+    let server = Server::new(Mode::Sealing);
+    for first in [1, 11, 21] {
+        server.write(FIRST.append(first..first + 10));
+    }
+    server.disk.state().lists_backwards = true;
+    let server = server.restarted();
+    server.write(FIRST.append(31..41));
+    assert_eq!(server.restarted().corrupt(FIRST, 1..41), [0; 0]);
+}
+
+#[test]
 fn a_file_can_be_sealed_after_all_records_of_one_of_its_logs_were_trimmed() {
     let server = Server::new(Mode::Sealing);
     server.send(FIRST.append(1..3));

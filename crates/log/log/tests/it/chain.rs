@@ -61,8 +61,15 @@ fn a_document_with_ambiguous_records_or_votes_is_rejected() {
 #[test]
 fn a_stored_order_for_an_earlier_segment_has_no_effect() {
     for (segment, applies) in [(2, false), (3, true)] {
-        let order = json!({ "segment": segment, "lost": [], "floor": 1 });
+        let order = json!({ "segment": segment, "lost": [], "floor": 1, "has_gap": true });
         let chain = decode_changed(|document| document["salvage"] = order).unwrap();
-        assert_eq!(chain.order().is_some(), applies);
+        assert_eq!(chain.order().map(|order| order.has_gap), applies.then_some(true));
     }
+}
+
+#[test]
+fn a_later_recovery_keeps_the_marks_of_earlier_ones() {
+    let recovered = chain().continued(Lsn(1), segment(4, 5)).continued(Lsn(30), segment(5, 30));
+    let marks = [(4, 5), (5, 30)].map(|(epoch, at)| RecoveryMark { epoch: Epoch(epoch), at: Lsn(at) });
+    assert_eq!(LogChain::from_json(&recovered.to_json()).unwrap().recoveries(), marks);
 }

@@ -1,13 +1,16 @@
 //! Appends and their replies on the way between a sequencer and a log server.
 
+use std::time::Duration;
+
 use abide_log::{
-    AppendOutcome, AppendReply, Incoming, Mailbox, Record, Refusal, StorageId, decode_message, encode_replies,
+    AppendOutcome, AppendReply, Incoming, LocalLog as _, Mailbox, Record, Refusal, StorageId, decode_message,
+    encode_replies,
 };
 use abide_rpc::proto::log as pb;
 use abide_types::{Epoch, Lsn, NodeId};
 use prost::Message as _;
 
-use crate::cluster::LOG;
+use crate::cluster::{LOG, run};
 
 fn reply(outcome: AppendOutcome) -> AppendReply {
     AppendReply { partition: LOG, epoch: Epoch(2), storage: StorageId(1), is_full: false, outcome }
@@ -68,4 +71,15 @@ fn small_and_large_records_need_their_checksums() {
         assert!(matches!(decode(vec![!record.checksum()]), Ok(Incoming::CorruptAppend { .. })));
         assert!(decode(Vec::new()).is_err());
     }
+}
+
+#[test]
+fn the_state_of_a_log_survives_encoding() {
+    run(async |cluster| {
+        cluster.servers.get(1).log.append(Epoch(2), Lsn(5), Lsn(5), 4, Lsn(7));
+        cluster.servers.get(1).log.trim(Lsn(6));
+        cluster.servers.get(1).log.fence(Epoch(3), Epoch(2));
+        let received = cluster.client.tail(NodeId(1), LOG, Duration::from_secs(1)).await.unwrap();
+        assert_eq!(received, cluster.servers.tail(LOG));
+    });
 }

@@ -11,8 +11,8 @@ use abide_clock::sleep;
 use abide_log::{
     Admission, Answer, AppendOutcome, AppendReply, AppendRequest, BoxFuture, FenceOutcome, FenceReply, FenceRequest,
     Incoming, IncomingCall, LocalLog, LogClient, LogTransport, PublishedChain, ReadOutcome, ReadReply, ReadRequest,
-    Record, ReplicaLog, StorageId, TailReply, decode_call, decode_message, encode_fence_reply, encode_read_reply,
-    encode_store_chain_reply, encode_tail_reply,
+    Record, ReplicaLog, SegmentStatus, StorageId, TailReply, decode_call, decode_message, encode_fence_reply,
+    encode_read_reply, encode_store_chain_reply, encode_tail_reply,
 };
 use abide_rpc::{CallError, SendError};
 use abide_types::{Epoch, Lsn, NodeId, PartitionId};
@@ -121,11 +121,17 @@ impl Server {
     }
 
     fn tail(&self) -> TailReply {
+        let segments = self.log.segments().iter().map(|(epoch, segment)| SegmentStatus {
+            epoch: *epoch,
+            base: segment.base,
+            tail: segment.tail,
+            committed: segment.committed,
+        });
         TailReply {
             storage: StorageId(self.storage),
             promised: self.log.promised(),
             trimmed: self.log.trim_point(),
-            segments: Vec::new(),
+            segments: segments.collect(),
             chain: self.chain.clone(),
         }
     }

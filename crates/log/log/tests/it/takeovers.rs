@@ -1,9 +1,12 @@
 //! Whole takeovers, in which single requests fail.
 
+use std::time::Duration;
+
+use abide_clock::sleep;
 use abide_log::{LogChain, ReadOutcome, RecoveryMark, Refused, TakeOverError, TakeOverRequest, take_over};
 use abide_types::{Epoch, Lsn};
 
-use crate::cluster::{REPLICAS, append, request, run, segment};
+use crate::cluster::{REPLICAS, append, letters, request, run, segment};
 use crate::metadata::PublishFault;
 use crate::servers::{Fault, Server};
 
@@ -143,5 +146,43 @@ fn an_ordered_recovery_counts_as_published_after_its_first_commit() {
         writer.receive().unwrap();
         append(&mut writer, "b");
         assert_eq!(announced(), Some(RecoveryMark { epoch: Epoch(2), at: Lsn(8) }));
+    });
+}
+
+#[test]
+fn a_refused_fence_is_no_promise_of_an_empty_replica() {
+    run(async |cluster| {
+        cluster.write(1, REPLICAS, "a").await;
+        for node in REPLICAS {
+            cluster.servers.get(*node).log.fence(Epoch(3), Epoch(1));
+        }
+        let taken = cluster.take_over(2, &[4, 5]).await;
+        assert!(matches!(taken, Err(TakeOverError::Refused(Refused::Deposed { .. }))));
+    });
+}
+
+#[test]
+fn a_trim_after_the_fence_shortens_the_suffix_only_by_the_trimmed_records() {
+    run(async |cluster| {
+        cluster.write(1, REPLICAS, "abc").await;
+        // The servers promise at once, but the replies of a quorum take 2 ms.
+        let trim = async {
+            sleep(Duration::from_millis(1)).await;
+            for node in REPLICAS {
+                cluster.servers.get(*node).log.trim(Lsn(2));
+            }
+        };
+        let (taken, ()) = tokio::join!(cluster.take_over(2, REPLICAS), trim);
+        assert_eq!(letters(&taken.unwrap().suffix), "bc");
+    });
+}
+
+#[test]
+fn a_new_segment_has_the_requested_write_quorum() {
+    run(async |cluster| {
+        cluster.write(1, REPLICAS, "a").await;
+        let request = TakeOverRequest { write_quorum: 3, ..request(2, REPLICAS) };
+        let taken = take_over(&cluster.client, &*cluster.metadata, request).await.unwrap();
+        assert_eq!(taken.chain.last().unwrap().write_quorum(), 3);
     });
 }

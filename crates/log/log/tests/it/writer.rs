@@ -1,10 +1,13 @@
 //! A leader that promotes replicas, helps them to catch up, and is fenced.
 
-use abide_log::{Promotion, ReadOutcome, SegmentWriter, StorageId, promote_voters};
+use std::time::Duration;
+
+use abide_clock::sleep;
+use abide_log::{AppendOutcome, AppendReply, Promotion, ReadOutcome, SegmentWriter, StorageId, promote_voters};
 use abide_types::{Epoch, Lsn, NodeId};
 
-use crate::cluster::{Cluster, LOG, REPLICAS, append, letters, run, segment, settle};
-use crate::metadata::PublishFault;
+use crate::cluster::{Cluster, LOG, REPLICAS, append, letters, run, run_on_node_1, segment, settle};
+use crate::metadata::{PublishFault, State};
 use crate::servers::{Fault, Server};
 
 /// Begins a segment in which node 3 has no vote.
@@ -102,4 +105,55 @@ fn one_fenced_replica_deposes_the_leader() {
         append(&mut writer, "a");
         assert_eq!(writer.receive().unwrap_err().promised, Epoch(2));
     });
+}
+
+#[test]
+fn a_promotion_applies_only_to_the_disk_that_the_chain_records() {
+    run(async |cluster| {
+        let mut writer = lead_without_node_3(&cluster).await;
+        writer.follow_connections();
+        writer.send();
+        writer.receive().unwrap();
+        writer.send();
+        // The promotion ends, but the writer has not seen its result yet.
+        sleep(Duration::from_millis(50)).await;
+        assert_eq!(cluster.metadata.chain().last().unwrap().voters(), 3);
+        *cluster.servers.get(3) = Server { storage: 33, ..Server::default() };
+        cluster.fail(&[2], Fault::Down);
+        cluster.metadata.state().is_read_only = true;
+        append(&mut writer, "a");
+        assert_eq!(settle(&mut writer).await, Lsn(1));
+    });
+}
+
+#[test]
+fn a_takeover_restores_a_promotion_that_the_metadata_has_lost() {
+    run_on_node_1(async |cluster| {
+        let mut writer = lead_without_node_3(&cluster).await;
+        let version = cluster.metadata.state().version;
+        let outdated = State { version, chain: cluster.metadata.chain(), ..State::default() };
+        settle(&mut writer).await;
+        // Node 1 misses the record, and is a fence quorum of the outdated chain.
+        writer.sequencer_mut().on_disconnected(NodeId(1));
+        writer.sequencer_mut().append("a".into());
+        cluster.client.send(writer.sequencer_mut(), &mut Vec::new());
+        writer.receive().unwrap();
+        assert_eq!(writer.sequencer().committed(), Lsn(2));
+        *cluster.metadata.state() = outdated;
+        assert_eq!(cluster.inherit(2, REPLICAS).await.unwrap(), "a");
+    });
+}
+
+#[test]
+fn an_append_tells_remote_replicas_whether_it_may_use_their_reserve() {
+    for is_full in [false, true] {
+        run(async |cluster| {
+            let mut writer = cluster.lead(1, &[1, 2]).await;
+            let outcome = AppendOutcome::Stored { tail: Lsn(1) };
+            let reply = AppendReply { partition: LOG, epoch: Epoch(1), storage: StorageId(1), is_full, outcome };
+            writer.sequencer_mut().on_ack(NodeId(1), reply).unwrap();
+            append(&mut writer, "a");
+            assert_eq!(cluster.servers.get(1).last_append.as_ref().unwrap().reserve, is_full);
+        });
+    }
 }

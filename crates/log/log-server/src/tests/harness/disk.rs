@@ -40,6 +40,8 @@ pub struct State {
     pub is_stalled: bool,
     /// Whether the cache returns zeros instead of the content of a file.
     pub has_outdated_cache: bool,
+    /// Whether a directory is listed in descending order.
+    pub lists_backwards: bool,
     /// The last "random" number. It survives crashes, so that no number repeats.
     pub random: u64,
 }
@@ -154,7 +156,9 @@ impl Disk for MemoryDisk {
     }
 
     fn list(&self, _: &Path) -> io::Result<Vec<PathBuf>> {
-        Ok(self.begin(Operation::ReadFile)?.names.keys().cloned().collect())
+        let state = self.begin(Operation::ReadFile)?;
+        let paths = state.names.keys().cloned();
+        Ok(if state.lists_backwards { paths.rev().collect() } else { paths.collect() })
     }
 
     fn size(&self, path: &Path) -> io::Result<u64> {
