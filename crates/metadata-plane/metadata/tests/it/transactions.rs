@@ -18,6 +18,13 @@ async fn a_commit_is_visible_to_all_readers_and_views() {
         assert_eq!(view.raw("schema"), Some(&read));
     }
     assert_eq!(three.clients[2].read("nothing").await.unwrap(), None);
+
+    // The cache of a closed client keeps the first value.
+    let client = &three.clients[2];
+    client.close();
+    let version = client.commit(Txn::new().put("schema", "[]")).await.unwrap();
+    let read = soon("read", client.read("schema")).await.unwrap().unwrap();
+    assert_eq!((read.version, read.value.as_ref()), (version, &b"[]"[..]));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]

@@ -18,6 +18,7 @@ use super::keys::Key;
 use super::state::State;
 use super::values::Format;
 use super::*;
+use crate::disk::Disk as _;
 use crate::errors::StartError;
 use crate::server::types::{Entry, LogId, RaftTypes, Vote};
 
@@ -171,6 +172,34 @@ fn the_flusher_syncs_the_write_ahead_log() {
     flusher.stop();
 }
 
+#[test]
+fn the_flusher_reports_a_failed_sync() {
+    let directory = TempDir::new().unwrap();
+    drop(DB::open_default(&directory).unwrap());
+    // A read-only database cannot be synced.
+    let db = DB::open_for_read_only(&Options::default(), &directory, false).unwrap();
+    let flusher = Flusher::start(Arc::new(db), None).unwrap();
+    let (done, result) = mpsc::channel();
+    flusher.flush(Box::new(move |synced| done.send(synced).unwrap()));
+    result.recv().unwrap().unwrap_err();
+    flusher.stop();
+}
+
+#[tokio::test]
+async fn a_closed_store_acknowledges_no_write() {
+    let directory = TempDir::new().unwrap();
+    let database = open_database(directory.path()).unwrap();
+    database.close();
+    database.sync().await.unwrap_err();
+
+    // A sync that began before the store was closed reaches the closed database.
+    let db = LocalDisk.open(directory.path(), MEMORY_BYTES).unwrap();
+    db.close();
+    let (done, result) = mpsc::channel();
+    db.sync(Box::new(move |synced| done.send(synced).unwrap()));
+    result.recv().unwrap().unwrap_err();
+}
+
 /// Opens a store, and writes ten rows to its write-ahead log.
 fn with_rows(directory: &Path) -> Database {
     let database = open_database(directory).unwrap();
@@ -216,6 +245,7 @@ fn a_damaged_table_is_not_taken_for_the_end_of_the_rows() {
     let [from, to] = [0, 2].map(|index| Key::Entry(index).bytes());
     assert!(database.scan(&from, &to, usize::MAX).is_err());
     assert!(database.last(&from, &to).is_err());
+    assert!(database.get(Key::Entry(0)).is_err());
 }
 
 #[test]

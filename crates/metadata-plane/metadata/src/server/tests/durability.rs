@@ -1,7 +1,9 @@
 //! A store acknowledges a write only if it survives a power failure.
 
+use std::io;
+
 use abide_rpc::proto::metadata as pb;
-use openraft::storage::{RaftLogStorage as _, RaftLogStorageExt as _};
+use openraft::storage::{RaftLogStorage as _, RaftLogStorageExt as _, RaftStateMachine as _};
 
 use super::disk::{Fault, MemoryDisk};
 use super::machine::simulate;
@@ -75,5 +77,23 @@ fn the_state_machine_does_not_skip_an_entry_that_it_cannot_write() {
         store.apply(put(log_id(1, 1), "a")).await.unwrap();
         disk.set_fault(Fault::FailedWrites);
         store.apply(put(log_id(1, 2), "b")).await.unwrap_err();
+    });
+}
+
+#[test]
+fn the_state_machine_does_not_skip_an_entry_that_it_cannot_read() {
+    simulate(async {
+        let entries = [Ok((put(log_id(1, 1), "a"), None)), Err(io::Error::other("the read failed"))];
+        Store::empty().state_machine.apply(futures::stream::iter(entries)).await.unwrap_err();
+    });
+}
+
+#[test]
+fn a_failed_truncation_is_reported() {
+    simulate(async {
+        let disk = MemoryDisk::default();
+        let mut store = Store::open(&disk);
+        disk.set_fault(Fault::FailedWrites);
+        store.log.truncate_after(None).await.unwrap_err();
     });
 }

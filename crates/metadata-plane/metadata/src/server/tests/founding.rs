@@ -12,7 +12,7 @@ use super::calls::Caller;
 use super::disk::Fault;
 use super::machine::{Machine, SETTLE_TIME, simulate};
 use super::network::Network;
-use crate::{ProvisionError, ProvisionSettings};
+use crate::{Metadata, ProvisionError, ProvisionSettings, Replication};
 
 async fn start_empty(name: &'static str, network: &Arc<Network>, addresses: &[&str]) -> Machine {
     let mut machine = Machine::new(name, network);
@@ -76,6 +76,7 @@ fn a_restore_cannot_bring_the_nodes_or_logs_of_another_cluster() {
             assert!(matches!(caller.restore(key).await, Outcome::Invalid(_)), "{key}");
         }
         assert!(matches!(caller.restore("schema").await, Outcome::Provisioned(_)));
+        assert!(machine.server().view().raw("schema").is_some());
     });
 }
 
@@ -125,5 +126,17 @@ fn a_provisioning_that_is_repeated_after_a_crash_keeps_later_changes() {
         founder.join().await;
         assert_eq!(store.identity().provisioning, None);
         assert!(founder.server().nodes().get(node).is_some());
+    });
+}
+
+#[test]
+fn a_new_cluster_has_the_requested_replication() {
+    simulate(async {
+        let machine = start_empty("n1", &Arc::default(), &[]).await;
+        let replication = "{region: 2, zone: 3, node: 5, quorum: 4}".parse().unwrap();
+        let settings = ProvisionSettings { partitions: 8, replication };
+        Metadata::provision(machine.name, "", settings, &machine.options).await.unwrap();
+        let expected = Replication { replicas: 5, write_quorum: 4, zones: 3, regions: 2 };
+        assert_eq!(machine.server().view().cluster.unwrap().replication, expected);
     });
 }

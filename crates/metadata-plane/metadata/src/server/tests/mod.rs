@@ -16,6 +16,7 @@ mod old_copies;
 mod peers;
 mod recovery;
 mod replay;
+mod retries;
 mod stored_log;
 mod stored_state;
 mod superseded;

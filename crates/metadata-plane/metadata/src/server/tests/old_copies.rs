@@ -128,3 +128,18 @@ fn a_server_stops_following_a_peer_that_has_continued_from_an_old_copy() {
         assert_eq!(caller.answered_raft_calls().await, NO_CALLS);
     });
 }
+
+#[test]
+fn an_old_copy_is_detected_although_all_servers_have_restarted() {
+    simulate(async {
+        let [mut first, mut second, mut outdated] = three().await;
+        sleep(SETTLE_TIME).await;
+        outdated.restart().await;
+        outdated.join().await;
+        go_back_in_time(&outdated).await;
+        first.restart().await;
+        second.restart().await;
+        outdated.start().await;
+        until("the comparison of the marks", || outdated.holdings().is_outdated).await;
+    });
+}

@@ -61,6 +61,7 @@ fn only_a_complete_and_valid_snapshot_is_installed() {
         assert_eq!(caller.snapshot(damaged).await, Err(Code::InvalidArgument));
         assert_eq!(caller.snapshot(whole).await, Ok(()));
         assert_eq!(machine.store().state().version_of("a"), 100);
+        assert_eq!(machine.store().state().membership.voter_ids().count(), 3);
     });
 }
 

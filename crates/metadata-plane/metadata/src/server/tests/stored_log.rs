@@ -117,3 +117,15 @@ fn the_store_of_another_node_is_rejected() {
         assert!(matches!(machine.try_start().await, Err(StartError::OtherNode { .. })));
     });
 }
+
+#[test]
+fn a_server_does_not_start_with_a_damaged_row() {
+    simulate(async {
+        for key in [Key::Identity, Key::Applied, Key::Progress, Key::Entry(1)] {
+            let mut machine = Machine::new("n1", &Arc::default()).found().await;
+            machine.stop().await;
+            machine.store().database.put_durably(key, vec![0xff; 9]).await.unwrap();
+            assert!(matches!(machine.try_start().await, Err(StartError::Corrupt { .. })), "{key:?}");
+        }
+    });
+}

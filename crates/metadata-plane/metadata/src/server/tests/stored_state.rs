@@ -2,6 +2,7 @@
 
 use abide_rpc::proto::metadata as pb;
 use abide_types::Feature;
+use openraft::EntryPayload;
 use openraft::storage::RaftStateMachine as _;
 
 use super::disk::MemoryDisk;
@@ -59,6 +60,24 @@ fn a_late_retry_overwrites_nothing_on_any_replica() {
 }
 
 #[test]
+fn all_replicas_remember_the_same_transactions() {
+    simulate(async {
+        // A server remembers one transaction less than these.
+        let entries = Vec::from_iter((1..=1025).map(|index| put(log_id(1, index), "a")));
+        for replica in replicas_after(&entries).await {
+            let mut state = replica.state();
+            let mut retry = |first: usize, index| {
+                let EntryPayload::Normal(command) = &entries[first - 1].payload else { unreachable!() };
+                state.apply(index, &command.0, &mut Effects::default())
+            };
+            assert_eq!(retry(2, 1026), Outcome::Committed(2));
+            assert_eq!(retry(1, 1027), Outcome::Committed(1027));
+            assert_eq!(retry(1025, 1028), Outcome::Committed(1025));
+        }
+    });
+}
+
+#[test]
 fn the_retry_of_a_rejected_transaction_is_rejected() {
     let mut state = State::default();
     let change = transaction(Txn::new().expect("a", 7).put("a", "{}"));
@@ -85,6 +104,17 @@ fn a_deletion_reaches_each_replica_and_its_watchers() {
             let change = state.changes_since(1).unwrap();
             assert!(change.full || change.deleted == ["a"], "{change:?}");
         }
+    });
+}
+
+#[test]
+fn a_watcher_does_not_receive_the_deletion_of_a_document_that_was_written_again() {
+    simulate(async {
+        let mut store = Store::empty();
+        for change in [put(log_id(1, 1), "a"), entry(log_id(1, 2), Txn::new().delete("a")), put(log_id(1, 3), "a")] {
+            store.apply(change).await.unwrap();
+        }
+        assert!(store.state().changes_since(1).unwrap().deleted.is_empty());
     });
 }
 

@@ -4,11 +4,12 @@ use std::path::Path;
 
 use abide_clock::sleep;
 use abide_rpc::proto::metadata as pb;
+use abide_types::NodeId;
 
 use super::calls::Caller;
-use super::machine::{Machine, SETTLE_TIME, simulate, survivor};
+use super::machine::{Machine, SETTLE_TIME, simulate, survivor, three, until};
 use super::store::DIRECTORY;
-use crate::Disk as _;
+use crate::{Disk as _, ServerFailure};
 
 #[test]
 fn a_superseded_server_ignores_its_own_order_and_keeps_each_old_store() {
@@ -76,5 +77,40 @@ fn recoveries_and_removals_in_another_cluster_do_not_affect_a_server() {
         assert_eq!(machine.fingerprint(), fingerprint);
         assert_eq!(machine.failure(), None);
         assert_eq!(machine.server().conflicts().foreign_addresses, [foreign.name]);
+    });
+}
+
+/// A stopped server, and the server that has recovered their cluster without it. Neither has configured addresses.
+async fn lost_and_recovered() -> [Machine; 2] {
+    let [mut lost, second, mut recovered] = three().await;
+    lost.stop().await;
+    second.stop().await;
+    lost.options.addresses.clear();
+    recovered.options.addresses.clear();
+    recovered.recover().await;
+    [lost, recovered]
+}
+
+#[test]
+fn a_start_asks_the_known_servers_about_a_recovery_without_configured_addresses() {
+    simulate(async {
+        let [mut lost, _recovered] = lost_and_recovered().await;
+        lost.start().await;
+        assert_eq!(lost.holdings().node, None);
+    });
+}
+
+#[test]
+fn a_lost_server_learns_of_the_recovery_after_its_node_was_removed() {
+    simulate(async {
+        let [mut lost, mut recovered] = lost_and_recovered().await;
+        Caller::of(&recovered).await.remove(NodeId(1)).await.unwrap();
+        sleep(SETTLE_TIME).await;
+        assert!(recovered.server().nodes().is_removed(NodeId(1)));
+        // A further recovery must keep the address.
+        recovered.recover().await;
+        lost.network.block(|call| call.from == "n1");
+        lost.start().await;
+        until("the failure", || matches!(lost.failure(), Some(ServerFailure::Superseded(_)))).await;
     });
 }
