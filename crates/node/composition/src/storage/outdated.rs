@@ -117,9 +117,27 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_order_stops_the_start() {
+    fn the_order_outlasts_a_failed_rename() {
         let node = tempfile::tempdir().unwrap();
-        fs::write(node.path().join(OUTDATED), "").unwrap();
+        let node = node.path();
+        fs::create_dir(node.join("log")).unwrap();
+        mark(node, 0xab).unwrap();
+        let aside = node.join("outdated-00000000000000ab");
+        fs::create_dir(&aside).unwrap();
+        // A broken link looks like a free name, but a folder cannot replace it.
+        std::os::unix::fs::symlink("missing", aside.join("log")).unwrap();
+        move_aside(node).unwrap_err();
+        assert!(node.join(OUTDATED).exists());
+    }
+
+    #[test]
+    fn a_damaged_or_unreadable_order_stops_the_start() {
+        let node = tempfile::tempdir().unwrap();
+        let order = node.path().join(OUTDATED);
+        fs::write(&order, "").unwrap();
+        move_aside(node.path()).unwrap_err();
+        fs::remove_file(&order).unwrap();
+        fs::create_dir(&order).unwrap();
         move_aside(node.path()).unwrap_err();
     }
 }

@@ -1,16 +1,22 @@
 //! A start checks and repairs the data directory before it uses the stores.
 
 use std::fs;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::PathBuf;
 use std::time::Duration;
 
 use abide_config::Config;
-use abide_metadata::{ClusterDocument, MetadataOptions, MetadataServer, NodeDescription, ProvisionSettings, Txn};
+use abide_metadata::{
+    ClusterDocument, Connector as _, Http2, MetadataOptions, MetadataServer, NodeDescription, ProvisionSettings, Txn,
+};
 use abide_node::{DataDirError, LogFilter, Node, NodeError};
+use abide_rpc::proto::metadata as pb;
+use abide_rpc::proto::metadata::metadata_client::MetadataClient;
 use abide_types::Role;
 use tempfile::TempDir;
 use tokio::sync::Mutex;
+
+use crate::alone::alone;
 
 /// How long a node waits for a cluster that does not exist.
 const JOIN_TIMEOUT: Duration = Duration::from_millis(500);
@@ -163,4 +169,71 @@ async fn a_node_repairs_its_manifest_and_keeps_copies_of_new_files() {
         () = started => {}
         failure = directory.run_until_failure() => panic!("{failure}"),
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_keeps_its_data_after_a_recovery_has_changed_the_fingerprint() {
+    let directory = Directory::new();
+    directory.claim("test");
+    let fingerprint = directory.provision_with(|cluster| cluster.former_fingerprints.push(format!("{:016x}", 7))).await;
+    let fingerprint = format!("{fingerprint:016x}");
+    let claimed = async {
+        while !fs::read_to_string(directory.path("node.json")).unwrap().contains(&fingerprint) {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::select! {
+        () = claimed => {}
+        failure = directory.run_until_failure() => panic!("{failure}"),
+    }
+}
+
+/// Runs a node, and sends it a peer's `report` about the cluster with the given fingerprint until it fails.
+async fn failure_after(report: fn(u64) -> pb::IdentifyRequest) -> NodeError {
+    let mut directory = Directory::new();
+    let address = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap();
+    directory.config.bind_address = Some(address);
+    let fingerprint = directory.provision().await;
+    let connector = Http2 { tls: None };
+    let mut failure = std::pin::pin!(directory.run_until_failure());
+    loop {
+        let send = async {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+            let channel = connector.connect(&address.to_string()).await.ok()?;
+            let mut request = tonic::Request::new(report(fingerprint));
+            request.metadata_mut().insert("abide-fingerprint", format!("{fingerprint:016x}").parse().unwrap());
+            MetadataClient::new(channel).identify(request).await.ok()
+        };
+        tokio::select! {
+            failure = &mut failure => return failure,
+            _ = send => {}
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_stops_when_a_peer_has_continued_from_an_old_copy() {
+    let report = |_| pb::IdentifyRequest {
+        from: Some(pb::ServerAddress { node: 2, ..Default::default() }),
+        marks: Some(pb::Marks { memory: pb::marks::Memory::Diverged.into(), ..Default::default() }),
+        ..Default::default()
+    };
+    alone(async || {
+        let failure = failure_after(report).await;
+        assert!(matches!(failure, NodeError::Diverged(_)), "{failure}");
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_stops_when_its_cluster_was_recovered_without_it() {
+    let report = |former| pb::IdentifyRequest {
+        recovered: Some(pb::RecoveredCluster { fingerprint: 7, former: vec![former], addresses: Vec::new() }),
+        ..Default::default()
+    };
+    alone(async || {
+        let failure = failure_after(report).await;
+        assert!(matches!(failure, NodeError::RestartRequired(_)), "{failure}");
+    })
+    .await;
 }

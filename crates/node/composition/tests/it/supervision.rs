@@ -1,7 +1,6 @@
 //! A node whose task fails stops with the cause.
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
-use std::process::Command;
 use std::time::Duration;
 
 use abide_config::Config;
@@ -9,21 +8,11 @@ use abide_node::{LogFilter, Node, NodeError};
 use tokio::net::TcpStream;
 use tokio_util::sync::CancellationToken;
 
-/// The failure stops each node of the process, and ends the process if it does not exit soon. So the test starts itself
-/// again in a process without other tests.
+use crate::alone::alone;
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_panic_in_a_supervised_task_stops_the_node() {
-    const MARKER: &str = "ABIDE_TEST_ALONE";
-    if std::env::var_os(MARKER).is_some() {
-        return panic_beside_a_node().await;
-    }
-    let output = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "supervision::a_panic_in_a_supervised_task_stops_the_node"])
-        .env(MARKER, "1")
-        .output()
-        .unwrap();
-    let report = String::from_utf8_lossy(&output.stdout);
-    assert!(report.contains("1 passed"), "{report}");
+    alone(panic_beside_a_node).await;
 }
 
 async fn panic_beside_a_node() {
