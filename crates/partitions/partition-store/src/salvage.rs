@@ -68,21 +68,12 @@ impl PartitionStore {
     /// intact rows, and blob files have the values of rows whose keys are lost.
     ///
     /// # Errors
-    /// A file can be neither linked nor copied.
+    /// A file can be neither linked nor copied, or a sync has failed.
     pub fn keep_files(&self, now: Timestamp) -> Result<PathBuf, StoreError> {
         let files = self.shared.files();
         let files = files.map_err(|source| self.shared.other_error("list the files", source))?;
         let aside = self.shared.stores.dir().with_extension(format!("salvaged-{}", now.0));
-        let keep = |file: &PathBuf| {
-            let kept = aside.join(file.file_name().unwrap_or_default());
-            match fs::hard_link(file, &kept).or_else(|_| fs::copy(file, &kept).map(drop)) {
-                // A missing file is one kind of damage.
-                Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-                kept => kept,
-            }
-        };
-        let kept = fs::create_dir(&aside).and_then(|()| files.iter().try_for_each(keep));
-        kept.map_err(|error| self.io_error("keep the damaged files", error))?;
+        link_durably(&files, &aside).map_err(|error| self.io_error("keep the damaged files", error))?;
         Ok(aside)
     }
 
@@ -224,4 +215,21 @@ impl Store for LoadedRows<'_> {
         });
         scanned.map_err(|source| self.shared.other_error("read a replacement", source))
     }
+}
+
+/// Links or copies `files` into the new directory `to`. It survives a power failure, because the caller deletes the
+/// originals next.
+fn link_durably(files: &[PathBuf], to: &Path) -> io::Result<()> {
+    fs::create_dir(to)?;
+    for file in files {
+        let kept = to.join(file.file_name().unwrap_or_default());
+        let copy = |_| fs::copy(file, &kept).and_then(|_| fs::File::open(&kept)?.sync_all());
+        match fs::hard_link(file, &kept).or_else(copy) {
+            // A missing file is one kind of damage.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            result => result?,
+        }
+    }
+    abide_durable::sync_directory(to)?;
+    abide_durable::sync_name(to)
 }

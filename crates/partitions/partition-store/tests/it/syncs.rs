@@ -5,7 +5,7 @@ use std::path::Path;
 
 use abide_disk_trace::{note, trace};
 use abide_partition_store::{PartitionStore, PartitionStores, StoreOptions};
-use abide_types::{Lsn, PartitionId};
+use abide_types::{Lsn, PartitionId, Timestamp};
 
 fn flushed_store(root: &Path) -> PartitionStore {
     let stores = PartitionStores::open(root.join("db"), StoreOptions::default()).unwrap();
@@ -27,6 +27,12 @@ fn a_flush_returns_after_the_syncs_of_the_rows_and_of_the_database_name() {
 fn a_store_that_is_set_aside_is_synced_with_all_names_above_it() {
     let calls = trace(|root| drop(flushed_store(root).set_aside().unwrap()));
     calls.assert_order(&["rename partitions.kept/3-*", "sync partitions.kept/3-*", "sync partitions.kept", "sync ."]);
+}
+
+#[test]
+fn the_files_that_a_salvage_keeps_are_synced_with_their_directory() {
+    let calls = trace(|root| drop(flushed_store(root).keep_files(Timestamp(7)).unwrap()));
+    calls.assert_order(&["mkdir db.salvaged-7", "sync db.salvaged-7", "sync ."]);
 }
 
 #[test]
