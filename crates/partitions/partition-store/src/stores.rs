@@ -205,17 +205,9 @@ impl PartitionStores {
         Ok(())
     }
 
-    /// The partitions that have rows in RocksDB.
-    ///
-    /// # Errors
-    /// RocksDB cannot list them.
-    pub fn partitions(&self) -> Result<Vec<PartitionId>, OpenError> {
-        let names = Db::list_cf(&Options::default(), &self.dir).map_err(|source| open_error(&self.dir, source))?;
-        let used = names.iter().filter(|name| self.may_have_rows(name));
-        let mut partitions: Vec<_> = used.filter_map(|name| parse_family(name)).collect();
-        partitions.sort();
-        partitions.dedup();
-        Ok(partitions)
+    /// Whether a partition has rows in RocksDB. A failed read counts as a row, so that no store is overlooked.
+    pub fn contains(&self, partition: PartitionId) -> bool {
+        self.may_have_rows(&family_name(partition)) || self.may_have_rows(&replacement_name(partition))
     }
 
     /// The last record whose effects RocksDB has received. With [`Simulation::Spills`], they survive a crash.
@@ -482,11 +474,6 @@ pub(crate) fn family_name(partition: PartitionId) -> String {
 /// The name of the column family with the rows that will replace those of a partition.
 pub(crate) fn replacement_name(partition: PartitionId) -> String {
     family_name(partition) + REPLACEMENT_SUFFIX
-}
-
-fn parse_family(name: &str) -> Option<PartitionId> {
-    let name = name.strip_suffix(REPLACEMENT_SUFFIX).unwrap_or(name);
-    name.strip_prefix("partition-")?.parse().ok().map(PartitionId)
 }
 
 pub(crate) fn open_error(dir: &Path, source: rocksdb::Error) -> OpenError {

@@ -169,10 +169,13 @@ fn a_damaged_value_costs_only_its_row() {
     let dir = tempfile::tempdir().unwrap();
     let mut store = open(dir.path()).partition(P1).unwrap();
     write(&mut store, 0..100, 8_000);
+    let exports = tempfile::tempdir().unwrap();
+    assert!(is_export_intact(&mut store, exports.path()));
     let blob = latest(dir.path(), "blob");
     flip(&blob, length(&blob) * 101 / 200);
     assert!(is_corruption(&store.get(&key(50)).unwrap_err()));
     assert!(store.health().damage().is_some());
+    assert!(!is_export_intact(&mut store, exports.path()), "the earlier check of the file no longer counts");
     assert_eq!(salvage(&mut store, Lsn(1)), ([50].into(), false));
     for number in 0..100 {
         let expected = (number != 50).then(|| noise(number, 8_000));
@@ -218,6 +221,21 @@ fn a_store_whose_position_is_damaged_opens_and_keeps_its_rows() {
     assert_eq!(store.guess_position(), Some((Lsn(2), Epoch(0))));
     salvage(&mut store, Lsn(2));
     assert_eq!(store.get(&key(100)).unwrap(), Some(noise(100, 16)));
+}
+
+#[test]
+fn damage_at_the_start_of_a_table_hides_none_of_its_other_rows() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut store = open(dir.path()).partition(P1).unwrap();
+    write(&mut store, 0..ROWS, 16);
+    let table = latest(dir.path(), "sst");
+    write(&mut store, 0..1, 16);
+    drop(store);
+    flip(&table, 200);
+
+    let store = open(dir.path()).partition(P1).unwrap();
+    assert_eq!(store.get(&key(1000)).unwrap(), Some(noise(1000, 16)));
+    assert!(store.health().damage().is_some());
 }
 
 #[test]
@@ -283,7 +301,7 @@ fn a_store_without_a_position_stays_listed_and_unreadable_after_an_aborted_load(
     store.begin_load().unwrap();
     store.abort_load().unwrap();
     assert!(store.reader().view().is_err());
-    assert_eq!(stores.partitions().unwrap(), [P1]);
+    assert!(stores.contains(P1));
     assert!(table.exists());
 }
 

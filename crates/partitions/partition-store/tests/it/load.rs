@@ -125,6 +125,7 @@ fn a_crash_at_any_step_of_a_load_leaves_all_former_rows_or_all_new_ones() {
             ControlFlow::Continue(())
         };
         store.scan(b"", b"~", &mut note).unwrap();
+        assert_eq!(store.history() == Epoch(3), store.applied() == Lsn(40));
         outcomes.push(format!("{}: {}", store.applied().0, keys.join(" ")));
     };
     store.begin_load().unwrap();
@@ -155,9 +156,9 @@ fn a_partition_that_moves_away_during_a_load_leaves_nothing() {
     load(&mut store, &[("new", "row")]);
     store.finish_load(Lsn(40), Epoch(0)).unwrap();
     drop(store);
-    assert_eq!(stores.partitions().unwrap(), [P1]);
+    assert!(stores.contains(P1));
     stores.drop_partition(P1).unwrap();
-    assert_eq!(stores.partitions().unwrap(), []);
+    assert!(!stores.contains(P1));
 }
 
 #[test]
@@ -194,6 +195,9 @@ fn a_store_can_continue_empty() {
     put(&mut store, 1, "a", "replayed");
     assert_eq!(all(&store), "a=replayed");
     assert_eq!(store.reader().view().unwrap().applied(), Lsn(1));
+    store.flush().unwrap();
+    drop(store);
+    assert_eq!(all(&open(dir.path()).partition(P1).unwrap()), "a=replayed");
 }
 
 #[test]
@@ -260,9 +264,26 @@ fn an_emptied_store_forgets_its_positions_and_loaded_rows_are_durable_only_after
     store.begin_load().unwrap();
     finish(&mut store, Lsn(9));
     assert_eq!(store.durable_applied(), Lsn::ZERO);
+    store.put("half", "");
+    store.discard_partial_record().unwrap();
+    assert_eq!(store.applied(), Lsn(9));
     drop(store);
     let mut store = stores.partition(P1).unwrap();
     assert_eq!((store.applied(), store.durable_applied()), (Lsn(9), Lsn::ZERO));
     store.flush().unwrap();
     assert_eq!(store.durable_applied(), Lsn(9));
+}
+
+/// The rows can be the copy of that replacement, if the flush after its installation has failed.
+#[test]
+fn a_reopened_store_flushes_its_rows_before_it_drops_a_replacement() {
+    let dir = tempfile::tempdir().unwrap();
+    let stores = open(dir.path());
+    let mut store = stores.partition(P1).unwrap();
+    put(&mut store, 1, "a", "spilled");
+    store.spill().unwrap();
+    store.begin_load().unwrap();
+    load(&mut store, &[("b", "new")]);
+    drop(store);
+    assert_eq!(stores.partition(P1).unwrap().durable_applied(), Lsn(1));
 }

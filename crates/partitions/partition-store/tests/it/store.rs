@@ -155,8 +155,12 @@ fn a_partially_applied_record_is_never_spilled() {
     let error = store.flush().unwrap_err().to_string();
     assert!(error.starts_with("cannot spill in the middle of a record in partition-1 of /"), "{error}");
     drop(store);
-    let store = stores.partition(P1).unwrap();
+    let mut store = stores.partition(P1).unwrap();
     assert_eq!((all(&store).as_str(), store.applied()), ("a=1", Lsn(1)));
+
+    put(&mut store, 2, "b", "2");
+    store.delete("a");
+    store.flush().unwrap_err();
 }
 
 #[test]
@@ -195,7 +199,8 @@ fn partitions_are_isolated_and_dropped_separately() {
     drop(one);
     stores.drop_partition(P1).unwrap();
     stores.drop_partition(P1).unwrap();
-    assert_eq!(stores.partitions().unwrap(), [P2]);
+    assert!(!stores.contains(P1));
+    assert!(stores.contains(P2));
     assert_eq!(all(&two), "a=of two");
     let one = stores.partition(P1).unwrap();
     assert_eq!((all(&one).as_str(), one.applied()), ("", Lsn(0)));
@@ -283,7 +288,8 @@ fn expected_partitions_get_their_families_at_once_and_count_only_with_rows() {
         assert_eq!(families().len(), 1 + 3);
         put(&mut one, applied + 1, "a", "1");
         one.flush().unwrap();
-        assert_eq!(stores.partitions().unwrap(), [P1]);
+        assert!(stores.contains(P1));
+        assert!(!stores.contains(P2));
     }
 }
 
@@ -456,6 +462,20 @@ fn find(dir: &Path, matches: impl Fn(&str) -> bool) -> std::path::PathBuf {
 }
 
 #[test]
+fn a_store_of_a_later_format_is_not_taken_for_an_empty_one() {
+    let dir = dir();
+    let mut options = rocksdb::Options::default();
+    options.create_if_missing(true);
+    options.create_missing_column_families(true);
+    let later = rocksdb::DB::open_cf(&options, dir.path(), ["partition-1"]).unwrap();
+    let family = later.cf_handle("partition-1").unwrap();
+    later.put_cf(family, [0_u8], [2_u8; 9]).unwrap();
+    later.flush_cf(family).unwrap();
+    drop(later);
+    assert!(matches!(open(dir.path()).partition(P1), Err(OpenError::Format { format: 2, .. })));
+}
+
+#[test]
 fn two_processes_cannot_open_the_same_directory() {
     let dir = dir();
     let _stores = open(dir.path());
@@ -475,11 +495,30 @@ fn a_new_partition_on_a_full_disk_needs_another_opening() {
         let unusable = store.spill().unwrap_err();
         assert!(needs_reopening(&unusable), "{unusable:?}");
         assert_eq!(all(&store), "a=1");
+        store.begin_empty().unwrap();
+        assert_eq!(all(&store), "", "the rows of the failed spill are deleted too");
     }
     let mut store = open(dir.path()).partition(P1).unwrap();
     assert_eq!(store.applied(), Lsn::ZERO);
     put(&mut store, 1, "a", "1");
     store.spill().unwrap();
+}
+
+#[test]
+fn the_rows_of_a_failed_spill_stay_until_they_are_written() {
+    let dir = dir();
+    let mut store = open(dir.path()).partition(P1).unwrap();
+    crate::full_disk::reject_options(dir.path());
+    put(&mut store, 1, "a", "1");
+    store.spill().unwrap_err();
+
+    store.put("b", "2");
+    store.discard_partial_record().unwrap_err();
+    store.set_applied(Lsn(2));
+    store.spill().unwrap_err();
+    block_on(store.catch_up()).unwrap();
+    assert_eq!(all(&store), "a=1 b=2");
+    assert_eq!(store.durable_applied(), Lsn::ZERO);
 }
 
 #[test]

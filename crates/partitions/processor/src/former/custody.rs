@@ -1,6 +1,7 @@
 //! The task that decides the fate of one former store. Start at [`keep`].
 
 use std::error::Error;
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -74,10 +75,7 @@ impl Custody<'_> {
             tokio::task::yield_now().await;
         }
         let doubt = Doubt::about(stores, partition);
-        if *self.history.borrow() != History::Prefix {
-            may_block(|| doubt.note())?;
-        }
-        let fate = if store.has_content() { self.wait_for_fate(&mut store).await } else { Fate::Delete };
+        let fate = if store.has_content() { self.wait_for_fate(&mut store, &doubt).await? } else { Fate::Delete };
         if fate == Fate::SetAside {
             let folder = may_block(|| store.set_aside())?;
             tracing::warn!(%partition, folder, "set a former store aside, because its history is not proven");
@@ -94,7 +92,7 @@ impl Custody<'_> {
     }
 
     /// Offers the store to other replicas until its fate is decided.
-    async fn wait_for_fate(&self, store: &mut PartitionStore) -> Fate {
+    async fn wait_for_fate(&self, store: &mut PartitionStore, doubt: &Doubt) -> io::Result<Fate> {
         let end = may_block(|| End::of(store));
         let listed = &self.context.inbox.former_stores;
         listed.insert(self.partition, store.reader(), end.epoch.unwrap_or_default(), self.history.clone());
@@ -109,11 +107,20 @@ impl Custody<'_> {
         };
         let fate = tokio::select! {
             biased;
-            () = self.until_reusable(&end) => Fate::Reuse,
-            fate = examined => fate,
+            // After the note is written, this branch is disabled and the others continue.
+            Err(error) = self.note_missing_proof(doubt) => Err(error),
+            () = self.until_reusable(&end) => Ok(Fate::Reuse),
+            fate = examined => Ok(fate),
         };
         listed.remove(self.partition);
         fate
+    }
+
+    /// Waits until the store has no proof, which it can also lose later, and notes that for the next start.
+    async fn note_missing_proof(&self, doubt: &Doubt) -> io::Result<()> {
+        // The sender is in `self`, so this cannot fail.
+        let _ = self.history.subscribe().wait_for(|history| *history != History::Prefix).await;
+        may_block(|| doubt.note())
     }
 
     async fn until_reusable(&self, end: &End) {

@@ -22,8 +22,9 @@ impl Doubt {
         Self { path: stores.dir().join(format!("unproven-{partition}-{applied}")) }
     }
 
+    /// Also `true` if the disk cannot tell.
     pub(crate) fn is_noted(&self) -> bool {
-        self.path.exists()
+        self.path.try_exists().unwrap_or(true)
     }
 
     pub(super) fn note(&self) -> io::Result<()> {

@@ -24,7 +24,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use super::{Doubt, Fate, keep};
-use crate::node::former_stores::{FormerStores, History};
+use crate::node::former_stores::{FormerStore, FormerStores, History};
 use crate::test_node::{Disk, OWN, PARTITION, TestNode, chain, nodes, pass, recovered, write};
 
 /// The last record of the former store, and the announcement of the leader that wrote it.
@@ -143,7 +143,7 @@ impl Moved {
     async fn fate(&mut self) -> Option<Fate> {
         pass(Duration::from_secs(60)).await;
         let fate = if self.custody.is_finished() { Some((&mut self.custody).await.unwrap()) } else { None };
-        let is_stored = self.disk.stores.partitions().unwrap() == [PARTITION];
+        let is_stored = self.disk.stores.contains(PARTITION);
         assert_eq!(is_stored, matches!(fate, None | Some(Fate::Reuse)), "{fate:?}");
         let folders = fs::read_dir(self.disk.dir.path().join(ASIDE_FOLDER)).into_iter().flatten();
         let aside = folders.map(|folder| Exported::open(&folder.unwrap().path(), PARTITION).unwrap().applied());
@@ -232,6 +232,24 @@ async fn a_recovery_that_the_cache_lacks_withdraws_the_proof_if_it_discards_the_
 }
 
 #[tokio::test]
+async fn a_store_that_has_followed_a_recovery_keeps_its_proof_and_is_listed_with_its_epochs() {
+    let mut moved = Moved::new(History::Prefix);
+    let applied = LAST.next();
+    let last_recovery = Epoch(3);
+    let mut store = moved.disk.store();
+    store.set_history(last_recovery);
+    store.set_applied(applied);
+    store.spill().unwrap();
+    drop(store);
+    moved.node.set_chain(recovered(&moved_log(), applied));
+    moved.report(&[]);
+
+    assert_eq!(moved.fate().await, None);
+    let expected = FormerStore { partition: PARTITION, applied, is_proven: true, epoch: Epoch(1), last_recovery };
+    assert_eq!(moved.listed().list(), [expected]);
+}
+
+#[tokio::test]
 async fn a_partition_that_returns_uses_its_store_only_with_proof() {
     for (lineage, fate) in [(vec![AUTHOR], Fate::Reuse), (Vec::new(), Fate::SetAside)] {
         let mut moved = Moved::new(History::Unknown);
@@ -269,6 +287,17 @@ async fn the_log_proves_a_store_without_a_leader_unless_an_operator_has_rejected
     assert!(moved.decide(RejectFormerStore(LAST.0)).await);
     assert_eq!(moved.fate().await, None);
     assert!(!moved.is_offered());
+}
+
+#[tokio::test]
+async fn a_store_that_loses_its_proof_is_still_in_doubt_after_a_restart() {
+    let mut moved = Moved::new(History::Prefix);
+    moved.report(&[]);
+    assert_eq!(moved.fate().await, None);
+    assert!(!moved.is_in_doubt());
+    moved.answers().lineage = Some(vec![Author { at: 999, ..AUTHOR }]);
+    assert_eq!(moved.fate().await, None);
+    assert!(moved.is_in_doubt());
 }
 
 #[tokio::test]

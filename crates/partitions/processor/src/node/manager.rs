@@ -292,13 +292,13 @@ impl Placement {
         let Ok(view) = self.metadata.watch().wait_for(is_current).await.map(|view| Arc::clone(&view)) else {
             return Vec::new();
         };
-        let mut stored = self.stores.partitions().unwrap_or_default();
-        stored.retain(|partition| {
+        let stored = (0..self.context.partitions).map(PartitionId).filter(|partition| self.stores.contains(*partition));
+        let has_moved = |partition: &PartitionId| {
             let entry = view.partition_table.partitions.get(partition);
             entry.is_some_and(|entry| !entry.replicas.is_empty() && !entry.replicas.contains(&own.node))
                 || Doubt::about(&self.stores, *partition).is_noted()
-        });
-        stored
+        };
+        stored.filter(has_moved).collect()
     }
 
     /// Starts to look after a former store. Reports its fate to `released`.

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_log::{LogChain, Segment};
-use abide_metadata::{PartitionEntry, PartitionTable, Txn, keys};
+use abide_metadata::{Nodes, PartitionEntry, PartitionTable, Txn, keys};
 use abide_partition_store::{PartitionStores, StoreOptions};
 use abide_processor::{PartitionManager, PartitionRole, PartitionStatus};
-use abide_types::{Epoch, Lsn, NodeId};
+use abide_types::{Epoch, Generation, Lsn, NodeId};
 use tempfile::TempDir;
 
 use crate::panic::until;
@@ -38,6 +38,15 @@ impl Worker {
     fn start(&self) -> Arc<PartitionManager> {
         let fatal = Arc::new(|reason| panic!("{reason}"));
         self.node.start(self.directory.path(), self.stores.clone(), Arc::new(|| false), fatal)
+    }
+
+    /// Changes the generation with which the metadata lists this node.
+    async fn register(&self, generation: Generation) {
+        let metadata = &self.node.metadata;
+        let mut nodes = Nodes::clone(&metadata.view().nodes);
+        nodes.nodes.get_mut(&self.node.incarnation().node).unwrap().generation = generation;
+        let version = metadata.commit(Txn::new().replace(&nodes)).await.unwrap();
+        metadata.view_at_least(version, Duration::from_secs(60)).await.unwrap();
     }
 
     /// Discards all records as a recovery does, and grants epoch 3.
@@ -84,6 +93,17 @@ async fn the_store_that_a_learner_finds_needs_proof_even_after_a_restart_as_a_vo
         assert!(!is_former_store_proven(&manager).await);
         manager.stop().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_learner_finds_its_store_although_the_manifest_cannot_be_read_at_that_moment() {
+    let worker = Worker::with_store_at(Lsn(5)).await;
+    let own = worker.node.incarnation().node;
+    worker.node.place(PartitionEntry { replicas: vec![OTHER], next: vec![own], ..PartitionEntry::default() }).await;
+    fs::remove_file(worker.stores.dir().join("CURRENT")).unwrap();
+    let manager = worker.start();
+    assert!(!is_former_store_proven(&manager).await);
+    manager.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -146,5 +166,20 @@ async fn a_store_whose_position_is_lost_does_not_follow_from_the_first_record() 
     let manager = worker.start();
     until(&manager, |status| status.damage.is_some()).await;
     assert_eq!(status(&manager).role, PartitionRole::Stopped);
+    manager.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_view_from_before_the_start_of_a_node_does_not_decide_on_its_stores() {
+    let worker = Worker::with_store_at(Lsn(5)).await;
+    let own = worker.node.incarnation();
+    worker.node.place_partition(false).await;
+    worker.register(Generation(own.generation.0 - 1)).await;
+    let manager = worker.start();
+
+    let as_learner = PartitionEntry { replicas: vec![OTHER], next: vec![own.node], ..PartitionEntry::default() };
+    worker.node.place(as_learner).await;
+    worker.register(own.generation).await;
+    assert!(!is_former_store_proven(&manager).await);
     manager.stop().await;
 }
