@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use abide_clock::simulated::{self, Simulated};
 use abide_encryption::BackupKey;
-use abide_metadata::{Txn, keys};
+use abide_metadata::{ClusterDocument, Document as _, Replication, Txn, Upgrade, keys};
 use abide_partition_client::protocol::{Request, Response};
 use abide_partition_client::{Leader, Leaders, LocalPartitions, PartitionClient, Responder};
 use abide_rpc::proto::partition::{
@@ -19,6 +19,7 @@ use bytes::Bytes;
 use tokio::sync::{mpsc, watch};
 
 use super::{BackupError, Order, back_up, plan_restore, recoveries};
+use crate::snapshots::RestoreSource;
 use crate::snapshots::tests::{Cluster, recovered_chain};
 
 const FIRST: PartitionId = PartitionId(0);
@@ -215,4 +216,41 @@ async fn a_restore_with_another_key_is_refused() {
     let plan = |digit| plan_restore(&cluster.url(), manifest.clone(), key(digit).as_ref());
     assert!(plan("1").unwrap().documents.iter().any(|document| document.value == "secret"));
     assert!(matches!(plan("2"), Err(BackupError::Document { .. })));
+}
+
+#[tokio::test]
+async fn a_restore_has_the_settings_and_the_secrets_of_its_cluster() {
+    let cluster = Cluster::start().await;
+    let replication = Replication { replicas: 5, write_quorum: 4, zones: 3, regions: 2 };
+    let mut settings = ClusterDocument::clone(cluster.metadata.view().cluster.as_ref().unwrap());
+    settings.replication = replication;
+    let names = [keys::MANY_SERVICE_KEYS, keys::SCHEMA, keys::LIMITS, keys::ACCESS, keys::HEADER_KEY];
+    cluster.commit(names.into_iter().fold(Txn::new().replace(&settings), |txn, name| txn.put(name, name))).await;
+
+    let manifest = attempt(&cluster, async |_, _| None).await.unwrap();
+    let plan = plan_restore(&cluster.url(), manifest.clone(), key("1").as_ref()).unwrap();
+    assert_eq!((plan.replicas, plan.write_quorum, plan.zones, plan.regions), (5, 4, 3, 2));
+    let restored = |name: &str| plan.documents.iter().find(|document| document.key == name).expect(name).value.clone();
+    for name in names {
+        assert_eq!(restored(name), name);
+    }
+    assert_eq!(restored(keys::UPGRADE), Upgrade::of_restored(&settings).to_bytes());
+    for found in manifest.snapshots {
+        let origin = restored(&keys::origin(PartitionId(found.partition)));
+        let origin: RestoreSource = serde_json::from_slice(&origin).unwrap();
+        assert_eq!((origin.url, origin.cluster, origin.snapshot), (cluster.url(), cluster.id(), found.snapshot));
+    }
+}
+
+#[tokio::test]
+async fn a_backup_fails_if_this_node_does_not_find_the_uploads() {
+    let cluster = Cluster::start().await;
+    let made = attempt(&cluster, async |partition, ask| {
+        if partition == SECOND && name(ask) == "ticket" {
+            std::fs::remove_dir_all(cluster.directory.path().join("backup-data")).unwrap();
+        }
+        None
+    });
+    let error = made.await.unwrap_err();
+    assert!(error.starts_with("the backup is incomplete"), "{error}");
 }

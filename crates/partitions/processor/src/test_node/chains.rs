@@ -14,7 +14,7 @@ pub(crate) const STORAGE: StorageId = StorageId(1);
 #[derive(Default)]
 pub(crate) struct TestChains {
     pub(crate) stored: Mutex<LogChain>,
-    pub(super) cached: watch::Sender<Arc<LogChain>>,
+    pub(crate) cached: watch::Sender<Arc<LogChain>>,
 }
 
 impl ChainStore for TestChains {

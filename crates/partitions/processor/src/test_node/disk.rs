@@ -2,10 +2,12 @@
 
 use std::fs;
 use std::ops::ControlFlow;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use abide_partition_store::{PartitionStore, PartitionStores, Simulation, StoreOptions};
 use abide_types::Lsn;
+use bytes::Bytes;
 use tempfile::TempDir;
 
 use super::node::PARTITION;
@@ -29,18 +31,22 @@ impl Disk {
         store.flush().unwrap();
         drop(store);
         disk.invert_byte("sst", 4);
-        drop(disk.stores);
-        let disk = Self::open(disk.dir);
+        let disk = disk.reopen();
         assert!(disk.store().is_position_lost());
         disk
     }
 
     /// A disk whose store has applied record 9. The second of its two rows has damage that no read has found yet.
     pub(crate) fn with_damaged_value() -> Self {
+        Self::with_damaged_value_of("row 2".into())
+    }
+
+    /// Like [`Self::with_damaged_value`], with another key for the damaged row.
+    pub(crate) fn with_damaged_value_of(key: Bytes) -> Self {
         let disk = Self::new();
         disk.stores.allow_blobs();
         let mut store = disk.store();
-        store.put("row 2", vec![7; 8000]);
+        store.put(key, vec![7; 8000]);
         write(&mut store, Lsn(9), "row 1");
         store.flush().unwrap();
         disk.invert_byte("blob", 80);
@@ -56,9 +62,19 @@ impl Disk {
         Self { stores: PartitionStores::open(dir.path().join("stores"), options).unwrap(), dir }
     }
 
-    fn invert_byte(&self, extension: &str, offset: usize) {
+    pub(crate) fn reopen(self) -> Self {
+        drop(self.stores);
+        Self::open(self.dir)
+    }
+
+    /// The only file with this extension.
+    pub(crate) fn file(&self, extension: &str) -> PathBuf {
         let mut paths = fs::read_dir(self.stores.dir()).unwrap().map(|entry| entry.unwrap().path());
-        let path = paths.find(|path| path.extension().is_some_and(|found| found == extension)).unwrap();
+        paths.find(|path| path.extension().is_some_and(|found| found == extension)).unwrap()
+    }
+
+    pub(crate) fn invert_byte(&self, extension: &str, offset: usize) {
+        let path = self.file(extension);
         let mut bytes = fs::read(&path).unwrap();
         bytes[offset] = !bytes[offset];
         fs::write(path, bytes).unwrap();

@@ -7,7 +7,7 @@ use std::time::Duration;
 use abide_clock::simulated::{self, Simulated};
 use abide_invoker::api::{Attempt, AttemptHandle, Effects};
 use abide_log::{BoxFuture, LogChain, LogClient};
-use abide_metadata::{PartitionEntry, Versioned, View, keys};
+use abide_metadata::{ClusterDocument, PartitionEntry, Versioned, View, keys};
 use abide_rpc::{Fabric, Handler, Service};
 use abide_snapshots::{OwnSnapshots, RecordSnapshots, RepositoryError, SnapshotRef};
 use abide_types::{Epoch, Generation, NodeId, NodeIncarnation, PartitionId};
@@ -109,6 +109,10 @@ impl TestNode {
     pub(crate) fn set_document(&self, key: &str, value: Vec<u8>) {
         let stored = Versioned { version: 1, value: value.into() };
         self.views.send_modify(|view| Arc::make_mut(view).set_raw(key, stored));
+    }
+
+    pub(crate) fn set_cluster(&self, cluster: ClusterDocument) {
+        self.views.send_modify(|view| Arc::make_mut(view).cluster = Some(Arc::new(cluster)));
     }
 
     pub(crate) fn set_disk_full(&self, is_full: bool) {

@@ -64,3 +64,19 @@ fn a_hold_ends_with_its_lease_and_with_its_leader() {
         "#]],
     );
 }
+
+#[test]
+fn a_repeated_hold_also_waits_for_the_appended_records() {
+    check(
+        "stall log; send a
+         hold
+         hold
+         resume log",
+        expect![[r#"
+            4 a starts
+            4 client 1 receives accepted
+            4 client 2 receives held
+            4 client 3 receives held
+        "#]],
+    );
+}

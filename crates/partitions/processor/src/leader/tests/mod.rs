@@ -2,8 +2,10 @@
 
 mod backlog;
 mod backups;
+mod deliveries;
 mod full_disk;
 mod lazy;
+mod maintenance;
 mod memory_log;
 mod memory_records;
 mod memory_rows;
@@ -17,7 +19,9 @@ mod world;
 use abide_clock::simulated::Simulated;
 use expect_test::{Expect, expect};
 
+pub(crate) use self::memory_log::MemoryLog;
 pub(crate) use self::memory_rows::MemoryRows;
+pub(crate) use self::services::schema_at;
 pub(crate) use self::world::{PEER, World};
 use crate::limits::ProcessorOptions;
 

@@ -10,6 +10,11 @@ use abide_types::{DeploymentId, Timestamp};
 
 /// One object, whose handlers do not wait for each other. Its state expires after 100 seconds.
 pub fn schema() -> Schema {
+    schema_at("http://x/")
+}
+
+/// Like [`schema`], with a deployment at `uri`.
+pub fn schema_at(uri: &str) -> Schema {
     let body = r#"{"protocolMode":"BIDI_STREAM","minProtocolVersion":5,"maxProtocolVersion":7,"services":[
         {"name":"Clock","ty":"VIRTUAL_OBJECT","handlers":[{"name":"tick","ty":"SHARED"}]}]}"#;
     let manifest = manifest::read(manifest::Response {
@@ -19,7 +24,7 @@ pub fn schema() -> Schema {
     });
     let discovered = Discovered {
         requests: Default::default(),
-        uri: "http://x/".to_owned(),
+        uri: uri.to_owned(),
         role: None,
         id_token: None,
         additional_headers: BTreeMap::new(),

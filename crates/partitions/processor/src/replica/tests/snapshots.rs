@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use abide_metadata::keys;
+use abide_metadata::{ClusterDocument, keys};
 use abide_partition_store::{Export, PartitionStore};
 use abide_snapshots::{ClusterId, OwnSnapshots, SnapshotRef};
 use abide_types::{Epoch, Lsn, PartitionId};
@@ -112,6 +112,7 @@ async fn a_snapshot_without_evidence_is_loaded_only_by_a_leader_that_reaches_a_q
     let mut test = Restoring::new().await;
     test.retain(&[&test.upload(AUTHOR).await]);
     test.node.place(|entry| entry.replicas = nodes(&[1, 2, 3]));
+    test.node.connect(4).await;
     assert_eq!(test.repaired().await, "5: own");
     test.node.connect(2).await;
     test.node.place(|entry| entry.leader = Some(incarnation(2)));
@@ -164,10 +165,37 @@ async fn a_restored_backup_knows_no_recovery_of_the_new_log_and_ends_with_one_th
     test.node.set_document(&keys::origin(PARTITION), serde_json::to_vec(&source).unwrap());
     assert_eq!(test.repaired().await, "9: snapshot");
     assert_eq!(test.store.history(), Epoch(0));
+    write(&mut test.store, Lsn(10), "later");
+    assert_eq!(test.repaired().await, "10: later snapshot", "the log lacks record 10");
 
     let log = chain(&[(10, &[1])]);
     test.node.set_chain(recovered(&log, Lsn(10)));
     assert_eq!(origin(&test.node.context, PARTITION), Some(source));
     test.node.set_chain(recovered(&log, Lsn::FIRST));
     assert_eq!(origin(&test.node.context, PARTITION), None);
+}
+
+#[tokio::test]
+async fn after_a_recovery_of_the_metadata_only_a_recorded_snapshot_is_loaded() {
+    let mut test = Restoring::new().await;
+    let forgotten = test.upload(SnapshotAuthor { epoch: AUTHOR.epoch.next(), ..AUTHOR }).await;
+    let recorded = test.publish(AUTHOR).await;
+    let former_fingerprints = vec![test.cluster().fingerprint];
+    test.node.set_cluster(ClusterDocument { fingerprint: 2, former_fingerprints, ..Default::default() });
+    test.retain(&[&forgotten]);
+    assert_eq!(test.repaired().await, "5: own");
+
+    test.retain(&[&recorded]);
+    assert_eq!(test.repaired().await, "9: snapshot");
+}
+
+#[tokio::test]
+async fn an_older_snapshot_takes_the_place_of_an_unusable_one() {
+    let mut test = Restoring::new().await;
+    let older = test.upload(AUTHOR).await;
+    let unusable = test.upload(SnapshotAuthor { partitions: 2, ..AUTHOR }).await;
+    test.retain(&[&older, &unusable]);
+    let own = OwnSnapshots { ids: vec![older.id, unusable.id] };
+    test.node.set_document(&keys::snapshots(PARTITION), serde_json::to_vec(&own).unwrap());
+    assert_eq!(test.repaired().await, "9: snapshot");
 }

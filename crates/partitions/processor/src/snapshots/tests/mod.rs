@@ -3,5 +3,6 @@
 mod cluster;
 mod records;
 mod repository;
+mod scans;
 
 pub(crate) use self::cluster::{Cluster, recovered_chain};

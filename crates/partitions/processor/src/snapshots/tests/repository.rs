@@ -4,11 +4,12 @@ use std::fs::{self, File};
 use std::os::unix::fs::FileExt as _;
 use std::sync::Arc;
 
+use abide_metadata::{Txn, keys};
 use abide_partition_store::{Export, PartitionStores, StoreOptions};
 use abide_snapshots::{Pointer, Provenance, Saved, SnapshotRef};
 use abide_types::{Epoch, Lsn, PartitionId};
 
-use super::Cluster;
+use super::{Cluster, recovered_chain};
 use crate::snapshots::export::Staged;
 use crate::snapshots::{
     SnapshotAuthor, SnapshotError, SnapshotOptions, SnapshotRecords, SnapshotRepository, read_retained,
@@ -89,6 +90,7 @@ async fn a_failed_read_says_nothing_about_the_history_of_a_snapshot() {
     assert_eq!(node.provenance().await.unwrap(), Provenance::Own);
     let document = node.cluster.directory.path().join("0").join(folder).join("metadata.json");
     fs::remove_file(&document).unwrap();
+    assert_eq!(node.provenance().await.unwrap(), Provenance::Unproven);
     // Reading a directory fails, as a request to an object store can.
     fs::create_dir(&document).unwrap();
     node.provenance().await.unwrap_err();
@@ -107,4 +109,23 @@ async fn an_unrecorded_snapshot_of_an_epoch_that_was_not_granted_is_foreign() {
     assert_eq!(node.provenance().await.unwrap(), Provenance::Foreign);
     node.cluster.grant(Epoch(2)).await;
     assert_eq!(node.provenance().await.unwrap(), Provenance::Unproven);
+}
+
+#[tokio::test]
+async fn a_snapshot_stays_discarded_after_a_further_recovery() {
+    let node = Node::start().await;
+    node.publish().await.unwrap();
+    let chain = recovered_chain(&[(Epoch(2), Lsn(1)), (Epoch(3), Lsn(5))]);
+    node.cluster.commit(Txn::new().put(keys::log(PARTITION), chain)).await;
+    assert_eq!(node.provenance().await.unwrap(), Provenance::Discarded);
+}
+
+#[tokio::test]
+async fn a_node_retains_the_configured_number_of_snapshots() {
+    let mut node = Node::start().await;
+    Arc::get_mut(&mut node.repository).unwrap().options.num_retained = 2;
+    for (applied, oldest) in [(1, 1), (2, 1), (3, 2)] {
+        node.export.applied = Lsn(applied);
+        assert_eq!(node.publish().await.unwrap().snapshot_lsn, Lsn(oldest));
+    }
 }

@@ -2,13 +2,16 @@
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod backlog;
+mod holder;
 mod node;
+mod runners;
 
 use std::time::Duration;
 
 use abide_invoker::api::{AttemptFailure, Effect, PinnedDeployment, RelatedCommand, Retry};
 use abide_orphans::{Assignment, Origin};
-use abide_service_protocol::{Failure, MessageType, Notification, Outcome, RawEntry, proto};
+use abide_service_protocol::{ErrorCode, Failure, MessageType, Notification, Outcome, RawEntry, proto};
 use abide_state_machine::keys;
 use abide_state_machine::proto::{self as state, Operation, attempt_effect, command::Kind};
 use abide_types::{CodeVersion, DeploymentId, Epoch};
@@ -21,6 +24,7 @@ use crate::leader::partition::Partition;
 use crate::leader::proposals::Callback;
 
 const PIN: PinnedDeployment = PinnedDeployment { deployment: DeploymentId(1), protocol: 7, code_version: None };
+const HOUR: Duration = Duration::from_secs(3600);
 
 fn step(completion: u32) -> RawEntry {
     let step = proto::RunCommand { result_completion_id: completion, ..Default::default() };
@@ -38,6 +42,18 @@ fn stored(entry: RawEntry) -> Effect {
 /// The last effects of an orphan whose step has ended.
 fn finish(completion: u32) -> Vec<Effect> {
     vec![stored(result(completion)), Effect::Suspended { awaiting: Bytes::new() }]
+}
+
+/// The last effect of an attempt that is to be retried after `delay`.
+fn fail(code: Option<ErrorCode>, delay: Duration) -> Vec<Effect> {
+    vec![Effect::Failed(AttemptFailure {
+        failure: Failure::new(500, "failed"),
+        code: code.map(|code| code.as_str()),
+        related: RelatedCommand::default(),
+        deployment: None,
+        retry: Retry::After(delay),
+        bumps_retry_count: true,
+    })]
 }
 
 /// Starts an invocation, and commits the beginning of its first step.
@@ -165,17 +181,9 @@ async fn a_leader_without_work_releases_only_the_attempts_of_earlier_leaders() {
 async fn a_tail_does_not_shorten_a_stored_back_off() {
     let mut node = Node::start().await;
     let running = in_step(&mut node, 1).await;
-    let failure = AttemptFailure {
-        failure: Failure::new(500, "failed"),
-        code: None,
-        related: RelatedCommand::default(),
-        deployment: None,
-        retry: Retry::After(Duration::from_secs(3600)),
-        bumps_retry_count: true,
-    };
-    running.report(vec![Effect::Failed(failure.clone())]).await;
+    running.report(fail(None, HOUR)).await;
     node.crash().await;
-    node.leave(running.origin(), 2, running).report(vec![Effect::Failed(failure)]).await;
+    node.leave(running.origin(), 2, running).report(fail(None, HOUR)).await;
     node.lead().await;
     assert!(node.started().is_none());
     node.operate(1, Operation::Cancel).await;
@@ -223,4 +231,31 @@ async fn a_leader_whose_store_fails_leaves_no_tail() {
     assert!(intact.aborted.is_cancelled());
     let kept: Vec<_> = node.orphans().await.iter().map(|orphan| orphan.origin).collect();
     assert_eq!(kept, [damaged.origin()]);
+}
+
+#[tokio::test]
+async fn a_held_invocation_counts_toward_a_limit() {
+    let mut node = Node::start().await;
+    node.run("rule key:Clock/* at most 1").await;
+    let running = in_step(&mut node, 1).await;
+    node.reelect().await;
+    node.send(2).await;
+    assert!(node.started().is_none());
+    running.report(finish(1)).await;
+    assert!(node.started().is_some());
+}
+
+#[tokio::test]
+async fn an_invocation_is_held_although_the_orphan_before_it_is_aborted() {
+    let mut node = Node::start().await;
+    let running = in_step(&mut node, 1).await;
+    let killed = in_step(&mut node, 2).await;
+    node.operate(2, Operation::Kill).await;
+    node.crash().await;
+    let orphan = node.leave(running.origin(), 2, running);
+    let _killed = node.leave(killed.origin(), 2, killed);
+
+    node.lead().await;
+    orphan.report(finish(1)).await;
+    assert_eq!(node.started().unwrap().entries(), [step(1), result(1)]);
 }

@@ -155,6 +155,15 @@ async fn the_log_is_trimmed_only_for_a_proven_snapshot_of_applied_records() {
 }
 
 #[tokio::test]
+async fn a_snapshot_names_the_number_of_partitions_that_a_replica_expects() {
+    let leader = Leader::with_snapshot().await;
+    let context = &leader.world.context;
+    let snapshots = context.snapshots.snapshots_of(&context.view(), PEER).unwrap();
+    let metadata = snapshots.metadata(leader.schedule.newest().unwrap()).await.unwrap();
+    assert_eq!(metadata.partitions, context.partitions);
+}
+
+#[tokio::test]
 async fn a_recovery_that_the_view_still_lacks_makes_a_snapshot_unusable() {
     let mut leader = Leader::with_snapshot().await;
     leader.reelect();

@@ -234,6 +234,21 @@ async fn a_dry_run_trims_nothing_and_shows_what_each_replica_has_flushed() {
 }
 
 #[tokio::test]
+async fn neither_the_schedule_nor_an_operator_trims_for_a_snapshot_that_does_not_exist() {
+    let mut leading = Leading::new(DurabilityMode::Balanced).await;
+    let mut maintenance = Maintenance::new(&leading.node.context, Lsn::FIRST);
+    // Node 3 is not connected, and has reported nothing.
+    maintenance.set_replicas(&nodes(&[1, 3]));
+    let mut partition = Partition::new(&leading.node.context, EPOCH, &mut leading.store);
+    maintenance.snapshot_and_trim(abide_clock::now(), &mut partition, &mut leading.sequencer).unwrap();
+    let (client, _response) = oneshot::channel();
+    let request = SnapshotRequest { kind: Some(Ask::Trim(TrimLog::default())) };
+    maintenance.on_request(request, Responder::Local(client), &mut partition, &mut leading.sequencer);
+    drop((partition, maintenance));
+    assert_eq!(leading.deleted(), Lsn::ZERO);
+}
+
+#[tokio::test]
 async fn a_leader_names_the_author_only_of_records_that_it_has_applied() {
     let mut leading = Leading::new(DurabilityMode::None).await;
     let announcement = AnnounceLeader { epoch: EPOCH.0, state_machine_version: VERSION, ..Default::default() };

@@ -3,11 +3,12 @@
 //! The partition is the second one of a [`World`], whose log it uses. Holds are real. The test takes the role of each
 //! ordinary attempt.
 
+use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::Duration;
 
 use abide_clock::simulated::Simulated;
-use abide_dial_in::Holder;
+use abide_dial_in::{Holder, Router};
 use abide_invoker::api::{Attempt, AttemptHandle, Effect, Effects, PinnedDeployment, ToAttempt};
 use abide_invoker::{Abandoned, Invoker, InvokerOptions, Orphan};
 use abide_log::{BoxFuture, SegmentWriter, TakeOverRequest, take_over};
@@ -17,17 +18,18 @@ use abide_partition_client::api::Outcome;
 use abide_partition_client::protocol::{Mode, Request, Response};
 use abide_partition_store::{PartitionStore, PartitionStores, StoreOptions};
 use abide_rpc::proto::partition::{Hold, SnapshotRequest, snapshot_request};
+use abide_scheduler::Limits;
 use abide_service_protocol::RawEntry;
 use abide_state_machine::proto::{self as state, command::Kind};
 use abide_types::{Epoch, HandlerKind, InvocationId, InvocationTarget, PartitionKey, ServiceKind};
 use bytes::Bytes;
-use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use super::PIN;
+use super::{PIN, holder};
 use crate::event::queues;
-use crate::leader::tests::{PEER, World};
+use crate::leader::tests::{PEER, World, schema_at};
 use crate::leader::{Leader, Leadership};
 use crate::limits::ProcessorOptions;
 use crate::node::catch_ups::CatchUps;
@@ -49,7 +51,7 @@ pub(super) struct Node {
     /// Set between two leaders.
     store: Option<PartitionStore>,
     started: mpsc::UnboundedReceiver<Running>,
-    _world: World,
+    world: World,
     _dir: tempfile::TempDir,
     _clock: Simulated,
 }
@@ -65,23 +67,34 @@ pub(super) struct Running {
 /// An invoker that passes ordinary attempts to the test.
 struct Handlers {
     invoker: Invoker,
+    runners: Arc<Router>,
     started: mpsc::UnboundedSender<Running>,
 }
 
 impl Node {
     /// Starts the leader of epoch 1.
     pub(super) async fn start() -> Self {
+        Self::with("http://x/", Limits::default()).await
+    }
+
+    /// Like [`Self::start`], with a deployment at `uri`. One new invocation of each lane fits into memory.
+    pub(super) async fn with_backlog(uri: &str) -> Self {
+        Self::with(uri, Limits { head_max: 1, failing_retries_rate: NonZeroU32::MAX, ..Limits::default() }).await
+    }
+
+    async fn with(uri: &str, scheduler: Limits) -> Self {
         let clock = Simulated::begin();
-        let world = World::new(ProcessorOptions::default()).await;
-        let invoker = Invoker::new(InvokerOptions::default(), world.context.schema.clone());
+        let world = World::new(ProcessorOptions { scheduler, ..ProcessorOptions::default() }).await;
+        let schema = watch::channel(Arc::new(schema_at(uri))).1;
+        let invoker = Invoker::new(InvokerOptions::default(), schema.clone());
         invoker.forward_orphans(world.context.fabric.clone(), Holder::new(world.context.node.node, 0));
         let (sender, started) = mpsc::unbounded_channel();
-        let context = Arc::new(with_handlers(&world.context, Handlers { invoker, started: sender }));
+        let handlers = Handlers { invoker, runners: holder::router(), started: sender };
+        let context = Arc::new(Context { schema, ..with_handlers(&world.context, handlers) });
         let dir = tempfile::tempdir().unwrap();
         let stores = PartitionStores::open(dir.path().join("stores"), StoreOptions::default()).unwrap();
         let store = Some(stores.partition(PEER).unwrap());
-        let mut node =
-            Self { context, epoch: Epoch(0), leader: None, store, started, _world: world, _dir: dir, _clock: clock };
+        let mut node = Self { context, epoch: Epoch(0), leader: None, store, started, world, _dir: dir, _clock: clock };
         node.lead().await;
         node
     }
@@ -160,6 +173,27 @@ impl Node {
     }
 
     pub(super) async fn invoke(&mut self, number: u8) -> Running {
+        self.send(number).await;
+        self.started().unwrap()
+    }
+
+    /// Starts three invocations after a pause, in which the last two have moved to the backlog.
+    pub(super) async fn invoke_through_backlog(&mut self) -> [Running; 3] {
+        self.run("rule service:Clock paused").await;
+        for number in 1..=3 {
+            self.send(number).await;
+        }
+        self.run("rule service:Clock open").await;
+        std::array::from_fn(|_| self.started().unwrap())
+    }
+
+    /// Changes the rules or the time; see [`World::run`].
+    pub(super) async fn run(&mut self, step: &str) {
+        self.world.run(step).await;
+        settle().await;
+    }
+
+    pub(super) async fn send(&self, number: u8) {
         let target = InvocationTarget {
             service: "Clock".to_owned(),
             key: Some("key".to_owned()),
@@ -176,7 +210,6 @@ impl Node {
             ..Default::default()
         };
         self.ask(Request::Invoke { invoke, mode: Mode::Send }).await.unwrap();
-        self.started().unwrap()
     }
 
     pub(super) async fn operate(&self, number: u8, operation: state::Operation) {
@@ -237,6 +270,10 @@ impl Running {
 impl RunAttempts for Handlers {
     fn invoker(&self) -> Option<&Invoker> {
         Some(&self.invoker)
+    }
+
+    fn runners(&self) -> Option<&Router> {
+        Some(&self.runners)
     }
 
     fn try_slot(&self) -> Option<OwnedSemaphorePermit> {
