@@ -12,8 +12,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_snapshots::{
-    BackedUpPartition, BackupManifest, Backups, ClusterId, Depth, History, KnownFiles, LocalFile, NewSnapshot,
-    PartitionSnapshots, RepositoryError, Retention, RetryPolicy, SnapshotRef,
+    BackedUpDocument, BackedUpPartition, BackupManifest, Backups, ClusterId, Depth, History, KnownFiles, LocalFile,
+    NewSnapshot, PartitionSnapshots, RepositoryError, Retention, RetryPolicy, SnapshotRef,
 };
 use abide_types::{Epoch, Lsn, PartitionId};
 use parking_lot::Mutex;
@@ -366,7 +366,8 @@ async fn a_schedule_keeps_the_backups_that_its_cluster_has_forgotten() {
     let world = World::new(0);
     let id = |hour: u64| ulid::Ulid::from_parts(hour * HOUR, 0).to_string();
     let create = async |hour| {
-        let manifest = BackupManifest { id: id(hour), ..world.upload(hour).await.unwrap() };
+        let documents = vec![BackedUpDocument { key: "schema".to_owned(), value: "{}".to_owned() }];
+        let manifest = BackupManifest { id: id(hour), documents, ..world.upload(hour).await.unwrap() };
         world.backups.finish(&manifest).await.unwrap();
     };
     for hour in [0, 24, 48, 72] {
@@ -375,6 +376,7 @@ async fn a_schedule_keeps_the_backups_that_its_cluster_has_forgotten() {
     // The directories are from the run at hour 24.
     let kept = world.backups.keep_unknown(&world.cluster, 0, Some(&id(24))).await.unwrap();
     assert_eq!(kept, [48, 72].map(id));
+    assert_eq!(world.backups.get(Some(&id(48))).await.unwrap().manifest.unwrap().documents.len(), 1);
     for hour in [96, 120, 144] {
         create(hour).await;
     }

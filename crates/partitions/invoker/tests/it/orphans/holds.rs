@@ -3,11 +3,14 @@
 use std::time::Duration;
 
 use abide_clock::sleep;
+use abide_invoker::Abandoned;
 use abide_invoker::api::{AttemptHandle, ToAttempt};
 use abide_orphans::{Assignment, Origin};
 use abide_schema::HttpVersion;
 use abide_service_protocol::manifest;
 use abide_types::{Epoch, InvocationId, PartitionId, PartitionKey};
+use tokio::sync::mpsc;
+use tokio_util::sync::CancellationToken;
 
 use super::cluster::{DIRECT, NEW, OLD, origin, pass_seconds, simulate};
 use super::words::{effects, entry};
@@ -114,6 +117,20 @@ fn an_orphan_that_has_missed_a_cancellation_is_aborted_after_its_results_are_rea
 }
 
 #[test]
+fn an_orphan_that_has_received_its_cancellation_finishes_its_compensation() {
+    simulate(DIRECT, |mut cluster| async move {
+        let (sender, _messages) = mpsc::channel(8);
+        let aborted = CancellationToken::new();
+        let handle = Some(AttemptHandle { guard: aborted.clone().drop_guard(), sender });
+        let abandoned = Abandoned { origin: origin(), commands: 3, notifications: 1, unapplied: effects("=1"), handle };
+        cluster.old.orphans().begin_term(OLD.partition, OLD.epoch).end(vec![abandoned], mpsc::channel(1).1);
+        let _hold = cluster.hold("pay:1 cancel refund:2").await;
+        assert_eq!(cluster.new.reported().await, "=1");
+        assert!(!aborted.is_cancelled());
+    });
+}
+
+#[test]
 fn the_timeouts_of_a_hold_count_from_the_last_result() {
     simulate(DIRECT, |mut cluster| async move {
         let left = cluster.leave(origin(), 4, Vec::new());
@@ -129,5 +146,31 @@ fn the_timeouts_of_a_hold_count_from_the_last_result() {
         pass_seconds(6).await;
         assert_eq!(cluster.new.reported().await, "failed(Policy)");
         assert!(left.aborted.is_cancelled());
+    });
+}
+
+#[test]
+fn the_timeout_of_an_earlier_step_does_not_abort_an_orphan() {
+    for (journal, expected) in [("pay:1 sleep:2", "=1 mail:3"), ("pay:1 sleep:2 =1 mail:3 slept:2", "")] {
+        simulate(DIRECT, move |mut cluster| async move {
+            let left = cluster.leave(origin(), 3, effects("=1 mail:3"));
+            let hold = cluster.hold(journal).await;
+            assert!(!left.aborted.is_cancelled(), "{journal}");
+            notify(&hold, 5, "slept:2");
+            assert_eq!(cluster.new.reported().await, expected);
+            assert!(!left.aborted.is_cancelled(), "{journal}");
+        });
+    }
+}
+
+#[test]
+fn a_cancellation_does_not_overtake_the_step_of_a_handler_without_a_stream() {
+    simulate(DIRECT, |mut cluster| async move {
+        let registered = Leader::new(DIRECT, "REQUEST_RESPONSE", 7);
+        cluster.new.leader.schema.send_replace(registered.schema.borrow().clone());
+        let left = cluster.leave(origin(), 3, effects("=1"));
+        let _hold = cluster.hold("pay:1 mail:2 cancel").await;
+        assert_eq!(cluster.new.reported().await, "=1");
+        assert!(!left.aborted.is_cancelled());
     });
 }

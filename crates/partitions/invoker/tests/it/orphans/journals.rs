@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use abide_invoker::api::{Attempt, LargeValue, PinnedDeployment, Retry};
+use abide_invoker::api::{Attempt, Effect, LargeValue, PinnedDeployment, Retry};
 use abide_orphans::{CHUNK_BYTES_MAX, Origin};
 use abide_service_protocol::frame::HEADER_LENGTH;
 use abide_service_protocol::{MessageType, Notification, Outcome, RawEntry};
@@ -38,6 +38,32 @@ fn a_hold_adds_what_the_journal_lacks_and_drops_the_suspension() {
     check("", 1, "pay:1 =1 suspend", "pin pay:1 =1 released");
     check("pay:1", 1, "pay:1 !1 suspend", "!1 released");
     check("pay:1 mail:2 !1", 3, "!1 =2 output end", "=2 output end");
+}
+
+#[test]
+fn a_result_keeps_its_value_or_its_failure() {
+    simulate(DIRECT, |mut cluster| async move {
+        let _left = cluster.leave(origin(), 3, effects("=1 !2"));
+        let _hold = cluster.hold("pay:1 mail:2").await;
+        let reported = cluster.new.leader.effects.recv().await.unwrap().effects;
+        let results = reported.into_iter().filter_map(|effect| match effect {
+            Effect::RunProposal { entry } => Some(entry),
+            _ => None,
+        });
+        assert_eq!(Vec::from_iter(results), ["=1", "!2"].map(entry));
+    });
+}
+
+#[test]
+fn a_tail_pins_an_invocation_with_the_code_version_of_its_attempt() {
+    simulate(DIRECT, |mut cluster| async move {
+        let code_version = CodeVersion::new(2);
+        let _left = cluster.leave(Origin { code_version, ..origin() }, 1, effects("pay:1"));
+        let _hold = cluster.hold("").await;
+        let reported = cluster.new.leader.effects.recv().await.unwrap().effects;
+        let expected = PinnedDeployment { code_version, ..pinned(7).unwrap() };
+        assert!(reported.iter().any(|effect| matches!(effect, Effect::Pinned(pin) if *pin == expected)));
+    });
 }
 
 #[test]

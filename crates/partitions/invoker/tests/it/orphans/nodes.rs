@@ -115,3 +115,16 @@ fn a_stopping_node_is_needed_until_the_next_leader_has_its_results() {
         assert!(!orphans.is_needed(&[]).await);
     });
 }
+
+#[test]
+fn a_stopping_node_is_needed_while_any_of_its_leaders_has_yet_to_step_down() {
+    simulate(DIRECT, |cluster| async move {
+        let orphans = cluster.old.orphans();
+        let kept = PartitionId(4);
+        let _term = orphans.begin_term(OLD.partition, OLD.epoch);
+        let other = orphans.begin_term(kept, OLD.epoch);
+        assert!(orphans.is_needed(&[kept]).await);
+        drop(other);
+        assert!(orphans.is_needed(&[]).await);
+    });
+}

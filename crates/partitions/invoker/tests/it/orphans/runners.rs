@@ -122,7 +122,7 @@ fn steps_that_have_just_begun_outlast_a_crash_and_an_outage() {
 fn a_result_that_was_sent_stays_until_a_leader_has_it() {
     simulate(RUNNERS, |mut cluster| async move {
         cluster.start_runner().await;
-        let (_request, mut handler) = open(&mut cluster, origin(), "pay:1 =1 suspend").await;
+        let (_request, mut handler) = open(&mut cluster, origin(), "pay:1 read =1 suspend").await;
         handler.end();
         pass_seconds(20).await;
         let _hold = cluster.hold("pay:1").await;
@@ -296,5 +296,48 @@ fn a_stopping_node_leaves_a_running_step_only_to_a_runner_at_another_node() {
         assert!(!cluster.old.orphans().is_needed(&[]).await);
         left.report("=1 suspend").await;
         assert!(cluster.old.orphans().is_needed(&[]).await);
+    });
+}
+
+#[test]
+fn a_stopping_node_is_needed_for_each_orphan_that_no_runner_offers() {
+    simulate(RUNNERS, |mut cluster| async move {
+        cluster.start_runner().await;
+        let _open = open(&mut cluster, origin(), "pay:1").await;
+        let _offered = cluster.leave(origin(), 2, Vec::new());
+        cluster.direct_runners_to(Some(&cluster.new));
+        cluster.old.holder.drain();
+        pass_seconds(1).await;
+        let _other = cluster.leave(Origin { attempt: 6, ..origin() }, 2, Vec::new());
+        assert!(cluster.old.orphans().is_needed(&[]).await);
+    });
+}
+
+#[test]
+fn a_stopping_runner_counts_the_cancellation_that_it_passes() {
+    simulate(RUNNERS, |mut cluster| async move {
+        let stop = cluster.start_runner().await;
+        let (mut request, _handler) = open(&mut cluster, origin(), "pay:1").await;
+        stop.cancel();
+        sleep(MOMENT).await;
+        send(&mut request, "cancel").await;
+        assert_eq!(order(&cluster, Verb::Read).await.notifications, 1);
+    });
+}
+
+#[test]
+fn the_timeouts_of_a_runners_orphan_count_from_its_last_result() {
+    simulate(RUNNERS, |mut cluster| async move {
+        cluster.start_runner().await;
+        let (request, mut handler) = open(&mut cluster, origin(), "pay:1 mail:2").await;
+        drop(request);
+        pass_seconds(50).await;
+        handler.send(frames("=1"));
+        pass_seconds(50).await;
+        assert!(!has_request_ended(&mut handler).await);
+        pass_seconds(60).await;
+        assert!(!is_reset(&mut handler).await);
+        pass_seconds(20).await;
+        assert!(is_reset(&mut handler).await);
     });
 }

@@ -33,6 +33,7 @@ pub fn entry(word: &str) -> RawEntry {
         "slept:" => Notification::slept(id).into_entry(),
         "ack:" => encode(MessageType::CommandAck, &proto::CommandAck { command_index: id }),
         "awaits" => encode(MessageType::AwaitingOn, &()),
+        "read" => encode(MessageType::GetStateEphemeral, &()),
         "suspend" => encode(MessageType::Suspension, &()),
         "end" => encode(MessageType::End, &()),
         step => {

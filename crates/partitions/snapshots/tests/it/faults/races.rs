@@ -118,3 +118,21 @@ async fn a_stalled_deletion_stops_well_before_its_marker_expires() {
     assert!(matches!(deleted, Err(RepositoryError::TimedOut(_))), "{deleted:?}");
     assert!(matches!(begun, Err(RepositoryError::Busy { .. })), "{begun:?}");
 }
+
+#[tokio::test]
+async fn a_running_backup_is_found_behind_a_marker_that_has_expired_or_has_just_been_removed() {
+    const FIRST: &str = "backup-marks/making-0.json";
+    for is_removed in [false, true] {
+        let world = World::with_backups(&[0]).await;
+        let _crashed = world.backups.begin(None, 0).await.unwrap();
+        let key = world.keys().into_iter().find(|key| key.contains("making")).unwrap();
+        let expired = world.bucket.lock().objects.remove(&key).unwrap();
+        world.bucket.lock().objects.insert(FIRST.to_owned(), expired);
+        let _running = world.backups.begin(None, 48 * HOUR).await.unwrap();
+
+        let after_listing = async { world.bucket.lock().objects.retain(|key, _| !is_removed || key != FIRST) };
+        let deletion = world.backups.delete("0", 48 * HOUR);
+        let (deleted, ()) = interrupt(&world.bucket, 2, deletion, after_listing).await.unwrap();
+        assert!(matches!(deleted, Err(RepositoryError::Busy { .. })), "{deleted:?}");
+    }
+}

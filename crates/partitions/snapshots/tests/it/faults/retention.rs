@@ -1,6 +1,6 @@
 //! Which snapshots, backups and markers outlast a cleanup, also if a request fails.
 
-use abide_snapshots::{BackupManifest, ClusterId, History, NewSnapshot, Retention};
+use abide_snapshots::{BackedUpPartition, BackupManifest, ClusterId, History, NewSnapshot, Retention};
 use abide_types::{Epoch, Lsn, PartitionId};
 
 use super::{DAILY, HOUR, Outcome, World};
@@ -121,11 +121,48 @@ async fn a_retention_of_zero_keeps_the_latest_snapshot_and_backup() {
 
 #[tokio::test]
 async fn a_deletion_does_not_trust_a_list_of_files_that_belongs_to_another_backup() {
-    let world = World::with_backups(&[0, 24]).await;
-    let lists: Vec<_> = world.keys().into_iter().filter(|key| key.ends_with("metadata.json")).collect();
-    let wrong = world.bucket.lock().objects[&lists[0]].clone();
-    let right = world.bucket.lock().objects.insert(lists[1].clone(), wrong).unwrap();
+    for (has_unreadable, expected) in [(false, (vec![24, 48], 0)), (true, (vec![24], 1))] {
+        let world = World::with_backups(&[0, 24, 48]).await;
+        if has_unreadable {
+            world.bucket.lock().damage("backups/48/manifest.json", Damage::Unreadable);
+        }
+        let lists: Vec<_> = world.keys().into_iter().filter(|key| key.ends_with("metadata.json")).collect();
+        let wrong = world.bucket.lock().objects[&lists[0]].clone();
+        let right = world.bucket.lock().objects.insert(lists[1].clone(), wrong).unwrap();
+        world.backups.delete("0", 0).await.unwrap();
+        world.bucket.lock().objects.insert(lists[1].clone(), right);
+        assert_eq!(world.restorable().await, expected);
+    }
+}
+
+#[tokio::test]
+async fn a_deletion_keeps_the_files_of_each_partition_of_other_backups() {
+    let world = World::with_backups(&[0]).await;
+    let mut manifest = BackupManifest { partitions: 2, ..world.upload(24).await.unwrap() };
+    let stored = world.backups.store(&world.cluster, PartitionId(1), world.state(24), &world.known).await;
+    manifest.snapshots.push(BackedUpPartition { partition: 1, snapshot: stored.unwrap().0 });
+    world.backups.finish(&manifest).await.unwrap();
+
     world.backups.delete("0", 0).await.unwrap();
-    world.bucket.lock().objects.insert(lists[1].clone(), right);
-    assert_eq!(world.restorable().await, (vec![24], 0));
+    for found in manifest.snapshots {
+        let snapshots = world.backups.shelf(&world.cluster, PartitionId(found.partition));
+        assert_eq!(world.fetch(&snapshots, &found.snapshot).await.unwrap(), 24);
+    }
+}
+
+#[tokio::test]
+async fn pruning_a_backup_that_has_become_unreadable_takes_nothing_from_another_cluster() {
+    let world = World::with_backups(&[0, 24, 48, 72, 96]).await;
+    let other = ClusterId::new("test", 2);
+    let mut foreign = BackupManifest { cluster: other.clone(), ..world.upload(2).await.unwrap() };
+    let stored = world.backups.store(&other, PartitionId(0), world.state(2), &world.known).await;
+    foreign.snapshots[0].snapshot = stored.unwrap().0;
+    world.backups.finish(&foreign).await.unwrap();
+
+    let mut history = History::read(&world.backups, &world.cluster, 0, "96", &world.known).await.unwrap();
+    world.bucket.lock().damage("backups/0/manifest.json", Damage::Unreadable);
+    history.prune(&world.backups, DAILY, 96 * HOUR).await.unwrap();
+    assert_eq!(world.restorable().await.0, [48, 72, 96]);
+    let snapshots = world.backups.shelf(&other, PartitionId(0));
+    assert_eq!(world.fetch(&snapshots, &foreign.snapshots[0].snapshot).await.unwrap(), 2);
 }

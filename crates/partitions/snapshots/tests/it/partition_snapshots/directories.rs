@@ -54,3 +54,12 @@ async fn a_local_file_does_not_get_the_checksum_of_another_one_with_the_same_siz
         assert_eq!(fs::read_to_string(path.with_extension("sst")).unwrap(), content);
     }
 }
+
+#[tokio::test]
+async fn a_download_fails_if_its_file_cannot_be_written() {
+    let world = World::new();
+    // With an empty file, the step that fails is the last one.
+    fs::write(world.files.path().join("empty"), "").unwrap();
+    let snapshot = world.publish(10, 1, &["empty"]).await.unwrap();
+    world.snapshots().fetch(&snapshot, &world.path("absent"), &crate::unlimited()).await.unwrap_err();
+}

@@ -95,3 +95,19 @@ async fn many_failed_attempts_do_not_make_the_last_snapshot_foreign() {
     }
     assert_eq!(publish(world.snapshot(30, 1, &["c"])).await.unwrap().snapshot_lsn, Lsn(10));
 }
+
+#[tokio::test]
+async fn each_retained_snapshot_is_set_aside_or_kept_by_its_own_position() {
+    let world = World::new();
+    let snapshots = world.snapshots().with_recoveries(vec![(Epoch(2), Lsn(15))]);
+    let before = world.snapshots();
+    for (lsn, content) in [(10, "a"), (20, "b"), (30, "c")] {
+        before.publish(world.snapshot(lsn, 1, &[content]), &world.known, &Leader::Current, 3, true).await.unwrap();
+    }
+    let saved = snapshots.publish(world.snapshot(16, 2, &["d"]), &world.known, &Leader::Current, 3, true).await;
+    assert_eq!(saved.unwrap().snapshot_lsn, Lsn(10));
+    let objects = world.objects();
+    let kept = objects.iter().filter(|name| name.starts_with("3/kept/"));
+    let names: Vec<_> = kept.filter_map(|name| name.rsplit('/').next()).collect();
+    assert_eq!(names, ["b.sst", "metadata.json", "c.sst", "metadata.json"]);
+}
