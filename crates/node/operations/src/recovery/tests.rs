@@ -1,5 +1,6 @@
 //! Tables of [`losses`], and the plan for each. The other tests send requests to a [`scripted`] cluster.
 
+mod backup_commands;
 mod backups;
 mod execution;
 mod losses;

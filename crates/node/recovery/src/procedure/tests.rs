@@ -203,6 +203,7 @@ impl Operator for Script<'_> {
     }
 
     async fn carry_out(&self, confirmed: CarryOutPlan) -> Result<CarriedOut, String> {
+        assert_eq!(confirmed.options, Some(PlanOptions::default()), "each step has the options of the operator");
         let lost: Vec<String> = confirmed.missing.into_iter().map(|node| node.name).collect();
         self.note(format!("keep {} without {}", confirmed.partitions[0].kept, lost.join(" ")));
         Ok(CarriedOut { partitions: confirmed.partitions })

@@ -5,12 +5,14 @@ use std::net::TcpListener;
 use std::path::PathBuf;
 use std::process::Command;
 
+use abide_clock::simulated::{self, Simulated};
 use abide_metadata::{
     MetadataOptions, MetadataServer, NodeDescription, PartitionEntry, PartitionTable, ProvisionSettings, keys,
 };
 use abide_node_status::log_filter::LogFilter;
 use abide_processor::SnapshotOptions;
 use abide_types::{PartitionId, Role};
+use futures::future::BoxFuture;
 
 use super::*;
 use crate::backups::tests::Archive;
@@ -24,7 +26,6 @@ struct Node {
     metadata: Metadata,
     repository: Arc<SnapshotRepository>,
     cluster: ClusterId,
-    _server: MetadataServer,
     /// Reserves the address of the node.
     _port: TcpListener,
     archive: Archive,
@@ -56,7 +57,8 @@ impl Node {
         let repository = SnapshotRepository::open(options).unwrap();
         let filter = LogFilter::new(String::new(), Box::new(|_| Ok(())));
         let state = NodeState::new(Arc::default(), None, Vec::new(), filter, Default::default(), "test");
-        let node = Self { state, metadata, repository, cluster, _server: server, _port: port, archive };
+        state.server.get_or_init(|| server);
+        let node = Self { state, metadata, repository, cluster, _port: port, archive };
         let claim = |schedule: &mut Schedule| {
             schedule.set(Some(node.settings()), Timestamp(2));
             schedule.last_id.clone_from(&last);
@@ -106,6 +108,29 @@ impl Node {
         };
         let (outcome, ()) = tokio::join!(self.run(RUN), changed);
         assert_eq!(outcome.failure, None);
+    }
+
+    /// Commits on the thread of the metadata server, which keeps the real clock.
+    async fn commit(&self, txn: Txn) {
+        let metadata = self.metadata.clone();
+        let committed = tokio::spawn(async move { commit::commit(&metadata, txn).await.unwrap() });
+        assert!(committed.await.unwrap());
+    }
+
+    /// Advances the simulated clock by 20 checks of the schedule. Returns the run that has the claim then.
+    async fn claim_after_checks(&self, following: &mut BoxFuture<'_, ()>) -> Option<String> {
+        for _ in 0..20 {
+            // A new claim gets the time of one read.
+            let metadata = self.metadata.clone();
+            let read = tokio::spawn(async move { metadata.read(keys::BACKUPS).await.is_ok() });
+            tokio::select! {
+                biased;
+                () = &mut *following => unreachable!("a node follows its schedule until it stops"),
+                _ = read => {}
+            }
+            simulated::advance();
+        }
+        self.schedule().claim.map(|claim| claim.id)
     }
 
     /// Adds a backup whose manifest fails to be read, because it is a link to a folder. Returns the link.
@@ -172,5 +197,43 @@ async fn only_the_run_with_the_claim_changes_the_schedule() {
     for (id, has_claim) in [("former", false), (RUN, true)] {
         assert_eq!(node.runner().change_claimed(id, |schedule| schedule.claim = None).await, has_claim);
         assert_eq!(node.schedule().claim.is_none(), has_claim);
+    }
+}
+
+#[tokio::test]
+async fn a_run_keeps_the_last_backup_even_if_a_wrong_clock_makes_it_look_old() {
+    let node = Node::start().await;
+    assert!(node.runner().change_claimed(RUN, |schedule| schedule.last_id = Archive::id(1)).await);
+    assert_eq!(node.run(RUN).await.failure, None);
+    assert_eq!(node.archive.times().await, [1]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn no_run_begins_while_another_one_renews_its_claim_or_the_cluster_is_paused() {
+    let node = Node::start().await;
+    let _clock = Simulated::begin();
+    let runner = node.runner();
+    let mut following = runner.follow().boxed();
+    assert_eq!(node.claim_after_checks(&mut following).await.as_deref(), Some(RUN));
+
+    let mut renewed = node.schedule();
+    renewed.claim.as_mut().unwrap().renewals += 1;
+    node.commit(Txn::new().replace(&renewed)).await;
+    assert_eq!(node.claim_after_checks(&mut following).await.as_deref(), Some(RUN));
+
+    node.commit(Txn::new().put(keys::PAUSED, "{}")).await;
+    assert_eq!(node.claim_after_checks(&mut following).await.as_deref(), Some(RUN));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_run_that_cannot_renew_its_claim_stops_with_its_lease() {
+    let node = Node::start().await;
+    let _clock = Simulated::begin();
+    let begun = abide_clock::now();
+    let runner = node.runner();
+    let mut keeping = runner.keep_claim("former", begun).boxed();
+    while futures::poll!(&mut keeping).is_pending() {
+        assert!(abide_clock::now() <= begun + LEASE);
+        assert!(simulated::advance());
     }
 }

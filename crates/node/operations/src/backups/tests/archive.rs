@@ -1,6 +1,7 @@
-//! A temporary directory with scheduled backups of one partition and one file each.
+//! A temporary directory with scheduled backups of one partition.
 
 use std::fs;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use abide_snapshots::{
@@ -25,9 +26,18 @@ impl Archive {
 
     /// Adds a backup from the millisecond `at`, which has one digit. Returns its ID.
     pub(crate) async fn add(&self, cluster: &ClusterId, at: u64) -> String {
-        let path = self.directory.path().join("rows");
-        fs::write(&path, at.to_string()).unwrap();
-        let files = vec![LocalFile { name: "rows".to_owned(), path }];
+        self.add_files(cluster, at, &[&at.to_string()]).await
+    }
+
+    /// Like [`Self::add`], with a file for each of the `contents`.
+    pub(crate) async fn add_files(&self, cluster: &ClusterId, at: u64, contents: &[&str]) -> String {
+        let mut files = Vec::new();
+        for (index, content) in contents.iter().enumerate() {
+            let name = format!("rows{index}");
+            let path = self.directory.path().join(&name);
+            fs::write(&path, content).unwrap();
+            files.push(LocalFile { name, path });
+        }
         let new = NewSnapshot { lsn: Lsn(at), epoch: Epoch(1), node: 1, partitions: 1, created_at: at, files };
         let (snapshot, _) = self.backups.store(cluster, PartitionId(0), new, &Arc::default()).await.unwrap();
         let manifest = BackupManifest {
@@ -51,11 +61,15 @@ impl Archive {
     /// Like [`Self::add`], but the stored file has other content of the same size.
     pub(crate) async fn add_damaged(&self, cluster: &ClusterId, at: u64) -> String {
         let id = self.add(cluster, at).await;
+        fs::write(self.file(cluster, &at.to_string()), "x").unwrap();
+        id
+    }
+
+    /// The stored file with this content.
+    pub(crate) fn file(&self, cluster: &ClusterId, content: &str) -> PathBuf {
         let files = fs::read_dir(self.directory.path().join(format!("backup-data/{}/0/files", cluster.fingerprint)));
         let mut paths = files.unwrap().map(|file| file.unwrap().path());
-        let own = paths.find(|path| fs::read_to_string(path).unwrap() == at.to_string());
-        fs::write(own.unwrap(), "x").unwrap();
-        id
+        paths.find(|path| fs::read_to_string(path).unwrap() == content).unwrap()
     }
 
     /// A ULID with the time `at`.

@@ -1,8 +1,11 @@
 //! Which backup a plan is compared with, and when a restored cluster can continue from its backup.
 
+use std::fs;
+use std::path::Path;
 use std::sync::Arc;
 
 use abide_metadata::keys;
+use abide_node_status::backup_schedule::{Event, Schedule};
 use abide_processor::RestoreSource;
 use abide_rpc::proto::recovery::BackupsSurvey;
 use abide_snapshots::{Backups, ClusterId, NewSnapshot};
@@ -30,6 +33,11 @@ async fn the_latest_intact_backup_of_the_own_history_is_found() {
     damage(&latest);
     assert_eq!(end(&cluster).await, 21);
     assert!(survey(&cluster).await.problems[0].starts_with("the backup 30 is damaged"));
+
+    let noted = back_up(&cluster, "c", cluster.id(), cluster.export(40, 2)).await;
+    let created = Event::Created { at: 40 };
+    cluster.change(|schedule: &mut Schedule| _ = schedule.note(&noted.url, &noted.backup, created)).await;
+    assert_eq!(end(&cluster).await, 41);
 }
 
 #[tokio::test]
@@ -55,7 +63,7 @@ async fn the_restored_backup_is_a_copy_unless_it_is_damaged_or_has_discarded_rec
     assert_eq!(cluster.plan().await.ends, [1]);
 }
 
-fn url(cluster: &Cluster, folder: &str) -> String {
+pub(super) fn url(cluster: &Cluster, folder: &str) -> String {
     format!("file://{}", cluster.directory.path().join(folder).display())
 }
 
@@ -69,8 +77,8 @@ async fn end(cluster: &Cluster) -> u64 {
     survey(cluster).await.latest.unwrap().ends[0]
 }
 
-/// Stores a backup whose ID and time are the LSN of `export`.
-async fn back_up(cluster: &Cluster, folder: &str, owner: ClusterId, export: NewSnapshot) -> RestoreSource {
+/// Stores a scheduled backup whose ID and time are the LSN of `export`.
+pub(super) async fn back_up(cluster: &Cluster, folder: &str, owner: ClusterId, export: NewSnapshot) -> RestoreSource {
     let url = url(cluster, folder);
     let backups = Backups::at(cluster.repository.destination(&url).unwrap());
     let (snapshot, _) = backups.store(&owner, PARTITION, export, &Arc::default()).await.unwrap();
@@ -84,17 +92,27 @@ async fn back_up(cluster: &Cluster, folder: &str, owner: ClusterId, export: NewS
         "created_at": snapshot.created_at,
         "snapshots": [{ "partition": 0, "snapshot": snapshot }],
         "documents": [],
+        "scheduled": true,
     });
     backups.finish(&serde_json::from_value(manifest).unwrap()).await.unwrap();
     RestoreSource { url, backup: id, cluster: owner, partitions: 1, snapshot }
 }
 
-async fn restore(cluster: &Cluster, origin: &RestoreSource) {
+pub(super) async fn restore(cluster: &Cluster, origin: &RestoreSource) {
     cluster.put(keys::origin(PARTITION), serde_json::to_vec(origin).unwrap()).await;
 }
 
-/// Deletes the files of all backups that have the same destination and owner.
-fn damage(backup: &RestoreSource) {
+/// Damages the files of all backups that have the same destination and owner.
+pub(super) fn damage(backup: &RestoreSource) {
     let root = backup.url.strip_prefix("file://").unwrap();
-    std::fs::remove_dir_all(format!("{root}/backup-data/{}/0/files", backup.cluster.fingerprint)).unwrap();
+    decay(Path::new(&format!("{root}/backup-data/{}/0/files", backup.cluster.fingerprint)));
+}
+
+/// Changes the content of all files in `folder` but not their sizes, and notes the damage as a failed download does.
+pub(super) fn decay(folder: &Path) {
+    let files: Vec<_> = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
+    for file in files {
+        fs::write(&file, "x".repeat(fs::read(&file).unwrap().len())).unwrap();
+        fs::write(format!("{}.suspect", file.display()), "").unwrap();
+    }
 }

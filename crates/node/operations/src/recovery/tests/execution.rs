@@ -110,6 +110,8 @@ async fn only_confirmed_partitions_with_a_write_quorum_of_nodes_are_recovered() 
     cluster.script().facts = two_partitions(ONE_LEFT, ONE_LEFT);
     assert_eq!(cluster.carry_out(&plan).await, Ok(vec![1]));
     assert!(cluster.cuts().is_empty());
+    let logs = status(&mut cluster.script().facts, 3).logs.clone();
+    assert_eq!((logs[0].promised, logs[1].promised), (0, 3));
 }
 
 #[tokio::test]

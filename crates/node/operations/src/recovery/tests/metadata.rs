@@ -1,6 +1,8 @@
 //! Which metadata server a recovery may continue from, and what a lost majority means for the logs.
 
+use abide_metadata::Nodes;
 use abide_rpc::proto::recovery::{LogPosition, MetadataHolding, MetadataSurvey, RecoverMetadata};
+use abide_types::{NodeId, Role};
 
 use super::losses::Fact::*;
 use super::losses::{ONE_LEFT, loss};
@@ -34,6 +36,19 @@ async fn a_server_of_another_cluster_is_never_the_best() {
     assert_eq!(cluster.plan().await.metadata.unwrap().best, 2);
     cluster.listen(MetadataHolding { fingerprint: 7, ..ahead(&cluster, 2) });
     assert_eq!(cluster.plan().await.metadata.unwrap().best, 1);
+}
+
+#[tokio::test]
+async fn the_best_server_is_sought_among_all_members_with_that_role() {
+    let cluster = Cluster::start(loss(ONE_LEFT)).await;
+    let last = Some(LogPosition { term: 0, node: 1, index: 1 });
+    cluster.listen(MetadataHolding { last, ..cluster.server(2) });
+    assert_eq!(cluster.plan().await.metadata.unwrap().best, 1);
+
+    // The configuration names only the nodes 1 to 3.
+    cluster.change(|nodes: &mut Nodes| nodes.nodes.get_mut(&NodeId(4)).unwrap().roles.push(Role::MetadataServer)).await;
+    cluster.listen(ahead(&cluster, 4));
+    assert_eq!(cluster.plan().await.metadata.unwrap().best, 4);
 }
 
 #[tokio::test]

@@ -32,7 +32,7 @@ use crate::recovery::facts::Facts;
 pub(super) struct Script {
     /// A node without a status refuses all calls.
     pub(super) facts: Facts,
-    /// The copies of the chain on the log servers.
+    /// The copies of the chain of partition 0 on the log servers.
     pub(super) chains: BTreeMap<u32, PublishedChain>,
     /// The processes that answer over gRPC, by their addresses.
     pub(super) servers: BTreeMap<String, MetadataHolding>,
@@ -56,12 +56,12 @@ impl Script {
             Service::Cluster => Some(Answer { body: Some(answer::Body::Node(status)) }.encode_to_vec().into()),
             Service::Log => match decode_call(payload).unwrap() {
                 IncomingCall::Fence(request) => Some(encode_fence_reply(&self.fence(node, request))),
-                IncomingCall::Tail(_) => Some(encode_tail_reply(&TailReply {
+                IncomingCall::Tail(partition) => Some(encode_tail_reply(&TailReply {
                     storage: StorageId(status.logs[0].storage),
                     promised: Epoch(status.logs[0].promised),
                     trimmed: Lsn(status.logs[0].trimmed),
                     segments: Vec::new(),
-                    chain: self.chains.get(&node).cloned(),
+                    chain: self.chains.get(&node).filter(|_| partition.0 == 0).cloned(),
                 })),
                 _ => None,
             },

@@ -1,6 +1,7 @@
 //! Which replica is asked to salvage its store.
 
 use abide_rpc::proto::partition::request::Kind::SalvageDryRun;
+use abide_rpc::proto::snapshots::SalvageRequest;
 use abide_types::PartitionId;
 
 use super::losses::Fact::{self, *};
@@ -38,4 +39,14 @@ async fn the_damage_of_another_partition_allows_no_salvage() {
     let cluster = Cluster::start(two_partitions(ALL_DAMAGED, &[Store(1, 9), Store(2, 9), Store(3, 9)])).await;
     let refusal = salvage(cluster.member(), PartitionId(1), false).await.unwrap_err();
     assert!(refusal.starts_with("no damage is known on N1"));
+}
+
+#[tokio::test]
+async fn the_service_passes_a_dry_run_on() {
+    let cluster = Cluster::start(loss(ALL_DAMAGED)).await;
+    for dry_run in [true, false] {
+        let replies = cluster.snapshots_client().salvage(SalvageRequest { partition: 0, dry_run }).await;
+        replies.unwrap().into_inner().message().await.unwrap();
+        assert_eq!(cluster.script().requests.pop(), Some((2, SalvageDryRun(dry_run))));
+    }
 }

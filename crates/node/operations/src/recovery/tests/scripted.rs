@@ -24,6 +24,7 @@ use abide_node_status::state::{Member, NodeState};
 use abide_processor::{SnapshotOptions, SnapshotRepository};
 use abide_rpc::proto::recovery::recovery_client::RecoveryClient;
 use abide_rpc::proto::recovery::{CarryOutPlan, MetadataHolding, PlanOptions, RecoveryPlan};
+use abide_rpc::proto::snapshots::snapshots_client::SnapshotsClient;
 use abide_snapshots::{ClusterId, LocalFile, NewSnapshot};
 use abide_types::{Epoch, Lsn, PartitionId, Role};
 use axum::Router;
@@ -117,6 +118,10 @@ impl Cluster {
 
     pub(super) fn client(&self) -> RecoveryClient<Router> {
         RecoveryClient::new(grpc::router(&self.state, &self.repository, Arc::new(|_| {})))
+    }
+
+    pub(super) fn snapshots_client(&self) -> SnapshotsClient<Router> {
+        SnapshotsClient::new(grpc::router(&self.state, &self.repository, Arc::new(|_| {})))
     }
 
     pub(super) async fn plan(&self) -> RecoveryPlan {

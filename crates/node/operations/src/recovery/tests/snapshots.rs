@@ -13,6 +13,7 @@ use abide_snapshots::{
 use abide_types::{Epoch, PartitionId};
 use futures::future::BoxFuture;
 
+use super::backups::decay;
 use super::losses::Fact::*;
 use super::losses::{NONE_LEFT, ONE_LEFT, loss, two_partitions};
 use super::scripted::{Cluster, PARTITION};
@@ -29,6 +30,8 @@ async fn a_snapshot_counts_only_if_it_is_recorded_intact_and_not_discarded() {
     assert_eq!(best(&cluster).await, None);
 
     cluster.reset(loss(NONE_LEFT)).await;
+    decay(&folder(&cluster).join("files"));
+    assert_eq!(best(&cluster).await, None);
     fs::remove_dir_all(folder(&cluster).join("files")).unwrap();
     assert_eq!(best(&cluster).await, None);
 }

@@ -78,6 +78,26 @@ async fn an_older_chain_and_the_chain_of_the_current_leader_are_not_lost() {
 }
 
 #[tokio::test]
+async fn a_partition_does_not_take_the_lost_chain_of_another_one() {
+    let both = [Granted(9), Log(1, 1..90), Log(2, 1..90)];
+    let cluster = Cluster::start(two_partitions(&both, &both)).await;
+    cluster.add_former_id().await;
+    let chain = cluster.chain().extended(segment(3, 50));
+    cluster.script().chains.insert(1, PublishedChain { version: 900, chain });
+    assert_eq!(cluster.plan().await.partitions[1].waits_for, "node1 takes the log over");
+}
+
+#[tokio::test]
+async fn a_plan_names_the_nodes_that_would_not_set_their_stores_aside() {
+    let cluster = Cluster::start(loss(ONE_LEFT)).await;
+    for (version, is_named) in [(9, true), (10, false)] {
+        let announce = |nodes: &mut Nodes| nodes.nodes.get_mut(&NodeId(3)).unwrap().supports.state_machine = version;
+        cluster.change(announce).await;
+        assert_eq!(cluster.plan().await.outdated.contains(&"node3".to_owned()), is_named);
+    }
+}
+
+#[tokio::test]
 async fn a_node_that_reports_while_it_starts_is_awaited() {
     let cluster = Cluster::start(loss(ONE_LEFT)).await;
     assert!(!is_awaited(&cluster).await);
