@@ -572,10 +572,13 @@ impl FileHeader {
     }
 
     fn has_frames(&self, disk: &dyn Disk) -> Result<bool, WalError> {
+        if self.first == 0 {
+            return Ok(false);
+        }
         let contents = disk.read(&self.path, self.bytes);
         let contents = contents.map_err(|source| error("read", &self.path, source))?;
         let first = self.frame_at(&contents, HEAD);
-        Ok(self.first > 0 && first.is_some_and(|frame| frame.number == self.first))
+        Ok(first.is_some_and(|frame| frame.number == self.first))
     }
 
     fn read(disk: &dyn Disk, number: u32, path: PathBuf) -> Result<Self, WalError> {

@@ -181,6 +181,10 @@ fn small_frames_overwrite_zeros_only_in_new_files() {
 #[test]
 fn a_start_reads_only_the_current_file_and_copies_nothing() {
     let node = Node::filled();
+    // If files are prepared late, the writer creates its own, and several remain unused.
+    for name in ["00000098.journal", "00000099.journal"] {
+        fs::File::create(node.directory.path().join("journal").join(name)).unwrap().set_len(FILE_BYTES).unwrap();
+    }
     node.counts.read_bytes.store(0, Relaxed);
     let server = node.start_unsealed();
     assert!(node.counts.read_bytes.load(Relaxed) < FILE_BYTES + KIB);
