@@ -185,8 +185,18 @@ impl Cluster {
         Ok(Leader::new(client, taken))
     }
 
+    /// Takes over, and makes each running node a voter. A takeover waits only briefly for a slow replica.
     async fn lead(&self, node: u32, epoch: u64) -> Leader {
-        self.try_lead(node, epoch).await.unwrap()
+        let mut leader = self.try_lead(node, epoch).await.unwrap();
+        let segment = leader.chain.last().unwrap();
+        if self.nodes.keys().any(|node| segment.storage(NodeId(*node)).is_none()) {
+            leader.settle().await;
+            let voters = leader.sequencer.promotable();
+            let promotion = promote_voters(&leader.client, &self.chains, LOG, Epoch(epoch), &voters).await;
+            assert_eq!(promotion, Promotion::Promoted);
+            leader.sequencer.on_promoted(&voters);
+        }
+        leader
     }
 
     fn reader(&self, node: u32) -> LogReader {
