@@ -1,6 +1,8 @@
 //! The order of changes and syncs on a real disk.
 
 use std::io::Write as _;
+use std::process::{self, Command};
+use std::{env, thread};
 
 use abide_disk_trace::{note, trace};
 
@@ -41,4 +43,27 @@ fn a_move_syncs_the_new_name_and_then_the_former_one() {
         rename(&root.join("a/b"), &root.join("c")).unwrap();
     });
     calls.assert_order(&["rename a/b c", "sync .", "sync a"]);
+}
+
+#[test]
+fn a_failed_sync_of_the_parent_is_an_error_unless_it_can_never_succeed() {
+    const NEW_DIRECTORY: &str = "ABIDE_TEST_NEW_DIRECTORY";
+    if let Some(directory) = env::var_os(NEW_DIRECTORY) {
+        process::exit(create_directory(Path::new(&directory)).is_err().into());
+    }
+    let directory = env::temp_dir().join(format!("abide-durable-{}", process::id()));
+    for (error, exit_code) in [("EIO", 1), ("ENOSPC", 1), ("EROFS", 0)] {
+        fs::create_dir_all(&directory).unwrap();
+        // The test starts again in a process in which each sync fails.
+        let output = Command::new("strace")
+            .args(["--follow-forks", "--trace=fsync"])
+            .arg(format!("--inject=fsync:error={error}"))
+            .arg(env::current_exe().unwrap())
+            .args(["--exact", thread::current().name().unwrap()])
+            .env(NEW_DIRECTORY, &directory)
+            .output()
+            .unwrap();
+        fs::remove_dir(&directory).unwrap();
+        assert_eq!(output.status.code(), Some(exit_code), "{error}: {output:?}");
+    }
 }

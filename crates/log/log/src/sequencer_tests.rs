@@ -623,3 +623,95 @@ fn a_full_window_drops_only_committed_records() {
     ack(&mut sequencer, stored(2, 6));
     assert_eq!(sequencer.held().map(Record::lsn).collect::<Vec<_>>(), [Lsn(6)]);
 }
+
+/// A takeover that copies the records 5 and 6. Only node 1 has acknowledged them.
+fn unpublished() -> Sequencer {
+    let suffix = (5..7).map(|lsn| Record::new(LOG, EPOCH, Lsn(lsn), "x".into())).collect();
+    let mut sequencer = Sequencer::new(LOG, &segment(3, 2), suffix, SequencerLimits::default());
+    sent(&mut sequencer);
+    ack(&mut sequencer, stored(1, 7));
+    sequencer
+}
+
+#[test]
+fn a_disk_that_is_replaced_before_the_publication_needs_the_suffix_again() {
+    let mut sequencer = unpublished();
+    ack(&mut sequencer, on_disk(99, gap(1, 5)));
+    ack(&mut sequencer, stored(2, 7));
+    assert!(!sequencer.is_safe_to_publish());
+    ack(&mut sequencer, on_disk(99, stored(1, 7)));
+    assert!(sequencer.is_safe_to_publish());
+}
+
+#[test]
+fn replies_about_other_records_do_not_complete_the_suffix() {
+    let (node, own) = stored(2, 7);
+    for reply in [(node, AppendReply { epoch: Epoch(2), ..own }), stored(2, 8), gap(2, 8)] {
+        let mut sequencer = unpublished();
+        ack(&mut sequencer, reply);
+        assert!(!sequencer.is_safe_to_publish(), "{reply:?}");
+    }
+}
+
+#[test]
+fn a_refusal_of_a_new_disk_also_cancels_the_acknowledgements_of_the_old_one() {
+    let mut sequencer = one_vote_short();
+    ack(&mut sequencer, stored(2, 7));
+    ack(&mut sequencer, on_disk(99, reply(2, AppendOutcome::Refused(Refusal::Overloaded))));
+    assert_eq!(sequencer.promotable(), []);
+}
+
+#[test]
+fn each_new_disk_begins_without_acknowledgements() {
+    let mut members = segment(3, 2).members().to_vec();
+    members[2].storage = None;
+    let segment = Segment::open(EPOCH, Lsn(5), members, 2).unwrap();
+    let suffix = vec![Record::new(LOG, EPOCH, Lsn(5), "x".into())];
+    let mut sequencer = Sequencer::new(LOG, &segment, suffix, SequencerLimits::default());
+    ack(&mut sequencer, stored(1, 6));
+    ack(&mut sequencer, stored(2, 6));
+    sequencer.on_published();
+    for disk in 97..100 {
+        ack(&mut sequencer, on_disk(disk, gap(3, 5)));
+        assert_eq!(sequencer.promotable(), []);
+        ack(&mut sequencer, on_disk(disk, stored(3, 6)));
+        assert_eq!(sequencer.promotable(), [(NodeId(3), StorageId(disk))]);
+    }
+}
+
+#[test]
+fn a_voter_that_first_replies_after_the_publication_needs_its_recorded_disk() {
+    let mut sequencer = unpublished();
+    ack(&mut sequencer, stored(2, 7));
+    sequencer.on_published();
+    sequencer.append("y".into());
+    ack(&mut sequencer, stored(1, 8));
+    assert!(!ack(&mut sequencer, on_disk(99, stored(3, 8))));
+}
+
+#[test]
+fn a_probe_announces_only_the_commit_position() {
+    let mut sequencer = one_vote_short();
+    sequencer.tick();
+    assert_eq!(sent(&mut sequencer), [(2, 7, 0, 5), (3, 7, 0, 5)]);
+}
+
+#[test]
+fn a_trim_point_from_a_read_releases_only_committed_records() {
+    let mut sequencer = one_vote_short();
+    ack(&mut sequencer, stored(2, 6));
+    sequencer.on_read_trimmed(NodeId(3), Lsn(7));
+    sequencer.append("x".into());
+    let mut out = Vec::new();
+    sequencer.poll_send(&mut out);
+    assert_eq!(out[0].1.trimmed, Lsn(6));
+}
+
+#[test]
+fn appends_without_records_announce_the_recovery_too() {
+    let recovery = Some(RecoveryMark { epoch: Epoch(2), at: Lsn(5) });
+    let mut sequencer = Sequencer::new(LOG, &segment(3, 2), Vec::new(), SequencerLimits::default()).after(recovery);
+    let mut out = Vec::new();
+    sequencer.poll_send(&mut out);
+    assert_eq!(out[0].1.recovery, recovery);
+}

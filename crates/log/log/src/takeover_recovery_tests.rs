@@ -165,3 +165,18 @@ fn a_recovery_order_drops_no_unreadable_record_below_its_mark() {
          unreadable -> read e1 [5..7) from 5,4,1,2,3",
     );
 }
+
+#[test]
+fn the_appends_of_a_recovery_announce_where_its_records_end() {
+    let lost = vec![replica("1"), replica("2")];
+    let order = RecoveryOrder { segment: Epoch(1), lost, floor: Lsn::ZERO, has_gap: false };
+    let chain = LogChain::default().extended(segment(&["1", "1", "1,2,3"])).with_order(order).unwrap();
+    let mut takeover = Takeover::new(LOG, Epoch(2), 1, chain, vec![NodeId(3)], 1, SequencerLimits::default()).unwrap();
+    let outcome =
+        FenceOutcome::Promised { tail: Some(Lsn(7)), committed: Lsn(6), trimmed: Lsn::ZERO, newest: Epoch(1) };
+    takeover.on_fenced(NodeId(3), FenceReply { storage: StorageId(3), outcome }).unwrap();
+    takeover.on_records(vec![Record::new(LOG, Epoch(1), Lsn(6), "x".into())]).unwrap();
+    let mut out = Vec::new();
+    takeover.sequencer().unwrap().poll_send(&mut out);
+    assert_eq!(out[0].1.recovery, Some(RecoveryMark { epoch: Epoch(2), at: Lsn(7) }));
+}

@@ -23,14 +23,14 @@ fn lsn(word: &str) -> Option<Lsn> {
     (word != "-").then(|| Lsn(word.parse().unwrap()))
 }
 
-/// `epoch base replica,replica?…`: a question mark marks a replica without a recorded storage.
+/// `epoch base replica,replica?… [write quorum]`: a question mark marks a replica without a recorded storage.
 fn segment(words: &[&str]) -> Segment {
     let member = |word: &str| {
         let (node, storage) = replica(word.trim_end_matches('?'));
         SegmentReplica { node, storage: (!word.ends_with('?')).then_some(storage) }
     };
     let members: Vec<SegmentReplica> = words[2].split(',').map(member).collect();
-    let write_quorum = members.len() / 2 + 1;
+    let write_quorum = words.get(3).map_or(members.len() / 2 + 1, |word| word.parse().unwrap());
     let epoch = words[0].parse().unwrap();
     let base = words[1].parse().unwrap();
     Segment::open(Epoch(epoch), Lsn(base), members, write_quorum).unwrap()
@@ -700,5 +700,33 @@ fn a_reply_during_the_publication_adds_no_voter() {
          stored 2 1
          publishing
          stored 3 1 -> publish on 1: e1[1..]@1,2,3?",
+    );
+}
+
+#[test]
+fn each_fenced_segment_needs_its_own_confirmation() {
+    check_steps(
+        "segment 1 1 1,2,3
+         take 4 1,2,3
+         promised 1 4 4 newest 3
+         promised 2 4 4 -> reload
+         segment 2 4 1,2,3
+         reloaded 2 -> fence e2 at 1,2,3
+         promised 1 4 4 newest 3
+         promised 2 4 4 -> reload",
+    );
+}
+
+#[test]
+fn a_write_quorum_below_a_majority_keeps_an_unreadable_record() {
+    check_steps(
+        "segment 1 1 1,2,3,4 2
+         take 2 1,2,3
+         promised 1 6 5
+         promised 2 5 5
+         promised 3 5 5
+         unreadable -> read e1 [5..6) from 1,3,2,4
+         promised 4 5 5
+         unreadable -> write [5..5)",
     );
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use abide_clock::sleep;
 use abide_log::AppendRequest;
 
-use super::harness::{FILE_BYTES, FIRST, Mode, OTHER, Server};
+use super::harness::{FILE_BYTES, FIRST, Leader, Mode, OTHER, Server};
 use crate::space::Space;
 
 #[test]
@@ -32,6 +32,15 @@ fn a_burst_of_writes_causes_an_early_check_of_the_disk() {
     server.disk.state().free_bytes = 0;
     space.wrote(64 << 20);
     assert!(!space.admits(false, 1));
+}
+
+#[test]
+fn the_writer_notices_a_full_disk_after_a_burst() {
+    let server = Server::new(Mode::Sealing);
+    server.disk.state().free_bytes = 0;
+    let burst = Leader { record_bytes: 64 << 20, ..FIRST };
+    assert_eq!(server.write(burst.append(1..2)), "Stored { tail: Lsn(2) }");
+    assert_eq!(server.write(FIRST.append(2..3)), "Refused(DiskFull)");
 }
 
 #[test]

@@ -103,3 +103,24 @@ fn the_own_log_server_has_the_chain_when_the_former_replicas_have_missed_it() {
         assert_eq!(cluster.inherit(3, &[1, 2]).await.unwrap(), "ab");
     });
 }
+
+#[test]
+fn a_publication_whose_reply_is_lost_needs_its_copies_too() {
+    run(async |cluster| {
+        cluster.fail(&[2, 3], Fault::LosesChains);
+        cluster.metadata.state().next_fault = Some(PublishFault::ReplyLost);
+        assert_eq!(cluster.inherit(1, REPLICAS).await, Err("the metadata plane"));
+    });
+}
+
+#[test]
+fn the_copy_with_the_latest_epoch_is_restored_whatever_its_version() {
+    run(async |cluster| {
+        cluster.write(1, REPLICAS, "a").await;
+        cluster.fail(&[1], Fault::LosesChains);
+        write_lost_segment(&cluster, REPLICAS).await;
+        // Versions repeat after a recovery of the metadata.
+        cluster.servers.get(1).chain.as_mut().unwrap().version = 99;
+        assert_eq!(cluster.inherit(3, REPLICAS).await.unwrap(), "ab");
+    });
+}

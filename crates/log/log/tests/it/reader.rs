@@ -76,7 +76,7 @@ fn records_that_were_not_requested_are_dropped() {
 
 #[test]
 fn a_record_is_not_lost_while_a_replica_may_have_it() {
-    for fault in [Fault::Down, Fault::Reads(ReadOutcome::Corrupt { lsn: Lsn(1) })] {
+    for fault in [Fault::Down, Fault::LosesReads, Fault::Reads(ReadOutcome::Corrupt { lsn: Lsn(1) })] {
         for last in REPLICAS {
             run(async |cluster| {
                 let mut reader = closed_segment(&cluster, REPLICAS).await;

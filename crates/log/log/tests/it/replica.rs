@@ -88,3 +88,11 @@ fn a_missed_recovery_lowers_the_trim_point_once() {
     log.trim(Lsn(9));
     assert!(!log.has_missed(recovery), "although its segment is deleted");
 }
+
+#[test]
+fn a_trimmed_segment_of_a_failed_takeover_takes_no_earlier_one_with_it() {
+    let mut log = replica();
+    log.append(Epoch(3), Lsn(6), Lsn(6), 1, Lsn(6));
+    log.fence(Epoch(4), Epoch(2));
+    assert_eq!(log.trim(Lsn(7)), (true, vec![Epoch(3)]));
+}

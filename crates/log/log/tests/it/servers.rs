@@ -31,6 +31,8 @@ pub enum Fault {
     HidesChain,
     /// It runs a version that does not store chains.
     OldVersion,
+    /// Requests for records are lost.
+    LosesReads,
     /// All reads have this outcome.
     Reads(ReadOutcome),
 }
@@ -85,6 +87,7 @@ impl Server {
             (_, Some(Fault::Down)) => Err(CallError::Unreachable),
             (IncomingCall::StoreChain(..), Some(Fault::LosesChains)) => Err(CallError::TimedOut),
             (IncomingCall::StoreChain(..), Some(Fault::OldVersion)) => Err(CallError::Refused("unknown call".into())),
+            (IncomingCall::Read(..), Some(Fault::LosesReads)) => Err(CallError::TimedOut),
             (IncomingCall::Tail(_), Some(Fault::HidesChain)) => Err(CallError::Broken),
             (IncomingCall::StoreChain(_, chain), _) => Ok(encode_store_chain_reply(self.store_chain(chain))),
             (IncomingCall::Tail(_), _) => Ok(encode_tail_reply(&self.tail())),

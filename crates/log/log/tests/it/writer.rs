@@ -157,3 +157,58 @@ fn an_append_tells_remote_replicas_whether_it_may_use_their_reserve() {
         });
     }
 }
+
+#[test]
+fn a_copy_of_the_chain_counts_only_on_a_voter_that_replies() {
+    run(async |cluster| {
+        lead_without_node_3(&cluster).await;
+        cluster.fail(&[2], Fault::Down);
+        let voters = [(NodeId(1), StorageId(1))];
+        let promotion = promote_voters(&cluster.client, &*cluster.metadata, LOG, Epoch(1), &voters).await;
+        assert_eq!(promotion, Promotion::Later);
+    });
+}
+
+#[test]
+fn the_copy_with_the_latest_voters_is_restored() {
+    run(async |cluster| {
+        let mut writer = lead_without_node_3(&cluster).await;
+        cluster.fail(&[1], Fault::LosesChains);
+        settle(&mut writer).await;
+        // Node 1 misses the promotion and the record, and is a fence quorum of its own copy.
+        cluster.fail(&[1], Fault::Down);
+        append(&mut writer, "a");
+        assert_eq!(settle(&mut writer).await, Lsn(2));
+        cluster.heal(&[1]);
+        *cluster.metadata.state() = State::default();
+        assert_eq!(cluster.inherit(2, REPLICAS).await.unwrap(), "a");
+    });
+}
+
+#[test]
+fn a_writer_promotes_one_new_disk_after_another() {
+    run(async |cluster| {
+        let mut writer = lead_without_node_3(&cluster).await;
+        settle(&mut writer).await;
+        *cluster.servers.get(2) = Server { storage: 22, ..Server::default() };
+        append(&mut writer, "a");
+        settle(&mut writer).await;
+        assert_eq!(cluster.metadata.chain().last().unwrap().storage(NodeId(2)), Some(StorageId(22)));
+    });
+}
+
+#[test]
+fn records_that_no_replica_returns_do_not_count_as_trimmed() {
+    run(async |cluster| {
+        let mut writer = cluster.lead(1, REPLICAS).await;
+        cluster.fail(&[3], Fault::Down);
+        append(&mut writer, "ab");
+        settle(&mut writer).await;
+        cluster.heal(&[3]);
+        cluster.fail(&[1, 2], Fault::Reads(ReadOutcome::Unknown));
+        settle(&mut writer).await;
+        cluster.heal(&[1, 2]);
+        settle(&mut writer).await;
+        assert_eq!(letters(cluster.servers.get(3).records.values()), "ab");
+    });
+}

@@ -183,3 +183,15 @@ fn a_clock_that_was_ahead_does_not_hide_a_lost_start() {
     b.ask(&mut Server::serving(1, copy.clone()));
     assert_ne!(b.ask(&mut Server::start(1, copy)), Memory::Complete);
 }
+
+#[test]
+fn a_copy_stays_outdated_when_its_witness_loses_the_evidence() {
+    let [mut a, mut b, _] = cluster();
+    let copy = a.run();
+    a.run();
+    b.ask(&mut a);
+    a = Server::start(1, copy);
+    assert_eq!(b.ask(&mut a), Memory::Outdated);
+    Server::start(2, pb::ProgressRecord::default()).ask(&mut a);
+    assert!(!a.1.join());
+}

@@ -199,3 +199,58 @@ fn a_recovery_among_old_copies_takes_the_votes_in_the_first_and_the_last_log() {
         }
     });
 }
+
+#[test]
+fn only_a_recovery_among_old_copies_takes_votes_and_only_in_the_open_segment() {
+    simulate(async {
+        let key = keys::log(PartitionId(0));
+        let chain =
+            r#"{"segments":[{"replicas":[{"node":1,"storage":"0a"}]},{"replicas":[{"node":1,"storage":"0b"}]}]}"#;
+        for directories in [Directories::Current, Directories::OldCopies] {
+            let mut machine = survivor().await;
+            append(&machine, Txn::new().put(&key, chain)).await;
+            let fingerprint = machine.server().order_recovery(machine.holdings().last, directories).await.unwrap();
+            machine.restart().await;
+            let expected = match directories {
+                Directories::Current => chain.to_owned(),
+                Directories::OldCopies => chain.replace("0b", &format!("{fingerprint:016x}")),
+            };
+            assert_eq!(machine.server().view().raw(&key).unwrap().value, expected);
+        }
+    });
+}
+
+#[test]
+fn a_recovery_gives_new_epochs_to_partitions_without_an_entry() {
+    simulate(async {
+        let mut machine = survivor().await;
+        machine.recover().await;
+        let view = machine.server().view();
+        let renewed = view.partition_table.partitions.values().filter(|entry| entry.epoch > Epoch(1));
+        assert_eq!(renewed.count(), usize::from(view.cluster.as_ref().unwrap().partitions));
+    });
+}
+
+#[test]
+fn an_order_for_an_entry_of_a_later_term_is_rejected() {
+    simulate(async {
+        let machine = survivor().await;
+        let last = machine.holdings().last;
+        let later = LogPosition { term: last.term + 1, ..last };
+        let ordered = machine.server().order_recovery(later, Directories::Current).await;
+        assert!(matches!(ordered, Err(RecoveryError::Moved { .. })), "{ordered:?}");
+    });
+}
+
+#[test]
+fn a_recovery_applies_the_entries_after_a_change_of_the_leader() {
+    simulate(async {
+        let mut machine = survivor().await;
+        let last = machine.last_entry();
+        let first_of_term = Entry { log_id: log_id(5, last.index + 1), payload: EntryPayload::Blank };
+        Caller::of(&machine).await.append(5, Some(last), &[first_of_term]).await.unwrap();
+        let acknowledged = append(&machine, Txn::new().put("a", "{}")).await;
+        machine.recover().await;
+        assert_eq!(machine.store().state().version_of("a"), acknowledged.index);
+    });
+}
