@@ -4,4 +4,7 @@
 
 mod alone;
 mod data_directory;
+mod directory;
+mod exclusions;
+mod log_server;
 mod supervision;
