@@ -88,6 +88,8 @@ fn a_plan_is_lossless_only_if_enough_voters_prove_the_end_of_the_log() {
         (&[Quorum(1), Log(1, 1..90), Log(2, 1..90)], "Log 0, log 1..90 of 90, on [1, 2]"),
         (&[NoVote(3), Log(3, 1..90), Empty(4)], "Log 0, log 1..90 of 90, on [3, 4]"),
         (&[Log(1, 1..90), Log(2, 1..90), Committed(1, 95)], "Log 0, log 1..90 of 95, on [1, 2]"),
+        (&[Log(1, 1..90), Log(2, 1..90), Committed(2, 95)], "Log 0, log 1..90 of 95, on [1, 2]"),
+        (&[Log(1, 1..50), Log(2, 50..90), FirstTail(1, 40), Lacks(1, 2)], "Log 0, log 1..40 of 90, on [1, 2]"),
         // Recovered metadata may lack a later segment.
         (&[Quorum(3), Log(3, 1..90), Empty(4), RecoversMetadata], "Log 0, log 1..90 of 90, on [3, 4]"),
         (&[Quorum(3), Log(3, 1..90), Empty(4), Granted(1 << Epoch::RANGE_BITS)], "Log 0, log 1..90 of 90, on [3, 4]"),
@@ -133,6 +135,8 @@ fn records_that_an_earlier_recovery_has_discarded_do_not_return() {
         (&[RecoveredAt(71), Store(3, 80), KnowsRecovery(3, 3), Empty(4)], "Store 80, log 81..81 of 81, on [3, 4]"),
         (&[RecoveredAt(71), RecoveredAt(95), Store(3, 80), Empty(4)], "empty, log 1..1 of 95, on [3, 4]"),
         (&[RecoveredAt(95), RecoveredAt(71), Store(3, 80), Empty(4)], "empty, log 1..1 of 71, on [3, 4]"),
+        (&[RecoveredAt(71), RecoveredAt(95), Store(3, 99), KnowsRecovery(3, 3), Empty(4)], "empty, log 1..1 of 95, on [3, 4]"),
+        (&[RecoveredAt(71), ProvenFormer(5, 80), FormerKnowsRecovery(5, 3), Empty(4)], "FormerStore 80, log 81..81 of 81, on [5, 4]"),
         (&[RecoveredAt(71), ProvenFormer(5, 70), Empty(4)], "FormerStore 70, log 71..71 of 71, on [5, 4]"),
         (&[RecoveredAt(71), ProvenFormer(5, 71), Empty(4)], "empty, log 1..1 of 71, on [4, 5]"),
         (&[RecoveredAt(71), OldStore(3, 80), Empty(4)], "Store 80, log 81..81 of 81, on [3, 4]"),
@@ -151,6 +155,8 @@ fn the_former_store_of_a_voter_is_proven_only_by_the_open_segment() {
         (&[Log(3, 60..90), UnprovenFormer(3, 80), FormerEpoch(3, 1), Empty(4)], "unproven FormerStore 80, log 50..90 of 90, on [3, 4]"),
         (&[Log(3, 60..90), UnprovenFormer(3, 80), FormerEpoch(3, 3), Empty(4)], "unproven FormerStore 80, log 50..90 of 90, on [3, 4]"),
         (&[Empty(3), UnprovenFormer(3, 80), Empty(4)], "unproven FormerStore 80, log 81..81 of 81, on [3, 4]"),
+        // With a quorum of the log, the node could have found a proof itself.
+        (&[Log(1, 60..90), Log(2, 60..90), UnprovenFormer(1, 80)], "unproven FormerStore 80, log 50..90 of 90, on [1, 2], lossless"),
     ]);
 }
 
@@ -162,6 +168,8 @@ fn a_plan_waits_for_each_place_that_may_have_a_better_copy() {
         (&[Log(3, 1..90), Empty(4), Starting(5), Roles(5, &[Role::LogServer])], "waits: node5 is starting, and may have a copy"),
         (&[Log(3, 1..90), Empty(4), Starting(5), Roles(5, &[Role::MetadataServer])], "Log 0, log 1..90 of 90, on [3, 4]"),
         (&[Log(3, 1..90), Opening(3), Empty(4)], "waits: node3 opens its store"),
+        (&[Log(2, 1..90), Loading(3)], "waits: node3 loads a copy (0 MiB so far)"),
+        (&[Log(3, 1..90), Empty(4), Starting(2), Roles(2, &[Role::MetadataServer]), Starting(5)], "waits: node5 is starting, and may have a copy"),
         (&[Log(1, 60..90), Log(2, 60..90), UnprovenFormer(4, 70), UnreadableRepository], "cannot read the snapshots of partition 0: refused"),
         (&[Log(1, 60..90), Log(2, 60..90), Store(1, 70), UnreadableRepository], "Store 70, log 50..90 of 90, on [1, 2], lossless"),
     ]);
@@ -174,6 +182,17 @@ fn new_replicas_avoid_nodes_that_cannot_keep_them() {
         (&[Log(3, 1..90), Empty(4), Roles(4, &[Role::Worker])], "needs 2 nodes"),
         (&[Log(3, 1..90), Empty(4), Draining(4)], "needs 2 nodes"),
         (&[Log(3, 1..90), Empty(4), Draining(3)], "Log 0, log 1..90 of 90, on [3, 4]"),
+    ]);
+}
+
+#[test]
+#[rustfmt::skip]
+fn the_best_copy_is_used_whatever_the_state_of_its_node() {
+    check(&[
+        (&[Log(3, 60..90), DamagedStore(3, 89), Empty(4)], "DamagedStore 89, log 50..90 of 90, on [3, 4]"),
+        (&[Learner(5), Store(5, 80), Empty(4)], "Store 80, log 81..81 of 81, on [5, 4]"),
+        (&[ProvenFormer(5, 30), Draining(5), Empty(4)], "FormerStore 30, log 31..31 of 50, on [5, 4]"),
+        (&[Log(3, 1..90), Store(3, 99), FullDisk(3), Empty(4)], "Store 99, log 100..100 of 100, on [3, 4]"),
     ]);
 }
 

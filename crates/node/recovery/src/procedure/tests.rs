@@ -38,6 +38,11 @@ fn a_greater_loss_or_another_choice_needs_its_own_confirmation() {
 #[test]
 fn a_confirmation_covers_one_recovery_of_a_partition() {
     assert_eq!(run(&vec![loss(90); 4], 1), "ask 0; keep 90 without n1 n2; ask 3; NotConfirmed");
+    let second = with(|plan| plan.partition = 1);
+    let mut both = loss(90);
+    both.partitions.extend_from_slice(&second.partitions);
+    let plans = [both.clone(), both.clone(), both, second];
+    assert_eq!(run(&plans, 1), "ask 0; keep 90 without n1 n2; ask 3; NotConfirmed");
 }
 
 #[test]
@@ -86,6 +91,19 @@ fn logs_are_recovered_only_after_all_nodes_have_joined_the_recovered_metadata() 
         healthy(),
     ];
     assert_eq!(run(&plans, 1), "ask 0; recover metadata 7; done at 6");
+}
+
+#[test]
+fn a_node_that_ran_before_the_recovery_of_the_metadata_is_awaited_until_it_reports_again() {
+    let before = RecoveryPlan { running: names(&["n3", "n4"]), starting: Vec::new(), ..no_majority() };
+    let recovered = |running: &[&str], starting: &[&str]| RecoveryPlan {
+        metadata: survey(vec![server("n3", NEW)], true),
+        running: names(running),
+        starting: names(starting),
+        ..loss(90)
+    };
+    let plans = [before.clone(), before, recovered(&["n3"], &["n4"]), recovered(&["n3", "n4"], &[]), healthy()];
+    assert_eq!(run(&plans, 1), "ask 0; recover metadata 7; done at 4");
 }
 
 #[test]

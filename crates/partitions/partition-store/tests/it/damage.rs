@@ -224,6 +224,21 @@ fn a_store_whose_position_is_damaged_opens_and_keeps_its_rows() {
 }
 
 #[test]
+fn an_older_position_is_not_guessed_if_damage_hides_the_latest_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut store = open(dir.path()).partition(P1).unwrap();
+    write(&mut store, 0..1, 16);
+    write(&mut store, 0..ROWS, 16);
+    drop(store);
+    // The first key of a table follows three lengths.
+    flip(&latest(dir.path(), "sst"), 3);
+
+    let store = open(dir.path()).partition(P1).unwrap();
+    assert!(store.is_position_lost());
+    assert_eq!(store.guess_position(), None);
+}
+
+#[test]
 fn damage_at_the_start_of_a_table_hides_none_of_its_other_rows() {
     let dir = tempfile::tempdir().unwrap();
     let mut store = open(dir.path()).partition(P1).unwrap();

@@ -2,19 +2,20 @@
 
 use std::sync::Arc;
 
-use abide_metadata::ClusterDocument;
+use abide_metadata::{ClusterDocument, keys};
 use abide_node_status::backup_schedule::{Event, Schedule};
 use abide_processor::{Dependencies, PartitionManager, ProcessorOptions};
 use abide_rpc::proto::snapshots::backup_progress::Step;
 use abide_rpc::proto::snapshots::{
-    BackupProgress, CreateBackupRequest, DeleteBackupRequest, SetBackupScheduleRequest, VerifyBackupRequest,
+    BackupProgress, CreateBackupRequest, DeleteBackupRequest, PlanRestoreRequest, SetBackupScheduleRequest,
+    VerifyBackupRequest,
 };
 use abide_rpc::{Fabric, FabricOptions, Identity};
 use abide_snapshots::Backups;
 use abide_types::NodeIncarnation;
 use futures::StreamExt as _;
 use tokio::sync::watch;
-use tonic::{Response, Status, Streaming};
+use tonic::{Code, Response, Status, Streaming};
 
 use super::backups::{back_up, damage, restore, url};
 use super::losses::{NONE_LEFT, loss};
@@ -105,6 +106,35 @@ async fn the_backup_of_an_operator_does_not_belong_to_the_schedule() {
     let request = CreateBackupRequest { url: url(&cluster, FOLDER) };
     let shown = steps(cluster.snapshots_client().create_backup(request).await).await;
     assert!(matches!(shown.last(), Some(Step::Done(backup)) if !backup.scheduled), "{shown:?}");
+}
+
+#[tokio::test]
+async fn a_deletion_without_an_id_does_not_mean_the_latest_backup() {
+    let cluster = Cluster::start(loss(NONE_LEFT)).await;
+    let backup = back_up(&cluster, FOLDER, cluster.id(), cluster.export(10, 2)).await;
+    let request = DeleteBackupRequest { url: backup.url, id: String::new(), dry_run: false };
+    assert_eq!(cluster.snapshots_client().delete_backup(request).await.unwrap_err().code(), Code::InvalidArgument);
+    assert_eq!(stored(&cluster).await, ["10"]);
+}
+
+#[tokio::test]
+async fn a_schedule_cannot_replace_its_backups_more_often_than_once_a_second() {
+    let cluster = Cluster::start(loss(NONE_LEFT)).await;
+    let backup = back_up(&cluster, FOLDER, cluster.id(), cluster.export(10, 2)).await;
+    let request = SetBackupScheduleRequest { url: backup.url, every_ms: 999, keep: 2, is_keep_omitted: false };
+    let refusal = cluster.snapshots_client().set_backup_schedule(request).await.unwrap_err();
+    assert_eq!(refusal.code(), Code::InvalidArgument);
+}
+
+#[tokio::test]
+async fn a_restored_cluster_is_paused_only_on_request() {
+    let cluster = Cluster::start(loss(NONE_LEFT)).await;
+    let backup = back_up(&cluster, FOLDER, cluster.id(), cluster.export(10, 2)).await;
+    for paused in [false, true] {
+        let request = PlanRestoreRequest { url: backup.url.clone(), id: backup.backup.clone(), paused };
+        let plan = cluster.snapshots_client().plan_restore(request).await.unwrap().into_inner();
+        assert_eq!(plan.documents.iter().any(|document| document.key == keys::PAUSED), paused);
+    }
 }
 
 /// Gives the node a client for partitions, which has no connections.

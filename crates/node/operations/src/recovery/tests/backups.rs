@@ -9,10 +9,11 @@ use abide_node_status::backup_schedule::{Event, Schedule};
 use abide_processor::RestoreSource;
 use abide_rpc::proto::recovery::BackupsSurvey;
 use abide_snapshots::{Backups, ClusterId, NewSnapshot};
+use abide_types::PartitionId;
 use serde_json::json;
 
 use super::losses::Fact::*;
-use super::losses::{NONE_LEFT, loss};
+use super::losses::{NONE_LEFT, loss, two_partitions};
 use super::scripted::{Cluster, PARTITION};
 use crate::recovery::backups;
 
@@ -49,6 +50,8 @@ async fn a_backup_counts_only_up_to_the_cut_of_a_later_recovery() {
     assert_eq!(end(&cluster).await, 60);
     back_up(&cluster, "a", cluster.id(), cluster.export(90, 4)).await;
     assert_eq!(end(&cluster).await, 91);
+    cluster.reset(loss(&[RecoveredAt(60), RecoveredAt(70), RecoveredAt(85), RecoveredAt(99)])).await;
+    assert_eq!(end(&cluster).await, 85);
 }
 
 #[tokio::test]
@@ -57,10 +60,25 @@ async fn the_restored_backup_is_a_copy_unless_it_is_damaged_or_has_discarded_rec
     let origin = back_up(&cluster, "a", ClusterId::new("other", 9), cluster.export(70, 9)).await;
     restore(&cluster, &origin).await;
     assert_eq!(cluster.plan().await.ends, [1]);
+    cluster.reset(loss(&[RecoveredAt(70), RecoveredAt(95)])).await;
+    assert_eq!(cluster.plan().await.ends, [1]);
     cluster.reset(loss(&[RecoveredAt(71)])).await;
     assert_eq!(cluster.plan().await.ends, [71]);
     damage(&origin);
     assert_eq!(cluster.plan().await.ends, [1]);
+}
+
+#[tokio::test]
+async fn each_partition_continues_from_its_own_part_of_the_restored_backup() {
+    let cluster = Cluster::start(two_partitions(NONE_LEFT, NONE_LEFT)).await;
+    let first = back_up(&cluster, "a", ClusterId::new("other", 9), cluster.export(60, 9)).await;
+    restore(&cluster, &first).await;
+    let backups = Backups::at(cluster.repository.destination(&first.url).unwrap());
+    let export = cluster.export(70, 9);
+    let (snapshot, _) = backups.store(&first.cluster, PartitionId(1), export, &Arc::default()).await.unwrap();
+    let second = RestoreSource { snapshot, ..first };
+    cluster.put(keys::origin(PartitionId(1)), serde_json::to_vec(&second).unwrap()).await;
+    assert_eq!(cluster.plan().await.ends, [61, 71]);
 }
 
 pub(super) fn url(cluster: &Cluster, folder: &str) -> String {

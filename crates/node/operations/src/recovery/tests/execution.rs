@@ -1,6 +1,6 @@
 //! The cluster changes between the plan, the fence and the commit.
 
-use abide_log::StorageId;
+use abide_log::{LogChain, StorageId};
 use abide_metadata::{Nodes, PartitionTable, keys};
 use abide_rpc::Service;
 use abide_rpc::proto::partition::request::Kind::{AcceptFormerStore, RejectFormerStore};
@@ -112,6 +112,26 @@ async fn only_confirmed_partitions_with_a_write_quorum_of_nodes_are_recovered() 
     assert!(cluster.cuts().is_empty());
     let logs = status(&mut cluster.script().facts, 3).logs.clone();
     assert_eq!((logs[0].promised, logs[1].promised), (0, 3));
+}
+
+#[tokio::test]
+async fn each_partition_of_a_request_has_its_own_fence_decision_and_epochs() {
+    let first = [Empty(2), Log(3, 60..90), UnprovenFormer(3, 80)];
+    let second = [Promised(2, 20), Log(3, 60..95), UnprovenFormer(3, 85)];
+    let cluster = Cluster::start(two_partitions(&first, &second)).await;
+    assert_eq!(cluster.carry_out(&cluster.plan().await).await, Ok(vec![0, 1]));
+    for (node, promised) in [(2, [3, 20]), (3, [3, 3])] {
+        let logs = status(&mut cluster.script().facts, node).logs.clone();
+        assert_eq!([logs[0].promised, logs[1].promised], promised, "node {node}");
+    }
+    assert_eq!(cluster.script().requests, [(3, AcceptFormerStore(80)), (3, AcceptFormerStore(85))]);
+    assert_eq!(cluster.script().requested_partitions, [0, 1]);
+    let view = cluster.view();
+    for (partition, cut, epoch) in [(PARTITION, Lsn(90), Epoch(4)), (PartitionId(1), Lsn(95), Epoch(21))] {
+        let chain = LogChain::from_json(&view.raw(&keys::log(partition)).unwrap().value).unwrap();
+        assert_eq!((chain.last().unwrap().base(), chain.epoch()), (cut, epoch));
+        assert_eq!(view.partition_table.partitions[&partition].epoch, epoch.next());
+    }
 }
 
 #[tokio::test]

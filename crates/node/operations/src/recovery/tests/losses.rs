@@ -73,6 +73,9 @@ pub(super) enum Fact {
     KnowsRecovery(u32, u64),
     /// The epoch of the last record in the node's former store.
     FormerEpoch(u32, u64),
+    /// The node's former store has followed the recovery of this epoch.
+    FormerKnowsRecovery(u32, u64),
+    FullDisk(u32),
     /// The cluster was restored from a backup of this record.
     Backup(u64),
 }
@@ -224,5 +227,7 @@ pub(super) fn add(facts: &mut Facts, fact: Fact) {
         OldStore(node, applied) => status(facts, node).replicas[0].applied = applied,
         KnowsRecovery(node, epoch) => store(facts, node).last_recovery = epoch,
         FormerEpoch(node, epoch) => status(facts, node).former_stores[0].epoch = epoch,
+        FormerKnowsRecovery(node, epoch) => status(facts, node).former_stores[0].last_recovery = epoch,
+        FullDisk(node) => status(facts, node).disk.get_or_insert_default().is_full = true,
     }
 }

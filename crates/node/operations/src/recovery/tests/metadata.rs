@@ -1,5 +1,7 @@
 //! Which metadata server a recovery may continue from, and what a lost majority means for the logs.
 
+use std::sync::Arc;
+
 use abide_metadata::Nodes;
 use abide_rpc::proto::recovery::{LogPosition, MetadataHolding, MetadataSurvey, RecoverMetadata};
 use abide_types::{NodeId, Role};
@@ -7,7 +9,7 @@ use abide_types::{NodeId, Role};
 use super::losses::Fact::*;
 use super::losses::{ONE_LEFT, loss};
 use super::scripted::Cluster;
-use crate::recovery::metadata::{has_old_copies, own};
+use crate::recovery::metadata::{has_old_copies, own, survey};
 
 /// A server with later entries than node 1, according to which most voters are missing.
 fn ahead(cluster: &Cluster, node: u32) -> MetadataHolding {
@@ -49,6 +51,16 @@ async fn the_best_server_is_sought_among_all_members_with_that_role() {
     cluster.change(|nodes: &mut Nodes| nodes.nodes.get_mut(&NodeId(4)).unwrap().roles.push(Role::MetadataServer)).await;
     cluster.listen(ahead(&cluster, 4));
     assert_eq!(cluster.plan().await.metadata.unwrap().best, 4);
+}
+
+#[tokio::test]
+async fn a_node_without_a_metadata_server_finds_the_servers_that_its_configuration_lacks() {
+    let mut cluster = Cluster::start(loss(ONE_LEFT)).await;
+    cluster.change(|nodes: &mut Nodes| nodes.nodes.get_mut(&NodeId(4)).unwrap().roles.push(Role::MetadataServer)).await;
+    cluster.listen(ahead(&cluster, 4));
+    // A server has its own list of the other servers.
+    let _server = Arc::get_mut(&mut cluster.state).unwrap().server.take();
+    assert_eq!(survey(&cluster.state).await.best, 4);
 }
 
 #[tokio::test]

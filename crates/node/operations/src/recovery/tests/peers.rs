@@ -46,6 +46,8 @@ pub(super) struct Script {
     pub(super) announced: Option<RecoveryMark>,
     /// The requests that the partition stores of the nodes have received.
     pub(super) requests: Vec<(u32, request::Kind)>,
+    /// The partition of each of these requests.
+    pub(super) requested_partitions: Vec<u32>,
 }
 
 impl Script {
@@ -66,7 +68,9 @@ impl Script {
                 _ => None,
             },
             _ => {
-                self.requests.push((node, Request::decode(payload).unwrap().kind.unwrap()));
+                let request = Request::decode(payload).unwrap();
+                self.requested_partitions.push(request.partition);
+                self.requests.push((node, request.kind.unwrap()));
                 Some(Bytes::new())
             }
         }

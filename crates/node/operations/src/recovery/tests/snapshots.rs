@@ -97,8 +97,40 @@ async fn a_node_without_a_repository_asks_the_workers() {
 async fn an_intact_partition_does_not_take_the_snapshots_of_the_next_one() {
     let cluster =
         Cluster::start(two_partitions(&[Log(1, 1..90), Leads(1), Log(2, 1..90)], &[Empty(1), Empty(2)])).await;
-    publish(&cluster, cluster.add_former_id().await, PartitionId(1)).await;
-    assert_eq!(cluster.plan().await.ends, [90, 71]);
+    let snapshot = publish(&cluster, cluster.add_former_id().await, PartitionId(1)).await;
+    let plan = cluster.plan().await;
+    assert_eq!(plan.ends, [90, 71]);
+    assert_eq!(cluster.carry_out(&plan).await, Ok(vec![1]));
+    assert_eq!(own_snapshots(&cluster.view(), PartitionId(1)).ids, [snapshot.id]);
+}
+
+#[tokio::test]
+async fn each_partition_is_compared_with_the_snapshots_that_were_recorded_for_it() {
+    let cluster = Cluster::start(two_partitions(NONE_LEFT, NONE_LEFT)).await;
+    for partition in [PARTITION, PartitionId(1)] {
+        record_all(&cluster, partition, &["unmounted"]).await;
+        let problem = cluster.plan().await.repository_problem;
+        assert!(problem.starts_with(&format!("cannot read the snapshots of partition {partition}")), "{problem}");
+        record_all(&cluster, partition, &[]).await;
+    }
+    let snapshot = publish(&cluster, cluster.id(), PartitionId(1)).await;
+    record_all(&cluster, PartitionId(1), &[&snapshot.id]).await;
+    assert_eq!(cluster.plan().await.ends, [1, 71]);
+}
+
+#[tokio::test]
+async fn a_damaged_snapshot_hides_neither_an_older_nor_a_newer_one() {
+    let cluster = Cluster::start(loss(NONE_LEFT)).await;
+    let older = publish_at(&cluster, cluster.id(), PARTITION, 60).await;
+    let newer = publish_at(&cluster, cluster.id(), PARTITION, 70).await;
+    record_all(&cluster, PARTITION, &[&older.id, &newer.id]).await;
+    for (damaged, intact) in [(&older, &newer), (&newer, &older)] {
+        let path = folder(&cluster).join(&damaged.folder).join("metadata.json");
+        let content = fs::read(&path).unwrap();
+        fs::write(&path, "damage").unwrap();
+        assert_eq!(best(&cluster).await.unwrap().name, intact.id);
+        fs::write(&path, content).unwrap();
+    }
 }
 
 async fn best(cluster: &Cluster) -> Option<PartitionCopy> {
@@ -112,15 +144,24 @@ fn folder(cluster: &Cluster) -> PathBuf {
 }
 
 async fn record(cluster: &Cluster, id: &str) {
-    let own = OwnSnapshots { ids: vec![id.to_owned()] };
-    cluster.put(keys::snapshots(PARTITION), serde_json::to_vec(&own).unwrap()).await;
+    record_all(cluster, PARTITION, &[id]).await;
+}
+
+async fn record_all(cluster: &Cluster, partition: PartitionId, ids: &[&str]) {
+    let own = OwnSnapshots { ids: ids.iter().map(|id| (*id).to_owned()).collect() };
+    cluster.put(keys::snapshots(partition), serde_json::to_vec(&own).unwrap()).await;
 }
 
 /// Publishes a snapshot of record 70, which the metadata does not know.
 async fn publish(cluster: &Cluster, owner: ClusterId, partition: PartitionId) -> SnapshotRef {
+    publish_at(cluster, owner, partition, 70).await
+}
+
+/// Like [`publish`], for any record. The previous snapshot is retained.
+async fn publish_at(cluster: &Cluster, owner: ClusterId, partition: PartitionId, lsn: u64) -> SnapshotRef {
     let destination = cluster.repository.destination(cluster.repository.url().unwrap()).unwrap();
     let snapshots = PartitionSnapshots::new(&destination, owner, partition);
-    snapshots.publish(cluster.export(70, 2), &Arc::default(), &OtherMetadata, 1, false).await.unwrap().snapshot
+    snapshots.publish(cluster.export(lsn, 2), &Arc::default(), &OtherMetadata, 2, false).await.unwrap().snapshot
 }
 
 struct OtherMetadata;
@@ -131,8 +172,9 @@ impl RecordSnapshots for OtherMetadata {
         _: PartitionId,
         _: Epoch,
         id: &'a str,
-        _: &'a [SnapshotRef],
+        retained: &'a [SnapshotRef],
     ) -> BoxFuture<'a, Result<OwnSnapshots, RepositoryError>> {
-        Box::pin(async move { Ok(OwnSnapshots { ids: vec![id.to_owned()] }) })
+        let ids = retained.iter().map(|snapshot| snapshot.id.clone()).chain([id.to_owned()]).collect();
+        Box::pin(async move { Ok(OwnSnapshots { ids }) })
     }
 }

@@ -36,6 +36,20 @@ async fn a_takeover_during_the_survey_does_not_look_like_a_loss() {
 }
 
 #[tokio::test]
+async fn one_node_with_newer_metadata_is_enough_to_repeat_the_survey() {
+    let cluster = Cluster::start(loss(&[Log(1, 1..50), Log(2, 1..90), Log(3, 1..50)])).await;
+    let takeover = async {
+        let chain = cluster.chain().extended(segment(3, 50));
+        cluster.put(keys::log(PARTITION), chain.to_json()).await;
+        let mut script = cluster.script();
+        let leader = status(&mut script.facts, 2);
+        leader.logs[0].segments[1].epoch = 3;
+        leader.metadata_version = cluster.view().version;
+    };
+    assert_eq!(cluster.peers.interrupt(cluster.plan(), Service::Cluster, takeover).await.ends, [90]);
+}
+
+#[tokio::test]
 async fn an_invalid_chain_does_not_count_as_an_empty_log() {
     let cluster = Cluster::start(loss(ONE_LEFT)).await;
     cluster.put(keys::log(PARTITION), b"{}".to_vec()).await;

@@ -14,6 +14,7 @@ use prost::Message as _;
 use tokio_util::sync::CancellationToken;
 
 use super::{host, set_origin, with_unverified_position};
+use crate::replica::repair::Repair;
 use crate::replica::{Replica, run};
 use crate::reporting::status::PartitionRole::{self, Follower, Rebuilding, Stopped};
 use crate::snapshots::tests::Cluster;
@@ -116,6 +117,20 @@ async fn a_halt_outlasts_a_repair_that_fails() {
     test.node.set_disk_full(false);
     pass(Duration::from_secs(20)).await;
     assert_eq!(test.state().await, (Follower, Some(9)));
+}
+
+#[tokio::test]
+async fn a_store_is_repaired_three_times_at_most() {
+    let node = TestNode::new();
+    let disk = Disk::new();
+    let mut repair = Repair::new(node.context.clone(), &disk.store());
+    for _ in 0..3 {
+        repair.begin().unwrap();
+        repair.failed();
+        repair.begin().unwrap();
+        repair.succeeded();
+    }
+    assert!(repair.begin().is_err());
 }
 
 #[tokio::test]

@@ -93,6 +93,15 @@ async fn a_file_whose_keys_are_unknown_is_reported_as_a_loss() {
 }
 
 #[tokio::test]
+async fn a_loss_that_does_not_fit_into_the_reply_is_only_counted() {
+    let node = single_node();
+    let name = "n".repeat(1 << 20);
+    let disk = Disk::with_damaged_value_of(keys::state("Cart", "ada", name.as_bytes()));
+    let reply = run(&node, &mut disk.store()).await.unwrap();
+    assert_eq!((reply.count, reply.losses.len()), (1, 0));
+}
+
+#[tokio::test]
 async fn a_position_without_a_checksum_counts_only_if_the_log_continues_from_it() {
     let node = TestNode::new();
     let disk = with_unverified_position();

@@ -131,6 +131,21 @@ async fn the_strictest_mode_needs_both_a_snapshot_and_all_disks() {
 }
 
 #[tokio::test]
+async fn the_slowest_of_several_reachable_replicas_limits_the_trim() {
+    for mode in [DurabilityMode::Balanced, DurabilityMode::SnapshotOnly] {
+        let mut leading = Leading::new(mode).await;
+        leading.node.connect(3).await;
+        leading.node.connect(4).await;
+        leading.trimming.set_replicas(&nodes(&[1, 2, 3, 4]));
+        leading.snapshot = Some(Lsn(60));
+        for (node, last) in [(2, 50), (3, 30), (4, 40)] {
+            leading.trimming.on_progress(NodeId(node), &Progress { partition: 0, applied: last, durable: last });
+        }
+        assert_eq!(leading.run(), Lsn(30), "{mode:?}");
+    }
+}
+
+#[tokio::test]
 async fn a_new_replica_has_time_for_its_first_report() {
     let mut leading = Leading::new(DurabilityMode::Balanced).await;
     leading.snapshot = Some(Lsn(60));
