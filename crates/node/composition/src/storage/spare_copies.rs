@@ -84,14 +84,9 @@ impl Database {
         Self { dir, is_copied, copies: BTreeMap::new() }
     }
 
-    /// A failure costs only the protection, and the database reports a full or failing disk itself. A directory is
-    /// missing on a node without its role, and RocksDB can delete a file at any time.
     fn run(&mut self, work: impl FnOnce(&mut Self) -> io::Result<()>) {
-        if let Err(error) = work(self)
-            && error.kind() != io::ErrorKind::NotFound
-        {
-            tracing::debug!(directory = %self.dir.display(), %error, "cannot maintain the spare copies");
-        }
+        let result = work(self);
+        tolerate(&self.dir, result);
     }
 
     fn names(&self, dir: &Path) -> io::Result<Vec<String>> {
@@ -111,7 +106,10 @@ impl Database {
             fs::remove_file(spare.join(name))?;
         }
         self.copies.retain(|name, _| names.contains(name));
-        names.into_iter().try_for_each(|name| self.extend(name))
+        for name in names {
+            tolerate(&self.dir.join(&name), self.extend(name));
+        }
+        Ok(())
     }
 
     fn extend(&mut self, name: String) -> io::Result<()> {
@@ -147,40 +145,55 @@ impl Database {
     fn repair(&mut self, is_closed: bool) -> io::Result<()> {
         let spare = self.dir.join(SPARE);
         let has_current = self.dir.join("CURRENT").exists();
+        // An obsolete manifest must not return while `CURRENT` is missing: it would be unclear which one is in use.
+        let creates = is_closed && has_current;
         for name in self.names(&spare)? {
-            let copy = File::open(spare.join(&name))?;
-            let path = self.dir.join(&name);
-            // An obsolete manifest must not return while `CURRENT` is missing: it would be unclear which one is in use.
-            let creates = is_closed && has_current;
-            let was_there = path.exists();
-            let mut is_repaired = false;
-            if !was_there && !creates {
-                continue;
-            }
-            let file = File::options().read(true).write(true).create(creates).truncate(false).open(&path)?;
-            let extent = read_blocks(&copy, |offset, intact| {
-                let mut found = vec![0; intact.len()];
-                if file.read_exact_at(&mut found, offset).is_ok() && found == intact {
-                    return Ok(());
-                }
-                is_repaired = true;
-                file.write_all_at(intact, offset)
-            })?;
-            // The next update replaces a damaged part of the copy.
-            self.copies.insert(name, extent);
-            if is_repaired {
-                file.sync_all()?;
-            }
-            if is_repaired && was_there {
-                tracing::warn!(file = %path.display(), "repaired a file from its spare copy; \
-                    check the disk unless the machine has lost power");
-            }
+            tolerate(&self.dir.join(&name), self.repair_file(name, creates));
         }
         if is_closed && !has_current {
             // RocksDB may create a new database, whose files have the same names.
             fs::remove_dir_all(spare)?;
         }
         Ok(())
+    }
+
+    fn repair_file(&mut self, name: String, creates: bool) -> io::Result<()> {
+        let copy = File::open(self.dir.join(SPARE).join(&name))?;
+        let path = self.dir.join(&name);
+        let was_there = path.exists();
+        if !was_there && !creates {
+            return Ok(());
+        }
+        let file = File::options().read(true).write(true).create(creates).truncate(false).open(&path)?;
+        let mut is_repaired = false;
+        let extent = read_blocks(&copy, |offset, intact| {
+            let mut found = vec![0; intact.len()];
+            if file.read_exact_at(&mut found, offset).is_ok() && found == intact {
+                return Ok(());
+            }
+            is_repaired = true;
+            file.write_all_at(intact, offset)
+        })?;
+        // The next update replaces a damaged part of the copy.
+        self.copies.insert(name, extent);
+        if is_repaired {
+            file.sync_all()?;
+        }
+        if is_repaired && was_there {
+            tracing::warn!(file = %path.display(), "repaired a file from its spare copy; \
+                check the disk unless the machine has lost power");
+        }
+        Ok(())
+    }
+}
+
+/// A failure costs only the protection of `path`, and the database reports a full or failing disk itself. A directory
+/// is missing on a node without its role, and RocksDB can delete a file at any time.
+fn tolerate(path: &Path, result: io::Result<()>) {
+    if let Err(error) = result
+        && error.kind() != io::ErrorKind::NotFound
+    {
+        tracing::debug!(path = %path.display(), %error, "cannot maintain the spare copies");
     }
 }
 

@@ -135,6 +135,26 @@ fn a_deleted_copy_is_written_again_from_the_start_of_its_file() {
     assert_eq!(fs::read_to_string(file).unwrap(), "original and more");
 }
 
+#[test]
+fn a_file_that_cannot_be_opened_costs_no_other_file_its_protection() {
+    let names = ["metadata/1.sst", "metadata/2.sst"];
+    // The directory decides the order of the files, so each of them fails once.
+    for failing in 0..names.len() {
+        let node = tempfile::tempdir().unwrap();
+        let files = names.map(|name| create_copied(node.path(), name));
+        let other = &files[1 - failing];
+        fs::remove_file(&files[failing]).unwrap();
+        fs::create_dir(&files[failing]).unwrap();
+        fs::write(other, "original and more").unwrap();
+        let [.., mut copies] = databases(node.path());
+        copies.run(Database::update);
+
+        fs::write(other, "or??inal and m??e").unwrap();
+        repair_all(node.path());
+        assert_eq!(fs::read_to_string(other).unwrap(), "original and more");
+    }
+}
+
 mod syncs {
     use abide_disk_trace::{note, trace};
 
