@@ -15,6 +15,8 @@ use abide_types::{Feature, NodeId, NodeIncarnation};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use super::formats;
+
 /// Pause after a failed attempt to write the entry.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
@@ -97,21 +99,11 @@ pub fn check_membership(view: &View, own: NodeIncarnation, supports: &Supports) 
 
 /// Starts to write the formats that the cluster has enabled.
 fn use_features(view: &View, member: &Member) {
-    if let Some(server) = &member.log_server
-        && view.has(Feature::SaltedWal)
-    {
-        server.salt_wal();
-        if view.has(Feature::SealedWalFiles) {
-            server.seal_wal();
-        }
+    if let Some(server) = &member.log_server {
+        formats::allow_in_log(view, server);
     }
     if let Some(stores) = member.stores.as_ref().and_then(Weak::upgrade) {
-        if view.has(Feature::BlobFiles) {
-            stores.allow_blobs();
-        }
-        if view.has(Feature::SplitFilters) {
-            stores.allow_split_filters();
-        }
+        formats::allow_in_partitions(view, &stores);
     }
 }
 
