@@ -28,6 +28,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 struct Database {
     dir: PathBuf,
     is_copied: fn(&str) -> bool,
+    /// Whether a file keeps a new database from being created in its directory.
+    is_data: fn(&str) -> bool,
     /// What is known of each copy, by the name of its file.
     copies: BTreeMap<String, Extent>,
 }
@@ -48,10 +50,16 @@ fn databases(node: &Path) -> [Database; 3] {
     fn has_metadata(name: &str) -> bool {
         is_manifest(name) || [".sst", ".blob", ".log"].iter().any(|ending| name.ends_with(ending))
     }
+    fn is_table(name: &str) -> bool {
+        name.ends_with(".sst")
+    }
+    fn is_table_or_log(name: &str) -> bool {
+        is_table(name) || name.ends_with(".log")
+    }
     [
-        Database::new(node.join("partitions"), is_manifest),
-        Database::new(node.join("log/db"), is_manifest),
-        Database::new(node.join("metadata"), has_metadata),
+        Database::new(node.join("partitions"), is_manifest, is_table),
+        Database::new(node.join("log/db"), is_manifest, is_table),
+        Database::new(node.join("metadata"), has_metadata, is_table_or_log),
     ]
 }
 
@@ -80,8 +88,8 @@ pub(crate) fn follow(node: &Path, stop: &CancellationToken) {
 }
 
 impl Database {
-    fn new(dir: PathBuf, is_copied: fn(&str) -> bool) -> Self {
-        Self { dir, is_copied, copies: BTreeMap::new() }
+    fn new(dir: PathBuf, is_copied: fn(&str) -> bool, is_data: fn(&str) -> bool) -> Self {
+        Self { dir, is_copied, is_data, copies: BTreeMap::new() }
     }
 
     fn run(&mut self, work: impl FnOnce(&mut Self) -> io::Result<()>) {
@@ -89,20 +97,14 @@ impl Database {
         tolerate(&self.dir, result);
     }
 
-    fn names(&self, dir: &Path) -> io::Result<Vec<String>> {
-        let names = fs::read_dir(dir)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
-        let names: Vec<String> = names.collect::<io::Result<_>>()?;
-        Ok(names.into_iter().filter(|name| (self.is_copied)(name)).collect())
-    }
-
     /// Copies the bytes that were added to the files, and deletes the copies of deleted files.
     fn update(&mut self) -> io::Result<()> {
-        let names = self.names(&self.dir)?;
+        let names = names_in(&self.dir, self.is_copied)?;
         let spare = self.dir.join(SPARE);
         if !names.is_empty() && !spare.exists() {
             fs::create_dir(&spare)?;
         }
-        for name in self.names(&spare)?.iter().filter(|name| !names.contains(name)) {
+        for name in names_in(&spare, self.is_copied)?.iter().filter(|name| !names.contains(name)) {
             fs::remove_file(spare.join(name))?;
         }
         self.copies.retain(|name, _| names.contains(name));
@@ -147,11 +149,12 @@ impl Database {
         let has_current = self.dir.join("CURRENT").exists();
         // An obsolete manifest must not return while `CURRENT` is missing: it would be unclear which one is in use.
         let creates = is_closed && has_current;
-        for name in self.names(&spare)? {
+        for name in names_in(&spare, self.is_copied)? {
             tolerate(&self.dir.join(&name), self.repair_file(name, creates));
         }
-        if is_closed && !has_current {
-            // RocksDB may create a new database, whose files have the same names.
+        // Without `CURRENT` and without data, RocksDB creates a new database, whose files have the same names. With
+        // data, the copies may be all that is left of other lost files.
+        if is_closed && !has_current && names_in(&self.dir, self.is_data)?.is_empty() {
             fs::remove_dir_all(spare)?;
         }
         Ok(())
@@ -185,6 +188,13 @@ impl Database {
         }
         Ok(())
     }
+}
+
+/// The names of the files in `dir` that are `wanted`.
+fn names_in(dir: &Path, wanted: fn(&str) -> bool) -> io::Result<Vec<String>> {
+    let names = fs::read_dir(dir)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
+    let names: Vec<String> = names.collect::<io::Result<_>>()?;
+    Ok(names.into_iter().filter(|name| wanted(name)).collect())
 }
 
 /// A failure costs only the protection of `path`, and the database reports a full or failing disk itself. A directory

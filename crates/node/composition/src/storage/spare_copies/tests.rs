@@ -94,18 +94,38 @@ fn each_kind_of_file_is_repaired_and_keeps_the_bytes_that_are_newer_than_its_cop
 
 #[test]
 fn the_copies_of_a_deleted_database_do_not_change_its_successor() {
-    let node = tempfile::tempdir().unwrap();
-    let manifest = create_copied(node.path(), "partitions/MANIFEST-1");
-    let current = manifest.with_file_name("CURRENT");
-    fs::remove_file(&manifest).unwrap();
-    fs::remove_file(&current).unwrap();
-    repair_all(node.path());
-    assert!(!manifest.exists());
+    for left in ["partitions/2.log", "log/db/2.log", "metadata/LOCK"] {
+        let node = tempfile::tempdir().unwrap();
+        let manifest = lose_current_and_manifest_beside(node.path(), left);
 
-    fs::write(&current, "MANIFEST-1").unwrap();
-    fs::write(&manifest, "new").unwrap();
-    repair_all(node.path());
-    assert_eq!(fs::read_to_string(manifest).unwrap(), "new");
+        fs::write(manifest.with_file_name("CURRENT"), "MANIFEST-1").unwrap();
+        fs::write(&manifest, "new").unwrap();
+        repair_all(node.path());
+        assert_eq!(fs::read_to_string(manifest).unwrap(), "new", "{left}");
+    }
+}
+
+#[test]
+fn a_database_with_data_keeps_its_copies_until_its_file_current_is_back() {
+    for left in ["partitions/2.sst", "log/db/2.sst", "metadata/2.sst", "metadata/2.log"] {
+        let node = tempfile::tempdir().unwrap();
+        let manifest = lose_current_and_manifest_beside(node.path(), left);
+
+        fs::write(manifest.with_file_name("CURRENT"), "MANIFEST-1").unwrap();
+        repair_all(node.path());
+        assert_eq!(fs::read_to_string(manifest).unwrap(), "original", "{left}");
+    }
+}
+
+/// Repairs a database that has only the file `left` and the copy of its manifest. Returns the path of the manifest.
+fn lose_current_and_manifest_beside(node: &Path, left: &str) -> PathBuf {
+    let manifest = create_copied(node, Path::new(left).with_file_name("MANIFEST-1").to_str().unwrap());
+    fs::write(node.join(left), "left").unwrap();
+    fs::remove_file(&manifest).unwrap();
+    fs::remove_file(manifest.with_file_name("CURRENT")).unwrap();
+    repair_all(node);
+    assert!(!manifest.exists());
+    manifest
 }
 
 #[test]
