@@ -28,7 +28,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 struct Database {
     dir: PathBuf,
     is_copied: fn(&str) -> bool,
-    /// Whether a file keeps a new database from being created in its directory.
+    /// Whether a file shows that the database has data. The code that opens the database creates no new one beside such
+    /// a file, and must use the same rule.
     is_data: fn(&str) -> bool,
     /// What is known of each copy, by the name of its file.
     copies: BTreeMap<String, Extent>,
@@ -152,8 +153,8 @@ impl Database {
         for name in names_in(&spare, self.is_copied)? {
             tolerate(&self.dir.join(&name), self.repair_file(name, creates));
         }
-        // Without `CURRENT` and without data, RocksDB creates a new database, whose files have the same names. With
-        // data, the copies may be all that is left of other lost files.
+        // If `CURRENT` and the data are gone, RocksDB creates a new database and reuses the file names. The old copies
+        // would then overwrite its files. If data remains, keep the copies: they may be needed to restore lost files.
         if is_closed && !has_current && names_in(&self.dir, self.is_data)?.is_empty() {
             fs::remove_dir_all(spare)?;
         }
