@@ -159,6 +159,7 @@ fn replica(partition: PartitionId, status: PartitionStatus, committed: Option<Ls
         copied_bytes: status.copied_bytes,
         store_bytes: 0,
         store: None,
+        unreadable_messages: Vec::new(),
         stalled_ms: None,
         epoch_age_ms: Some(millis(now() - status.epoch_since)),
         throughput: (status.role == PartitionRole::Leader).then(|| throughput(status.throughput)),
