@@ -82,6 +82,17 @@ pub fn is_corruption(error: &StoreError) -> bool {
     source(error).is_some_and(is_damage)
 }
 
+/// The source of an error if the files of a new copy of the rows are damaged.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct DamagedCopy(pub(crate) String);
+
+/// Whether a load or an installation has failed because the disk has damaged the new rows. Call
+/// [`crate::PartitionStore::abort_load`] next. The store can then take another copy.
+pub fn is_damaged_copy(error: &StoreError) -> bool {
+    error.source.as_ref().is_some_and(|source| source.is::<DamagedCopy>())
+}
+
 /// Whether the partition can continue only after the node has closed and reopened all its stores.
 ///
 /// If the disk is full while RocksDB creates a column family, the family can exist although RocksDB

@@ -57,20 +57,14 @@ pub(crate) enum Load {
     None,
     /// The store had no content, so the new rows go directly to its own column family.
     Direct,
-    /// The store keeps its rows, and the new ones go to a second column family, the *replacement*.
+    /// The store keeps its rows, and the new ones go to its [spare column family](Shared::spare_name).
     Beside,
     /// The replacement is complete and is being copied to the store's own column family. The copy continues at the key
-    /// `from`.
+    /// `from`. `position` is the applied LSN and the history of the replacement.
     Installing {
         from: Vec<u8>,
+        position: (Lsn, Epoch),
     },
-}
-
-impl Load {
-    pub(crate) fn installing() -> Self {
-        let from = ROWS_START.to_vec();
-        Self::Installing { from }
-    }
 }
 
 impl PartitionStores {
@@ -112,22 +106,9 @@ impl PartitionStore {
     /// Reads the durable LSN of a store that was just opened, and resumes or discards an interrupted load; see
     /// [`crate::rebuild`].
     fn resume(&mut self) -> Result<(), rocksdb::Error> {
-        if self.is_position_lost() {
+        self.resume_replacement()?;
+        if self.is_position_lost() || self.is_installing() {
             return Ok(());
-        }
-        let stores = &self.shared.stores;
-        let replacement = self.shared.replacement_name();
-        if stores.db().cf_handle(replacement).is_some() {
-            if stores.applied_row(self.shared.family_name())?.is_some() {
-                // The store has either its former rows or a complete copy of the replacement. A copy may not be flushed
-                // yet, so flush it before the replacement is dropped.
-                stores.make_durable(self.shared.family_name())?;
-            } else if has_applied_row(stores, replacement)? {
-                self.load = Load::installing();
-                self.shared.current.lock().loading = true;
-                return Ok(());
-            }
-            stores.drop_family(replacement)?;
         }
         // A store that was dropped and reopened within one process can have rows that are not flushed yet.
         match self.shared.read_durable() {
@@ -143,8 +124,8 @@ impl PartitionStore {
         &self.shared.health
     }
 
-    /// Whether the row with the applied LSN is damaged, so that it is unknown which records the store contains. Do not
-    /// apply records to such a store. Only a load makes it usable again.
+    /// Whether damage has left the store without an applied LSN: that row is damaged, or the store's rows are in a
+    /// damaged replacement. Do not apply records to such a store. Only a load makes it usable again.
     pub fn is_position_lost(&self) -> bool {
         self.shared.current.lock().is_position_lost
     }
@@ -525,15 +506,6 @@ impl PartitionStore {
         });
         self.shared.stores.writers().run(self.partition().0.into(), job);
         self.writer = Some(write);
-    }
-}
-
-/// Whether a replacement has the row with the applied LSN, which shows that it is complete. If that row is damaged, the
-/// result is `false`, and the source has to send the rows again.
-fn has_applied_row(stores: &PartitionStores, replacement: &str) -> Result<bool, rocksdb::Error> {
-    match stores.applied_row(replacement) {
-        Err(error) if is_damage(&error) => Ok(false),
-        row => Ok(row?.is_some()),
     }
 }
 

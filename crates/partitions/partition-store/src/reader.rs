@@ -16,7 +16,7 @@ use crate::health::Health;
 use crate::layout::ROWS_START;
 use crate::merge;
 use crate::overlay::Overlay;
-use crate::shared::{Current, Shared};
+use crate::shared::{Content, Current, Shared};
 
 /// How long a view waits for the record that is being applied.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -43,6 +43,16 @@ impl PartitionReader {
     pub fn applied(&self) -> Option<Lsn> {
         let current = self.shared.current.lock();
         (!current.is_position_lost).then_some(current.applied)
+    }
+
+    /// The applied LSN and the history of the rows, unless damage has destroyed them. In contrast to [`Self::applied`],
+    /// this includes the rows of a damaged replacement, which only a salvage can read.
+    pub fn verified_position(&self) -> Option<(Lsn, Epoch)> {
+        let current = self.shared.current.lock();
+        match current.content {
+            Content::Own => (!current.is_position_lost).then_some((current.applied, current.history)),
+            Content::DamagedReplacement { position } => position,
+        }
     }
 
     /// See [`crate::PartitionStore::history`].

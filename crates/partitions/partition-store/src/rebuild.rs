@@ -6,9 +6,7 @@
 //! 1. [`PartitionStore::load`] writes the new rows to a second column family, the *replacement*.
 //! 2. [`PartitionStore::finish_load`] adds the applied LSN, flushes the replacement, compares the checksums of its
 //!    files, and only then drops the present rows.
-//! 3. [`PartitionStore::install_some`] copies the rows to the partition's own family, because RocksDB cannot rename one
-//!    and snapshots contain its name. The replacement is dropped when the copy is durable. After a crash, this step
-//!    starts again.
+//! 3. [`PartitionStore::install_some`] copies the rows to the partition's own family; see [`crate::install`].
 //!
 //! A store that has nothing to lose is loaded directly. Files are flushed in the order of the writes, so the applied
 //! LSN becomes durable last, and a family without one is known to be incomplete. Start at
@@ -20,18 +18,16 @@ use std::sync::atomic::Ordering;
 
 use abide_state_machine::StoreError;
 use abide_types::{Epoch, Lsn};
-use rocksdb::{ReadOptions, WriteBatch};
+use rocksdb::WriteBatch;
 
 use crate::engine::{BLOB_BYTES_MIN, without_wal};
-use crate::error::OpenError;
-use crate::files;
-use crate::layout::{APPLIED_KEY, OWN_TABLE, decode_applied, encode_applied};
+use crate::error::{DamagedCopy, OpenError};
+use crate::files::{self, is_damaged_file};
+use crate::layout::{APPLIED_KEY, OWN_TABLE, encode_applied};
 use crate::overlay::{Overlay, Tables};
 use crate::partition::{Load, PartitionStore};
+use crate::shared::Content;
 use crate::verify::Verifier;
-
-/// The bytes of rows that [`PartitionStore::install_some`] copies at a time.
-const INSTALLED_BYTES: usize = 1 << 20;
 
 impl PartitionStore {
     /// Whether a load would replace anything: rows, or damaged files that may contain some.
@@ -49,10 +45,10 @@ impl PartitionStore {
     /// If a replacement is being installed. It is the only copy of the rows.
     pub fn begin_load(&mut self) -> Result<(), StoreError> {
         assert!(!self.is_installing(), "the replacement is the only copy");
-        self.drop_replacement()?;
+        self.drop_spare()?;
         if !self.has_content() {
             self.load = Load::Direct;
-            return self.clear();
+            return self.clear().map_err(|source| self.shared.other_error("drop all rows", source));
         }
         self.load = Load::Beside;
         self.shared.current.lock().loading = true;
@@ -72,6 +68,7 @@ impl PartitionStore {
         });
         match self.load {
             Load::Direct => self.write_own(rows),
+            Load::Beside if self.shared.has_damaged_replacement() => self.write_own(rows),
             Load::Beside => self.write_replacement(rows),
             Load::None | Load::Installing { .. } => panic!("a load must be begun first"),
         }
@@ -81,7 +78,7 @@ impl PartitionStore {
     /// [`Self::install_some`] next.
     ///
     /// # Errors
-    /// RocksDB cannot write or flush the rows.
+    /// RocksDB cannot write or flush the rows, or the disk has [damaged](crate::is_damaged_copy) them.
     ///
     /// # Panics
     /// If no load was begun.
@@ -90,15 +87,18 @@ impl PartitionStore {
             return self.finish_own(applied, history);
         }
         assert!(self.load == Load::Beside, "a load must be begun first");
+        if self.shared.has_damaged_replacement() {
+            // A salvage changes the loaded rows without noting their tables.
+            self.shared.current.lock().tables = Tables::ALL;
+            return self.finish_copy(applied, history);
+        }
         self.write_replacement([(APPLIED_KEY, &encode_applied(applied, history)[..])])?;
-        let flushed = self.shared.stores.make_durable(self.shared.replacement_name());
-        flushed.map_err(|source| self.shared.other_error("flush a replacement", source))?;
-        self.verify_replacement()?;
-        self.load = Load::installing();
-        self.clear()
+        self.flush_and_verify(self.shared.replacement_name())?;
+        self.begin_installation((applied, history)).map_err(|source| self.shared.other_error("drop all rows", source))
     }
 
-    /// Discards the rows of an incomplete load. The store has the state that it had before.
+    /// Discards the rows of an incomplete load. The store has the state that it had before. An installation cannot be
+    /// undone, and starts again.
     ///
     /// # Errors
     /// RocksDB cannot drop a column family.
@@ -110,55 +110,13 @@ impl PartitionStore {
                 let mut current = self.shared.current.lock();
                 current.loading = current.is_position_lost;
                 drop(current);
-                self.drop_replacement()
+                self.drop_spare()
             }
-            Load::None | Load::Installing { .. } => Ok(()),
+            Load::Installing { position, .. } => {
+                self.begin_installation(position).map_err(|source| self.shared.other_error("drop all rows", source))
+            }
+            Load::None => Ok(()),
         }
-    }
-
-    /// Whether a complete replacement still has to be copied by [`Self::install_some`]. The store is unusable until
-    /// then. A store can be in this state right after it was opened, if an installation was interrupted.
-    pub fn is_installing(&self) -> bool {
-        matches!(self.load, Load::Installing { .. })
-    }
-
-    /// Copies the next rows of a complete replacement into the store. Call it until [`Self::is_installing`] is false.
-    ///
-    /// # Errors
-    /// RocksDB cannot read or write the rows. The installation starts again when the store is opened.
-    pub fn install_some(&mut self) -> Result<(), StoreError> {
-        let Load::Installing { from } = self.load.clone() else {
-            return Ok(());
-        };
-        let shared = Arc::clone(&self.shared);
-        let failed = |source| shared.other_error("read a replacement", source);
-        let db = shared.stores.db();
-        let replacement = shared.stores.family(shared.replacement_name()).map_err(failed)?;
-        let mut options = ReadOptions::default();
-        options.fill_cache(false);
-        let mut rows = db.raw_iterator_cf_opt(&replacement, options);
-        rows.seek(from);
-        let mut found = Vec::new();
-        let mut bytes = 0;
-        while let Some((key, value)) = rows.item().filter(|_| bytes < INSTALLED_BYTES) {
-            bytes += key.len() + value.len();
-            found.push((key.to_vec(), value.to_vec()));
-            rows.next();
-        }
-        rows.status().map_err(failed)?;
-        self.write_own(found.iter().map(|(key, value)| (&key[..], &value[..])))?;
-        if let Some(next) = rows.key() {
-            self.load = Load::Installing { from: next.into() };
-            return Ok(());
-        }
-        let row = db.get_cf(&replacement, APPLIED_KEY).map_err(failed)?;
-        let (applied, history) = row
-            .and_then(|row| decode_applied(&row).ok())
-            .ok_or_else(|| shared.bare_error("find the applied record of a replacement"))?;
-        self.finish_own(applied, history)?;
-        shared.flush(true)?;
-        self.durable = applied;
-        self.drop_replacement()
     }
 
     /// Deletes all rows, so that the log is applied from its beginning. The caller must know that the log is complete.
@@ -167,7 +125,7 @@ impl PartitionStore {
     /// RocksDB cannot drop a column family.
     pub fn begin_empty(&mut self) -> Result<(), StoreError> {
         self.drop_replacement()?;
-        self.clear()?;
+        self.clear().map_err(|source| self.shared.other_error("drop all rows", source))?;
         self.load = Load::None;
         self.shared.current.lock().loading = false;
         Ok(())
@@ -184,7 +142,7 @@ impl PartitionStore {
     }
 
     /// Deletes all rows of the partition's own family, and the applied LSN.
-    fn clear(&mut self) -> Result<(), StoreError> {
+    pub(crate) fn clear(&mut self) -> Result<(), rocksdb::Error> {
         // Wait for a running spill. Its rows are deleted as well, so its result is irrelevant.
         let _ = self.join_writer(true);
         self.verifier.stop();
@@ -193,44 +151,63 @@ impl PartitionStore {
             let mut current = self.shared.current.lock();
             current.loading = true;
             current.is_position_lost = false;
+            current.content = Content::Own;
             current.active = Arc::<Overlay>::default();
             current.frozen = None;
             current.applied = Lsn::ZERO;
             current.spilled = Lsn::ZERO;
             current.history = Epoch(0);
             current.settled = true;
-            current.tables = Tables::default();
         }
-        self.shared.unflushed_bytes.store(0, Ordering::Relaxed);
-        self.shared.reset_format();
         self.durable = Lsn::ZERO;
         self.count_overlay(0);
-        let dropped = self.shared.stores.drop_family(self.shared.family_name());
-        dropped.map_err(|source| self.shared.other_error("drop all rows", source))?;
+        self.drop_own_family()?;
         self.shared.health.reset();
         Ok(())
     }
 
-    /// Reads the files of the replacement back, because the disk that holds them may be failing.
-    fn verify_replacement(&self) -> Result<(), StoreError> {
-        let shared = &self.shared;
-        let listed = shared.table_files(shared.replacement_name());
-        for file in listed.map_err(|source| shared.other_error("list the files", source))? {
-            // A missing file was replaced by a compaction, which has verified its checksums.
-            if let Err(error) = files::check(&file, &mut |_| ())
-                && error.kind() != io::ErrorKind::NotFound
-            {
-                return Err(StoreError {
-                    what: "verify a replacement",
-                    place: file.display().to_string(),
-                    source: Some(Box::new(error)),
-                });
-            }
+    fn drop_own_family(&self) -> Result<(), rocksdb::Error> {
+        self.shared.current.lock().tables = Tables::default();
+        self.shared.unflushed_bytes.store(0, Ordering::Relaxed);
+        self.shared.reset_format();
+        self.shared.stores.drop_family(self.shared.family_name())
+    }
+
+    /// Makes a new copy of the rows durable, and reads its files back, because the disk that holds them may be failing.
+    pub(crate) fn flush_and_verify(&self, family: &str) -> Result<(), StoreError> {
+        let flushed = self.shared.stores.make_durable(family);
+        flushed.map_err(|source| self.shared.other_error("flush new rows", source))?;
+        self.verify(family)
+    }
+
+    pub(crate) fn verify(&self, family: &str) -> Result<(), StoreError> {
+        let listed = self.shared.files_of(family);
+        for file in listed.map_err(|source| self.shared.other_error("list the files", source))? {
+            let source: Box<dyn std::error::Error + Send + Sync> = match files::check(&file, &mut |_| ()) {
+                Ok(()) => continue,
+                // A missing file was replaced by a compaction, which has verified its checksums.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+                Err(error) if is_damaged_file(&error) => Box::new(DamagedCopy(error.to_string())),
+                Err(error) => Box::new(error),
+            };
+            return Err(StoreError {
+                what: "verify new rows",
+                place: file.display().to_string(),
+                source: Some(source),
+            });
         }
         Ok(())
     }
 
-    fn drop_replacement(&self) -> Result<(), StoreError> {
+    /// Drops the column family that does not have the rows of the store.
+    fn drop_spare(&self) -> Result<(), StoreError> {
+        if !self.shared.has_damaged_replacement() {
+            return self.drop_replacement();
+        }
+        self.drop_own_family().map_err(|source| self.shared.other_error("drop an incomplete copy", source))
+    }
+
+    pub(crate) fn drop_replacement(&self) -> Result<(), StoreError> {
         let dropped = self.shared.stores.drop_family(self.shared.replacement_name());
         dropped.map_err(|source| self.shared.other_error("drop a replacement", source))
     }
@@ -248,7 +225,7 @@ impl PartitionStore {
         Ok(())
     }
 
-    fn write_own<'r>(&self, rows: impl IntoIterator<Item = (&'r [u8], &'r [u8])>) -> Result<(), StoreError> {
+    pub(crate) fn write_own<'r>(&self, rows: impl IntoIterator<Item = (&'r [u8], &'r [u8])>) -> Result<(), StoreError> {
         let shared = &self.shared;
         let mut tables = shared.current.lock().tables;
         let family = shared
@@ -270,7 +247,7 @@ impl PartitionStore {
     }
 
     /// Writes the applied LSN to the partition's own family, which makes the store usable.
-    fn finish_own(&mut self, applied: Lsn, history: Epoch) -> Result<(), StoreError> {
+    pub(crate) fn finish_own(&mut self, applied: Lsn, history: Epoch) -> Result<(), StoreError> {
         self.write_own([(APPLIED_KEY, &encode_applied(applied, history)[..])])?;
         let shared = &self.shared;
         let mut current = shared.current.lock();
@@ -278,6 +255,8 @@ impl PartitionStore {
         current.spilled = applied;
         current.history = history;
         current.loading = false;
+        current.is_position_lost = false;
+        current.content = Content::Own;
         drop(current);
         self.load = Load::None;
         // Flush at the next maintenance. Otherwise a crash would require another transfer.

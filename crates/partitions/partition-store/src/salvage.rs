@@ -56,7 +56,7 @@ impl PartitionStore {
         shared.stores.db().disable_file_deletions().map_err(failed)?;
         let mut unreadable = Unreadable::default();
         let copied = shared
-            .table_files(shared.family_name())
+            .table_files(shared.content_name())
             .map_err(failed)
             .and_then(|files| files.iter().try_for_each(|file| self.load_rows_of(file, &mut unreadable)));
         shared.stores.db().enable_file_deletions().map_err(failed)?;
@@ -82,7 +82,7 @@ impl PartitionStore {
     /// checksum covers the result, so the caller has to check that it is plausible.
     pub fn guess_position(&self) -> Option<(Lsn, Epoch)> {
         let mut latest = None;
-        for file in self.shared.table_files(self.shared.family_name()).ok()? {
+        for file in self.shared.table_files(self.shared.content_name()).ok()? {
             let mut table = TableFile::open(&file).ok()?;
             let (rows, is_intact) = table.rows(0).ok()?;
             // The metadata row has the lowest key, so it can only be first in a file. If it is not there and the block
@@ -126,7 +126,7 @@ impl PartitionStore {
     fn read_current(&self, rows: Vec<Row>, unreadable: &mut Unreadable) -> Result<Vec<Row>, StoreError> {
         let mut found = Vec::new();
         let db = self.shared.stores.db();
-        let Some(family) = self.shared.family() else {
+        let Some(family) = db.cf_handle(self.shared.content_name()) else {
             return Ok(found);
         };
         for Row { key, .. } in rows.into_iter().filter(|row| &row.key[..] >= ROWS_START) {
@@ -172,7 +172,7 @@ impl LoadedRows<'_> {
     fn write(&mut self, key: &[u8], value: Option<&[u8]>) {
         let db = self.shared.stores.db();
         let options = without_wal();
-        let family = self.shared.stores.family(self.shared.replacement_name());
+        let family = self.shared.stores.family(self.shared.spare_name());
         let written = family.and_then(|family| match value {
             Some(value) => db.put_cf_opt(&family, key, value, &options),
             None => db.delete_cf_opt(&family, key, &options),
@@ -184,7 +184,7 @@ impl LoadedRows<'_> {
 impl Store for LoadedRows<'_> {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         let stores = &self.shared.stores;
-        let family = stores.family(self.shared.replacement_name());
+        let family = stores.family(self.shared.spare_name());
         let value = family.and_then(|family| stores.db().get_cf(&family, key));
         let value = value.map_err(|error| self.shared.other_error("read a replacement", error))?;
         Ok(value.map(Bytes::from))
@@ -208,7 +208,7 @@ impl Store for LoadedRows<'_> {
             return Ok(());
         }
         let stores = &self.shared.stores;
-        let family = stores.family(self.shared.replacement_name());
+        let family = stores.family(self.shared.spare_name());
         let scanned = family.and_then(|family| {
             let rows = stores.db().raw_iterator_cf_opt(&family, bounds(from, to));
             merge::scan(&[], Some(rows), from, to, visit)
@@ -219,7 +219,7 @@ impl Store for LoadedRows<'_> {
 
 /// Links or copies `files` into the new directory `to`. It survives a power failure, because the caller deletes the
 /// originals next.
-fn link_durably(files: &[PathBuf], to: &Path) -> io::Result<()> {
+pub(crate) fn link_durably(files: &[PathBuf], to: &Path) -> io::Result<()> {
     fs::create_dir(to)?;
     for file in files {
         let kept = to.join(file.file_name().unwrap_or_default());

@@ -61,9 +61,21 @@ pub(crate) struct Current {
     pub loading: bool,
     /// See [`crate::PartitionStore::is_position_lost`].
     pub is_position_lost: bool,
+    pub content: Content,
     /// The tables that may have rows in `frozen` or in RocksDB. Reads of other tables need not look there. That is
     /// common, because most rows of queues and timers are deleted before they leave the active overlay.
     pub tables: Tables,
+}
+
+/// The column family that has the rows of a store. A load beside these rows fills the other one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Content {
+    Own,
+    /// The replacement cannot be [installed](crate::install), and the former rows are gone. `position` is its applied
+    /// LSN and its history, unless the damage has hit them.
+    DamagedReplacement {
+        position: Option<(Lsn, Epoch)>,
+    },
 }
 
 #[derive(Clone)]
@@ -119,6 +131,7 @@ impl Shared {
                 settled: true,
                 loading: position.is_none(),
                 is_position_lost: position.is_none(),
+                content: Content::Own,
                 tables,
             }),
             settled: Condvar::new(),
@@ -180,9 +193,24 @@ impl Shared {
         self.splits_filters.store(false, Ordering::Relaxed);
     }
 
-    /// The name of the column family that a load fills while the store keeps its rows.
+    /// The name of the column family for the rows that will replace those of the partition's own family.
     pub fn replacement_name(&self) -> &str {
         &self.replacement
+    }
+
+    /// Whether the rows of the store are in a damaged replacement, and not in its own column family.
+    pub fn has_damaged_replacement(&self) -> bool {
+        self.current.lock().content != Content::Own
+    }
+
+    /// The name of the column family that has the rows of the store.
+    pub fn content_name(&self) -> &str {
+        if self.has_damaged_replacement() { &self.replacement } else { &self.family }
+    }
+
+    /// The name of the column family that a load fills beside [`Self::content_name`].
+    pub fn spare_name(&self) -> &str {
+        if self.has_damaged_replacement() { &self.family } else { &self.replacement }
     }
 
     /// The paths of the table files of a column family.
@@ -193,10 +221,15 @@ impl Shared {
         Ok(own.map(|file| path(&file.name)).collect())
     }
 
-    /// The paths of the partition's table and blob files.
+    /// The paths of the table and blob files that have the rows of the store.
     pub fn files(&self) -> Result<Vec<PathBuf>, rocksdb::Error> {
-        let mut files = self.table_files(&self.family)?;
-        if let Some(family) = self.family() {
+        self.files_of(self.content_name())
+    }
+
+    /// The paths of the table and blob files of a column family.
+    pub fn files_of(&self, family: &str) -> Result<Vec<PathBuf>, rocksdb::Error> {
+        let mut files = self.table_files(family)?;
+        if let Some(family) = self.stores.db().cf_handle(family) {
             let described = self.stores.db().property_value_cf(&family, FILES_PROPERTY)?;
             files.extend(blob_files(described).iter().map(|name| self.stores.dir().join(name)));
         }

@@ -68,7 +68,7 @@ impl Verifier {
             Some(Finding::Intact(findings)) => health.note_intact(findings),
             None => {}
         }
-        health.adjust_compactions(|pauses| pause_compactions(shared, pauses));
+        health.adjust_compactions(|pauses| pause_compactions(shared, shared.family_name(), pauses));
     }
 
     /// Reads all rows if RocksDB has reported new errors, unless the partition is known to be damaged.
@@ -110,14 +110,14 @@ impl Verifier {
     }
 }
 
-/// Pauses or resumes the automatic compactions of a partition. Returns whether the option was set.
+/// Pauses or resumes the automatic compactions of a column family. Returns whether the option was set.
 ///
 /// RocksDB repeats a compaction that reads a damaged block forever. New files would pile up meanwhile, until RocksDB
 /// stalls the writes of all partitions. It does not stall them for a column family whose compactions are disabled.
-fn pause_compactions(shared: &Shared, pauses: bool) -> bool {
+pub(crate) fn pause_compactions(shared: &Shared, family: &str, pauses: bool) -> bool {
     let value = pauses.to_string();
     let options = [("disable_auto_compactions", &*value)];
-    let family = shared.family();
+    let family = shared.stores.db().cf_handle(family);
     family.is_some_and(|family| shared.stores.db().set_options_cf(&family, &options).is_ok())
 }
 

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
-use abide_partition_store::{PartitionStore, PartitionStores, StoreOptions, is_corruption};
+use abide_partition_store::{PartitionStore, PartitionStores, StoreOptions, is_corruption, is_damaged_copy};
 use abide_types::{Epoch, Lsn, PartitionId};
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64;
@@ -339,7 +339,7 @@ fn a_replacement_that_the_disk_has_damaged_replaces_nothing() {
     stores.copy(&dir.path().join("copy")).unwrap();
     let table = latest(stores.dir(), "sst");
     flip(&table, length(&table) / 2);
-    assert!(store.finish_load(Lsn(9), Epoch(0)).is_err());
+    assert!(is_damaged_copy(&store.finish_load(Lsn(9), Epoch(0)).unwrap_err()));
     store.abort_load().unwrap();
     assert_eq!(store.get(&key(0)).unwrap(), Some(noise(0, 16)));
 }
@@ -353,9 +353,93 @@ fn an_installation_does_not_take_a_damaged_row_for_the_end() {
     let table = latest(dir.path(), "sst");
     flip(&table, length(&table) / 2);
     let mut store = open(dir.path()).partition(P1).unwrap();
-    assert!(store.install_some().is_err());
+    assert!(is_damaged_copy(&store.install_some().unwrap_err()));
     assert!(store.reader().view().is_err());
+    assert_eq!(store.reader().verified_position(), Some((Lsn(9), Epoch(0))));
+    drop(store);
     flip(&table, length(&table) / 2);
+    let mut store = open(dir.path()).partition(P1).unwrap();
     store.install_some().unwrap();
     assert_eq!(store.get(&key(199)).unwrap(), Some(noise(199, 200)));
+}
+
+#[test]
+fn a_damaged_replacement_survives_each_crash_until_the_next_copy_is_complete() {
+    let dir = tempfile::tempdir().unwrap();
+    loading(&open(dir.path())).finish_load(Lsn(9), Epoch(0)).unwrap();
+    let table = latest(dir.path(), "sst");
+    flip(&table, length(&table) / 2);
+    let stores = open(dir.path());
+    let after_crash = || {
+        let crashed = crate::crash::copy(stores.dir());
+        let mut store = open(crashed.path()).partition(P1).unwrap();
+        (store.install_some().is_ok(), store.reader().verified_position().unwrap().0)
+    };
+    let mut store = stores.partition(P1).unwrap();
+    store.install_some().unwrap_err();
+    store.begin_load().unwrap();
+    store.load([(&key(500)[..], &b"aborted"[..])]).unwrap();
+    // The copy flushes the loaded rows.
+    stores.copy(&tempfile::tempdir().unwrap().path().join("copy")).unwrap();
+    assert_eq!(after_crash(), (false, Lsn(9)));
+    store.abort_load().unwrap();
+    assert_eq!(after_crash(), (false, Lsn(9)));
+
+    store.begin_load().unwrap();
+    store.load([(&key(501)[..], &b"new"[..])]).unwrap();
+    crate::load::finish(&mut store, Lsn(12));
+    assert_eq!(after_crash(), (true, Lsn(12)));
+    assert_eq!(store.health().damage(), None);
+    assert_eq!([1, 500, 501].map(|number| store.get(&key(number)).unwrap()), [None, None, Some("new".into())]);
+}
+
+/// A store that has installed the first of two large rows, and has flushed it.
+fn half_installed(stores: &Arc<PartitionStores>) -> PartitionStore {
+    let mut store = stores.partition(P1).unwrap();
+    write(&mut store, 0..1, 16);
+    store.begin_load().unwrap();
+    let value = vec![7; 1 << 20];
+    store.load([(&key(1)[..], &value[..]), (&key(2)[..], &value[..])]).unwrap();
+    store.finish_load(Lsn(9), Epoch(0)).unwrap();
+    store.install_some().unwrap();
+    stores.copy(&tempfile::tempdir().unwrap().path().join("copy")).unwrap();
+    store
+}
+
+#[test]
+fn an_intact_replacement_stays_if_its_copy_is_damaged() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut store = half_installed(&open(dir.path()));
+    flip(&latest(dir.path(), "blob"), 100);
+    assert!(is_damaged_copy(&store.install_some().unwrap_err()));
+    store.abort_load().unwrap();
+    store.install_some().unwrap();
+    store.install_some().unwrap();
+    assert_eq!((store.applied(), store.health().damage()), (Lsn(9), None));
+    assert_eq!(store.get(&key(1)).unwrap().unwrap(), vec![7; 1 << 20]);
+}
+
+#[test]
+fn a_store_without_a_position_installs_a_replacement_only_if_that_is_intact() {
+    for is_intact in [true, false] {
+        let dir = tempfile::tempdir().unwrap();
+        let stores = open(dir.path());
+        let mut store = loading(&stores);
+        let own = latest(dir.path(), "sst");
+        // A failed check leaves both families complete.
+        stores.copy(&tempfile::tempdir().unwrap().path().join("copy")).unwrap();
+        let replacement = latest(dir.path(), "sst");
+        flip(&replacement, 5000);
+        store.finish_load(Lsn(9), Epoch(0)).unwrap_err();
+        drop((store, stores));
+        if is_intact {
+            flip(&replacement, 5000);
+        }
+        flip(&own, 4);
+
+        let mut store = open(dir.path()).partition(P1).unwrap();
+        store.install_some().unwrap();
+        assert_eq!(store.reader().applied(), is_intact.then_some(Lsn(9)));
+        assert!(is_intact || own.exists());
+    }
 }

@@ -30,6 +30,23 @@ fn a_store_that_is_set_aside_is_synced_with_all_names_above_it() {
 }
 
 #[test]
+fn a_store_without_a_position_is_synced_with_its_manifest_when_it_is_set_aside() {
+    let calls = trace(|root| {
+        drop(flushed_store(root));
+        let paths = fs::read_dir(root.join("db")).unwrap().map(|entry| entry.unwrap().path());
+        for table in paths.filter(|path| path.extension().is_some_and(|extension| extension == "sst")) {
+            fs::write(table, "damaged").unwrap();
+        }
+        let stores = PartitionStores::open(root.join("db"), StoreOptions::default()).unwrap();
+        stores.partition(PartitionId(3)).unwrap().set_aside().unwrap();
+    });
+    calls.assert_order(&["sync partitions.kept/3-*/CURRENT", "sync partitions.kept"]);
+    // After the links: `CURRENT` and the manifest in any order, and then their directory.
+    let kept = "sync partitions.kept/3-*";
+    calls.assert_order(&["sync partitions.kept", kept, kept, kept, "sync partitions.kept", "sync ."]);
+}
+
+#[test]
 fn the_files_that_a_salvage_keeps_are_synced_with_their_directory() {
     let calls = trace(|root| drop(flushed_store(root).keep_files(Timestamp(7)).unwrap()));
     calls.assert_order(&["mkdir db.salvaged-7", "sync db.salvaged-7", "sync ."]);

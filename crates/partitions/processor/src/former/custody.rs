@@ -71,7 +71,11 @@ impl Custody<'_> {
         let partition = self.partition;
         let mut store = may_block(|| stores.partition(partition))?;
         while store.is_installing() {
-            may_block(|| store.install_some())?;
+            let installed = may_block(|| store.install_some());
+            // A damaged replacement ends the installation, and is kept like any store without a position.
+            if !store.is_position_lost() {
+                installed?;
+            }
             tokio::task::yield_now().await;
         }
         let doubt = Doubt::about(stores, partition);
@@ -125,19 +129,29 @@ impl Custody<'_> {
 
     async fn until_reusable(&self, end: &End) {
         let mut views = self.context.views.clone();
-        let mut history = self.history.subscribe();
+        let mut histories = self.history.subscribe();
         loop {
-            // A replica never serves a store without a position. It keeps the files until it has an intact copy.
-            let is_harmless = *history.borrow_and_update() == History::Prefix || end.applied == Lsn::ZERO;
-            if self.is_placed_here(&views.borrow_and_update()) && is_harmless {
+            let history = *histories.borrow_and_update();
+            if self.is_reusable(end, history, &views.borrow_and_update()) {
                 return;
             }
             tokio::select! {
                 biased;
                 Ok(()) = views.changed() => {}
-                _ = history.changed() => {}
+                _ = histories.changed() => {}
             }
         }
+    }
+
+    /// Whether a replica on this node can continue with the store.
+    fn is_reusable(&self, end: &End, history: History, view: &View) -> bool {
+        if end.applied > Lsn::ZERO {
+            return history == History::Prefix && self.is_placed_here(view);
+        }
+        // A replica never serves a store without a position. It keeps the files until a copy reaches the end of the log
+        // on its own log server. A learner has no such log, and would wait for ever.
+        let entry = view.partition_table.partitions.get(&self.partition);
+        entry.is_some_and(|entry| entry.replicas.contains(&self.context.node.node))
     }
 
     /// Collects evidence once. Returns `None` if the store has to stay for now, as it does while no leader answers.
@@ -159,10 +173,11 @@ impl Custody<'_> {
         let open = chain.last().filter(|open| open.base() <= Lsn(leader.possible))?;
 
         let view = self.context.view();
-        let is_proven = *self.history.borrow() == History::Prefix;
+        let history = *self.history.borrow();
         if self.is_placed_here(&view) {
-            return Some(if is_proven { Fate::Reuse } else { Fate::SetAside });
+            return Some(if self.is_reusable(end, history, &view) { Fate::Reuse } else { Fate::SetAside });
         }
+        let is_proven = history == History::Prefix;
         let entry = view.partition_table.partitions.get(&self.partition)?;
         let mut voters = open.nodes().chain(entry.replicas.iter().copied());
         // If the store's position says nothing, the voters must have all records before their own segment.

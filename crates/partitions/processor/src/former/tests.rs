@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use std::fs;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,7 +26,7 @@ use tokio::task::JoinHandle;
 
 use super::{Doubt, Fate, keep};
 use crate::node::former_stores::{FormerStore, FormerStores, History};
-use crate::test_node::{Disk, OWN, PARTITION, TestNode, chain, nodes, pass, recovered, write};
+use crate::test_node::{Disk, OWN, PARTITION, TestNode, chain, invert_byte, nodes, pass, recovered, write};
 
 /// The last record of the former store, and the announcement of the leader that wrote it.
 const LAST: Lsn = Lsn(5);
@@ -141,18 +142,35 @@ impl Moved {
 
     /// The fate after a minute, if there is one. Checks that the disk agrees with it.
     async fn fate(&mut self) -> Option<Fate> {
+        let fate = self.fate_of_damaged_store().await;
+        let aside = self.folders_aside().into_iter().map(|folder| Exported::open(&folder, PARTITION).unwrap());
+        assert_eq!(aside.map(|store| store.applied()).max(), (fate == Some(Fate::SetAside)).then_some(LAST));
+        fate
+    }
+
+    /// Like [`Self::fate`], but does not open the store that was set aside.
+    async fn fate_of_damaged_store(&mut self) -> Option<Fate> {
         pass(Duration::from_secs(60)).await;
         let fate = if self.custody.is_finished() { Some((&mut self.custody).await.unwrap()) } else { None };
         let is_stored = self.disk.stores.contains(PARTITION);
         assert_eq!(is_stored, matches!(fate, None | Some(Fate::Reuse)), "{fate:?}");
-        let folders = fs::read_dir(self.disk.dir.path().join(ASIDE_FOLDER)).into_iter().flatten();
-        let aside = folders.map(|folder| Exported::open(&folder.unwrap().path(), PARTITION).unwrap().applied());
-        assert_eq!(aside.max(), (fate == Some(Fate::SetAside)).then_some(LAST));
         if fate.is_some() {
             assert!(!self.is_offered());
             assert!(!self.is_in_doubt());
         }
         fate
+    }
+
+    fn folders_aside(&self) -> Vec<PathBuf> {
+        let folders = fs::read_dir(self.disk.dir.path().join(ASIDE_FOLDER)).into_iter().flatten();
+        folders.map(|folder| folder.unwrap().path()).collect()
+    }
+
+    /// Waits until the store is set aside, and returns the path that its `file` has then.
+    async fn until_set_aside(&mut self, file: &Path) -> PathBuf {
+        assert_eq!(self.fate_of_damaged_store().await, Some(Fate::SetAside));
+        let [folder] = &self.folders_aside()[..] else { panic!("{:?}", self.folders_aside()) };
+        folder.join(file.file_name().unwrap())
     }
 }
 
@@ -331,9 +349,62 @@ async fn a_store_without_a_position_stays_until_the_voters_have_all_earlier_segm
 }
 
 #[tokio::test]
-async fn a_store_without_a_position_or_proof_stays_for_a_replica_that_can_repair_it() {
+async fn a_store_without_a_position_or_proof_is_set_aside_with_all_its_data() {
     let mut moved = Moved::on(Disk::with_lost_position(), History::Unknown);
+    let file = moved.disk.file("sst");
+    moved.report(&[on_disk(2, 9), on_disk(3, 8)]);
     assert_eq!(moved.fate().await, None);
-    moved.return_as_learner();
+    moved.report(&[on_disk(2, 9), on_disk(3, 9)]);
+    let kept = moved.until_set_aside(&file).await;
+
+    invert_byte(&kept, 4);
+    let mut repaired = Exported::open(kept.parent().unwrap(), PARTITION).unwrap();
+    assert_eq!(repaired.applied(), LAST);
+    assert_eq!(repaired.next_rows(100).unwrap(), [("own".into(), "".into())]);
+}
+
+#[tokio::test]
+async fn a_store_that_lacks_a_file_is_set_aside_with_its_other_files() {
+    let disk = Disk::with_damaged_value();
+    let table = disk.file("sst");
+    let bytes = fs::read(&table).unwrap();
+    fs::remove_file(disk.file("blob")).unwrap();
+    let mut moved = Moved::on(disk, History::Unknown);
+    assert_eq!(fs::read(moved.until_set_aside(&table).await).unwrap(), bytes);
+}
+
+#[tokio::test]
+async fn a_damaged_replacement_is_not_offered_and_is_set_aside() {
+    for offset in [4, 12_000] {
+        let mut moved = Moved::on(Disk::with_damaged_replacement(offset), History::Unknown);
+        let table = moved.disk.file("sst");
+        let bytes = fs::read(&table).unwrap();
+        moved.report(&[]);
+        assert_eq!(moved.fate().await, None);
+        assert_eq!(moved.listed().list(), []);
+        moved.report(&[on_disk(2, 9), on_disk(3, 9)]);
+        assert_eq!(fs::read(moved.until_set_aside(&table).await).unwrap(), bytes);
+    }
+}
+
+#[tokio::test]
+async fn a_store_without_a_position_stays_for_a_voter_that_can_repair_it() {
+    let mut moved = Moved::on(Disk::with_lost_position(), History::Unknown);
+    moved.answers().log = None;
+    assert_eq!(moved.fate().await, None);
+    moved.node.place(|entry| entry.replicas = nodes(&[1, 2]));
     assert_eq!(moved.fate().await, Some(Fate::Reuse));
+}
+
+#[tokio::test]
+async fn a_learner_begins_without_a_store_that_has_no_position_once_the_partition_serves() {
+    for history in [History::Unknown, History::Prefix] {
+        let mut moved = Moved::on(Disk::with_lost_position(), history);
+        let table = moved.disk.file("sst");
+        moved.return_as_learner();
+        let log = moved.answers().log.take();
+        assert_eq!(moved.fate().await, None);
+        moved.answers().log = log;
+        assert!(moved.until_set_aside(&table).await.exists());
+    }
 }

@@ -5,6 +5,7 @@
 //! snapshot then cannot replace today's damaged store. Start at [`Requirement::check`].
 
 use abide_log::{LogChain, LogReader, Segment};
+use abide_partition_store::PartitionReader;
 use abide_types::{Epoch, Lsn, PartitionId, error_chain};
 
 use crate::node::chain_store::superseded;
@@ -27,6 +28,12 @@ pub(super) enum Effects {
     Until(Lsn),
     /// Possibly all committed records, because the store's applied LSN is lost.
     Unknown,
+}
+
+impl Effects {
+    pub(super) fn of(store: &PartitionReader) -> Self {
+        store.verified_position().map_or(Self::Unknown, |(applied, _)| Self::Until(applied))
+    }
 }
 
 impl Requirement {

@@ -25,7 +25,7 @@ use std::time::Duration;
 use abide_clock::Instant;
 use abide_metadata::Metadata;
 use abide_partition_client::protocol::Response;
-use abide_partition_store::{PartitionStore, needs_reopening};
+use abide_partition_store::{PartitionStore, is_damaged_copy, needs_reopening};
 use abide_rpc::proto::snapshots::SalvageReply;
 use abide_supervisor::may_block;
 use abide_types::{Epoch, Lsn, PartitionId, error_chain};
@@ -146,22 +146,37 @@ async fn restart_node(context: &Context, reason: String) -> Infallible {
     std::future::pending().await
 }
 
-/// Leads or follows as the partition table says, and rebuilds the store when that repairs a failure.
+/// Calls [`serve_store`], and calls it again if the disk has damaged a new copy of the store.
 async fn serve(replica: &mut Replica) -> Result<(), PartitionError> {
+    let mut repair = Repair::new(replica.context.clone(), &replica.store);
+    let mut led = Epoch::default();
+    loop {
+        let reason = match serve_store(replica, &mut repair, &mut led).await {
+            Err(PartitionError::Store(error)) if is_damaged_copy(&error) => error_chain(&error),
+            end => return end,
+        };
+        tracing::warn!(partition = %replica.partition, reason, "the new copy of the partition store is damaged");
+        may_block(|| replica.store.abort_load())?;
+        repair.count_damaged_copy()?;
+        report_running(replica);
+    }
+}
+
+/// Leads or follows as the partition table says, and rebuilds the store when that repairs a failure. For `led`, see
+/// [`work`].
+async fn serve_store(replica: &mut Replica, repair: &mut Repair, led: &mut Epoch) -> Result<(), PartitionError> {
     let context = replica.context.clone();
     let partition = replica.partition;
     finish_replacement(replica).await?;
     begin_from_backup(replica).await?;
-    let mut repair = Repair::new(context.clone(), &replica.store);
     let reader = replica.store.reader();
-    let effects = || reader.applied().map_or(Effects::Unknown, Effects::Until);
+    let effects = || Effects::of(&reader);
     let mut salvages = context.inbox.salvages.subscribe(partition);
-    let mut led = Epoch::default();
     let mut halt = Halt::of_store(&replica.store);
     loop {
         let event = tokio::select! {
             biased;
-            end = work(replica, &mut led, halt.as_ref()) => Interruption::Ended(end),
+            end = work(replica, led, halt.as_ref()) => Interruption::Ended(end),
             damage = repair.wait_for_source(effects) => Interruption::Repairable(damage),
             Some(request) = salvages.recv() => Interruption::Salvage(request),
         };

@@ -69,11 +69,7 @@ impl Cause {
             Self::Trimmed { first } | Self::LogLost { first } => *first,
             Self::Damaged(_) | Self::Superseded { .. } => Lsn::ZERO,
         };
-        Requirement {
-            partition: store.partition(),
-            first,
-            effects: if store.is_position_lost() { Effects::Unknown } else { Effects::Until(store.applied()) },
-        }
+        Requirement { partition: store.partition(), first, effects: Effects::of(&store.reader()) }
     }
 }
 

@@ -39,7 +39,7 @@ pub(super) struct Repair {
     searches: Backoff,
     rebuilds: Backoff,
     resumptions: Backoff,
-    /// The number of successful repairs of the store.
+    /// The number of new copies of the store, whether they were intact or damaged.
     count: u32,
 }
 
@@ -93,6 +93,15 @@ impl Repair {
     /// Notes that a rebuild has failed, which delays the next search for a source.
     pub(super) fn failed(&mut self) {
         self.search_at = abide_clock::now() + self.rebuilds.next_pause();
+    }
+
+    /// Notes that the disk has damaged a new copy, whatever the reason for that copy was. Fails if that happens too
+    /// often.
+    pub(super) fn count_damaged_copy(&mut self) -> Result<(), PartitionError> {
+        self.begin()?;
+        self.count += 1;
+        self.failed();
+        Ok(())
     }
 
     /// The pause before a leader that has read a damaged row tries to serve again.

@@ -66,8 +66,8 @@ pub(super) async fn salvage(
 /// Returns the applied LSN and the history of the store. If their row is damaged, they are read from the damaged files
 /// and accepted only if they fit the log.
 async fn position(context: &Context, store: &PartitionStore) -> Result<(Lsn, Epoch), String> {
-    if !store.is_position_lost() {
-        return Ok((store.applied(), store.history()));
+    if let Some(position) = store.reader().verified_position() {
+        return Ok(position);
     }
     let unknown = "the damage hides which records the store contains; restore a backup";
     let (applied, history) = may_block(|| store.guess_position()).ok_or(unknown)?;

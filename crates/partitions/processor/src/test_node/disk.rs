@@ -2,11 +2,11 @@
 
 use std::fs;
 use std::ops::ControlFlow;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use abide_partition_store::{PartitionStore, PartitionStores, Simulation, StoreOptions};
-use abide_types::Lsn;
+use abide_types::{Epoch, Lsn};
 use bytes::Bytes;
 use tempfile::TempDir;
 
@@ -53,6 +53,20 @@ impl Disk {
         disk
     }
 
+    /// A disk that has stopped before it installed the state after record 7. Each of the rows `a`, `b` and `c` has a
+    /// block of 8 kB, and the first block also has the position. The byte at `offset` is damaged.
+    pub(crate) fn with_damaged_replacement(offset: usize) -> Self {
+        let disk = Self::new();
+        let mut store = disk.store();
+        write(&mut store, Lsn(5), "own");
+        store.begin_load().unwrap();
+        store.load([b"a", b"b", b"c"].map(|key| (&key[..], &[7; 8000][..]))).unwrap();
+        store.finish_load(Lsn(7), Epoch(0)).unwrap();
+        drop(store);
+        disk.invert_byte("sst", offset);
+        disk.reopen()
+    }
+
     pub(crate) fn store(&self) -> PartitionStore {
         self.stores.partition(PARTITION).unwrap()
     }
@@ -74,11 +88,15 @@ impl Disk {
     }
 
     pub(crate) fn invert_byte(&self, extension: &str, offset: usize) {
-        let path = self.file(extension);
-        let mut bytes = fs::read(&path).unwrap();
-        bytes[offset] = !bytes[offset];
-        fs::write(path, bytes).unwrap();
+        invert_byte(&self.file(extension), offset);
     }
+}
+
+/// Damages a file. A second call repairs it.
+pub(crate) fn invert_byte(path: &Path, offset: usize) {
+    let mut bytes = fs::read(path).unwrap();
+    bytes[offset] = !bytes[offset];
+    fs::write(path, bytes).unwrap();
 }
 
 /// Adds a row as the effect of the records up to `lsn`.

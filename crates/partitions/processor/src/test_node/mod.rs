@@ -11,5 +11,5 @@ mod network;
 mod node;
 
 pub(crate) use chains::{STORAGE, chain, recovered, segment};
-pub(crate) use disk::{Disk, content, write};
+pub(crate) use disk::{Disk, content, invert_byte, write};
 pub(crate) use node::{OWN, PARTITION, TestNode, incarnation, nodes, pass};

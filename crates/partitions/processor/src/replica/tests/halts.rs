@@ -49,21 +49,21 @@ impl Following {
     }
 
     /// The role of the replica and the position of its store, a few seconds from now.
-    async fn state(&self) -> (PartitionRole, Option<u64>) {
+    pub(super) async fn state(&self) -> (PartitionRole, Option<u64>) {
         pass(Duration::from_secs(4)).await;
         let applied = self.node.context.inbox.reader(PARTITION).unwrap().applied();
         (self.node.context.statuses.all()[&PARTITION].role, applied.map(|lsn| lsn.0))
     }
 
-    async fn ask(&self, kind: Kind) -> Result<SalvageReply, CallError> {
+    pub(super) async fn ask(&self, kind: Kind) -> Result<SalvageReply, CallError> {
         let request = Request { partition: PARTITION.0.into(), kind: Some(kind) }.encode_to_vec();
         let answer = self.node.context.fabric.call(OWN, Service::Partition, request.into(), Duration::from_secs(1));
         Ok(SalvageReply::decode(answer.await?).unwrap())
     }
 }
 
-const DRY_RUN: Kind = Kind::SalvageDryRun(true);
-const SALVAGE: Kind = Kind::SalvageDryRun(false);
+pub(super) const DRY_RUN: Kind = Kind::SalvageDryRun(true);
+pub(super) const SALVAGE: Kind = Kind::SalvageDryRun(false);
 
 pub(super) fn store_at(disk: &Disk, applied: Lsn) -> PartitionStore {
     let mut store = disk.store();

@@ -4,6 +4,7 @@
 
 mod halts;
 mod history;
+mod replacements;
 mod reports;
 mod requirements;
 mod salvage;
