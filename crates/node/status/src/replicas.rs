@@ -9,7 +9,7 @@ use abide_log::LocalLog;
 pub use abide_processor::MAX_SETTLED_LAG_RECORDS;
 use abide_processor::{LogCopies, PartitionRole, PartitionStatus, SnapshotHealth};
 use abide_rpc::proto::cluster::{
-    DiskStatus, FormerStore, HotSpot, LogCopy, ReplicaStatus, SnapshotState, StoreEnd, Throughput,
+    DiskStatus, FormerStore, HotSpot, LogCopy, ReplicaStatus, SnapshotState, StoreEnd, Throughput, UnreadableMessage,
 };
 use abide_rpc::{ReplicaRole, ReplicaState};
 use abide_types::{Lsn, PartitionId};
@@ -159,11 +159,18 @@ fn replica(partition: PartitionId, status: PartitionStatus, committed: Option<Ls
         copied_bytes: status.copied_bytes,
         store_bytes: 0,
         store: None,
-        unreadable_messages: Vec::new(),
+        unreadable_messages: match status.role {
+            PartitionRole::Leader => status.unreadable_messages.into_iter().map(unreadable_message).collect(),
+            _ => Vec::new(),
+        },
         stalled_ms: None,
         epoch_age_ms: Some(millis(now() - status.epoch_since)),
         throughput: (status.role == PartitionRole::Leader).then(|| throughput(status.throughput)),
     }
+}
+
+fn unreadable_message(message: abide_processor::UnreadableMessage) -> UnreadableMessage {
+    UnreadableMessage { from: message.from.0.into(), to: message.to.0.into(), cause: message.cause }
 }
 
 fn throughput(measured: abide_processor::Throughput) -> Throughput {

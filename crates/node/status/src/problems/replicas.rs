@@ -1,11 +1,13 @@
 //! Checks the state of each node's replicas.
 
+use std::collections::BTreeSet;
+
 use abide_input::text::shell_word;
 use abide_rpc::ReplicaState;
-use abide_rpc::proto::cluster::{ClusterStatus, NodeEntry, ReplicaStatus};
+use abide_rpc::proto::cluster::{ClusterStatus, NodeEntry, ReplicaStatus, UnreadableMessage};
 
 use super::moves::has_spare_replica;
-use super::report::{Report, Severity, is_reachable, list_partitions, node_name, node_subject, replica};
+use super::report::{Report, Severity, is_reachable, list_partitions, node_name, node_subject, replica, subjects};
 use crate::survival::Survival;
 
 pub(super) fn check(cluster: &ClusterStatus, survival: &Survival, report: &mut Report) {
@@ -16,6 +18,7 @@ pub(super) fn check(cluster: &ClusterStatus, survival: &Survival, report: &mut R
         let mut failing = Vec::new();
         for replica in replicas {
             match replica.state() {
+                ReplicaState::Stopped if has_failing_disk(replica) => report_stop(node, replica, report),
                 _ if !replica.damage.is_empty() => report_damage(cluster, node, replica, report),
                 ReplicaState::Stopped => report_stop(node, replica, report),
                 ReplicaState::Rebuilding if !replica.restore_failure.is_empty() => failing.push(replica),
@@ -27,6 +30,7 @@ pub(super) fn check(cluster: &ClusterStatus, survival: &Survival, report: &mut R
             }
         }
         report_failed_restores(cluster, node, &failing, report);
+        report_unreadable_messages(node, report);
         if !rebuilding.is_empty() {
             report.add(
                 Severity::Warning,
@@ -88,6 +92,8 @@ fn report_stop(node: &NodeEntry, replica: &ReplicaStatus, report: &mut Report) {
     // A store that was lost is not a bug, and its error names the command.
     let advice = if cause.contains("`abidectl recover`") {
         "put the folder `partitions` of the node back if it still exists; otherwise run `abidectl recover`"
+    } else if has_failing_disk(replica) {
+        "check the disk of the node, and replace it if it fails; the replica tries again when the node restarts"
     } else {
         "report this as a bug and keep the node's data directory and log; other replicas, if there are any, \
          continue to serve the partition"
@@ -101,6 +107,42 @@ fn report_stop(node: &NodeEntry, replica: &ReplicaStatus, report: &mut Report) {
             advice,
         )
         .partitions(&[partition])
+        .with("cause", cause);
+}
+
+/// Whether the replica no longer copies its store, because each copy was damaged. Only the text of its error tells.
+fn has_failing_disk(replica: &ReplicaStatus) -> bool {
+    replica.problem.ends_with("check the disk")
+}
+
+fn report_unreadable_messages(node: &NodeEntry, report: &mut Report) {
+    let replicas = node.status.iter().flat_map(|status| &status.replicas);
+    let messages: Vec<_> = replicas.flat_map(|replica| &replica.unreadable_messages).collect();
+    let Some(UnreadableMessage { from, to, cause }) = messages.first() else {
+        return;
+    };
+    // A leader at either end can be at fault.
+    let partitions: BTreeSet<u32> = messages.iter().flat_map(|message| [message.from, message.to]).collect();
+    let partitions = Vec::from_iter(partitions);
+    let mut message = format!(
+        "{} cannot read a message from partition {from} to partition {to}, so later ones wait behind it: {cause}",
+        node_name(node)
+    );
+    if messages.len() > 1 {
+        message += &format!(" (and {} more between {})", messages.len() - 1, list_partitions(&partitions));
+    }
+    let numbers: Vec<_> = partitions.iter().map(u32::to_string).collect();
+    let advice = format!(
+        "upgrade all nodes to the newest version in `abidectl nodes list`, or let such a node lead with `abidectl \
+         partitions move {} --to NODE`; the messages are then delivered. If they still wait, report this as a bug and \
+         keep the data directories",
+        numbers.join(",")
+    );
+    let mut affected = vec![node_subject(node.node)];
+    affected.extend(subjects(&partitions));
+    report
+        .add(Severity::Critical, "messages-unreadable", affected, message, advice)
+        .partitions(&partitions)
         .with("cause", cause);
 }
 

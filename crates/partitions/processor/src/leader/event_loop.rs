@@ -598,8 +598,10 @@ impl<'a> Leader<'a> {
             expiry_lag: self.maintenance.expiry_lag(),
         };
         let snapshots = self.maintenance.snapshot_health(now, partition.context);
+        let unreadable = parts.inbound.unreadable(partition.id).chain(parts.outbox.unreadable(partition.id));
         partition.context.statuses.report(partition.id, |status| {
             status.load = load;
+            status.unreadable_messages = unreadable.collect();
             if let Some(backlogs) = backlogs {
                 status.backlogs = backlogs;
             }

@@ -42,6 +42,8 @@ pub struct PartitionStatus {
     pub copied_bytes: u64,
     /// The damage in the files of the store, if any is known.
     pub damage: Option<String>,
+    /// On a leader: the messages from or to other partitions that it cannot read.
+    pub unreadable_messages: Vec<UnreadableMessage>,
     /// On a learner: how much of the log it has to apply.
     pub learner: Option<LearnerTarget>,
     /// The lengths of the partition's queues.
@@ -77,6 +79,7 @@ impl PartitionStatus {
             restore_failure: None,
             copied_bytes: 0,
             damage: None,
+            unreadable_messages: Vec::new(),
             learner: None,
             load: PartitionLoad::default(),
             backlogs: Arc::default(),
@@ -91,6 +94,17 @@ impl PartitionStatus {
     pub fn serves(&self, epoch: Epoch) -> bool {
         self.role == PartitionRole::Leader && epoch <= self.epoch
     }
+}
+
+/// A message that stays in the outbox of its sender. Later messages between the two partitions wait behind it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct UnreadableMessage {
+    /// The sender.
+    pub from: PartitionId,
+    /// The receiver.
+    pub to: PartitionId,
+    /// Why the leader cannot read it.
+    pub cause: String,
 }
 
 /// A replica with at most this many records left to apply has caught up and can replace another one. The limit is

@@ -3,6 +3,9 @@
 //! A sender repeats its messages until they are acknowledged. The leader proposes each message once, in the sender's
 //! order. Applying a message stores its position, so that later leaders also recognize a repetition. [`super::outbox`]
 //! is the sending side.
+//!
+//! A message that the leader cannot read is neither proposed nor acknowledged. Its successors then lack their
+//! predecessor, so they wait at the sender until a repetition of the message is readable.
 
 use std::collections::BTreeMap;
 
@@ -12,10 +15,11 @@ use abide_rpc::proto::partition as wire;
 use abide_state_machine::proto::{self as state, command::Kind};
 use abide_state_machine::{OutboxPosition, StoreError, keys};
 use abide_types::PartitionId;
-use prost::Message as _;
 
+use super::encoding::{Unreadable, decode};
 use crate::leader::proposals::{Callback, Proposals};
 use crate::node::context::Context;
+use crate::reporting::status::UnreadableMessage;
 
 /// What the leader knows of the messages of other partitions.
 #[derive(Default)]
@@ -26,6 +30,8 @@ pub(crate) struct Inbound {
     acknowledgements: BTreeMap<PartitionId, Acknowledgements>,
     /// The last message of each sender that was acknowledged.
     acknowledged: BTreeMap<PartitionId, OutboxPosition>,
+    /// The senders whose next message cannot be read.
+    unreadable: BTreeMap<PartitionId, Unreadable>,
 }
 
 #[derive(Default)]
@@ -63,10 +69,14 @@ impl Inbound {
             let position = delivered.position.as_ref().map(from_wire);
             match self.arrive(from, &delivered, || stored) {
                 Arrival::Next => {
-                    let Ok(message) = state::Message::decode(delivered.message) else {
-                        tracing::error!(%from, "invalid message from another partition");
-                        continue;
+                    let message = match decode(&delivered.message) {
+                        Ok(message) => message,
+                        Err(cause) => {
+                            self.hold(from, store.partition(), cause);
+                            break;
+                        }
                     };
+                    self.accept(from, &delivered);
                     proposals.propose(
                         Kind::Delivery(state::Delivery {
                             from_partition: from.0.into(),
@@ -86,7 +96,10 @@ impl Inbound {
                 }
                 Arrival::Gap => {
                     probe::reached(Probe::MessageOutOfOrder);
-                    self.acknowledgements.entry(from).or_default().resend = true;
+                    // A sender whose message is unreadable repeats it after a timeout, which is often enough.
+                    if !self.unreadable.contains_key(&from) {
+                        self.acknowledgements.entry(from).or_default().resend = true;
+                    }
                     break;
                 }
             }
@@ -95,7 +108,7 @@ impl Inbound {
     }
 
     /// Decides what to do with a message by comparing its position with the last proposed one. `stored` supplies that
-    /// position if none was proposed in this term. After `Arrival::Next`, the message counts as proposed.
+    /// position if none was proposed in this term.
     pub(crate) fn arrive(
         &mut self,
         from: PartitionId,
@@ -109,11 +122,29 @@ impl Inbound {
         }
         match message.previous.as_ref().map(from_wire) {
             Some(previous) if previous > proposed => Arrival::Gap,
-            _ => {
-                self.proposed.insert(from, position);
-                Arrival::Next
-            }
+            _ => Arrival::Next,
         }
+    }
+
+    /// Counts the next message of `from` as proposed.
+    pub(crate) fn accept(&mut self, from: PartitionId, message: &wire::Delivered) {
+        self.proposed.insert(from, message.position.as_ref().map(from_wire).unwrap_or_default());
+        self.unreadable.remove(&from);
+    }
+
+    /// Notes that the next message of `from` cannot be read.
+    fn hold(&mut self, from: PartitionId, own: PartitionId, cause: Unreadable) {
+        if !self.unreadable.contains_key(&from) {
+            tracing::error!(partition = %own, %from, %cause,
+                "cannot read a message from another partition; it and later ones wait at their sender");
+        }
+        self.unreadable.insert(from, cause);
+    }
+
+    /// The messages to the partition `own` that hold back their successors.
+    pub(crate) fn unreadable(&self, own: PartitionId) -> impl Iterator<Item = UnreadableMessage> {
+        let senders = self.unreadable.iter();
+        senders.map(move |(from, cause)| UnreadableMessage { from: *from, to: own, cause: cause.to_string() })
     }
 
     /// Asks all other partitions to repeat their messages, which were lost while this partition had no leader. Without

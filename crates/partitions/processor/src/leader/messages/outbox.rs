@@ -9,7 +9,8 @@
 //! unless that is already acknowledged.
 //!
 //! The row of a large message only refers to its value. The leader reads the value when it sends the message and the
-//! node has [memory](crate::node::value_memory) for it.
+//! node has [memory](crate::node::value_memory) for it. If the leader cannot read a row, that message and later ones to
+//! the same partition wait for another leader.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::ControlFlow;
@@ -26,11 +27,13 @@ use abide_state_machine::{OutboxPosition, Store, StoreError, value_of_message, w
 use abide_types::PartitionId;
 use bytes::Bytes;
 
+use super::encoding::{Unreadable, check_row};
 use super::inbound::{from_wire, to_wire};
 use crate::leader::partition::Partition;
 use crate::leader::proposals::{Callback, Laziness, Proposals};
 use crate::limits::ProcessorOptions;
 use crate::node::value_memory::FREE_BYTES;
+use crate::reporting::status::UnreadableMessage;
 
 /// The pause before the leader tries again to send a message for whose large value no memory was available.
 const MEMORY_WAIT: Duration = Duration::from_millis(10);
@@ -75,6 +78,8 @@ struct Destination {
     /// Whether later messages are only in the table.
     has_more: bool,
     last_progress: Option<Instant>,
+    /// Why the first message that is not sent cannot be read.
+    unreadable: Option<Unreadable>,
 }
 
 impl Destination {
@@ -203,6 +208,15 @@ impl<'a> Outbox<'a> {
             let mut messages = Vec::new();
             while let Some(next) = destination.window.get_mut(destination.sent) {
                 let position = next.position;
+                if let Err(cause) = check_row(&next.row) {
+                    if destination.unreadable.is_none() {
+                        tracing::error!(partition = %from, %to, %cause,
+                            "cannot read a message to another partition; it and later ones wait in the outbox");
+                    }
+                    destination.unreadable = Some(cause);
+                    destination.last_progress.get_or_insert(now);
+                    break;
+                }
                 let Some(message) = next.message(store, memory)? else {
                     self.memory_retry_at = Some(now + MEMORY_WAIT);
                     break;
@@ -278,6 +292,13 @@ impl<'a> Outbox<'a> {
             .fold((0, 0), |(waiting, sent), destination| (waiting + destination.window.len(), sent + destination.sent))
     }
 
+    /// The messages of the partition `own` that hold back their successors.
+    pub(crate) fn unreadable(&self, own: PartitionId) -> impl Iterator<Item = UnreadableMessage> {
+        self.destinations.iter().filter_map(move |(to, destination)| {
+            Some(UnreadableMessage { from: own, to: *to, cause: destination.unreadable.as_ref()?.to_string() })
+        })
+    }
+
     /// The partitions with unacknowledged messages.
     pub(crate) fn destinations(&self) -> impl Iterator<Item = PartitionId> {
         self.destinations.keys().copied()
@@ -307,7 +328,7 @@ impl<'a> Outbox<'a> {
 
 impl Outbox<'_> {
     /// Checks that each window has the first unacknowledged rows of `stored`. Its messages must either wait for memory,
-    /// or be sent and have a deadline for their acknowledgement.
+    /// or be sent up to an unreadable one and have a deadline.
     pub(crate) fn check_invariants(&self, stored: &BTreeSet<(PartitionId, OutboxPosition)>, proposals: &Proposals<'_>) {
         let mut acknowledged = BTreeSet::new();
         for command in proposals.commands() {
@@ -339,9 +360,9 @@ impl Outbox<'_> {
             let bytes = window.map(Waiting::bytes);
             assert_eq!(destination.window_bytes, bytes.sum::<usize>());
             assert!(positions.len() <= self.options.outbox_window_max);
+            let is_sent = destination.sent == positions.len() || destination.unreadable.is_some();
             assert!(
-                destination.sent == positions.len() && destination.last_progress.is_some()
-                    || self.memory_retry_at.is_some(),
+                is_sent && destination.last_progress.is_some() || self.memory_retry_at.is_some(),
                 "the messages to {to} wait for memory, or are sent and have a deadline for their acknowledgement"
             );
         }
@@ -351,6 +372,9 @@ impl Outbox<'_> {
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
+    use abide_state_machine::proto as state;
+    use prost::Message as _;
+
     use super::*;
     use crate::leader::messages::inbound::{Arrival, Inbound};
     use crate::leader::tests::MemoryRows;
@@ -361,6 +385,12 @@ mod tests {
 
     fn position(lsn: u64) -> OutboxPosition {
         OutboxPosition { lsn, ..Default::default() }
+    }
+
+    /// An encoded call with an input of this size.
+    fn call(bytes: usize) -> Vec<u8> {
+        let invoke = state::Invoke { input: vec![0; bytes].into(), ..Default::default() };
+        state::Message { kind: Some(state::message::Kind::Invoke(invoke)) }.encode_to_vec()
     }
 
     fn acks(positions: &[u64], resend: bool) -> wire::DeliveryAcks {
@@ -407,6 +437,7 @@ mod tests {
         assert_eq!(again.messages.len(), 3);
         for message in &again.messages {
             assert_eq!(receiver.arrive(FROM, message, || None), Arrival::Next);
+            receiver.accept(FROM, message);
         }
         assert_eq!(receiver.arrive(FROM, &first.messages[0], || None), Arrival::Known);
     }
@@ -441,6 +472,31 @@ mod tests {
     }
 
     #[test]
+    fn an_unreadable_row_holds_only_the_later_messages_to_its_partition() {
+        let value = Some(state::SharedValue { size: 5000, ..Default::default() });
+        let reference = state::LargeMessage { value }.encode_to_vec();
+        // The first field has the number of a call, but invalid content. The second one has an unknown number.
+        for rest in [&[1 << 3 | 2, 1, 0][..], &[15 << 3 | 2, 0], &call(10)[..5]] {
+            let now = abide_clock::now();
+            let options = ProcessorOptions::default();
+            let other = PartitionId(3);
+            let mut sender = outbox(&options, &[5]);
+            sender.add(TO, position(6), [&reference, rest].concat().into());
+            sender.add(TO, position(7), Bytes::new());
+            sender.add(other, position(8), Bytes::new());
+
+            let posts = sent(&mut sender, now);
+            let positions = posts.iter().flat_map(|post| &post.messages).filter_map(|message| message.position);
+            assert_eq!(Vec::from_iter(positions.map(|position| position.lsn)), [5, 8]);
+            assert_eq!(acked(&mut sender, &acks(&[7], false), now), [position(5)]);
+            assert!(sent(&mut sender, now).is_empty());
+            assert_eq!(Vec::from_iter(sender.unreadable(FROM).map(|message| message.to)), [TO]);
+            let stored = [(TO, 6), (TO, 7), (other, 8)].map(|(to, lsn)| (to, position(lsn)));
+            sender.check_invariants(&stored.into(), &Proposals::new(&options));
+        }
+    }
+
+    #[test]
     #[should_panic(expected = "has the first of the messages")]
     fn the_invariants_notice_a_message_that_the_window_skips() {
         let options = ProcessorOptions::default();
@@ -456,8 +512,7 @@ mod tests {
         let options = ProcessorOptions::default();
         let mut rows = MemoryRows::default();
         for lsn in 1..=30 {
-            let message = Bytes::from(vec![0; options.outbox_window_bytes_max / 8]);
-            rows.put(keys::outbox(TO, position(lsn)), message);
+            rows.put(keys::outbox(TO, position(lsn)), call(options.outbox_window_bytes_max / 8).into());
         }
         let mut sender = Outbox::new(&options);
         sender.load(&rows).expect("a map cannot fail");

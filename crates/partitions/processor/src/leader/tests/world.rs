@@ -42,6 +42,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
+use super::deliveries::deliveries;
 use super::memory_log::{MemoryChains, MemoryLog};
 use super::memory_records::MemoryRecords;
 use super::samples::{clock, command, greeter, id, name, pinned, workflow};
@@ -401,6 +402,7 @@ impl World {
             ["resume", "log"] => self.log.resume(),
             ["resume", name] => self.ask(Request::Resume(id(name), DeploymentChoice::Keep)),
             ["commit", count] => self.log.answer(count.parse().expect("a number")),
+            ["deliver", ..] => self.context.inbox.post(NODE.node, deliveries(&words[1..])),
             ["acknowledge"] => self.acknowledge(),
             ["fence", "log"] => self.fence(),
             ["reelect"] => self.reelect().await,
@@ -689,6 +691,9 @@ impl World {
                 }
                 Event::DeliveryAcks(DeliveryAcks { resend: true, .. }) => {
                     lines.push("the peer is asked for its messages".to_owned());
+                }
+                Event::DeliveryAcks(acks) => {
+                    lines.extend(acks.positions.iter().map(|at| format!("message {} is acknowledged", at.lsn)));
                 }
                 _ => {}
             }
