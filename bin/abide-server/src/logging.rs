@@ -9,6 +9,7 @@ use abide_input::names::closest;
 use abide_node::LogFilter;
 use abide_supervisor::output::{self, Stream};
 use abide_terminal::escape;
+use abide_types::credentials::masked_text;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use tracing::level_filters::LevelFilter;
@@ -153,7 +154,8 @@ fn directive(text: &str) -> String {
     [target.trim(), level].concat()
 }
 
-/// Escapes control characters, because fields contain the keys and errors of users. Each write is a whole message.
+/// Escapes control characters and masks the credentials of URLs, because fields contain the keys and errors of users
+/// and of libraries. Each write is a whole message.
 struct Escaping<W> {
     stream: W,
     /// Whether the [`STYLES`] are kept.
@@ -163,6 +165,7 @@ struct Escaping<W> {
 impl<W: io::Write> io::Write for Escaping<W> {
     fn write(&mut self, message: &[u8]) -> io::Result<usize> {
         let text = String::from_utf8_lossy(message);
+        let text = masked_text(&text);
         let mut parts = text.split('\x1b');
         let mut escaped = escape(parts.next().unwrap_or_default()).into_owned();
         for part in parts {

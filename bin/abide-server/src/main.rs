@@ -29,7 +29,7 @@ const FAILED: u8 = 1;
 const MISUSED: u8 = 2;
 
 fn main() -> ExitCode {
-    let arguments = Arguments::parse();
+    let arguments = Arguments::try_parse().unwrap_or_else(|error| abide_terminal::exit_with(&error));
     let (mut config, warnings) = match arguments.config() {
         Ok(loaded) => loaded,
         Err(error) => {

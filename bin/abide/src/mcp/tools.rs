@@ -334,7 +334,7 @@ impl Toolbox {
                     // Writing to a string does not fail.
                     let _ = write!(text, "\nhint: {hint}");
                 }
-                Err(text)
+                Err(abide_types::credentials::masked_text(&text).into_owned())
             }
         }
     }

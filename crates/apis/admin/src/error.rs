@@ -19,6 +19,7 @@ use abide_schema::{
 };
 use abide_service_protocol::ErrorCode;
 use abide_service_protocol::manifest::ManifestError;
+use abide_types::credentials::masked_text;
 use abide_types::{AwakeableId, DeploymentId, IdError, InvocationId, SubscriptionId};
 use axum::Json;
 use axum::response::{IntoResponse, Response};
@@ -419,14 +420,15 @@ impl AdminError {
 
     /// The message with the documented code in front. A failed discovery repeats the code, except for a reserved name.
     fn message(&self) -> String {
-        match (self, self.restate_code()) {
+        let message = match (self, self.restate_code()) {
             (Self::Discover(DiscoverError::Manifest(ManifestError::ReservedName(_))), Some(code)) => {
                 format!("[{code}] {self}")
             }
             (Self::Discover(_), Some(code)) => format!("[{code}] [{code}] {self}"),
             (_, Some(code)) => format!("[{code}] {self}"),
             (_, None) => self.to_string(),
-        }
+        };
+        masked_text(&message).into_owned()
     }
 }
 

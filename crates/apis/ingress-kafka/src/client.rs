@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::error::Error;
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
-use abide_schema::KafkaProperties;
+use abide_schema::{BROKERS, KafkaProperties};
+use abide_types::credentials::{has_user, masked_address};
 use rdkafka::client::OAuthToken;
 use rdkafka::config::{ClientConfig, RDKafkaLogLevel};
 use rdkafka::consumer::{BaseConsumer, Consumer as _, ConsumerContext, Rebalance, StreamConsumer};
@@ -89,6 +90,18 @@ pub(crate) fn connect(
         start: OnceLock::new(),
         last_error: Mutex::new(None),
     })
+}
+
+/// Rejects brokers with a user. The client would take it for a part of the host, and quote the password in each error.
+pub(crate) fn check_brokers(properties: &KafkaProperties) -> Result<(), String> {
+    let mut lists = BROKERS.iter().filter_map(|name| properties.get(*name));
+    let Some(brokers) = lists.find(|brokers| has_user(brokers)) else {
+        return Ok(());
+    };
+    Err(format!(
+        "invalid brokers '{}': use host:port, and set sasl.username and sasl.password",
+        masked_address(brokers)
+    ))
 }
 
 /// Limits the records that a client fetches in advance to its share of the memory, unless `properties` has a limit.
@@ -270,6 +283,18 @@ mod tests {
         assert_eq!(value(name, &[(name, "/ca")], false).as_deref(), Some("/ca"));
         assert_eq!(value(name, &[("ssl.ca.pem", "x")], false), None);
         assert_eq!(value(name, &[], true), None);
+    }
+
+    #[test]
+    fn brokers_with_a_password_are_rejected_without_it() {
+        for name in BROKERS {
+            let check = |brokers: &str| check_brokers(&[(name.to_owned(), brokers.to_owned())].into());
+            assert_eq!(check("a:9092,SSL://b:9092"), Ok(()));
+            for brokers in ["ada:secret@a:9092", "a:9092,SASL_SSL://ada:secret@b:9092"] {
+                let error = check(brokers).expect_err(brokers);
+                assert!(error.contains("***@") && !error.contains("secret"), "{error}");
+            }
+        }
     }
 
     #[test]

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use abide_schema::{KafkaProperties, oauth};
+use abide_types::credentials::{masked_address, masked_text};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use rdkafka::client::OAuthToken;
@@ -95,7 +96,10 @@ pub(crate) struct Tokens {
 impl Tokens {
     /// Requests the first token, and then a new one after half of the lifetime of the last.
     pub(crate) async fn start(account: Account) -> Result<Self, String> {
-        let cannot = |error: &dyn Error| format!("cannot get a token from {}: {error}", account.endpoint);
+        let cannot = |error: &dyn Error| {
+            let endpoint = masked_address(&account.endpoint);
+            format!("cannot get a token from {endpoint}: {}", masked_text(&error.to_string()))
+        };
         let http = Client::builder().timeout(TIMEOUT).build();
         let http = http.map_err(|error| cannot(&error))?;
         let first = account.request(&http).await;

@@ -64,6 +64,7 @@ impl Reader {
     /// Runs one session, from creating its client to closing it.
     async fn session(&mut self, stop: &CancellationToken) -> Result<(), Failure> {
         self.continuity().verdict().map_err(|reused| reused.to_string())?;
+        client::check_brokers(&self.properties)?;
         let mut properties = self.properties.clone();
         client::limit_prefetch(&mut properties, self.options.memory_bytes);
         let tokens = match Account::take(&mut properties) {

@@ -4,15 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use abide_types::InvocationTarget;
+use abide_types::credentials::{MASK, masked_address};
 
 use crate::denied::Denied;
 use crate::grant::Grant;
 use crate::identity::{Identity, Owner, Sender};
 use crate::role::Action;
 use crate::target::{Handler, Target};
-
-/// Shown in place of a credential.
-const MASK: &str = "***";
 
 /// The things that a sender may read.
 #[derive(Debug, Clone)]
@@ -52,15 +50,7 @@ impl Visible {
         for value in headers.values_mut() {
             MASK.clone_into(value);
         }
-        if let Some(query) = uri.find('?') {
-            uri.replace_range(query + 1.., MASK);
-        }
-        if let Some(start) = uri.find("://").map(|scheme| scheme + "://".len())
-            && let Some(authority) = uri[start..].split('/').next()
-            && let Some(length) = authority.rfind('@')
-        {
-            uri.replace_range(start..start + length, MASK);
-        }
+        *uri = masked_address(uri);
     }
 
     /// Whether some things are hidden.

@@ -7,6 +7,7 @@ use std::path::Path;
 
 use abide_input::shape::{self, Shape};
 use abide_input::text::{decode, line_of, parse_toml};
+use abide_types::credentials::{masked_address, masked_text};
 use config::{ConfigError as SourceError, File, FileFormat};
 use toml::Table;
 
@@ -118,7 +119,8 @@ impl Config {
         Ok((config, warnings))
     }
 
-    /// The configuration without credentials for Kafka clusters and services. Other secrets are never serialized.
+    /// The configuration without credentials for Kafka clusters and services, and with those of URLs masked. Other
+    /// secrets are never serialized.
     #[must_use]
     pub fn without_secrets(&self) -> Self {
         let is_shown = |name: &str| {
@@ -133,7 +135,43 @@ impl Config {
         headers.retain(|name, _| is_shown(name));
         // The names of tokens for collectors, such as `x-honeycomb-team`, contain no telling word.
         shown.tracing_headers.clear();
+        shown.mask_urls();
         shown
+    }
+
+    fn mask_urls(&mut self) {
+        let snapshots = &mut self.worker.snapshots;
+        let invoker = &mut self.worker.invoker;
+        let options = [
+            &mut self.advertised_address,
+            &mut self.ingress.advertised_address,
+            &mut self.admin.advertised_address,
+            &mut self.dial_in.advertised_address,
+            &mut self.tracing_endpoint,
+            &mut self.tracing_services_endpoint,
+            &mut snapshots.destination,
+            &mut snapshots.aws_endpoint_url,
+            &mut invoker.http_proxy,
+        ];
+        let mut addresses: Vec<&mut String> = options.into_iter().flatten().collect();
+        addresses.extend(&mut self.metadata_client.addresses);
+        addresses.extend(&mut snapshots.backup_destinations);
+        // These need not be URLs, and an `@` in them can belong to a name.
+        let mut texts: Vec<&mut String> = invoker.additional_request_headers.values_mut().collect();
+        for cluster in &mut self.ingress.kafka_clusters {
+            addresses.extend(&mut cluster.brokers);
+            texts.extend(cluster.properties.values_mut());
+        }
+        for issuer in &mut self.access.issuers {
+            texts.push(&mut issuer.issuer);
+            texts.extend(&mut issuer.keys);
+        }
+        for address in addresses {
+            *address = masked_address(address);
+        }
+        for text in texts {
+            *text = masked_text(text).into_owned();
+        }
     }
 
     /// Formats the configuration as a file that [`Config::load`] accepts, without secrets.
@@ -181,7 +219,7 @@ impl ValueSources<'_> {
             Some(key) => format!("`{key}`: {problem}"),
             None => problem,
         };
-        ConfigError::Value { origin, problem }
+        ConfigError::Value { origin, problem: masked_text(&problem).into_owned() }
     }
 
     /// Warnings about the values of `written` that `config` may have misread.

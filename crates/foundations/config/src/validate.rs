@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use abide_input::origin::OriginPattern;
 use abide_input::{address, duration};
+use abide_types::credentials::{has_user, masked_address, masked_text};
 
 use crate::root::Config;
 use crate::text::ByteCount;
@@ -17,7 +18,7 @@ use crate::tls::{AccessMode, TlsMode};
 pub struct InvalidValue {
     /// The key, including its section.
     pub key: &'static str,
-    /// The rejected value.
+    /// The rejected value, without credentials.
     pub value: String,
     /// How to correct it.
     pub hint: String,
@@ -28,7 +29,10 @@ fn check(valid: bool, key: &'static str, value: impl Display, hint: impl Into<St
     if valid {
         return Ok(());
     }
-    Err(InvalidValue { key, value: value.to_string(), hint: hint.into() })
+    let value = value.to_string();
+    // Without a colon, a value with an `@` is more likely a name than an address.
+    let value = if value.contains(':') { masked_address(&value) } else { value };
+    Err(InvalidValue { key, value, hint: masked_text(&hint.into()).into_owned() })
 }
 
 /// Shorter intervals would keep a core busy.
@@ -346,6 +350,7 @@ impl Config {
                 format!("'{url}'"),
                 "use s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///DIRECTORY",
             )?;
+            check(!has_user(url), "worker.snapshots.destination", format!("'{url}'"), address::USER_IN_STORE)?;
         }
         let schedules = [
             snapshots

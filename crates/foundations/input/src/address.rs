@@ -2,9 +2,14 @@
 
 use std::path::{self, Path, PathBuf};
 
+use abide_types::credentials::has_user;
 use http::Uri;
 
 use crate::text;
+
+/// The advice for an object store whose URL has a user. No store accepts that, and its errors would quote the password.
+pub const USER_IN_STORE: &str = "remove the user and the password from the URL, and set the credentials of the store in \
+                                 the configuration or the environment of the nodes";
 
 /// A text that is not an address.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -85,7 +90,7 @@ pub fn host_and_port(text: &str) -> Result<String, AddressError> {
 pub fn store(text: &str) -> Result<String, AddressError> {
     let text = text::unquoted(text);
     if text.contains("://") {
-        return Ok(text.to_owned());
+        return if has_user(text) { Err(AddressError(USER_IN_STORE.to_owned())) } else { Ok(text.to_owned()) };
     }
     let written = Path::new(text);
     let in_home = written.strip_prefix("~").ok().zip(std::env::home_dir());
@@ -128,7 +133,7 @@ mod tests {
         assert_eq!(store("s3://bucket/a").unwrap(), "s3://bucket/a");
         let here = std::env::current_dir().unwrap();
         assert_eq!(store("./b").unwrap(), format!("file://{}/b", here.display()));
-        for unclear in ["", "bucket/prefix", "s3:/bucket"] {
+        for unclear in ["", "bucket/prefix", "s3:/bucket", "s3://key:se/cret@bucket"] {
             assert!(store(unclear).is_err(), "{unclear}");
         }
     }

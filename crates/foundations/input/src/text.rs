@@ -40,9 +40,11 @@ pub fn unquoted(text: &str) -> &str {
 
 /// The beginning of a text, for an error that quotes it.
 pub fn excerpt(text: &str) -> String {
+    // The start of a password could not be recognized without its end.
+    let text = abide_types::credentials::masked_text(text);
     match text.char_indices().nth(EXCERPT_CHARACTERS_MAX) {
         Some((end, _)) => format!("{}…", &text[..end]),
-        None => text.to_owned(),
+        None => text.into_owned(),
     }
 }
 

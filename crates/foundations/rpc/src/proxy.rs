@@ -22,7 +22,7 @@ const HEAD_BYTES_MAX: usize = 16 * 1024;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProxyError {
     /// The address of the proxy does not have the form `http://host:port`.
-    #[error("expected an address like http://proxy:3128 or http://user:password@proxy:3128")]
+    #[error("expected an address like http://proxy:3128, which can have USER:PASSWORD@ before the host")]
     Uri,
     /// An exception is neither a host nor a range of addresses.
     #[error("invalid exception '{0}': expected a host, a domain, a range such as 10.0.0.0/8, or '*'")]

@@ -2,6 +2,7 @@
 
 use std::str::FromStr;
 
+use abide_types::credentials::masked_address;
 use http::Uri;
 use http::uri::Scheme;
 
@@ -47,7 +48,7 @@ impl FromStr for Endpoint {
     type Err = EndpointError;
 
     fn from_str(text: &str) -> Result<Self, EndpointError> {
-        let bad = || EndpointError::Uri(text.to_owned());
+        let bad = || EndpointError::Uri(masked_address(text));
         let (scheme, rest) = text.split_once("://").ok_or_else(bad)?;
         let (protocol, scheme) = match scheme {
             "http" | "grpc" => (Protocol::Grpc, "http"),
@@ -56,7 +57,7 @@ impl FromStr for Endpoint {
             "otlp+https" => (Protocol::HttpProtobuf, "https"),
             "otlp+http+json" => (Protocol::HttpJson, "http"),
             "otlp+https+json" => (Protocol::HttpJson, "https"),
-            _ => return Err(EndpointError::Scheme(text.to_owned())),
+            _ => return Err(EndpointError::Scheme(masked_address(text))),
         };
         let given: Uri = format!("http://{rest}").parse().map_err(|_| bad())?;
         let host = given.host().filter(|host| !host.is_empty());

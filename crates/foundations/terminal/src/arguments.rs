@@ -1,10 +1,12 @@
 //! Parses a command line, and helps with a command that lacks its group. Start at [`arguments`].
 
+use abide_types::credentials::{masked_address, masked_text};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, ArgMatches, Command, Error};
 
 /// Parses the arguments of this process, or exits with a message.
 pub fn arguments(program: Command) -> ArgMatches {
+    let program = hide_credentials(program);
     let parse = |program: Command| program.try_get_matches_from(std::env::args_os());
     let parsed = parse(program.clone()).or_else(|error| match error.kind() {
         ErrorKind::DisplayHelp | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
@@ -12,7 +14,45 @@ pub fn arguments(program: Command) -> ArgMatches {
         }
         _ => Err(error),
     });
-    parsed.unwrap_or_else(|error| with_groups(error, &program).exit())
+    parsed.unwrap_or_else(|error| exit_with(&with_groups(error, &program)))
+}
+
+/// Prints the help or the error of a parser, and exits. An error does not repeat the credentials in an argument.
+pub fn exit_with(error: &Error) -> ! {
+    match without_credentials(error) {
+        Some(message) => {
+            crate::note_line(message.trim_end());
+            std::process::exit(error.exit_code())
+        }
+        None => error.exit(),
+    }
+}
+
+/// The masked message of an error. `None` if it has no credentials.
+fn without_credentials(error: &Error) -> Option<String> {
+    let message = error.to_string();
+    let mut masked = message.clone();
+    for kind in [ContextKind::InvalidValue, ContextKind::InvalidArg, ContextKind::InvalidSubcommand] {
+        // Without a colon, an argument with an `@` is more likely a name than an address.
+        if let Some(ContextValue::String(argument)) = error.get(kind)
+            && argument.contains(':')
+        {
+            masked = masked.replace(argument, &masked_address(argument));
+        }
+    }
+    let masked = masked_text(&masked).into_owned();
+    (error.use_stderr() && masked != message).then_some(masked)
+}
+
+/// The help shows the values of environment variables. Leaves out those with credentials.
+fn hide_credentials(command: Command) -> Command {
+    let has_credentials = |option: &Arg| {
+        let value = option.get_env().and_then(|name| std::env::var(name).ok());
+        value.is_some_and(|value| masked_address(&value) != value)
+    };
+    command
+        .mut_args(|option| if has_credentials(&option) { option.hide_env_values(true) } else { option })
+        .mut_subcommands(hide_credentials)
 }
 
 /// Lets the help of each command only name the global options. Their descriptions would be most of its text.

@@ -14,7 +14,7 @@ mod streams;
 mod style;
 mod table;
 
-pub use arguments::arguments;
+pub use arguments::{arguments, exit_with};
 pub use confirm::{Answer, confirm};
 pub use escape::{escape, inline, one_line};
 pub use format::{count, duration, or_dash, short_duration, since, size, time, until};

@@ -6,6 +6,7 @@ use std::error::Error;
 use std::fmt::Display;
 use std::io::{self, IsTerminal as _, Write as _};
 
+use abide_types::credentials::masked_text;
 use serde::de::IgnoredAny;
 
 use crate::escape::{escape, message};
@@ -101,15 +102,15 @@ pub fn root_cause(error: &dyn Error) -> String {
     cause.to_string()
 }
 
-/// Prints an error and its hint to stderr.
+/// Prints an error and its hint to stderr, without the credentials of URLs.
 pub fn report(error: &dyn Display, hint: Option<&str>) {
     let mut stderr = io::stderr().lock();
     let colour = stderr.is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
     let (red, plain) = if colour { ("\x1b[31m", "\x1b[0m") } else { ("", "") };
     // Errors on stderr cannot be reported anywhere.
-    let _ = writeln!(stderr, "{red}error:{plain} {}", message(&error.to_string()));
+    let _ = writeln!(stderr, "{red}error:{plain} {}", message(&masked_text(&error.to_string())));
     if let Some(hint) = hint {
-        let _ = writeln!(stderr, "hint: {}", message(hint));
+        let _ = writeln!(stderr, "hint: {}", message(&masked_text(hint)));
     }
 }
 

@@ -2,9 +2,12 @@
 
 use std::error::Error;
 
+use crate::credentials::masked_text;
+
 /// The error and its causes, outermost first, separated by colons.
 ///
-/// A cause whose text is already there is skipped: some libraries repeat the cause in their own message.
+/// A cause whose text is already there is skipped: some libraries repeat the cause in their own message. Libraries also
+/// quote the URLs of their requests, so the credentials in those are masked.
 pub fn error_chain(error: &dyn Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();
@@ -16,7 +19,7 @@ pub fn error_chain(error: &dyn Error) -> String {
         }
         source = cause.source();
     }
-    text
+    masked_text(&text).into_owned()
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ mod code_version;
 mod codec;
 pub mod concurrency;
 mod concurrency_scope;
+pub mod credentials;
 mod error_chain;
 mod feature;
 mod generated_key;

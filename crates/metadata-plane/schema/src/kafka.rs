@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use abide_types::credentials::{MASK, masked_address, masked_text};
 use abide_types::{SubscriptionId, Timestamp};
 
 use crate::oauth::{self, MECHANISMS, OauthError};
@@ -23,6 +24,9 @@ const HIDDEN: [&str; 7] = [
 ];
 const HIDDEN_WORDS: [&str; 4] = ["password", "passphrase", "secret", "private.key"];
 
+/// The client properties that name the brokers. One of them is required.
+pub const BROKERS: [&str; 2] = ["bootstrap.servers", "metadata.broker.list"];
+
 /// Properties of a Kafka client, by name.
 pub type KafkaProperties = BTreeMap<String, String>;
 
@@ -30,6 +34,17 @@ pub type KafkaProperties = BTreeMap<String, String>;
 pub fn is_secret_property(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
     HIDDEN_WORDS.iter().any(|word| name.contains(word)) || HIDDEN.contains(&name.as_str())
+}
+
+/// The value of a property as it may be shown: without secrets, and without the credentials of URLs.
+pub fn masked_property(name: &str, value: &str) -> String {
+    if is_secret_property(name) {
+        MASK.to_owned()
+    } else if BROKERS.contains(&name) {
+        masked_address(value)
+    } else {
+        masked_text(value).into_owned()
+    }
 }
 
 /// A Kafka cluster.

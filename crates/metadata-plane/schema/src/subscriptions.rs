@@ -8,11 +8,9 @@
 use abide_service_protocol::ErrorCode;
 use abide_types::SubscriptionId;
 
-use crate::kafka::{KafkaCluster, KafkaProperties, RefusedProperty, Subscription, check_properties};
+use crate::kafka::{BROKERS, KafkaCluster, KafkaProperties, RefusedProperty, Subscription, check_properties};
 use crate::schema::Schema;
 
-/// The client properties that name the brokers. One of them is required.
-const BROKERS: [&str; 2] = ["bootstrap.servers", "metadata.broker.list"];
 const GROUP_ID: &str = "group.id";
 const CLIENT_ID: &str = "client.id";
 const CLIENT_ID_DEFAULT: &str = "restate";

@@ -156,7 +156,7 @@ impl Outages {
         let outages = in_demand.filter_map(|(id, entry)| {
             Some(Outage {
                 deployment: *id,
-                address: without_credentials(&schema.deployment(*id)?.uri),
+                address: abide_types::credentials::masked_address(&schema.deployment(*id)?.uri),
                 reason: entry.reason.clone()?,
                 age: now().saturating_duration_since(entry.since),
             })
@@ -214,16 +214,5 @@ impl Outages {
             }
             (Probe::Request | Probe::ThroughProxy, Err(_)) | (Probe::Attempts, _) => {}
         }
-    }
-}
-
-/// Removes the user, the password and the query.
-fn without_credentials(uri: &str) -> String {
-    let parsed = uri.parse::<http::Uri>().unwrap_or_default();
-    let authority = parsed.authority().map_or("", |authority| authority.as_str());
-    let uri = uri.split(['?', '#']).next().unwrap_or_default();
-    match authority.rfind('@') {
-        Some(end) => uri.replacen(&authority[..=end], "", 1),
-        None => uri.to_owned(),
     }
 }

@@ -164,3 +164,53 @@ async fn queries_activity_and_log_filters_work_from_any_node() {
     assert_eq!((&change["now"], &change["level"]), (&json!("info"), &json!("INFO")));
     cluster.assert_running();
 }
+
+/// Nothing can listen at port 0, so each URL causes errors.
+#[tokio::test(flavor = "multi_thread")]
+async fn no_output_has_the_credentials_of_a_url() {
+    const URL: &str = "http://ada:hunter2@127.0.0.1:0";
+    const MASKED: &str = "http://***@127.0.0.1:0";
+    let config = format!(
+        r#"
+        tracing-endpoint = "otlp+{URL}/v1/traces?key=hunter2"
+        worker.invoker.http-proxy = "ada:hunter2@127.0.0.1:0"
+        worker.snapshots.aws-endpoint-url = "{URL}"
+        worker.snapshots.aws-allow-http = true
+        worker.snapshots.aws-region = "test"
+        worker.snapshots.aws-access-key-id = "test"
+        worker.snapshots.aws-secret-access-key = "test"
+        worker.snapshots.object-store-retry-policy.max-attempts = 1
+        "#
+    );
+    let mut cluster = Cluster::prepare(1, Options::small().with_config(config));
+    cluster.set_environment(0, vec![("RUST_LOG".to_owned(), "info".to_owned())]);
+    cluster.start_nodes().await;
+    let check = |what: &str, output: &str| {
+        assert!(output.contains("***@127.0.0.1:0") && !output.contains("hunter2"), "{what}: {output}");
+    };
+
+    let deployment = json!({ "uri": format!("{URL}/?code=hunter2") });
+    check("a registration", &cluster.ask(0, Method::POST, "/deployments", &deployment).await.text());
+    check("the table `config`", &json!(cluster.query(0, "select * from config").await).to_string());
+    check("a backup", &cluster.tool(0, "backup list --at s3://bucket/backups").await.stderr);
+    check("a destination", &cluster.tool(0, "backup list --at s3://ada:a/hunter2@127.0.0.1:0").await.stderr);
+    for (program, arguments) in [
+        ("abide", format!("services list --admin {URL}")),
+        ("abide", format!("services list {URL}")),
+        ("abidectl", format!("status --address {URL}/path")),
+        ("abide-server", format!("--bind-address {URL}")),
+        ("abide-server", format!("--dump-config --advertised-address {URL}/path")),
+    ] {
+        let mut command = tokio::process::Command::new(abide_test_cluster::beside_the_test(program));
+        let output = command.args(arguments.split(' ')).output().await.unwrap();
+        check(&arguments, &String::from_utf8_lossy(&output.stderr));
+    }
+    let mut help = tokio::process::Command::new(abide_test_cluster::beside_the_test("abide"));
+    let help = help.arg("--help").env("ABIDE_ADMIN_URL", URL).output().await.unwrap();
+    let help = String::from_utf8_lossy(&help.stdout);
+    assert!(help.contains("ABIDE_ADMIN_URL") && !help.contains("hunter2"), "{help}");
+
+    observe::logged(&cluster, 0, &format!("otlp+{MASKED}/v1/traces?***")).await;
+    observe::logged(&cluster, 0, &format!("the endpoint {MASKED}/?*** cannot be reached")).await;
+    check("the log", &cluster.output(0));
+}

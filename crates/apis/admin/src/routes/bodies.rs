@@ -18,7 +18,7 @@ use abide_admin_types::services::{
 use abide_input::duration;
 use abide_schema::{
     Defaults, Deployment, EagerState, Handler, HttpVersion, JsonSchema, KafkaProperties, Note, OnMaxAttempts,
-    ProtocolType, RetryOverrides, RetryPolicy, Schema, ServiceRevision, ServiceView, Streaming, is_secret_property,
+    ProtocolType, RetryOverrides, RetryPolicy, Schema, ServiceRevision, ServiceView, Streaming, masked_property,
 };
 use abide_types::{CodeVersion, HandlerKind, IdError, ServiceKind, Timestamp};
 use serde::{Deserialize, Deserializer, de};
@@ -35,17 +35,9 @@ pub(super) fn time_of(at: Timestamp) -> Time {
     Time(jiff::Timestamp::from_millisecond(millis).unwrap_or(jiff::Timestamp::MAX))
 }
 
-/// Shown in place of a secret.
-pub(super) const HIDDEN_SECRET: &str = "***";
-
 /// The properties of a Kafka client with masked secrets.
-pub(super) fn without_secrets(properties: &KafkaProperties) -> BTreeMap<&str, &str> {
-    let shown = properties.iter().map(|(name, value)| {
-        let hidden = is_secret_property(name);
-        let value = if hidden { HIDDEN_SECRET } else { value };
-        (name.as_str(), value)
-    });
-    shown.collect()
+pub(super) fn without_secrets(properties: &KafkaProperties) -> BTreeMap<&str, String> {
+    properties.iter().map(|(name, value)| (name.as_str(), masked_property(name, value))).collect()
 }
 
 /// Parses a string during deserialization, so that the error names the position of an invalid one.

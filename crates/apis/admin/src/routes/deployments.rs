@@ -624,6 +624,7 @@ fn absolute(UriText { text, uri }: UriText) -> Result<Uri, AdminError> {
     match (uri.scheme_str(), uri.authority()) {
         (Some("http" | "https" | "registry"), Some(_)) => Ok(uri),
         (Some("http" | "https" | "registry"), None) | (None, _) => {
+            let text = abide_types::credentials::masked_address(&text);
             Err(invalid(format!("The provided uri {text} is not absolute, only absolute URIs can be used.")))
         }
         (Some(scheme), _) => Err(invalid(format!("the scheme '{scheme}' is not supported, use http or https"))),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use abide_admin_types::services::SchemaInfo;
-use abide_schema::{KafkaCluster, KafkaClusterError, KafkaProperties, Schema, is_secret_property};
+use abide_schema::{KafkaCluster, KafkaClusterError, KafkaProperties, Schema, masked_property};
 use abide_types::Timestamp;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
@@ -14,7 +14,7 @@ use http::{StatusCode, header};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, OpenApi, ToSchema};
 
-use super::bodies::{HIDDEN_SECRET, parsed, time, without_secrets};
+use super::bodies::{parsed, time, without_secrets};
 use super::subscriptions::SubscriptionBody;
 use super::table::RouteTable;
 use crate::context::Context;
@@ -173,9 +173,8 @@ async fn update(
 fn restore_secrets(schema: &Schema, name: &str, mut properties: KafkaProperties) -> KafkaProperties {
     let current = schema.kafka_cluster(name);
     for (property, value) in &mut properties {
-        if value == HIDDEN_SECRET
-            && is_secret_property(property)
-            && let Some(secret) = current.and_then(|current| current.properties.get(property))
+        if let Some(secret) = current.and_then(|current| current.properties.get(property))
+            && *value == masked_property(property, secret)
         {
             value.clone_from(secret);
         }
@@ -223,7 +222,7 @@ async fn delete(
 #[derive(Serialize, ToSchema)]
 struct ClusterFields<'a> {
     name: &'a str,
-    properties: BTreeMap<&'a str, &'a str>,
+    properties: BTreeMap<&'a str, String>,
     #[schema(format = DateTime)]
     created_at: String,
 }

@@ -212,7 +212,7 @@ pub(super) struct SubscriptionBody<'a> {
     id: String,
     source: String,
     sink: String,
-    options: BTreeMap<&'a str, &'a str>,
+    options: BTreeMap<&'a str, String>,
     /// Remarks. This version has none for subscriptions.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     info: Vec<SchemaInfo>,

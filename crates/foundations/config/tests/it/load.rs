@@ -548,3 +548,63 @@ fn a_warning_quotes_no_secret() {
     let (_, warnings) = load_with_warnings(&format!("tracing-headers.x-key-file = '${SECRET}'"), &[]).unwrap();
     assert_eq!(warnings, [""; 0]);
 }
+
+/// The options that take an address. `URL` stands for it.
+const ADDRESS_OPTIONS: [(&str, &str); 13] = [
+    ("ABIDE_ADVERTISED_ADDRESS", "URL"),
+    ("ABIDE_INGRESS__ADVERTISED_ADDRESS", "URL"),
+    ("ABIDE_ADMIN__ADVERTISED_ADDRESS", "URL"),
+    ("ABIDE_DIAL_IN", "{ bind-ip = '127.0.0.1', bind-port = 9999, advertised-address = 'URL' }"),
+    ("ABIDE_METADATA_CLIENT__ADDRESSES", "['URL']"),
+    ("ABIDE_TRACING_ENDPOINT", "URL"),
+    ("ABIDE_TRACING_SERVICES_ENDPOINT", "URL"),
+    ("ABIDE_WORKER__INVOKER__HTTP_PROXY", "URL"),
+    ("ABIDE_WORKER__SNAPSHOTS__DESTINATION", "URL"),
+    ("ABIDE_WORKER__SNAPSHOTS__BACKUP_DESTINATIONS", "['URL']"),
+    ("ABIDE_WORKER__SNAPSHOTS__AWS_ENDPOINT_URL", "URL"),
+    ("ABIDE_INGRESS__ALLOWED_ORIGINS", "['URL']"),
+    ("ABIDE_INGRESS__KAFKA_CLUSTERS", "[{ name = 'k', brokers = ['URL'] }]"),
+];
+
+/// The options whose values can be URLs, but are other texts without a scheme.
+const TEXT_OPTIONS: [(&str, &str); 5] = [
+    ("ABIDE_ACCESS__ISSUERS", "[{ issuer = 'URL', audience = 'a', claim = 'c', keys = 'URL' }]"),
+    ("ABIDE_INGRESS__KAFKA_CLUSTERS", "[{ name = 'k', brokers = ['b:1'], 'schema.registry.url' = 'URL' }]"),
+    ("ABIDE_WORKER__INVOKER__ADDITIONAL_REQUEST_HEADERS", "{ x-callback = 'URL' }"),
+    ("ABIDE_BIND_IP", "URL"),
+    ("ABIDE_SHUTDOWN_TIMEOUT", "URL"),
+];
+
+#[test]
+fn neither_an_error_nor_a_formatted_configuration_has_the_credentials_of_a_url() {
+    let urls = [
+        "http://ada:SECRET@host:80",
+        "https://SECRET@host:80/",
+        "https://host:80/path?code=SECRET",
+        "http://ada:a/b#SECRET@host:80",
+        "s3://KEY:SECRET@bucket/prefix",
+        "ftp://ada:SECRET@",
+    ];
+    let all_options = ADDRESS_OPTIONS.iter().chain(&TEXT_OPTIONS);
+    let with_scheme = all_options.flat_map(|option| urls.map(|url| (option, url)));
+    let without_scheme = ADDRESS_OPTIONS.iter().map(|option| (option, "ada:SECRET@host:80"));
+    for ((name, value), url) in with_scheme.chain(without_scheme) {
+        let value = value.replace("URL", &url.replace("SECRET", SECRET));
+        let shown = match load("", &[(name, &value)]) {
+            Ok(config) => {
+                let formatted = config.to_toml();
+                assert_eq!(load(&formatted, &[]).unwrap().to_toml(), formatted, "{name}={value}");
+                formatted
+            }
+            Err(error) => error.to_string(),
+        };
+        assert!(shown.contains("***") && !shown.contains(SECRET), "{name}={value}: {shown}");
+    }
+}
+
+#[test]
+fn a_destination_with_a_password_is_refused() {
+    let error = error_message("", &[("ABIDE_WORKER__SNAPSHOTS__DESTINATION", "s3://KEY:a/b@bucket/prefix")]);
+    assert!(error.contains("'s3://***@bucket/prefix'") && error.contains("remove the user"), "{error}");
+    load("", &[("ABIDE_WORKER__SNAPSHOTS__DESTINATION", "s3://bucket/team@example.com")]).unwrap();
+}

@@ -33,7 +33,7 @@ impl Recorder {
     pub(crate) fn runs_at(&mut self, deployment: String, address: &str, protocol: u16) {
         self.span = self.span.take().map(|span| {
             span.with("restate.deployment.id", deployment)
-                .with("restate.deployment.address", address)
+                .with("restate.deployment.address", abide_types::credentials::masked_address(address))
                 .with("restate.deployment.service_protocol_version", protocol.to_string())
         });
     }

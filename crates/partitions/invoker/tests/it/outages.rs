@@ -43,7 +43,7 @@ async fn an_outage_ends_without_another_attempt_when_the_endpoint_returns() {
     let _waiting = fail(&mut leader).await;
     let outages = leader.invoker.outages();
     assert_eq!(outages[0].deployment, DEPLOYMENT);
-    assert_eq!(outages[0].address, format!("http://{address}/"));
+    assert_eq!(outages[0].address, format!("http://***@{address}/?***"));
     let refused = format!("cannot connect to {address}: Connection refused");
     assert!(outages[0].reason.starts_with(&refused), "{outages:?}");
     let listener = socket.listen(8).unwrap();

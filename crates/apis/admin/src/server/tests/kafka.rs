@@ -60,6 +60,20 @@ async fn a_masked_secret_in_an_update_keeps_its_value() {
 }
 
 #[tokio::test]
+async fn the_credentials_in_a_url_are_masked_and_survive_an_update() {
+    const NAME: &str = "sasl.oauthbearer.token.endpoint.url";
+    const URL: &str = "https://ada:hidden@provider/token?key=hidden";
+    let api = with_a_cluster().await;
+    let update =
+        |url| api.ask("PATCH", "/kafka-clusters/my-cluster", json!({"properties": {BROKERS: "b:1", NAME: url}}));
+    for sent in [URL, "https://***@provider/token?***"] {
+        let (status, shown) = update(sent).await;
+        assert!(status == 200 && shown.contains("https://***@provider/token?***"), "{status} {shown}");
+        assert_eq!(api.schema().kafka_cluster("my-cluster").unwrap().properties[NAME], URL);
+    }
+}
+
+#[tokio::test]
 async fn invalid_kafka_clusters_are_rejected() {
     let api = with_a_cluster().await;
     let post = |body| api.ask("POST", "/kafka-clusters", body);
