@@ -7,6 +7,7 @@ use abide_admin_types::error::ErrorCode;
 use abide_terminal::Answer;
 
 use crate::cli::{ADMIN_VARIABLE, AUTHORITY_VARIABLE, INGRESS_VARIABLE, TOKEN_VARIABLE};
+use crate::legacy;
 
 /// Why a command failed.
 #[derive(Debug, thiserror::Error)]
@@ -113,6 +114,11 @@ impl Failure {
         matches!(self, Self::Rejected(rejection) if rejection.code == Some(code))
     }
 
+    /// Whether the server has refused a request because it does not know this field.
+    pub(crate) fn refuses_field(&self, field: &str) -> bool {
+        matches!(self, Self::Rejected(rejection) if legacy::is_unknown_field(&rejection.message, field))
+    }
+
     /// Whether a discovery has failed because the service speaks only HTTP/1.1.
     pub(crate) fn lacks_http_2(&self) -> bool {
         self.has_code(ErrorCode::EndpointHttp1Only)
@@ -132,6 +138,9 @@ impl Failure {
                     Api::Ingress => ("--ingress", INGRESS_VARIABLE),
                 };
                 format!("run `abide dev` to start a server, or set `{option}` or {variable}")
+            }
+            Self::Rejected(rejection) if legacy::lacks_status_held(&rejection.message) => {
+                "set `--admin` to an upgraded node, or run `abide invocations list --status unfinished`".to_owned()
             }
             Self::Rejected(rejection) => match (&rejection.hint, rejection.status) {
                 (Some(hint), _) => hint.clone(),

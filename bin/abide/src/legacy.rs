@@ -36,6 +36,16 @@ pub(crate) fn rejects_key_of_workflow(message: &str) -> bool {
     message.contains("idempotency key with workflow")
 }
 
+/// Whether an error is about a field that the server does not know. It refuses those that resemble a safeguard.
+pub(crate) fn is_unknown_field(message: &str, field: &str) -> bool {
+    message.contains(&format!("unknown field `{field}`"))
+}
+
+/// Whether an error is about the status `held`, by which servers before version 0.7 cannot select invocations.
+pub(crate) fn lacks_status_held(message: &str) -> bool {
+    message.contains("invalid status 'held'")
+}
+
 /// The field of a request that an error is about: the one that it quotes, or else the first of `fields` in its text.
 pub(crate) fn field_in<'a>(message: &'a str, fields: &[&'a str]) -> Option<&'a str> {
     match message.split_once("field `") {

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use abide_admin_types::deployments::{DetailedDeploymentResponse, HttpVersionName, RegisterDeploymentResponse};
+use abide_admin_types::deployments::{
+    DeploymentFields, DetailedDeploymentResponse, HttpVersionName, RegisterDeploymentResponse,
+};
 use abide_admin_types::error::ErrorCode;
 use abide_admin_types::services::ServiceMetadata;
 use abide_input::duration;
@@ -21,6 +23,8 @@ use crate::server::{Server, decode, route};
 const VERSION_TIMEOUT: Duration = Duration::from_secs(60);
 /// The pause between two discoveries in that time.
 const VERSION_INTERVAL: Duration = Duration::from_millis(500);
+/// The field that keeps the headers, the labels and the authentication of a replaced deployment.
+const KEEP_OMITTED: &str = "keep_omitted";
 
 pub(super) async fn register(server: &Server, options: &Register, json: bool) -> Result<String, Failure> {
     let mut body = request_body(options)?;
@@ -30,7 +34,7 @@ pub(super) async fn register(server: &Server, options: &Register, json: bool) ->
         body[field] = value.clone();
     }
     let before = all(server).await?;
-    let response = post(server, &mut body).await.map_err(|failure| advise(failure, &options.url))?;
+    let response = post_to_any_version(server, &mut body).await.map_err(|failure| advise(failure, &options.url))?;
     let is_known = response.status() == StatusCode::OK && !options.force;
     let mut registered: WithJson<RegisterDeploymentResponse> = decode(response).await?;
     let path = route(&["deployments", &registered.body.id]);
@@ -77,7 +81,7 @@ pub(super) async fn register(server: &Server, options: &Register, json: bool) ->
 fn request_body(options: &Register) -> Result<Value, Failure> {
     let mut body = json!({ "uri": options.url, "force": options.force });
     for (field, is_set) in
-        [("standby", options.standby), ("keep_private", options.force), ("keep_omitted", options.force)]
+        [("standby", options.standby), ("keep_private", options.force), (KEEP_OMITTED, options.force)]
     {
         if is_set {
             body[field] = true.into();
@@ -126,6 +130,39 @@ fn settings(options: &Register, is_finalized: bool) -> Map<String, Value> {
         settings.insert("request_limit".to_owned(), duration::format(limit).into());
     }
     settings
+}
+
+/// Like [`post`], also for servers that refuse [`KEEP_OMITTED`]. Only the refusal identifies them: during an upgrade, a
+/// load balancer can send each request to another version.
+async fn post_to_any_version(server: &Server, body: &mut Value) -> Result<Response, Failure> {
+    match post(server, body).await {
+        Err(failure) if failure.refuses_field(KEEP_OMITTED) => {}
+        result => return result,
+    }
+    if let Some(fields) = body.as_object_mut() {
+        fields.remove(KEEP_OMITTED);
+    }
+    if let Some(replaced) = replaced(server, body).await? {
+        body["additional_headers"] = json!(replaced.additional_headers);
+        body["metadata"] = json!(replaced.metadata);
+        // Such a server does not show this setting. ID tokens are for services with TLS.
+        if replaced.uri.is_some_and(|uri| uri.starts_with("https://")) {
+            note!("warning: the server runs an older version, which removes `auth` if the deployment has it");
+        }
+    }
+    post(server, body).await
+}
+
+/// The deployment that a registration would replace. The server decides that, because several can have one URL.
+async fn replaced(server: &Server, registration: &Value) -> Result<Option<DeploymentFields>, Failure> {
+    let mut dry_run = json!({ "uri": registration["uri"], "force": false, "dry_run": true });
+    let response = post(server, &mut dry_run).await?;
+    if response.status() != StatusCode::OK {
+        return Ok(None);
+    }
+    let known: RegisterDeploymentResponse = decode(response).await?;
+    let deployment: DetailedDeploymentResponse = server.get(&route(&["deployments", &known.id])).await?;
+    Ok(Some(deployment.fields))
 }
 
 /// Sends the registration, and repeats it until a process with the expected version answers. The server opens a new
