@@ -1,8 +1,8 @@
 //! Tests that the data and the interfaces of released versions keep working.
 //!
-//! The folder `releases` has what the programs of each [`Release`] wrote and answered. `scripts/record-release` adds a
-//! release. [`data`] records and finishes work in flight, and [`interface`] records and compares the names that other
-//! programs depend on.
+//! The folder `releases` has what the programs of each [`Release`] wrote, and `names` has the names that other programs
+//! depend on. `scripts/record-release` adds a release. [`data`] records and finishes work in flight, and [`interface`]
+//! records and compares the names.
 
 pub mod data;
 mod draws;

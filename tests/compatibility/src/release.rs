@@ -10,6 +10,7 @@ use tokio::process::Command;
 
 /// An address at which nothing can listen.
 pub(crate) const NOWHERE: &str = "127.0.0.1:0";
+const SERVER: &str = "abide-server";
 
 /// A released commit.
 #[derive(Debug, Clone)]
@@ -27,10 +28,12 @@ impl Release {
     pub const V0_5: &str = "2b9730d";
     /// The commit of 0.6.0.
     pub const V0_6: &str = "461b511";
+    /// The commit of 0.7.0.
+    pub const V0_7: &str = "9a2c92f";
 
     /// The server of a released commit. Panics if it is missing.
     pub fn server(commit: &str) -> PathBuf {
-        Release { commit: commit.to_owned() }.programs().path("abide-server")
+        Release { commit: commit.to_owned() }.programs().path(SERVER)
     }
 
     /// All recorded releases.
@@ -54,8 +57,9 @@ impl Release {
     pub fn programs(&self) -> Programs {
         let current = Programs::current();
         let target = current.folder.parent().expect("the target folder");
-        let programs = Programs { folder: target.join("released").join(&self.commit) };
-        let server = programs.path("abide-server");
+        let folder = target.join("released").join(&self.commit);
+        let programs = Programs { server: folder.join(SERVER), folder };
+        let server = programs.path(SERVER);
         assert!(server.exists(), "{} is missing; run `scripts/released-programs` first", server.display());
         programs
     }
@@ -70,27 +74,34 @@ pub(crate) fn repository() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
-/// The programs of one commit.
+/// A server and the tools.
 #[derive(Debug, Clone)]
 pub struct Programs {
+    server: PathBuf,
+    /// The folder with the other programs.
     folder: PathBuf,
 }
 
 impl Programs {
     /// The programs of this checkout.
     pub fn current() -> Programs {
-        let mut folder = beside_the_test("abide-server");
-        folder.pop();
-        Programs { folder }
+        let server = beside_the_test(SERVER);
+        let folder = server.parent().expect("the folder of the programs").to_owned();
+        Programs { server, folder }
+    }
+
+    /// The tools of this checkout, with the server of a released commit.
+    pub fn with_server_of(commit: &str) -> Programs {
+        Programs { server: Release::server(commit), ..Programs::current() }
     }
 
     /// The path of a program. Early releases do not have all programs.
     pub fn path(&self, program: &str) -> PathBuf {
-        self.folder.join(program)
+        if program == SERVER { self.server.clone() } else { self.folder.join(program) }
     }
 
     /// Runs a program. The tools connect to the first node of `cluster`, and never to their default addresses.
-    pub(crate) async fn run(&self, cluster: Option<&Cluster>, program: &str, arguments: &[&str]) -> Output {
+    pub async fn run(&self, cluster: Option<&Cluster>, program: &str, arguments: &[&str]) -> Output {
         let mut command = Command::new(self.path(program));
         let addresses = cluster.map_or_else(
             || [(); 3].map(|()| format!("http://{NOWHERE}")),
@@ -99,7 +110,7 @@ impl Programs {
                 [node, cluster.admin(0), cluster.ingress(0)]
             },
         );
-        if program != "abide-server" {
+        if program != SERVER {
             let variables = ["ABIDECTL_ADDRESS", "ABIDE_ADMIN_URL", "ABIDE_INGRESS_URL"];
             command.envs(variables.into_iter().zip(addresses));
         }

@@ -50,6 +50,8 @@ pub(crate) enum Wait {
     RefusedStep,
     /// The result of a callee with this job.
     CallOf(Box<Job>),
+    /// Sleeps, and returns its code version.
+    CodeVersion,
 }
 
 /// The input of `Work/run`.
@@ -205,6 +207,10 @@ impl Work {
             }
             Wait::RefusedStep => step!(ctx, self.0, &name, "refused"),
             Wait::CallOf(job) => ctx.service_client::<WorkClient>().run(Json(*job)).call().await?,
+            Wait::CodeVersion => {
+                ctx.sleep(SLEEP).await?;
+                ctx.headers().get("x-abide-version").cloned().unwrap_or_default()
+            }
         };
         let last = step!(ctx, self.0, &name, "last");
         Ok(format!("{first} ({waited}) {last}"))

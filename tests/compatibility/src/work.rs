@@ -58,6 +58,11 @@ impl<'a> Work<'a> {
         let mut draws = Draws::default();
         draws.add(&nodes.cluster).await;
         work.script.requests.extend(draws.requests);
+        let has_code_versions = nodes.has_route("/api/v1/deployments/prune").await;
+        // After the start of a ramp, a new invocation could run on the candidate, which has no version.
+        if has_code_versions {
+            work.code_version().await;
+        }
         if nodes.has_route("/api/v1/traffic").await {
             work.labels().await;
             work.backlog().await;
@@ -84,7 +89,53 @@ impl<'a> Work<'a> {
             work.paused_key_in_a_scope().await;
             work.streaming_deployment().await;
         }
+        if has_code_versions {
+            work.killed_as_failure().await;
+            work.inheriting_pause().await;
+            work.request_settings().await;
+        }
         work.script
+    }
+
+    /// An invocation that keeps its code version, although its service has a later one.
+    async fn code_version(&mut self) {
+        self.set_code_version(2).await;
+        let id = self.run("versioned", Wait::CodeVersion, "suspended").await;
+        self.repeat(Request::new(format!("admin GET /invocations/{id}")).returns(json!({ "code_version": 2 }))).await;
+        self.set_code_version(3).await;
+        self.repeat(Request::new("admin GET /services/Work").until(json!({ "code_version": 3 }))).await;
+        self.ends("versioned", "before (2) after", &["last"]);
+    }
+
+    async fn set_code_version(&self, version: u32) {
+        let deployments = self.now(Request::new("admin GET /deployments")).await;
+        let update = Request::new(format!("admin PATCH /deployments/{}", text(&deployments["deployments"][0]["id"])));
+        self.now(update.body(json!({ "overwrite": true, "code_versions": { "Work": version } }))).await;
+    }
+
+    /// A failure that an operator has ended with its last error.
+    async fn killed_as_failure(&mut self) {
+        let id = self.run("abandoned", Wait::FailingStep, "backing-off").await;
+        let kill = Request::new("admin POST /internal/invocations_batch_operations/kill-as-failure");
+        self.now(kill.body(json!({ "invocation_ids": [id] }))).await;
+        let ending =
+            format!("select completion_failure like '%not yet%' as has_error from sys_invocation where id = '{id}'");
+        self.repeat(Request::rows(&ending, json!([{ "has_error": true }]))).await;
+    }
+
+    /// A rule that only pauses its scope, and inherits its limits.
+    async fn inheriting_pause(&mut self) {
+        self.now(pause("resting", true)).await;
+        let rule = "select paused, inherits from sys_rules where pattern = 'resting'";
+        self.repeat(Request::rows(rule, json!([{ "paused": true, "inherits": true }]))).await;
+    }
+
+    /// A deployment that never streams, and whose requests have a limit.
+    async fn request_settings(&mut self) {
+        let path = format!("/deployments/{}", self.ids["candidate"]);
+        let settings = json!({ "stream": false, "request_limit": "20s" });
+        self.now(Request::new(format!("admin PATCH {path}")).body(&settings)).await;
+        self.repeat(Request::new(format!("admin GET {path}")).until(settings)).await;
     }
 
     /// A failure that has left its incident.
@@ -263,6 +314,7 @@ impl<'a> Work<'a> {
             { "state": "current" }, { "state": "standby" }, { "state": "candidate", "ramp": { "percent": 25 } },
         ] });
         self.repeat(traffic.returns(shares)).await;
+        self.ids.insert("candidate".to_owned(), candidate);
         // The other requests could end the ramp.
         self.script.requests.rotate_right(1);
     }

@@ -1,8 +1,8 @@
 //! The names that other programs depend on: routes, JSON fields, flags, config keys, metrics, SQL columns and Helm
 //! values.
 //!
-//! [`record`] lists those of a release. The same code lists those of the current programs, and each `missing_…`
-//! function returns the released entries that they lack.
+//! [`record`] adds those of a release to the lists in the folder `names`. The same code lists those of the current
+//! programs, and each `missing_…` function returns the released entries that they lack.
 
 mod flags;
 mod list;
@@ -11,9 +11,10 @@ mod sources;
 mod tour;
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use self::list::List;
+pub use self::tour::FailedCommand;
 use crate::release::{Programs, Release, repository};
 
 const FLAGS: &str = "flags.txt";
@@ -29,12 +30,12 @@ const RELEASED_BREAK: &str = r#".status = "well""#;
 /// A released command that only printed a hint. It failed with the exit code of an unknown command.
 const NEVER_WORKED: &str = "abidectl snapshots restore";
 
-/// Writes the lists of a release. `checkout` has the files of its commit.
+/// Adds the names of a release to the lists, and stores its configuration. `checkout` has the files of its commit.
 pub async fn record(release: &Release, checkout: &Path) {
     let programs = release.programs();
-    flags::list(&programs).await.write(&release.file(FLAGS));
-    sources::list(checkout).write(&release.file(SETTINGS));
-    tour::list(programs.clone(), &List::default()).await.write(&release.file(API));
+    add_released(FLAGS, flags::list(&programs).await);
+    add_released(SETTINGS, sources::list(checkout));
+    add_released(API, tour::run(programs.clone(), &List::default()).await.list);
     let config = programs.run(None, "abide-server", &["--node-name", "node1", "--dump-config"]).await;
     assert!(config.status.success(), "{config:?}");
     fs::write(release.file(CONFIG), config.stdout).expect("write the configuration");
@@ -65,7 +66,12 @@ pub async fn missing_in_a_cluster() -> Vec<String> {
     released.remove(|line, entry| line.starts_with("abide deployments ramp") && entry.starts_with(".ramp.handlers[]"));
     // These keys of a plan are IDs, not names of fields.
     released.remove(|_, entry| entry.starts_with(".incidents.inc_"));
-    released.missing_in(&tour::list(Programs::current(), &released).await)
+    released.missing_in(&tour::run(Programs::current(), &released).await.list)
+}
+
+/// The lines of the tour with a command that fails, if the current tools use the server of a released commit.
+pub async fn commands_that_fail_at(commit: &str) -> Vec<FailedCommand> {
+    tour::run(Programs::with_server_of(commit), &List::default()).await.failed_commands
 }
 
 /// The error of the current server for the complete configuration of a release, if it rejects that.
@@ -77,10 +83,17 @@ pub async fn config_error(release: &Release) -> Option<String> {
 }
 
 /// The entries of all releases.
-fn released(file: &str) -> List {
+fn released(name: &str) -> List {
     let mut list = List::default();
-    for release in Release::all() {
-        list.read(&release.file(file));
-    }
+    list.read(&file_of(name));
     list
+}
+
+fn add_released(name: &str, mut entries: List) {
+    entries.read(&file_of(name));
+    entries.write(&file_of(name));
+}
+
+fn file_of(name: &str) -> PathBuf {
+    repository().join("tests/compatibility/names").join(name)
 }

@@ -1,4 +1,4 @@
-//! Lists what a running cluster answers to the requests and commands in `tour.txt`. Start at [`list`].
+//! Lists what a running cluster answers to the requests and commands in `tour.txt`. Start at [`run`].
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -33,8 +33,24 @@ const ENUMERATIONS: [&str; 10] = [
 /// begun. The OpenAPI document covers that field.
 const BY_CHANCE: (&str, &str) = ("admin POST /schedules/tour/backfill", "history");
 
-/// Starts a cluster with work of every kind, and lists its routes, JSON fields, SQL columns and metrics.
-pub(super) async fn list(programs: Programs, released: &List) -> List {
+/// What a tour has found.
+pub(super) struct Findings {
+    /// The routes, JSON fields, SQL columns and metrics.
+    pub(super) list: List,
+    pub(super) failed_commands: Vec<FailedCommand>,
+}
+
+/// A command of the tour that has failed.
+#[derive(Debug)]
+pub struct FailedCommand {
+    /// Its line in the tour.
+    pub line: String,
+    /// What it has printed.
+    pub error: String,
+}
+
+/// Starts a cluster with work of every kind, and visits each line of the tour.
+pub(super) async fn run(programs: Programs, released: &List) -> Findings {
     let nodes = Nodes::create(programs).await;
     // A broker that never answers.
     let (_broker, broker) = listen().await;
@@ -42,7 +58,7 @@ pub(super) async fn list(programs: Programs, released: &List) -> List {
     variables.insert("awakeable".to_owned(), nodes.services.awakeable("awaiting"));
     variables.insert("broker".to_owned(), broker.to_string());
     variables.insert("folder".to_owned(), nodes.cluster.folder().display().to_string());
-    let mut tour = Tour { nodes: &nodes, variables, list: List::default() };
+    let mut tour = Tour { nodes: &nodes, variables, list: List::default(), failed_commands: Vec::new() };
     tour.routes().await;
     tour.columns().await;
     let lines = read(&repository().join("tests/compatibility/src/interface/tour.txt"));
@@ -58,13 +74,14 @@ pub(super) async fn list(programs: Programs, released: &List) -> List {
             tour.visit(line).await;
         }
     }
-    tour.list
+    Findings { list: tour.list, failed_commands: tour.failed_commands }
 }
 
 struct Tour<'a> {
     nodes: &'a Nodes,
     variables: BTreeMap<String, String>,
     list: List,
+    failed_commands: Vec<FailedCommand>,
 }
 
 impl Tour<'_> {
@@ -131,7 +148,12 @@ impl Tour<'_> {
                 }
             }
             // An early release lacks this feature. If the current programs lack it, the comparison fails.
-            Err(error) => println!("{line}: {error}"),
+            Err(error) => {
+                println!("{line}: {error}");
+                if words[0].starts_with("abide") {
+                    self.failed_commands.push(FailedCommand { line: line.to_owned(), error });
+                }
+            }
         }
     }
 

@@ -7,3 +7,4 @@ mod grown;
 mod interface;
 mod metadata;
 mod rolling;
+mod tools;

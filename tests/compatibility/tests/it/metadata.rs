@@ -46,6 +46,23 @@ async fn release_0_6_reads_a_cluster_that_was_recovered_before_the_finalization(
     recover_and_return(&Release::server(Release::V0_6)).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_current_server_follows_and_replaces_servers_of_release_0_7() {
+    let released = Release::server(Release::V0_7);
+    mix(create(&released).await, &released, &current_server()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_server_of_release_0_7_follows_and_replaces_current_servers() {
+    let released = Release::server(Release::V0_7);
+    mix(create(&released).await, &current_server(), &released).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn release_0_7_reads_a_cluster_that_was_recovered_before_the_finalization() {
+    recover_and_return(&Release::server(Release::V0_7)).await;
+}
+
 async fn recover_and_return(released: &Path) {
     let mut cluster = Cluster::prepare(NODES, Options::small());
     restart_all(&mut cluster, released).await;

@@ -26,8 +26,13 @@ async fn a_rolling_upgrade_from_release_0_6_fails_no_request() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_rolling_upgrade_from_release_0_7_fails_no_request() {
+    roll_with_a_downgrade(Release::V0_7).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_rolling_upgrade_from_any_other_release_fails_no_request() {
-    for release in Release::all().iter().filter(|release| release.commit != Release::V0_6) {
+    for release in Release::all().iter().filter(|release| ![Release::V0_6, Release::V0_7].contains(&&*release.commit)) {
         roll_with_a_downgrade(&release.commit).await;
     }
 }
@@ -149,29 +154,56 @@ async fn an_upgrade_from_release_0_6_can_be_undone_until_it_is_finalized() {
     undo_and_finalize(Release::V0_6, 10).await;
 }
 
+/// The current version has no format that 0.7.0 lacks, so no finalization ends the time for a downgrade.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_upgrade_from_release_0_7_can_be_undone() {
+    let old = Release::server(Release::V0_7);
+    let new = Programs::current().path("abide-server");
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let (mut cluster, users) = start_with_snapshots(&old, folder.path()).await;
+
+    switch(&mut cluster, &users, &new).await;
+    observe::rows(&cluster, "upgrade status", |rows| rows[0]["state"] == "finalized").await;
+    observe::healthy(&cluster).await;
+    undo(&mut cluster, &users, &old, folder.path()).await;
+
+    switch(&mut cluster, &users, &new).await;
+    users.stop_and_audit().await;
+    cluster.assert_running();
+}
+
+async fn start_with_snapshots(server: &Path, folder: &Path) -> (Cluster, Clients) {
+    let destination = format!("file://{}/snapshots", folder.display());
+    start(server, &[("ABIDE_WORKER__SNAPSHOTS__DESTINATION".to_owned(), destination)]).await
+}
+
+/// Returns to a release, which must read the snapshots, the deployment and the backup of the current version.
+async fn undo(cluster: &mut Cluster, users: &Clients, old: &Path, folder: &Path) {
+    let backups = format!("file://{}/backups", folder.display());
+    Draws::register(cluster).await;
+    let registered = deployments(cluster, 0).await;
+    cluster.operator(&["backup", "create", "--to", &backups]).await;
+
+    let logged = cluster.output(2).len();
+    switch(cluster, users, old).await;
+    assert!(cluster.output(2)[logged..].contains("restored from a snapshot"), "the release reads the new snapshots");
+    assert_eq!(deployments(cluster, 2).await, registered, "the release reads the new deployment");
+    cluster.operator(&["backup", "verify", "--at", &backups]).await;
+}
+
 /// Upgrades a cluster from a release with this version of the state machine, returns to it, and upgrades it for good.
 async fn undo_and_finalize(commit: &str, state_machine: u32) {
     let old = Release::server(commit);
     let new = Programs::current().path("abide-server");
     let folder = tempfile::tempdir().expect("a temporary folder");
-    let url = |name| format!("file://{}/{name}", folder.path().display());
-    let (mut cluster, users) =
-        start(&old, &[("ABIDE_WORKER__SNAPSHOTS__DESTINATION".to_owned(), url("snapshots"))]).await;
+    let (mut cluster, users) = start_with_snapshots(&old, folder.path()).await;
     let waits = |rows: &[Value]| rows[0]["state"] == "waiting";
 
     switch(&mut cluster, &users, &new).await;
     let first = observe::rows(&cluster, "upgrade status", waits).await;
     observe::healthy(&cluster).await;
     observe::problem(&cluster, 0, "upgrade-not-finalized").await;
-    Draws::register(&cluster).await;
-    let registered = deployments(&cluster, 0).await;
-    cluster.operator(&["backup", "create", "--to", &url("backups")]).await;
-
-    let logged = cluster.output(2).len();
-    switch(&mut cluster, &users, &old).await;
-    assert!(cluster.output(2)[logged..].contains("restored from a snapshot"), "the release reads the new snapshots");
-    assert_eq!(deployments(&cluster, 2).await, registered, "the release reads the new deployment");
-    cluster.operator(&["backup", "verify", "--at", &url("backups")]).await;
+    undo(&mut cluster, &users, &old, folder.path()).await;
 
     switch(&mut cluster, &users, &new).await;
     let second = observe::rows(&cluster, "upgrade status", waits).await;
@@ -209,7 +241,7 @@ async fn undo_and_finalize(commit: &str, state_machine: u32) {
     cluster.assert_running();
 }
 
-/// Whether a list of names has a feature that no release supports.
+/// Whether a list of names has a feature that releases before 0.7.0 lack.
 fn has_newest_feature(names: &Value) -> bool {
     names.as_array().expect("a list of names").contains(&json!(Feature::SharedDefinitions.name()))
 }

@@ -45,7 +45,7 @@ fn the_pages_and_sections_that_the_code_names_exist() {
     let mention =
         Regex::new(r#"(?:["']([A-Z][\w -]+)\\?["'] in )?\b(docs/[\w/.-]+\.md)(?:`?, "([A-Z][\w -]+)")?"#).unwrap();
     let mut checked = 0;
-    for name in tracked(&[":!*.md", ":!*.png", ":!tests/compatibility/releases"]) {
+    for name in tracked(&[":!*.md", ":!*.png", ":!tests/compatibility/names", ":!tests/compatibility/releases"]) {
         if !root().join(&name).is_file() {
             continue;
         }

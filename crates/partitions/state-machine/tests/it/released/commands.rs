@@ -40,6 +40,7 @@ const COMMANDS: &[(Propose, u32, usize)] = &[
     (change_stream, 8, 4),
     (continue_failed, 9, 8),
     (dismiss, 10, 4),
+    (kill_as_failure, 11, 4),
 ];
 
 pub fn random(leader: &Proposer) -> Option<Kind> {
@@ -64,7 +65,10 @@ fn invoke(leader: &Proposer) -> Option<Kind> {
     let random = u128::from(leader.below(u64::MAX)).pow(2);
     let id = target.scoped_id(scope.as_deref(), key.as_deref(), random);
     let label = ("x-abide-label-order".to_owned(), leader.name().to_owned());
-    let headers = Vec::from_iter(leader.one_in(5).then_some(label));
+    let mut headers = Vec::from_iter(leader.one_in(5).then_some(label));
+    if leader.claims_code_version() {
+        headers.push(("x-abide-version".to_owned(), "9".to_owned()));
+    }
     let input = vec![b'i'; if leader.one_in(100) { 5000 } else { 2 }];
     let trace =
         state::TraceContext { traceparent: format!("00-{:032x}-{:016x}-01", 1, leader.below(2)), ..Default::default() };
@@ -151,6 +155,20 @@ fn dismiss(leader: &Proposer) -> Option<Kind> {
     Some(Kind::Operate(state::Operate {
         id: id.into(),
         operation: Operation::Dismiss.into(),
+        request_id: leader.request_id(),
+        ..Default::default()
+    }))
+}
+
+/// Names a paused or an invoked invocation, because the others are refused.
+fn kill_as_failure(leader: &Proposer) -> Option<Kind> {
+    let status = leader.one_of([Status::Paused, Status::Invoked]);
+    let (id, _) = leader.invocation(|row| row.status() == status)?;
+    Some(Kind::Operate(state::Operate {
+        id: id.into(),
+        operation: Operation::Kill.into(),
+        as_failure: true,
+        last_failure: leader.one_in(2).then(|| failure(leader).into()),
         request_id: leader.request_id(),
         ..Default::default()
     }))

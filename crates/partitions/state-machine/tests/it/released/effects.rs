@@ -17,7 +17,7 @@ pub fn attempt(leader: &Proposer) -> Option<Kind> {
             kind: Some(attempt_effect::Kind::ExpireState(leader.now - 300)),
             ..Default::default()
         }));
-        effects.push(effect::pin(leader.deployment().protocol));
+        effects.push(pin(leader));
     }
     let service = &row.target.as_ref()?.service;
     // Unique, also if a record has two commands of one attempt.
@@ -67,6 +67,14 @@ pub fn attempt(leader: &Proposer) -> Option<Kind> {
         state_limits: leader.one_in(2).then(|| state::StateLimits { expires: true, size_max: leader.one_of([0, 10]) }),
         ..Default::default()
     }))
+}
+
+fn pin(leader: &Proposer) -> AttemptEffect {
+    let pinned = leader.deployment();
+    if !leader.since(11) {
+        return effect::pin(pinned.protocol);
+    }
+    AttemptEffect { kind: Some(attempt_effect::Kind::Pinned(pinned)), ..Default::default() }
 }
 
 fn state_step(leader: &Proposer, completion: u32) -> AttemptEffect {
@@ -139,9 +147,13 @@ fn call(leader: &Proposer, completion: u32) -> AttemptEffect {
         target: Some((&to).into()),
         completion_retention_ms: leader.retention(),
         journal_retention_ms: leader.retention(),
+        standby: (leader.since(11) && leader.one_in(3))
+            .then(|| state::Standby { deployment: leader.deployment().deployment }.into()),
         ..Default::default()
     };
+    let claim = wire::Header { key: "x-abide-version".to_owned(), value: "9".to_owned() };
     let message = wire::CallCommand {
+        headers: Vec::from_iter(leader.claims_code_version().then_some(claim)),
         service_name: to.service,
         handler_name: to.handler,
         key: to.key.unwrap_or_default(),

@@ -115,7 +115,12 @@ impl Proposer {
         state::Pinned {
             deployment: vec![self.one_of([7, 8]); 16].into(),
             protocol: self.one_of([5, 6, 7]),
-            code_version: 0,
+            code_version: if self.since(11) { self.one_of([0, 1, 2]) } else { 0 },
         }
+    }
+
+    /// Whether a caller sends the header with the code version, which only the engine may set.
+    pub fn claims_code_version(&self) -> bool {
+        self.since(11) && self.one_in(4)
     }
 }
