@@ -29,6 +29,11 @@ const MAX_RESPONSE_BYTES: usize = 64 << 20;
 /// How long `provision` waits for nodes that do not answer, and the pause between two attempts.
 const PROVISION_WAIT_MAX: Duration = Duration::from_secs(300);
 const PROVISION_RETRY_AFTER: Duration = Duration::from_millis(250);
+/// How long `provision` then waits for the node to start, and how often it asks.
+const START_WAIT_MAX: Duration = Duration::from_secs(60);
+const START_POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The status in the health report of a node that has not started all its roles.
+const STARTING: &str = "StartingUp";
 
 /// A connected node.
 pub(crate) struct Node {
@@ -140,7 +145,7 @@ impl Node {
             .map_err(|_| self.refused("invalid health report; check that this is a node port".to_owned()))
     }
 
-    /// Creates a cluster and returns its fingerprint.
+    /// Creates a cluster and returns its fingerprint, once the node accepts commands for it.
     pub(crate) async fn provision(&self, spec: ProvisionSpec) -> Result<u64, Failure> {
         let mut client = MetadataClient::new(self.channel.clone());
         let request = ProvisionRequest { spec: Some(spec) };
@@ -163,12 +168,28 @@ impl Node {
                 hint: "start all nodes in `metadata-client.addresses`, or remove their addresses".to_owned(),
                 misused: false,
             }),
-            Some(provision_reply::Outcome::Provisioned(fingerprint)) => Ok(fingerprint),
+            Some(provision_reply::Outcome::Provisioned(fingerprint)) => {
+                self.wait_until_started().await;
+                Ok(fingerprint)
+            }
             Some(provision_reply::Outcome::AlreadyProvisioned(fingerprint)) => {
                 Err(Failure::AlreadyProvisioned { fingerprint })
             }
             Some(provision_reply::Outcome::Invalid(detail)) => Err(self.refused(detail)),
             None => Err(self.refused("unknown response; use the abidectl of the same version".to_owned())),
+        }
+    }
+
+    /// Waits until the node has joined its cluster and started its roles. Partitions can need other nodes, so it does not
+    /// wait for those. The cluster exists in any case, so a node that does not start causes only a warning.
+    async fn wait_until_started(&self) {
+        let until = Instant::now() + START_WAIT_MAX;
+        while self.health().await.is_ok_and(|report| report["status"] == STARTING) {
+            if Instant::now() >= until {
+                abide_terminal::note!("warning: the node is still starting; `abidectl health` shows why");
+                return;
+            }
+            tokio::time::sleep(START_POLL_INTERVAL).await;
         }
     }
 

@@ -62,7 +62,7 @@ async fn send_delete(node: &Node, request: DeleteBackupRequest) -> Result<(Backu
 }
 
 pub(crate) async fn list(node: &Node, at: &str, json: bool) -> Result<String, Failure> {
-    let request = ListBackupsRequest { url: at.to_owned(), manifests_only: false };
+    let request = ListBackupsRequest { url: at.to_owned(), manifests_only: false, before: None };
     let answer = node.snapshots().list_backups(request).await;
     let found = node.reply(answer)?.backups;
     if json {
@@ -70,6 +70,7 @@ pub(crate) async fn list(node: &Node, at: &str, json: bool) -> Result<String, Fa
             let mut object = object(backup);
             object["problem"] = json!(unless_empty(&backup.problem));
             object["unchecked"] = json!(backup.unchecked);
+            object["forked"] = json!(backup.forked);
             object
         })));
     }
@@ -78,7 +79,9 @@ pub(crate) async fn list(node: &Node, at: &str, json: bool) -> Result<String, Fa
         &header,
         found.into_iter().map(|backup| {
             let known = |text: String| or_dash((backup.partitions > 0).then_some(text));
-            let problem = if backup.unchecked {
+            let problem = if backup.forked && backup.problem.is_empty() {
+                Some("belongs to another history".to_owned())
+            } else if backup.unchecked {
                 Some("not checked".to_owned())
             } else {
                 Some(backup.problem).filter(|problem| !problem.is_empty())

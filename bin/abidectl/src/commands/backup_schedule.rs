@@ -73,6 +73,8 @@ fn object(schedule: &BackupSchedule) -> serde_json::Value {
         "failure": Some(&schedule.failure).filter(|failure| !failure.is_empty()),
         "damaged": damaged.collect::<Vec<_>>(),
         "damaged_count": schedule.damaged_count,
+        "forked_backup": Some(&schedule.forked_id).filter(|id| !id.is_empty()),
+        "forked_count": schedule.forked_count,
     })
 }
 
@@ -94,6 +96,10 @@ fn text(schedule: &BackupSchedule) -> String {
     let more = schedule.damaged_count.saturating_sub(schedule.damaged.len() as u64);
     if more > 0 {
         text += &format!("and {more} more\n");
+    }
+    if !schedule.forked_id.is_empty() {
+        let forked = count(schedule.forked_count as usize, "backup");
+        text += &format!("another history has {forked} here, the latest is {}\n", schedule.forked_id);
     }
     text
 }

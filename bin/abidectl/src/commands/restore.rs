@@ -5,7 +5,9 @@ mod lineage;
 use abide_input::text::shell_word;
 use abide_rpc::proto::metadata::{FirstDocument, ProvisionSpec};
 use abide_rpc::proto::operations::Replication;
-use abide_rpc::proto::snapshots::{Backup, ListBackupsRequest, PlanRestoreReply, PlanRestoreRequest, ResumeRequest};
+use abide_rpc::proto::snapshots::{
+    Backup, ListBackupsReply, ListBackupsRequest, PlanRestoreReply, PlanRestoreRequest, ResumeRequest,
+};
 use abide_terminal::note;
 use abide_types::ReplicationSpec;
 use serde_json::json;
@@ -20,6 +22,11 @@ use crate::output::{json_lines, time};
 /// The keys of documents in the metadata.
 const PAUSED: &str = "paused";
 const SECRETS: [&str; 2] = ["access", "header-key"];
+
+/// How to keep two clusters from running the same invocations, without and with `--paused`.
+const STOP_FIRST: &str = "Stop the old cluster first. Otherwise both clusters run the same invocations.";
+const STAGING: &str = "Before you resume the new cluster, stop the old one, or follow \"Make a staging cluster\" in \
+                       docs/operate/backup.md.";
 
 /// The backup to restore.
 pub(crate) struct Restored<'a> {
@@ -65,7 +72,7 @@ pub(crate) async fn restore(node: &Node, from: &Restored<'_>, yes: bool, json: b
         format!("  replication: {}", replication::in_words(replication::from_wire(replication))),
         format!("  tokens and secret headers: {secrets}"),
         "Everything that the old cluster has accepted since then is missing in the new one.".to_owned(),
-        "Stop the old cluster first. Otherwise both clusters run the same invocations.".to_owned(),
+        if from.is_paused { STAGING } else { STOP_FIRST }.to_owned(),
     ];
     confirm(&steps, &Answer::Yes, yes)?;
     let document =
@@ -80,7 +87,7 @@ pub(crate) async fn restore(node: &Node, from: &Restored<'_>, yes: bool, json: b
         fingerprint: 0,
         documents: plan.documents.into_iter().map(document).collect(),
     };
-    let fingerprint = node.provision(spec).await?;
+    let fingerprint = node.provision(spec).await.map_err(explain_refusal)?;
     let needed = match replication.write_quorum {
         0 => replication.replicas / 2 + 1,
         quorum => quorum,
@@ -108,6 +115,20 @@ pub(crate) async fn restore(node: &Node, from: &Restored<'_>, yes: bool, json: b
     ))
 }
 
+/// Names the way out if the node already has a cluster. That is often an empty one, which it has created by itself.
+fn explain_refusal(failure: Failure) -> Failure {
+    if !matches!(failure, Failure::AlreadyProvisioned { .. }) {
+        return failure;
+    }
+    Failure::Operation {
+        detail: failure.to_string(),
+        hint: "a restore needs nodes without a cluster. If you do not need the one that `abidectl status` shows, stop its \
+               nodes, move their data directories away, start them with `auto-provision = false`, and repeat this command"
+            .to_owned(),
+        misused: false,
+    }
+}
+
 /// Asks the node for the documents of the new cluster.
 async fn plan(node: &Node, from: &Restored<'_>) -> Result<PlanRestoreReply, Failure> {
     let mut request = PlanRestoreRequest {
@@ -133,20 +154,28 @@ async fn plan(node: &Node, from: &Restored<'_>) -> Result<PlanRestoreReply, Fail
 
 /// The id of the latest backup, before `from.before` if that is set. It is empty if there is no backup at all.
 async fn latest(node: &Node, from: &Restored<'_>) -> Result<String, Failure> {
-    let request = ListBackupsRequest { url: from.url.to_owned(), manifests_only: true };
-    let mut backups = node.reply(node.snapshots().list_backups(request).await)?.backups;
+    let before = from.before.map(|before| u64::try_from(before.as_millisecond()).unwrap_or(0));
+    let request = ListBackupsRequest { url: from.url.to_owned(), manifests_only: true, before };
+    let ListBackupsReply { backups: all, rivals } = node.reply(node.snapshots().list_backups(request).await)?;
+    let backups = &all[..all.partition_point(|backup| before.is_none_or(|before| backup.created_at < before))];
     if let Some(before) = from.before {
         note!("looking for the latest backup before {before:.0}");
-        backups.retain(|backup| i128::from(backup.created_at) < before.as_millisecond().into());
         if backups.is_empty() {
             return Err(node.refused(format!("{} has no backup from before {before:.0}", from.url)));
         }
     }
     // A backup with an unreadable manifest has no cluster. It is still chosen, so that its damage is reported.
     if let Some(readable) = backups.iter().rfind(|backup| !backup.fingerprint.is_empty()) {
-        let Lineage { forks, strangers } = Lineage::of(readable, &backups);
+        let Lineage { forks, strangers } = Lineage::of(readable, &all, &rivals);
         if !forks.is_empty() {
             return Err(forked(from, [readable].into_iter().chain(forks)));
+        }
+        if let Some(earlier) = lineage::before_move(readable, backups) {
+            note!(
+                "warning: the latest backup was created at other addresses than {}; if a copy of the cluster has \
+                 created it, restore that one instead",
+                described(earlier)
+            );
         }
         for other in strangers {
             note!("warning: another cluster has backups here as well; its latest is {}", described(other));
@@ -159,7 +188,7 @@ async fn latest(node: &Node, from: &Restored<'_>) -> Result<String, Failure> {
             );
         }
     }
-    Ok(backups.pop().map(|backup| backup.id).unwrap_or_default())
+    Ok(backups.last().map(|backup| backup.id.clone()).unwrap_or_default())
 }
 
 /// Asks the operator to choose among the latest backups of several clusters.
@@ -167,7 +196,7 @@ fn forked<'a>(from: &Restored<'_>, candidates: impl Iterator<Item = &'a Backup>)
     let candidates: Vec<_> = candidates.map(described).collect();
     Failure::Operation {
         detail: format!(
-            "cannot choose the latest backup: the history has forked, for example because of a test restore. \
+            "cannot choose the latest backup: the history has forked, for example because of a test restore or a copy of the cluster. \
              Each of these backups lacks changes that another has:\n  {}",
             candidates.join("\n  ")
         ),
@@ -189,7 +218,10 @@ fn described(backup: &Backup) -> String {
         .map(|origin| format!("; that cluster was restored from backup {}", origin.backup));
     let created_at = time(backup.created_at);
     let origin = origin.unwrap_or_default();
-    format!("{id} of cluster {cluster} ({fingerprint}), created at {created_at}{origin}")
+    let node = backup.addresses.first().map(|address| format!(" with the node {address}")).unwrap_or_default();
+    let former = backup.former_fingerprints.last().map(|former| format!("; that cluster was recovered from {former}"));
+    let former = former.unwrap_or_default();
+    format!("{id} of cluster {cluster} ({fingerprint}){node}, created at {created_at}{origin}{former}")
 }
 
 fn remind_of_schedule(url: &str) {

@@ -2,14 +2,18 @@
 //!
 //! A *run* creates a backup if the last good one is an interval old. Then it checks the backups and deletes old ones.
 
+mod forks;
+
 use std::time::Duration;
 
 use abide_metadata::{Document, View, keys};
 use abide_partition_client::millis;
 use abide_rpc::proto::cluster::{BackupSchedule, DamagedBackup};
-use abide_snapshots::{History, RepositoryError};
+use abide_snapshots::{Census, History, OwnBackups, RepositoryError};
 use abide_types::{Timestamp, error_chain};
 use serde::{Deserialize, Serialize};
+
+pub(crate) use self::forks::{FORKED, Forks};
 
 /// A failed run is repeated after this time, unless the next backup is due earlier.
 const RETRY_AFTER: Duration = Duration::from_secs(60);
@@ -32,8 +36,14 @@ pub struct Schedule {
     ran_at: Option<u64>,
     /// When the last backup was created. A leader of version 0.2.0 counts the interval from it.
     tried_at: Option<u64>,
-    /// When the last run began that has looked for unknown backups. Version 0.6.0 and earlier drop it.
+    /// A leader of version 0.7.0 deletes only the scheduled backups that began by this time. Earlier versions drop it.
     known_until: Option<u64>,
+    /// Whether [`OwnBackups`] has all backups of the schedule. Version 0.7.0 and earlier list none, and drop this field.
+    is_listed: bool,
+    /// The ID of a run that such a version has not ended.
+    unlisted_run: Option<String>,
+    /// The backups of other histories at the destination.
+    pub(crate) forks: Forks,
     /// Whether an operator has changed the settings or the backups since the last run began.
     is_run_wanted: bool,
     /// The last backup at the destination that has succeeded.
@@ -86,8 +96,10 @@ pub enum Event {
     },
     /// Found it intact.
     Verified,
-    /// Deleted it, or found it damaged.
-    Lost,
+    /// Found it damaged.
+    Damaged,
+    /// Deleted it.
+    Deleted,
 }
 
 /// How a run has ended.
@@ -95,8 +107,8 @@ pub enum Event {
 pub struct Outcome {
     /// The backups at the destination, if they were checked.
     pub history: Option<History>,
-    /// Whether the run has left all unknown backups to the operator.
-    pub has_kept_unknown: bool,
+    /// Set if the run has updated the list of the cluster's backups.
+    pub census: Option<Census>,
     /// Why it has failed.
     pub failure: Option<String>,
 }
@@ -132,6 +144,7 @@ impl Schedule {
                 unscheduled: self.last_backup(),
                 unscheduled_url,
                 former_keep: self.keep(),
+                is_listed: self.is_listed,
                 ..Self::default()
             };
         }
@@ -153,12 +166,15 @@ impl Schedule {
                 self.unscheduled = Some((id.to_owned(), at));
                 self.unscheduled_url = Some(url.to_owned());
             }
-            Event::Lost => _ = self.unscheduled.take_if(|(last, _)| last == id),
+            Event::Damaged | Event::Deleted => _ = self.unscheduled.take_if(|(last, _)| last == id),
             Event::Verified => {}
         }
-        let is_here = self.url().is_some_and(|own| own.trim_end_matches('/') == url.trim_end_matches('/'));
+        let is_here = self.is_at(url);
+        if is_here && event == Event::Deleted {
+            self.forks.remove(id);
+        }
         // A new backup can repair others.
-        self.is_run_wanted |= is_here && (event == Event::Lost || self.damaged_count > 0);
+        self.is_run_wanted |= is_here && (matches!(event, Event::Damaged | Event::Deleted) || self.damaged_count > 0);
         *self != before
     }
 
@@ -173,9 +189,23 @@ impl Schedule {
         scheduled.into_iter().chain(self.unscheduled.clone()).max_by_key(|(_, at)| *at)
     }
 
-    /// The time up to which the cluster knows the backups of its schedule. A later one is of the run that has the claim,
-    /// or else the cluster has gone back in time.
-    pub fn known_until(&self) -> u64 {
+    /// Adds to `own` the scheduled backups at `url` that older versions have created, and that they would delete.
+    ///
+    /// This happens once for each destination, and again after an older version has changed this document.
+    pub fn adopt(&self, own: &mut OwnBackups, url: &str, now: Timestamp) {
+        if self.is_listed && own.has(url) {
+            return;
+        }
+        if self.is_at(url) {
+            let last = Some(self.last_id.clone()).filter(|id| !id.is_empty());
+            let running = self.claim.as_ref().map(|claim| claim.id.clone());
+            own.adopt(url, self.known_until(), [last, running, self.unlisted_run.clone()].into_iter().flatten());
+        } else {
+            own.adopt(url, now.0, []);
+        }
+    }
+
+    fn known_until(&self) -> u64 {
         self.known_until.or(self.ran_at).unwrap_or(self.good_at)
     }
 
@@ -191,6 +221,10 @@ impl Schedule {
 
     fn url(&self) -> Option<&String> {
         self.settings.as_ref().map(|settings| &settings.url)
+    }
+
+    fn is_at(&self, url: &str) -> bool {
+        self.url().is_some_and(|own| own.trim_end_matches('/') == url.trim_end_matches('/'))
     }
 
     /// Whether a run is due.
@@ -216,6 +250,9 @@ impl Schedule {
     /// Claims a run. Returns the claim of the last one, if that was interrupted.
     pub fn begin(&mut self, id: &str, url: &str) -> Option<Claim> {
         self.is_run_wanted = false;
+        if !self.is_listed && self.unlisted_run.is_none() {
+            self.unlisted_run = self.claim.as_ref().map(|claim| claim.id.clone());
+        }
         self.claim.replace(Claim { id: id.to_owned(), url: url.to_owned(), renewals: 0 })
     }
 
@@ -233,7 +270,14 @@ impl Schedule {
         if self.claim.take().is_none_or(|claim| Some(&claim.url) != self.url()) {
             return;
         }
-        self.known_until = Some(if outcome.has_kept_unknown { begun.0 } else { self.known_until() });
+        self.known_until = Some(self.known_until());
+        if let Some(census) = &outcome.census {
+            let before_unknown = census.unknown_since.map_or(u64::MAX, |at| at.saturating_sub(1));
+            self.known_until = Some(begun.0.min(before_unknown));
+            self.is_listed = true;
+            self.unlisted_run = None;
+            self.forks = Forks::of(&census.forks);
+        }
         self.ran_at = Some(begun.0);
         self.failure = outcome.failure.clone().unwrap_or_default();
         let Some(history) = &outcome.history else {
@@ -263,6 +307,8 @@ impl Schedule {
             failure: self.failure,
             damaged: self.damaged.into_iter().map(|(id, problem)| DamagedBackup { id, problem }).collect(),
             damaged_count: self.damaged_count as u64,
+            forked_id: self.forks.latest().map(|fork| fork.id.clone()).unwrap_or_default(),
+            forked_count: self.forks.count as u64,
         })
     }
 }
@@ -287,8 +333,8 @@ mod tests {
         }
         let history = None;
         let failure = failure.map(str::to_owned);
-        let has_kept_unknown = failure.as_deref() != Some("listing");
-        schedule.finish(Timestamp(at), &Outcome { history, has_kept_unknown, failure });
+        let census = (failure.as_deref() != Some("listing")).then(Census::default);
+        schedule.finish(Timestamp(at), &Outcome { history, census, failure });
     }
 
     #[test]
@@ -336,6 +382,36 @@ mod tests {
         // The store may have completed the backup of a failed run.
         run(&mut schedule, "a", 2 * HOUR, Some("full"));
         assert_eq!(schedule.known_until(), 2 * HOUR);
+    }
+
+    #[test]
+    fn backups_without_a_list_are_adopted_at_first_and_after_an_older_version_has_run() {
+        let adopted = |schedule: &Schedule, own: &mut OwnBackups, url| {
+            schedule.adopt(own, url, Timestamp(9 * HOUR));
+            serde_json::to_value(&*own).unwrap()["destinations"][url].to_string()
+        };
+        let mut own = OwnBackups::default();
+        let mut schedule = Schedule::default();
+        schedule.set(hourly("a"), Timestamp(1));
+        let first = adopted(&schedule, &mut own, "a");
+        assert!(first.contains(r#""adopted_until":1"#), "{first}");
+        run(&mut schedule, "a", HOUR, None);
+        assert_eq!(adopted(&schedule, &mut own, "a"), first);
+        for settings in [None, hourly("b"), hourly("a")] {
+            schedule.set(settings, Timestamp(2 * HOUR));
+            assert_eq!(adopted(&schedule, &mut own, "a"), first);
+        }
+        assert!(adopted(&schedule, &mut own, "b").contains(&(9 * HOUR).to_string()));
+
+        run(&mut schedule, "a", 3 * HOUR, None);
+        schedule.begin("interrupted", "a");
+        schedule.is_listed = false;
+        run(&mut schedule, "a", 4 * HOUR, Some("listing"));
+        let again = adopted(&schedule, &mut own, "a");
+        assert!(
+            again.contains(&format!(r#""adopted_until":{}"#, 3 * HOUR)) && again.contains("interrupted"),
+            "{again}"
+        );
     }
 
     #[test]

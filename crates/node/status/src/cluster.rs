@@ -11,7 +11,7 @@ use super::moves;
 use super::outline::outline;
 use super::problems::{find, partitions};
 use super::survival::{self, Layout, Survival};
-use crate::backup_schedule::Schedule;
+use crate::backup_schedule::{FORKED, Schedule};
 use crate::peer_calls::{self, NodeStatuses};
 use crate::state::{Member, NodeState};
 
@@ -34,8 +34,19 @@ pub async fn current(state: &NodeState, member: &Member, with_load: bool) -> Clu
         tokio::task::spawn_blocking(plan_moves).await.ok()
     };
     cluster.problems = find::problems(&cluster, &layout, &survival);
+    explain_fork(&mut cluster, member);
     cluster.judged = true;
     cluster
+}
+
+/// The status has only the ID and the number of the forked backups. The schedule also knows where they come from.
+fn explain_fork(cluster: &mut ClusterStatus, member: &Member) {
+    if let Some(problem) = cluster.problems.iter_mut().find(|problem| problem.code == FORKED)
+        && let Some(backups) = &cluster.backups
+        && let Some(schedule) = Schedule::of(&member.metadata.view())
+    {
+        schedule.forks.explain(problem, &backups.url);
+    }
 }
 
 fn tolerance(survival: &Survival) -> Tolerance {

@@ -1,6 +1,8 @@
 //! The JSON documents of a *repository*, the object store with the snapshots and backups of a cluster. Readers ignore
 //! fields that later versions add.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use abide_types::Timestamp;
 use ring::digest::{SHA256, digest};
 use serde::de::DeserializeOwned;
@@ -108,6 +110,10 @@ pub struct SnapshotMetadata {
     /// version 0.4.0 would drop it there.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub recorded: bool,
+    /// The addresses of the clusters that have published this snapshot and those before it, the latest last. Version
+    /// 0.7.0 and earlier do not record them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub writers: Vec<String>,
 }
 
 /// A file of a snapshot.
@@ -154,6 +160,12 @@ pub struct BackupManifest {
     /// How many recoveries all logs together had before the backup. Version 0.6.0 and earlier do not record it.
     #[serde(default)]
     pub recoveries: usize,
+    /// The fingerprints of the cluster before recoveries. Version 0.7.0 and earlier have them only in `documents`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub former_fingerprints: Vec<String>,
+    /// What the cluster knew about its earlier backups. Version 0.7.0 and earlier do not record it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ancestry: Option<Ancestry>,
 }
 
 impl BackupManifest {
@@ -161,6 +173,33 @@ impl BackupManifest {
     /// from before a recovery can have records that exist nowhere else. A recovery of the metadata changes `cluster`.
     pub fn belongs_to_schedule(&self, cluster: &ClusterId, recoveries: usize) -> bool {
         self.scheduled && self.cluster == *cluster && self.recoveries == recoveries
+    }
+}
+
+/// The part of [`OwnBackups`](crate::OwnBackups) that a manifest repeats.
+///
+/// Each listing reads all manifests, so a manifest names only the latest backups. Older ones belong to its history unless
+/// it names them as forks.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Ancestry {
+    /// The latest IDs in the cluster's list, also those of deleted backups.
+    pub backups: BTreeSet<String>,
+    /// The latest IDs at the destination that belong to a fork, or may belong to one.
+    pub forks: BTreeSet<String>,
+    /// The addresses of the nodes.
+    pub addresses: BTreeSet<String>,
+    /// The addresses that nodes had at earlier backups.
+    pub former_addresses: BTreeSet<String>,
+    /// When a recovery replaced each former fingerprint, in milliseconds since 1970.
+    pub replaced_at: BTreeMap<String, u64>,
+}
+
+impl Ancestry {
+    /// Whether a backup with the same fingerprint belongs to this history.
+    pub fn contains(&self, id: &str) -> bool {
+        let is_older = self.backups.first().is_some_and(|first| id < first.as_str());
+        self.backups.contains(id) || (is_older && !self.forks.contains(id))
     }
 }
 
@@ -205,6 +244,11 @@ pub fn new_id() -> String {
     let millis = Timestamp::from_system(abide_clock::time_of_day()).0;
     let random = u128::from(abide_clock::random::bits()) << 64 | u128::from(abide_clock::random::bits());
     Ulid::from_parts(millis, random).to_string()
+}
+
+/// The time in an ID from [`new_id`], or 0 if it has none.
+pub(crate) fn time_of(id: &str) -> u64 {
+    Ulid::from_string(id).map_or(0, |id| id.timestamp_ms())
 }
 
 pub(crate) fn encode<T: Serialize>(document: &T) -> Vec<u8> {

@@ -36,6 +36,16 @@ pub enum RepositoryError {
         /// This cluster.
         own: String,
     },
+    /// The latest snapshot belongs to another history, and this cluster has never written to the destination from its
+    /// addresses. Nothing was published.
+    #[error(
+        "the latest snapshot belongs to the cluster at {address}, of which this one is a copy; \
+         set another `worker.snapshots.destination`"
+    )]
+    OfOriginal {
+        /// An address of the other cluster.
+        address: String,
+    },
     /// Another leader has published a snapshot concurrently. Nothing was published.
     #[error("another leader has changed {path}")]
     Superseded {

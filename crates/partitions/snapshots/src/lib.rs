@@ -25,10 +25,13 @@ mod s3;
 mod settings;
 mod uploader;
 
-pub use backup::{Backups, Check, History, ListedBackup, MADE_WITHIN, Marker, Retention};
+pub use backup::{
+    Author, Backups, Census, Check, Fork, History, KnownBackups, ListedBackup, MADE_WITHIN, Marker, OwnBackups,
+    Relation, Retention, Rivals,
+};
 pub use destination::Destination;
 pub use documents::{
-    BackedUpDocument, BackedUpPartition, BackupManifest, ClusterId, Pointer, RestoredFrom, SnapshotFile,
+    Ancestry, BackedUpDocument, BackedUpPartition, BackupManifest, ClusterId, Pointer, RestoredFrom, SnapshotFile,
     SnapshotMetadata, SnapshotRef, new_id,
 };
 pub use error::RepositoryError;

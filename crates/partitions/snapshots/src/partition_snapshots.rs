@@ -17,7 +17,8 @@
 //! cannot publish.
 //!
 //! After it has read the pointer, a leader records its snapshot in the metadata, which rejects a deposed leader. If the
-//! pointer has a higher epoch all the same, it is from another history, and the leader takes it over.
+//! pointer has a higher epoch all the same, it is from another history, and the leader takes it over. That
+//! is right for directories that were put back. A copy at other addresses leaves the pointer to its original.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -42,6 +43,8 @@ const POINTER: &str = "latest.json";
 pub(crate) const METADATA: &str = "metadata.json";
 pub(crate) const FILES: &str = "files";
 const KEPT: &str = "kept";
+/// The number of former addresses that a snapshot names.
+const WRITERS_MAX: usize = 100;
 
 /// The snapshots of one partition at a destination.
 #[derive(Debug, Clone)]
@@ -50,6 +53,7 @@ pub struct PartitionSnapshots {
     cluster: ClusterId,
     former_fingerprints: Vec<String>,
     recoveries: Vec<(Epoch, Lsn)>,
+    addresses: Vec<String>,
     partition: PartitionId,
     root: String,
 }
@@ -93,6 +97,14 @@ pub struct Saved {
     pub bytes_set_aside: u64,
 }
 
+/// What only a published snapshot has.
+pub(crate) struct Publication {
+    /// The ID that the cluster has recorded.
+    id: String,
+    /// See [`SnapshotMetadata::writers`].
+    writers: Vec<String>,
+}
+
 /// The pointer, with its version for a conditional write.
 struct Read {
     pointer: Result<Option<Pointer>, RepositoryError>,
@@ -115,6 +127,12 @@ impl PartitionSnapshots {
     #[must_use]
     pub fn with_recoveries(self, recoveries: Vec<(Epoch, Lsn)>) -> Self {
         Self { recoveries, ..self }
+    }
+
+    /// Names the addresses of the cluster's nodes, by which a copy of the cluster differs from its original.
+    #[must_use]
+    pub fn with_addresses(self, addresses: Vec<String>) -> Self {
+        Self { addresses, ..self }
     }
 
     /// Like [`OwnSnapshots::judge`], and considers the recoveries of the metadata and of the log.
@@ -170,6 +188,7 @@ impl PartitionSnapshots {
             cluster,
             former_fingerprints: Vec::new(),
             recoveries: Vec::new(),
+            addresses: Vec::new(),
             partition,
             root: match root {
                 "" => partition.to_string(),
@@ -249,13 +268,15 @@ impl PartitionSnapshots {
         let epoch = new.epoch;
         let retained = pointer.map_or_else(Vec::new, |pointer| pointer.retained);
         let own = records.record(self.partition, epoch, &id, &retained).await?;
+        let retained = self.readable(retained).await?;
+        let writers = self.next_writers(retained.last().map(|(_, latest)| latest), &own)?;
         let (mut kept, present) = self.valid_snapshots(retained, |snapshot| self.judge(&own, snapshot, epoch)).await?;
         let bytes_set_aside = self.bytes_set_aside().await?;
         let key_of = |sha256: &str| match present.get(sha256) {
             Some(key) => key.clone(),
             None => format!("{:020}-{sha256}", epoch.0),
         };
-        let (snapshot, sent_bytes) = self.store(new, Some(id), known, key_of).await?;
+        let (snapshot, sent_bytes) = self.store(new, Some(Publication { id, writers }), known, key_of).await?;
         kept.push(snapshot.clone());
         let surplus = kept.len().saturating_sub(num_retained.max(1));
         kept.drain(..surplus);
@@ -280,30 +301,64 @@ impl PartitionSnapshots {
         })
     }
 
-    /// Returns those of the `retained` snapshots whose metadata is valid and not foreign, and a map from the checksums
-    /// of their files to the keys. Sets those aside that a recovery has left behind.
-    async fn valid_snapshots(
+    /// Returns those of the `retained` snapshots whose metadata is valid, with that metadata.
+    async fn readable(
         &self,
         retained: Vec<SnapshotRef>,
-        judge: impl Fn(&SnapshotMetadata) -> Provenance,
-    ) -> Result<(Vec<SnapshotRef>, BTreeMap<String, String>), RepositoryError> {
-        let mut files = BTreeMap::new();
-        let mut valid = Vec::new();
+    ) -> Result<Vec<(SnapshotRef, SnapshotMetadata)>, RepositoryError> {
+        let mut readable = Vec::new();
         for snapshot in retained {
             match self.metadata(&snapshot).await {
-                Ok(metadata) if judge(&metadata).is_set_aside() => self.set_aside(&snapshot, &metadata).await?,
-                Ok(metadata) if judge(&metadata) == Provenance::Foreign => {
-                    tracing::warn!(partition = %self.partition, snapshot = snapshot.folder, "dropping a snapshot of another history");
-                }
-                Ok(metadata) => {
-                    let stored = metadata.files.into_iter();
-                    files.extend(stored.map(|file| (file.sha256, file.key)));
-                    valid.push(snapshot);
-                }
+                Ok(metadata) => readable.push((snapshot, metadata)),
                 Err(error) if error.is_damage() => {
                     tracing::warn!(partition = %self.partition, %error, "ignoring an invalid snapshot");
                 }
                 Err(error) => return Err(error),
+            }
+        }
+        Ok(readable)
+    }
+
+    /// The writers of the snapshot after `latest`. Fails if that would replace a snapshot of the cluster's original.
+    ///
+    /// A cluster that has published here before is never refused, so that no copy can lock its original out.
+    fn next_writers(
+        &self,
+        latest: Option<&SnapshotMetadata>,
+        own: &OwnSnapshots,
+    ) -> Result<Vec<String>, RepositoryError> {
+        let mut writers = latest.map(|latest| latest.writers.clone()).unwrap_or_default();
+        let is_unknown = latest.is_some_and(|latest| !own.ids.contains(&latest.id));
+        let is_new = !self.addresses.is_empty() && !writers.iter().any(|address| self.addresses.contains(address));
+        if let Some(address) = writers.last().filter(|_| is_unknown && is_new) {
+            return Err(RepositoryError::OfOriginal { address: address.clone() });
+        }
+        writers.retain(|address| !self.addresses.contains(address));
+        writers.drain(..writers.len().saturating_sub(WRITERS_MAX));
+        writers.extend(self.addresses.iter().cloned());
+        Ok(writers)
+    }
+
+    /// Returns those of the `retained` snapshots that are not foreign, and a map from the checksums of their files to
+    /// the keys. Sets those aside that a recovery has left behind.
+    async fn valid_snapshots(
+        &self,
+        retained: Vec<(SnapshotRef, SnapshotMetadata)>,
+        judge: impl Fn(&SnapshotMetadata) -> Provenance,
+    ) -> Result<(Vec<SnapshotRef>, BTreeMap<String, String>), RepositoryError> {
+        let mut files = BTreeMap::new();
+        let mut valid = Vec::new();
+        for (snapshot, metadata) in retained {
+            match judge(&metadata) {
+                provenance if provenance.is_set_aside() => self.set_aside(&snapshot, &metadata).await?,
+                Provenance::Foreign => {
+                    tracing::warn!(partition = %self.partition, snapshot = snapshot.folder, "dropping a snapshot of another history");
+                }
+                _ => {
+                    let stored = metadata.files.into_iter();
+                    files.extend(stored.map(|file| (file.sha256, file.key)));
+                    valid.push(snapshot);
+                }
             }
         }
         Ok((valid, files))
@@ -311,11 +366,11 @@ impl PartitionSnapshots {
 
     /// Uploads the files of a snapshot that are missing or damaged at the destination, and then its metadata document.
     /// `key_of` returns the key for a file with a given checksum. Returns the snapshot and the number of uploaded
-    /// bytes. The snapshot of a backup has no `recorded_id`, because its manifest names it.
+    /// bytes. The snapshot of a backup has no `publication`, because its manifest names it.
     pub(crate) async fn store(
         &self,
         new: NewSnapshot,
-        recorded_id: Option<String>,
+        publication: Option<Publication>,
         known: &Arc<KnownFiles>,
         key_of: impl Fn(&str) -> String,
     ) -> Result<(SnapshotRef, u64), RepositoryError> {
@@ -341,8 +396,9 @@ impl PartitionSnapshots {
             }
             files.push(stored);
         }
-        let recorded = recorded_id.is_some();
-        let id = recorded_id.unwrap_or_else(new_id);
+        let recorded = publication.is_some();
+        let Publication { id, writers } =
+            publication.unwrap_or_else(|| Publication { id: new_id(), writers: Vec::new() });
         let folder = format!("lsn_{:020}-snap_{id}", new.lsn.0);
         let metadata = SnapshotMetadata {
             format: FORMAT,
@@ -356,6 +412,7 @@ impl PartitionSnapshots {
             created_at: new.created_at,
             files,
             recorded,
+            writers,
         };
         let document = encode(&metadata);
         let metadata_sha256 = sha256(&document);

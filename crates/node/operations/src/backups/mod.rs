@@ -1,8 +1,9 @@
 //! Backups that the cluster creates by itself. [`runner`] creates them, as `backup_schedule` in the status says.
-//! [`verify`] checks backups for operators.
+//! [`list`] records all backups of the cluster in the metadata, and [`verify`] checks backups for operators.
 
 mod destinations;
 mod key;
+pub(crate) mod list;
 pub mod runner;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]

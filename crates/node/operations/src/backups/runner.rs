@@ -1,7 +1,8 @@
 //! Creates the backups that are due, checks them, and deletes old ones.
 //!
 //! The metadata leader claims a run in the schedule's document and renews the claim while it works. A run that cannot
-//! renew it stops. A later run can therefore remove the markers of all earlier ones. Start at [`run`].
+//! renew it stops. A later run can therefore remove the markers of all earlier ones that the cluster has
+//! listed. Start at [`run`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,12 +13,15 @@ use abide_node_status::backup_schedule::{Claim, Outcome, Schedule, Settings};
 use abide_node_status::state::NodeState;
 use abide_processor::SnapshotRepository;
 use abide_processor::backup::{Order, back_up, recoveries};
-use abide_snapshots::{Backups, ClusterId, Destination, History, RepositoryError, Retention, new_id};
+use abide_snapshots::{
+    Ancestry, Backups, ClusterId, Destination, History, KnownBackups, RepositoryError, Retention, new_id,
+};
 use abide_types::{Timestamp, error_chain};
 use futures::FutureExt as _;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
+use super::list::{self, Recorded};
 use super::read_key;
 use crate::commit;
 
@@ -51,9 +55,14 @@ fn now() -> Timestamp {
 impl Runner<'_> {
     async fn follow(&self) {
         let mut seen = (None, abide_clock::now());
+        let mut noted_recoveries = 0;
         loop {
             sleep(CHECK_INTERVAL).await;
             let view = self.metadata.view();
+            let leads = self.state.server.get().is_some_and(|server| server.is_leader());
+            if leads && list::former_fingerprints(&view).len() > noted_recoveries {
+                noted_recoveries = list::note_recoveries(self.metadata, &view).boxed().await;
+            }
             if view.is_paused() {
                 continue;
             }
@@ -61,7 +70,6 @@ impl Runner<'_> {
             if seen.0 != schedule.claim {
                 seen = (schedule.claim.clone(), abide_clock::now());
             }
-            let leads = self.state.server.get().is_some_and(|server| server.is_leader());
             let is_free = schedule.claim.is_none() || seen.1 + ABANDONED_AFTER <= abide_clock::now();
             let is_next = leads && is_free && schedule.is_due(now());
             let Some(settings) = schedule.settings.clone().filter(|_| is_next) else {
@@ -114,44 +122,39 @@ impl Runner<'_> {
 
     async fn work(&self, id: &str, schedule: &Schedule, settings: &Settings, abandoned: Option<Claim>) -> Outcome {
         let mut history = None;
-        let mut has_kept_unknown = false;
+        let mut census = None;
         let steps = async {
-            let cluster = self.metadata.view().cluster.clone().ok_or("the node is starting")?;
-            let cluster = ClusterId::new(&cluster.name, cluster.fingerprint);
-            if let Some(claim) = &abandoned {
-                self.remove_markers(&claim.url, &cluster, Some(&claim.id)).await;
-            } else if !schedule.failure.is_empty() {
-                self.remove_markers(&settings.url, &cluster, None).await;
-            }
             let destination = self.repository.destination(&settings.url);
             let destination = destination.map_err(|error| error_chain(&error))?;
             let backups = Backups::at(destination.clone());
-            let interrupted = abandoned.as_ref().map(|claim| claim.id.as_str());
-            let unknown = backups.keep_unknown(&cluster, schedule.known_until(), interrupted).boxed().await;
-            for id in unknown.map_err(failed("look for unknown backups"))? {
-                tracing::warn!(
-                    id,
-                    "a backup is later than the last one that the cluster knows; the schedule will not delete it"
-                );
+            let recovered = recoveries(&self.metadata.view());
+            let Recorded { known, ancestry, census: found } =
+                list::record(self.metadata, &backups, &settings.url, id).boxed().await?;
+            let is_forked = !census.insert(found).forks.is_empty();
+            if abandoned.is_some() || !schedule.failure.is_empty() {
+                let url = abandoned.as_ref().map_or(&settings.url, |claim| &claim.url);
+                let interrupted = abandoned.as_ref().map(|claim| claim.id.as_str());
+                // A failure does not prevent a backup: the store may only refuse deletions.
+                if let Err(error) = self.remove_markers(url, &known, interrupted, is_forked).boxed().await {
+                    tracing::warn!(error = error_chain(&error), "cannot remove the markers of earlier backups");
+                }
             }
-            has_kept_unknown = true;
             let mut latest = schedule.last_id.as_str();
             if schedule.needs_backup(now()) {
-                self.create(id, destination).await?;
+                self.create(id, destination, ancestry).await?;
                 latest = id;
             }
             let within = CHECKED_WITHIN.max(Duration::from_millis(settings.every_ms));
-            let recovered = recoveries(&self.metadata.view());
-            let read = History::read(&backups, &cluster, recovered, latest, self.repository.known_files());
+            let read = History::read(&backups, &known, latest, self.repository.known_files());
             let read = timeout(within, read.boxed()).await;
             let read = read.map_err(|_| format!("cannot check all backups within {within:?}"))?;
             let history = history.insert(read.map_err(failed("check the backups"))?);
-            // After a recovery during the check, all backups that it has found are from before that recovery.
+            // After a recovery during the run, all backups that it has found are from before that recovery.
             if recovered == recoveries(&self.metadata.view()) {
-                self.prune(&backups, history, &settings.url).await?;
+                self.prune(id, &backups, &known, history, &settings.url).await?;
             }
             // Fails the run if one of its markers has stayed, so that it does not block operators for an hour.
-            backups.abandon(&cluster, None).await.map_err(failed("remove markers"))?;
+            backups.abandon(&known).await.map_err(failed("remove markers"))?;
             // Damage to an older backup is a problem of its own, and a retry would not repair it.
             match history.problems.iter().find(|(other, error)| *other == id || !error.is_damage()) {
                 Some((id, error)) => Err(format!("cannot verify backup {id}: {}", error_chain(error))),
@@ -162,28 +165,37 @@ impl Runner<'_> {
         if let Some(error) = &failure {
             tracing::warn!(id, error, "a scheduled backup has failed");
         }
-        Outcome { history, has_kept_unknown, failure }
+        Outcome { history, census, failure }
     }
 
-    /// Also removes the markers of runs before a recovery of the metadata, which have a former fingerprint. A failure
-    /// does not prevent a backup: the store may only refuse deletions.
-    async fn remove_markers(&self, url: &str, cluster: &ClusterId, interrupted: Option<&str>) {
-        let Ok(backups) = self.repository.destination(url).map(Backups::at) else {
-            return;
-        };
-        let former = self.metadata.view().cluster.as_ref().map(|document| document.former_fingerprints.clone());
-        for fingerprint in former.into_iter().flatten().chain([cluster.fingerprint.clone()]) {
-            let owner = ClusterId { name: cluster.name.clone(), fingerprint };
-            if let Err(error) = backups.abandon(&owner, interrupted).await {
-                tracing::warn!(error = error_chain(&error), "cannot remove the markers of earlier backups");
-            }
+    /// Removes the markers of earlier runs, also of those before a recovery of the metadata.
+    async fn remove_markers(
+        &self,
+        url: &str,
+        known: &KnownBackups,
+        interrupted: Option<&str>,
+        is_forked: bool,
+    ) -> Result<(), RepositoryError> {
+        let backups = Backups::at(self.repository.destination(url)?);
+        backups.abandon(known).await?;
+        // The markers of older versions do not show which side of a fork they belong to.
+        if is_forked {
+            return Ok(());
         }
+        let view = self.metadata.view();
+        let cluster = known.cluster();
+        for fingerprint in list::former_fingerprints(&view).iter().chain([&cluster.fingerprint]) {
+            let owner = ClusterId { name: cluster.name.clone(), fingerprint: fingerprint.clone() };
+            backups.abandon_unlisted(&owner, interrupted).await?;
+        }
+        Ok(())
     }
 
-    async fn create(&self, id: &str, destination: Destination) -> Result<(), String> {
+    async fn create(&self, id: &str, destination: Destination, ancestry: Ancestry) -> Result<(), String> {
         let processors = self.state.member.get().and_then(|member| member.processors.get());
         let router = processors.ok_or("the node is starting")?.router();
-        let order = Order { id: id.to_owned(), destination, key: read_key(&self.state.config)?, is_scheduled: true };
+        let key = read_key(&self.state.config)?;
+        let order = Order { id: id.to_owned(), destination, key, is_scheduled: true, ancestry };
         let (progress, mut steps) = mpsc::channel(1);
         let made = tokio::select! {
             made = back_up(self.metadata, &router, &order, &progress).boxed() => made,
@@ -196,14 +208,21 @@ impl Runner<'_> {
         Ok(())
     }
 
-    async fn prune(&self, backups: &Backups, history: &mut History, url: &str) -> Result<(), String> {
+    async fn prune(
+        &self,
+        id: &str,
+        backups: &Backups,
+        known: &KnownBackups,
+        history: &mut History,
+        url: &str,
+    ) -> Result<(), String> {
         // An operator may have changed the schedule during the run, in order to keep the old backups.
         let settings = Schedule::of(&self.metadata.view()).and_then(|schedule| schedule.settings);
         let Some(Settings { keep, every_ms, .. }) = settings.filter(|settings| settings.url == url) else {
             return Ok(());
         };
         let retention = Retention { keep: keep as usize, every_ms };
-        let pruned = history.prune(backups, retention, now().0).boxed().await;
+        let pruned = history.prune(backups, known, id, retention, now().0).boxed().await;
         pruned.map_err(failed("delete old backups"))
     }
 }

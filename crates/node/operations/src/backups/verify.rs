@@ -1,10 +1,11 @@
 //! Tells operators whether backups can be restored.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use abide_processor::backup::{self, BackupError, Progress, notify};
 use abide_rpc::proto::snapshots::{Backup, backup_progress::Step};
-use abide_snapshots::{BackupManifest, Backups, Check, Depth, KnownFiles, ListedBackup, RepositoryError};
+use abide_snapshots::{BackupManifest, Backups, Check, Depth, KnownFiles, ListedBackup, RepositoryError, Rivals};
 use abide_types::error_chain;
 use futures::TryStreamExt as _;
 use tokio::time::{Instant, timeout_at};
@@ -12,11 +13,14 @@ use tokio::time::{Instant, timeout_at};
 /// A listing looks for the files of backups for this time, which is well below the timeout of `abidectl`.
 const LISTED_WITHIN: Duration = Duration::from_secs(5);
 
-/// All backups, oldest first, with the damage that shows without reading all files.
-pub(crate) async fn list(backups: &Backups, known: &KnownFiles) -> Result<Vec<Backup>, RepositoryError> {
+/// The `listed` backups, with the damage that shows without reading all files.
+pub(crate) async fn list(
+    backups: &Backups,
+    listed: &[ListedBackup],
+    known: &KnownFiles,
+) -> Result<Vec<Backup>, RepositoryError> {
     let check = backups.check(known);
     let deadline = Instant::now() + LISTED_WITHIN;
-    let listed = backups.list().await?;
     let mut summaries: Vec<_> = listed.iter().map(summary).collect();
     for (backup, summary) in listed.iter().zip(&mut summaries).rev() {
         let Ok(manifest) = &backup.manifest else {
@@ -60,12 +64,16 @@ pub(crate) async fn verify(
 ) -> Result<Backup, BackupError> {
     let check = backups.check(known);
     let mut summary = summary(&backup);
+    let damaged = backup.manifest.as_ref().ok().cloned();
     match read(&check, backup, progress).await {
         Err(BackupError::Repository(error)) if error.is_damage() => summary.problem = error_chain(&error),
         read => return read.map(|()| summary),
     }
     // The damage is reported even if the other backups cannot be listed.
     let mut others = backups.list().await.unwrap_or_default();
+    let rivals = damaged.map(|damaged| Rivals::among(&others).of(&damaged)).unwrap_or_default();
+    let rivals: BTreeSet<_> = rivals.into_iter().map(|rival| rival.id.clone()).collect();
+    others.retain(|other| !rivals.contains(&other.id));
     // Those of the same cluster first, because another one may be a test. Among them older ones first, because a newer
     // one may contain the mistake that the restore is to undo.
     let at = summary.created_at;

@@ -2,7 +2,7 @@
 //!
 //! The metadata only says where to look. It can have missed any number of backups and deletions.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use abide_log::LogChain;
@@ -10,9 +10,13 @@ use abide_metadata::{View, keys};
 use abide_node_status::backup_schedule::Schedule;
 use abide_processor::{RestoreSource, SnapshotRepository};
 use abide_rpc::proto::recovery::{BackupsSurvey, FoundBackup};
-use abide_snapshots::{BackedUpPartition, BackupManifest, Backups, Depth, RepositoryError};
+use abide_snapshots::{
+    BackedUpPartition, BackupManifest, Backups, Depth, ListedBackup, Relation, RepositoryError, Rivals,
+};
 use abide_types::{PartitionId, error_chain};
 use futures::future::join_all;
+
+use crate::backups::list;
 
 /// The time that each destination has for its listing and the check of its latest backup.
 const READ_WITHIN: Duration = Duration::from_secs(30);
@@ -41,6 +45,15 @@ struct Listing<'a> {
     origin: Option<&'a RestoreSource>,
 }
 
+/// The backups at a destination that a plan must not recommend, by ID.
+#[derive(Default)]
+struct Histories {
+    /// Those of another history.
+    copies: BTreeSet<String>,
+    /// Those that can belong to either history, each with a backup of the other one.
+    ambiguous: BTreeMap<String, String>,
+}
+
 impl Listing<'_> {
     /// The latest intact backup at a destination, and why there may be a later one.
     async fn at(&self, url: &str) -> (Option<FoundBackup>, Vec<String>) {
@@ -59,7 +72,23 @@ impl Listing<'_> {
         let backups = Backups::at(self.repository.destination(url)?);
         let listed = backups.list().await?;
         let check = backups.check(self.repository.known_files());
+        let Histories { copies, ambiguous } = self.compare_histories(url, &listed);
         for backup in listed.into_iter().rev() {
+            if copies.contains(&backup.id) {
+                if problems.is_empty() {
+                    problems
+                        .push(format!("the backup {} at {url} belongs to another history of this cluster", backup.id));
+                }
+                continue;
+            }
+            if let Some(rival) = ambiguous.get(&backup.id) {
+                problems.push(format!(
+                    "cannot choose between the backups {} and {rival} at {url}, because the history has forked; \
+                     restore the one that has served your clients, or delete those of the other history",
+                    backup.id
+                ));
+                break;
+            }
             let checked = match backup.manifest {
                 Ok(manifest) if !self.is_own(&manifest) => continue,
                 Ok(manifest) => check.backup(&manifest, Depth::Noted).await.map(|()| manifest),
@@ -82,6 +111,29 @@ impl Listing<'_> {
             return Ok(Some(FoundBackup { id: backup.id, created_at: backup.created_at, url: url.to_owned(), ends }));
         }
         Ok(None)
+    }
+
+    /// Sorts out the backups of copies. A backup that the metadata does not list can still be one that it has missed.
+    fn compare_histories(&self, url: &str, listed: &[ListedBackup]) -> Histories {
+        let Some(known) = list::known(self.view, url) else {
+            return Histories::default();
+        };
+        let rivals = Rivals::among(listed);
+        let related = listed.iter().flat_map(|backup| &backup.manifest).filter(|manifest| self.is_own(manifest));
+        let related: Vec<_> = related.collect();
+        let last_listed = related.iter().rfind(|manifest| known.lists(&manifest.id));
+        let is_of_copy = |manifest: &&BackupManifest| {
+            let has_split = last_listed.is_some_and(|last| rivals.diverge(last, manifest));
+            let is_elsewhere = matches!(known.fork(manifest), Some(Relation::Copy | Relation::Original));
+            is_elsewhere || (has_split && !known.is_own(manifest))
+        };
+        let (copies, candidates): (Vec<_>, Vec<_>) = related.iter().copied().partition(is_of_copy);
+        let mut ambiguous = BTreeMap::new();
+        for manifest in candidates.iter().filter(|manifest| !known.is_own(manifest)) {
+            let rival = candidates.iter().rfind(|other| rivals.diverge(manifest, other));
+            ambiguous.extend(rival.map(|rival| (manifest.id.clone(), rival.id.clone())));
+        }
+        Histories { copies: copies.into_iter().map(|manifest| manifest.id.clone()).collect(), ambiguous }
     }
 
     /// Whether a backup is of this cluster, also from before a recovery, or is the one from which it was restored.

@@ -1,6 +1,7 @@
 //! The gRPC service for snapshots of partitions and backups of the cluster, and for the salvage of a partition that has
 //! neither.
 
+use std::collections::BTreeSet;
 use std::pin::Pin;
 use std::sync::Arc;
 
@@ -18,14 +19,14 @@ use abide_rpc::proto::snapshots::{
     ResumeRequest, SalvageReply, SalvageRequest, SetBackupScheduleReply, SetBackupScheduleRequest, SnapshotOutcome,
     VerifyBackupRequest, backup_progress::Step, snapshot_outcome::Outcome,
 };
-use abide_snapshots::{BackupManifest, Backups, ClusterId, Destination, ListedBackup, RepositoryError, new_id};
+use abide_snapshots::{BackupManifest, Backups, Destination, ListedBackup, RepositoryError, Rivals, new_id};
 use abide_types::{PartitionId, Timestamp, error_chain};
-use futures::{Stream, StreamExt as _};
+use futures::{FutureExt as _, Stream, StreamExt as _};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
-use crate::backups::{check_destination, read_key, verify};
+use crate::backups::{check_destination, list, read_key, verify};
 use crate::{commit, salvage, snapshots};
 
 /// A warning before the deletion of a backup from which this cluster was restored.
@@ -90,16 +91,16 @@ impl Snapshots for SnapshotsService {
     ) -> Result<Response<Self::CreateBackupStream>, Status> {
         let url = request.into_inner().url;
         let router = self.router()?;
-        let order = Order {
-            id: new_id(),
-            destination: self.destination(&url)?,
-            key: read_key(&self.state.config).map_err(Status::unknown)?,
-            is_scheduled: false,
-        };
+        let destination = self.destination(&url)?;
+        let key = read_key(&self.state.config).map_err(Status::unknown)?;
         let state = Arc::clone(&self.state);
         Ok(run_with_progress(|progress| {
             Box::pin(async move {
                 let member = state.joined().map_err(|blocker| blocker.to_string())?;
+                let id = new_id();
+                let backups = Backups::at(destination.clone());
+                let ancestry = list::record(&member.metadata, &backups, &url, &id).boxed().await?.ancestry;
+                let order = Order { id, destination, key, is_scheduled: false, ancestry };
                 let made = backup::back_up(&member.metadata, &router, &order, &progress);
                 let manifest = made.await;
                 let manifest = manifest.map_err(|error| error_chain(&error))?;
@@ -113,13 +114,28 @@ impl Snapshots for SnapshotsService {
     async fn list_backups(&self, request: Request<ListBackupsRequest>) -> Result<Response<ListBackupsReply>, Status> {
         let request = request.into_inner();
         let backups = self.backups(&request.url)?;
-        let listed = if request.manifests_only {
-            backups.list().await.map(|all| all.iter().map(verify::summary).collect())
+        let listed = backups.list().await.map_err(|error| to_status(&error))?;
+        let mut summaries = if request.manifests_only {
+            listed.iter().map(verify::summary).collect()
         } else {
-            verify::list(&backups, self.repository.known_files()).await
+            let checked = verify::list(&backups, &listed, self.repository.known_files()).await;
+            checked.map_err(|error| to_status(&error))?
         };
-        let backups = listed.map_err(|error| to_status(&error))?;
-        Ok(Response::new(ListBackupsReply { backups }))
+        let manifests = || listed.iter().flat_map(|backup| &backup.manifest);
+        // The view is read after the listing, so that it has the backups that the cluster has just created.
+        if let Some(known) =
+            self.state.member.get().and_then(|member| list::known(&member.metadata.view(), &request.url))
+        {
+            let forks = manifests().filter(|manifest| known.fork(manifest).is_some());
+            let forks: BTreeSet<_> = forks.map(|manifest| &manifest.id).collect();
+            for summary in &mut summaries {
+                summary.forked = forks.contains(&summary.id);
+            }
+        }
+        let latest = manifests().rfind(|manifest| request.before.is_none_or(|before| manifest.created_at < before));
+        let rivals = latest.map(|latest| Rivals::among(&listed).of(latest)).unwrap_or_default();
+        let rivals = rivals.into_iter().map(|rival| rival.id.clone()).collect();
+        Ok(Response::new(ListBackupsReply { backups: summaries, rivals }))
     }
 
     async fn verify_backup(
@@ -137,7 +153,7 @@ impl Snapshots for SnapshotsService {
                 let backup = verified.await.map_err(|error| error_chain(&error))?;
                 let Backup { id, problem, .. } = &backup;
                 if !problem.is_empty() {
-                    note(&state, &url, id, Event::Lost).await;
+                    note(&state, &url, id, Event::Damaged).await;
                     return Err(format!("backup {id} is damaged: {problem}"));
                 }
                 note(&state, &url, id, Event::Verified).await;
@@ -173,7 +189,7 @@ impl Snapshots for SnapshotsService {
                     let now = Timestamp::from_system(abide_clock::time_of_day());
                     let deleted = backups.delete(&id, now.0).await;
                     let deleted = deleted.map_err(|error| error_chain(&error))?;
-                    note(&state, &url, &id, Event::Lost).await;
+                    note(&state, &url, &id, Event::Deleted).await;
                     notify(format!("deleted {deleted} objects")).await?;
                 }
                 Ok(summary)
@@ -266,9 +282,8 @@ impl SnapshotsService {
     /// The number of backups at `url` that this cluster's schedule may delete.
     async fn count_scheduled(&self, url: &str) -> Result<u32, Status> {
         let view = self.state.joined()?.metadata.view();
-        let cluster = view.cluster.as_ref().map(|cluster| ClusterId::new(&cluster.name, cluster.fingerprint));
-        let cluster = cluster.ok_or_else(|| Status::unavailable("the node is starting"))?;
-        let count = self.backups(url)?.count_scheduled(&cluster, backup::recoveries(&view)).await;
+        let known = list::known(&view, url).ok_or_else(|| Status::unavailable("the node is starting"))?;
+        let count = self.backups(url)?.count_scheduled(&known).await;
         let count = count.map_err(|error| to_status(&error))?;
         Ok(u32::try_from(count).unwrap_or(u32::MAX))
     }

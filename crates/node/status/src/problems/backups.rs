@@ -1,9 +1,11 @@
-//! Checks that scheduled backups succeed, and that a restored cluster is left neither paused nor without backups.
+//! Checks that scheduled backups succeed and have one history, and that a restored cluster is left neither paused nor
+//! without backups.
 
 use abide_input::text::shell_word;
 use abide_rpc::proto::cluster::{BackupSchedule, ClusterStatus};
 
 use super::report::{Report, Severity, duration};
+use crate::backup_schedule::FORKED;
 
 /// A backup is overdue after two intervals and this time. The alert `AbideBackupTooOld` has the same limit.
 const SLACK_MS: u64 = 10 * 60 * 1000;
@@ -14,13 +16,15 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
     };
     if cluster.paused {
         let message = "the cluster was restored with `--paused`, and calls no service".to_owned();
-        add(Severity::Warning, "cluster-paused", message, "run `abidectl backup resume`", "");
+        let advice = "run `abidectl backup resume`; if the original still runs, first follow \"Make a staging cluster\" in \
+                      docs/operate/backup.md";
+        add(Severity::Warning, "cluster-paused", message, advice, "");
     }
     if let Some(restored) = cluster.restored.as_ref().filter(|restored| restored.lacks_schedule) {
         let message = "no backups are scheduled since the cluster was restored".to_owned();
         let advice = format!(
-            "run `abidectl backup schedule --every 1h --to {}`, \
-             or `abidectl backup schedule --off` if this cluster needs none",
+            "run `abidectl backup schedule --every 1h --to {}` if this cluster replaces the original, \
+             or `abidectl backup schedule --off` if it needs no backups",
             shell_word(&restored.url)
         );
         add(Severity::Notice, "backups-off", message, &advice, "");
@@ -44,6 +48,20 @@ fn check_schedule(backups: &BackupSchedule, mut warn: impl FnMut(&str, String, &
             shell_word(&backups.url)
         );
         warn("backup-damaged", message, &advice, problem);
+    }
+    if !backups.forked_id.is_empty() {
+        let id = &backups.forked_id;
+        let url = shell_word(&backups.url);
+        let message = match backups.forked_count {
+            0 | 1 => format!("backup {id} belongs to another history of this cluster"),
+            count => format!("{count} backups belong to another history of this cluster, the latest is {id}"),
+        };
+        let advice = format!(
+            "if a copy still runs, stop it or turn its schedule off; then, if this cluster serves your clients, run \
+             `abidectl backup delete {id} --at {url}` and repeat that for each such backup; to keep them, give this \
+             schedule a new destination instead"
+        );
+        warn(FORKED, message, &advice, "");
     }
     let last = match backups.last_id.as_str() {
         "" => "no backup has succeeded yet".to_owned(),

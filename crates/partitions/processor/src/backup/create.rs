@@ -18,8 +18,8 @@ use abide_rpc::proto::partition::{
 };
 use abide_rpc::proto::snapshots::backup_progress::Step;
 use abide_snapshots::{
-    BackedUpDocument, BackedUpPartition, BackupManifest, Backups, ClusterId, Destination, MADE_WITHIN, RepositoryError,
-    RestoredFrom, SnapshotRef,
+    Ancestry, BackedUpDocument, BackedUpPartition, BackupManifest, Backups, ClusterId, Destination, MADE_WITHIN,
+    RepositoryError, RestoredFrom, SnapshotRef,
 };
 use abide_types::{PartitionId, Timestamp};
 use futures::future::join_all;
@@ -53,6 +53,8 @@ pub struct Order {
     pub key: Option<BackupKey>,
     /// Whether a schedule creates the backup, and may therefore delete it later.
     pub is_scheduled: bool,
+    /// From [`abide_snapshots::OwnBackups::add`]. The metadata must already list the backup.
+    pub ancestry: Ancestry,
 }
 
 /// Why a backup failed.
@@ -120,7 +122,7 @@ pub async fn back_up(
     let backups = Backups::at(order.destination.clone());
     let cluster = cluster_id(&metadata.view()).ok_or(BackupError::NoCluster)?;
     let begun = Timestamp::from_system(time_of_day());
-    let marker = backups.begin(order.is_scheduled.then_some(&cluster), begun.0).await?;
+    let marker = backups.begin(&order.id, order.is_scheduled.then_some(&cluster), begun.0).await?;
     let making: Attempt<'_> = Box::pin(attempts(metadata, router, &backups, order, progress));
     let made = timeout(MADE_WITHIN, making).await;
     marker.remove().await;
@@ -196,6 +198,8 @@ async fn one_attempt(
         scheduled: order.is_scheduled,
         restored_from: restored_from(&view),
         recoveries: recoveries(&view),
+        former_fingerprints: cluster.former_fingerprints.clone(),
+        ancestry: Some(order.ancestry.clone()),
     };
     match backups.finish(&manifest).await {
         Err(error @ RepositoryError::Missing { .. }) => Err(BackupError::Incomplete(error)),

@@ -80,6 +80,8 @@ pub fn summary(manifest: &BackupManifest) -> Backup {
             backup: origin.backup.clone(),
             fingerprint: origin.cluster.fingerprint.clone(),
         }),
+        former_fingerprints: manifest.former_fingerprints.clone(),
+        addresses: manifest.ancestry.iter().flat_map(|ancestry| ancestry.addresses.clone()).collect(),
         ..Backup::default()
     }
 }

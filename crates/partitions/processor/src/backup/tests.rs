@@ -13,7 +13,9 @@ use abide_rpc::proto::partition::{
 };
 use abide_rpc::proto::snapshots::backup_progress::Step;
 use abide_rpc::{Fabric, FabricOptions, Identity};
-use abide_snapshots::{BackupManifest, Backups, Destination, NewSnapshot, RepositoryError, StoreSettings, new_id};
+use abide_snapshots::{
+    Ancestry, Author, BackupManifest, Backups, Destination, NewSnapshot, OwnBackups, RepositoryError, StoreSettings,
+};
 use abide_types::{Epoch, Generation, Lsn, NodeId, PartitionId, Timestamp};
 use bytes::Bytes;
 use tokio::sync::{mpsc, watch};
@@ -22,6 +24,7 @@ use super::{BackupError, Order, back_up, plan_restore, recoveries};
 use crate::snapshots::RestoreSource;
 use crate::snapshots::tests::{Cluster, recovered_chain};
 
+const ID: &str = "backup";
 const FIRST: PartitionId = PartitionId(0);
 const SECOND: PartitionId = PartitionId(1);
 
@@ -67,7 +70,13 @@ async fn attempt(
     let uploads = [upload(cluster, FIRST).await, upload(cluster, SECOND).await];
     let (sender, mut requests) = mpsc::unbounded_channel();
     let client = client(Requests(sender));
-    let order = Order { id: new_id(), destination: destination(cluster), key: key("1"), is_scheduled: false };
+    let order = Order {
+        id: ID.to_owned(),
+        destination: destination(cluster),
+        key: key("1"),
+        is_scheduled: false,
+        ancestry: Ancestry::default(),
+    };
     let (progress, mut steps) = mpsc::channel(1);
     let mut backup = Box::pin(back_up(&cluster.metadata, &client, &order, &progress));
     loop {
@@ -132,6 +141,7 @@ async fn two_backups_do_not_share_a_hold() {
             None
         });
         made.await.unwrap();
+        std::fs::remove_dir_all(cluster.directory.path().join("backups")).unwrap();
     }
     assert_ne!(ids[0], ids[1]);
 }
@@ -149,8 +159,12 @@ async fn a_backup_is_valid_if_its_uploads_end_in_another_order() {
 async fn a_schedule_can_delete_nothing_of_an_operators_backup() {
     let cluster = Cluster::start().await;
     let backups = Backups::at(destination(&cluster));
+    let mut own = OwnBackups::default();
+    own.adopt("", 0, [ID.to_owned()]);
+    let known = own.at("", Author { cluster: cluster.id(), recoveries: 0, addresses: [].into() });
     let made = attempt(&cluster, async |_, _| {
-        backups.abandon(&cluster.id(), None).await.unwrap();
+        backups.abandon(&known).await.unwrap();
+        backups.abandon_unlisted(&cluster.id(), None).await.unwrap();
         let deleted = backups.delete("other", Timestamp::from_system(abide_clock::time_of_day()).0).await;
         assert!(matches!(deleted, Err(RepositoryError::Busy { .. })), "{deleted:?}");
         None

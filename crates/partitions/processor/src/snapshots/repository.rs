@@ -84,7 +84,7 @@ impl SnapshotRepository {
         let chain = view.raw(&keys::log(partition)).and_then(|stored| LogChain::from_json(&stored.value).ok());
         let recoveries = chain.iter().flat_map(LogChain::recoveries).map(|mark| (mark.epoch, mark.at)).collect();
         let snapshots = PartitionSnapshots::new(destination, cluster, partition);
-        Some(snapshots.with_former_fingerprints(former).with_recoveries(recoveries))
+        Some(snapshots.with_former_fingerprints(former).with_recoveries(recoveries).with_addresses(addresses(view)))
     }
 
     /// Returns a new *ticket*: the ID of an export, with which a client asks about its upload. Tickets are unique in
@@ -182,6 +182,14 @@ async fn within<T>(
 ) -> Result<T, SnapshotError> {
     let done = abide_clock::timeout(limit, abide_supervisor::catch(operation)).await;
     Ok(done.map_err(|_| SnapshotError::TimedOut(limit))?.map_err(|_| SnapshotError::Panicked)??)
+}
+
+/// The addresses of the nodes, without those that a recovery has replaced. These can still belong to an original.
+fn addresses(view: &View) -> Vec<String> {
+    let is_replaced =
+        |address: &String| view.cluster.as_ref().is_some_and(|cluster| cluster.former_addresses.contains(address));
+    let nodes = view.nodes.nodes.keys().filter_map(|node| view.nodes.get(*node));
+    nodes.map(|node| node.address.clone()).filter(|address| !is_replaced(address)).collect()
 }
 
 /// The name of this cluster in repositories.

@@ -5,14 +5,15 @@ use std::sync::Arc;
 use abide_supervisor::may_block;
 use abide_types::PartitionId;
 use futures::{StreamExt as _, stream};
-use ulid::Ulid;
+use serde_json::Value;
 
 use super::check::Check;
+use super::known::KnownBackups;
 use super::layout::{self, BACKUPS, backup_id, manifest_path};
-use super::markers::{self, DELETED_WITHIN, Marker, Operation};
+use super::markers::{self, DELETED_WITHIN, Marker, Operation, Owner};
 use super::sweep::Sweep;
 use crate::destination::{Destination, READS_MAX};
-use crate::documents::{BackupManifest, ClusterId, SnapshotRef, decode, encode};
+use crate::documents::{BackupManifest, ClusterId, SnapshotRef, decode, encode, time_of};
 use crate::error::RepositoryError;
 use crate::files::KnownFiles;
 use crate::inventory::Depth;
@@ -46,22 +47,39 @@ impl Backups {
         layout::snapshots(&self.destination, cluster, partition)
     }
 
-    /// Writes the marker that announces a new backup. Call it before storing anything for the backup. `schedule` is the
-    /// cluster whose schedule creates the backup, or `None` if an operator does.
+    /// Writes the marker that announces the backup `id`. Call it before storing anything for the backup. `schedule` is
+    /// the cluster whose schedule creates the backup, or `None` if an operator does.
     ///
     /// # Errors
     /// A backup is being deleted, or the store failed.
-    pub async fn begin(&self, schedule: Option<&ClusterId>, now: u64) -> Result<Marker, RepositoryError> {
-        Marker::write(&self.destination, Operation::Making, schedule, now).await
+    pub async fn begin(&self, id: &str, schedule: Option<&ClusterId>, now: u64) -> Result<Marker, RepositoryError> {
+        Marker::write(&self.destination, Operation::Making, Owner { id: Some(id), schedule }, now).await
     }
 
-    /// Removes all markers that the backup schedule of a cluster has left. None of its runs may still be in progress.
-    /// `interrupted` is the ID of the last run, if that run did not end.
+    /// Removes the markers that the listed runs of a schedule have left. None of these runs may still be in progress.
     ///
     /// # Errors
     /// The store failed.
-    pub async fn abandon(&self, cluster: &ClusterId, interrupted: Option<&str>) -> Result<(), RepositoryError> {
-        markers::remove_scheduled(&self.destination, cluster, interrupted).await
+    pub async fn abandon(&self, known: &KnownBackups) -> Result<(), RepositoryError> {
+        markers::remove_scheduled(&self.destination, known).await
+    }
+
+    /// Like [`Self::abandon`], for the markers of version 0.7.0 and earlier. They name only the cluster, so they can
+    /// belong to a copy of it. `interrupted` is the ID of the last run, if that run did not end.
+    ///
+    /// # Errors
+    /// The store failed.
+    pub async fn abandon_unlisted(
+        &self,
+        cluster: &ClusterId,
+        interrupted: Option<&str>,
+    ) -> Result<(), RepositoryError> {
+        markers::remove_unlisted(&self.destination, cluster, interrupted).await
+    }
+
+    /// The IDs of the backups and runs that have a marker.
+    pub(super) async fn marked_ids(&self) -> Result<Vec<String>, RepositoryError> {
+        markers::ids(&self.destination).await
     }
 
     /// Stores one partition of a backup. Returns its snapshot and the number of uploaded bytes.
@@ -97,41 +115,13 @@ impl Backups {
         }
     }
 
-    /// Leaves to the operator the scheduled backups of `cluster` that it does not know, and returns their IDs.
-    ///
-    /// Those are the ones that began after `last_known`, apart from that of an `interrupted` run. The cluster has then gone
-    /// back in time, for example because its directories were put back, and they may be the only copy of the undone calls.
-    /// Their manifests are changed, because the next backup erases this evidence.
+    /// The IDs of all backups, sorted.
     ///
     /// # Errors
-    /// The store failed.
-    pub async fn keep_unknown(
-        &self,
-        cluster: &ClusterId,
-        last_known: u64,
-        interrupted: Option<&str>,
-    ) -> Result<Vec<String>, RepositoryError> {
+    /// The store cannot list its objects.
+    pub async fn ids(&self) -> Result<Vec<String>, RepositoryError> {
         let objects = self.destination.list(BACKUPS).await?;
-        let is_later = |id: &&str| Ulid::from_string(id).is_ok_and(|id| id.timestamp_ms() > last_known);
-        let ids = objects.keys().filter_map(|path| backup_id(path));
-        let unknown: Vec<&str> = ids.filter(is_later).filter(|id| Some(*id) != interrupted).collect();
-        let mut kept = Vec::new();
-        for id in unknown {
-            let path = manifest_path(id)?;
-            let Some(stored) = self.destination.document(&path).await? else {
-                continue;
-            };
-            // A schedule deletes no backup whose manifest is unreadable.
-            let manifest = may_block(|| decode::<BackupManifest>(&path, &stored.bytes)).ok();
-            let Some(manifest) = manifest.filter(|manifest| manifest.scheduled && manifest.cluster == *cluster) else {
-                continue;
-            };
-            let encoded = may_block(|| encode(&BackupManifest { scheduled: false, ..manifest }));
-            if self.destination.replace(&path, encoded, Some(stored.version)).await? {
-                kept.push(id.to_owned());
-            }
-        }
-        Ok(kept)
+        Ok(objects.keys().filter_map(|path| backup_id(path)).map(str::to_owned).collect())
     }
 
     /// Lists all backups, oldest first. Their manifests have no `documents`, because each schema can have megabytes.
@@ -139,9 +129,8 @@ impl Backups {
     /// # Errors
     /// The store cannot list its objects.
     pub async fn list(&self) -> Result<Vec<ListedBackup>, RepositoryError> {
-        let objects = self.destination.list(BACKUPS).await?;
-        let ids = objects.keys().filter_map(|path| backup_id(path));
-        let reads: Vec<_> = ids.map(|id| self.read_without_documents(id)).collect();
+        let ids = self.ids().await?;
+        let reads: Vec<_> = ids.iter().map(|id| self.read_without_documents(id)).collect();
         let found: Vec<_> = stream::iter(reads).buffered(READS_MAX).collect().await;
         // Leave out the backups that were deleted after the listing.
         let mut found: Vec<_> = found.into_iter().flatten().collect();
@@ -149,13 +138,16 @@ impl Backups {
         Ok(found)
     }
 
-    /// The number of backups that the schedule of a cluster may delete; see [`BackupManifest::belongs_to_schedule`].
+    /// The number of backups that the schedule of a cluster may delete.
     ///
     /// # Errors
     /// The store cannot list its objects.
-    pub async fn count_scheduled(&self, cluster: &ClusterId, recoveries: usize) -> Result<usize, RepositoryError> {
-        let manifests = self.list().await?.into_iter().flat_map(|backup| backup.manifest);
-        Ok(manifests.filter(|manifest| manifest.belongs_to_schedule(cluster, recoveries)).count())
+    pub async fn count_scheduled(&self, known: &KnownBackups) -> Result<usize, RepositoryError> {
+        let all = self.list().await?;
+        let manifests = all.iter().flat_map(|backup| &backup.manifest);
+        let scheduled = manifests.filter(|manifest| known.belongs_to_schedule(manifest));
+        let ids: Vec<_> = scheduled.map(|manifest| manifest.id.clone()).collect();
+        Ok(ids.len() - known.shared(&ids, &all).len())
     }
 
     /// Returns a backup, or the latest one if `id` is `None`, even if it is damaged.
@@ -171,7 +163,7 @@ impl Backups {
         self.read(&id).await.ok_or_else(|| self.destination.missing(&path))
     }
 
-    async fn read_without_documents(&self, id: &str) -> Option<ListedBackup> {
+    pub(super) async fn read_without_documents(&self, id: &str) -> Option<ListedBackup> {
         let mut backup = self.read(id).await?;
         if let Ok(manifest) = &mut backup.manifest {
             manifest.documents.clear();
@@ -183,7 +175,7 @@ impl Backups {
         let manifest = self.manifest(id).await.transpose()?;
         let created_at = match &manifest {
             Ok(manifest) => manifest.created_at,
-            Err(_) => Ulid::from_string(id).map_or(0, |id| id.timestamp_ms()),
+            Err(_) => time_of(id),
         };
         Some(ListedBackup { id: id.to_owned(), created_at, manifest })
     }
@@ -193,7 +185,10 @@ impl Backups {
         let Some(stored) = self.destination.document(&path).await? else {
             return Ok(None);
         };
-        let manifest: BackupManifest = may_block(|| decode(&path, &stored.bytes))?;
+        let mut manifest: BackupManifest = may_block(|| decode(&path, &stored.bytes))?;
+        if manifest.former_fingerprints.is_empty() {
+            manifest.former_fingerprints = former_fingerprints(&manifest).unwrap_or_default();
+        }
         let partitions = manifest.snapshots.iter().map(|found| found.partition);
         let problem = if manifest.id != id {
             "it belongs to another backup"
@@ -219,7 +214,7 @@ impl Backups {
     /// next deletion removes what is left over.
     pub async fn delete(&self, id: &str, now: u64) -> Result<usize, RepositoryError> {
         let path = manifest_path(id)?;
-        match self.delete_selected(None, now, |_| vec![id.to_owned()]).await? {
+        match self.delete_selected(Owner::default(), now, |_| vec![id.to_owned()]).await? {
             0 => Err(self.destination.missing(&path)),
             count => Ok(count),
         }
@@ -228,11 +223,11 @@ impl Backups {
     /// Passes all backups to `select`, and deletes those whose IDs it returns. Returns the number of deleted objects.
     pub(super) async fn delete_selected(
         &self,
-        schedule: Option<&ClusterId>,
+        owner: Owner<'_>,
         now: u64,
         select: impl FnOnce(&[ListedBackup]) -> Vec<String>,
     ) -> Result<usize, RepositoryError> {
-        let marker = Marker::write(&self.destination, Operation::Deleting, schedule, now).await?;
+        let marker = Marker::write(&self.destination, Operation::Deleting, owner, now).await?;
         let deletion = async {
             let all = self.list().await?;
             let ids = select(&all);
@@ -255,4 +250,11 @@ impl Backups {
         marker.remove().await;
         deleted.unwrap_or(Err(RepositoryError::TimedOut(DELETED_WITHIN)))
     }
+}
+
+/// Reads the former fingerprints from the settings of the cluster, where all versions have them.
+fn former_fingerprints(manifest: &BackupManifest) -> Option<Vec<String>> {
+    let settings = manifest.documents.iter().find(|document| document.key == "cluster")?;
+    let mut settings: Value = serde_json::from_str(&settings.value).ok()?;
+    serde_json::from_value(settings.get_mut("former_fingerprints")?.take()).ok()
 }

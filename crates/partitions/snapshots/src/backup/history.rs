@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::backups::{Backups, ListedBackup};
-use crate::documents::ClusterId;
+use super::known::KnownBackups;
+use super::markers::Owner;
 use crate::error::RepositoryError;
 use crate::files::KnownFiles;
 use crate::inventory::Depth;
@@ -21,7 +22,6 @@ pub struct Retention {
 /// The backups of a cluster, with the results of checking them.
 #[derive(Debug)]
 pub struct History {
-    cluster: ClusterId,
     /// The ids and times of the scheduled backups since the last recovery, oldest first.
     scheduled: Vec<(String, u64)>,
     /// The backups that cannot be restored now, by ID, each with the reason. Includes backups that operators have
@@ -31,24 +31,23 @@ pub struct History {
 
 impl History {
     /// Checks the backups of a cluster. The backup `latest` counts as the latest, even if a wrong clock makes it look
-    /// old. For `recoveries`, see [`BackupManifest::belongs_to_schedule`](crate::BackupManifest::belongs_to_schedule).
+    /// old.
     ///
     /// # Errors
     /// The store cannot list the backups.
     pub async fn read(
         backups: &Backups,
-        cluster: &ClusterId,
-        recoveries: usize,
+        known: &KnownBackups,
         latest: &str,
-        known: &KnownFiles,
+        files: &KnownFiles,
     ) -> Result<Self, RepositoryError> {
         let mut scheduled = Vec::new();
         let mut problems = BTreeMap::new();
-        let check = backups.check(known);
+        let check = backups.check(files);
         for backup in backups.list().await? {
             let checked = match backup.manifest {
-                Ok(manifest) if manifest.cluster != *cluster => continue,
-                Ok(manifest) if manifest.belongs_to_schedule(cluster, recoveries) => {
+                Ok(manifest) if manifest.cluster != *known.cluster() || known.fork(&manifest).is_some() => continue,
+                Ok(manifest) if known.belongs_to_schedule(&manifest) => {
                     scheduled.push((backup.id.clone(), backup.created_at));
                     check.backup(&manifest, Depth::Changed).await
                 }
@@ -58,7 +57,7 @@ impl History {
             problems.extend(checked.err().map(|error| (backup.id, error)));
         }
         scheduled.sort_by_key(|(id, _)| id == latest);
-        Ok(Self { cluster: cluster.clone(), scheduled, problems })
+        Ok(Self { scheduled, problems })
     }
 
     /// The id and the time of the latest intact scheduled backup.
@@ -66,23 +65,32 @@ impl History {
         self.scheduled.iter().rfind(|(id, _)| !self.problems.contains_key(id))
     }
 
-    /// Deletes the scheduled backups that `retention` does not need.
+    /// Deletes the scheduled backups that neither `retention` nor a copy of the cluster needs. `run` must be listed.
     ///
     /// # Errors
     /// As for [`Backups::delete`].
-    pub async fn prune(&mut self, backups: &Backups, retention: Retention, now: u64) -> Result<(), RepositoryError> {
+    pub async fn prune(
+        &mut self,
+        backups: &Backups,
+        known: &KnownBackups,
+        run: &str,
+        retention: Retention,
+        now: u64,
+    ) -> Result<(), RepositoryError> {
         if self.surplus(retention).is_empty() {
             return Ok(());
         }
-        let cluster = self.cluster.clone();
         let mut surplus = Vec::new();
         let select = |listed: &[ListedBackup]| {
-            // An operator may have deleted backups since the check.
+            // An operator may have deleted backups since the check, and a copy may have created its first one.
             self.scheduled.retain(|(id, _)| listed.iter().any(|backup| backup.id == *id));
             surplus = self.surplus(retention);
+            let shared = known.shared(&surplus, listed);
+            surplus.retain(|id| !shared.contains(id));
             surplus.clone()
         };
-        backups.delete_selected(Some(&cluster), now, select).await?;
+        let owner = Owner { id: Some(run), schedule: Some(known.cluster()) };
+        backups.delete_selected(owner, now, select).await?;
         self.scheduled.retain(|(id, _)| !surplus.contains(id));
         self.problems.retain(|id, _| !surplus.contains(id));
         Ok(())
@@ -132,7 +140,6 @@ mod tests {
         let time = |id: &str| id.trim_end_matches('!').parse().expect("an hour");
         let damaged = ids.iter().filter(|id| id.ends_with('!'));
         let history = History {
-            cluster: ClusterId::new("test", 1),
             scheduled: ids.iter().map(|id| (id.clone(), time(id))).collect(),
             problems: damaged.map(|id| (id.clone(), RepositoryError::Id { id: id.clone() })).collect(),
         };

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use abide_types::{Timestamp, error_chain};
 
+use super::known::KnownBackups;
 use crate::destination::Destination;
 use crate::documents::{ClusterId, FORMAT, MarkerDocument, decode, encode, new_id};
 use crate::error::RepositoryError;
@@ -19,6 +20,9 @@ pub(super) const DELETED_WITHIN: Duration = Duration::from_secs(60 * 60);
 /// The pause between attempts to remove a marker.
 const REMOVAL_INTERVAL: Duration = Duration::from_secs(3);
 const MARKS: &str = "backup-marks";
+/// In the name of a marker, these precede the two parts of its [`Owner`].
+const SCHEDULE: &str = "-schedule-";
+const FOR: &str = "-for-";
 
 /// An operation on backups. Operations of different kinds exclude each other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,6 +55,23 @@ impl Operation {
     }
 }
 
+/// For whom an operation runs.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Owner<'a> {
+    /// The ID of the new backup, or of the run of a schedule.
+    pub(super) id: Option<&'a str>,
+    /// The cluster whose schedule runs the operation, or `None` for an operator.
+    pub(super) schedule: Option<&'a ClusterId>,
+}
+
+impl Owner<'_> {
+    fn suffix(self) -> String {
+        let schedule = self.schedule.map(|cluster| format!("{SCHEDULE}{}", cluster.fingerprint));
+        let id = self.id.map(|id| format!("{FOR}{id}"));
+        schedule.into_iter().chain(id).collect()
+    }
+}
+
 /// The marker of a running operation.
 #[derive(Debug)]
 #[must_use = "the marker blocks other operations until it is removed"]
@@ -62,21 +83,19 @@ pub struct Marker {
 }
 
 impl Marker {
-    /// Begins an operation by writing its marker. `schedule` is the cluster whose schedule runs the operation, or
-    /// `None` for an operator. Fails if an operation of the other kind is running.
+    /// Begins an operation by writing its marker. Fails if an operation of the other kind is running.
     pub(super) async fn write(
         destination: &Destination,
         operation: Operation,
-        schedule: Option<&ClusterId>,
+        owner: Owner<'_>,
         now: u64,
     ) -> Result<Self, RepositoryError> {
         // Each marker has a unique name, so that a delayed removal cannot delete the marker of the next operation.
-        let owner = schedule.map(owner).unwrap_or_default();
         let marker = Self {
             destination: destination.clone(),
             operation,
-            path: format!("{MARKS}/{}-{}{owner}.json", operation.name(), new_id()),
-            is_scheduled: schedule.is_some(),
+            path: format!("{MARKS}/{}-{}{}.json", operation.name(), new_id(), owner.suffix()),
+            is_scheduled: owner.schedule.is_some(),
         };
         let document = encode(&MarkerDocument { format: FORMAT, at: now });
         if let Err(error) = destination.put(&marker.path, document).await {
@@ -127,21 +146,36 @@ impl Marker {
     }
 }
 
-/// Removes the markers of a cluster's schedule. Version 0.2.0 named markers after the ID of the run instead of the
+/// Removes the markers of the scheduled runs that a cluster has listed. Those of a copy have the same fingerprint, but
+/// other IDs.
+pub(super) async fn remove_scheduled(destination: &Destination, known: &KnownBackups) -> Result<(), RepositoryError> {
+    let mut paths: Vec<_> = destination.list(MARKS).await?.into_keys().collect();
+    paths.retain(|path| path.contains(SCHEDULE) && id_in(path).is_some_and(|id| known.lists(id)));
+    destination.delete(paths).await
+}
+
+/// Removes the markers of a cluster's schedule that name no ID. Version 0.2.0 named markers after the run instead of the
 /// cluster, so those of `run` are removed too.
-pub(super) async fn remove_scheduled(
+pub(super) async fn remove_unlisted(
     destination: &Destination,
     cluster: &ClusterId,
     run: Option<&str>,
 ) -> Result<(), RepositoryError> {
-    let owner = owner(cluster);
+    let owner = Owner { id: None, schedule: Some(cluster) }.suffix();
     let mut paths: Vec<_> = destination.list(MARKS).await?.into_keys().collect();
+    paths.retain(|path| id_in(path).is_none());
     paths.retain(|path| path.contains(&owner) || run.is_some_and(|run| path.contains(run)));
     destination.delete(paths).await
 }
 
-fn owner(cluster: &ClusterId) -> String {
-    format!("-schedule-{}", cluster.fingerprint)
+/// The IDs that the markers name.
+pub(super) async fn ids(destination: &Destination) -> Result<Vec<String>, RepositoryError> {
+    let markers = destination.list(MARKS).await?;
+    Ok(markers.keys().filter_map(|path| id_in(path)).map(str::to_owned).collect())
+}
+
+fn id_in(path: &str) -> Option<&str> {
+    path.split_once(FOR)?.1.strip_suffix(".json")
 }
 
 async fn refuse_if_running(

@@ -28,7 +28,7 @@ async fn refused_objects(checksums: Checksums, bytes: usize) -> usize {
     let snapshots = PartitionSnapshots::new(&destination, cluster.clone(), PartitionId(0));
 
     snapshots.publish(snapshot, &Arc::default(), &Leader::Current, 1, true).await.unwrap();
-    Backups::at(destination).begin(Some(&cluster), 1).await.unwrap().remove().await;
+    Backups::at(destination).begin("run", Some(&cluster), 1).await.unwrap().remove().await;
 
     let bucket = bucket.lock();
     assert!(bucket.objects.values().any(|object| object.content == content));

@@ -3,6 +3,7 @@
 //! A daily schedule keeps three backups. A backup counts as restorable if its downloaded files equal the original ones.
 
 mod checks;
+mod forks;
 mod races;
 mod retention;
 
@@ -12,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_snapshots::{
-    BackedUpDocument, BackedUpPartition, BackupManifest, Backups, ClusterId, Depth, History, KnownFiles, LocalFile,
+    BackedUpPartition, BackupManifest, Backups, ClusterId, Depth, History, KnownBackups, KnownFiles, LocalFile,
     NewSnapshot, PartitionSnapshots, RepositoryError, Retention, RetryPolicy, SnapshotRef,
 };
 use abide_types::{Epoch, Lsn, PartitionId};
@@ -72,6 +73,10 @@ impl World {
         world
     }
 
+    fn own(&self, recoveries: usize) -> KnownBackups {
+        crate::adopting(self.cluster.clone(), recoveries)
+    }
+
     fn reset(&mut self, bucket: &Bucket, failing: Range<usize>, fault: Fault) {
         self.known = Arc::default();
         self.bucket.lock().clone_from(bucket);
@@ -105,7 +110,7 @@ impl World {
     }
 
     async fn create(&self, hour: u64) -> Outcome {
-        let marker = self.backups.begin(Some(&self.cluster), hour * HOUR).await?;
+        let marker = self.backups.begin("run", Some(&self.cluster), hour * HOUR).await?;
         let made = async { self.backups.finish(&self.upload(hour).await?).await }.await;
         marker.remove().await;
         made
@@ -118,6 +123,8 @@ impl World {
         Ok(BackupManifest {
             restored_from: None,
             recoveries: 0,
+            former_fingerprints: Vec::new(),
+            ancestry: None,
             format: 1,
             id: hour.to_string(),
             cluster: self.cluster.clone(),
@@ -132,9 +139,9 @@ impl World {
     }
 
     async fn prune(&self, hour: u64) -> Outcome<History> {
-        self.backups.abandon(&self.cluster, None).await?;
-        let mut history = History::read(&self.backups, &self.cluster, 0, &hour.to_string(), &self.known).await?;
-        history.prune(&self.backups, DAILY, hour * HOUR).await?;
+        self.backups.abandon(&self.own(0)).await?;
+        let mut history = History::read(&self.backups, &self.own(0), &hour.to_string(), &self.known).await?;
+        history.prune(&self.backups, &self.own(0), "run", DAILY, hour * HOUR).await?;
         Ok(history)
     }
 
@@ -223,7 +230,7 @@ async fn a_failed_pruning_keeps_the_history_and_the_next_one_cleans_up() {
     let check = async |world: &World, _| {
         let (hours, others) = world.restorable().await;
         assert!(hours.ends_with(&[24, 48, 72]) && others == 0, "{hours:?}");
-        world.backups.abandon(&world.cluster, None).await.unwrap();
+        world.backups.abandon(&world.own(0)).await.unwrap();
         world.create(96).await.unwrap();
         world.prune(96).await.unwrap();
         assert_eq!(world.restorable().await, (vec![48, 72, 96], 0));
@@ -353,48 +360,20 @@ async fn a_schedule_deletes_no_backup_from_before_a_recovery() {
         let manifest = BackupManifest { recoveries: 1, ..world.upload(hour).await.unwrap() };
         world.backups.finish(&manifest).await.unwrap();
     }
-    assert_eq!(world.backups.count_scheduled(&world.cluster, 1).await.unwrap(), 4);
-    let mut history = History::read(&world.backups, &world.cluster, 1, "168", &world.known).await.unwrap();
-    history.prune(&world.backups, DAILY, 168 * HOUR).await.unwrap();
+    assert_eq!(world.backups.count_scheduled(&world.own(1)).await.unwrap(), 4);
+    let mut history = History::read(&world.backups, &world.own(1), "168", &world.known).await.unwrap();
+    history.prune(&world.backups, &world.own(1), "run", DAILY, 168 * HOUR).await.unwrap();
     let mut kept = world.restorable().await.0;
     kept.sort_unstable();
     assert_eq!(kept, [0, 24, 48, 72, 120, 144, 168]);
 }
 
 #[tokio::test]
-async fn a_schedule_keeps_the_backups_that_its_cluster_has_forgotten() {
-    let world = World::new(0);
-    let id = |hour: u64| ulid::Ulid::from_parts(hour * HOUR, 0).to_string();
-    let create = async |hour| {
-        let documents = vec![BackedUpDocument { key: "schema".to_owned(), value: "{}".to_owned() }];
-        let manifest = BackupManifest { id: id(hour), documents, ..world.upload(hour).await.unwrap() };
-        world.backups.finish(&manifest).await.unwrap();
-    };
-    for hour in [0, 24, 48, 72] {
-        create(hour).await;
-    }
-    // The directories are from the run at hour 24.
-    let kept = world.backups.keep_unknown(&world.cluster, 0, Some(&id(24))).await.unwrap();
-    assert_eq!(kept, [48, 72].map(id));
-    assert_eq!(world.backups.get(Some(&id(48))).await.unwrap().manifest.unwrap().documents.len(), 1);
-    for hour in [96, 120, 144] {
-        create(hour).await;
-    }
-    let mut history = History::read(&world.backups, &world.cluster, 0, &id(144), &world.known).await.unwrap();
-    history.prune(&world.backups, DAILY, 144 * HOUR).await.unwrap();
-    let listed = world.backups.list().await.unwrap();
-    assert_eq!(Vec::from_iter(listed.iter().map(|backup| backup.id.clone())), [48, 72, 96, 120, 144].map(id));
-    for backup in listed {
-        world.backups.check(&world.known).backup(&backup.manifest.unwrap(), Depth::All).await.unwrap();
-    }
-}
-
-#[tokio::test]
 async fn a_backup_that_is_deleted_after_the_check_does_not_count() {
     let (world, _) = four_backups().await;
-    let mut history = History::read(&world.backups, &world.cluster, 0, "72", &world.known).await.unwrap();
+    let mut history = History::read(&world.backups, &world.own(0), "72", &world.known).await.unwrap();
     world.backups.delete("48", 0).await.unwrap();
-    history.prune(&world.backups, DAILY, 0).await.unwrap();
+    history.prune(&world.backups, &world.own(0), "run", DAILY, 0).await.unwrap();
     assert_eq!(world.restorable().await, (vec![0, 24, 72], 0));
 }
 
@@ -409,7 +388,7 @@ async fn a_damaged_shared_file_is_uploaded_again_and_an_intact_one_is_read_once(
         world.bucket.lock().damage(key, damage);
         if matches!(damage, Damage::Decayed | Damage::Unreadable) {
             // Only reading shows it. Another node does so.
-            let history = History::read(&world.backups, &world.cluster, 0, "48", &KnownFiles::default()).await;
+            let history = History::read(&world.backups, &world.own(0), "48", &KnownFiles::default()).await;
             assert_eq!(history.unwrap().problems.len(), 3);
         }
         world.create(72).await.unwrap();
@@ -437,7 +416,7 @@ async fn the_next_snapshot_is_usable_whichever_object_was_damaged() {
 async fn a_damaged_marker_is_named_and_expires() {
     for damage in [Damage::Truncated, Damage::Flipped, Damage::Unreadable] {
         let world = World::with_backups(&[0]).await;
-        let _crashed = world.backups.begin(None, MODIFIED_AT).await.unwrap();
+        let _crashed = world.backups.begin("run", None, MODIFIED_AT).await.unwrap();
         let key = world.keys().into_iter().find(|key| key.contains("making")).unwrap();
         world.bucket.lock().damage(&key, damage);
         let busy = world.backups.delete("0", MODIFIED_AT + HOUR).await.unwrap_err();

@@ -8,7 +8,9 @@ mod faulty_store;
 mod partition_snapshots;
 mod stores;
 
-use abide_snapshots::{OwnSnapshots, RecordSnapshots, RepositoryError, SnapshotRef};
+use abide_snapshots::{
+    Author, ClusterId, KnownBackups, OwnBackups, OwnSnapshots, RecordSnapshots, RepositoryError, SnapshotRef,
+};
 use abide_types::{Epoch, PartitionId};
 use futures::future::BoxFuture;
 
@@ -40,4 +42,11 @@ impl RecordSnapshots for Leader {
 
 fn unlimited() -> abide_pacing::Bandwidth {
     abide_pacing::Bandwidth::new(u64::MAX)
+}
+
+/// The list of a cluster that has the run `run`, and adopts all scheduled backups without an ancestry.
+fn adopting(cluster: ClusterId, recoveries: usize) -> KnownBackups {
+    let mut own = OwnBackups::default();
+    own.adopt("", u64::MAX, ["run".to_owned()]);
+    own.at("", Author { cluster, recoveries, addresses: [].into() })
 }

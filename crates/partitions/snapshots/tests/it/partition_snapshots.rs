@@ -319,6 +319,8 @@ async fn stored(world: &World, backups: &Backups, id: &str, lsn: u64, contents: 
     let manifest = BackupManifest {
         restored_from: None,
         recoveries: 0,
+        former_fingerprints: Vec::new(),
+        ancestry: None,
         format: 1,
         id: id.to_owned(),
         cluster: cluster(),
@@ -383,12 +385,12 @@ async fn pruning_keeps_the_latest_backup_and_those_of_operators() {
         manifest.scheduled = id != "manual";
         backups.finish(&manifest).await.unwrap();
     }
-    let _crashed = backups.begin(Some(&cluster()), 1000).await.unwrap();
-    let mut history = History::read(&backups, &cluster(), 0, "latest", &world.known).await.unwrap();
+    let _crashed = backups.begin("run", Some(&cluster()), 1000).await.unwrap();
+    let mut history = History::read(&backups, &crate::adopting(cluster(), 0), "latest", &world.known).await.unwrap();
     let retention = Retention { keep: 2, every_ms: 0 };
-    assert!(history.prune(&backups, retention, 2000).await.is_err());
-    backups.abandon(&cluster(), None).await.unwrap();
-    history.prune(&backups, retention, 2000).await.unwrap();
+    assert!(history.prune(&backups, &crate::adopting(cluster(), 0), "run", retention, 2000).await.is_err());
+    backups.abandon(&crate::adopting(cluster(), 0)).await.unwrap();
+    history.prune(&backups, &crate::adopting(cluster(), 0), "run", retention, 2000).await.unwrap();
     let left = listed(&backups).await;
     let ids: Vec<&str> = left.iter().map(|snapshot| &*snapshot.id).collect();
     assert_eq!(ids, ["latest", "manual", "kept"]);
@@ -405,20 +407,20 @@ async fn deleting_a_backup_keeps_shared_files_and_waits_for_running_backups() {
     let backups = Backups::at(world.destination());
     let mut manifests = Vec::new();
     for (id, lsn, contents) in [("one", 10, ["a", "b"]), ("two", 20, ["b", "c"])] {
-        let marker = backups.begin(None, 1000).await.unwrap();
+        let marker = backups.begin("run", None, 1000).await.unwrap();
         let (manifest, _) = stored(&world, &backups, id, lsn, &contents).await;
         backups.finish(&manifest).await.unwrap();
         marker.remove().await;
         manifests.push(manifest);
     }
     // A third backup is in progress and reuses existing files.
-    let marker = backups.begin(None, 2000).await.unwrap();
-    backups.abandon(&cluster(), None).await.unwrap();
+    let marker = backups.begin("run", None, 2000).await.unwrap();
+    backups.abandon(&crate::adopting(cluster(), 0)).await.unwrap();
     let refused = backups.delete("one", 32_000).await.unwrap_err();
     assert!(matches!(refused, RepositoryError::Busy { what: "making", seconds: 30, .. }), "{refused}");
     marker.remove().await;
     // The marker of a crashed operation remains until it expires.
-    let _crashed = backups.begin(None, 2000).await.unwrap();
+    let _crashed = backups.begin("run", None, 2000).await.unwrap();
     assert!(backups.delete("one", 80_000_000).await.is_err());
 
     // The manifest, the metadata of the snapshot, and the file that only this backup uses.

@@ -160,7 +160,7 @@ async fn check_snapshots(destination: &Destination, dir: &Path) {
 
 async fn check_backups(destination: Destination, dir: &Path) {
     let backups = Backups::at(destination);
-    let marker = backups.begin(None, 1000).await.unwrap();
+    let marker = backups.begin("run", None, 1000).await.unwrap();
     let busy = backups.delete("first", 1000).await.unwrap_err();
     assert!(matches!(busy, RepositoryError::Busy { .. }), "{busy}");
     let files = [("large.sst", 20 << 20), ("other.sst", 200)];
@@ -194,6 +194,8 @@ async fn back_up(backups: &Backups, id: &str, new: NewSnapshot) -> u64 {
     let manifest = BackupManifest {
         restored_from: None,
         recoveries: 0,
+        former_fingerprints: Vec::new(),
+        ancestry: None,
         format: 1,
         id: id.to_owned(),
         cluster,

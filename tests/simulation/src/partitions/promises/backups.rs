@@ -70,7 +70,7 @@ pub(super) fn expect_restorable(operator: &mut Operator<'_>) -> Result<(), Viola
         return Ok(());
     }
     let failed = |error: tonic::Status| Violation(format!("a backup cannot be restored: {}", error.message()));
-    let request = ListBackupsRequest { url: url.clone(), manifests_only: true };
+    let request = ListBackupsRequest { url: url.clone(), manifests_only: true, before: None };
     let listed = ctl.call(|to| async { SnapshotsClient::new(to).list_backups(request).await });
     let listed =
         Vec::from_iter(operator.cluster.ask(listed)?.map_err(failed)?.backups.into_iter().map(|backup| backup.id));

@@ -99,6 +99,12 @@ impl Node {
 
     /// Runs `change` while a run checks the backups. The check waits for a manifest that is a named pipe.
     async fn run_during(&self, change: impl Future<Output = ()>) {
+        // The manifest of a listed backup is read only by the check.
+        let add = |list: &mut list::List| {
+            list.own.adopt(&self.archive.url, 0, [Archive::id(0)]);
+            Ok(true)
+        };
+        commit::change(&self.metadata, add).await.unwrap();
         let pipe = self.manifest(0);
         assert!(Command::new("mkfifo").arg(&pipe).status().unwrap().success());
         let changed = async {
@@ -170,15 +176,41 @@ async fn a_recovery_during_or_before_the_check_keeps_all_earlier_backups() {
 }
 
 #[tokio::test]
-async fn a_run_deletes_nothing_until_it_has_kept_the_unknown_backups() {
+async fn a_run_keeps_and_reports_a_backup_that_it_does_not_know() {
     let node = Node::start().await;
-    node.archive.add(&node.cluster, 4).await;
-    let unreadable = node.add_unreadable(3);
-    assert!(!node.run(RUN).await.has_kept_unknown);
-    fs::remove_file(unreadable).unwrap();
-    assert_eq!(node.archive.times().await, [1, 2, 4]);
-    assert!(node.run(RUN).await.has_kept_unknown);
-    assert_eq!(node.archive.times().await, [2, 4]);
+    let unknown = node.archive.add(&node.cluster, 4).await;
+    for _ in 0..2 {
+        let outcome = node.run(RUN).await;
+        let finish = |schedule: &mut Schedule| {
+            schedule.finish(now(), &outcome);
+            schedule.begin(RUN, &node.archive.url);
+        };
+        assert!(node.runner().change_claimed(RUN, finish).await);
+        assert_eq!(node.schedule().status(now()).unwrap().forked_id, unknown);
+        assert_eq!(node.archive.times().await, [1, 2, 4]);
+
+        // An older version rewrites the document, and drops the fields that it does not know.
+        let mut document = serde_json::to_value(node.schedule()).unwrap();
+        assert_eq!(document["known_until"], 3);
+        document.as_object_mut().unwrap().remove("is_listed").unwrap();
+        node.commit(Txn::new().put(keys::BACKUPS, document.to_string())).await;
+    }
+}
+
+#[tokio::test]
+async fn a_run_removes_the_marker_of_an_older_version_only_without_a_fork() {
+    let node = Node::start().await;
+    let marks = node.archive.directory.path().join("backup-marks");
+    let marker = marks.join(format!("making-1-schedule-{}.json", node.cluster.fingerprint));
+    let mut schedule = node.schedule();
+    schedule.failure = "the last run has failed".to_owned();
+    for is_forked in [false, true] {
+        fs::create_dir_all(&marks).unwrap();
+        fs::write(&marker, "").unwrap();
+        node.runner().work(RUN, &schedule, &node.settings(), None).boxed().await;
+        assert_eq!(marker.exists(), is_forked);
+        node.archive.add(&node.cluster, 4 + u64::from(is_forked)).await;
+    }
 }
 
 #[tokio::test]

@@ -53,6 +53,8 @@ impl Archive {
             scheduled: true,
             restored_from: None,
             recoveries: 0,
+            former_fingerprints: Vec::new(),
+            ancestry: None,
         };
         self.backups.finish(&manifest).await.unwrap();
         manifest.id

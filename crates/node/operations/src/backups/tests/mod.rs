@@ -103,6 +103,7 @@ async fn a_listing_shows_which_backup_lacks_a_file() {
     archive.add(&own, 1).await;
     archive.add(&own, 2).await;
     fs::remove_file(archive.file(&own, "2")).unwrap();
-    let listed = list(&archive.backups, &KnownFiles::default()).await.unwrap();
+    let all = archive.backups.list().await.unwrap();
+    let listed = list(&archive.backups, &all, &KnownFiles::default()).await.unwrap();
     assert_eq!(Vec::from_iter(listed.iter().map(|backup| backup.problem.is_empty())), [true, false]);
 }

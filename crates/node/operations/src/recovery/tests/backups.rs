@@ -10,11 +10,12 @@ use abide_processor::RestoreSource;
 use abide_rpc::proto::recovery::BackupsSurvey;
 use abide_snapshots::{Backups, ClusterId, NewSnapshot};
 use abide_types::PartitionId;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::losses::Fact::*;
 use super::losses::{NONE_LEFT, loss, two_partitions};
 use super::scripted::{Cluster, PARTITION};
+use crate::backups::list::List;
 use crate::recovery::backups;
 
 #[tokio::test]
@@ -39,6 +40,31 @@ async fn the_latest_intact_backup_of_the_own_history_is_found() {
     let created = Event::Created { at: 40 };
     cluster.change(|schedule: &mut Schedule| _ = schedule.note(&noted.url, &noted.backup, created)).await;
     assert_eq!(end(&cluster).await, 41);
+}
+
+#[tokio::test]
+async fn a_plan_names_no_backup_of_a_copy_and_does_not_choose_between_two_histories() {
+    let cluster = Cluster::start(loss(NONE_LEFT)).await;
+    let add = async |lsn, history: &[&str]| {
+        let ancestry = json!({ "backups": history });
+        back_up_with(&cluster, "a", cluster.id(), cluster.export(lsn, 2), ancestry).await;
+    };
+    let list = async |id: &str| {
+        cluster.change(|list: &mut List| list.own.adopt(&url(&cluster, "a"), 0, [id.to_owned()])).await;
+    };
+    add(10, &["10"]).await;
+    list("10").await;
+    add(20, &["10", "20"]).await;
+    assert_eq!(end(&cluster).await, 21, "the metadata may have missed it");
+
+    add(30, &["10", "30"]).await;
+    let ambiguous = survey(&cluster).await;
+    assert_eq!(ambiguous.latest, None);
+    assert!(ambiguous.problems[0].starts_with("cannot choose between the backups 30 and 20"), "{ambiguous:?}");
+
+    list("20").await;
+    assert_eq!(end(&cluster).await, 21);
+    assert!(survey(&cluster).await.problems[0].ends_with("belongs to another history of this cluster"));
 }
 
 #[tokio::test]
@@ -97,6 +123,16 @@ async fn end(cluster: &Cluster) -> u64 {
 
 /// Stores a scheduled backup whose ID and time are the LSN of `export`.
 pub(super) async fn back_up(cluster: &Cluster, folder: &str, owner: ClusterId, export: NewSnapshot) -> RestoreSource {
+    back_up_with(cluster, folder, owner, export, Value::Null).await
+}
+
+async fn back_up_with(
+    cluster: &Cluster,
+    folder: &str,
+    owner: ClusterId,
+    export: NewSnapshot,
+    ancestry: Value,
+) -> RestoreSource {
     let url = url(cluster, folder);
     let backups = Backups::at(cluster.repository.destination(&url).unwrap());
     let (snapshot, _) = backups.store(&owner, PARTITION, export, &Arc::default()).await.unwrap();
@@ -111,6 +147,7 @@ pub(super) async fn back_up(cluster: &Cluster, folder: &str, owner: ClusterId, e
         "snapshots": [{ "partition": 0, "snapshot": snapshot }],
         "documents": [],
         "scheduled": true,
+        "ancestry": ancestry,
     });
     backups.finish(&serde_json::from_value(manifest).unwrap()).await.unwrap();
     RestoreSource { url, backup: id, cluster: owner, partitions: 1, snapshot }

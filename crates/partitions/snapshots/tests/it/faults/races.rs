@@ -80,7 +80,7 @@ async fn a_deletion_takes_no_file_from_a_backup_that_has_begun() {
     for at in 0.. {
         world.reset(&before, 0..0, Fault::Refused);
         let upload = async {
-            let _marker = world.backups.begin(None, HOUR).await?;
+            let _marker = world.backups.begin("run", None, HOUR).await?;
             world.upload(1).await
         };
         match interrupt(&world.bucket, at, world.backups.delete("0", HOUR), upload).await {
@@ -99,7 +99,7 @@ async fn no_operation_begins_unless_it_has_written_its_marker_and_listed_the_oth
     let world = World::new(0);
     for (request, begins) in [(0, false), (1, false), (2, true)] {
         world.bucket.lock().fail(request..request + 1, Fault::Refused);
-        assert_eq!(world.backups.begin(Some(&world.cluster), 0).await.is_ok(), begins, "request {request}");
+        assert_eq!(world.backups.begin("run", Some(&world.cluster), 0).await.is_ok(), begins, "request {request}");
     }
 }
 
@@ -111,7 +111,7 @@ async fn a_stalled_deletion_stops_well_before_its_marker_expires() {
         let begun = abide_clock::now();
         assert!(simulated::advance(), "the deletion has a time limit");
         let later = abide_clock::now() - begun + Duration::from_mins(10);
-        world.backups.begin(None, later.as_millis() as u64).await
+        world.backups.begin("run", None, later.as_millis() as u64).await
     };
     let deletion = world.backups.delete("0", 0);
     let (deleted, begun) = interrupt(&world.bucket, 2, deletion, backup_after_time_limit).await.unwrap();
@@ -124,11 +124,11 @@ async fn a_running_backup_is_found_behind_a_marker_that_has_expired_or_has_just_
     const FIRST: &str = "backup-marks/making-0.json";
     for is_removed in [false, true] {
         let world = World::with_backups(&[0]).await;
-        let _crashed = world.backups.begin(None, 0).await.unwrap();
+        let _crashed = world.backups.begin("run", None, 0).await.unwrap();
         let key = world.keys().into_iter().find(|key| key.contains("making")).unwrap();
         let expired = world.bucket.lock().objects.remove(&key).unwrap();
         world.bucket.lock().objects.insert(FIRST.to_owned(), expired);
-        let _running = world.backups.begin(None, 48 * HOUR).await.unwrap();
+        let _running = world.backups.begin("run", None, 48 * HOUR).await.unwrap();
 
         let after_listing = async { world.bucket.lock().objects.retain(|key, _| !is_removed || key != FIRST) };
         let deletion = world.backups.delete("0", 48 * HOUR);

@@ -50,23 +50,6 @@ async fn a_discarded_snapshot_is_set_aside_completely_whichever_request_fails() 
 }
 
 #[tokio::test]
-async fn the_search_for_unknown_backups_fails_unless_it_has_kept_all() {
-    let mut world = World::new(0);
-    for hour in [1, 2] {
-        let manifest = BackupManifest { id: id(hour), ..world.upload(hour).await.unwrap() };
-        world.backups.finish(&manifest).await.unwrap();
-    }
-    let search = async |world: &World| world.backups.keep_unknown(&world.cluster, 0, None).await;
-    let check = async |world: &World, searched: Outcome<_>| {
-        if searched.is_err() {
-            search(world).await.unwrap();
-        }
-        assert_eq!(world.backups.count_scheduled(&world.cluster, 0).await.unwrap(), 0);
-    };
-    world.at_each_request(&ONE_REFUSAL, search, check).await;
-}
-
-#[tokio::test]
 async fn a_schedule_leaves_the_backups_of_other_clusters_and_of_forgotten_recoveries_alone() {
     let world = World::with_backups(&[24, 48, 72, 96]).await;
     let recovered = BackupManifest { recoveries: 1, ..world.upload(1).await.unwrap() };
@@ -77,11 +60,10 @@ async fn a_schedule_leaves_the_backups_of_other_clusters_and_of_forgotten_recove
     foreign.snapshots[0].snapshot = stored.unwrap().0;
     world.backups.finish(&foreign).await.unwrap();
 
-    world.backups.keep_unknown(&world.cluster, 0, None).await.unwrap();
     world.prune(96).await.unwrap();
 
     assert_eq!(world.restorable().await.0, [1, 48, 72, 96]);
-    assert_eq!(world.backups.count_scheduled(&other, 0).await.unwrap(), 1);
+    assert_eq!(world.backups.count_scheduled(&crate::adopting(other.clone(), 0)).await.unwrap(), 1);
     let snapshots = world.backups.shelf(&other, PartitionId(0));
     assert_eq!(world.fetch(&snapshots, &foreign.snapshots[0].snapshot).await.unwrap(), 2);
 }
@@ -89,11 +71,17 @@ async fn a_schedule_leaves_the_backups_of_other_clusters_and_of_forgotten_recove
 #[tokio::test]
 async fn a_schedule_removes_only_its_own_markers() {
     let world = World::new(0);
-    let _of_operator = world.backups.begin(None, 0).await.unwrap();
-    let _of_other_cluster = world.backups.begin(Some(&ClusterId::new("test", 2)), 0).await.unwrap();
+    let _of_operator = world.backups.begin("run", None, 0).await.unwrap();
+    let _of_other_cluster = world.backups.begin("other", Some(&ClusterId::new("test", 2)), 0).await.unwrap();
+    let _of_copy = world.backups.begin("copy", Some(&world.cluster), 0).await.unwrap();
     let others = world.keys();
-    let _own = world.backups.begin(Some(&world.cluster), 0).await.unwrap();
-    world.backups.abandon(&world.cluster, Some(&id(1))).await.unwrap();
+    let _own = world.backups.begin("run", Some(&world.cluster), 0).await.unwrap();
+    let object = world.bucket.lock().objects[&others[0]].clone();
+    let of_older_version = format!("backup-marks/making-1-schedule-{}.json", world.cluster.fingerprint);
+    world.bucket.lock().objects.insert(of_older_version, object);
+    world.backups.abandon(&world.own(0)).await.unwrap();
+    assert_eq!(world.keys().len(), others.len() + 1);
+    world.backups.abandon_unlisted(&world.cluster, Some(&id(1))).await.unwrap();
     assert_eq!(world.keys(), others);
 }
 
@@ -114,8 +102,8 @@ async fn a_retention_of_zero_keeps_the_latest_snapshot_and_backup() {
     let world = World::with_backups(&[0, 24]).await;
     world.snapshots.publish(world.state(1), &world.known, &Leader::Current, 0, true).await.unwrap();
     assert_eq!(world.fetch_snapshot().await, Some(1));
-    let mut history = History::read(&world.backups, &world.cluster, 0, "24", &world.known).await.unwrap();
-    history.prune(&world.backups, Retention { keep: 0, ..DAILY }, 0).await.unwrap();
+    let mut history = History::read(&world.backups, &world.own(0), "24", &world.known).await.unwrap();
+    history.prune(&world.backups, &world.own(0), "run", Retention { keep: 0, ..DAILY }, 0).await.unwrap();
     assert_eq!(world.restorable().await, (vec![24], 0));
 }
 
@@ -159,9 +147,9 @@ async fn pruning_a_backup_that_has_become_unreadable_takes_nothing_from_another_
     foreign.snapshots[0].snapshot = stored.unwrap().0;
     world.backups.finish(&foreign).await.unwrap();
 
-    let mut history = History::read(&world.backups, &world.cluster, 0, "96", &world.known).await.unwrap();
+    let mut history = History::read(&world.backups, &world.own(0), "96", &world.known).await.unwrap();
     world.bucket.lock().damage("backups/0/manifest.json", Damage::Unreadable);
-    history.prune(&world.backups, DAILY, 96 * HOUR).await.unwrap();
+    history.prune(&world.backups, &world.own(0), "run", DAILY, 96 * HOUR).await.unwrap();
     assert_eq!(world.restorable().await.0, [48, 72, 96]);
     let snapshots = world.backups.shelf(&other, PartitionId(0));
     assert_eq!(world.fetch(&snapshots, &foreign.snapshots[0].snapshot).await.unwrap(), 2);

@@ -111,3 +111,24 @@ async fn each_retained_snapshot_is_set_aside_or_kept_by_its_own_position() {
     let names: Vec<_> = kept.filter_map(|name| name.rsplit('/').next()).collect();
     assert_eq!(names, ["b.sst", "metadata.json", "c.sst", "metadata.json"]);
 }
+
+#[tokio::test]
+async fn a_copy_at_other_addresses_leaves_the_later_snapshots_of_its_original_alone() {
+    let world = World::new();
+    let publish = async |snapshots: PartitionSnapshots, addresses: &[&str], leader: Leader| {
+        let snapshots = snapshots.with_addresses(addresses.iter().map(ToString::to_string).collect());
+        snapshots.publish(world.snapshot(10, 1, &["a"]), &world.known, &leader, 1, true).await
+    };
+    let original = publish(world.snapshots(), &["a", "b"], Leader::Current).await.unwrap().snapshot;
+    for copy in [world.snapshots(), recovered(&world, cluster().fingerprint)] {
+        let refused = publish(copy, &["c"], Leader::PutBack).await.unwrap_err();
+        assert!(matches!(&refused, RepositoryError::OfOriginal { address } if address == "b"), "{refused}");
+    }
+    assert_eq!(world.snapshots().pointer().await.unwrap().unwrap().retained, std::slice::from_ref(&original));
+    world.snapshots().verify(&original).await.unwrap();
+    assert!(!world.path("3/kept").exists());
+
+    // A cluster can move. If that was a copy, the original takes the destination back with any of its addresses.
+    publish(world.snapshots(), &["c"], Leader::Current).await.unwrap();
+    publish(world.snapshots(), &["b", "d"], Leader::PutBack).await.unwrap();
+}

@@ -1,0 +1,131 @@
+//! Judges the backups at a destination by the list of one cluster. Start at [`KnownBackups::fork`].
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::backups::ListedBackup;
+use crate::documents::{Ancestry, BackupManifest, ClusterId, time_of};
+
+/// A cluster that creates backups.
+#[derive(Debug, Clone)]
+pub struct Author {
+    /// Its name and fingerprint.
+    pub cluster: ClusterId,
+    /// How many recoveries all its logs together have had.
+    pub recoveries: usize,
+    /// The addresses of its nodes.
+    pub addresses: BTreeSet<String>,
+}
+
+/// What a cluster knows about the backups at one destination; see [`OwnBackups::at`](super::OwnBackups::at).
+#[derive(Debug, Clone)]
+pub struct KnownBackups {
+    pub(super) author: Author,
+    pub(super) ids: BTreeSet<String>,
+    pub(super) adopted_until: Option<u64>,
+    pub(super) former_addresses: BTreeSet<String>,
+    pub(super) replaced_at: BTreeMap<String, u64>,
+}
+
+/// How the cluster that has created a backup relates to this one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Relation {
+    /// It has the same fingerprint, and has moved away from addresses of this cluster.
+    Copy,
+    /// It runs at addresses that this cluster has left, or this cluster was recovered from it.
+    Original,
+    /// It was recovered from a directory of this cluster.
+    Recovered,
+    /// It was restored from a backup of this cluster.
+    Restored,
+    /// It has the same fingerprint, and the addresses do not show which cluster is the copy.
+    #[serde(other)]
+    Unknown,
+}
+
+impl KnownBackups {
+    /// The cluster.
+    pub fn cluster(&self) -> &ClusterId {
+        &self.author.cluster
+    }
+
+    /// Whether the list has an ID.
+    pub fn lists(&self, id: &str) -> bool {
+        self.ids.contains(id)
+    }
+
+    /// Whether the cluster has created a backup, as far as its list shows.
+    pub fn is_own(&self, manifest: &BackupManifest) -> bool {
+        let is_adopted = manifest.ancestry.is_none()
+            && manifest.scheduled
+            && manifest.cluster == self.author.cluster
+            && self.adopts(&manifest.id);
+        is_adopted || self.lists(&manifest.id)
+    }
+
+    /// Whether a scheduled backup of an older version with this ID counts as listed.
+    pub(super) fn adopts(&self, id: &str) -> bool {
+        self.adopted_until.is_some_and(|until| time_of(id) <= until)
+    }
+
+    /// Whether the schedule may delete a backup, unless [`Self::shared`] objects.
+    pub fn belongs_to_schedule(&self, manifest: &BackupManifest) -> bool {
+        self.is_own(manifest) && manifest.belongs_to_schedule(&self.author.cluster, self.author.recoveries)
+    }
+
+    /// Returns `Some` if a backup belongs to a history that has split from that of the cluster.
+    pub fn fork(&self, manifest: &BackupManifest) -> Option<Relation> {
+        let own = &self.author.cluster.fingerprint;
+        let other = &manifest.cluster.fingerprint;
+        if self.is_own(manifest) {
+            None
+        } else if other == own {
+            // An older version does not list the backups of operators.
+            let unlisted = manifest.scheduled.then_some(Relation::Unknown);
+            manifest.ancestry.as_ref().map(|ancestry| self.compare_addresses(ancestry)).or(unlisted)
+        } else if let Some(replaced_at) = self.replaced_at.get(other) {
+            // The survivor of a recovery can have missed earlier backups.
+            (manifest.created_at > *replaced_at).then_some(Relation::Original)
+        } else if manifest.former_fingerprints.contains(own) {
+            Some(Relation::Recovered)
+        } else {
+            let origin = manifest.restored_from.as_ref();
+            origin.filter(|origin| origin.cluster.fingerprint == *own).map(|_| Relation::Restored)
+        }
+    }
+
+    fn compare_addresses(&self, other: &Ancestry) -> Relation {
+        let is_elsewhere = self.author.addresses.is_disjoint(&other.addresses);
+        let has_left_ours = !self.author.addresses.is_disjoint(&other.former_addresses);
+        let has_our_former = !self.former_addresses.is_disjoint(&other.addresses);
+        match (has_left_ours, has_our_former) {
+            (true, false) if is_elsewhere => Relation::Copy,
+            (false, true) if is_elsewhere => Relation::Original,
+            _ => Relation::Unknown,
+        }
+    }
+
+    /// Those of the own backups `ids` that a copy of the cluster may count as its own too, according to the backups `all`.
+    pub(super) fn shared(&self, ids: &[String], all: &[ListedBackup]) -> BTreeSet<String> {
+        let mut forks = Vec::new();
+        let mut without_ancestry = BTreeSet::new();
+        for backup in all {
+            match &backup.manifest {
+                Ok(manifest) if manifest.cluster != self.author.cluster => {}
+                Ok(manifest) if self.fork(manifest).is_some() => forks.push(manifest),
+                Ok(manifest) => without_ancestry.extend(manifest.ancestry.is_none().then_some(&backup.id)),
+                Err(_) if self.lists(&backup.id) || self.adopts(&backup.id) => {}
+                // A failed read may hide a fork.
+                Err(error) if !error.is_damage() => return ids.iter().cloned().collect(),
+                Err(_) => {}
+            }
+        }
+        let is_counted_by = |fork: &BackupManifest, id: &String| match &fork.ancestry {
+            Some(ancestry) => ancestry.contains(id),
+            None => without_ancestry.contains(id),
+        };
+        ids.iter().filter(|id| forks.iter().any(|fork| is_counted_by(fork, id))).cloned().collect()
+    }
+}
