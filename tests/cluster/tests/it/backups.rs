@@ -1,8 +1,10 @@
 //! The cluster creates backups by itself, through failures of nodes and of the store.
 
 mod damage;
+mod forks;
 mod mistakes;
 mod outage;
+mod staging;
 
 use std::fs;
 use std::time::{Duration, Instant};

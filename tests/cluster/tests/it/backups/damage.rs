@@ -5,7 +5,6 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 use abide_test_cluster::drill;
-use abide_test_cluster::observe::listening;
 use abide_test_cluster::{Cluster, Options, beside_the_test};
 use serde_json::Value;
 use tempfile::TempDir;
@@ -34,21 +33,14 @@ pub(super) async fn empty_cluster() -> Cluster {
     cluster
 }
 
-/// After a restore, the status can answer a moment before the port of the ingress opens.
-async fn open_ingress(cluster: &Cluster) -> String {
-    let url = cluster.ingress(0);
-    listening(url.trim_start_matches("http://")).await;
-    url
-}
-
 pub(super) async fn add(cluster: &Cluster) -> Value {
-    let target = format!("{}/DrillCounter/c/add", open_ingress(cluster).await);
+    let target = format!("{}/DrillCounter/c/add", cluster.ingress(0));
     cluster.api().post_empty(&target).await.expect_success()
 }
 
 /// Why a new invocation does not start.
 async fn reason_of_a_send(cluster: &Cluster) -> Value {
-    let sent = format!("{}/DrillCounter/other/add/send", open_ingress(cluster).await);
+    let sent = format!("{}/DrillCounter/other/add/send", cluster.ingress(0));
     let sent = cluster.api().post_empty(&sent).await.expect_success();
     let id = sent["invocationId"].as_str().unwrap();
     let why = format!("{}/api/v1/invocations/{id}/why", cluster.admin(0));

@@ -80,3 +80,21 @@ async fn a_recovery_does_not_wait_for_a_restored_backup_that_was_deleted() {
     cluster.kill_and_restart(0).await;
     cluster.wait_until_serving().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_names_the_way_out_of_an_empty_cluster_and_returns_when_the_next_command_works() {
+    let (_place, url) = place();
+    let restore = ["backup", "restore", "--from", &url, "--paused", "--yes"];
+    let existing = counting_cluster(String::new()).await;
+    back_up(&existing, &url).await;
+    let refused = existing.tool(0, &restore).await;
+    assert!(refused.code == Some(1) && refused.stderr.contains("`auto-provision = false`"), "{refused:?}");
+
+    for command in [&restore[..], &["provision", "--yes"]].repeat(3) {
+        let new = empty_cluster().await;
+        let created = new.tool(0, &command.to_vec()).await;
+        assert!(created.is_success(), "{created:?}");
+        new.api().get(&format!("{}/deployments", new.admin(0))).await.expect_success();
+        new.operator("backup resume").await;
+    }
+}
