@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use abide_config::{Config, ListenMode, TlsMode};
 use abide_node_status::ports::{self, BindError, BoundPort, Port, ReservedPort};
 use abide_types::Role;
+use abide_types::credentials::{MASK, masked_address};
 use tokio::net::{TcpListener, UnixListener};
 
 /// A Unix socket that cannot be created.
@@ -146,6 +147,8 @@ impl Listeners {
                 None if port == Port::DialIn && config.tls.mode == TlsMode::Off => format!("http://{address}"),
                 None => format!("{}://{host}:{}", scheme(config, port), address.port()),
             };
+            // Clients without a token can read this address. They connect to it, so a masked user must not remain.
+            let advertised = masked_address(&advertised).replacen(&format!("{MASK}@"), "", 1);
             Some(BoundPort { port, address, advertised })
         });
         bound.collect()
@@ -221,6 +224,16 @@ mod tests {
         assert_eq!(bound[0].advertised, "http://node1:7000");
         let port = bound[1].address.port();
         assert_eq!(bound[1].advertised, format!("http://node1:{port}"));
+    }
+
+    #[tokio::test]
+    async fn no_port_is_advertised_with_credentials() {
+        let mut config = Config { advertised_address: Some("http://ada:secret@node1:7000".to_owned()), ..config() };
+        config.ingress.advertised_address = Some("https://ada:secret@calls/shop".to_owned());
+        config.admin.advertised_address = Some("ada:secret@admin:9070".to_owned());
+        let bound = Listeners::bind(&config).unwrap().bound_ports(&config);
+        let advertised: Vec<&str> = bound.iter().map(|bound| bound.advertised.as_str()).collect();
+        assert_eq!(advertised, ["http://node1:7000", "https://calls/shop", "http://admin:9070"]);
     }
 
     #[tokio::test]
