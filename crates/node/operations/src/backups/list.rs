@@ -4,7 +4,7 @@
 
 use abide_metadata::{Document, Metadata, Txn, View};
 use abide_node_status::backup_schedule::Schedule;
-use abide_processor::backup::recoveries;
+use abide_processor::backup::{addresses, recoveries};
 use abide_snapshots::{Ancestry, Author, Backups, Census, ClusterId, KnownBackups, OwnBackups};
 use abide_types::{Timestamp, error_chain};
 use serde::{Deserialize, Serialize};
@@ -84,11 +84,10 @@ pub(crate) fn known(view: &View, url: &str) -> Option<KnownBackups> {
 
 fn author(view: &View) -> Option<Author> {
     let cluster = view.cluster.as_ref()?;
-    let nodes = view.nodes.nodes.keys().filter_map(|node| view.nodes.get(*node));
     Some(Author {
         cluster: ClusterId::new(&cluster.name, cluster.fingerprint),
         recoveries: recoveries(view),
-        addresses: nodes.map(|node| node.address.clone()).collect(),
+        addresses: addresses(view).into_iter().collect(),
     })
 }
 

@@ -54,8 +54,8 @@ impl Forks {
         problem.values.insert("cause".to_owned(), cause);
         if *relation == Relation::Original {
             problem.advice = format!(
-                "run `abidectl backup schedule --off`, or give this cluster another destination than {}; \
-                 do not delete the backups of the original",
+                "if the original serves your clients, run `abidectl backup schedule --off` here, and keep its backups; \
+                 to continue with backups, give this cluster another destination than {}",
                 shell_word(url)
             );
         }

@@ -8,3 +8,5 @@ mod tests;
 
 pub use create::{BackupError, Order, Progress, back_up, notify, recoveries};
 pub use restore::{plan_restore, summary};
+
+pub use crate::snapshots::addresses;

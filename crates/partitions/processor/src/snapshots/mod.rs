@@ -21,5 +21,5 @@ pub(crate) use export::SnapshotAuthor;
 pub use options::{RestoreSource, SnapshotOptions};
 pub(crate) use records::SnapshotRecords;
 pub use records::own_snapshots;
-pub use repository::SnapshotRepository;
 pub(crate) use repository::{Retained, cluster_id, read_retained};
+pub use repository::{SnapshotRepository, addresses};

@@ -184,12 +184,13 @@ async fn within<T>(
     Ok(done.map_err(|_| SnapshotError::TimedOut(limit))?.map_err(|_| SnapshotError::Panicked)??)
 }
 
-/// The addresses of the nodes, without those that a recovery has replaced. These can still belong to an original.
-fn addresses(view: &View) -> Vec<String> {
-    let is_replaced =
-        |address: &String| view.cluster.as_ref().is_some_and(|cluster| cluster.former_addresses.contains(address));
+/// The addresses of the nodes. It leaves out those that a recovery has replaced and that have not returned, because they
+/// can still belong to an original.
+pub fn addresses(view: &View) -> Vec<String> {
+    let former = view.cluster.as_ref().map_or(&[][..], |cluster| &cluster.former_addresses);
     let nodes = view.nodes.nodes.keys().filter_map(|node| view.nodes.get(*node));
-    nodes.map(|node| node.address.clone()).filter(|address| !is_replaced(address)).collect()
+    let present = nodes.filter(|node| node.directory != 0 || !former.contains(&node.address));
+    present.map(|node| node.address.clone()).collect()
 }
 
 /// The name of this cluster in repositories.

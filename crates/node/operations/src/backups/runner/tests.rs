@@ -7,10 +7,12 @@ use std::process::Command;
 
 use abide_clock::simulated::{self, Simulated};
 use abide_metadata::{
-    MetadataOptions, MetadataServer, NodeDescription, PartitionEntry, PartitionTable, ProvisionSettings, keys,
+    ClusterDocument, Document as _, MetadataOptions, MetadataServer, NodeDescription, PartitionEntry, PartitionTable,
+    ProvisionSettings, keys,
 };
 use abide_node_status::log_filter::LogFilter;
 use abide_processor::SnapshotOptions;
+use abide_snapshots::{BackupManifest, Relation};
 use abide_types::{PartitionId, Role};
 use futures::future::BoxFuture;
 
@@ -211,6 +213,27 @@ async fn a_run_removes_the_marker_of_an_older_version_only_without_a_fork() {
         assert_eq!(marker.exists(), is_forked);
         node.archive.add(&node.cluster, 4 + u64::from(is_forked)).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_leader_notes_a_recovery_without_a_run_and_then_knows_the_backups_of_its_original() {
+    let node = Node::start().await;
+    let original = ClusterId::new("test", 7);
+    let mut settings = ClusterDocument::clone(node.metadata.view().cluster.as_ref().unwrap());
+    settings.former_fingerprints.push(original.fingerprint.clone());
+    node.commit(Txn::new().replace(&settings).put(keys::PAUSED, "{}")).await;
+    let runner = node.runner();
+    let mut views = node.metadata.watch();
+    tokio::select! {
+        () = runner.follow().boxed() => unreachable!("a node follows its schedule until it stops"),
+        noted = views.wait_for(|view| view.raw(list::List::KEY).is_some()) => drop(noted.unwrap()),
+    }
+    let id = node.archive.add(&original, 3).await;
+    let missed = node.archive.backups.get(Some(&id)).await.unwrap().manifest.unwrap();
+    let known = list::known(&node.metadata.view(), &node.archive.url).unwrap();
+    assert_eq!(known.fork(&missed), None);
+    let later = BackupManifest { created_at: now().0 + 1, ..missed };
+    assert_eq!(known.fork(&later), Some(Relation::Original));
 }
 
 #[tokio::test]

@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::os::unix::fs::FileExt as _;
 use std::sync::Arc;
 
-use abide_metadata::{Txn, keys};
+use abide_metadata::{Txn, View, keys};
 use abide_partition_store::{Export, PartitionStores, StoreOptions};
 use abide_snapshots::{Pointer, Provenance, Saved, SnapshotRef};
 use abide_types::{Epoch, Lsn, PartitionId};
@@ -12,7 +12,7 @@ use abide_types::{Epoch, Lsn, PartitionId};
 use super::{Cluster, recovered_chain};
 use crate::snapshots::export::Staged;
 use crate::snapshots::{
-    SnapshotAuthor, SnapshotError, SnapshotOptions, SnapshotRecords, SnapshotRepository, read_retained,
+    SnapshotAuthor, SnapshotError, SnapshotOptions, SnapshotRecords, SnapshotRepository, addresses, read_retained,
 };
 
 const PARTITION: PartitionId = PartitionId(0);
@@ -128,4 +128,16 @@ async fn a_node_retains_the_configured_number_of_snapshots() {
         node.export.applied = Lsn(applied);
         assert_eq!(node.publish().await.unwrap().snapshot_lsn, Lsn(oldest));
     }
+}
+
+#[tokio::test]
+async fn the_address_of_a_replaced_server_counts_only_after_its_return() {
+    let cluster = Cluster::start().await;
+    let mut view = View::clone(&cluster.metadata.view());
+    let all = addresses(&view);
+    assert_eq!(all.len(), 1);
+    Arc::make_mut(view.cluster.as_mut().unwrap()).former_addresses.clone_from(&all);
+    assert_eq!(addresses(&view), all);
+    Arc::make_mut(&mut view.nodes).nodes.values_mut().for_each(|node| node.directory = 0);
+    assert!(addresses(&view).is_empty());
 }
