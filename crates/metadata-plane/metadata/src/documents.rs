@@ -133,6 +133,13 @@ pub struct ClusterDocument {
     /// The addresses of the metadata servers that recoveries have replaced, the oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former_addresses: Vec<String>,
+    /// The server from which each recovery has continued. Versions up to 0.7.0 recorded none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub survivors: Vec<Survivor>,
+    /// When the cluster was restored from a backup, in milliseconds since 1970. 0 if it was not, or by a version up to
+    /// 0.7.0.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub restored_at: u64,
     /// The number of partitions. Cannot be changed after provisioning.
     pub partitions: u16,
     /// The replication of logs and partitions.
@@ -160,6 +167,18 @@ impl ClusterDocument {
     pub fn has(&self, feature: Feature) -> bool {
         feature.is_in(self.state_machine_in_force()) || feature.name().is_some_and(|name| self.features.contains(name))
     }
+}
+
+/// The server from whose directory a cluster was recovered.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Survivor {
+    /// The fingerprint before that recovery.
+    #[serde(with = "json::hex")]
+    pub former: u64,
+    /// Its node ID; 0 if that is unknown.
+    pub node: u32,
+    /// Its address at the recovery. Empty if the cluster was recovered again at a new address, possibly from a copy.
+    pub address: String,
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {

@@ -188,6 +188,15 @@ pub enum JoinError {
         /// The reason.
         detail: String,
     },
+    /// Only another cluster than that of the node's data has answered.
+    #[error(
+        "the data directory belongs to another cluster than the one at {address}; check `metadata-client.addresses`, or \
+         move the directory away to join with an empty one, and keep it if it is the last copy"
+    )]
+    OtherData {
+        /// The address of a server of that cluster.
+        address: String,
+    },
     /// The description of the node is invalid.
     #[error("{0}")]
     Invalid(String),

@@ -1,11 +1,21 @@
-//! Requests the identity of metadata servers, and detects that a cluster was recovered without the
-//! caller. Start at [`identify_at`].
+//! Requests the identity of metadata servers. Start at [`identify_at`].
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use abide_rpc::proto::metadata as pb;
 
+use crate::options::MetadataOptions;
 use crate::transport::{Channels, host_and_port, request};
+
+/// The identity of the server at an address.
+#[derive(Debug)]
+pub(crate) struct Answer {
+    pub(crate) address: String,
+    /// Whether the address is in the configuration of the caller.
+    pub(crate) is_listed: bool,
+    pub(crate) reply: pb::IdentifyReply,
+}
 
 /// Asks the server at `address` for its identity. A `fingerprint` of 0 is not sent, so that servers of any cluster
 /// answer. A node without a metadata server then yields an empty reply. Errors contain the address.
@@ -35,25 +45,21 @@ pub(crate) async fn identify_at(
         .unwrap_or_else(|_| Err(format!("{address} did not respond within {timeout:?}")))
 }
 
-/// What `reply` says about the recoveries of its cluster.
-pub(crate) fn recovered_cluster(reply: &pb::IdentifyReply) -> pb::RecoveredCluster {
-    pb::RecoveredCluster {
-        fingerprint: reply.fingerprint,
-        former: reply.former.clone(),
-        addresses: reply.servers.iter().map(|server| server.address.clone()).collect(),
-    }
-}
-
-/// Whether `recovered` once had `fingerprint`. If so, it was recovered without the nodes that still have it.
-pub(crate) fn supersedes(recovered: &pb::RecoveredCluster, fingerprint: u64) -> bool {
-    fingerprint != 0 && recovered.former.contains(&fingerprint)
-}
-
-/// The error message when a running node learns about the recovery.
-pub(crate) fn superseded_by(recovered: &pb::RecoveredCluster) -> String {
-    format!(
-        "the cluster was recovered without this node and now has the fingerprint {:016x}; \
-         restart this node to join it again",
-        recovered.fingerprint
-    )
+/// Asks all `addresses` at once, whichever cluster they belong to. Returns the answers that arrive within `timeout`.
+pub(crate) async fn ask_all(
+    channels: &Channels,
+    options: &MetadataOptions,
+    addresses: BTreeSet<String>,
+    message_for: impl Fn(&str) -> pb::IdentifyRequest,
+    timeout: Duration,
+) -> Vec<Answer> {
+    let asked = addresses.into_iter().map(|address| {
+        let message = message_for(&address);
+        async move {
+            let reply = identify_at(channels, &address, 0, message, timeout).await.ok()?;
+            Some(Answer { is_listed: options.lists(&address), address, reply })
+        }
+    });
+    let asked: Vec<_> = asked.collect();
+    futures::future::join_all(asked).await.into_iter().flatten().collect()
 }

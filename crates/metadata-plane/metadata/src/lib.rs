@@ -20,6 +20,7 @@ mod json;
 mod metadata_server;
 mod options;
 mod server;
+mod succession;
 mod transport;
 mod txn;
 mod upgrade;
@@ -31,7 +32,7 @@ pub use connector::{Channel, ChannelError, Connector, Http2};
 pub use disk::{Disk, DiskDatabase, Row, Synced};
 pub use documents::{
     ClusterDocument, DOCUMENT_BYTES_MAX, Document, NodeEntry, NodeState, Nodes, PartitionEntry, PartitionRule,
-    PartitionRules, PartitionTable, Replication, Supports, Versioned, keys,
+    PartitionRules, PartitionTable, Replication, Supports, Survivor, Versioned, keys,
 };
 pub use errors::{
     CommitError, DocumentError, JoinError, MetadataError, ProvisionError, RecoveryError, RemoveError, ServerFailure,
@@ -39,7 +40,7 @@ pub use errors::{
 };
 pub use metadata_server::MetadataServer;
 pub use options::{MetadataOptions, NodeDescription, ProvisionSettings};
-pub use server::{Conflicts, Directories, Holdings, LogPosition, ServerState, ServerStatus};
+pub use server::{Conflicts, Directories, Holdings, LogPosition, Quarantine, Relation, ServerState, ServerStatus};
 pub use txn::Txn;
 pub use upgrade::{Formats, Upgrade};
 pub use view::View;

@@ -11,11 +11,11 @@ use tonic::service::Routes;
 use crate::client::{Joined, Metadata, join_until_stopped};
 use crate::documents::Nodes;
 use crate::errors::{CommitError, JoinError, ProvisionError, RecoveryError, ServerFailure, StartError};
-use crate::identify::supersedes;
 use crate::options::{MetadataOptions, NodeDescription, ProvisionSettings};
 use crate::server::{
-    Conflicts, Core, Directories, Holdings, LogPosition, ServerStatus, recovery, service, transaction,
+    Conflicts, Core, Directories, Holdings, LogPosition, Quarantine, ServerStatus, recovery, service, transaction,
 };
+use crate::succession::has_replaced;
 use crate::txn::Txn;
 use crate::view::View;
 
@@ -58,7 +58,8 @@ impl MetadataServer {
         identity.node = joined.node.0;
         identity.fingerprint = joined.fingerprint;
         identity.generation = identity.generation.max(joined.generation.0);
-        identity.successor.take_if(|successor| !supersedes(successor, joined.fingerprint));
+        identity.successor.take_if(|successor| !has_replaced(&successor.former, joined.fingerprint));
+        identity.place = Some(core.place());
         core.store_identity(identity).await?;
         core.start_raft().await?;
         core.begin_to_serve(version).await?;
@@ -82,6 +83,11 @@ impl MetadataServer {
     /// Returns `None` if it is not waiting for other nodes.
     pub fn provisioning_obstacle(&self) -> Option<String> {
         self.core.provisioning_obstacle.lock().clone()
+    }
+
+    /// Returns why this server keeps away from its cluster, if it does.
+    pub fn quarantine(&self) -> Option<Quarantine> {
+        self.core.quarantine()
     }
 
     /// Subscribes to the known leader.

@@ -30,6 +30,9 @@ pub struct MetadataOptions {
     /// Whether the node has logs or partition stores of an earlier cluster. Such a node never creates a cluster,
     /// because the new logs would have different records at the same positions.
     pub has_joined_before: bool,
+    /// The cluster that owns the data of a node without a metadata server. The node joins only that cluster, or one that
+    /// has replaced it.
+    pub data_fingerprint: Option<u64>,
     /// The random number of this node's previous directory, if that was found to be outdated. The server then joins
     /// with the node ID of that directory.
     pub former_directory: Option<u64>,
@@ -83,6 +86,7 @@ impl Default for MetadataOptions {
             auto_provision_timeout: Duration::from_secs(30),
             provision_defaults: ProvisionSettings::default(),
             has_joined_before: false,
+            data_fingerprint: None,
             former_directory: None,
             join_errors: watch::Sender::new(None),
             clock_offset_max: Duration::from_millis(500),
@@ -106,6 +110,11 @@ impl Default for MetadataOptions {
 }
 
 impl MetadataOptions {
+    /// Whether `address`, which is `host:port`, is one of the configured addresses.
+    pub(crate) fn lists(&self, address: &str) -> bool {
+        self.addresses.iter().any(|listed| crate::transport::host_and_port(listed) == address)
+    }
+
     /// Checks the relations between the options. The error tells what to change.
     pub fn validate(&self) -> Result<(), String> {
         if self.election_timeout_min >= self.election_timeout_max {

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use abide_log_server::StoreError as LogServerError;
-use abide_metadata::{JoinError, ServerFailure, StartError};
+use abide_metadata::{JoinError, Quarantine, ServerFailure, StartError};
 use abide_node_member::Exclusion;
 use abide_node_status::ports::BindError;
 use abide_partition_store::OpenError as PartitionStoreError;
@@ -88,6 +88,14 @@ pub enum NodeError {
         waited: Duration,
         /// What it was waiting for.
         reason: String,
+    },
+    /// The node has not joined in time, because its directory may belong to another history.
+    #[error("cannot join the cluster within {waited:?}: {quarantine}")]
+    Quarantined {
+        /// How long the node waited.
+        waited: Duration,
+        /// Why it waited.
+        quarantine: Quarantine,
     },
     /// A task that opens a database panicked.
     #[error("a component failed to start: {0}")]

@@ -8,7 +8,7 @@ use abide_encryption::{HeaderCipher, SecretHeaders};
 use abide_invoker::{Invoker, InvokerOptions};
 use abide_log::{LocalLog, LogChain, LogClient};
 use abide_log_server::{LogService, Scrubber};
-use abide_metadata::{JoinError, Joined, Metadata, keys};
+use abide_metadata::{JoinError, Joined, Metadata, MetadataOptions, keys};
 use abide_node_operations::backups;
 use abide_node_operations::services::peer::PeerService;
 use abide_node_status::document_refresh::DocumentRefresh;
@@ -44,10 +44,14 @@ pub struct Engine {
 }
 
 /// Registers this start of the node with its cluster. A metadata server must have been started before.
-pub fn join(state: &NodeState) -> BoxFuture<'_, Result<(Metadata, Joined), JoinError>> {
+/// `data_fingerprint` is the cluster that the node has joined with its data before.
+pub fn join(state: &NodeState, data_fingerprint: Option<u64>) -> BoxFuture<'_, Result<(Metadata, Joined), JoinError>> {
     match state.server.get() {
         Some(server) => server.join().boxed(),
-        None => Metadata::join(joining::metadata_options(state), joining::description(state)).boxed(),
+        None => {
+            let options = MetadataOptions { data_fingerprint, ..joining::metadata_options(state) };
+            Metadata::join(options, joining::description(state)).boxed()
+        }
     }
 }
 

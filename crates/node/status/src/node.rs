@@ -1,10 +1,11 @@
 //! The status of this node, as `cluster.proto` describes it.
 
 use abide_clock::agreement::{self, ClockFault};
-use abide_metadata::{MetadataServer, ServerState};
+use abide_metadata::{MetadataServer, Relation, ServerState};
 use abide_rpc::proto::cluster::clock_status::Fault;
 use abide_rpc::proto::cluster::{
-    ClockStatus, FileStatus, LogStatus, MetadataServerStatus, NodeStatus, Outage, PanicStatus, VoterSet, outage,
+    ClockStatus, FileStatus, LogStatus, MetadataServerStatus, NodeStatus, Outage, PanicStatus, RelatedServer, VoterSet,
+    outage, related_server,
 };
 use abide_types::{NodeId, PartitionId};
 
@@ -126,8 +127,20 @@ fn metadata_server(server: &MetadataServer) -> MetadataServerStatus {
         voter_sets: sets.iter().map(|set| VoterSet { voters: ids(set) }).collect(),
         learners: ids(&status.learners),
         diverged_from: ids(&conflicts.diverged_from),
-        foreign_addresses: conflicts.foreign_addresses,
+        foreign_addresses: conflicts.foreign.keys().cloned().collect(),
+        related: conflicts.foreign.into_iter().filter_map(related_server).collect(),
     }
+}
+
+fn related_server((address, relation): (String, Relation)) -> Option<RelatedServer> {
+    let relation = match relation {
+        Relation::Unrelated => return None,
+        Relation::RecoveredFromThis => related_server::Relation::RecoveredFromThis,
+        Relation::SourceOfRecovery => related_server::Relation::SourceOfRecovery,
+        Relation::RestoredFromThis => related_server::Relation::RestoredFromThis,
+        Relation::SourceOfRestore => related_server::Relation::SourceOfRestore,
+    };
+    Some(RelatedServer { address, relation: relation.into() })
 }
 
 const fn metadata_server_state(state: ServerState) -> &'static str {

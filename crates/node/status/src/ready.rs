@@ -1,6 +1,6 @@
 //! Decides whether this node is ready to serve requests.
 
-use abide_metadata::ServerState;
+use abide_metadata::{Relation, ServerState};
 use abide_types::Role;
 
 use crate::state::{Member, NodeState, Phase};
@@ -33,7 +33,8 @@ pub(crate) fn unready_reason(state: &NodeState) -> Option<String> {
         }
         let conflicts = server.conflicts();
         if conflicts.is_outnumbered {
-            let addresses = conflicts.foreign_addresses.join(", ");
+            let unrelated = conflicts.foreign.into_iter().filter(|(_, relation)| *relation == Relation::Unrelated);
+            let addresses = Vec::from_iter(unrelated.map(|(address, _)| address)).join(", ");
             return Some(format!("the node belongs to a second cluster: a larger one answers at {addresses}"));
         }
     }

@@ -14,7 +14,7 @@ use abide_controller::Controller;
 use abide_invoker::Invoker;
 use abide_log::LogClient;
 use abide_log_server::LogServer;
-use abide_metadata::{Connector, Http2, Joined, Metadata, MetadataServer};
+use abide_metadata::{Connector, Http2, Joined, Metadata, MetadataServer, Quarantine};
 use abide_partition_store::PartitionStores;
 use abide_processor::PartitionManager;
 use abide_rpc::Fabric;
@@ -61,7 +61,7 @@ impl Phase {
 }
 
 /// Why the node has not joined a cluster yet.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum JoinBlocker {
     /// No cluster exists, or none was found.
     Cluster,
@@ -77,6 +77,8 @@ pub enum JoinBlocker {
     Certificate,
     /// It has a new volume, and this node of the cluster has its name.
     FormerSelf(NodeId),
+    /// Its directory may belong to another history than the cluster at the addresses that it knows.
+    Quarantined(Quarantine),
 }
 
 impl std::fmt::Display for JoinBlocker {
@@ -97,6 +99,7 @@ impl std::fmt::Display for JoinBlocker {
             }
             Self::Server => "waiting for a metadata server at the metadata addresses",
             Self::Certificate => "waiting for a valid certificate; the node reads its files again without a restart",
+            Self::Quarantined(quarantine) => return quarantine.fmt(f),
             Self::FormerSelf(node) => {
                 return write!(
                     f,
@@ -135,7 +138,8 @@ impl From<NotJoined> for Status {
             | JoinBlocker::Outdated
             | JoinBlocker::Server
             | JoinBlocker::Certificate
-            | JoinBlocker::FormerSelf(_) => Self::unavailable(not_joined.to_string()),
+            | JoinBlocker::FormerSelf(_)
+            | JoinBlocker::Quarantined(_) => Self::unavailable(not_joined.to_string()),
         }
     }
 }
@@ -287,6 +291,9 @@ impl NodeState {
             return JoinBlocker::Certificate;
         }
         let server = self.server.get();
+        if let Some(quarantine) = server.and_then(MetadataServer::quarantine) {
+            return JoinBlocker::Quarantined(quarantine);
+        }
         if server.is_some_and(|server| server.conflicts().outdated_by.is_some()) {
             return JoinBlocker::Outdated;
         }

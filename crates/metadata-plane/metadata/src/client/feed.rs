@@ -9,12 +9,14 @@ use std::time::Duration;
 
 use abide_pacing::Backoff;
 use abide_rpc::proto::metadata as pb;
+use abide_types::Role;
 use bytes::Bytes;
 
 use super::route::Route;
 use crate::documents::Versioned;
-use crate::identify::{identify_at, recovered_cluster, superseded_by, supersedes};
+use crate::identify::{ask_all, identify_at};
 use crate::server::Core;
+use crate::succession::{Standpoint, has_replaced, superseded_by};
 use crate::transport::request;
 use crate::view::Change;
 
@@ -75,18 +77,31 @@ pub(crate) async fn from_remote(route: Arc<Route>) {
     }
 }
 
-/// Sets [`Route::superseded`] if the server at `address` reports that the cluster was recovered without this client,
-/// and so has a new fingerprint.
+/// Sets [`Route::superseded`] if the server at `address` belongs to a cluster that was recovered without this client, and
+/// if the other servers confirm that.
 async fn check_superseded(route: &Route, address: &str) {
     let message = pb::IdentifyRequest::default();
-    let timeout = route.options.attempt_timeout;
-    let Ok(reply) = identify_at(&route.channels, address, 0, message, timeout).await else {
-        return;
-    };
-    let recovered = recovered_cluster(&reply);
-    if supersedes(&recovered, route.fingerprint) {
-        route.superseded.send_replace(Some(superseded_by(&recovered)));
+    let reply = identify_at(&route.channels, address, 0, message, route.options.attempt_timeout).await;
+    if reply.is_ok_and(|reply| has_replaced(&reply.former, route.fingerprint))
+        && let Some(successor) = find_successor(route).await
+    {
+        route.superseded.send_replace(Some(superseded_by(&successor)));
     }
+}
+
+/// Asks all servers of `route` whether a recovery has replaced its cluster.
+pub(super) async fn find_successor(route: &Route) -> Option<pb::RecoveredCluster> {
+    let addresses = route.addresses().into_iter().collect();
+    let message = |_: &str| pb::IdentifyRequest::default();
+    let answers = ask_all(&route.channels, &route.options, addresses, message, route.options.attempt_timeout).await;
+    let view = route.view.borrow().clone();
+    let servers = view.nodes.with_role(Role::MetadataServer);
+    let standpoint = Standpoint {
+        fingerprint: route.fingerprint,
+        node: route.local.as_ref().and_then(|core| core.node()),
+        servers: servers.map(|(node, entry)| (node, entry.address.clone())).collect(),
+    };
+    standpoint.successor(&answers)
 }
 
 /// Follows one server until the stream ends. Returns an error if the stream did not start.

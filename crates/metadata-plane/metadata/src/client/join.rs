@@ -8,19 +8,22 @@ use abide_rpc::proto::metadata as pb;
 use abide_rpc::proto::metadata::join_refusal::Reason;
 use abide_types::NodeId;
 
+use super::feed::find_successor;
 use super::operations::{Join, Joined, Read};
 use super::route::{CallError, Route};
 use crate::documents::keys;
 use crate::errors::JoinError;
-use crate::options::NodeDescription;
+use crate::options::{MetadataOptions, NodeDescription};
 use crate::server::Core;
-use crate::transport::host_and_port;
+use crate::transport::{Channels, host_and_port};
 
 /// Interval of the log message while a node waits for its cluster.
 const WAITING_LOG_INTERVAL: Duration = Duration::from_secs(10);
+/// How often a waiting node asks whether its cluster was recovered.
+const SUCCESSOR_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The request to register the start of `node`.
-pub(super) fn join_request(node: &NodeDescription, identity: Option<&pb::IdentityRecord>) -> pb::JoinRequest {
+fn join_request(node: &NodeDescription, identity: Option<&pb::IdentityRecord>) -> pb::JoinRequest {
     pb::JoinRequest {
         cluster_name: node.cluster_name.clone(),
         name: node.name.clone(),
@@ -38,7 +41,7 @@ pub(super) fn join_request(node: &NodeDescription, identity: Option<&pb::Identit
 
 /// Registers the start of a node, and retries until a server accepts or rejects it. Returns the node's identity and the
 /// version of the metadata that contains the registration.
-pub(super) async fn join_with_retries(route: &Route, join: pb::JoinRequest) -> Result<(Joined, u64), JoinError> {
+async fn join_with_retries(route: &Route, join: pb::JoinRequest) -> Result<(Joined, u64), JoinError> {
     let name = join.name.clone();
     let join = Join(join);
     loop {
@@ -64,6 +67,44 @@ fn refused(refusal: pb::JoinRefusal, name: String) -> JoinError {
         Reason::NameTaken => JoinError::NameTaken { name, node },
         Reason::Removed => JoinError::Removed { node },
         Reason::Invalid | Reason::Unknown => JoinError::Invalid(refusal.detail),
+    }
+}
+
+/// Registers the start of a node without a metadata server, like [`join_with_retries`].
+///
+/// A node with data joins only its own cluster, or one that has replaced it. Another cluster at a listed address, such as
+/// a restored one, would otherwise get a member that can never serve it.
+pub(super) async fn join_without_server(
+    options: &MetadataOptions,
+    channels: &Arc<Channels>,
+    node: &NodeDescription,
+) -> Result<(Joined, u64), JoinError> {
+    let route_to = |fingerprint| Route::new(options.clone(), Arc::clone(channels), fingerprint, None);
+    let Some(mut fingerprint) = options.data_fingerprint else {
+        return join_with_retries(&route_to(0), join_request(node, None)).await;
+    };
+    loop {
+        let route = route_to(fingerprint);
+        let successor = tokio::select! {
+            biased;
+            joined = join_with_retries(&route, join_request(node, None)) => match joined {
+                Err(JoinError::Refused { address, .. }) => {
+                    find_successor(&route).await.ok_or(JoinError::OtherData { address })?
+                }
+                joined => return joined,
+            },
+            successor = wait_for_successor(&route) => successor,
+        };
+        fingerprint = successor.fingerprint;
+    }
+}
+
+async fn wait_for_successor(route: &Route) -> pb::RecoveredCluster {
+    loop {
+        if let Some(successor) = find_successor(route).await {
+            return successor;
+        }
+        abide_clock::sleep(SUCCESSOR_INTERVAL).await;
     }
 }
 
@@ -111,7 +152,7 @@ pub(crate) async fn join_until_stopped(core: &Arc<Core>) -> Result<(Joined, u64)
 /// Whether the other servers have a leader and a majority without this one, which a linearizable read proves. The
 /// caller must ensure that `core` refuses all requests, so that it cannot be part of that majority.
 pub(crate) async fn has_majority_without(core: &Core) -> bool {
-    let options = crate::MetadataOptions { addresses: core.other_addresses(), ..core.options.clone() };
+    let options = MetadataOptions { addresses: core.other_addresses(), ..core.options.clone() };
     let route = Route::new(options, Arc::clone(&core.channels), core.fingerprint(), None);
     let read = Read::new(keys::CLUSTER, &[]);
     route.call(&read, core.options.attempt_timeout).await.is_ok()

@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use super::feed;
-use super::join::{join_request, join_with_retries};
+use super::join::join_without_server;
 use super::operations::{Commit, Committed, Joined, Read, Remove};
 use super::route::{CallError, Route};
 use crate::documents::Versioned;
@@ -51,8 +51,7 @@ impl Metadata {
     pub async fn join(options: MetadataOptions, node: NodeDescription) -> Result<(Self, Joined), JoinError> {
         options.validate().map_err(JoinError::Invalid)?;
         let channels = Arc::new(Channels::new(&options));
-        let route = Route::new(options.clone(), Arc::clone(&channels), 0, None);
-        let (joined, version) = join_with_retries(&route, join_request(&node, None)).await?;
+        let (joined, version) = join_without_server(&options, &channels, &node).await?;
         abide_clock::agreement::begin(options.clock_offset_max, None);
         let route = Arc::new(Route::new(options, channels, joined.fingerprint, None));
         let metadata = Self::remote(route);

@@ -15,9 +15,11 @@ use abide_types::{Generation, NodeId};
 use super::core::Core;
 use super::foreign::ForeignServer;
 use super::marks::MARK_INTERVAL;
+use super::pedigree::{Pedigree, Relation};
 use super::progress::Progress;
 use crate::errors::ServerFailure;
-use crate::identify::{identify_at, recovered_cluster};
+use crate::identify::{Answer, identify_at};
+use crate::succession::has_replaced;
 use crate::transport::host_and_port;
 
 /// The time limit for one round of announcements. A server that has not answered by then is asked again in the next
@@ -34,6 +36,7 @@ pub(crate) async fn run(core: Arc<Core>) {
     let mut registered = core.registered.subscribe();
     let mut backoff = Backoff::new(core.options.retry_pause_min, MARK_INTERVAL);
     loop {
+        core.wait_until_cleared().await;
         // After a restart, raft remembers the leader that it voted for, but that leader may not
         // know this server's address.
         let needed = !*registered.borrow_and_update() || leader.borrow_and_update().is_none();
@@ -64,26 +67,45 @@ impl Core {
         all.into_iter().collect()
     }
 
+    /// The request that any server answers. If this cluster has a member at `address`, the request names it.
+    pub(super) fn inquiry(&self, address: &str) -> pb::IdentifyRequest {
+        let nodes = self.nodes();
+        let member = nodes.members().find(|(_, entry)| entry.address == address);
+        let Pedigree { fingerprint, former, origin } = self.pedigree();
+        let caller = self.description.address.clone();
+        pb::IdentifyRequest {
+            member: self.identity().node,
+            expected: member.map(|(_, entry)| pb::ExpectedMember {
+                name: entry.name.clone(),
+                fingerprint,
+                caller,
+                former,
+                origin,
+            }),
+            ..pb::IdentifyRequest::default()
+        }
+    }
+
     /// Handles a caller that expects a member of its own cluster at this address. If that member has this server's name
     /// but the fingerprints differ, the caller is recorded as a foreign server.
     pub(super) fn note_expectation(&self, caller: u32, expected: &pb::ExpectedMember) {
         if expected.name == self.description.name {
-            self.note_server(host_and_port(&expected.caller), expected.fingerprint, caller);
+            self.note_server(host_and_port(&expected.caller), &Pedigree::of_caller(expected), caller);
         }
     }
 
-    /// Records the server at `address` as foreign if it belongs to another cluster, and otherwise forgets it. A former
-    /// fingerprint of this cluster does not count as another cluster.
-    fn note_server(&self, address: &str, fingerprint: u64, node: u32) {
-        let own = self.fingerprint();
-        let is_known = [0, own].contains(&fingerprint) || self.former_fingerprints().contains(&fingerprint);
-        let mut foreign = self.foreign.lock();
-        if is_known || own == 0 {
-            foreign.remove(address);
-        } else {
-            let server = ForeignServer { fingerprint, node };
-            foreign.insert(address, server, abide_clock::now());
+    /// Records the server at `address` as foreign if it belongs to another cluster, and otherwise forgets it. If one of
+    /// the clusters may replace the other, [`super::superseded`] decides that instead.
+    fn note_server(&self, address: &str, theirs: &Pedigree, node: u32) {
+        let own = self.pedigree();
+        if has_replaced(&own.former, theirs.fingerprint) || has_replaced(&theirs.former, own.fingerprint) {
+            return;
         }
+        if own.fingerprint == 0 || [0, own.fingerprint].contains(&theirs.fingerprint) {
+            return self.foreign.lock().remove(address);
+        }
+        let server = ForeignServer { fingerprint: theirs.fingerprint, node, relation: own.relation_of(theirs) };
+        self.foreign.lock().insert(address, server, abide_clock::now());
     }
 }
 
@@ -102,10 +124,10 @@ async fn announce(core: &Core) {
 
 async fn announce_at(core: &Core, address: String, from: pb::ServerAddress) {
     let Ok(reply) = identify(core, &address, Some(from)).await else {
-        return look_for_other_cluster(core, &address).await;
+        return look_for_other_cluster(core, address).await;
     };
     core.foreign.lock().remove(&address);
-    check(core, &reply).await;
+    check_removal(core, &reply);
     core.compare_marks(reply.node, &reply.marks.unwrap_or_default());
     for server in reply.servers {
         let node = NodeId(server.node);
@@ -117,34 +139,28 @@ async fn announce_at(core: &Core, address: String, from: pb::ServerAddress) {
 /// Finds out why the server at `address` did not accept an announcement. It may belong to another cluster or to a
 /// recovered one, or a recovery may have replaced it. The request is therefore repeated without a fingerprint, which
 /// any server answers.
-async fn look_for_other_cluster(core: &Core, address: &str) {
-    let identity = core.identity();
-    let nodes = core.nodes();
-    let member = nodes.members().find(|(_, entry)| entry.address == address);
-    let message = pb::IdentifyRequest {
-        member: identity.node,
-        expected: member.map(|(_, entry)| pb::ExpectedMember {
-            name: entry.name.clone(),
-            fingerprint: identity.fingerprint,
-            caller: core.description.address.clone(),
-        }),
-        recovered: core.as_recovered_cluster(),
-        ..pb::IdentifyRequest::default()
-    };
+async fn look_for_other_cluster(core: &Core, address: String) {
+    let message = core.inquiry(&address);
+    let member_name = message.expected.as_ref().map(|member| member.name.clone());
     let timeout = core.options.attempt_timeout;
-    let reply = identify_at(&core.channels, address, 0, message, timeout).await;
-    let reply = reply.unwrap_or_default();
-    check(core, &reply).await;
+    let reply = identify_at(&core.channels, &address, 0, message, timeout).await;
+    let answer = Answer { is_listed: core.options.lists(&address), address, reply: reply.unwrap_or_default() };
+    check_removal(core, &answer.reply);
+    let theirs = Pedigree::of_reply(&answer.reply);
     // Another cluster may have taken over the former address of a member, for example that of a pod. This is harmless,
     // unless the address is configured or the server there has the member's name.
-    let is_configured = core.options.addresses.iter().any(|configured| host_and_port(configured) == address);
-    if is_configured || member.is_some_and(|(_, entry)| entry.name == reply.name) {
-        core.note_server(address, reply.fingerprint, reply.node);
+    if answer.is_listed || member_name.is_some_and(|name| name == answer.reply.name) {
+        core.note_server(&answer.address, &theirs, answer.reply.node);
+    }
+    match core.pedigree().relation_of(&theirs) {
+        Relation::RecoveredFromThis => core.suspicion.notify_one(),
+        Relation::RestoredFromThis if !*core.registered.borrow() => core.suspicion.notify_one(),
+        Relation::SourceOfRecovery => core.present_recovery(&answer).await,
+        Relation::RestoredFromThis | Relation::SourceOfRestore | Relation::Unrelated => {}
     }
 }
 
-async fn check(core: &Core, reply: &pb::IdentifyReply) {
-    core.stop_if_superseded(&recovered_cluster(reply)).await;
+fn check_removal(core: &Core, reply: &pb::IdentifyReply) {
     if reply.member_removed && reply.fingerprint == core.fingerprint() {
         let node = NodeId(core.identity().node);
         core.fail(ServerFailure::Removed { node });

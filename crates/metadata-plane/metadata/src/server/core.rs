@@ -13,12 +13,14 @@ use openraft::ServerState as RaftServerState;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::TransferLeaderRequest;
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
 use super::addresses::AddressBook;
 use super::foreign::ForeignServers;
+use super::pedigree::Relation;
 use super::progress::Progress;
+use super::quarantine::Clearance;
 use super::stalls::Stalls;
 use super::status::{Conflicts, ServerState, ServerStatus};
 use super::storage::{Database, SharedState, State, StateMachine};
@@ -53,6 +55,11 @@ pub(crate) struct Core {
     pub(super) membership_lock: tokio::sync::Mutex<()>,
     pub(super) progress: watch::Sender<Progress>,
     pub(super) foreign: Mutex<ForeignServers>,
+    pub(super) clearance: watch::Sender<Clearance>,
+    /// Signals that a cluster which was recovered or restored from this one has shown up.
+    pub(super) suspicion: Notify,
+    /// The addresses of recovered servers whose claims have not been checked yet.
+    pub(super) claimants: Mutex<BTreeSet<String>>,
     /// Whether this server is about to create a cluster.
     pub(super) is_founding: AtomicBool,
     /// Why the automatic provisioning is waiting.
@@ -77,6 +84,8 @@ impl Core {
         identity: pb::IdentityRecord,
         progress: Progress,
     ) -> Self {
+        // An empty directory has no history.
+        let clearance = if identity.node == 0 { Clearance::Granted } else { Clearance::Pending };
         Self {
             channels: Arc::new(Channels::new(&options)),
             description,
@@ -93,6 +102,9 @@ impl Core {
             membership_lock: tokio::sync::Mutex::new(()),
             progress: watch::Sender::new(progress),
             foreign: Mutex::default(),
+            clearance: watch::Sender::new(clearance),
+            suspicion: Notify::new(),
+            claimants: Mutex::default(),
             is_founding: AtomicBool::new(false),
             provisioning_obstacle: Mutex::default(),
             parsed_nodes: Mutex::default(),
@@ -132,6 +144,11 @@ impl Core {
     /// The fingerprint of the cluster, or 0 if the server is not a member of one.
     pub(crate) fn fingerprint(&self) -> u64 {
         self.identity.borrow().fingerprint
+    }
+
+    /// The random number that identifies this start; never 0.
+    pub(super) fn start(&self) -> u64 {
+        self.progress.borrow().start().max(1)
     }
 
     /// The raft instance, if it is running.
@@ -278,8 +295,8 @@ impl Core {
         Conflicts {
             outdated_by: progress.outdated_by().map(NodeId),
             diverged_from: progress.diverged_from().iter().copied().map(NodeId).collect(),
-            foreign_addresses: foreign.addresses(now),
-            is_outnumbered: own_servers < foreign.count(now),
+            foreign: foreign.relations(now),
+            is_outnumbered: own_servers < foreign.with(Relation::Unrelated, now).len(),
         }
     }
 

@@ -57,6 +57,22 @@ impl Core {
         }
     }
 
+    /// Fails if this server's own address is listed, and another process answers there. That happens if the configuration
+    /// of a node was copied for a second one, and the listed address was meant to name the first.
+    pub(super) async fn check_own_address(&self) -> Result<(), ProvisionError> {
+        let address = self.place().address;
+        if !self.options.lists(&address) {
+            return Ok(());
+        }
+        match identify(self, &address, None).await {
+            Ok(reply) if reply.start != self.start() => Err(ProvisionError::Invalid(format!(
+                "invalid `advertised-address` '{address}': another node answers there; set the address of this node"
+            ))),
+            // Behind a translation of addresses, a node may be unable to reach itself.
+            Ok(_) | Err(_) => Ok(()),
+        }
+    }
+
     /// Asks all other known addresses for their identity, and returns the replies. Fails if one of the servers belongs
     /// to a cluster, or if one does not answer and `silence` is [`Silence::Blocks`].
     async fn ask_all_addresses(&self, silence: Silence) -> Result<Vec<pb::IdentifyReply>, ProvisionError> {

@@ -200,7 +200,7 @@ impl Core {
                 return Outcome::NotProvisioned(NotProvisioned {});
             };
             let nodes = self.nodes();
-            let registration = match joining::register(&cluster, &nodes, request) {
+            let mut registration = match joining::register(&cluster, &nodes, request) {
                 Ok(registration) => registration,
                 // This server's state may be outdated. Refuse only after confirming that it still leads and that the
                 // nodes have not changed.
@@ -218,6 +218,7 @@ impl Core {
             if registration.has_forgotten && !members::expel(self, registration.node).await {
                 return Outcome::NotLeader(self.not_leader(None));
             }
+            self.record_moves(&mut registration.nodes);
             let txn = Txn::new().replace(&registration.nodes);
             match self.propose(transaction(txn)).await {
                 Proposed::Committed(version) => {

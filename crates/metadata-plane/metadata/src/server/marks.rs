@@ -69,16 +69,17 @@ impl Core {
         memory
     }
 
-    /// Whether Raft may exchange messages with `peer`. It may not after this server has failed, or while its directory
-    /// may be outdated.
+    /// Whether Raft may exchange messages with `peer`. It may not after this server has failed, while it is in quarantine, or
+    /// while its directory may be outdated.
     pub(super) fn admits(&self, peer: u64) -> bool {
         let peer = u32::try_from(peer).unwrap_or(0);
-        self.failure().borrow().is_none() && self.progress.borrow().admits(peer)
+        self.failure().borrow().is_none() && self.is_cleared() && self.progress.borrow().admits(peer)
     }
 
     /// Waits until the other servers have had a chance to report that this directory is outdated. Returns an error if
     /// the node was removed. Never returns if the directory is outdated or the server has failed for another reason.
     pub(crate) async fn wait_until_checked(&self) -> Result<(), JoinError> {
+        self.wait_until_cleared().await;
         let mut progress = self.progress.subscribe();
         let _ = progress.wait_for(Progress::may_register).await.map(drop);
         let failure = self.failure().borrow().clone();

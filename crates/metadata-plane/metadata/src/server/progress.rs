@@ -99,6 +99,11 @@ impl Progress {
         !self.is_in_doubt() || self.may_register() && self.compared.contains(&peer)
     }
 
+    /// The random ID of the current start.
+    pub(crate) fn start(&self) -> u64 {
+        self.record.starts.last().expect("the current start was added").id
+    }
+
     pub(crate) fn outdated_by(&self) -> Option<u32> {
         self.outdated_by
     }

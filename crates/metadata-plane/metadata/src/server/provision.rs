@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_rpc::proto::metadata as pb;
-use abide_types::{Feature, Generation, NodeId, ServiceKeys};
+use abide_types::{Feature, Generation, NodeId, ServiceKeys, Timestamp};
 use openraft::EmptyNode;
 use openraft::async_runtime::WatchReceiver;
 
@@ -109,6 +109,7 @@ impl Core {
                 choose a node with an empty data directory";
             return Err(ProvisionError::Invalid(reason.to_owned()));
         }
+        self.check_own_address().await?;
         let _turn = self.wait_for_turn(silence).await?;
         // The server may have joined a cluster while it was asking.
         self.check_not_a_member()?;
@@ -191,8 +192,10 @@ fn first_documents(core: &Core, spec: &pb::ProvisionSpec) -> Txn {
     // Older programs do not know the larger set of service keys, and would derive different invocation IDs. Starting at
     // this version of the state machine keeps them from joining.
     let state_machine = Feature::Spread.version().filter(|_| has_many_keys);
+    let now = Timestamp::from_system(abide_clock::time_of_day());
     let cluster = ClusterDocument {
         version: 0,
+        restored_at: if spec.documents.is_empty() { 0 } else { now.0 },
         name: spec.cluster_name.clone(),
         fingerprint: spec.fingerprint,
         partitions,

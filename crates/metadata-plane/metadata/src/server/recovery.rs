@@ -23,13 +23,14 @@ use openraft::impls::leader_id_adv::LeaderId;
 use openraft::{EmptyNode, EntryPayload};
 use prost::Message as _;
 use rocksdb::WriteBatch;
+use serde::Deserialize as _;
 
 use super::codec::{log_id_from, log_id_to};
 use super::core::Core;
 use super::leader::new_transaction_id;
 use super::storage::{Database, Effects, Key, LogStore, State, write_whole};
 use super::types::{LogId, Membership, StoredMembership, Vote, to_node};
-use crate::documents::{ClusterDocument, Document as _, Nodes, PartitionTable, keys};
+use crate::documents::{ClusterDocument, Document as _, Nodes, PartitionTable, Survivor, keys};
 use crate::errors::RecoveryError;
 
 /// The number of addresses of replaced servers that a cluster remembers.
@@ -172,13 +173,14 @@ pub(crate) async fn order(core: &Core, last: LogPosition, directories: Directori
 }
 
 /// Executes the recorded order in one write, and returns the new identity of the directory. If a majority has committed
-/// further entries since the order, the order is dropped instead.
+/// further entries since the order, the order is dropped instead. `place` has the addresses of this start.
 pub(crate) async fn execute_order(
     database: &Database,
     log: &LogStore,
     state: &State,
     mut identity: pb::IdentityRecord,
     order: pb::RecoveryOrder,
+    place: pb::Place,
 ) -> io::Result<pb::IdentityRecord> {
     let ordered = order.last.as_ref().map(log_id_from).transpose().map_err(|error| database.corrupt(error))?;
     let ordered = ordered.map(LogPosition::of).unwrap_or_default();
@@ -204,8 +206,8 @@ pub(crate) async fn execute_order(
     let membership = Membership::new(vec![BTreeSet::from([own])], BTreeMap::from([(own, EmptyNode {})]))
         .map_err(|error| database.corrupt(error))?;
     let documents = fully_applied(log, state)?;
-    let transaction =
-        changed_documents(&documents, identity.node, &order).map_err(|detail| database.corrupt(detail))?;
+    let survivor = Survivor { former: identity.fingerprint, node: identity.node, address: place.address.clone() };
+    let transaction = changed_documents(&documents, &survivor, &order).map_err(|detail| database.corrupt(detail))?;
     let joined = LogId::new(leader, next);
     let end = LogId::new(leader, next + 1);
     let mut state = documents;
@@ -225,6 +227,7 @@ pub(crate) async fn execute_order(
     batch.put(Key::Vote.bytes(), format.vote(&vote)?);
     identity.former.push(identity.fingerprint);
     identity.fingerprint = order.fingerprint;
+    identity.place = Some(place);
     batch.put(Key::Identity.bytes(), identity.encode_to_vec());
     database.write_durably(batch).await?;
     tracing::warn!(
@@ -258,9 +261,9 @@ fn fully_applied(log: &LogStore, state: &State) -> io::Result<State> {
     Ok(state)
 }
 
-/// Updates the documents: sets the new fingerprint, starts a new range of epochs, and allows replaced
+/// Updates the documents: sets the new fingerprint, records the survivor, starts a new range of epochs, and allows replaced
 /// servers to return with new directories. Preserves unknown fields.
-fn changed_documents(state: &State, survivor: u32, order: &pb::RecoveryOrder) -> Result<pb::Transaction, String> {
+fn changed_documents(state: &State, survivor: &Survivor, order: &pb::RecoveryOrder) -> Result<pb::Transaction, String> {
     let fingerprint = order.fingerprint;
     let read = |key: &str| -> Result<serde_json::Value, String> {
         let stored = state.documents.get(key);
@@ -268,6 +271,9 @@ fn changed_documents(state: &State, survivor: u32, order: &pb::RecoveryOrder) ->
         serde_json::from_slice(&stored.value).map_err(|error| format!("document '{key}': {error}"))
     };
     let mut cluster = read(ClusterDocument::KEY)?;
+    let mut nodes = read(Nodes::KEY)?;
+    let has_moved = nodes["nodes"][survivor.node.to_string()]["address"] != survivor.address;
+    cluster["survivors"] = serde_json::json!(survivors(&cluster, survivor, has_moved));
     let former = cluster["fingerprint"].take();
     match cluster["former_fingerprints"].as_array_mut() {
         Some(all) => all.push(former),
@@ -281,13 +287,12 @@ fn changed_documents(state: &State, survivor: u32, order: &pb::RecoveryOrder) ->
         serde_json::json!({ "partitions": {} })
     };
     let table = with_new_epochs(table, partitions, fingerprint)?;
-    let mut nodes = read(Nodes::KEY)?;
     let role = Role::MetadataServer.to_string();
     let mut replaced: Vec<String> = serde_json::from_value(cluster["former_addresses"].take()).unwrap_or_default();
     let entries = nodes["nodes"].as_object_mut().into_iter().flatten();
     for (id, entry) in entries {
         let serves = entry["roles"].as_array().is_some_and(|roles| roles.iter().any(|found| *found == role));
-        if serves && *id != survivor.to_string() {
+        if serves && *id != survivor.node.to_string() {
             entry["directory"] = format!("{:016x}", 0).into();
             if let Some(address) = entry["address"].as_str().filter(|_| entry["state"] != "removed") {
                 replaced.retain(|other| other != address);
@@ -308,6 +313,21 @@ fn changed_documents(state: &State, survivor: u32, order: &pb::RecoveryOrder) ->
         }
     }
     Ok(pb::Transaction { id: new_transaction_id(), preconditions: Vec::new(), puts, deletes: Vec::new() })
+}
+
+/// The survivors of the earlier recoveries of `cluster`, and the new one.
+///
+/// A survivor that has moved may be a copy. It must not win the lost nodes of earlier recoveries, which belong to its
+/// original, so it keeps none of their proofs.
+fn survivors(cluster: &serde_json::Value, survivor: &Survivor, has_moved: bool) -> Vec<Survivor> {
+    let mut all: Vec<Survivor> = Vec::deserialize(&cluster["survivors"]).unwrap_or_default();
+    if has_moved {
+        let former = cluster["former_fingerprints"].as_array().into_iter().flatten();
+        let former = former.filter_map(|hex| u64::from_str_radix(hex.as_str()?, 16).ok());
+        all = former.map(|former| Survivor { former, node: 0, address: String::new() }).collect();
+    }
+    all.push(survivor.clone());
+    all
 }
 
 /// Makes the voters of a log's open segment count as replaced disks, by recording a storage ID that none of them has.

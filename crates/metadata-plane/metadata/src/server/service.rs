@@ -21,6 +21,7 @@ use super::codec::{
     Malformed, entry_from, log_id_to, optional_log_id_from, stored_membership_from, vote_from, vote_to,
 };
 use super::core::{Core, Raft};
+use super::pedigree::Pedigree;
 use super::status::status_to;
 use super::storage::check_image;
 use super::types::{RaftTypes, Snapshot, SnapshotMeta, Vote};
@@ -242,6 +243,9 @@ impl pb::metadata_server::Metadata for Service {
         if let Some(from) = &request.get_ref().from {
             // The caller's address affects where raft sends messages, so only members may set it.
             self.check(&request, Fingerprint::Required)?;
+            if !core.is_cleared() && core.may_be_copy() {
+                return Err(Status::cancelled("the directory of this server may be a copy"));
+            }
             core.addresses.learn(NodeId(from.node), Generation(from.generation), &from.address);
             // The caller can be this server itself, if a configured address is another name for it.
             if core.node() != Some(NodeId(from.node)) {
@@ -250,7 +254,7 @@ impl pb::metadata_server::Metadata for Service {
             }
         }
         if let Some(recovered) = &request.get_ref().recovered {
-            core.stop_if_superseded(recovered).await;
+            core.hear_claim(recovered).await;
         }
         if let Some(expected) = &request.get_ref().expected {
             core.note_expectation(request.get_ref().member, expected);
@@ -259,6 +263,8 @@ impl pb::metadata_server::Metadata for Service {
         // therefore guarantees that the caller sees the flag, the fingerprint, or both.
         let is_founding = core.is_founding.load(Ordering::SeqCst);
         let identity = core.identity();
+        let Pedigree { former, origin, .. } = core.pedigree();
+        let last_run_ms = core.progress.borrow().last_run_ms();
         Ok(Response::new(pb::IdentifyReply {
             founder: if is_founding { identity.directory } else { 0 },
             name: core.description.name.clone(),
@@ -275,9 +281,16 @@ impl pb::metadata_server::Metadata for Service {
                 })
                 .collect(),
             leader: core.leader.borrow().map_or(0, |node| node.0),
-            former: core.former_fingerprints(),
+            former,
             member_removed: core.is_removed(NodeId(request.get_ref().member)),
             marks,
+            start: core.start(),
+            survivors: core.survivors(),
+            origin,
+            last_run_ms,
+            is_registered: *core.registered.borrow(),
+            may_be_copy: core.may_be_copy(),
+            unproven: core.unproven_successors(),
         }))
     }
 

@@ -16,7 +16,7 @@ use super::core::{Core, Raft};
 use super::network::Network;
 use super::storage::{Database, LogStore, StateMachine};
 use super::types::to_node;
-use super::{announce, heartbeats, marks, members, recovery, superseded, trimming};
+use super::{announce, heartbeats, marks, members, moves, quarantine, recovery, superseded, trimming};
 use crate::documents::{Document as _, Nodes};
 use crate::errors::{ServerFailure, StartError};
 use crate::options::{MetadataOptions, NodeDescription};
@@ -50,7 +50,9 @@ impl Core {
         // A server that is superseded must not begin a cluster of its own.
         if let Some(order) = identity.recovery.take().filter(|_| identity.successor.is_none()) {
             let log = LogStore::new(Arc::clone(&database));
-            identity = recovery::execute_order(&database, &log, &state, identity, order).await.map_err(unreadable)?;
+            let place = moves::place_of(&description, &options);
+            let executed = recovery::execute_order(&database, &log, &state, identity, order, place);
+            identity = executed.await.map_err(unreadable)?;
             state = StateMachine::load(&database).map_err(unreadable)?;
         }
         let addresses = AddressBook::default();
@@ -122,6 +124,7 @@ impl Core {
         self.spawn(guard("first metadata election", heartbeats::elect_first(core(), raft.clone())));
         self.spawn(guard("metadata trimming", trimming::run(core(), raft.clone())));
         self.spawn(guard("metadata members", members::manage(core(), raft)));
+        self.spawn(guard("metadata quarantine", quarantine::run(core())));
         self.spawn(guard("metadata announcements", announce::run(core())));
         self.spawn(guard("former metadata servers", superseded::call_former_addresses(core())));
         self.spawn(guard("metadata marks", marks::count(core())));
@@ -157,6 +160,7 @@ async fn next_identity(
             former: Vec::new(),
             recovery: None,
             successor,
+            place: None,
         },
     };
     database.save_identity(&identity).await.map_err(unreadable)?;

@@ -1,7 +1,11 @@
 //! The status of a metadata server, and its message. Start at [`ServerStatus`].
 
+use std::collections::BTreeMap;
+
 use abide_rpc::proto::metadata as pb;
 use abide_types::NodeId;
+
+use super::pedigree::Relation;
 
 /// The raft state of a server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,10 +61,10 @@ pub struct Conflicts {
     pub outdated_by: Option<NodeId>,
     /// The nodes that have seen a state which this server had forgotten by the time that it served again.
     pub diverged_from: Vec<NodeId>,
-    /// The addresses of servers that belong to another cluster. Each is among the configured addresses, or expects this
-    /// node to be a member of its cluster.
-    pub foreign_addresses: Vec<String>,
-    /// Whether there are more foreign servers than servers in this server's own cluster. If so, its own cluster was
+    /// The servers that belong to another cluster, by their address. Each is among the configured addresses, expects
+    /// this node to be a member of its cluster, or belongs to the other side of a recovery.
+    pub foreign: BTreeMap<String, Relation>,
+    /// Whether there are more unrelated servers than servers in this server's own cluster. If so, its own cluster was
     /// probably created by mistake.
     pub is_outnumbered: bool,
 }

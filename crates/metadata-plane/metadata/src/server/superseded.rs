@@ -1,9 +1,10 @@
 //! Makes a server rejoin after its cluster was recovered without it.
 //!
 //! Each server of the recovered cluster knows the former fingerprints, and names them in its replies and in its calls
-//! to servers that reject its own fingerprint. A server that finds its fingerprint among them is *superseded*. It stores
-//! that fact and fails ([`Core::stop_if_superseded`]). Its next start renames the directory, and joins the recovered
-//! cluster as a new server ([`rename_if_superseded`]).
+//! to servers that still have one. A server that finds its fingerprint among them looks for proof
+//! ([`crate::succession`]). With proof, it is *superseded*. It stores that fact and fails ([`Core::judge_claims`]). Its
+//! next start renames the directory, and joins the recovered cluster as a new server ([`rename_if_superseded`]). Without
+//! proof, both clusters continue, and report each other.
 //!
 //! A lost server can return long after its node was removed, or after another machine has taken its name. The recovered
 //! servers therefore keep calling the former addresses ([`call_former_addresses`]).
@@ -17,52 +18,117 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_rpc::proto::metadata as pb;
+use abide_types::NodeId;
 
 use super::addresses::AddressBook;
 use super::core::Core;
+use super::foreign::{ADDRESSES_MAX, ForeignServer};
 use super::marks::MARK_INTERVAL;
+use super::pedigree::Relation;
 use super::storage::Database;
 use crate::disk::Disk;
 use crate::documents::ClusterDocument;
 use crate::errors::{ServerFailure, StartError};
-use crate::identify::{identify_at, recovered_cluster, superseded_by, supersedes};
+use crate::identify::{Answer, ask_all, identify_at};
 use crate::options::{MetadataOptions, NodeDescription};
+use crate::succession::{Standpoint, has_replaced, superseded_by, survivor_of};
 use crate::transport::{Channels, host_and_port};
 
 /// How long a starting server waits for other servers to report that the cluster was recovered without it. A stopped
-/// server refuses the connection at once, so only slow or starting servers cause this wait. [`super::announce`] handles
+/// server refuses the connection at once, so only slow or starting servers cause this wait. [`super::quarantine`] handles
 /// reports that arrive later.
 const SUPERSEDED_CHECK_TIMEOUT: Duration = Duration::from_millis(150);
 
 impl Core {
-    /// The fingerprints that this cluster had before its recoveries. The identity has only those that this server has
-    /// replaced itself, and the cluster's document has all of them.
-    pub(crate) fn former_fingerprints(&self) -> Vec<u64> {
-        let recorded = self.document::<ClusterDocument>().map(|cluster| cluster.former_fingerprints);
-        let recorded = recorded.iter().flatten().filter_map(|hex| u64::from_str_radix(hex, 16).ok());
-        let all: BTreeSet<u64> = recorded.chain(self.identity().former).collect();
-        all.into_iter().collect()
-    }
-
-    /// Describes this cluster to servers that a recovery may have replaced. `None` if it was never recovered.
-    pub(super) fn as_recovered_cluster(&self) -> Option<pb::RecoveredCluster> {
-        let former = self.former_fingerprints();
-        let addresses = self.addresses.all().into_iter().map(|(_, _, address)| address).collect();
-        (!former.is_empty()).then(|| pb::RecoveredCluster { fingerprint: self.fingerprint(), former, addresses })
-    }
-
-    /// Fails this server if `recovered` has replaced its cluster. Stores that first, because the next start may know no
-    /// running server of the recovered cluster.
-    pub(super) async fn stop_if_superseded(&self, recovered: &pb::RecoveredCluster) {
-        let mut identity = self.identity();
-        if !supersedes(recovered, identity.fingerprint) || self.failure().borrow().is_some() {
+    /// Handles the call of a recovered server. A call is no proof, because a copy can name the address of its original
+    /// as its own. This server therefore asks for itself.
+    pub(super) async fn hear_claim(&self, recovered: &pb::RecoveredCluster) {
+        let fingerprint = self.fingerprint();
+        if !has_replaced(&recovered.former, fingerprint) {
             return;
         }
-        identity.successor = Some(recovered.clone());
+        if survivor_of(&recovered.survivors, fingerprint).is_none() {
+            return self.give_way(recovered.clone()).await;
+        }
+        let mut claimants = self.claimants.lock();
+        if claimants.len() < ADDRESSES_MAX {
+            claimants.insert(recovered.server.clone());
+        }
+        self.suspicion.notify_one();
+    }
+
+    /// Fails this server if `answers` prove that a recovery has replaced its cluster. Otherwise records the recovered
+    /// servers among them as foreign.
+    pub(super) async fn judge_claims(&self, answers: &[Answer]) {
+        let own = standpoint(&self.identity(), &self.addresses);
+        if let Some(successor) = own.successor(answers) {
+            return self.give_way(successor).await;
+        }
+        for claim in answers.iter().filter(|answer| has_replaced(&answer.reply.former, own.fingerprint)) {
+            self.note_other_side(claim, Relation::RecoveredFromThis);
+        }
+    }
+
+    /// The fingerprints of the recovered clusters whose claims this server has rejected.
+    pub(super) fn unproven_successors(&self) -> Vec<u64> {
+        let servers = self.foreign.lock().with(Relation::RecoveredFromThis, abide_clock::now());
+        servers.into_iter().map(|server| server.fingerprint).collect()
+    }
+
+    /// Stores the successor before this server fails, because the next start may know no running server of it.
+    async fn give_way(&self, successor: pb::RecoveredCluster) {
+        if self.failure().borrow().is_some() {
+            return;
+        }
+        let failure = ServerFailure::Superseded(superseded_by(&successor));
+        let identity = pb::IdentityRecord { successor: Some(successor), ..self.identity() };
         if let Err(error) = self.store_identity(identity).await {
             tracing::warn!(%error, "cannot store that the cluster was recovered without this server");
         }
-        self.fail(ServerFailure::Superseded(superseded_by(recovered)));
+        self.fail(failure);
+    }
+
+    /// Tells a server with a former fingerprint of this cluster about the recovery. Records it as foreign if it keeps its
+    /// cluster.
+    pub(super) async fn present_recovery(&self, other: &Answer) {
+        let recovered = pb::RecoveredCluster {
+            fingerprint: self.fingerprint(),
+            former: self.former_fingerprints(),
+            addresses: self.addresses.all().into_iter().map(|(_, _, address)| address).collect(),
+            survivors: self.survivors(),
+            server: self.place().address,
+        };
+        if other.reply.start == 0 && !knows_survivor(&other.reply, &recovered) {
+            // Versions up to 0.7.0 give way to any caller.
+            return self.note_other_side(other, Relation::SourceOfRecovery);
+        }
+        if other.reply.unproven.contains(&recovered.fingerprint) {
+            self.note_other_side(other, Relation::SourceOfRecovery);
+        }
+        let message = pb::IdentifyRequest { recovered: Some(recovered), ..pb::IdentifyRequest::default() };
+        // The next round repeats a failed call.
+        let _ = identify_at(&self.channels, &other.address, 0, message, MARK_INTERVAL).await;
+    }
+
+    fn note_other_side(&self, other: &Answer, relation: Relation) {
+        let server = ForeignServer { fingerprint: other.reply.fingerprint, node: other.reply.node, relation };
+        self.foreign.lock().insert(&other.address, server, abide_clock::now());
+    }
+}
+
+/// Whether the server of `reply` knows the survivor at the address of the recovery, and is not that survivor itself.
+fn knows_survivor(reply: &pb::IdentifyReply, recovered: &pb::RecoveredCluster) -> bool {
+    survivor_of(&recovered.survivors, reply.fingerprint).is_none_or(|survivor| {
+        let is_there = |server: &pb::ServerAddress| server.node == survivor.node && server.address == survivor.address;
+        reply.node != survivor.node && reply.servers.iter().any(is_there)
+    })
+}
+
+fn standpoint(identity: &pb::IdentityRecord, addresses: &AddressBook) -> Standpoint {
+    Standpoint {
+        fingerprint: identity.fingerprint,
+        node: Some(NodeId(identity.node)),
+        servers: addresses.all().into_iter().map(|(node, _, address)| (node, address)).collect(),
     }
 }
 
@@ -70,17 +136,16 @@ impl Core {
 /// that for the addresses of members.
 pub(super) async fn call_former_addresses(core: Arc<Core>) {
     loop {
-        let mut former = core.document::<ClusterDocument>().map(|cluster| cluster.former_addresses).unwrap_or_default();
-        if !former.is_empty() {
-            let members = core.other_addresses();
-            former.retain(|address| !members.contains(address));
-            let message =
-                pb::IdentifyRequest { recovered: core.as_recovered_cluster(), ..pb::IdentifyRequest::default() };
-            let calls =
-                former.iter().map(|address| identify_at(&core.channels, address, 0, message.clone(), MARK_INTERVAL));
-            // Most of them fail, because the lost machines are gone.
-            futures::future::join_all(calls).await;
-        }
+        core.wait_until_cleared().await;
+        let former = core.document::<ClusterDocument>().map(|cluster| cluster.former_addresses).unwrap_or_default();
+        let members = core.other_addresses();
+        let former = former.into_iter().filter(|address| !members.contains(address)).collect();
+        let message = |_: &str| pb::IdentifyRequest::default();
+        // Most calls fail, because the lost machines are gone.
+        let answers = ask_all(&core.channels, &core.options, former, message, MARK_INTERVAL).await;
+        let replaced = answers.iter().filter(|answer| core.former_fingerprints().contains(&answer.reply.fingerprint));
+        let calls: Vec<_> = replaced.map(|answer| core.present_recovery(answer)).collect();
+        futures::future::join_all(calls).await;
         abide_clock::sleep(MARK_INTERVAL).await;
     }
 }
@@ -101,9 +166,9 @@ pub(super) async fn rename_if_superseded(
     if fingerprint == 0 {
         return Ok(None);
     }
-    let successor = match identity.successor.clone().filter(|stored| supersedes(stored, fingerprint)) {
+    let successor = match identity.successor.clone().filter(|stored| has_replaced(&stored.former, fingerprint)) {
         Some(stored) => Some(stored),
-        None => ask_for_successor(fingerprint, addresses, node, options).await,
+        None => ask_for_successor(&standpoint(identity, addresses), node, options).await,
     };
     let Some(successor) = successor else {
         return Ok(None);
@@ -126,24 +191,18 @@ pub(super) async fn rename_if_superseded(
     Ok(Some(successor))
 }
 
-/// Asks all configured and known servers whether their cluster has replaced the one with `fingerprint`.
+/// Asks all configured and known servers whether a recovery has replaced the cluster of this directory.
 async fn ask_for_successor(
-    fingerprint: u64,
-    addresses: &AddressBook,
+    own: &Standpoint,
     node: &NodeDescription,
     options: &MetadataOptions,
 ) -> Option<pb::RecoveredCluster> {
     let channels = Channels::new(options);
-    let own = host_and_port(&node.address);
-    let known = addresses.all();
-    let known = known.iter().map(|(_, _, address)| address.as_str());
-    let configured = options.addresses.iter().map(|address| host_and_port(address));
-    let asked: BTreeSet<&str> = configured.chain(known).filter(|address| *address != own).collect();
-    let asked = asked
-        .into_iter()
-        .map(|address| identify_at(&channels, address, 0, pb::IdentifyRequest::default(), SUPERSEDED_CHECK_TIMEOUT));
-    let replies = futures::future::join_all(asked).await;
-    replies.iter().flatten().map(recovered_cluster).find(|recovered| supersedes(recovered, fingerprint))
+    let configured = options.addresses.iter().map(|address| host_and_port(address).to_owned());
+    let mut asked: BTreeSet<String> = configured.chain(own.servers.values().cloned()).collect();
+    asked.remove(host_and_port(&node.address));
+    let message = |_: &str| pb::IdentifyRequest::default();
+    own.successor(&ask_all(&channels, options, asked, message, SUPERSEDED_CHECK_TIMEOUT).await)
 }
 
 fn backup_directory(disk: &dyn Disk, directory: &Path, fingerprint: u64) -> PathBuf {

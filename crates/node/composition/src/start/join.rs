@@ -60,8 +60,9 @@ async fn register(state: &NodeState) -> Result<(Metadata, Joined), NodeError> {
         pending::<()>().await;
     };
     let timeout = config.initialization_timeout;
+    let fingerprint = data_dir::fingerprint(&config.node_dir()).and_then(|hex| u64::from_str_radix(&hex, 16).ok());
     tokio::select! {
-        joined = abide_node_member::join(state) => Ok(joined?),
+        joined = abide_node_member::join(state, fingerprint) => Ok(joined?),
         () = log_wait => unreachable!("this future never ends"),
         () = tokio::time::sleep(timeout) => Err(timed_out(state)),
     }
@@ -71,6 +72,9 @@ async fn register(state: &NodeState) -> Result<(Metadata, Joined), NodeError> {
 fn timed_out(state: &NodeState) -> NodeError {
     let config = &state.config;
     let waited = state.config.initialization_timeout;
+    if let JoinBlocker::Quarantined(quarantine) = state.join_blocker() {
+        return NodeError::Quarantined { waited, quarantine };
+    }
     let obstacle = state.server.get().and_then(|server| server.provisioning_obstacle());
     let errors = state.errors_of_join().map(|errors| format!(" ({errors})")).unwrap_or_default();
     let reason = match obstacle {

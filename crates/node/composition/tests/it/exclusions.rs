@@ -63,7 +63,7 @@ async fn a_node_stops_when_a_peer_has_continued_from_an_old_copy() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_stops_when_its_cluster_was_recovered_without_it() {
     let report = |former| pb::IdentifyRequest {
-        recovered: Some(pb::RecoveredCluster { fingerprint: 7, former: vec![former], addresses: Vec::new() }),
+        recovered: Some(pb::RecoveredCluster { fingerprint: 7, former: vec![former], ..Default::default() }),
         ..Default::default()
     };
     alone(async || {

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use abide_clock::timeout;
-use abide_metadata::{Channel, Holdings, LogPosition, MetadataServer, NodeDescription};
+use abide_metadata::{Channel, Holdings, LogPosition, MetadataServer, NodeDescription, Quarantine, Relation};
 use abide_node_status::joining::{self, host_and_port};
 use abide_node_status::node_order::NodeOrder;
 use abide_node_status::state::NodeState;
@@ -17,6 +17,7 @@ use abide_rpc::proto::recovery::{
     WaitingNode,
 };
 use abide_types::{NodeId, Role};
+use tonic::Status;
 
 /// Time that a server has to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -89,6 +90,18 @@ pub(crate) async fn survey(state: &NodeState) -> MetadataSurvey {
     }
 }
 
+/// Like [`survey`], for an operator who wants to recover the cluster. Fails if this node waits for another reason than
+/// lost servers, because the operator would then see or recover a cluster that this node does not belong to.
+pub(crate) async fn survey_for_recovery(state: &NodeState) -> Result<MetadataSurvey, Status> {
+    let survey = survey(state).await;
+    match state.server.get().and_then(MetadataServer::quarantine) {
+        None => Ok(survey),
+        // The survivor of a disaster can be on a new machine.
+        Some(Quarantine::Detached { answering: None, .. }) if !survey.quorum => Ok(survey),
+        Some(quarantine) => Err(Status::aborted(quarantine.to_string())),
+    }
+}
+
 /// A node that knows more than this one, if this one has not joined.
 ///
 /// The operator may have reached the empty replacement of a lost node, which asks the best server. That server may
@@ -97,13 +110,15 @@ pub(crate) async fn delegate(state: &NodeState) -> Option<RecoveryClient<Channel
     if state.member.get().is_some() {
         return None;
     }
-    let survey = survey(state).await;
+    let survey = survey_for_recovery(state).await.ok()?;
     let best = abide_recovery::best_server(&survey)?;
     if own(state).is_none_or(|own| id(&own) != id(best) || own.fingerprint != best.fingerprint) {
         return client(state, &best.address).await.ok();
     }
     let nodes = state.server.get().filter(|_| !survey.quorum)?.nodes();
-    let asked: Vec<_> = nodes.members().map(|(_, member)| joined(state, &member.address)).collect();
+    let addresses = nodes.members().map(|(_, member)| &member.address);
+    let addresses = addresses.filter(|address| !is_other_history(state, address));
+    let asked: Vec<_> = addresses.map(|address| joined(state, address)).collect();
     futures::future::join_all(asked).await.into_iter().flatten().next()
 }
 
@@ -144,7 +159,7 @@ pub(super) async fn ask(state: &NodeState, address: &str) -> Result<Answer, Stri
         None => Directory::NoServer,
         Some(server) if !server.unreachable.is_empty() => return Err(server.unreachable),
         Some(server) if id(&server).is_none() => Directory::Empty(server),
-        Some(server) if is_foreign(state, &server) => {
+        Some(server) if is_foreign(state, &server) || is_other_history(state, address) => {
             return Err(format!("a node of another cluster answers at {address}"));
         }
         Some(server) => Directory::Metadata(server),
@@ -158,6 +173,23 @@ fn is_foreign(state: &NodeState, server: &MetadataHolding) -> bool {
     let mut own = state.server.get().map(MetadataServer::fingerprints).unwrap_or_default();
     own.extend(state.member.get().map(|member| member.joined.fingerprint));
     !own.is_empty() && !own.iter().any(|own| server.fingerprint == *own || server.former.contains(own))
+}
+
+/// Whether a server at `address` has another history than this node, although they share a fingerprint. One of them is a
+/// copy of the other, or has been recovered from one.
+fn is_other_history(state: &NodeState, address: &str) -> bool {
+    let Some(server) = state.server.get() else {
+        return false;
+    };
+    match server.quarantine() {
+        Some(Quarantine::Detached { former_address, left_behind, .. }) => {
+            former_address == address || left_behind.iter().any(|other| other == address)
+        }
+        _ => matches!(
+            server.conflicts().foreign.get(address),
+            Some(Relation::RecoveredFromThis | Relation::SourceOfRecovery)
+        ),
+    }
 }
 
 /// A connection to the recovery service of another node.

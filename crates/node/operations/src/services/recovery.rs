@@ -106,7 +106,7 @@ impl Recovery for RecoveryService {
                 ..MetadataSurvey::default()
             }));
         }
-        Ok(Response::new(metadata::survey(&self.state).await))
+        Ok(Response::new(metadata::survey_for_recovery(&self.state).await?))
     }
 
     async fn go_on_with_metadata(
@@ -114,7 +114,7 @@ impl Recovery for RecoveryService {
         request: Request<RecoverMetadata>,
     ) -> Result<Response<MetadataRecovered>, Status> {
         let request = request.into_inner();
-        let survey = metadata::survey(&self.state).await;
+        let survey = metadata::survey_for_recovery(&self.state).await?;
         let mut servers = survey.servers.iter();
         let Some(chosen) = servers.find(|found| is_confirmed(found, &request)) else {
             return Err(Status::aborted("the server with the confirmed metadata no longer answers"));
@@ -163,7 +163,7 @@ impl Recovery for RecoveryService {
         if let Some(mut delegate) = metadata::delegate(&self.state).await {
             return delegate.plan_recovery(options).await;
         }
-        let servers = metadata::survey(&self.state).await;
+        let servers = metadata::survey_for_recovery(&self.state).await?;
         let is_superseded = |member: &Member| {
             abide_recovery::best_server(&servers).is_some_and(|best| best.former.contains(&member.joined.fingerprint))
         };

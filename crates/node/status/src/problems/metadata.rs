@@ -1,6 +1,9 @@
 //! Checks the quorum and the leader of the metadata servers, and that they have one history.
 
+use std::collections::BTreeMap;
+
 use abide_rpc::proto::cluster::ClusterStatus;
+use abide_rpc::proto::cluster::related_server::Relation;
 use abide_types::{NodeId, Role};
 
 use super::links::Missing;
@@ -78,13 +81,16 @@ pub(super) fn check(cluster: &ClusterStatus, layout: &Layout, survival: &Surviva
 }
 
 pub(super) fn check_conflicts(cluster: &ClusterStatus, report: &mut Report) {
-    let mut foreign = std::collections::BTreeSet::new();
+    let mut foreign = BTreeMap::new();
     for node in &cluster.nodes {
         let status = node.status.as_ref();
         let Some(server) = status.and_then(|status| status.metadata_server.as_ref()) else {
             continue;
         };
-        foreign.extend(server.foreign_addresses.iter().cloned());
+        for address in &server.foreign_addresses {
+            foreign.entry(address).or_insert(Relation::Unrelated);
+        }
+        foreign.extend(server.related.iter().map(|related| (&related.address, related.relation())));
         let is_member = |id: &&u32| cluster.nodes.iter().any(|node| node.node == **id);
         for witness in server.diverged_from.iter().filter(is_member) {
             report.add(
@@ -101,16 +107,57 @@ pub(super) fn check_conflicts(cluster: &ClusterStatus, report: &mut Report) {
             );
         }
     }
-    if !foreign.is_empty() {
-        let addresses: Vec<String> = foreign.into_iter().collect();
-        let message = format!("another cluster answers at {}", addresses.join(", "));
-        report.add(
-            Severity::Critical,
-            "two-clusters",
-            addresses,
-            message,
-            "stop the cluster that was created by mistake and move its data away, \
-             or correct `metadata-client.addresses`",
-        );
+    let mut by_relation: BTreeMap<Relation, Vec<String>> = BTreeMap::new();
+    for (address, relation) in foreign {
+        by_relation.entry(relation).or_default().push(address.clone());
     }
+    for (relation, addresses) in by_relation {
+        report_other_cluster(relation, addresses, report);
+    }
+}
+
+fn report_other_cluster(relation: Relation, addresses: Vec<String>, report: &mut Report) {
+    const REJOIN: &str = "move their data away, and start them with the new cluster in `metadata-client.addresses`";
+    let (name, other, advice) = match relation {
+        Relation::Unrelated => (
+            "",
+            "another cluster",
+            "stop the cluster that was created by mistake and move its data away, or correct `metadata-client.addresses`"
+                .to_owned(),
+        ),
+        Relation::RecoveredFromThis => (
+            "recovered-from-this",
+            "this cluster is the original; one that was recovered from a copy of its data",
+            format!(
+                "stop the copy, and make a staging cluster from a backup instead; only if the copy has replaced this \
+                 cluster, stop the nodes here, {REJOIN}"
+            ),
+        ),
+        Relation::SourceOfRecovery => (
+            "source-of-recovery",
+            "this cluster was recovered from a copy of the data; the original cluster still",
+            format!(
+                "if the original serves your clients, stop this cluster, and make a staging cluster from a backup \
+                 instead; if this cluster has replaced it, stop the original's nodes, {REJOIN}"
+            ),
+        ),
+        Relation::RestoredFromThis => (
+            "restored-from-this",
+            "this cluster is the original; one that was restored from its backup",
+            format!(
+                "if the restored cluster is a test, stop it, or give it addresses that this cluster does not use; if it \
+                 has replaced this cluster, stop the nodes here, {REJOIN}"
+            ),
+        ),
+        Relation::SourceOfRestore => (
+            "source-of-restore",
+            "this cluster was restored from a backup; the original cluster still",
+            format!(
+                "if this cluster has replaced the original, stop the original's nodes, {REJOIN}; if this cluster is a \
+                 test, neither use nor list the addresses of the original"
+            ),
+        ),
+    };
+    let message = format!("{other} answers at {}", addresses.join(", "));
+    report.add(Severity::Critical, "two-clusters", addresses, message, advice).with("relation", name);
 }

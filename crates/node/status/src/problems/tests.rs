@@ -407,3 +407,23 @@ fn diverged_data_is_critical_until_its_witness_is_removed() {
     let expected = ["critical data-diverged: N1, N2", "critical two-clusters: n9:5122"];
     assert_eq!(found(&cluster), expected);
 }
+
+#[test]
+fn each_kind_of_another_cluster_is_reported_once_and_says_which_is_the_original() {
+    let mut cluster = healthy();
+    for node in [1, 2] {
+        let server = status(&mut cluster, node).metadata_server.as_mut().unwrap();
+        server.foreign_addresses = vec!["copy:5122".to_owned(), "n9:5122".to_owned()];
+    }
+    // The second node runs an older version, which knows no relations.
+    let relation = abide_rpc::proto::cluster::related_server::Relation::RecoveredFromThis.into();
+    let copy = abide_rpc::proto::cluster::RelatedServer { address: "copy:5122".to_owned(), relation };
+    status(&mut cluster, 1).metadata_server.as_mut().unwrap().related = vec![copy];
+    let mut shown = messages(&cluster);
+    shown.sort();
+    let expected = [
+        "another cluster answers at n9:5122",
+        "this cluster is the original; one that was recovered from a copy of its data answers at copy:5122",
+    ];
+    assert_eq!(shown, expected);
+}

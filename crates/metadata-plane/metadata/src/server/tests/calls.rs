@@ -31,7 +31,7 @@ pub(super) struct Caller {
 
 impl Caller {
     pub(super) async fn of(machine: &Machine) -> Self {
-        let channel = machine.network.connector(TEST).connect(machine.name).await.unwrap();
+        let channel = machine.network.connector(TEST).connect(machine.address).await.unwrap();
         Self { fingerprint: machine.fingerprint(), target: machine.holdings().node.unwrap_or(NodeId(0)), channel }
     }
 
@@ -80,9 +80,14 @@ impl Caller {
         self.metadata().identify(self.request(message)).await.map(drop).map_err(|status| status.code())
     }
 
-    /// Reports that the server's cluster was recovered without it.
+    /// Reports that the server's cluster was recovered without it, as version 0.7.0 does.
     pub(super) async fn supersede(&self) {
-        let recovered = pb::RecoveredCluster { fingerprint: 7, former: vec![self.fingerprint], addresses: Vec::new() };
+        let recovered = pb::RecoveredCluster { fingerprint: 7, former: vec![self.fingerprint], ..Default::default() };
+        self.claim(recovered).await;
+    }
+
+    /// Presents a recovered cluster.
+    pub(super) async fn claim(&self, recovered: pb::RecoveredCluster) {
         let message = pb::IdentifyRequest { recovered: Some(recovered), ..Default::default() };
         self.metadata().identify(message).await.unwrap();
     }
@@ -113,7 +118,18 @@ impl Caller {
 
     /// Creates a cluster from a backup that has one document.
     pub(super) async fn restore(&self, key: &str) -> pb::provision_reply::Outcome {
-        let documents = vec![pb::FirstDocument { key: key.into(), value: "{}".into() }];
+        self.restore_document(key, "{}".to_owned()).await
+    }
+
+    /// Creates a cluster from a backup of the cluster with `fingerprint`.
+    pub(super) async fn restore_backup_of(&self, fingerprint: u64) {
+        let origin = format!(r#"{{"cluster":{{"name":"test","fingerprint":"{fingerprint:016x}"}}}}"#);
+        let outcome = self.restore_document("origin/0", origin).await;
+        assert!(matches!(outcome, pb::provision_reply::Outcome::Provisioned(_)), "{outcome:?}");
+    }
+
+    async fn restore_document(&self, key: &str, value: String) -> pb::provision_reply::Outcome {
+        let documents = vec![pb::FirstDocument { key: key.into(), value: value.into() }];
         let spec = Some(pb::ProvisionSpec { documents, ..Default::default() });
         self.metadata().provision(pb::ProvisionRequest { spec }).await.unwrap().into_inner().outcome.unwrap()
     }

@@ -15,8 +15,8 @@ use super::network::Network;
 use super::store::{DIRECTORY, Store};
 use crate::server::types::LogId;
 use crate::{
-    Directories, Holdings, MetadataOptions, MetadataServer, NodeDescription, ProvisionSettings, ServerFailure,
-    StartError,
+    Directories, Holdings, JoinError, Metadata, MetadataOptions, MetadataServer, NodeDescription, ProvisionSettings,
+    ServerFailure, StartError,
 };
 
 /// Long enough for an election, and for several exchanges of marks.
@@ -76,6 +76,8 @@ pub(super) async fn survivor() -> Machine {
 
 pub(super) struct Machine {
     pub(super) name: &'static str,
+    /// The name, unless the machine has the directory of another one.
+    pub(super) address: &'static str,
     pub(super) network: Arc<Network>,
     pub(super) disk: Arc<MemoryDisk>,
     /// The options of the next start.
@@ -87,7 +89,15 @@ impl Machine {
     pub(super) fn new(name: &'static str, network: &Arc<Network>) -> Self {
         let disk = Arc::new(MemoryDisk::default());
         let options = MetadataOptions { connector: network.connector(name), disk: disk.clone(), ..Default::default() };
-        Self { name, network: Arc::clone(network), disk, options, server: None }
+        Self { name, address: name, network: Arc::clone(network), disk, options, server: None }
+    }
+
+    /// A stopped machine at `address` with a copy of this one's disk. Its configuration has the `listed` addresses.
+    pub(super) fn clone_to(&self, address: &'static str, listed: &[&str]) -> Self {
+        let mut clone = Self { name: self.name, ..Self::new(address, &self.network) };
+        clone.disk.restore(self.disk.copy());
+        clone.options.addresses = listed.iter().map(|address| (*address).to_owned()).collect();
+        clone
     }
 
     /// Starts the server, and creates a cluster with it.
@@ -102,18 +112,28 @@ impl Machine {
         self.try_start().await.unwrap();
     }
 
-    pub(super) async fn try_start(&mut self) -> Result<(), StartError> {
-        let description = NodeDescription {
+    fn description(&self, roles: Vec<Role>) -> NodeDescription {
+        NodeDescription {
             cluster_name: "test".into(),
             name: self.name.into(),
-            address: self.name.into(),
+            address: self.address.into(),
             ingress_address: None,
             admin_address: None,
-            roles: vec![Role::MetadataServer],
+            roles,
             location: String::new(),
-        };
+        }
+    }
+
+    /// Joins as a node without a metadata server.
+    pub(super) async fn join_as_client(&self) -> Result<Metadata, JoinError> {
+        let joined = Box::pin(Metadata::join(self.options.clone(), self.description(vec![Role::Worker]))).await;
+        joined.map(|(client, _)| client)
+    }
+
+    pub(super) async fn try_start(&mut self) -> Result<(), StartError> {
+        let description = self.description(vec![Role::MetadataServer]);
         let server = Box::pin(MetadataServer::start(Path::new(DIRECTORY), description, self.options.clone())).await?;
-        self.network.servers.lock().insert(self.name, server.routes());
+        self.network.servers.lock().insert(self.address, server.routes());
         self.server = Some(server);
         Ok(())
     }
@@ -131,7 +151,7 @@ impl Machine {
     }
 
     pub(super) async fn stop(&self) {
-        self.network.servers.lock().remove(self.name);
+        self.network.servers.lock().remove(self.address);
         self.server().stop().await;
     }
 

@@ -9,6 +9,7 @@ mod machine;
 mod network;
 mod store;
 
+mod clones;
 mod durability;
 mod founding;
 mod leading;
@@ -16,6 +17,7 @@ mod old_copies;
 mod peers;
 mod recovery;
 mod replay;
+mod restores;
 mod retries;
 mod stored_log;
 mod stored_state;

@@ -1,4 +1,4 @@
-//! A network in memory that records calls and can block them. The address of a machine is its name.
+//! A network in memory that records calls and can block them. Addresses are plain names.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -123,7 +123,7 @@ fn a_recovery_durably_applies_the_whole_log_and_leaves_nothing_for_new_servers_t
         store.snapshot().await;
         let mut identity = store.identity();
         let order = identity.recovery.take().unwrap();
-        execute_order(&store.database, &store.log, &store.state(), identity, order).await.unwrap();
+        execute_order(&store.database, &store.log, &store.state(), identity, order, Default::default()).await.unwrap();
 
         machine.disk.cut_power();
         let mut store = machine.store();

@@ -1,0 +1,200 @@
+//! A copy of a directory keeps away from its original, and a node that has moved finds its cluster.
+
+use abide_clock::sleep;
+use abide_types::NodeId;
+
+use super::machine::{Machine, SETTLE_TIME, simulate, three, until};
+use crate::{ProvisionError, ProvisionSettings, Quarantine};
+
+const COPIES: [&str; 3] = ["c1", "c2", "c3"];
+
+async fn stopped_three() -> [Machine; 3] {
+    let originals = three().await;
+    sleep(SETTLE_TIME).await;
+    for original in &originals {
+        original.stop().await;
+    }
+    originals
+}
+
+/// Copies of the first `count` directories, which list only each other.
+fn copies_of(originals: &[Machine; 3], count: usize) -> Vec<Machine> {
+    let listed = &COPIES[..count];
+    originals.iter().zip(listed).map(|(original, address)| original.clone_to(address, listed)).collect()
+}
+
+async fn start(machines: &mut [Machine]) {
+    for machine in machines {
+        machine.start().await;
+        machine.begin_join();
+    }
+    sleep(SETTLE_TIME).await;
+}
+
+fn known_addresses(machine: &Machine) -> Vec<String> {
+    machine.holdings().servers.into_iter().map(|(_, address)| address).collect()
+}
+
+fn registered_addresses(machine: &Machine) -> Vec<String> {
+    machine.server().nodes().members().map(|(_, member)| member.address.clone()).collect()
+}
+
+fn assert_untouched(original: &Machine) {
+    assert_eq!(original.failure(), None);
+    assert_eq!(known_addresses(original), ["n1", "n2", "n3"]);
+    assert_eq!(registered_addresses(original), ["n1", "n2", "n3"]);
+}
+
+#[test]
+fn copies_beside_their_originals_name_them_and_keep_their_data() {
+    simulate(async {
+        let mut originals = stopped_three().await;
+        let mut copies = copies_of(&originals, 3);
+        start(&mut originals).await;
+        start(&mut copies).await;
+        for (copy, original) in copies.iter().zip(&originals) {
+            assert_eq!(copy.server().quarantine(), Some(Quarantine::Duplicate { address: original.address.into() }));
+            assert_eq!(copy.failure(), None);
+            assert_untouched(original);
+        }
+    });
+}
+
+#[test]
+fn a_copy_with_the_same_configuration_waits_and_its_original_does_not() {
+    simulate(async {
+        let mut originals = stopped_three().await;
+        let listed = ["n1", "n2", "n3", "c1"];
+        originals[0].options.addresses = listed.map(String::from).into();
+        let mut copy = [originals[0].clone_to("c1", &listed)];
+        start(&mut originals).await;
+        start(&mut copy).await;
+        assert_eq!(copy[0].server().quarantine(), Some(Quarantine::Duplicate { address: "n1".into() }));
+        originals.iter().for_each(assert_untouched);
+    });
+}
+
+#[test]
+fn a_majority_of_copies_does_not_take_over_the_remaining_original() {
+    simulate(async {
+        let mut originals = stopped_three().await;
+        let mut copies = copies_of(&originals, 2);
+        start(&mut copies).await;
+        let quarantine =
+            |answering| Quarantine::Detached { former_address: "n1".into(), left_behind: vec!["n3".into()], answering };
+        assert_eq!(copies[0].server().quarantine(), Some(quarantine(None)));
+        start(&mut originals[2..]).await;
+        assert_eq!(copies[0].server().quarantine(), Some(quarantine(Some("n3".into()))));
+        assert_untouched(&originals[2]);
+        assert!(copies.iter().all(|copy| !copy.server().is_leader()));
+    });
+}
+
+#[test]
+fn a_directory_of_an_older_version_waits_only_for_its_original() {
+    simulate(async {
+        let mut originals = stopped_three().await;
+        let mut copies = copies_of(&originals, 2);
+        for copy in &copies {
+            let store = copy.store();
+            let mut identity = store.identity();
+            assert!(identity.place.take().is_some());
+            store.database.save_identity(&identity).await.unwrap();
+        }
+        originals[0].start().await;
+        start(&mut copies[..1]).await;
+        assert_eq!(copies[0].server().quarantine(), Some(Quarantine::Duplicate { address: "n1".into() }));
+        originals[0].stop().await;
+        start(&mut copies[1..]).await;
+        assert_eq!(registered_addresses(&copies[1]), ["c1", "c2", "n3"]);
+    });
+}
+
+#[test]
+fn nodes_that_have_moved_continue_when_they_list_the_address_that_the_quarantine_names() {
+    simulate(async {
+        let originals = stopped_three().await;
+        let mut moved = copies_of(&originals, 2);
+        moved[0].options.addresses.push("n3".into());
+        start(&mut moved).await;
+        assert_eq!(registered_addresses(&moved[1]), ["c1", "c2", "n3"]);
+    });
+}
+
+#[test]
+fn nodes_with_new_addresses_and_the_same_list_need_only_a_majority() {
+    simulate(async {
+        let mut originals = three().await;
+        for original in &mut originals {
+            original.options.addresses = COPIES.map(String::from).into();
+            original.restart().await;
+            original.join().await;
+        }
+        for original in &originals {
+            original.stop().await;
+        }
+        let mut moved = copies_of(&originals, 3);
+        start(&mut moved[..2]).await;
+        assert_eq!(registered_addresses(&moved[1]), ["c1", "c2", "n3"]);
+    });
+}
+
+#[test]
+fn a_cluster_that_has_moved_as_a_whole_never_calls_a_former_address_again() {
+    simulate(async {
+        let mut originals = stopped_three().await;
+        let mut copies = copies_of(&originals, 3);
+        // The third one answers, but fails before it asks to be registered.
+        copies[2].start().await;
+        start(&mut copies[..2]).await;
+        copies[2].stop().await;
+        assert_eq!(registered_addresses(&copies[0]), COPIES);
+
+        start(&mut originals).await;
+        originals[0].network.calls.lock().clear();
+        copies[0].restart().await;
+        copies[0].join().await;
+        sleep(SETTLE_TIME).await;
+        originals.iter().for_each(assert_untouched);
+        let calls = originals[0].network.calls.lock();
+        assert!(calls.iter().all(|call| call.from[..1] == call.to[..1]), "{calls:?}");
+    });
+}
+
+#[test]
+fn a_cluster_has_moved_as_a_whole_only_with_its_nodes_that_have_no_server() {
+    simulate(async {
+        let originals = three().await;
+        let mut worker = Machine::new("worker", &originals[0].network);
+        worker.options.addresses.push("n1".into());
+        drop(worker.join_as_client().await.unwrap());
+        sleep(SETTLE_TIME).await;
+        for original in &originals {
+            original.stop().await;
+        }
+        let mut copies = copies_of(&originals, 3);
+        start(&mut copies).await;
+        let quarantine = copies[0].server().quarantine();
+        assert!(
+            matches!(&quarantine, Some(Quarantine::Detached { left_behind, .. }) if left_behind == &["worker"]),
+            "{quarantine:?}"
+        );
+        worker.clone_to("c4", &COPIES).join_as_client().await.unwrap();
+        until("the new address", || copies[0].server().nodes().get(NodeId(4)).unwrap().address == "c4").await;
+    });
+}
+
+#[test]
+fn a_server_creates_no_cluster_if_another_one_answers_at_its_own_listed_address() {
+    simulate(async {
+        let first = Machine::new("n1", &Default::default()).found().await;
+        let mut second = Machine::new("n2", &first.network);
+        second.address = "n1";
+        second.options.addresses.push("n1".into());
+        second.start().await;
+        first.network.servers.lock().insert("n1", first.server().routes());
+        let refused = second.server().provision(ProvisionSettings::default()).await;
+        assert!(matches!(&refused, Err(ProvisionError::Invalid(text)) if text.contains("`advertised-address` 'n1'")));
+        assert_eq!(second.holdings().node, None);
+    });
+}
