@@ -180,8 +180,8 @@ impl Node {
         }
     }
 
-    /// Waits until the node has joined its cluster and started its roles. Partitions can need other nodes, so it does not
-    /// wait for those. The cluster exists in any case, so a node that does not start causes only a warning.
+    /// Waits until the node has joined its cluster and started its roles. Partitions can need other nodes, so it does
+    /// not wait for those. The cluster exists in any case, so a node that does not start causes only a warning.
     async fn wait_until_started(&self) {
         let until = Instant::now() + START_WAIT_MAX;
         while self.health().await.is_ok_and(|report| report["status"] == STARTING) {

@@ -122,8 +122,9 @@ fn explain_refusal(failure: Failure) -> Failure {
     }
     Failure::Operation {
         detail: failure.to_string(),
-        hint: "a restore needs nodes without a cluster. If you do not need the one that `abidectl status` shows, stop its \
-               nodes, move their data directories away, start them with `auto-provision = false`, and repeat this command"
+        hint: "a restore needs nodes without a cluster. If you do not need the one that `abidectl status` shows, stop \
+               its nodes, move their data directories away, start them with `auto-provision = false`, and repeat this \
+               command"
             .to_owned(),
         misused: false,
     }
@@ -196,8 +197,8 @@ fn forked<'a>(from: &Restored<'_>, candidates: impl Iterator<Item = &'a Backup>)
     let candidates: Vec<_> = candidates.map(described).collect();
     Failure::Operation {
         detail: format!(
-            "cannot choose the latest backup: the history has forked, for example because of a test restore or a copy of the cluster. \
-             Each of these backups lacks changes that another has:\n  {}",
+            "cannot choose the latest backup: the history has forked, for example because of a test restore or a \
+             copy of the cluster. Each of these backups lacks changes that another has:\n  {}",
             candidates.join("\n  ")
         ),
         hint: format!(

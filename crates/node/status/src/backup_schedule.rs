@@ -38,7 +38,7 @@ pub struct Schedule {
     tried_at: Option<u64>,
     /// A leader of version 0.7.0 deletes only the scheduled backups that began by this time. Earlier versions drop it.
     known_until: Option<u64>,
-    /// Whether [`OwnBackups`] has all backups of the schedule. Version 0.7.0 and earlier list none, and drop this field.
+    /// Whether [`OwnBackups`] has all backups of the schedule. Version 0.7.0 and earlier list none, and drop it.
     is_listed: bool,
     /// The ID of a run that such a version has not ended.
     unlisted_run: Option<String>,

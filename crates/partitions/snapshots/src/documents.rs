@@ -178,8 +178,8 @@ impl BackupManifest {
 
 /// The part of [`OwnBackups`](crate::OwnBackups) that a manifest repeats.
 ///
-/// Each listing reads all manifests, so a manifest names only the latest backups. Older ones belong to its history unless
-/// it names them as forks.
+/// Each listing reads all manifests, so a manifest names only the latest backups. Older ones belong to its history
+/// unless it names them as forks.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Ancestry {

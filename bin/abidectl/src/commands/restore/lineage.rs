@@ -70,7 +70,7 @@ pub(super) fn before_move<'a>(latest: &Backup, backups: &'a [Backup]) -> Option<
     backups.iter().filter(|other| other.fingerprint == latest.fingerprint).rfind(is_elsewhere)
 }
 
-/// The last one of the `rivals` from each cluster. One that is later than `latest` counts only if its cluster has no other.
+/// The last of the `rivals` from each cluster. A rival after `latest` counts only if its cluster has no other.
 fn last_rivals<'a>(latest: &Backup, backups: &'a [Backup], rivals: &[String]) -> Vec<&'a Backup> {
     let rivals: BTreeSet<_> = rivals.iter().collect();
     let mut last = BTreeMap::new();

@@ -16,8 +16,8 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
     };
     if cluster.paused {
         let message = "the cluster was restored with `--paused`, and calls no service".to_owned();
-        let advice = "run `abidectl backup resume`; if the original still runs, first follow \"Make a staging cluster\" in \
-                      docs/operate/backup.md";
+        let advice = "run `abidectl backup resume`; if the original still runs, first follow \"Make a staging cluster\" \
+                      in docs/operate/backup.md";
         add(Severity::Warning, "cluster-paused", message, advice, "");
     }
     if let Some(restored) = cluster.restored.as_ref().filter(|restored| restored.lacks_schedule) {

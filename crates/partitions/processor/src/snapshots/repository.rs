@@ -184,8 +184,8 @@ async fn within<T>(
     Ok(done.map_err(|_| SnapshotError::TimedOut(limit))?.map_err(|_| SnapshotError::Panicked)??)
 }
 
-/// The addresses of the nodes. It leaves out those that a recovery has replaced and that have not returned, because they
-/// can still belong to an original.
+/// The addresses of the nodes. It leaves out those that a recovery has replaced and that have not returned, because
+/// they can still belong to an original.
 pub fn addresses(view: &View) -> Vec<String> {
     let former = view.cluster.as_ref().map_or(&[][..], |cluster| &cluster.former_addresses);
     let nodes = view.nodes.nodes.keys().filter_map(|node| view.nodes.get(*node));

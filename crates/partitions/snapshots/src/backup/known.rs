@@ -107,7 +107,7 @@ impl KnownBackups {
         }
     }
 
-    /// Those of the own backups `ids` that a copy of the cluster may count as its own too, according to the backups `all`.
+    /// Those of the own backups `ids` that a copy of the cluster may count on, according to the backups `all`.
     pub(super) fn shared(&self, ids: &[String], all: &[ListedBackup]) -> BTreeSet<String> {
         let mut forks = Vec::new();
         let mut without_ancestry = BTreeSet::new();

@@ -154,8 +154,8 @@ pub(super) async fn remove_scheduled(destination: &Destination, known: &KnownBac
     destination.delete(paths).await
 }
 
-/// Removes the markers of a cluster's schedule that name no ID. Version 0.2.0 named markers after the run instead of the
-/// cluster, so those of `run` are removed too.
+/// Removes the markers of a cluster's schedule that name no ID. Version 0.2.0 named markers after the run instead of
+/// the cluster, so those of `run` are removed too.
 pub(super) async fn remove_unlisted(
     destination: &Destination,
     cluster: &ClusterId,
