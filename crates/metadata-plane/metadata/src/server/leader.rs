@@ -222,6 +222,10 @@ impl Core {
             let txn = Txn::new().replace(&registration.nodes);
             match self.propose(transaction(txn)).await {
                 Proposed::Committed(version) => {
+                    // A start looks for its original before it replays the log, and only if it knows another member.
+                    if self.database.sync().await.is_err() {
+                        return Outcome::NotLeader(self.not_leader(None));
+                    }
                     return Outcome::Joined(pb::Joined {
                         node: registration.node.0,
                         generation: registration.generation.0,

@@ -75,11 +75,15 @@ impl Core {
                 None => left_behind.push(entry.address.clone()),
             }
         }
+        // A member that still answers at its former address has not moved, even if a copy of it answers at a new one.
+        let is_original = |peer: &&&Answer| listed.iter().all(|copy| copy.reply.start != peer.reply.start);
+        let is_member = |address: &String| nodes.members().any(|(_, member)| member.address == *address);
+        let answering = peers.iter().filter(is_original).map(|peer| peer.address.clone()).find(is_member);
+        left_behind.extend(answering.clone().filter(|address| !left_behind.contains(address)));
         if left_behind.is_empty() {
             self.learn_servers(&own_entries);
             return Clearance::Moving(moved);
         }
-        let answering = peers.iter().map(|peer| peer.address.clone()).find(|address| left_behind.contains(address));
         Clearance::Quarantined(Quarantine::Detached { former_address: self.former_address(), left_behind, answering })
     }
 

@@ -87,8 +87,13 @@ impl Service {
         }
     }
 
-    /// Rejects a request of a client if this directory is outdated.
+    /// Rejects a request of a client if this directory is outdated, or may belong to another history. A copy would
+    /// otherwise send the client on to the leader of its original, or register it as the only voter.
     fn check_directory(&self) -> Result<(), Status> {
+        if !self.core.is_cleared() {
+            let reason = self.core.quarantine().map_or("it is starting".to_owned(), |found| found.to_string());
+            return Err(Status::unavailable(format!("this server has not joined its cluster: {reason}")));
+        }
         match self.core.progress.borrow().outdated_by() {
             None => Ok(()),
             Some(_) => Err(Status::unavailable("the directory of this server is outdated")),

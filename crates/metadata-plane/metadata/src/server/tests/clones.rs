@@ -91,6 +91,43 @@ fn a_majority_of_copies_does_not_take_over_the_remaining_original() {
 }
 
 #[test]
+fn copies_of_all_nodes_wait_while_one_original_runs() {
+    simulate(async {
+        let mut originals = stopped_three().await;
+        let mut copies = copies_of(&originals, 3);
+        start(&mut originals[2..]).await;
+        start(&mut copies).await;
+        let answering = Some("n3".into());
+        let quarantine =
+            Quarantine::Detached { former_address: "n1".into(), left_behind: vec!["n3".into()], answering };
+        assert_eq!(copies[0].server().quarantine(), Some(quarantine));
+        assert_untouched(&originals[2]);
+    });
+}
+
+#[test]
+fn a_copy_registers_no_node_and_sends_none_to_its_original() {
+    simulate(async {
+        let only_voter = Machine::new("n1", &Default::default()).found().await;
+        let [leader, follower, _] = three().await;
+        for (original, witness) in [(&only_voter, &only_voter), (&follower, &leader)] {
+            let mut worker = Machine::new("worker", &original.network);
+            worker.options.addresses.push("n1".into());
+            drop(worker.join_as_client().await.unwrap());
+            sleep(SETTLE_TIME).await;
+            let before = witness.server().nodes();
+            let mut copy = [original.clone_to("c1", &["c1"])];
+            start(&mut copy).await;
+            let joined = abide_clock::timeout(SETTLE_TIME, worker.clone_to("c2", &["c1"]).join_as_client()).await;
+            assert_eq!(copy[0].server().quarantine(), Some(Quarantine::Duplicate { address: original.address.into() }));
+            assert!(joined.is_err());
+            assert_eq!(witness.server().nodes(), before);
+            assert_eq!(copy[0].server().nodes(), before);
+        }
+    });
+}
+
+#[test]
 fn a_directory_of_an_older_version_waits_only_for_its_original() {
     simulate(async {
         let mut originals = stopped_three().await;

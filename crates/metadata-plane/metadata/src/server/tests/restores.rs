@@ -104,12 +104,20 @@ fn a_cluster_that_has_run_since_the_restore_serves_and_so_does_a_node_that_has_n
 #[test]
 fn an_old_node_without_a_server_does_not_become_a_member_of_the_restored_cluster() {
     simulate(async {
-        let [old, _, restored] = lost_and_restored("n1").await;
-        let mut worker = Machine::new("worker", &old.network);
-        worker.options.addresses = ["n1", "n2", "n3"].map(String::from).into();
-        worker.options.data_fingerprint = Some(old.store().identity().fingerprint);
+        let [mut second, mut third, restored] = lost_and_restored("n1").await;
+        let mut worker = Machine::new("worker", &second.network);
+        worker.options.data_fingerprint = Some(second.store().identity().fingerprint);
+        worker.options.addresses = vec!["n1".into()];
         let refused = worker.join_as_client().await.map(drop);
         assert!(matches!(&refused, Err(JoinError::OtherData { address }) if address == "n1"), "{refused:?}");
+
+        // If it lists old servers that run, it waits with them.
+        worker.options.addresses = ["n1", "n2", "n3"].map(String::from).into();
+        second.start().await;
+        third.start().await;
+        assert!(abide_clock::timeout(SETTLE_TIME, worker.join_as_client()).await.is_err());
         assert_eq!(restored.server().nodes().members().count(), 1);
+        restored.stop().await;
+        worker.join_as_client().await.unwrap();
     });
 }
