@@ -114,6 +114,11 @@ impl Failure {
         matches!(self, Self::Rejected(rejection) if rejection.code == Some(code))
     }
 
+    /// Whether the message is the failure of a user's handler.
+    pub(crate) fn is_from_handler(&self) -> bool {
+        matches!(self, Self::Rejected(rejection) if rejection.from_handler)
+    }
+
     /// Whether the server has refused a request because it does not know this field.
     pub(crate) fn refuses_field(&self, field: &str) -> bool {
         matches!(self, Self::Rejected(rejection) if legacy::is_unknown_field(&rejection.message, field))

@@ -58,7 +58,9 @@ async fn main() -> ExitCode {
     match run(&cli).await {
         Ok(code) => ExitCode::from(code),
         Err(failure) => {
-            abide_terminal::report(&failure, failure.hint().as_deref());
+            let report =
+                if failure.is_from_handler() { abide_terminal::report_unmasked } else { abide_terminal::report };
+            report(&failure, failure.hint().as_deref());
             ExitCode::from(failure.exit_code())
         }
     }

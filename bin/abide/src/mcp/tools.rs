@@ -334,7 +334,11 @@ impl Toolbox {
                     // Writing to a string does not fail.
                     let _ = write!(text, "\nhint: {hint}");
                 }
-                Err(abide_types::credentials::masked_text(&text).into_owned())
+                Err(if failure.is_from_handler() {
+                    text
+                } else {
+                    abide_types::credentials::masked_text(&text).into_owned()
+                })
             }
         }
     }

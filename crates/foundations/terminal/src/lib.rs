@@ -19,6 +19,6 @@ pub use confirm::{Answer, confirm};
 pub use escape::{escape, inline, one_line};
 pub use format::{count, duration, or_dash, short_duration, since, size, time, until};
 pub use rows::{Row, Rows};
-pub use streams::{note_line, payload, piece, redraw, report, root_cause, with_notes};
+pub use streams::{note_line, payload, piece, redraw, report, report_unmasked, root_cause, with_notes};
 pub use style::{Style, TableStyle, TimeFormat, use_style};
 pub use table::{json_lines, table};

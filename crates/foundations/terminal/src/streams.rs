@@ -104,13 +104,18 @@ pub fn root_cause(error: &dyn Error) -> String {
 
 /// Prints an error and its hint to stderr, without the credentials of URLs.
 pub fn report(error: &dyn Display, hint: Option<&str>) {
+    report_unmasked(&masked_text(&error.to_string()), hint.map(masked_text).as_deref());
+}
+
+/// Like [`report`], for an error that a user's own code has returned. Its URLs are that user's text, and stay as they are.
+pub fn report_unmasked(error: &dyn Display, hint: Option<&str>) {
     let mut stderr = io::stderr().lock();
     let colour = stderr.is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
     let (red, plain) = if colour { ("\x1b[31m", "\x1b[0m") } else { ("", "") };
     // Errors on stderr cannot be reported anywhere.
-    let _ = writeln!(stderr, "{red}error:{plain} {}", message(&masked_text(&error.to_string())));
+    let _ = writeln!(stderr, "{red}error:{plain} {}", message(&error.to_string()));
     if let Some(hint) = hint {
-        let _ = writeln!(stderr, "hint: {}", message(&masked_text(hint)));
+        let _ = writeln!(stderr, "hint: {}", message(hint));
     }
 }
 

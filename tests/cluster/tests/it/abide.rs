@@ -132,6 +132,9 @@ async fn calls(abide: &Abide) {
     }
     let failing = r#"{"code": 418, "message": "no coffee"}"#;
     abide.rejects(&["call", "RustBasics/failTerminal", failing], 1, "no coffee");
+    // A URL in the failure of a handler is the user's text, so it is not masked.
+    let failing = r#"{"code": 404, "message": "see http://shop/help?topic=tea"}"#;
+    abide.rejects(&["call", "RustBasics/failTerminal", failing], 1, "see http://shop/help?topic=tea");
     let id = abide.prints(&["call", "RustBasics/echo", "\"x\"", "--send"]);
     abide.until(&id, "succeeded").await;
     let rows = abide.json(&["sql", &format!("select target from sys_invocation where id = '{id}'")]);
