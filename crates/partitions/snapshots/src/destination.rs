@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_types::Timestamp;
+use abide_types::credentials::{has_user, masked_address};
 use bytes::Bytes;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -82,7 +83,10 @@ impl Destination {
     /// # Errors
     /// The URL or the settings are invalid.
     pub fn open(url: &str, settings: &StoreSettings) -> Result<Self, RepositoryError> {
-        let wrong = |reason: String| RepositoryError::Url { url: url.to_owned(), reason };
+        let wrong = |reason: String| RepositoryError::Url { url: masked_address(url), reason };
+        if has_user(url) {
+            return Err(wrong("remove the user and the password from the URL".to_owned()));
+        }
         let (scheme, rest) =
             url.split_once("://").ok_or_else(|| wrong("use file://, s3://, gs:// or az://".to_owned()))?;
         let backend = if scheme == "file" {

@@ -463,6 +463,10 @@ fn invalid_destinations_are_rejected_with_a_hint() {
     );
     assert_eq!(refuse("s3://"), "invalid snapshot destination 's3://': use s3://BUCKET/PREFIX");
     assert_eq!(
+        refuse("s3://ada:hunter2@bucket/x"),
+        "invalid snapshot destination 's3://***@bucket/x': remove the user and the password from the URL"
+    );
+    assert_eq!(
         refuse("ftp://host/x"),
         "invalid snapshot destination 'ftp://host/x': unknown scheme 'ftp', use file, s3, gs or az"
     );
