@@ -41,9 +41,9 @@ impl Coverage {
         missed.map(|probe| probe.name()).collect()
     }
 
-    /// The situations that were never reached.
-    pub fn missed_situations(&self) -> Vec<Situation> {
-        Situation::ALL.into_iter().filter(|situation| !self.situations.contains_key(situation)).collect()
+    /// Those of `situations` that were never reached.
+    pub fn missed_among(&self, situations: &[Situation]) -> Vec<Situation> {
+        situations.iter().copied().filter(|situation| !self.situations.contains_key(situation)).collect()
     }
 }
 

@@ -18,13 +18,14 @@ use clap::Parser;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// The percentage of a search's time that each scenario gets.
-const SHARES: [(Scenario, u32); 9] = [
-    (Scenario::Partitions, 29),
+const SHARES: [(Scenario, u32); 10] = [
+    (Scenario::Partitions, 27),
+    (Scenario::Copies, 5),
     (Scenario::Deploys, 3),
     (Scenario::Recoveries, 10),
     (Scenario::Outages, 15),
     (Scenario::Upgrades, 3),
-    (Scenario::Operations, 20),
+    (Scenario::Operations, 17),
     (Scenario::Backups, 5),
     (Scenario::Log, 10),
     (Scenario::Control, 5),

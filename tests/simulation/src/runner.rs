@@ -26,6 +26,8 @@ pub enum Scenario {
     Outages,
     /// Losses of any disks, and `abidectl recover`.
     Recoveries,
+    /// Clones and restored backups beside their original.
+    Copies,
     /// Upgrades that are held, undone and finalized.
     Upgrades,
     /// Rolling updates of a service at one address, which change its code version.
@@ -61,6 +63,7 @@ impl Scenario {
             Self::Partitions => partitions::scenario::run(seed),
             Self::Operations => partitions::promises::scenario::run(seed),
             Self::Recoveries => partitions::recoveries::run(seed),
+            Self::Copies => partitions::copies::run(seed),
             Self::Outages => partitions::outages::run(seed),
             Self::Upgrades => partitions::upgrades::run(seed),
             Self::Deploys => partitions::deploys::run(seed),
@@ -78,6 +81,7 @@ impl Scenario {
             Self::Operations => "operations",
             Self::Recoveries => "recoveries",
             Self::Outages => "outages",
+            Self::Copies => "copies",
             Self::Upgrades => "upgrades",
             Self::Deploys => "deploys",
             Self::Backups => "backups",

@@ -1,4 +1,5 @@
-//! The situations that seeds of the scenario `recoveries` must reach. Probes mark the code of the product instead.
+//! The situations that seeds of the scenarios `recoveries` and `copies` must reach. Probes mark the code of the product
+//! instead.
 
 /// A situation that a run has passed through, and whose checks have applied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -31,11 +32,33 @@ pub enum Situation {
     ReturnedMajority,
     /// The same, and they knew the address of no running server of the recovered cluster.
     UninformedMajority,
+    /// A copy was recovered, and has called the original.
+    RecoveredCopy,
+    /// A backup was restored beside the original.
+    RestoredCopy,
+    /// A copy has acknowledged calls of its own.
+    CopyHasServed,
+    /// A copy has waited because its original ran.
+    QuarantinedDuplicate,
+    /// A copy has waited because it lacked the other nodes.
+    QuarantinedDetached,
+    /// A node of the original has waited because a restored cluster had the address of a member.
+    QuarantinedByRestore,
 }
 
 impl Situation {
-    /// All situations.
-    pub const ALL: [Self; 14] = [
+    /// The situations of the scenario `copies`.
+    pub const OF_COPIES: [Self; 6] = [
+        Self::RecoveredCopy,
+        Self::RestoredCopy,
+        Self::CopyHasServed,
+        Self::QuarantinedDuplicate,
+        Self::QuarantinedDetached,
+        Self::QuarantinedByRestore,
+    ];
+
+    /// The situations of the scenario `recoveries`.
+    pub const OF_RECOVERIES: [Self; 14] = [
         Self::LostDisks,
         Self::OldCopies,
         Self::UnrecordedBackup,

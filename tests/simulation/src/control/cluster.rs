@@ -1,6 +1,8 @@
 //! A simulated cluster of nodes that only run the control plane, and the faults that it survives.
 //! Start at [`run`].
 
+mod twins;
+
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::pin;
@@ -26,7 +28,7 @@ use super::disk::{MetadataCopy, MetadataDisk};
 use super::grpc::Grpc;
 use super::hosts::{HostId, Hosts};
 use super::links::Links;
-use super::node::{ALL_ROLES, DataPlane, Directory, Program, are_equal, differences};
+use super::node::{ALL_ROLES, DataPlane, Directory, Program, are_equal, differences, node_name};
 use super::stand_in::StandIn;
 use super::streams::Streams;
 use super::takeover::has_taken_over;
@@ -101,6 +103,7 @@ impl ControlPlane {
         let disks: Vec<MetadataDisk> = (0..nodes).map(|host| MetadataDisk::new(seed, host)).collect();
         let program = |host: HostId| Program {
             host,
+            name: node_name(host),
             address: addresses[host].clone(),
             listed: addresses.clone(),
             location: String::new(),
@@ -115,6 +118,7 @@ impl ControlPlane {
             checks: checks.clone(),
             running: Arc::default(),
             directory: Arc::default(),
+            fingerprint: Arc::default(),
             is_idle: false,
             auto_provision: true,
             data_plane: data_plane(host, &links, &streams, &checks).unwrap_or_else(|| Arc::new(StandIn)),
@@ -175,6 +179,11 @@ impl ControlPlane {
     pub fn set_address(&mut self, host: HostId, address: String) {
         tracing::info!(host, address, "new address");
         self.nodes[host].address = address;
+    }
+
+    /// Adds addresses to the configuration of a node, from its next start on.
+    pub fn list_also(&mut self, host: HostId, addresses: Vec<String>) {
+        self.nodes[host].listed.extend(addresses);
     }
 
     /// Whether all configurations list the address of a node.
@@ -354,7 +363,11 @@ impl ControlPlane {
 
     /// Replaces the disks of all nodes, which are stopped, with snapshots of one moment. No node can notice that.
     pub fn restore_all_disks(&mut self, copies: Vec<MetadataCopy>) {
-        self.nodes.iter().zip(copies).for_each(|(node, copy)| node.disk.restore(copy));
+        for (node, copy) in self.nodes.iter().zip(copies) {
+            node.disk.restore(copy);
+            // The copy can be from before a recovery.
+            *node.fingerprint.lock() = None;
+        }
         self.checks.replaced_cluster();
     }
 
@@ -383,6 +396,7 @@ impl ControlPlane {
     /// Replaces the disk of a stopped node with an empty one.
     pub fn wipe(&mut self, host: HostId) {
         self.nodes[host].disk.wipe();
+        *self.nodes[host].fingerprint.lock() = None;
     }
 
     /// Lets the machine of a stopped node answer that no process listens, instead of dropping packets.
@@ -392,7 +406,7 @@ impl ControlPlane {
 
     /// The connection of an operator to a node.
     pub fn ctl(&self, host: HostId) -> Ctl {
-        Ctl { connector: self.nodes[host].grpc.connector(self.outside), address: self.nodes[host].address.clone() }
+        Ctl::new(self.nodes[host].grpc.connector(self.outside), self.nodes[host].address.clone())
     }
 
     /// Starts a task of an operator outside of the cluster.
@@ -720,7 +734,7 @@ impl ControlPlane {
             if let Some(violation) = self.checks.violation() {
                 return Err(Violation(violation));
             }
-            for host in 0..self.count() {
+            for host in 0..self.nodes.len() {
                 if self.hosts.has_ended(host) {
                     self.kill(host);
                     self.start(host);

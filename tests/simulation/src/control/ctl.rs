@@ -15,6 +15,8 @@ use tonic::{Response, Status};
 
 /// Time that a node has to answer. It is longer than a request to the metadata servers can take.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
+/// The same for `abidectl recover`, whose requests pass through several nodes that each wait for silent ones.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A request that was not sent yet. Its result is the reply of the node.
 pub type Call<T> = BoxFuture<'static, Result<T, Status>>;
@@ -22,23 +24,35 @@ pub type Call<T> = BoxFuture<'static, Result<T, Status>>;
 /// An operator's connection to one node.
 #[derive(Clone)]
 pub struct Ctl {
-    pub(super) connector: Arc<dyn Connector>,
-    pub(super) address: String,
+    connector: Arc<dyn Connector>,
+    address: String,
+    patience: Duration,
 }
 
 impl Ctl {
+    pub(super) fn new(connector: Arc<dyn Connector>, address: String) -> Self {
+        Self { connector, address, patience: ANSWER_TIMEOUT }
+    }
+
+    /// Waits for answers as long as `abidectl recover` does.
+    #[must_use]
+    pub fn for_recovery(self) -> Self {
+        Self { patience: RECOVERY_TIMEOUT, ..self }
+    }
+
     /// Connects to the node and sends one request.
     pub fn call<T, F>(&self, request: impl FnOnce(Channel) -> F + Send + 'static) -> Call<T>
     where
         F: Future<Output = Result<Response<T>, Status>> + Send + 'static,
     {
         let connecting = self.connector.connect(&self.address);
+        let patience = self.patience;
         async move {
             let call = async move {
                 let channel = connecting.await.map_err(Status::unavailable)?;
                 request(channel).await.map(Response::into_inner)
             };
-            let answer = timeout(ANSWER_TIMEOUT, call).await;
+            let answer = timeout(patience, call).await;
             answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("the node does not answer")))
         }
         .boxed()

@@ -57,6 +57,8 @@ pub trait DataPlane: Send + Sync {
 pub struct Program {
     /// The host of the node.
     pub host: HostId,
+    /// The name of the node.
+    pub name: String,
     /// The address at which the node listens.
     pub address: String,
     /// The addresses that the configuration lists. A new cluster waits for them.
@@ -89,6 +91,8 @@ pub struct Program {
     pub auto_provision: bool,
     /// Whether the disks are an older copy.
     pub directory: Arc<Mutex<Directory>>,
+    /// The cluster that the node has last joined with its disks.
+    pub fingerprint: Arc<Mutex<Option<u64>>>,
     /// Serves requests.
     pub data_plane: Arc<dyn DataPlane>,
 }
@@ -131,7 +135,7 @@ impl Program {
 
     fn state(&self) -> NodeState {
         let mut config = state::config();
-        config.node_name = node_name(self.host);
+        config.node_name.clone_from(&self.name);
         config.location.clone_from(&self.location);
         config.roles = self.roles.to_vec();
         config.worker.replacement_delay = self.replacement_delay;
@@ -201,13 +205,15 @@ impl Program {
 
     /// Joins the cluster and works. Returns only a reason to restart.
     async fn work(&self, state: &Arc<NodeState>, snapshots: Arc<SnapshotRepository>) -> String {
-        let (metadata, joined) = match abide_node_member::join(state).await {
+        let fingerprint = *self.fingerprint.lock();
+        let (metadata, joined) = match abide_node_member::join(state, fingerprint).await {
             Ok(joined) => joined,
             Err(error) => {
                 sleep(RESTART_AFTER).await;
                 return error.to_string();
             }
         };
+        *self.fingerprint.lock() = Some(joined.fingerprint);
         if std::mem::take(&mut *self.directory.lock()) == Directory::Restored {
             self.checks.fail(format!("host {} has joined with older disks", self.host));
         }

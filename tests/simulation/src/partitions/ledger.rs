@@ -92,6 +92,11 @@ impl Ledger {
         state.last_token
     }
 
+    /// Makes all further tokens higher than `token`.
+    pub(super) fn skip_tokens(&self, token: Token) {
+        self.state.lock().last_token = token;
+    }
+
     /// Makes a program and its callees known to the handlers.
     pub(super) fn add_program(&self, program: &Program) {
         let programs = &mut self.state.lock().programs;

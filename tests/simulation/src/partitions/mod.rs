@@ -7,9 +7,10 @@
 //! at [`scenario::run`]. [`scale`] runs the same nodes in a large cluster, and [`promises`] tests what status and
 //! commands say. [`commits`] measures calls on slow links and disks, and [`runners`] has services that dial in.
 //! [`outages`] exceed what a cluster tolerates, and [`upgrades`] are held, undone and finalized. [`deploys`] replace the
-//! code of a service in place.
+//! code of a service in place, and [`copies`] of a cluster run beside it.
 
 pub mod commits;
+pub mod copies;
 pub mod deploys;
 mod durability;
 pub mod faults;

@@ -5,6 +5,7 @@
 mod backups;
 mod commits;
 mod control_plane;
+mod copies;
 mod deploys;
 mod log;
 mod outages;

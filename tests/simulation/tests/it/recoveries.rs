@@ -14,7 +14,7 @@ const RARE: [Situation; 3] = [Situation::NamedDestination, Situation::AcceptedUn
 fn an_operator_who_follows_the_plan_recovers_from_any_loss() {
     let coverage = seeds::check(Scenario::Recoveries, SEEDS);
     assert!(coverage.faults >= 2 * SEEDS, "{coverage:?}");
-    let mut missed = coverage.missed_situations();
+    let mut missed = coverage.missed_among(&Situation::OF_RECOVERIES);
     missed.retain(|situation| !RARE.contains(situation));
     assert_eq!(missed, []);
 }
@@ -22,5 +22,5 @@ fn an_operator_who_follows_the_plan_recovers_from_any_loss() {
 #[test]
 fn many_seeds_reach_each_situation_of_a_recovery() {
     let coverage = seeds::check(Scenario::Recoveries, 3 * SEEDS);
-    assert_eq!(coverage.missed_situations(), []);
+    assert_eq!(coverage.missed_among(&Situation::OF_RECOVERIES), []);
 }

@@ -44,6 +44,7 @@ impl Engine {
             replicas_max: Mutex::default(),
             stores: Mutex::default(),
             running: Mutex::default(),
+            applied_before: Mutex::default(),
         }))
     }
 
@@ -134,6 +135,12 @@ impl Engine {
         self.partitions()?.reader(partition)
     }
 
+    /// The last record that the node has applied, also if its process has ended since.
+    pub(crate) fn last_applied(&self, partition: PartitionId) -> Option<Lsn> {
+        let applied = self.reader(partition).and_then(|reader| reader.applied());
+        applied.max(self.0.applied_before.lock().get(&partition).copied())
+    }
+
     /// The status of the replicas on the node.
     pub(crate) fn statuses(&self) -> BTreeMap<PartitionId, PartitionStatus> {
         self.0.statuses()
@@ -181,6 +188,10 @@ impl DataPlane for Engine {
     }
 
     fn close_connections(&self) {
+        let partitions = self.0.surroundings.settings.partition_ids();
+        let applied = partitions.filter_map(|partition| Some((partition, self.last_applied(partition)?))).collect();
+        *self.0.applied_before.lock() = applied;
+        self.0.surroundings.streams.close_all(self.0.host);
         self.0.surroundings.ingress.close(self.0.host);
     }
 

@@ -65,6 +65,8 @@ pub(super) struct Machine {
     /// Set if the stores stay open during crashes.
     pub(super) stores: Mutex<Option<Arc<PartitionStores>>>,
     pub(super) running: Mutex<Running>,
+    /// The last record of each partition that earlier processes have applied.
+    pub(super) applied_before: Mutex<BTreeMap<PartitionId, Lsn>>,
 }
 
 /// The parts of the current process.

@@ -295,6 +295,7 @@ impl Loss<'_> {
             if now() > deadline {
                 return Err(Violation(format!("status does not advise the recovery: {advice:?}")));
             }
+            addresses::list_former(self.cluster);
             self.cluster.run_for(Duration::from_secs(1))?;
         }
     }
@@ -307,11 +308,12 @@ impl Loss<'_> {
         let mut failure_at = random.chance(0.5).then(|| now() + random.millis(0..3000));
         let mut move_at = self.day.moves_during.then(|| now() + random.millis(0..2000));
         while now() < deadline {
-            self.terminal.ctl = self.cluster.ctl(self.keeper);
+            self.terminal.ctl = self.cluster.ctl(self.keeper).for_recovery();
             let command = self.cluster.begin(self.terminal.clone().recover());
             while !command.is_finished() && !is_due(failure_at) && !is_due(move_at) && now() < deadline {
                 self.cluster.run_for(LOOK_INTERVAL)?;
                 self.start_lacking_nodes();
+                addresses::list_former(self.cluster);
             }
             if !command.is_finished() && move_at.take_if(|at| now() >= *at).is_some() {
                 command.abort();

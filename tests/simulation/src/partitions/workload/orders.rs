@@ -1,6 +1,6 @@
 //! Awaited calls between partitions, of which a recovery may lose or repeat the last ones. Start at [`Orders::run`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -70,7 +70,7 @@ impl Orders {
         }
         if let Outcome::Value(_) = tools.api.call(&tools.api.invocation("Programs/order", None, token)).await {
             let partition = partition_of(PartitionKey::of_key(&order_list(token).to_string()), self.partitions);
-            let by = self.engines.iter().filter_map(|engine| engine.reader(partition)?.applied()).max();
+            let by = self.engines.iter().filter_map(|engine| engine.last_applied(partition)).max();
             let mut acknowledged = self.acknowledged.lock();
             if token >= acknowledged.first {
                 acknowledged.orders.extend(by.map(|by| Acknowledged { token, partition, by }));
@@ -97,6 +97,17 @@ impl Orders {
             Some(Outcome::Value(_)) => Err(format!("the result that {id} awaited was not lost")),
             _ => Ok(()),
         }
+    }
+
+    /// Checks that no list has an order with the token `end` or a higher one.
+    pub(crate) async fn check_below(self, end: Token) -> Result<(), String> {
+        for list in BTreeSet::from_iter((0..Token::from(u8::MAX)).map(order_list)) {
+            let items = self.clients.tools().items(list).await?;
+            if let Some(token) = items.into_iter().find(|token| *token >= end) {
+                return Err(format!("the cluster has the order {token} of another cluster"));
+            }
+        }
+        Ok(())
     }
 
     /// Checks that the lists have all `orders`.
