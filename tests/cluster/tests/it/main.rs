@@ -10,6 +10,7 @@ mod backlog;
 mod backups;
 mod bad_input;
 mod bounds;
+mod clones;
 mod code_versions;
 mod damage;
 mod failover;
