@@ -12,6 +12,28 @@ const obstacles: Record<string, string> = {
         "该节点正在运行并能连接其他节点；请检查它的 `advertised-address` 是否指向其节点端口，以及网络是否允许连接该端口",
 };
 
+const rejoin = "移走其数据，并在 `metadata-client.addresses` 中列出新集群后再启动";
+
+/** The texts for another cluster that shares its past with this one, by the value `relation`. */
+const otherClusters = (names: string): Record<string, [string, string]> => ({
+    "recovered-from-this": [
+        `本集群是原集群；${names} 上运行着由其数据副本恢复出的集群`,
+        `请停止该副本，改用备份创建预发布集群；仅当副本已取代本集群时，才停止本集群的节点，${rejoin}`,
+    ],
+    "source-of-recovery": [
+        `本集群由数据副本恢复而来；原集群仍在 ${names} 上运行`,
+        `如果为客户端提供服务的是原集群，请停止本集群，改用备份创建预发布集群；如果本集群已取代它，请停止原集群的节点，${rejoin}`,
+    ],
+    "restored-from-this": [
+        `本集群是原集群；${names} 上运行着由其备份还原出的集群`,
+        `如果还原出的集群用于测试，请停止它，或为它分配本集群不使用的地址；如果它已取代本集群，请停止本集群的节点，${rejoin}`,
+    ],
+    "source-of-restore": [
+        `本集群由备份还原而来；原集群仍在 ${names} 上运行`,
+        `如果本集群已取代原集群，请停止原集群的节点，${rejoin}；如果本集群用于测试，请勿使用或列出原集群的地址`,
+    ],
+});
+
 /** The problems of a cluster in Chinese. The server sends their codes and values, and the English texts. */
 export const zhProblems: Messages["problems"] = (code, subjects, values) => {
     const names = subjects.join("、");
@@ -66,9 +88,13 @@ export const zhProblems: Messages["problems"] = (code, subjects, values) => {
             `集群已从较旧的数据副本继续运行，可能丢失了已确认的调用（${names}）`,
             "请决定保留哪份数据，参见 docs/operate/recovery.md",
         ],
-        "two-clusters": [
+        "two-clusters": otherClusters(names)[values.relation ?? ""] ?? [
             `${names} 上运行着另一个集群`,
             "请停止误建的集群并移走其数据，或更正 `metadata-client.addresses`",
+        ],
+        "messages-unreadable": [
+            `${subjects[0]} 无法读取${partitions} 之间的消息，后续消息正在等待${cause}`,
+            "请将所有节点升级到最新版本，或将这些分区的领导者转移到运行最新版本的节点；如果消息仍在等待，请保留数据目录并提交缺陷报告。`abidectl status` 会给出完整的命令",
         ],
         "partitions-not-committing": [
             `${partitions}的记录无法提交，请求正在等待（${values.nodes} 的日志服务器未存储记录）`,
@@ -181,8 +207,15 @@ export const zhProblems: Messages["problems"] = (code, subjects, values) => {
         ],
         "backup-failed": [`定时备份任务失败${cause}`, "请确认所有节点都能访问备份位置且空间充足；集群会自动重试"],
         "backup-overdue": ["定时备份没有按时完成", "请确认元数据领导者运行的是当前版本，并检查它的日志"],
+        "backups-forked": [
+            `备份位置中有属于本集群另一段历史的备份${cause}`,
+            "如果副本集群仍在运行，请停止它或关闭它的定时备份；然后在为客户端提供服务的集群中删除这些备份，或为定时备份设置新的位置。`abidectl status` 会给出完整的命令",
+        ],
         "backups-off": ["集群恢复后尚未设置定时备份", "请设置或明确关闭定时备份。`abidectl status` 会给出完整的命令"],
-        "cluster-paused": ["集群恢复后处于暂停状态，不会调用任何服务", "请运行 `abidectl backup resume`"],
+        "cluster-paused": [
+            "集群恢复后处于暂停状态，不会调用任何服务",
+            "请运行 `abidectl backup resume`；如果原集群仍在运行，请先按照 docs/operate/backup.md 中的“Make a staging cluster”操作",
+        ],
         "replicas-behind": [`${names} 的部分副本正在追赶进度`, "请稍候；如果差距没有缩小，请检查该节点的磁盘和 CPU"],
         "expiry-lags": [
             `${partitions}删除过期调用的进度落后`,
