@@ -110,11 +110,6 @@ impl Default for MetadataOptions {
 }
 
 impl MetadataOptions {
-    /// Whether `address`, which is `host:port`, is one of the configured addresses.
-    pub(crate) fn lists(&self, address: &str) -> bool {
-        self.addresses.iter().any(|listed| crate::transport::host_and_port(listed) == address)
-    }
-
     /// Checks the relations between the options. The error tells what to change.
     pub fn validate(&self) -> Result<(), String> {
         if self.election_timeout_min >= self.election_timeout_max {

@@ -28,6 +28,13 @@ pub(crate) fn host_and_port(address: &str) -> &str {
     rest.split('/').next().unwrap_or(rest)
 }
 
+impl MetadataOptions {
+    /// Whether `address`, which is `host:port`, is one of the configured addresses.
+    pub(crate) fn lists(&self, address: &str) -> bool {
+        self.addresses.iter().any(|listed| host_and_port(listed) == address)
+    }
+}
+
 /// Connections by address, opened on first use.
 pub(crate) struct Channels {
     connector: Arc<dyn Connector>,

@@ -17,10 +17,10 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
 use super::addresses::AddressBook;
+use super::clearance::Clearance;
 use super::foreign::ForeignServers;
 use super::pedigree::Relation;
 use super::progress::Progress;
-use super::quarantine::Clearance;
 use super::stalls::Stalls;
 use super::status::{Conflicts, ServerState, ServerStatus};
 use super::storage::{Database, SharedState, State, StateMachine};

@@ -7,6 +7,7 @@
 
 mod addresses;
 mod announce;
+mod clearance;
 mod codec;
 mod contact;
 mod core;
@@ -19,6 +20,7 @@ mod marks;
 mod members;
 mod moves;
 mod network;
+mod origins;
 mod pedigree;
 mod progress;
 mod provision;
@@ -38,10 +40,10 @@ mod tests;
 mod trimming;
 mod types;
 
+pub use self::clearance::Quarantine;
 pub(crate) use self::core::Core;
 pub(crate) use self::leader::transaction;
 pub use self::pedigree::Relation;
-pub use self::quarantine::Quarantine;
 pub use self::recovery::{Directories, Holdings, LogPosition};
 pub(crate) use self::status::status_from;
 pub use self::status::{Conflicts, ServerState, ServerStatus};

@@ -12,21 +12,12 @@ use std::collections::BTreeSet;
 use abide_rpc::proto::metadata as pb;
 use abide_types::{Generation, NodeId, Role};
 
+use super::clearance::{Clearance, MovedNode, Quarantine};
 use super::core::Core;
-use super::quarantine::{Clearance, Quarantine};
 use crate::documents::{NodeEntry, Nodes};
 use crate::identify::Answer;
 use crate::options::{MetadataOptions, NodeDescription};
 use crate::transport::host_and_port;
-
-/// A member of a cluster that has moved as a whole.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct MovedNode {
-    node: NodeId,
-    /// Its last generation at the former address.
-    generation: Generation,
-    address: String,
-}
 
 /// The addresses in the configuration of a server.
 pub(super) fn place_of(node: &NodeDescription, options: &MetadataOptions) -> pb::Place {

@@ -9,87 +9,11 @@ use std::sync::Arc;
 use abide_pacing::Backoff;
 use abide_rpc::proto::metadata as pb;
 
+use super::clearance::{Clearance, Quarantine};
 use super::core::Core;
 use super::marks::MARK_INTERVAL;
-use super::moves::MovedNode;
 use crate::documents::NodeEntry;
 use crate::identify::{Answer, ask_all};
-
-/// Why a starting server waits. It keeps its data, and continues when the reason ends.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Quarantine {
-    /// Another process runs as this node, so the directory is a copy.
-    Duplicate {
-        /// The address of that process.
-        address: String,
-    },
-    /// The directory has a new address, its new configuration does not lead to its cluster, and some members have not moved
-    /// with it.
-    Detached {
-        /// The address at which the directory has last run.
-        former_address: String,
-        /// The last known addresses of the nodes that have not moved with it.
-        left_behind: Vec<String>,
-        /// One of those at which the cluster answers.
-        answering: Option<String>,
-    },
-    /// A cluster that was restored from a backup of this one has taken the place of a member, and this cluster has not
-    /// run since.
-    Restored {
-        /// The address of that member.
-        address: String,
-    },
-}
-
-impl std::fmt::Display for Quarantine {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        const STAGING: &str = "to make a staging cluster, restore a backup instead of copying directories; \
-            see \"Make a staging cluster\" in docs/operate/backup.md";
-        match self {
-            Self::Duplicate { address } => {
-                write!(
-                    f,
-                    "this data directory is a copy of a node that runs at {address}; stop this process; {STAGING}"
-                )
-            }
-            Self::Detached { former_address, left_behind, answering } => {
-                let cluster = match answering {
-                    Some(address) => format!("its cluster, which runs at {address}"),
-                    None => "its cluster".to_owned(),
-                };
-                write!(
-                    f,
-                    "this data directory last ran at {former_address}, and `metadata-client.addresses` does not list \
-                     {cluster}; if this is no copy and the node has moved, add {} to that list; {STAGING}",
-                    left_behind.join(", ")
-                )
-            }
-            Self::Restored { address } => write!(
-                f,
-                "a cluster that was restored from a backup of this one has replaced its node at {address}; to join that \
-                 cluster, move this data directory away and start again; to continue with this data instead, stop that \
-                 cluster"
-            ),
-        }
-    }
-}
-
-/// Whether a server may contact its peers as a member.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Clearance {
-    /// The server has not asked the others yet.
-    Pending,
-    Quarantined(Quarantine),
-    /// Granted, because all members have moved together.
-    Moving(Vec<MovedNode>),
-    Granted,
-}
-
-impl Clearance {
-    fn is_granted(&self) -> bool {
-        matches!(self, Self::Moving(_) | Self::Granted)
-    }
-}
 
 /// Asks the other servers at the start, during a quarantine, and whenever a related cluster has shown up.
 pub(super) async fn run(core: Arc<Core>) {
@@ -128,7 +52,7 @@ impl Core {
         let _ = self.clearance.subscribe().wait_for(Clearance::is_granted).await.map(drop);
     }
 
-    /// Whether the directory may be a copy, so that it is no evidence of where the cluster runs.
+    /// Whether the directory may be a copy, so that it does not show where the cluster runs.
     pub(super) fn may_be_copy(&self) -> bool {
         let clearance = self.clearance.borrow().clone();
         match clearance {

@@ -40,7 +40,7 @@ use crate::transport::{Channels, host_and_port};
 const SUPERSEDED_CHECK_TIMEOUT: Duration = Duration::from_millis(150);
 
 impl Core {
-    /// Handles the call of a recovered server. A call is no proof, because a copy can name the address of its original
+    /// Handles the call of a recovered server. A call proves nothing, because a copy can name the address of its original
     /// as its own. This server therefore asks for itself.
     pub(super) async fn hear_claim(&self, recovered: &pb::RecoveredCluster) {
         let fingerprint = self.fingerprint();

@@ -10,6 +10,7 @@ use serde_json::Value;
 use super::check::Check;
 use super::known::KnownBackups;
 use super::layout::{self, BACKUPS, backup_id, manifest_path};
+use super::listed::ListedBackup;
 use super::markers::{self, DELETED_WITHIN, Marker, Operation, Owner};
 use super::sweep::Sweep;
 use crate::destination::{Destination, READS_MAX};
@@ -23,17 +24,6 @@ use crate::partition_snapshots::{NewSnapshot, PartitionSnapshots};
 #[derive(Debug, Clone)]
 pub struct Backups {
     destination: Destination,
-}
-
-/// A backup whose manifest exists.
-#[derive(Debug)]
-pub struct ListedBackup {
-    /// The ID of the backup.
-    pub id: String,
-    /// When the backup was created. If the manifest is unreadable, this is the time in the ID.
-    pub created_at: u64,
-    /// The manifest, or why it cannot be read.
-    pub manifest: Result<BackupManifest, RepositoryError>,
 }
 
 impl Backups {

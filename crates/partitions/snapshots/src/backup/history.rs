@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use super::backups::{Backups, ListedBackup};
+use super::backups::Backups;
 use super::known::KnownBackups;
+use super::listed::ListedBackup;
 use super::markers::Owner;
 use crate::error::RepositoryError;
 use crate::files::KnownFiles;

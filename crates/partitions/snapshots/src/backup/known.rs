@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::backups::ListedBackup;
+use super::listed::ListedBackup;
 use crate::documents::{Ancestry, BackupManifest, ClusterId, time_of};
 
 /// A cluster that creates backups.

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use super::backups::ListedBackup;
+use super::listed::ListedBackup;
 use crate::documents::BackupManifest;
 
 /// Compares the readable backups at a destination.
@@ -67,7 +67,7 @@ impl<'a> Rivals<'a> {
 
     /// Whether the cluster of `former` has created it after a recovery should have replaced that cluster.
     ///
-    /// An earlier backup that `recovered` does not list is no evidence: the survivor can have missed it.
+    /// An earlier backup that `recovered` does not list proves nothing: the survivor can have missed it.
     fn has_outlived(&self, former: &BackupManifest, recovered: &BackupManifest) -> bool {
         let is_listed = recovered.ancestry.as_ref().is_some_and(|ancestry| ancestry.backups.contains(&former.id));
         let replaced_at = self.replaced_at.get(former.cluster.fingerprint.as_str());
