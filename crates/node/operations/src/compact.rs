@@ -9,8 +9,12 @@ use std::time::{Duration, Instant};
 use abide_log_server::LogServer;
 use abide_metadata::MetadataServer;
 use abide_node_status::state::NodeState;
-use abide_partition_store::PartitionStores;
+use abide_partition_store::{PartitionStores, Unerased};
 use abide_rpc::proto::cluster::{Compact, CompactState, DatabaseState};
+use abide_types::PartitionId;
+
+/// How long a compaction of the partitions waits for their latest deletions, and for older queries.
+const PATIENCE: Duration = Duration::from_secs(30);
 
 /// The progress of the selected databases. Starts their compactions first if the request says so.
 pub(crate) fn answer(compactions: &Arc<Compactions>, state: &NodeState, request: &Compact) -> CompactState {
@@ -40,7 +44,7 @@ struct Run {
 
 struct RunEnd {
     took: Duration,
-    /// Why the compaction did not run; empty if it did.
+    /// Why deleted data remains; empty if the compaction was complete.
     problem: String,
 }
 
@@ -67,12 +71,7 @@ impl Compactions {
                 compactions.end(name, String::new());
                 tracing::info!(database = name, bytes = database.bytes(), "compacted");
             }
-            Err(needed) => {
-                let needed = needed.div_ceil(1 << 20);
-                let room = room() >> 20;
-                let problem = format!("not enough disk space: needs {needed} MiB, {room} MiB are available");
-                compactions.end(name, problem);
-            }
+            Err(problem) => compactions.end(name, problem),
         };
         // A plain thread, because a stopping node waits for blocking tasks of the runtime. RocksDB's files are
         // consistent at every moment.
@@ -162,17 +161,48 @@ impl Database {
         bytes.unwrap_or(0)
     }
 
-    /// Fails with the space that it needs, if that exceeds `room`. A compaction writes new files before it deletes the
-    /// old ones.
-    fn compact(&self, room: &dyn Fn() -> u64) -> Result<(), u64> {
+    /// Fails if deleted data remains, for example because `room` is too small. A compaction writes new files before it
+    /// deletes the old ones.
+    fn compact(&self, room: &dyn Fn() -> u64) -> Result<(), String> {
         match self {
-            Self::Partitions(stores) => return stores.reclaim(room),
-            _ if room() < self.bytes() => return Err(self.bytes()),
+            Self::Partitions(stores) => {
+                let unerased = stores.erase(room, PATIENCE);
+                if !unerased.is_empty() {
+                    return Err(explain(&unerased, room()));
+                }
+            }
+            _ if room() < self.bytes() => return Err(lack_of_space(self.bytes(), room())),
             Self::Log(server) => server.compact(),
             Self::Metadata(server) => server.compact(),
         }
         Ok(())
     }
+}
+
+fn lack_of_space(needed: u64, room: u64) -> String {
+    format!("not enough disk space: needs {} MiB, {} MiB are available", needed.div_ceil(1 << 20), room >> 20)
+}
+
+/// Names the partitions for each reason, with the space that suffices for all of them.
+fn explain(unerased: &BTreeMap<PartitionId, Unerased>, room: u64) -> String {
+    let needs = unerased.values().map(|reason| if let Unerased::NoRoom { needed } = reason { *needed } else { 0 });
+    let lack = lack_of_space(needs.max().unwrap_or(0), room);
+    let mut by_reason: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for (partition, reason) in unerased {
+        let reason = match reason {
+            Unerased::NoRoom { .. } => &lack,
+            Unerased::Damaged => "the store is damaged, see `abidectl status`",
+            Unerased::NotSpilled => "the latest deletions are still in memory, try again",
+            Unerased::StillRead => "a query still reads deleted data, try again when it has ended",
+            Unerased::Failed => "a compaction has failed, see the file `partitions/LOG` of the node",
+        };
+        by_reason.entry(reason).or_default().push(partition.to_string());
+    }
+    let explained = by_reason.into_iter().map(|(reason, partitions)| {
+        let noun = if partitions.len() == 1 { "partition" } else { "partitions" };
+        format!("{reason} (not erased: {noun} {})", partitions.join(", "))
+    });
+    explained.collect::<Vec<_>>().join("; ")
 }
 
 #[cfg(test)]
@@ -187,5 +217,15 @@ mod tests {
         assert!(runs.begin("partitions", 3));
         runs.end("log", String::new());
         assert!(runs.begin("log", 4));
+    }
+
+    #[test]
+    fn the_partitions_that_are_not_erased_are_named_with_their_reason() {
+        let reasons = [Unerased::NoRoom { needed: 9 << 20 }, Unerased::Damaged, Unerased::NoRoom { needed: 5 << 20 }];
+        assert_eq!(
+            explain(&(0..).map(PartitionId).zip(reasons).collect(), 2 << 20),
+            "not enough disk space: needs 9 MiB, 2 MiB are available (not erased: partitions 0, 2); \
+             the store is damaged, see `abidectl status` (not erased: partition 1)"
+        );
     }
 }

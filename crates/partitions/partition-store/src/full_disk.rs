@@ -12,8 +12,8 @@ const FLUSH_WITHIN: Duration = Duration::from_secs(2);
 #[derive(Default)]
 pub(crate) struct FullDisk {
     pub(crate) is_full: AtomicBool,
-    /// Held while [`crate::PartitionStores::reclaim`] or [`crate::PartitionStores::reclaim_deleted`] runs, because two
-    /// concurrent calls would count on the same free space.
+    /// Held during the compactions of [`crate::reclaim`] and [`crate::erase`], because two concurrent ones would count on
+    /// the same free space.
     pub(crate) reclaiming: Mutex<()>,
 }
 

@@ -414,7 +414,10 @@ impl PartitionStore {
         }
         let unflushed = self.counted_bytes + self.shared.unflushed_bytes.load(Ordering::Relaxed);
         let idle = &self.shared.stores.idle;
-        if idle.lock().is_worth_a_flush(self.lock.partition, applied, unflushed, now) {
+        let requests = &self.shared.stores.spill_requests;
+        requests.note_progress(self.lock.partition, applied, spilled);
+        let is_requested = requests.is_pending(self.lock.partition);
+        if idle.lock().is_worth_a_flush(self.lock.partition, applied, unflushed, now) || is_requested {
             self.next_flush = now;
         }
         let due = self.next_flush <= now && self.durable < applied;

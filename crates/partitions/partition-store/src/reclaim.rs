@@ -33,7 +33,7 @@ const REWRITE_BLOBS: [Override; 2] =
     [("enable_blob_garbage_collection", "true", "false"), ("blob_garbage_collection_age_cutoff", "1.0", "0.5")];
 
 /// All keys of a partition.
-static EVERYTHING: Range<Bytes> = Bytes::new()..Bytes::from_static(&[u8::MAX]);
+pub(crate) static EVERYTHING: Range<Bytes> = Bytes::new()..Bytes::from_static(&[u8::MAX]);
 
 /// The flush intervals between two searches for the space of deleted rows.
 const SEARCH_FLUSHES: u32 = 10;
@@ -121,9 +121,12 @@ impl PartitionStores {
         }
     }
 
+    pub(crate) fn is_intact(&self, partition: PartitionId) -> bool {
+        self.health(partition).damage().is_none()
+    }
+
     fn intact_partitions(&self) -> impl Iterator<Item = PartitionId> {
-        let is_intact = |partition: &PartitionId| self.health(*partition).damage().is_none();
-        self.open_partitions().into_iter().filter(is_intact)
+        self.open_partitions().into_iter().filter(|partition| self.is_intact(*partition))
     }
 
     fn reclaim_family(
@@ -132,20 +135,46 @@ impl PartitionStores {
         keys: &Range<Bytes>,
         room: &dyn Fn() -> u64,
     ) -> Result<(), u64> {
-        let require = |bytes: u64| if bytes <= room() { Ok(()) } else { Err(bytes) };
-        require(self.step_bytes(family))?;
-        // This deletes the blob files without live values, and counts the garbage in the others.
-        self.compact_with(family, keys, &SMALL_STEPS, &CompactOptions::default());
-        let blobs = self.number(family, "rocksdb.live-blob-file-size");
-        let garbage = self.number(family, "rocksdb.live-blob-file-garbage-size");
-        if garbage <= blobs / 4 {
+        self.compact_tables(family, keys, &CompactOptions::default(), room)?;
+        if self.blob_garbage(family) <= self.number(family, "rocksdb.live-blob-file-size") / 4 {
             return Ok(());
         }
-        require(self.step_bytes(family) + blobs.saturating_sub(garbage))?;
-        let mut options = CompactOptions::default();
-        options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
-        self.compact_with(family, keys, &[&SMALL_STEPS[..], &REWRITE_BLOBS].concat(), &options);
+        self.rewrite_blobs(family, keys, room)
+    }
+
+    /// Compacts the table files. That also deletes the blob files without live values, and counts the garbage in the others.
+    /// The error is the space that it needs.
+    pub(crate) fn compact_tables(
+        &self,
+        family: &impl AsColumnFamilyRef,
+        keys: &Range<Bytes>,
+        options: &CompactOptions,
+        room: &dyn Fn() -> u64,
+    ) -> Result<(), u64> {
+        require(self.step_bytes(family), room)?;
+        self.compact_with(family, keys, &SMALL_STEPS, options);
         Ok(())
+    }
+
+    /// Copies the live values to new blob files, and deletes the old files. The error is the space that it needs.
+    pub(crate) fn rewrite_blobs(
+        &self,
+        family: &impl AsColumnFamilyRef,
+        keys: &Range<Bytes>,
+        room: &dyn Fn() -> u64,
+    ) -> Result<(), u64> {
+        require(self.step_bytes(family) + self.live_blob_bytes(family), room)?;
+        self.compact_with(family, keys, &[&SMALL_STEPS[..], &REWRITE_BLOBS].concat(), &last_level_too());
+        Ok(())
+    }
+
+    /// The bytes of the values in blob files that compactions have found deleted.
+    pub(crate) fn blob_garbage(&self, family: &impl AsColumnFamilyRef) -> u64 {
+        self.number(family, "rocksdb.live-blob-file-garbage-size")
+    }
+
+    pub(crate) fn live_blob_bytes(&self, family: &impl AsColumnFamilyRef) -> u64 {
+        self.number(family, "rocksdb.live-blob-file-size").saturating_sub(self.blob_garbage(family))
     }
 
     fn compact_with(
@@ -166,7 +195,7 @@ impl PartitionStores {
     }
 
     /// The most space that a compaction of the table files needs at one time.
-    fn step_bytes(&self, family: &impl AsColumnFamilyRef) -> u64 {
+    pub(crate) fn step_bytes(&self, family: &impl AsColumnFamilyRef) -> u64 {
         self.number(family, "rocksdb.live-sst-files-size").min(STEP_BYTES_MAX)
     }
 
@@ -174,6 +203,17 @@ impl PartitionStores {
         let value = self.db().property_int_value_cf(family, property);
         value.ok().flatten().unwrap_or(0)
     }
+}
+
+fn require(bytes: u64, room: &dyn Fn() -> u64) -> Result<(), u64> {
+    if bytes <= room() { Ok(()) } else { Err(bytes) }
+}
+
+/// Makes a compaction also rewrite the files of the last level into which it merges nothing.
+pub(crate) fn last_level_too() -> CompactOptions {
+    let mut options = CompactOptions::default();
+    options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
+    options
 }
 
 /// Whether the files of a partition have a deletion for every second row.

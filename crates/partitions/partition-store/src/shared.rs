@@ -307,6 +307,7 @@ impl Shared {
         let mut current = self.current.lock();
         current.frozen = None;
         current.spilled = frozen.applied;
+        self.stores.spill_requests.note_progress(self.partition, current.applied, current.spilled);
         Ok(())
     }
 

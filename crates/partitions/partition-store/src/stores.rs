@@ -24,6 +24,7 @@ use crate::idle::Idle;
 use crate::layout::{APPLIED_KEY, decode_applied};
 use crate::memory::Memory;
 use crate::scrub::Scrubber;
+use crate::spill_requests::SpillRequests;
 use crate::threads::{Job, Threads};
 
 /// Marks the database as damaged, so that it is not opened again. Contains the reason.
@@ -116,6 +117,7 @@ pub struct PartitionStores {
     allows_blobs: AtomicBool,
     allows_split_filters: AtomicBool,
     pub(crate) full_disk: FullDisk,
+    pub(crate) spill_requests: SpillRequests,
     pub(crate) idle: Mutex<Idle>,
     pub(crate) deleted_pieces: Mutex<DeletedPieces>,
 }
@@ -176,6 +178,7 @@ impl PartitionStores {
             allows_blobs: AtomicBool::new(false),
             allows_split_filters: AtomicBool::new(false),
             full_disk: FullDisk::default(),
+            spill_requests: SpillRequests::default(),
             idle: Mutex::default(),
             deleted_pieces: Mutex::default(),
         }))

@@ -130,3 +130,41 @@ async fn expired_invocations_of_one_key_are_deleted_by_the_next_leader() {
     })
     .await;
 }
+
+/// Whether a file of the node's partition stores has a part of `value`.
+fn stores_have(cluster: &Cluster, node: usize, value: &[u8]) -> bool {
+    let part = &value[100..132];
+    let entries = std::fs::read_dir(cluster.data(node).join("partitions")).unwrap();
+    let files = entries.flat_map(|entry| std::fs::read(entry.unwrap().path()));
+    files.into_iter().any(|file| file.windows(part.len()).any(|window| window == part))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn compact_erases_cleared_state_on_all_replicas() {
+    let (cluster, _services) = start(3).await;
+    // Unlike its hexadecimal digits, these bytes cannot be compressed.
+    let value = |turn: usize| hex::decode(text(turn)).unwrap();
+    let set = async |key: usize, state: Value| {
+        let change = json!({"object_key": key.to_string(), "new_state": state});
+        cluster.ask(0, Method::POST, "/services/Chat/state", &change).await.expect_status(202);
+    };
+    let secrets = [value(0)[..1000].to_vec(), value(1)];
+    for (key, bytes) in secrets.iter().cloned().chain((2..12).map(value)).enumerate() {
+        set(key, json!({"data": bytes})).await;
+    }
+    let compact_until = async |what: &str, expected: bool| {
+        eventually(what, async || {
+            cluster.operator("storage compact --database partitions").await;
+            let found = (0..3).flat_map(|node| secrets.iter().map(move |secret| (node, secret)));
+            let found: Vec<bool> = found.map(|(node, secret)| stores_have(&cluster, node, secret)).collect();
+            require(found == [expected; 6], found)
+        })
+        .await;
+    };
+    compact_until("all replicas have the values in their files", true).await;
+    set(0, json!({})).await;
+    set(1, json!({})).await;
+    // A partition deletes the pieces of a large value a few seconds later.
+    compact_until("no replica has them", false).await;
+    assert!(stores_have(&cluster, 0, &value(2)));
+}

@@ -1,0 +1,116 @@
+//! Removes the bytes of all deleted rows from the files, when an operator asks for it.
+//!
+//! [`crate::reclaim`] only wants space, so it spares files with little garbage. An operator may want one value gone. For
+//! example, a cleared state of 20 kB can share its blob file with a gigabyte of other values. Start at
+//! [`PartitionStores::erase`].
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use abide_types::PartitionId;
+
+use crate::reclaim::{EVERYTHING, last_level_too};
+use crate::stores::{PartitionStores, family_name};
+
+/// The time between two checks whether the compactions can begin.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Why the files of a partition can still contain deleted rows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Unerased {
+    /// The disk has no room for the copies of the other rows.
+    NoRoom {
+        /// The bytes that these need.
+        needed: u64,
+    },
+    /// Its files are damaged.
+    Damaged,
+    /// It has not passed its latest deletions to RocksDB in time.
+    NotSpilled,
+    /// A view from before the deletions has not ended in time.
+    StillRead,
+    /// RocksDB has not rewritten all its files.
+    Failed,
+}
+
+impl PartitionStores {
+    /// Rewrites the open partitions without the rows that they have deleted by now, and returns those that can still
+    /// have such rows. It frees what it can in these too.
+    ///
+    /// `room` is as for [`Self::reclaim`]. `patience` limits the wait for spills and for older views. Blocks.
+    pub fn erase(&self, room: &dyn Fn() -> u64, patience: Duration) -> BTreeMap<PartitionId, Unerased> {
+        let mut unerased = self.wait_for_deletions(Instant::now() + patience);
+        let _running = self.full_disk.reclaiming.lock();
+        let (intact, damaged): (Vec<_>, Vec<_>) =
+            self.open_partitions().into_iter().partition(|partition| self.is_intact(*partition));
+        unerased.extend(damaged.into_iter().map(|partition| (partition, Unerased::Damaged)));
+        let with_family = |partition| Some((partition, self.db().cf_handle(&family_name(partition))?));
+        let mut families: Vec<_> = intact.into_iter().filter_map(with_family).collect();
+
+        // The smallest steps come first, because the space that they free can make room for larger ones.
+        families.sort_by_cached_key(|(_, family)| self.step_bytes(family));
+        families.retain(|(partition, family)| {
+            let erased = self.rewrite(*partition, || self.compact_tables(family, &EVERYTHING, &last_level_too(), room));
+            unerased.extend(erased.err().map(|reason| (*partition, reason)));
+            erased.is_ok() && self.blob_garbage(family) > 0
+        });
+        families.sort_by_cached_key(|(_, family)| self.live_blob_bytes(family));
+        for (partition, family) in &families {
+            let erased = self.rewrite(*partition, || self.rewrite_blobs(family, &EVERYTHING, room));
+            unerased.extend(erased.err().map(|reason| (*partition, reason)));
+        }
+        unerased
+    }
+
+    /// Waits until RocksDB has all deletions, and no view protects the deleted rows. Returns the partitions for which
+    /// that has not happened by the `deadline`.
+    fn wait_for_deletions(&self, deadline: Instant) -> BTreeMap<PartitionId, Unerased> {
+        let partitions = self.open_partitions();
+        for partition in &partitions {
+            self.spill_requests.add(*partition);
+        }
+        let is_late = |partition: PartitionId| {
+            let is_in_use = self.is_intact(partition) && self.open_partitions().contains(&partition);
+            is_in_use && self.spill_requests.is_pending(partition)
+        };
+        wait_until(deadline, || !partitions.iter().copied().any(is_late));
+        let late = partitions.iter().copied().filter(|partition| is_late(*partition));
+        let mut unerased: BTreeMap<_, _> = late.map(|partition| (partition, Unerased::NotSpilled)).collect();
+
+        // A view of one partition protects the rows of all.
+        let written = self.db().latest_sequence_number();
+        let oldest_view = || self.db().property_int_value("rocksdb.oldest-snapshot-sequence").ok().flatten();
+        let has_older_view = || oldest_view().is_some_and(|oldest| oldest != 0 && oldest < written);
+        wait_until(deadline, || !has_older_view());
+        if has_older_view() {
+            for partition in partitions {
+                unerased.entry(partition).or_insert(Unerased::StillRead);
+            }
+        }
+        unerased
+    }
+
+    /// Runs a compaction of a whole partition. RocksDB does not report its failure, so this checks that it has replaced
+    /// all table files.
+    fn rewrite(&self, partition: PartitionId, compact: impl FnOnce() -> Result<(), u64>) -> Result<(), Unerased> {
+        let before = self.table_files(partition)?;
+        compact().map_err(|needed| Unerased::NoRoom { needed })?;
+        if before.is_disjoint(&self.table_files(partition)?) { Ok(()) } else { Err(Unerased::Failed) }
+    }
+
+    fn table_files(&self, partition: PartitionId) -> Result<BTreeSet<String>, Unerased> {
+        let family = family_name(partition);
+        let files = self.db().live_files().map_err(|_| Unerased::Failed)?;
+        Ok(files.into_iter().filter(|file| file.column_family_name == family).map(|file| file.name).collect())
+    }
+}
+
+fn wait_until(deadline: Instant, holds: impl Fn() -> bool) {
+    while !holds() && Instant::now() < deadline {
+        std::thread::sleep(POLL_INTERVAL);
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests;
