@@ -166,7 +166,7 @@ pub enum JoinError {
     /// A node with this name is registered with another data directory.
     #[error(
         "the name '{name}' belongs to {node}, which has another data directory; if that directory is lost, \
-         remove {node} first, as `abidectl status` advises"
+         remove {node} first, as `abidectl status` advises; if {node} runs, give this node another `node-name`"
     )]
     NameTaken {
         /// The name.

@@ -187,9 +187,9 @@ pub struct Ancestry {
     pub backups: BTreeSet<String>,
     /// The latest IDs at the destination that belong to a fork, or may belong to one.
     pub forks: BTreeSet<String>,
-    /// The addresses of the nodes.
+    /// The addresses of the metadata servers.
     pub addresses: BTreeSet<String>,
-    /// The addresses that nodes had at earlier backups.
+    /// The addresses that these had at earlier backups.
     pub former_addresses: BTreeSet<String>,
     /// When a recovery replaced each former fingerprint, in milliseconds since 1970.
     pub replaced_at: BTreeMap<String, u64>,
@@ -210,6 +210,9 @@ pub struct RestoredFrom {
     pub backup: String,
     /// The cluster that was backed up.
     pub cluster: ClusterId,
+    /// The fingerprints of the clusters before that one. Version 0.7.0 and earlier do not record them.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub ancestors: BTreeSet<String>,
 }
 
 /// The marker of a running operation on backups.

@@ -39,7 +39,7 @@ pub enum RepositoryError {
     /// The latest snapshot belongs to another history, and this cluster has never written to the destination from its
     /// addresses. Nothing was published.
     #[error(
-        "the latest snapshot belongs to the cluster at {address}, of which this one is a copy; \
+        "the latest snapshot belongs to the cluster at {address}, of which this one may be a copy; \
          set another `worker.snapshots.destination`"
     )]
     OfOriginal {

@@ -129,7 +129,7 @@ impl PartitionSnapshots {
         Self { recoveries, ..self }
     }
 
-    /// Names the addresses of the cluster's nodes, by which a copy of the cluster differs from its original.
+    /// Names the addresses of the cluster's metadata servers, by which a copy of the cluster differs from its original.
     #[must_use]
     pub fn with_addresses(self, addresses: Vec<String>) -> Self {
         Self { addresses, ..self }
@@ -321,14 +321,15 @@ impl PartitionSnapshots {
 
     /// The writers of the snapshot after `latest`. Fails if that would replace a snapshot of the cluster's original.
     ///
-    /// A cluster that has published here before is never refused, so that no copy can lock its original out.
+    /// A cluster that has published here before is never refused. One at new addresses is refused if it does not know
+    /// `latest`, or if its new fingerprint would lock the former cluster out.
     fn next_writers(
         &self,
         latest: Option<&SnapshotMetadata>,
         own: &OwnSnapshots,
     ) -> Result<Vec<String>, RepositoryError> {
         let mut writers = latest.map(|latest| latest.writers.clone()).unwrap_or_default();
-        let is_unknown = latest.is_some_and(|latest| !own.ids.contains(&latest.id));
+        let is_unknown = latest.is_some_and(|latest| !own.ids.contains(&latest.id) || latest.cluster != self.cluster);
         let is_new = !self.addresses.is_empty() && !writers.iter().any(|address| self.addresses.contains(address));
         if let Some(address) = writers.last().filter(|_| is_unknown && is_new) {
             return Err(RepositoryError::OfOriginal { address: address.clone() });

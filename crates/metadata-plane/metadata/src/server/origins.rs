@@ -15,6 +15,8 @@ use crate::json;
 #[derive(Deserialize)]
 struct RestoredPartition {
     cluster: BackedUpCluster,
+    #[serde(default)]
+    ancestors: Vec<String>,
 }
 
 #[derive(Deserialize)]
@@ -32,7 +34,7 @@ impl Core {
     /// replaced itself, and the cluster's document has all of them.
     pub(crate) fn former_fingerprints(&self) -> Vec<u64> {
         let recorded = self.document::<ClusterDocument>().map(|cluster| cluster.former_fingerprints);
-        let recorded = recorded.iter().flatten().filter_map(|hex| u64::from_str_radix(hex, 16).ok());
+        let recorded = recorded.iter().flat_map(|recorded| parse_fingerprints(recorded));
         let all: BTreeSet<u64> = recorded.chain(self.identity().former).collect();
         all.into_iter().collect()
     }
@@ -49,6 +51,11 @@ impl Core {
         let stored = self.shared.read(|state| state.documents.get(&key).cloned())?;
         let partition: RestoredPartition = serde_json::from_slice(&stored.value).ok()?;
         let restored_at_ms = self.document::<ClusterDocument>()?.restored_at;
-        Some(pb::Origin { fingerprint: partition.cluster.fingerprint, restored_at_ms })
+        let ancestors = parse_fingerprints(&partition.ancestors).collect();
+        Some(pb::Origin { fingerprint: partition.cluster.fingerprint, restored_at_ms, ancestors })
     }
+}
+
+fn parse_fingerprints(texts: &[String]) -> impl Iterator<Item = u64> {
+    texts.iter().filter_map(|hex| u64::from_str_radix(hex, 16).ok())
 }

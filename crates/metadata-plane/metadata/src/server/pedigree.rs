@@ -29,16 +29,21 @@ pub(super) struct Pedigree {
 
 impl Pedigree {
     pub(super) fn of_reply(reply: &pb::IdentifyReply) -> Self {
-        Self { fingerprint: reply.fingerprint, former: reply.former.clone(), origin: reply.origin }
+        Self { fingerprint: reply.fingerprint, former: reply.former.clone(), origin: reply.origin.clone() }
     }
 
     pub(super) fn of_caller(expected: &pb::ExpectedMember) -> Self {
-        Self { fingerprint: expected.fingerprint, former: expected.former.clone(), origin: expected.origin }
+        Self { fingerprint: expected.fingerprint, former: expected.former.clone(), origin: expected.origin.clone() }
     }
 
     /// Whether `fingerprint` is the current or a former one.
-    pub(super) fn has_had(&self, fingerprint: u64) -> bool {
+    fn has_had(&self, fingerprint: u64) -> bool {
         self.fingerprint == fingerprint || self.former.contains(&fingerprint)
+    }
+
+    /// Whether the backup of a restore has come from this cluster, also through further restores or recoveries.
+    pub(super) fn is_source_of(&self, origin: &pb::Origin) -> bool {
+        self.has_had(origin.fingerprint) || origin.ancestors.iter().any(|ancestor| self.has_had(*ancestor))
     }
 
     pub(super) fn relation_of(&self, other: &Self) -> Relation {
@@ -46,9 +51,9 @@ impl Pedigree {
             Relation::SourceOfRecovery
         } else if other.former.iter().any(|former| self.has_had(*former)) {
             Relation::RecoveredFromThis
-        } else if other.origin.is_some_and(|origin| self.has_had(origin.fingerprint)) {
+        } else if other.origin.as_ref().is_some_and(|origin| self.is_source_of(origin)) {
             Relation::RestoredFromThis
-        } else if self.origin.is_some_and(|origin| other.has_had(origin.fingerprint)) {
+        } else if self.origin.as_ref().is_some_and(|origin| other.is_source_of(origin)) {
             Relation::SourceOfRestore
         } else {
             Relation::Unrelated

@@ -115,7 +115,7 @@ impl Core {
             restored_at_ms <= last_run_ms || peers.iter().any(|peer| has_run(&peer.reply))
         };
         let is_replacement = |answer: &&Answer| {
-            let origin = answer.reply.origin.filter(|origin| pedigree.has_had(origin.fingerprint));
+            let origin = answer.reply.origin.as_ref().filter(|origin| pedigree.is_source_of(origin));
             let is_member = |member: &NodeEntry| member.address == answer.address && member.name == answer.reply.name;
             members.iter().any(is_member) && origin.is_some_and(|origin| !has_run_since(origin.restored_at_ms))
         };

@@ -102,7 +102,8 @@ async fn replaced_servers_rejoin_and_cannot_elect_a_leader() {
     // The other two servers return and are a majority. Entries that only they have were discarded.
     let two: Vec<Node> = {
         let [first, second] = ports::<2>().await;
-        let addresses = [first.address.clone(), second.address.clone()];
+        // They still list the third one. Otherwise they would wait, as copies do.
+        let addresses = [first.address.clone(), second.address.clone(), three.addresses[2].clone()];
         let directories = &three.directories;
         vec![
             Node::start("n1", directories[0].path(), first, options(&addresses)).await,
@@ -179,13 +180,16 @@ async fn a_replaced_server_rejoins_when_any_recovered_one_reaches_it() {
         recovered.push(node);
     }
     until("three voters", &recovered, |status| status.voters.len() == 3 && !status.changing).await;
+    let survivor_address = recovered[0].address.clone();
     recovered.remove(0).kill().await;
 
-    // The returning server knows no address of a running one.
+    // The returning server knows where the survivor was recovered, but no address of a running server.
     let directory = TempDir::new().unwrap();
     let store = directory.path().join("metadata");
     std::fs::rename(three.directories[0].path(), &store).unwrap();
     let returned = start("n1", &store, &[]).await;
+    let survivor = three.joined[2];
+    returned.server.learn_address(survivor.node, survivor.generation, &survivor_address);
     let former = three.joined[0];
     recovered[0].server.learn_address(former.node, former.generation, &returned.address);
     let mut failure = returned.server.failure();

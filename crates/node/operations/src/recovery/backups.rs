@@ -124,7 +124,8 @@ impl Listing<'_> {
         let last_listed = related.iter().rfind(|manifest| known.lists(&manifest.id));
         let is_of_copy = |manifest: &&BackupManifest| {
             let has_split = last_listed.is_some_and(|last| rivals.diverge(last, manifest));
-            let is_elsewhere = matches!(known.fork(manifest), Some(Relation::Copy | Relation::Original));
+            let is_elsewhere =
+                matches!(known.fork(manifest), Some(Relation::Copy | Relation::Original | Relation::Replaced));
             is_elsewhere || (has_split && !known.is_own(manifest))
         };
         let (copies, candidates): (Vec<_>, Vec<_>) = related.iter().copied().partition(is_of_copy);

@@ -46,6 +46,7 @@ impl Forks {
         let cause = match relation {
             Relation::Copy => format!("{other} is a copy of this one"),
             Relation::Original => format!("this cluster is a copy of {other}"),
+            Relation::Replaced => "nodes that a recovery has replaced have run without this cluster".to_owned(),
             Relation::Recovered => format!("{other} was recovered from a copy of this one"),
             Relation::Restored => format!("{other} was restored from a backup of this one"),
             Relation::Unknown => "a copy of this cluster has run, or its data directories were put back".to_owned(),

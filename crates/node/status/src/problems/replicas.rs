@@ -133,9 +133,9 @@ fn report_unreadable_messages(node: &NodeEntry, report: &mut Report) {
     }
     let numbers: Vec<_> = partitions.iter().map(u32::to_string).collect();
     let advice = format!(
-        "upgrade all nodes to the newest version in `abidectl nodes list`, or let such a node lead with `abidectl \
-         partitions move {} --to NODE`; the messages are then delivered. If they still wait, report this as a bug and \
-         keep the data directories",
+        "upgrade all nodes to the newest version in `abidectl nodes list`, or let such a node lead with \
+         `abidectl partitions move {} --to NODE`; the messages are then delivered. If they still wait, report this as \
+         a bug and keep the data directories",
         numbers.join(",")
     );
     let mut affected = vec![node_subject(node.node)];

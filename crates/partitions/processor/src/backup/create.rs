@@ -216,8 +216,8 @@ pub fn recoveries(view: &View) -> usize {
 
 /// The backup from which this cluster was restored, if its id is known.
 fn restored_from(view: &View) -> Option<RestoredFrom> {
-    let RestoreSource { backup, cluster, .. } = RestoreSource::of(view, PartitionId(0))?;
-    (!backup.is_empty()).then_some(RestoredFrom { backup, cluster })
+    let RestoreSource { backup, cluster, ancestors, .. } = RestoreSource::of(view, PartitionId(0))?;
+    (!backup.is_empty()).then_some(RestoredFrom { backup, cluster, ancestors })
 }
 
 fn request(kind: Ask) -> SnapshotRequest {

@@ -1,6 +1,8 @@
 //! Plans the restore of a backup. The new cluster starts with the metadata documents of the backup, and each partition
 //! starts from its snapshot.
 
+use std::collections::BTreeSet;
+
 use abide_encryption::BackupKey;
 use abide_metadata::{ClusterDocument, Document as _, Upgrade, Versioned, keys};
 use abide_rpc::proto::snapshots::{Backup, Document, PlanRestoreReply, RestoredFrom};
@@ -22,6 +24,7 @@ pub fn plan_restore(
 ) -> Result<PlanRestoreReply, BackupError> {
     let mut reply = PlanRestoreReply { backup: Some(summary(&manifest)), ..PlanRestoreReply::default() };
     let invalid = |key: &str, reason: String| BackupError::Document { key: key.to_owned(), reason };
+    let ancestors = ancestors(&manifest);
     for document in manifest.documents {
         let key = document.key;
         let value = Bytes::from(document.value);
@@ -54,6 +57,7 @@ pub fn plan_restore(
             url: url.to_owned(),
             backup: manifest.id.clone(),
             cluster: manifest.cluster.clone(),
+            ancestors: ancestors.clone(),
             partitions: manifest.partitions,
             snapshot: found.snapshot,
         };
@@ -62,6 +66,13 @@ pub fn plan_restore(
         reply.documents.push(Document { key, value: value.into() });
     }
     Ok(reply)
+}
+
+/// The fingerprints of all clusters before the one of the backup. Their nodes can still boot beside the restored cluster.
+fn ancestors(manifest: &BackupManifest) -> BTreeSet<String> {
+    let restored = manifest.restored_from.iter();
+    let restored = restored.flat_map(|origin| origin.ancestors.iter().chain([&origin.cluster.fingerprint]));
+    restored.chain(&manifest.former_fingerprints).cloned().collect()
 }
 
 /// The manifest as `abidectl` shows it.

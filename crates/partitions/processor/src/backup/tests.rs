@@ -257,6 +257,24 @@ async fn a_restore_has_the_settings_and_the_secrets_of_its_cluster() {
 }
 
 #[tokio::test]
+async fn a_restore_knows_all_clusters_before_that_of_its_backup() {
+    let cluster = Cluster::start().await;
+    let mut manifest = attempt(&cluster, async |_, _| None).await.unwrap();
+    let key = keys::origin(PartitionId(0));
+    let mut ancestors = Vec::new();
+    for (fingerprint, former) in [("a", None), ("c", Some("b")), ("d", None)] {
+        manifest.cluster.fingerprint = fingerprint.to_owned();
+        manifest.former_fingerprints = former.map(str::to_owned).into_iter().collect();
+        let plan = plan_restore(&cluster.url(), manifest, None).unwrap();
+        let origin = plan.documents.into_iter().find(|document| document.key == key).unwrap().value;
+        ancestors.push(Vec::from_iter(serde_json::from_slice::<RestoreSource>(&origin).unwrap().ancestors).concat());
+        cluster.commit(Txn::new().put(&key, origin)).await;
+        manifest = attempt(&cluster, async |_, _| None).await.unwrap();
+    }
+    assert_eq!(ancestors, ["", "ab", "abc"]);
+}
+
+#[tokio::test]
 async fn a_backup_fails_if_this_node_does_not_find_the_uploads() {
     let cluster = Cluster::start().await;
     let made = attempt(&cluster, async |partition, ask| {

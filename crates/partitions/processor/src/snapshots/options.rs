@@ -1,5 +1,6 @@
 //! When snapshots are taken, where they are stored and how many are retained.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -73,6 +74,10 @@ pub struct RestoreSource {
     pub backup: String,
     /// The cluster that was backed up.
     pub cluster: ClusterId,
+    /// The fingerprints of the clusters from which that one was recovered or restored, in any number of steps. Version
+    /// 0.7.0 and earlier do not record them.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub ancestors: BTreeSet<String>,
     /// The number of partitions of both clusters.
     pub partitions: u16,
     /// The snapshot from which the partition starts. The log of the partition begins after its last record.

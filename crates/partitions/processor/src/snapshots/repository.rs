@@ -17,7 +17,7 @@ use abide_snapshots::{
 };
 use abide_state_machine::StoreError;
 use abide_supervisor::may_block;
-use abide_types::{Epoch, Lsn, PartitionId, Timestamp};
+use abide_types::{Epoch, Lsn, PartitionId, Role, Timestamp};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use super::error::SnapshotError;
@@ -184,11 +184,11 @@ async fn within<T>(
     Ok(done.map_err(|_| SnapshotError::TimedOut(limit))?.map_err(|_| SnapshotError::Panicked)??)
 }
 
-/// The addresses of the nodes. It leaves out those that a recovery has replaced and that have not returned, because
-/// they can still belong to an original.
+/// The addresses of the metadata servers. A recovered copy still lists the nodes of its original, so this leaves out
+/// the servers that a recovery has replaced and that have not returned, and all nodes without the role.
 pub fn addresses(view: &View) -> Vec<String> {
     let former = view.cluster.as_ref().map_or(&[][..], |cluster| &cluster.former_addresses);
-    let nodes = view.nodes.nodes.keys().filter_map(|node| view.nodes.get(*node));
+    let nodes = view.nodes.with_role(Role::MetadataServer).map(|(_, node)| node);
     let present = nodes.filter(|node| node.directory != 0 || !former.contains(&node.address));
     present.map(|node| node.address.clone()).collect()
 }

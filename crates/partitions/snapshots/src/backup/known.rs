@@ -14,7 +14,7 @@ pub struct Author {
     pub cluster: ClusterId,
     /// How many recoveries all its logs together have had.
     pub recoveries: usize,
-    /// The addresses of its nodes.
+    /// The addresses of its metadata servers.
     pub addresses: BTreeSet<String>,
 }
 
@@ -34,8 +34,11 @@ pub struct KnownBackups {
 pub enum Relation {
     /// It has the same fingerprint, and has moved away from addresses of this cluster.
     Copy,
-    /// It runs at addresses that this cluster has left, or this cluster was recovered from it.
+    /// It runs at addresses that this cluster has left, or this cluster was recovered from it at other addresses.
     Original,
+    /// This cluster was recovered from it, and the addresses do not show that it runs elsewhere. For example, lost nodes
+    /// have run before they heard of the recovery.
+    Replaced,
     /// It was recovered from a directory of this cluster.
     Recovered,
     /// It was restored from a backup of this cluster.
@@ -87,13 +90,21 @@ impl KnownBackups {
             manifest.ancestry.as_ref().map(|ancestry| self.compare_addresses(ancestry)).or(unlisted)
         } else if let Some(replaced_at) = self.replaced_at.get(other) {
             // The survivor of a recovery can have missed earlier backups.
-            (manifest.created_at > *replaced_at).then_some(Relation::Original)
+            let relation = if self.is_elsewhere(manifest) { Relation::Original } else { Relation::Replaced };
+            (manifest.created_at > *replaced_at).then_some(relation)
         } else if manifest.former_fingerprints.contains(own) {
             Some(Relation::Recovered)
         } else {
             let origin = manifest.restored_from.as_ref();
             origin.filter(|origin| origin.cluster.fingerprint == *own).map(|_| Relation::Restored)
         }
+    }
+
+    /// Whether a backup is known to come from none of the cluster's present addresses.
+    fn is_elsewhere(&self, manifest: &BackupManifest) -> bool {
+        let own = &self.author.addresses;
+        let theirs = manifest.ancestry.as_ref().map(|ancestry| &ancestry.addresses);
+        theirs.is_some_and(|theirs| !theirs.is_empty() && !own.is_empty() && theirs.is_disjoint(own))
     }
 
     fn compare_addresses(&self, other: &Ancestry) -> Relation {
@@ -108,6 +119,9 @@ impl KnownBackups {
     }
 
     /// Those of the own backups `ids` that a copy of the cluster may count on, according to the backups `all`.
+    ///
+    /// A cluster at new addresses can itself be the copy, while its original is off and shows no fork. The last backup
+    /// from the former addresses therefore counts as shared.
     pub(super) fn shared(&self, ids: &[String], all: &[ListedBackup]) -> BTreeSet<String> {
         let mut forks = Vec::new();
         let mut without_ancestry = BTreeSet::new();
@@ -126,6 +140,11 @@ impl KnownBackups {
             Some(ancestry) => ancestry.contains(id),
             None => without_ancestry.contains(id),
         };
-        ids.iter().filter(|id| forks.iter().any(|fork| is_counted_by(fork, id))).cloned().collect()
+        let mut manifests = all.iter().flat_map(|backup| &backup.manifest);
+        let before_move = manifests.rfind(|manifest| self.is_own(manifest) && self.is_elsewhere(manifest));
+        let is_shared = |id: &&String| {
+            before_move.is_some_and(|manifest| manifest.id == **id) || forks.iter().any(|fork| is_counted_by(fork, id))
+        };
+        ids.iter().filter(is_shared).cloned().collect()
     }
 }

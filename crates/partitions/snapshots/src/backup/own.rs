@@ -25,7 +25,7 @@ const ADDRESSES_MAX: usize = 100;
 pub struct OwnBackups {
     /// By URL.
     destinations: BTreeMap<String, Listed>,
-    /// The addresses that the nodes had at these backups, the latest last.
+    /// The addresses that the metadata servers had at these backups, the latest last.
     addresses: Vec<String>,
     /// When a recovery replaced each former fingerprint, in milliseconds since 1970.
     replaced_at: BTreeMap<String, u64>,

@@ -122,9 +122,13 @@ impl Caller {
     }
 
     /// Creates a cluster from a backup of the cluster with `fingerprint`.
-    pub(super) async fn restore_backup_of(&self, fingerprint: u64) {
-        let origin = format!(r#"{{"cluster":{{"name":"test","fingerprint":"{fingerprint:016x}"}}}}"#);
-        let outcome = self.restore_document("origin/0", origin).await;
+    pub(super) async fn restore_backup_of(&self, fingerprint: u64, ancestors: &[u64]) {
+        let hex = |fingerprint: &u64| format!("{fingerprint:016x}");
+        let origin = serde_json::json!({
+            "cluster": {"name": "test", "fingerprint": hex(&fingerprint)},
+            "ancestors": ancestors.iter().map(hex).collect::<Vec<_>>(),
+        });
+        let outcome = self.restore_document("origin/0", origin.to_string()).await;
         assert!(matches!(outcome, pb::provision_reply::Outcome::Provisioned(_)), "{outcome:?}");
     }
 

@@ -11,7 +11,7 @@ async fn restore_in_place_of(former: &Machine, name: &'static str, fingerprint: 
     let mut restored = Machine::new(former.address, &former.network);
     restored.name = name;
     restored.start().await;
-    Caller::of(&restored).await.restore_backup_of(fingerprint).await;
+    Caller::of(&restored).await.restore_backup_of(fingerprint, &[]).await;
     restored.join().await;
     restored
 }
@@ -60,6 +60,23 @@ fn an_old_node_also_waits_if_the_restored_cluster_answers_only_after_its_start()
         assert_eq!(second.server().quarantine(), None);
         restored.start().await;
         until("the quarantine", || second.server().quarantine().is_some()).await;
+    });
+}
+
+#[test]
+fn old_nodes_also_wait_beside_the_restore_of_a_restored_cluster() {
+    simulate(async {
+        let [mut second, _, restored] = lost_and_restored("n1").await;
+        let (original, between) = (second.store().identity().fingerprint, restored.fingerprint());
+        restored.stop().await;
+        let mut again = Machine::new("n1", &second.network);
+        again.start().await;
+        Caller::of(&again).await.restore_backup_of(between, &[original]).await;
+        again.join().await;
+        second.start().await;
+        sleep(SETTLE_TIME).await;
+        assert_eq!(second.server().quarantine(), Some(Quarantine::Restored { address: "n1".into() }));
+        assert_eq!(again.server().conflicts().foreign, [("n2".to_owned(), Relation::SourceOfRestore)].into());
     });
 }
 

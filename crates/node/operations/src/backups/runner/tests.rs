@@ -216,7 +216,7 @@ async fn a_run_removes_the_marker_of_an_older_version_only_without_a_fork() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn the_leader_notes_a_recovery_without_a_run_and_then_knows_the_backups_of_its_original() {
+async fn the_leader_notes_a_recovery_without_a_run_and_then_knows_the_backups_of_the_former_cluster() {
     let node = Node::start().await;
     let original = ClusterId::new("test", 7);
     let mut settings = ClusterDocument::clone(node.metadata.view().cluster.as_ref().unwrap());
@@ -233,7 +233,7 @@ async fn the_leader_notes_a_recovery_without_a_run_and_then_knows_the_backups_of
     let known = list::known(&node.metadata.view(), &node.archive.url).unwrap();
     assert_eq!(known.fork(&missed), None);
     let later = BackupManifest { created_at: now().0 + 1, ..missed };
-    assert_eq!(known.fork(&later), Some(Relation::Original));
+    assert_eq!(known.fork(&later), Some(Relation::Replaced));
 }
 
 #[tokio::test]

@@ -150,7 +150,7 @@ async fn back_up_with(
         "ancestry": ancestry,
     });
     backups.finish(&serde_json::from_value(manifest).unwrap()).await.unwrap();
-    RestoreSource { url, backup: id, cluster: owner, partitions: 1, snapshot }
+    RestoreSource { url, backup: id, cluster: owner, ancestors: [].into(), partitions: 1, snapshot }
 }
 
 pub(super) async fn restore(cluster: &Cluster, origin: &RestoreSource) {

@@ -62,7 +62,13 @@ fn set_origin(node: &TestNode, last: Lsn) {
         metadata_sha256: String::new(),
     };
     let cluster = ClusterId::new("old", 1);
-    let origin =
-        RestoreSource { url: "invalid://".to_owned(), backup: String::new(), cluster, partitions: 1, snapshot };
+    let origin = RestoreSource {
+        url: "invalid://".to_owned(),
+        backup: String::new(),
+        cluster,
+        ancestors: [].into(),
+        partitions: 1,
+        snapshot,
+    };
     node.set_document(&keys::origin(PARTITION), serde_json::to_vec(&origin).unwrap());
 }

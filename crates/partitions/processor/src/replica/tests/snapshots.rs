@@ -159,6 +159,7 @@ async fn a_restored_backup_knows_no_recovery_of_the_new_log_and_ends_with_one_th
         url: test.url.clone(),
         backup: String::new(),
         cluster: test.cluster(),
+        ancestors: [].into(),
         partitions: 1,
         snapshot,
     };

@@ -138,6 +138,9 @@ async fn the_address_of_a_replaced_server_counts_only_after_its_return() {
     assert_eq!(all.len(), 1);
     Arc::make_mut(view.cluster.as_mut().unwrap()).former_addresses.clone_from(&all);
     assert_eq!(addresses(&view), all);
+    let mut without_servers = view.clone();
+    Arc::make_mut(&mut without_servers.nodes).nodes.values_mut().for_each(|node| node.roles.clear());
+    assert!(addresses(&without_servers).is_empty());
     Arc::make_mut(&mut view.nodes).nodes.values_mut().for_each(|node| node.directory = 0);
     assert!(addresses(&view).is_empty());
 }

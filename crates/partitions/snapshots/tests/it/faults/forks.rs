@@ -117,6 +117,32 @@ async fn neither_side_of_a_fork_deletes_a_backup_that_the_other_counts() {
 }
 
 #[tokio::test]
+async fn the_last_backup_from_other_addresses_stays_although_no_fork_shows() {
+    let world = World::new(0);
+    let mut copy = Side::original(&world).await.copy();
+    copy.run(&[3, 4, 5]).await;
+    assert_eq!(world.restorable().await, (vec![2, 4, 5], 0));
+    assert_eq!(copy.forks().await, []);
+
+    // A cluster whose addresses change all the time keeps no more than that.
+    for hour in 6..10 {
+        copy.author.addresses = [hour.to_string()].into();
+        copy.run(&[hour]).await;
+    }
+    assert_eq!(world.restorable().await, (vec![8, 9], 0));
+}
+
+#[tokio::test]
+async fn a_recovered_cluster_is_not_the_copy_of_its_own_lost_nodes() {
+    let world = World::new(0);
+    let mut lost = Side::original(&world).await;
+    let mut recovered = lost.recovered(3);
+    recovered.author.addresses.clone_from(&lost.author.addresses);
+    lost.run(&[4]).await;
+    assert_eq!(recovered.forks().await, [(id(4), Relation::Replaced)]);
+}
+
+#[tokio::test]
 async fn a_fork_whose_manifest_fails_to_be_read_still_protects_the_shared_backups() {
     let world = World::new(0);
     let mut original = Side::original(&world).await;

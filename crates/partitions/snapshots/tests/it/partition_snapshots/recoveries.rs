@@ -124,6 +124,9 @@ async fn a_copy_at_other_addresses_leaves_the_later_snapshots_of_its_original_al
         let refused = publish(copy, &["c"], Leader::PutBack).await.unwrap_err();
         assert!(matches!(&refused, RepositoryError::OfOriginal { address } if address == "b"), "{refused}");
     }
+    // A recovered copy is also refused if it knows that snapshot.
+    let refused = publish(recovered(&world, cluster().fingerprint), &["c"], Leader::Current).await.unwrap_err();
+    assert!(matches!(&refused, RepositoryError::OfOriginal { .. }), "{refused}");
     assert_eq!(world.snapshots().pointer().await.unwrap().unwrap().retained, std::slice::from_ref(&original));
     world.snapshots().verify(&original).await.unwrap();
     assert!(!world.path("3/kept").exists());
@@ -131,4 +134,6 @@ async fn a_copy_at_other_addresses_leaves_the_later_snapshots_of_its_original_al
     // A cluster can move. If that was a copy, the original takes the destination back with any of its addresses.
     publish(world.snapshots(), &["c"], Leader::Current).await.unwrap();
     publish(world.snapshots(), &["b", "d"], Leader::PutBack).await.unwrap();
+    // So does a survivor that has stayed.
+    publish(recovered(&world, cluster().fingerprint), &["d"], Leader::Current).await.unwrap();
 }
