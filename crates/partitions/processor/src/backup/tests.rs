@@ -269,6 +269,8 @@ async fn a_restore_knows_all_clusters_before_that_of_its_backup() {
         let origin = plan.documents.into_iter().find(|document| document.key == key).unwrap().value;
         ancestors.push(Vec::from_iter(serde_json::from_slice::<RestoreSource>(&origin).unwrap().ancestors).concat());
         cluster.commit(Txn::new().put(&key, origin)).await;
+        // Each attempt has the same ID.
+        std::fs::remove_dir_all(cluster.directory.path().join("backups")).unwrap();
         manifest = attempt(&cluster, async |_, _| None).await.unwrap();
     }
     assert_eq!(ancestors, ["", "ab", "abc"]);
