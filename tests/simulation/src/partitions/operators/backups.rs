@@ -30,6 +30,8 @@ use crate::world::Violation;
 pub(crate) const FOLDER: &str = "backups";
 /// How many milliseconds packets are delayed. A node counts as failed only after a longer silence.
 const DELAY_MS: std::ops::Range<u64> = 300..700;
+/// Shorter than the round trip of a hold.
+const MARKER_CHECK_INTERVAL: Duration = Duration::from_micros(100);
 /// After this time, a node with empty disks answers operators.
 const STARTED_AFTER: Duration = Duration::from_millis(200);
 /// After this time, the clients have received all results of nodes that were lost.
@@ -119,10 +121,21 @@ fn create_backup(cluster: &mut ControlPlane, parts: &Parts, failover: Failover) 
             cluster.kill(other);
             cluster.start(other);
         }
-        Failover::BeforeCuts => change_leaders_before_cuts(cluster, parts, host, leader)?,
+        Failover::BeforeCuts => {
+            // The coordinator first lists the backup in the metadata. Its marker shows that the holds come next.
+            while !has_marker(parts) && !backup.is_finished() {
+                cluster.run_for(MARKER_CHECK_INTERVAL)?;
+            }
+            change_leaders_before_cuts(cluster, parts, host, leader)?;
+        }
     }
     let id = cluster.finish(backup)?;
     id.map_err(|error| Violation(format!("no backup: {}", error.message())))
+}
+
+fn has_marker(parts: &Parts) -> bool {
+    let markers = std::fs::read_dir(parts.surroundings.directory.join(FOLDER).join("backup-marks"));
+    markers.is_ok_and(|mut markers| markers.next().is_some())
 }
 
 /// Gives the partitions new leaders after their holds, while the answers to `coordinator` are delayed. Then its
