@@ -137,6 +137,7 @@ fn related_server((address, relation): (String, Relation)) -> Option<RelatedServ
         Relation::Unrelated => return None,
         Relation::RecoveredFromThis => related_server::Relation::RecoveredFromThis,
         Relation::SourceOfRecovery => related_server::Relation::SourceOfRecovery,
+        Relation::RecoveredAlike => related_server::Relation::RecoveredAlike,
         Relation::RestoredFromThis => related_server::Relation::RestoredFromThis,
         Relation::SourceOfRestore => related_server::Relation::SourceOfRestore,
     };

@@ -74,14 +74,15 @@ async fn three_nodes_serve_checked_calls_while_copies_boot_and_stop_beside_them(
     for round in 0..3 {
         start_all(&mut whole);
         for node in 0..3 {
-            let original = format!("a copy of a node that runs at {}", load.cluster.node_address(node));
+            let original = format!("a copy of the node at {}", load.cluster.node_address(node));
             refuses(&whole, node, "status", &original).await;
             refuses(&whole, node, "recover --dry-run", &original).await;
         }
         expect_other_cluster(&load.cluster, "this cluster is the original", &recovered.node_address(0)).await;
         expect_other_cluster(&recovered, "this cluster was recovered", &load.cluster.node_address(1)).await;
-        kill_all(&mut whole);
         load.kill_and_restart("a node of production restarts", &[round]).await;
+        refuses(&whole, round, "status", "a copy of the node at").await;
+        kill_all(&mut whole);
         for copy in [&mut recovered, &mut majority, &mut moved, &mut restored] {
             kill_all(copy);
             start_all(copy);

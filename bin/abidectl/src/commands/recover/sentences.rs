@@ -52,7 +52,8 @@ pub(super) fn progress(progress: &Progress) -> String {
 pub(super) fn remedy(progress: &Progress) -> &'static str {
     match progress {
         Progress::Restarting(_) => {
-            "start these nodes, or read in their logs why they cannot join. Then run `abidectl recover` again"
+            "start these nodes, or read in their logs why they cannot join. Each needs a metadata server that runs in its \
+             `metadata-client.addresses`. Then run `abidectl recover` again"
         }
         Progress::NeedsNodes { .. } => "start the nodes, and then run `abidectl recover` again",
         Progress::Partitions { .. } | Progress::Preparing => {
@@ -76,11 +77,21 @@ pub(super) fn result(recovered: &Recovered) -> Vec<String> {
     lines.push(if lines.is_empty() { NOTHING } else { serves }.to_owned());
     lines.extend(replacements(&recovered.last));
     if recovered.metadata_from.is_some() && !recovered.last.missing.is_empty() {
-        lines.push("Upgrade such a node first if it has 0.6.0 or earlier, or it can form a second cluster.".to_owned());
+        lines.push(before_return(&recovered.last));
     }
     lines.extend(lost_calls(&recovered.lost_calls));
     lines.extend(stranded(&recovered.stranded));
     lines
+}
+
+/// What a missing node needs to find out that its metadata was replaced. It does not look for a survivor that has moved.
+fn before_return(plan: &RecoveryPlan) -> String {
+    let survivor = plan.metadata.as_ref().and_then(abide_recovery::best_server);
+    let survivor = survivor.map_or("a running metadata server", |server| &server.address);
+    format!(
+        "Before such a node starts, list {survivor} in its `metadata-client.addresses`, and upgrade it if it has 0.6.0 \
+         or earlier. Otherwise it can form a second cluster."
+    )
 }
 
 /// How to bring the missing nodes back.

@@ -156,7 +156,7 @@ async fn look_for_other_cluster(core: &Core, address: String) {
         Relation::RecoveredFromThis => core.suspicion.notify_one(),
         Relation::RestoredFromThis if !*core.registered.borrow() => core.suspicion.notify_one(),
         Relation::SourceOfRecovery => core.present_recovery(&answer).await,
-        Relation::RestoredFromThis | Relation::SourceOfRestore | Relation::Unrelated => {}
+        Relation::RecoveredAlike | Relation::RestoredFromThis | Relation::SourceOfRestore | Relation::Unrelated => {}
     }
 }
 

@@ -3,10 +3,11 @@
 
 use abide_types::{Generation, NodeId};
 
-/// Why a starting server waits. It keeps its data, and continues when the reason ends.
+/// Why a starting server waits. It keeps its data.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Quarantine {
-    /// Another process runs as this node, so the directory is a copy.
+    /// Another process has answered as this node, so the directory is a copy. This lasts until the server stops, because
+    /// the copy would otherwise continue during each restart of its original.
     Duplicate {
         /// The address of that process.
         address: String,
@@ -35,10 +36,7 @@ impl std::fmt::Display for Quarantine {
             see \"Make a staging cluster\" in docs/operate/backup.md";
         match self {
             Self::Duplicate { address } => {
-                write!(
-                    f,
-                    "this data directory is a copy of a node that runs at {address}; stop this process; {STAGING}"
-                )
+                write!(f, "this data directory is a copy of the node at {address}; stop this process; {STAGING}")
             }
             Self::Detached { former_address, left_behind, answering } => {
                 let cluster = match answering {

@@ -11,6 +11,8 @@ pub enum Relation {
     RecoveredFromThis,
     /// This cluster was recovered from a directory of the other one.
     SourceOfRecovery,
+    /// Both clusters were recovered from directories of the same one.
+    RecoveredAlike,
     /// The other cluster was restored from a backup of this one.
     RestoredFromThis,
     /// This cluster was restored from a backup of the other one.
@@ -49,8 +51,10 @@ impl Pedigree {
     pub(super) fn relation_of(&self, other: &Self) -> Relation {
         if self.former.contains(&other.fingerprint) {
             Relation::SourceOfRecovery
-        } else if other.former.iter().any(|former| self.has_had(*former)) {
+        } else if other.former.contains(&self.fingerprint) {
             Relation::RecoveredFromThis
+        } else if other.former.iter().any(|former| self.former.contains(former)) {
+            Relation::RecoveredAlike
         } else if other.origin.as_ref().is_some_and(|origin| self.is_source_of(origin)) {
             Relation::RestoredFromThis
         } else if self.origin.as_ref().is_some_and(|origin| other.is_source_of(origin)) {

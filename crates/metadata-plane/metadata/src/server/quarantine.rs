@@ -28,6 +28,9 @@ pub(super) async fn run(core: Arc<Core>) {
                 if former != clearance {
                     tracing::warn!("not joining the cluster: {quarantine}");
                 }
+                if matches!(quarantine, Quarantine::Duplicate { .. }) {
+                    return;
+                }
                 backoff.wait().await;
             }
             _ => core.suspicion.notified().await,

@@ -187,7 +187,7 @@ fn is_other_history(state: &NodeState, address: &str) -> bool {
         }
         _ => matches!(
             server.conflicts().foreign.get(address),
-            Some(Relation::RecoveredFromThis | Relation::SourceOfRecovery)
+            Some(Relation::RecoveredFromThis | Relation::SourceOfRecovery | Relation::RecoveredAlike)
         ),
     }
 }

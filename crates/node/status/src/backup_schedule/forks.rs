@@ -45,7 +45,7 @@ impl Forks {
         let other = address.as_ref().map_or_else(|| "another cluster".to_owned(), |at| format!("the cluster at {at}"));
         let cause = match relation {
             Relation::Copy => format!("{other} is a copy of this one"),
-            Relation::Original => format!("this cluster is a copy of {other}"),
+            Relation::Original => format!("this cluster is a copy of {other}, or was recovered from it"),
             Relation::Replaced => "nodes that a recovery has replaced have run without this cluster".to_owned(),
             Relation::Recovered => format!("{other} was recovered from a copy of this one"),
             Relation::Restored => format!("{other} was restored from a backup of this one"),
@@ -54,10 +54,11 @@ impl Forks {
         problem.message = format!("{}: {cause}", problem.message);
         problem.values.insert("cause".to_owned(), cause);
         if *relation == Relation::Original {
+            let url = shell_word(url);
             problem.advice = format!(
                 "if the original serves your clients, run `abidectl backup schedule --off` here, and keep its backups; \
-                 to continue with backups, give this cluster another destination than {}",
-                shell_word(url)
+                 if this cluster has replaced it, delete those that `abidectl backup list --at {url}` marks; to continue \
+                 with backups in any case, give this cluster another destination"
             );
         }
     }

@@ -141,6 +141,11 @@ fn report_other_cluster(relation: Relation, addresses: Vec<String>, report: &mut
                  instead; if this cluster has replaced it, stop the original's nodes, {REJOIN}"
             ),
         ),
+        Relation::RecoveredAlike => (
+            "recovered-alike",
+            "two clusters were recovered from the same one; the other",
+            "keep the one that serves your clients; stop the nodes of the other, and move their data away".to_owned(),
+        ),
         Relation::RestoredFromThis => (
             "restored-from-this",
             "this cluster is the original; one that was restored from its backup",

@@ -61,6 +61,23 @@ fn copies_beside_their_originals_name_them_and_keep_their_data() {
 }
 
 #[test]
+fn copies_that_have_met_their_originals_keep_waiting_while_those_restart() {
+    simulate(async {
+        let mut originals = stopped_three().await;
+        let mut copies = copies_of(&originals, 3);
+        start(&mut originals).await;
+        start(&mut copies).await;
+        for original in &originals {
+            original.stop().await;
+        }
+        sleep(SETTLE_TIME).await;
+        for (copy, original) in copies.iter().zip(&originals) {
+            assert_eq!(copy.server().quarantine(), Some(Quarantine::Duplicate { address: original.address.into() }));
+        }
+    });
+}
+
+#[test]
 fn a_copy_with_the_same_configuration_waits_and_its_original_does_not() {
     simulate(async {
         let mut originals = stopped_three().await;
@@ -142,7 +159,8 @@ fn a_directory_of_an_older_version_waits_only_for_its_original() {
         start(&mut copies[..1]).await;
         assert_eq!(copies[0].server().quarantine(), Some(Quarantine::Duplicate { address: "n1".into() }));
         originals[0].stop().await;
-        start(&mut copies[1..]).await;
+        copies[0].stop().await;
+        start(&mut copies).await;
         assert_eq!(registered_addresses(&copies[1]), ["c1", "c2", "n3"]);
     });
 }

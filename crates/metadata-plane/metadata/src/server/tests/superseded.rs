@@ -240,6 +240,25 @@ fn the_copy_of_a_recovered_cluster_does_not_win_the_nodes_that_its_original_has_
 }
 
 #[test]
+fn of_two_recoveries_of_one_cluster_neither_claims_to_be_the_original() {
+    simulate(async {
+        let mut original = survivor().await;
+        original.stop().await;
+        let mut copy = original.clone_to("c3", &["n3"]);
+        copy.start().await;
+        copy.order_recovery().await;
+        copy.stop().await;
+        original.start().await;
+        original.recover().await;
+        copy.start().await;
+        copy.join().await;
+        sleep(SETTLE_TIME).await;
+        assert_eq!(copy.server().conflicts().foreign, [("n3".to_owned(), Relation::RecoveredAlike)].into());
+        assert_eq!([&original, &copy].map(Machine::failure), [None, None]);
+    });
+}
+
+#[test]
 fn a_starting_node_without_a_server_follows_a_recovery_of_its_cluster() {
     simulate(async {
         let mut recovered = survivor().await;
