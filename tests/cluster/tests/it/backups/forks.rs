@@ -129,7 +129,7 @@ async fn a_copy_does_not_replace_the_later_snapshots_of_its_original() {
     add(&copy).await;
     eventually("the copy is refused", async || {
         let said = copy.tool(0, "snapshots create").await;
-        require(!said.is_success() && format!("{said:?}").contains("of which this one is a copy"), said)
+        require(!said.is_success() && format!("{said:?}").contains("of which this one may be a copy"), said)
     })
     .await;
     assert_eq!(fs::read(&pointer).unwrap(), published);
