@@ -16,7 +16,7 @@ from figures import quotient
 from history import EXPIRED, EXPIRY_LAG, RETENTION_SECONDS
 from loads import LOADS
 from programs import ROOT, WORK
-from usage import reads_by_thread
+from usage import of_threads, reads_by_thread
 
 CASE = "second-day"
 ORDERS = LOADS["order-256"].options
@@ -46,7 +46,7 @@ class Reads(NamedTuple):
     @staticmethod
     def of(bench: Bench) -> "Reads":
         reads = reads_by_thread(bench.cluster.running)
-        blocking = sum(count for name, count in reads.items() if name.startswith(RUNTIME_THREADS))
+        blocking = of_threads(reads, RUNTIME_THREADS)
         return Reads(blocking, reads[COMPACTION_THREADS], reads.total())
 
 

@@ -4,6 +4,7 @@ import os
 import re
 import time
 from collections import Counter
+from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
@@ -56,12 +57,35 @@ def written_bytes(pids: list[int]) -> int:
 
 def reads_by_thread(pids: list[int]) -> Counter[str]:
     """The system calls that have read from files, by the names of the threads."""
-    reads: Counter[str] = Counter()
+    return by_thread(pids, lambda thread: io_counter(thread, "syscr"))
+
+
+def writes_by_thread(pids: list[int]) -> Counter[str]:
+    """The bytes that system calls have written, by the names of the threads."""
+    return by_thread(pids, lambda thread: io_counter(thread, "wchar"))
+
+
+def nanoseconds_by_thread(pids: list[int]) -> Counter[str]:
+    """The CPU time by the names of the threads."""
+    return by_thread(pids, lambda thread: int((thread / "schedstat").read_text().split()[0]))
+
+
+def by_thread(pids: list[int], read: Callable[[Path], int]) -> Counter[str]:
+    sums: Counter[str] = Counter()
     for thread in [thread for pid in pids for thread in Path(f"/proc/{pid}/task").iterdir()]:
         # The thread may have ended.
         with suppress(OSError):
-            reads[(thread / "comm").read_text().strip()] += int((thread / "io").read_text().split("syscr:")[1].split()[0])
-    return reads
+            sums[(thread / "comm").read_text().strip()] += read(thread)
+    return sums
+
+
+def io_counter(thread: Path, name: str) -> int:
+    return int((thread / "io").read_text().split(f"{name}:")[1].split()[0])
+
+
+def of_threads(counts: Counter[str], prefix: str) -> int:
+    """The sum for the threads whose names begin with `prefix`."""
+    return sum(count for name, count in counts.items() if name.startswith(prefix))
 
 
 def written_until_quiet(pids: list[int]) -> int:

@@ -13,6 +13,7 @@ mod response;
 mod run;
 mod workload;
 
+use std::num::NonZeroU64;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -38,6 +39,9 @@ struct Arguments {
     /// Open loop: number of calls per second.
     #[arg(long)]
     rate: Option<f64>,
+    /// Open loop: start this many calls at the same time, so that they share records as in a busy cluster.
+    #[arg(long, default_value_t = NonZeroU64::MIN, requires = "rate")]
+    burst: NonZeroU64,
     /// Seconds to measure.
     #[arg(long, default_value_t = 10.0)]
     duration: f64,
@@ -81,6 +85,7 @@ async fn main() -> ExitCode {
         count: arguments.count,
         in_flight: arguments.in_flight,
         rate: arguments.rate,
+        burst: arguments.burst,
         warmup: Duration::from_secs_f64(arguments.warmup),
         duration: Duration::from_secs_f64(arguments.duration),
         deadline: Duration::from_secs_f64(arguments.deadline),

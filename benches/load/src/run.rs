@@ -1,6 +1,7 @@
 //! Sends the calls and measures them. Start at [`run`].
 
 use std::error::Error;
+use std::num::NonZeroU64;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -37,6 +38,8 @@ pub struct Load {
     pub in_flight: Option<usize>,
     /// Open loop: the number of calls per second.
     pub rate: Option<f64>,
+    /// The calls of an open loop that start at the same time.
+    pub burst: NonZeroU64,
     /// The time before the measurement.
     pub warmup: Duration,
     /// The duration of the measurement.
@@ -151,7 +154,7 @@ pub async fn run(load: &Load) -> Result<Outcome, Box<dyn Error>> {
     let before = usage_at(count_from);
     let after = usage_at(shared.stop_at);
     match load.rate {
-        Some(rate) => open_loop(&shared, rate).await,
+        Some(rate) => open_loop(&shared, rate, load.burst).await,
         None => closed_loop(&shared, load.in_flight.unwrap_or(1)).await,
     }
     let (counted, after) = match load.count {
@@ -195,12 +198,13 @@ async fn closed_loop(shared: &Arc<Shared>, in_flight: usize) {
     while callers.join_next().await.is_some() {}
 }
 
-async fn open_loop(shared: &Arc<Shared>, rate: f64) {
+async fn open_loop(shared: &Arc<Shared>, rate: f64, burst: NonZeroU64) {
     let permits = Arc::new(Semaphore::new(OPEN_IN_FLIGHT_MAX));
     let mut calls = JoinSet::new();
     let start = Instant::now();
     for number in 0u64.. {
-        let due = start + Duration::from_secs_f64(number as f64 / rate);
+        let first_of_burst = number - number % burst;
+        let due = start + Duration::from_secs_f64(first_of_burst as f64 / rate);
         if due >= shared.stop_at {
             break;
         }
