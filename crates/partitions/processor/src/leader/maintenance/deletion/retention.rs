@@ -1,8 +1,9 @@
 //! Proposes `Cleanup` commands for expired data that ordinary records have not deleted, and measures how far deletion
 //! lags behind.
 //!
-//! Each record deletes more than it writes, so these commands matter mainly when a partition has become idle. Start at
-//! [`Retention::step`].
+//! Each record deletes more than it writes, so these commands matter mainly when a partition has become idle. They
+//! delete faster the longer expired rows have waited. A wave of expiry thus settles at the lag at which it is deleted as
+//! fast as it arrives, and calls never meet a burst. Start at [`Retention::step`].
 
 use std::time::Duration;
 
@@ -10,8 +11,8 @@ use abide_clock::Instant;
 use abide_probe::{self as probe, Probe};
 use abide_state_machine::keys::Table;
 use abide_state_machine::proto::{Cleanup, command::Kind};
-use abide_state_machine::{StateMachine, StoreError};
-use abide_types::Feature;
+use abide_state_machine::{StateMachine, StoreError, Upkeep};
+use abide_types::{Feature, Timestamp};
 
 use super::legacy;
 use super::sweep::Sweep;
@@ -23,6 +24,12 @@ use crate::read_ahead::PagesAhead;
 /// How often a leader checks for expired data. In a partition with few calls, each check that finds some costs a
 /// record.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// Up to this lag, the leader leaves expired invocations to ordinary records, which cost nothing extra.
+const LAG_MIN: Duration = Duration::from_secs(2);
+/// The lag at which the leader deletes at full speed.
+const LAG_MAX: Duration = Duration::from_secs(5);
+/// The share of the full speed with which it begins.
+const SPEED_MIN: f64 = 0.1;
 
 /// The deletion of expired invocations.
 pub(crate) struct Retention<'a> {
@@ -72,16 +79,19 @@ impl<'a> Retention<'a> {
             let cleanup = legacy::search(&mut self.unindexed, partition.store, time, now)?;
             self.next_step = self.unindexed.next_step();
             cleanup
-        } else if upkeep.has_other_work
-            || [upkeep.expires_at, upkeep.streams_due].into_iter().flatten().any(|at| at <= time)
-        {
+        } else if let Some(speed) = speed(&upkeep, time, partition.proposals.lacks_space) {
             pages.refill(partition.store, machine, partition.context.now());
             let deletable = pages.deletable_rows(machine, time);
             self.awaits_read = deletable.is_none();
             let seen = partition.store.applied().0;
-            deletable.map(|rows| Cleanup { rows_max: self.allow(rows, options, now), seen, ..Cleanup::default() })
+            deletable.map(|rows| Cleanup {
+                rows_max: self.allow(rows, speed, options, now),
+                seen,
+                ..Cleanup::default()
+            })
         } else {
-            self.next_step = now + options.cleanup_interval.min(CHECK_INTERVAL);
+            let until_late = upkeep.expires_at.map_or(Duration::MAX, |at| at.plus(LAG_MIN).since(time));
+            self.next_step = now + options.cleanup_interval.min(CHECK_INTERVAL).min(until_late);
             None
         };
         if let Some(cleanup) = cleanup {
@@ -91,13 +101,50 @@ impl<'a> Retention<'a> {
         Ok(())
     }
 
-    /// Returns how many of `deletable` rows one `Cleanup` may delete, and sets the pause after it.
-    fn allow(&mut self, deletable: usize, options: &ProcessorOptions, now: Instant) -> u32 {
+    /// Returns how many of `deletable` rows one `Cleanup` may delete at this share of the full speed, and sets the pause
+    /// after it.
+    fn allow(&mut self, deletable: usize, speed: f64, options: &ProcessorOptions, now: Instant) -> u32 {
         // Most invocations have two rows.
-        let rows_max = (2 * options.cleanup_rows_max as u32).min(options.cleanup_deleted_rows_max);
+        let at_full_speed = (2 * options.cleanup_rows_max as u32).min(options.cleanup_deleted_rows_max);
+        let rows_max = (f64::from(at_full_speed) * speed).ceil() as u32;
         let rows = u32::try_from(deletable).map_or(rows_max, |deletable| deletable.min(rows_max));
         self.pause = options.cleanup_step_interval * rows / rows_max;
         self.next_step = now + self.pause;
         rows
+    }
+}
+
+/// The share of the full speed at which the leader deletes at `time`. `None` if it has no reason to.
+fn speed(upkeep: &Upkeep, time: Timestamp, lacks_space: bool) -> Option<f64> {
+    if upkeep.has_other_work || upkeep.streams_due.is_some_and(|at| at <= time) {
+        return Some(1.0);
+    }
+    let lag = time.since(upkeep.expires_at.filter(|at| *at <= time)?);
+    if lacks_space {
+        return Some(1.0);
+    }
+    let excess = lag.checked_sub(LAG_MIN)?;
+    Some(excess.div_duration_f64(LAG_MAX - LAG_MIN).clamp(SPEED_MIN, 1.0))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const DUE: Timestamp = Timestamp(100_000);
+    const EXPIRED: Upkeep = Upkeep { expires_at: Some(DUE), streams_due: None, has_other_work: false };
+
+    #[test]
+    fn the_speed_grows_with_the_lag() {
+        let speeds = [0, 1999, 2000, 3500, 5000, 3_600_000].map(|lag| speed(&EXPIRED, Timestamp(DUE.0 + lag), false));
+        assert_eq!(speeds, [None, None, Some(0.1), Some(0.5), Some(1.0), Some(1.0)]);
+    }
+
+    #[test]
+    fn a_full_disk_and_other_work_do_not_wait_for_a_lag() {
+        let early = Timestamp(DUE.0 - 1);
+        assert_eq!([early, DUE].map(|time| speed(&EXPIRED, time, true)), [None, Some(1.0)]);
+        assert_eq!(speed(&Upkeep { has_other_work: true, ..EXPIRED }, early, false), Some(1.0));
+        assert_eq!(speed(&Upkeep { streams_due: Some(early), ..EXPIRED }, early, false), Some(1.0));
     }
 }
