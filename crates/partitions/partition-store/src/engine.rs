@@ -11,8 +11,11 @@ use crate::memory::Memory;
 /// The type of the database.
 pub(crate) type Db = DBWithThreadMode<MultiThreaded>;
 
-/// Values of at least this size go to blob files. Rows that pack several journal entries stay below this size.
-pub(crate) const BLOB_BYTES_MIN: usize = 4096;
+/// Values of at least this size go to [blob files](crate::blobs). Higher: more rows need one read instead of two. Lower:
+/// compactions copy less.
+const BLOB_BYTES_MIN: u64 = 512;
+/// The size from which a value is *large*. Rows that pack several journal entries stay below it.
+pub(crate) const LARGE_BYTES_MIN: usize = 4096;
 
 /// The share of the memory budget for overlays, in percent. RocksDB gets the rest.
 const OVERLAY_PERCENT: usize = 25;
@@ -27,6 +30,15 @@ const EMPTY_MEMTABLE_BYTES_MAX: usize = 384 << 10;
 
 /// The number of files in level 0 that starts a compaction. Each flush adds one file.
 const LEVEL_ZERO_FILES: i32 = 16;
+/// The size of the level below level 0, and the size of level 0 that starts a compaction before it has all its files. It
+/// is about what 16 flushes write in the smallest cluster. Higher: each such compaction rewrites more. Lower: a row
+/// passes through more levels.
+pub(crate) const BASE_LEVEL_BYTES: u64 = 24 << 20;
+/// How many times larger each further level is. Higher: a row is rewritten more often in each level. Lower: expired rows
+/// keep their space for longer.
+const LEVEL_FACTOR: f64 = 6.0;
+/// RocksDB fills this level first, and adds levels above it as a partition grows.
+const LAST_LEVEL: i32 = 6;
 
 /// RocksDB's cache of open files gets one shard per this many files, and may have four in any case. Each shard rounds
 /// its share of the limit up, so many small shards would exceed the limit.
@@ -166,9 +178,9 @@ fn family(cache: &Cache, budget: Budget, flush_after_bytes: usize) -> Options {
     // Share key prefixes in index blocks. With full keys, the indexes of so many blocks would evict each other from a
     // small cache.
     table.set_index_block_restart_interval(16);
-    // A lookup asks up to 16 files of level 0, and reads one in 250 in vain. Compactions write Ribbon filters, which need
-    // only 8.5 bits a key for that rate, but more time to build.
-    table.set_hybrid_ribbon_filter(12.0, 1);
+    // A lookup asks up to 16 files of level 0, and reads one in 250 in vain. The last level, which has most rows, gets
+    // Ribbon filters. They need only 8.5 bits a key for that rate, but more time to build.
+    table.set_hybrid_ribbon_filter(12.0, LAST_LEVEL);
     table.set_optimize_filters_for_memory(true);
     // Charge filters and indexes to the budget.
     table.set_cache_index_and_filter_blocks(true);
@@ -198,12 +210,19 @@ fn family(cache: &Cache, budget: Budget, flush_after_bytes: usize) -> Options {
     // and read most, and compression would take an eighth of the CPU while a backlog drains.
     use DBCompressionType::{Lz4, None};
     options.set_compression_per_level(&[None, None, Lz4]);
-    options.set_min_blob_size(BLOB_BYTES_MIN as u64);
+    options.set_min_blob_size(BLOB_BYTES_MIN);
+    options.set_blob_cache(cache);
+    // A full disk needs room for a copy of one file.
+    options.set_blob_file_size(64 << 20);
     options.set_blob_compression_type(Lz4);
-    options.set_blob_gc_age_cutoff(0.5);
+    // Copying mixes values of different ages, so that their new files expire slowly. With half of the files, that
+    // garbage would keep the collection going for ever.
+    options.set_blob_gc_age_cutoff(0.25);
     options.set_blob_gc_force_threshold(0.5);
-    options.set_target_file_size_base(32 << 20);
-    options.set_max_bytes_for_level_base(128 << 20);
+    // A level passes one file at a time to the next, so the base level needs several.
+    options.set_target_file_size_base(BASE_LEVEL_BYTES / 2);
+    options.set_max_bytes_for_level_base(BASE_LEVEL_BYTES);
+    options.set_max_bytes_for_level_multiplier(LEVEL_FACTOR);
     // Keys are hashes, so each compaction of level 0 rewrites the whole next level. Higher: fewer rows are rewritten.
     // Lower: a read asks fewer files. Large files are compacted sooner, when they have the size of the base level.
     options.set_level_zero_file_num_compaction_trigger(LEVEL_ZERO_FILES);

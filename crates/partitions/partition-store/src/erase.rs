@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use abide_types::PartitionId;
+use rocksdb::AsColumnFamilyRef;
 
 use crate::reclaim::{EVERYTHING, last_level_too};
 use crate::stores::{PartitionStores, family_name};
@@ -56,7 +57,7 @@ impl PartitionStores {
         });
         families.sort_by_cached_key(|(_, family)| self.live_blob_bytes(family));
         for (partition, family) in &families {
-            let erased = self.rewrite(*partition, || self.rewrite_blobs(family, &EVERYTHING, room));
+            let erased = self.erase_blobs(family, room);
             unerased.extend(erased.err().map(|reason| (*partition, reason)));
         }
         unerased
@@ -96,6 +97,14 @@ impl PartitionStores {
         let before = self.table_files(partition)?;
         compact().map_err(|needed| Unerased::NoRoom { needed })?;
         if before.is_disjoint(&self.table_files(partition)?) { Ok(()) } else { Err(Unerased::Failed) }
+    }
+
+    /// Rewrites the blob files of a partition, and checks that none of them is left.
+    fn erase_blobs(&self, family: &impl AsColumnFamilyRef, room: &dyn Fn() -> u64) -> Result<(), Unerased> {
+        let newest = self.blob_files(family).last().map_or(0, |file| file.number);
+        self.rewrite_blobs(family, room).map_err(|needed| Unerased::NoRoom { needed })?;
+        let has_old_file = self.blob_files(family).iter().any(|file| file.number <= newest);
+        if has_old_file { Err(Unerased::Failed) } else { Ok(()) }
     }
 
     fn table_files(&self, partition: PartitionId) -> Result<BTreeSet<String>, Unerased> {

@@ -17,7 +17,7 @@ use bytes::Bytes;
 use rocksdb::checkpoint::Checkpoint;
 use rocksdb::{DB, DEFAULT_COLUMN_FAMILY_NAME, Options};
 
-use crate::blobs::{FILES_PROPERTY, blob_files};
+use crate::blobs::{BlobFile, FILES_PROPERTY};
 use crate::health::Health;
 use crate::layout::{APPLIED_KEY, FORMAT, ROWS_START, decode_applied};
 use crate::partition::PartitionStore;
@@ -231,7 +231,7 @@ impl Exported {
         Ok(files
             .filter(|file| file.column_family_name == self.family)
             .map(|file| file.name.trim_start_matches('/').to_owned())
-            .chain(blob_files(described.transpose()?.flatten()))
+            .chain(BlobFile::all_in(described.transpose()?.flatten()).iter().map(BlobFile::name))
             .collect())
     }
 

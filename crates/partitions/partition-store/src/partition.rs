@@ -11,7 +11,7 @@ use abide_types::{Epoch, Lsn, PartitionId};
 use bytes::Bytes;
 
 use crate::background::BackgroundReader;
-use crate::engine::BLOB_BYTES_MIN;
+use crate::engine::LARGE_BYTES_MIN;
 use crate::error::{OpenError, is_damage, is_no_space, is_out_of_files};
 use crate::flush_times::FlushTimes;
 use crate::health::Health;
@@ -171,7 +171,7 @@ impl PartitionStore {
     /// As for [`Self::get`].
     pub fn preload(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         let value = self.get(key)?;
-        if let Some(value) = value.as_ref().filter(|value| value.len() < BLOB_BYTES_MIN) {
+        if let Some(value) = value.as_ref().filter(|value| value.len() < LARGE_BYTES_MIN) {
             let active = &mut self.shared.current.lock().active;
             Arc::make_mut(active).put(key, value.clone(), Below::Likely);
         }

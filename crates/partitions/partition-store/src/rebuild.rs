@@ -20,7 +20,8 @@ use abide_state_machine::StoreError;
 use abide_types::{Epoch, Lsn};
 use rocksdb::WriteBatch;
 
-use crate::engine::{BLOB_BYTES_MIN, without_wal};
+use crate::blobs::{Occasion, Written};
+use crate::engine::without_wal;
 use crate::error::{DamagedCopy, OpenError};
 use crate::files::{self, is_damaged_file};
 use crate::layout::{APPLIED_KEY, OWN_TABLE, encode_applied};
@@ -233,13 +234,14 @@ impl PartitionStore {
             .family(shared.family_name())
             .map_err(|source| shared.error("create a column family", source))?;
         let mut batch = WriteBatch::default();
-        let mut wants_blobs = false;
+        let mut written = Written::default();
         for (key, value) in rows {
-            wants_blobs |= value.len() >= BLOB_BYTES_MIN && shared.stores.allows_blobs();
+            written.add(value);
             tables.insert(Tables::of(key));
             batch.put_cf(&family, key, value);
         }
-        shared.adjust_format(&family, wants_blobs);
+        shared.adjust_format(&family, written);
+        shared.adjust_blobs(&family, Occasion::Load);
         shared.stores.db().write_opt(batch, &without_wal()).map_err(|source| shared.error("load rows", source))?;
         shared.stores.memory.balance();
         shared.current.lock().tables = tables;

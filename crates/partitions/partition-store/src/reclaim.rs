@@ -18,19 +18,17 @@ use abide_types::PartitionId;
 use bytes::Bytes;
 use rocksdb::{AsColumnFamilyRef, BottommostLevelCompaction, CompactOptions, LiveFile};
 
+use crate::blobs::{BlobFile, FILES_PROPERTY};
 use crate::stores::{PartitionStores, family_name};
 
 /// The space that one step of a compaction can need with [`SMALL_STEPS`]: one file and the files below it.
 const STEP_BYTES_MAX: u64 = 384 << 20;
 
 /// An option of RocksDB, its value during a compaction, and its usual value.
-type Override = (&'static str, &'static str, &'static str);
+type Override<'a> = (&'a str, &'a str, &'a str);
 
-/// Makes RocksDB delete old files after every 128 MiB instead of every 800 MiB.
-const SMALL_STEPS: [Override; 1] = [("max_compaction_bytes", "134217728", "838860800")];
-/// Makes a compaction copy the live values of all blob files, so that these files can be deleted.
-const REWRITE_BLOBS: [Override; 2] =
-    [("enable_blob_garbage_collection", "true", "false"), ("blob_garbage_collection_age_cutoff", "1.0", "0.5")];
+/// Makes RocksDB delete old files after every 128 MiB instead of every 300 MiB, which are 25 files.
+const SMALL_STEPS: Override<'static> = ("max_compaction_bytes", "134217728", "314572800");
 
 /// All keys of a partition.
 pub(crate) static EVERYTHING: Range<Bytes> = Bytes::new()..Bytes::from_static(&[u8::MAX]);
@@ -60,7 +58,11 @@ impl PartitionStores {
         let names = self.intact_partitions().map(family_name);
         let mut families: Vec<_> = names.filter_map(|name| self.db().cf_handle(&name)).collect();
         families.sort_by_cached_key(|family| self.step_bytes(family));
-        let results = families.iter().map(|family| self.reclaim_family(family, &EVERYTHING, room));
+        let results = families.iter().map(|family| {
+            // Copying large values takes long, so it has to free enough. Other values are as cheap as table files.
+            let tolerated = self.large_blob_bytes(family) / 4;
+            self.reclaim_family(family, &EVERYTHING, tolerated, room)
+        });
         results.filter_map(Result::err).min().map_or(Ok(()), Err)
     }
 
@@ -69,7 +71,7 @@ impl PartitionStores {
     ///
     /// 1. A partition in which half of the rows are deleted is compacted completely.
     /// 2. Earlier versions have left large values in rows of any table, and their deletions are not counted. A
-    ///    partition is therefore compacted regularly if blob files take more than a quarter of its space. Each search
+    ///    partition is therefore compacted regularly if large values take more than a quarter of its space. Each search
     ///    does so if its table files are small, and fewer searches otherwise.
     /// 3. In the other partitions, only the table of pieces is compacted, if deleted pieces may take more than a
     ///    quarter of the space.
@@ -95,7 +97,7 @@ impl PartitionStores {
             let tables = self.number(&family, "rocksdb.live-sst-files-size");
             let all = blobs + tables;
             let period = tables.div_ceil(SEARCH_BYTES).next_power_of_two();
-            let is_due = all / 4 < blobs && search.is_multiple_of(period);
+            let is_due = search.is_multiple_of(period) && all / 4 < self.large_blob_bytes(&family);
             let deleted = self.deleted_pieces.lock().counts.insert(partition, 0);
             // Deleting a piece does not read it, so its size is unknown. Assume the largest size.
             let most = deleted.map_or(blobs, |count| blobs.min(count * LEAF_BYTES_MAX as u64));
@@ -104,7 +106,7 @@ impl PartitionStores {
             } else {
                 Some(&pieces).filter(|_| all / 4 < most)
             };
-            match (keys.map(|keys| self.reclaim_family(&family, keys, room)), deleted) {
+            match (keys.map(|keys| self.reclaim_family(&family, keys, blobs / 4, room)), deleted) {
                 (Some(Ok(())), _) => {}
                 // There was no room. The number stays unknown, so that the next search tries again.
                 (Some(Err(_)), None) => _ = self.deleted_pieces.lock().counts.remove(&partition),
@@ -129,17 +131,19 @@ impl PartitionStores {
         self.open_partitions().into_iter().filter(|partition| self.is_intact(*partition))
     }
 
+    /// Compacts `keys`, and then rewrites the blob files if their garbage exceeds `tolerated` bytes.
     fn reclaim_family(
         &self,
         family: &impl AsColumnFamilyRef,
         keys: &Range<Bytes>,
+        tolerated: u64,
         room: &dyn Fn() -> u64,
     ) -> Result<(), u64> {
         self.compact_tables(family, keys, &CompactOptions::default(), room)?;
-        if self.blob_garbage(family) <= self.number(family, "rocksdb.live-blob-file-size") / 4 {
+        if self.blob_garbage(family) <= tolerated {
             return Ok(());
         }
-        self.rewrite_blobs(family, keys, room)
+        self.rewrite_blobs(family, room)
     }
 
     /// Compacts the table files. That also deletes the blob files without live values, and counts the garbage in the others.
@@ -151,21 +155,55 @@ impl PartitionStores {
         options: &CompactOptions,
         room: &dyn Fn() -> u64,
     ) -> Result<(), u64> {
-        require(self.step_bytes(family), room)?;
-        self.compact_with(family, keys, &SMALL_STEPS, options);
+        require(self.step_bytes(family), room())?;
+        self.compact_with(family, keys, &[SMALL_STEPS], options);
         Ok(())
     }
 
-    /// Copies the live values to new blob files, and deletes the old files. The error is the space that it needs.
-    pub(crate) fn rewrite_blobs(
-        &self,
-        family: &impl AsColumnFamilyRef,
-        keys: &Range<Bytes>,
-        room: &dyn Fn() -> u64,
-    ) -> Result<(), u64> {
-        require(self.step_bytes(family) + self.live_blob_bytes(family), room)?;
-        self.compact_with(family, keys, &[&SMALL_STEPS[..], &REWRITE_BLOBS].concat(), &last_level_too());
+    /// Copies the live values to new blob files, and deletes the old files. Each step takes as many of the oldest files
+    /// as there is room for, and so makes room for the next. The error is the space that the next step needs.
+    pub(crate) fn rewrite_blobs(&self, family: &impl AsColumnFamilyRef, room: &dyn Fn() -> u64) -> Result<(), u64> {
+        let mut files = self.blob_files(family);
+        let newest = files.last().map_or(0, |file| file.number);
+        while let Some(oldest) = files.first().copied().filter(|file| file.number <= newest) {
+            let step_bytes = self.step_bytes(family);
+            let available = room();
+            require(step_bytes + oldest.live_bytes(), available)?;
+            let mut needed = step_bytes;
+            let fitting = files.iter().take_while(|file| {
+                needed += file.live_bytes();
+                file.number <= newest && needed <= available
+            });
+            self.rewrite_oldest_blobs(family, fitting.count(), files.len());
+            files = self.blob_files(family);
+            if files.first().is_some_and(|file| file.number == oldest.number) {
+                // The compaction has failed, which RocksDB does not report.
+                break;
+            }
+        }
         Ok(())
+    }
+
+    /// Rewrites the oldest `count` of `all` blob files.
+    #[expect(clippy::cast_precision_loss, reason = "a partition has far fewer files")]
+    fn rewrite_oldest_blobs(&self, family: &impl AsColumnFamilyRef, count: usize, all: usize) {
+        // RocksDB rounds the number of files down.
+        let share = ((count as f64 + 0.5) / all as f64).min(1.0).to_string();
+        let overrides = [
+            SMALL_STEPS,
+            ("enable_blob_garbage_collection", "true", "false"),
+            ("blob_garbage_collection_age_cutoff", &share, "0.25"),
+        ];
+        self.compact_with(family, &EVERYTHING, &overrides, &last_level_too());
+    }
+
+    pub(crate) fn blob_files(&self, family: &impl AsColumnFamilyRef) -> Vec<BlobFile> {
+        BlobFile::all_in(self.db().property_value_cf(family, FILES_PROPERTY).ok().flatten())
+    }
+
+    /// The size of the blob files that consist mainly of large values.
+    fn large_blob_bytes(&self, family: &impl AsColumnFamilyRef) -> u64 {
+        self.blob_files(family).iter().filter(|file| file.has_large_values()).map(|file| file.bytes).sum()
     }
 
     /// The bytes of the values in blob files that compactions have found deleted.
@@ -181,7 +219,7 @@ impl PartitionStores {
         &self,
         family: &impl AsColumnFamilyRef,
         keys: &Range<Bytes>,
-        overrides: &[Override],
+        overrides: &[Override<'_>],
         options: &CompactOptions,
     ) {
         let set = |values: Vec<(&str, &str)>| {
@@ -205,8 +243,8 @@ impl PartitionStores {
     }
 }
 
-fn require(bytes: u64, room: &dyn Fn() -> u64) -> Result<(), u64> {
-    if bytes <= room() { Ok(()) } else { Err(bytes) }
+fn require(bytes: u64, room: u64) -> Result<(), u64> {
+    if bytes <= room { Ok(()) } else { Err(bytes) }
 }
 
 /// Makes a compaction also rewrite the files of the last level into which it merges nothing.
@@ -246,7 +284,7 @@ mod tests {
 
     /// Deletes most large values of a table beside 100 times `rows` small rows. `before_last` gets the stores and a
     /// function that searches with the given room. One more search then has to free the values.
-    fn check_space_returns(table: Table, rows: u8, before_last: impl FnOnce(&PartitionStores, &mut dyn FnMut(u64))) {
+    fn check_space_returns(table: Table, rows: u16, before_last: impl FnOnce(&PartitionStores, &mut dyn FnMut(u64))) {
         let directory = tempfile::tempdir().unwrap();
         let options = StoreOptions::default();
         let stores = PartitionStores::open(directory.path(), options).unwrap();
@@ -259,18 +297,20 @@ mod tests {
             stores.reclaim_deleted(&|| room, now);
             now += SEARCH_FLUSHES * options.flush_interval;
         };
-        for number in 0..100 {
-            for row in 0..rows {
-                let small = value(u64::from(number) << 8 | u64::from(row))[..3000].to_vec();
-                store.put(vec![Table::State as u8, number, row], small);
+        for number in 0..rows {
+            // These values stay in table files.
+            for (row, small) in (0..100).zip(value(number.into()).chunks(400)) {
+                store.put([&[Table::State as u8, row], &number.to_be_bytes()[..]].concat(), small.to_vec());
             }
-            store.put(key(number), value(number.into()));
         }
         store.set_applied(Lsn(1));
         store.flush().unwrap();
+        (0..100).for_each(|number| store.put(key(number), value(number.into())));
+        store.set_applied(Lsn(2));
+        store.flush().unwrap();
         (0..3).for_each(|_| search(u64::MAX));
         (5..100).for_each(|number| store.delete(key(number)));
-        store.set_applied(Lsn(2));
+        store.set_applied(Lsn(3));
         store.flush().unwrap();
         before_last(&stores, &mut search);
         assert_eq!(values(), 100);
@@ -282,12 +322,12 @@ mod tests {
     /// The table files are too large for the regular compaction of this search.
     #[test]
     fn deleted_pieces_free_their_space_beside_rows_that_stay() {
-        check_space_returns(Table::Piece, 60, |_, _| {});
+        check_space_returns(Table::Piece, 450, |_, _| {});
     }
 
     #[test]
     fn an_unknown_number_of_deleted_pieces_is_remembered_until_there_is_room() {
-        check_space_returns(Table::Piece, 60, |stores, search| {
+        check_space_returns(Table::Piece, 450, |stores, search| {
             // The next search is the regular compaction. A restart then forgets the numbers.
             search(0);
             stores.deleted_pieces.lock().counts.clear();
@@ -297,7 +337,7 @@ mod tests {
 
     #[test]
     fn deleted_values_in_the_rows_of_earlier_versions_free_their_space() {
-        check_space_returns(Table::Journal, 2, |_, _| {});
+        check_space_returns(Table::Journal, 15, |_, _| {});
     }
 
     #[test]

@@ -14,8 +14,8 @@ use rocksdb::{
     WriteOptions,
 };
 
-use crate::blobs::{Blobs, FILES_PROPERTY, blob_files};
-use crate::engine::{BLOB_BYTES_MIN, Db};
+use crate::blobs::{BlobFile, Blobs, FILES_PROPERTY, Occasion, Written};
+use crate::engine::Db;
 use crate::error::{OpenError, is_damage};
 use crate::filters;
 use crate::health::Health;
@@ -25,7 +25,7 @@ use crate::stores::{PartitionStores, Simulation, family_name, open_error, replac
 
 /// A byte of a large value counts this many times toward the size that triggers a flush. Large values are flushed
 /// sooner, because keeping them in memory saves no writes.
-const BLOB_WEIGHT: usize = 5;
+const LARGE_WEIGHT: usize = 5;
 
 /// The state that the owner, its writer thread and its readers share.
 pub(crate) struct Shared {
@@ -172,11 +172,10 @@ impl Shared {
         Some(self.stores.db().raw_iterator_cf_opt(&self.family()?, filters::bounds(from, to)))
     }
 
-    /// Adapts the format of new files to the size of the partition and its values. Call it before each write. See
-    /// [`Blobs::adjust`] for `wants_blobs`.
-    pub fn adjust_format(&self, family: &impl AsColumnFamilyRef, wants_blobs: bool) {
+    /// Adapts the format of new files to the size of the partition and to `written`. Call it before each write.
+    pub fn adjust_format(&self, family: &impl AsColumnFamilyRef, written: Written) {
         let db = self.stores.db();
-        self.blobs.lock().adjust(db, family, wants_blobs);
+        self.blobs.lock().note(written);
         if self.splits_filters.load(Ordering::Relaxed) || !self.stores.needs_split_filters(family) {
             return;
         }
@@ -187,7 +186,14 @@ impl Shared {
         }
     }
 
-    /// Forgets what [`Self::adjust_format`] has set, because the column family is dropped.
+    /// Decides how the next flush and the compactions use blob files; see [`Blobs::adjust`].
+    pub fn adjust_blobs(&self, family: &impl AsColumnFamilyRef, occasion: Occasion) {
+        if self.stores.allows_blobs() {
+            self.blobs.lock().adjust(self.stores.db(), family, occasion);
+        }
+    }
+
+    /// Forgets what [`Self::adjust_format`] and [`Self::adjust_blobs`] have set, because the column family is dropped.
     pub fn reset_format(&self) {
         *self.blobs.lock() = Blobs::default();
         self.splits_filters.store(false, Ordering::Relaxed);
@@ -231,7 +237,7 @@ impl Shared {
         let mut files = self.table_files(family)?;
         if let Some(family) = self.stores.db().cf_handle(family) {
             let described = self.stores.db().property_value_cf(&family, FILES_PROPERTY)?;
-            files.extend(blob_files(described).iter().map(|name| self.stores.dir().join(name)));
+            files.extend(BlobFile::all_in(described).iter().map(|file| self.stores.dir().join(file.name())));
         }
         Ok(files)
     }
@@ -275,12 +281,10 @@ impl Shared {
         let mut batch = WriteBatch::with_capacity_bytes(frozen.overlay.bytes());
         let applied = encode_applied(frozen.applied, frozen.history);
         batch.put_cf(&family, APPLIED_KEY, applied);
-        let mut large_bytes = 0;
+        let mut written = Written::default();
         let mut deleted_pieces = 0;
         for (key, row) in frozen.overlay.iter() {
-            if row.bytes() >= BLOB_BYTES_MIN && self.stores.allows_blobs() {
-                large_bytes += row.bytes();
-            }
+            written.add(row.value.as_deref().unwrap_or_default());
             match &row.value {
                 Some(value) => batch.put_cf(&family, key, value),
                 // The row was created and deleted since the last spill. If it does not exist below,
@@ -293,9 +297,10 @@ impl Shared {
                 }
             }
         }
-        self.adjust_format(&family, large_bytes > 0);
-        // Blobs are written once, so collecting more of them in memory gains nothing.
-        let weight = batch.size_in_bytes() + large_bytes * (BLOB_WEIGHT - 1);
+        self.adjust_format(&family, written);
+        // Large values are written once, so collecting more of them in memory gains nothing.
+        let large_bytes = if self.stores.allows_blobs() { written.large_bytes } else { 0 };
+        let weight = batch.size_in_bytes() + large_bytes * (LARGE_WEIGHT - 1);
         self.unflushed_bytes.fetch_add(weight, Ordering::Relaxed);
         let mut options = WriteOptions::default();
         options.disable_wal(true);
@@ -330,6 +335,7 @@ impl Shared {
             return Ok(());
         };
         self.stores.check_descriptors()?;
+        self.adjust_blobs(&family, Occasion::Flush);
         self.unflushed_bytes.store(0, Ordering::Relaxed);
         let mut options = FlushOptions::default();
         options.set_wait(wait);

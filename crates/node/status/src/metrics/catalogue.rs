@@ -237,7 +237,7 @@ pub const FAMILIES: &[Family] = &[
     gauge("abide_partition_store_compacted_rows", &[], "Rows that compactions of the node's partitions have written since its start, rounded.").when(WORKER),
     gauge("abide_rocksdb_live_data_bytes", &["db"], "Estimated size of the live data, by database: partitions, log, metadata."),
     gauge("abide_rocksdb_sst_files_bytes", &["db"], "Total size of the database files."),
-    gauge("abide_rocksdb_blob_files_bytes", &["db"], "Size of the files with large values."),
+    gauge("abide_rocksdb_blob_files_bytes", &["db"], "Size of the files with values of 512 bytes or more."),
     gauge("abide_rocksdb_memtables_bytes", &["db"], "Memory used by memtables."),
     gauge("abide_rocksdb_block_cache_bytes", &["db"], "Memory used by cached blocks and filters."),
     gauge("abide_rocksdb_keys", &["db"], "Estimated number of keys."),

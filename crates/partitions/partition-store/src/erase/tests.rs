@@ -9,7 +9,8 @@ use tempfile::TempDir;
 use super::*;
 use crate::{PartitionStore, StoreOptions};
 
-const SMALL: usize = 1000;
+/// Stays in a table file.
+const SMALL: usize = 400;
 const LARGE: usize = 20_000;
 /// Long enough for any machine. Only a failing test waits for so long.
 const PATIENCE: Duration = Duration::from_secs(60);

@@ -186,7 +186,9 @@ fn deleted_large_values_free_their_space() {
         deleted.clone().for_each(|row| store.delete(key(row)));
     });
     assert_eq!(before, all);
-    let rest = compacted_bytes(6, &|store| store.put(key(1), vec![1]));
+    // Each compaction collects a quarter of the files.
+    compacted_bytes(6, &|store| store.put(key(1), vec![1]));
+    let rest = compacted_bytes(7, &|store| store.put(key(1), vec![1]));
     assert!(rest > 0 && rest < all * 6 / 10, "{rest} of {all}");
 }
 

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod background;
+mod blobs;
 mod compactions;
 mod crash;
 mod damage;
