@@ -136,6 +136,10 @@ features! {
     KillsAsFailures = Version(11),
     /// A rule that a pause has created is marked, and inherits its limits. Older nodes would drop the mark.
     InheritingPauses = Version(11),
+    /// The index of expiry names the rows of an invocation, so that deleting them needs no read.
+    RowLists = Version(12),
+    /// The state and promises of a workflow expire with its run, and need no timer of their own.
+    UntimedWorkflows = Version(12),
     /// Metadata servers store their values with bincode.
     MetadataBincode = Announced("metadata-format-2"),
     /// The write-ahead logs of log servers have salted checksums.

@@ -18,7 +18,7 @@ use bytes::Bytes;
 use crate::invocations::awakeables::restart_key;
 use crate::invocations::backlog::read_lanes;
 use crate::invocations::cancellation::kill_timer;
-use crate::invocations::events::EVENTS_MAX;
+use crate::invocations::events::event_numbers;
 use crate::invocations::locks::exclusive_object;
 use crate::invocations::names::{NAMES_COMPLETE, lacks_name, names_of};
 use crate::journal::commands::object;
@@ -64,7 +64,8 @@ use ensure;
 /// - No handler waits for a completed promise.
 /// - The table of restarts lists exactly the restarts that use the awakeables of an earlier run.
 /// - An unfinished invocation that an operator has interrupted is marked as cancelled.
-/// - Each invocation is listed as unfinished, or is counted in its tally and will expire.
+/// - Each invocation is listed as unfinished, or is counted in its tally and will expire. A row list names all rows
+///   of its invocation.
 /// - Each reference to a shared value has all its pieces. Each piece counts its references, or is garbage.
 /// - Each stream has all its appends, and will expire. The rows of a deleted stream are queued for deletion.
 ///
@@ -83,7 +84,7 @@ pub fn check_invariants(store: &dyn Store) -> Result<usize, CheckError> {
     check.names()?;
     check.restarts()?;
     check.numbered(Table::Journal, journal_rows)?;
-    check.numbered(Table::Event, |row| row.event_count.saturating_sub(EVENTS_MAX)..row.event_count)?;
+    check.numbered(Table::Event, event_numbers)?;
     for (id, row) in &check.invocations {
         if row.status() != Status::Completed {
             check.journal(id, row)?;

@@ -80,8 +80,8 @@ pub enum Table {
     Unfinished = 23,
     /// `until(8) hash(16)` → `Tally`: counts the completed invocations whose retention ends by `until`.
     Tally = 24,
-    /// `due(8) hash(16) number(4)` → `ExpiryPage`: ids of invocations that expire at `due`. The hash is that of their
-    /// tally, with all bits inverted if only their journals expire.
+    /// `due(8) hash(16) number(4)` → `ExpiryPage`: invocations that expire at `due`. The hash is that of their tally,
+    /// with all bits inverted if only their journals expire.
     Expiry = 25,
     /// `key service state-key` → `SharedValue`: the reference to the value of a large state entry.
     StateValue = 26,
@@ -122,7 +122,8 @@ pub enum TimerKind {
     Sleep = 0,
     /// Starts a scheduled invocation.
     Start = 1,
-    /// Deletes the state and promises of a workflow. Since version 3.
+    /// Deletes the state and promises of a workflow. Since version 3. Since version 12, only a retention of less than a
+    /// minute needs it.
     Expire = 2,
     /// Lets the leader compute the next step of a schedule, whose id replaces that of the
     /// invocation. Since version 4.
@@ -334,6 +335,11 @@ pub(crate) fn expiry(tally: TallyId, page: &proto::PageLink) -> Bytes {
     key.into()
 }
 
+/// The tally of the page with this key of [`Table::Expiry`]. The key lacks the time `until`.
+pub(crate) fn tally_of_page(key: &[u8], until: Timestamp) -> Option<TallyId> {
+    Some(TallyId { until, hash: u128::from_be_bytes(*key.get(1 + 8..)?.first_chunk()?) })
+}
+
 /// Key of [`Table::Piece`] or [`Table::PieceUse`].
 pub(crate) fn piece(table: Table, id: &[u8]) -> Bytes {
     [&[table as u8], id].concat().into()
@@ -384,16 +390,26 @@ pub(crate) fn notification(id: &InvocationId, hash: u128, index: u32) -> Bytes {
     key.into()
 }
 
+/// The hash of a name in [`Table::Name`].
+pub(crate) fn name_hash(name: &str) -> u64 {
+    xxhash_rust::xxh3::xxh3_64(name.as_bytes())
+}
+
 /// Prefix of the rows of a name in [`Table::Name`].
 pub fn named(name: &str) -> Bytes {
-    let mut key = start(Table::Name, 8);
-    key.put_u64(xxhash_rust::xxh3::xxh3_64(name.as_bytes()));
-    key.into()
+    with_number(Table::Name, name_hash(name), 0).into()
 }
 
 /// Key of [`Table::Name`].
 pub fn name(name: &str, id: &InvocationId) -> Bytes {
-    [&named(name)[..], &id.to_bytes()].concat().into()
+    hashed_name(name_hash(name), id)
+}
+
+/// Key of [`Table::Name`] for a [`name_hash`].
+pub(crate) fn hashed_name(hash: u64, id: &InvocationId) -> Bytes {
+    let mut key = with_number(Table::Name, hash, InvocationId::LENGTH);
+    key.put_slice(&id.to_bytes());
+    key.into()
 }
 
 /// The invocation in a key of [`Table::Name`].

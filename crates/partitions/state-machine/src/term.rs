@@ -9,7 +9,7 @@ use crate::store::{Store, StoreError};
 
 /// The version of the behaviour that this build implements. An announcement of a higher version
 /// stops the partition. The leader announces a version when all nodes support it.
-pub const VERSION: u32 = 11;
+pub const VERSION: u32 = 12;
 
 /// Each term adds 2^20 to the incarnations. They therefore keep increasing if a recovery of the log discards fewer than
 /// 2^20 records and reuses their LSNs.

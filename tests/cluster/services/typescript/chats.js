@@ -25,6 +25,22 @@ const brief = restate.object({
   handlers: { echo: async (ctx, text) => text },
 });
 
-const services = [chat("Chat", {}), chat("LazyChat", { enableLazyState: true }), brief];
+// For `tests/compatibility/tests/it/retentions.rs`. `run` returns the state that it has found.
+const ticket = restate.workflow({
+  name: "Ticket",
+  options: { workflowRetention: 60_000, journalRetention: 60_000, idempotencyRetention: 60_000 },
+  handlers: {
+    run: async (ctx, text) => {
+      const found = [await ctx.get("text"), (await ctx.promise("stamp").peek()) ?? null];
+      ctx.set("text", text);
+      await ctx.promise("issued").resolve(true);
+      return found;
+    },
+    read: (ctx) => ctx.get("text"),
+    stamp: (ctx) => ctx.promise("stamp").resolve(true),
+  },
+});
+
+const services = [chat("Chat", {}), chat("LazyChat", { enableLazyState: true }), brief, ticket];
 const server = http2.createServer(restate.createEndpointHandler({ services }));
 server.listen(0, "127.0.0.1", () => console.log(`listening on 127.0.0.1:${server.address().port}`));

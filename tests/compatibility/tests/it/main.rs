@@ -6,5 +6,6 @@ mod grants;
 mod grown;
 mod interface;
 mod metadata;
+mod retentions;
 mod rolling;
 mod tools;

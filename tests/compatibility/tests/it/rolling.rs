@@ -154,22 +154,9 @@ async fn an_upgrade_from_release_0_6_can_be_undone_until_it_is_finalized() {
     undo_and_finalize(Release::V0_6, 10).await;
 }
 
-/// The current version has no format that 0.7.0 lacks, so no finalization ends the time for a downgrade.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_upgrade_from_release_0_7_can_be_undone() {
-    let old = Release::server(Release::V0_7);
-    let new = Programs::current().path("abide-server");
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    let (mut cluster, users) = start_with_snapshots(&old, folder.path()).await;
-
-    switch(&mut cluster, &users, &new).await;
-    observe::rows(&cluster, "upgrade status", |rows| rows[0]["state"] == "finalized").await;
-    observe::healthy(&cluster).await;
-    undo(&mut cluster, &users, &old, folder.path()).await;
-
-    switch(&mut cluster, &users, &new).await;
-    users.stop_and_audit().await;
-    cluster.assert_running();
+async fn an_upgrade_from_release_0_7_can_be_undone_until_it_is_finalized() {
+    undo_and_finalize(Release::V0_7, 11).await;
 }
 
 async fn start_with_snapshots(server: &Path, folder: &Path) -> (Cluster, Clients) {
@@ -210,8 +197,9 @@ async fn undo_and_finalize(commit: &str, state_machine: u32) {
     assert!(first[0]["finalize_at"].as_u64() < second[0]["finalize_at"].as_u64(), "{first:?} {second:?}");
     let formats = cluster.operator("config get").await.remove(0);
     assert_eq!(formats["state_machine"], state_machine);
-    assert!(!has_newest_feature(&formats["features"]), "{formats}");
-    assert!(has_newest_feature(&second[0]["waiting"]), "{second:?}");
+    let has_all_features = commit == Release::V0_7;
+    assert_eq!(has_newest_feature(&formats["features"]), has_all_features, "{formats}");
+    assert_eq!(has_newest_feature(&second[0]["waiting"]), !has_all_features, "{second:?}");
     assert_eq!(cluster.operator("upgrade hold").await[0]["finalize_at"], Value::Null);
     cluster.terminate(2).await;
     let refused = cluster.tool(0, "upgrade finalize --yes").await;
@@ -219,9 +207,9 @@ async fn undo_and_finalize(commit: &str, state_machine: u32) {
     cluster.start_node(2);
     observe::succeeds(&cluster, 0, "upgrade finalize --yes").await;
     observe::rows(&cluster, "upgrade status", |rows| rows[0]["state"] == "finalized").await;
-    let formats = observe::rows(&cluster, "config get", |rows| has_newest_feature(&rows[0]["features"])).await;
     let newest_version = Feature::ALL.iter().filter_map(|feature| feature.version()).max();
-    assert_eq!(formats[0]["state_machine"], json!(newest_version));
+    let formats = observe::rows(&cluster, "config get", |rows| rows[0]["state_machine"] == json!(newest_version)).await;
+    assert!(has_newest_feature(&formats[0]["features"]), "{formats:?}");
     Draws::register(&cluster).await;
     let registered = deployments(&cluster, 0).await;
 

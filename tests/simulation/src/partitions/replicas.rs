@@ -222,10 +222,10 @@ fn unfinished(rows: &Rows<'_>, expiry: bool) -> Option<String> {
             format!("the invocation {id:?} of {:?}: {:?}", row.target, row.status())
         })
     };
-    let state = |key: &[u8], _: &Bytes| {
+    let of_object = |key: &[u8], _: &Bytes| {
         let object = rows::parse_object(key).filter(|_| expiry)?;
-        let expires = matches!(object.service, "Session" | "Receipt");
-        expires.then(|| format!("the state of {}/{}", object.service, object.key))
+        let expires = matches!(object.service, "Session" | "Receipt" | "Vote");
+        expires.then(|| format!("rows of {}/{}", object.service, object.key))
     };
     // The invariants of the state machine show that all other rows of streams depend on these.
     let of_stream = |key: &[u8], _: &Bytes| {
@@ -234,7 +234,9 @@ fn unfinished(rows: &Rows<'_>, expiry: bool) -> Option<String> {
     find(rows, Table::Outbox, |_, _| Some("a message".to_owned()))
         .or_else(|| find(rows, Table::Invoked, |_, _| Some("an attempt".to_owned())))
         .or_else(|| find(rows, Table::Invocation, invocation))
-        .or_else(|| find(rows, Table::State, state))
+        .or_else(|| find(rows, Table::State, of_object))
+        .or_else(|| find(rows, Table::Promise, of_object))
+        .or_else(|| find(rows, Table::PromiseWaiter, of_object))
         .or_else(|| find(rows, Table::StreamExpiry, of_stream))
         .or_else(|| find(rows, Table::StreamRequest, of_stream))
 }

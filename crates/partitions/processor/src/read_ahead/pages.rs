@@ -109,9 +109,9 @@ fn is_due(key: &[u8], time: Timestamp) -> bool {
 /// Reads the next pages with their invocations. Also returns the key at which the next read begins.
 async fn read(dry_runs: DryRuns, from: Bytes, until: Timestamp) -> (Vec<ReadPage>, Bytes) {
     let DuePages { pages, next } = dry_runs.due_pages(from, until, IDS_AHEAD).await;
-    let read_page = async |DuePage { key, deletions }| {
-        let rows = dry_runs.of(&deletions).await;
-        ReadPage { key, ids: deletions.len(), rows }
+    let read_page = async |page: DuePage| {
+        let rows = page.listed_rows + dry_runs.of(&page.deletions).await;
+        ReadPage { key: page.key, ids: page.invocations, rows }
     };
     (join_all(pages.into_iter().map(read_page)).await, next)
 }

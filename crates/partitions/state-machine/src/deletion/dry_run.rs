@@ -14,6 +14,7 @@ use crate::apply::{StateMachine, Transaction};
 use crate::deletion::expiry::{decode_page, page_time};
 use crate::deletion::heads::Head;
 use crate::keys::{self, Table};
+use crate::proto::RowList;
 use crate::store::{Store, StoreError};
 
 /// The most rows of one invocation that a dry run deletes. Further rows would only displace others from the cache.
@@ -44,8 +45,12 @@ pub enum Deletion {
 pub struct DuePage {
     /// The key of its row.
     pub key: Bytes,
-    /// One deletion for each of its ids.
+    /// One deletion for each id without a row list. The other invocations need no dry run.
     pub deletions: Vec<Deletion>,
+    /// The number of all its invocations.
+    pub invocations: usize,
+    /// How much of a record's allowance its row lists use, in rows.
+    pub listed_rows: usize,
 }
 
 /// Consecutive pages of the index of expiry.
@@ -65,7 +70,7 @@ impl DuePages {
     }
 }
 
-/// Lists the pages from the key `from` on that are due by `until`. Stops when they have `enough` ids.
+/// Lists the pages from the key `from` on that are due by `until`. Stops when they have `enough` invocations.
 ///
 /// # Errors
 /// A page cannot be read.
@@ -79,21 +84,26 @@ pub fn due_pages(store: &dyn Store, from: &[u8], until: Timestamp, enough: usize
             listed.next = key;
             return ControlFlow::Break(());
         }
-        result = deletions_of(&key, row).map(|deletions| {
-            ids += deletions.len();
-            listed.pages.push(DuePage { key, deletions });
+        result = due_page(key, row).map(|page| {
+            ids += page.invocations;
+            listed.pages.push(page);
         });
         if result.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     })?;
     result.map(|()| listed)
 }
 
-fn deletions_of(key: &[u8], row: &Bytes) -> Result<Vec<Deletion>, StoreError> {
-    let page = decode_page(key, row.clone())?;
-    let due = Timestamp(keys::number_in(key).unwrap_or_default());
+fn due_page(key: Bytes, row: &Bytes) -> Result<DuePage, StoreError> {
+    let page = decode_page(&key, row.clone())?;
+    let due = Timestamp(keys::number_in(&key).unwrap_or_default());
     let is_for_journals = page.is_for_journals;
     let ids = page.ids.iter().filter_map(|id| InvocationId::from_bytes(id));
-    Ok(ids.map(|id| Deletion::Listed { id, due, is_for_journals }).collect())
+    Ok(DuePage {
+        key,
+        deletions: ids.map(|id| Deletion::Listed { id, due, is_for_journals }).collect(),
+        invocations: page.invocations().count(),
+        listed_rows: page.row_lists.iter().map(RowList::allowance).sum(),
+    })
 }
 
 impl StateMachine {

@@ -3,7 +3,8 @@
 //! One index row for each invocation would be expensive, because each row has a fixed cost. A row of this index is
 //! therefore a *page*: it lists invocations of one [tally](crate::deletion::tallies) that expire in the same second.
 //! Pages are sorted by that time. A purge does not remove an id from its page, so the invocation is checked again when
-//! the page is due.
+//! the page is due. For most invocations, the page has a [row list](super::row_lists) instead of the id, and needs no
+//! such check.
 //!
 //! The journal of an invocation can expire before its result. The id is then on two pages: a *journal page* for the
 //! earlier time, and an ordinary page for the later time. For example, an invocation completes at 12:00:00.3, and
@@ -22,10 +23,10 @@ use crate::apply::Transaction;
 use crate::deletion::retention::journal_expires_at;
 use crate::invocations::retention::{expires_at, first_deletion_at};
 use crate::keys::{self, TallyId};
-use crate::proto::{ExpiryPage, Invocation, PageLink, Status, Tally};
+use crate::proto::{ExpiryPage, Invocation, PageLink, RowList, Status, Tally};
 use crate::store::{Store, StoreError};
 
-/// A page of this size is full. Pages are kept small, because adding an id copies the whole page.
+/// A page of this size is full. Pages are kept small, because adding an invocation copies the whole page.
 const PAGE_BYTES_MAX: usize = 1500;
 
 /// Returns the due time of the pages for rows that expire `at`: that time, rounded up to a whole second.
@@ -46,9 +47,17 @@ pub(crate) fn decode_page(key: &[u8], row: Bytes) -> Result<ExpiryPage, StoreErr
     ExpiryPage::decode(row).map_err(|_| StoreError::contradiction("decode expiring invocations", key))
 }
 
+impl ExpiryPage {
+    /// The ids of all invocations on the page, with and without row lists.
+    pub fn invocations(&self) -> impl Iterator<Item = &Bytes> {
+        self.ids.iter().chain(self.row_lists.iter().map(|list| &list.id))
+    }
+}
+
 impl Transaction<'_> {
-    /// Adds the id of a completed invocation to the pages for the times at which its rows expire. Updates the links in
-    /// `tally`, which the caller must save.
+    /// Adds a completed invocation to the pages for the times at which its rows expire, and returns the last of them.
+    /// That page gets `list` if there is one, and otherwise the id. Updates the links in `tally`, which the caller must
+    /// save.
     ///
     /// Version 7 has no journal pages. It adds the id only for the earlier time, and [`Self::enqueue_again`] adds it
     /// for the later time after the journal is deleted.
@@ -56,29 +65,39 @@ impl Transaction<'_> {
         &mut self,
         id: &InvocationId,
         invocation: &Invocation,
+        list: Option<RowList>,
         (tally_id, tally): (TallyId, &mut Tally),
-    ) -> Result<(), StoreError> {
+    ) -> Result<PageLink, StoreError> {
+        let only_id = || ExpiryPage { ids: vec![Bytes::from(id)], ..ExpiryPage::default() };
         let mut due = page_time(first_deletion_at(invocation));
         let last_due = page_time(expires_at(invocation));
         if due < last_due && self.has(Feature::BoundedHistory) {
             let hash = !tally_id.hash;
             let pages = (TallyId { hash, ..tally_id }, tally.last_journals);
             let first = ExpiryPage { is_for_journals: true, ..ExpiryPage::default() };
-            tally.last_journals = Some(self.add_to_page(id, invocation, due, pages, first)?);
+            tally.last_journals = Some(self.add_to_page(only_id(), invocation, due, pages, first)?);
             due = last_due;
         }
+        let addition = match list {
+            Some(list) => {
+                ExpiryPage { row_lists: vec![list], counted_until: tally_id.until.0, ..ExpiryPage::default() }
+            }
+            None => only_id(),
+        };
         let first = ExpiryPage { previous: tally.last, ..ExpiryPage::default() };
-        tally.last = Some(self.add_to_page(id, invocation, due, (tally_id, tally.last), first)?);
-        Ok(())
+        let link = self.add_to_page(addition, invocation, due, (tally_id, tally.last), first)?;
+        tally.last = Some(link);
+        Ok(link)
     }
 
-    /// Adds an id to a page with the time `due`, and returns the link to that page.
+    /// Adds the content of `addition` to a page with the time `due`, and returns the link to that page.
     ///
-    /// `previous` is the page that the tally has used last. It gets the id if it has the same time and is not full.
-    /// Otherwise the next page with room does. If that page has to be created, its other fields are taken from `first`.
+    /// `previous` is the page that the tally has used last. It gets the addition if it has the same time and is not
+    /// full. Otherwise the next page with room does. If that page has to be created, its links and its kind are taken
+    /// from `first`.
     fn add_to_page(
         &mut self,
-        id: &InvocationId,
+        addition: ExpiryPage,
         invocation: &Invocation,
         due: u64,
         (tally_id, previous): (TallyId, Option<PageLink>),
@@ -89,19 +108,19 @@ impl Transaction<'_> {
             number: previous.map_or(0, |last| last.number.wrapping_add((last.due != due).into())),
             created_until: previous.map_or(0, |last| last.created_until).max(invocation.created_at),
         };
-        let addition = ExpiryPage { ids: vec![Bytes::from(id)], ..ExpiryPage::default() };
         loop {
             let key = keys::expiry(tally_id, &link);
             match self.store.get(&key)? {
                 Some(page) if page.len() >= PAGE_BYTES_MAX => link.number = link.number.wrapping_add(1),
-                // Protobuf decodes concatenated messages as one, so appending the bytes appends the id.
+                // Protobuf decodes concatenated messages as one, so appending the bytes appends the invocation.
                 Some(page) => {
                     break self.store.put(key, [&page[..], &addition.encode_to_vec()].concat().into());
                 }
                 None => {
-                    let ids = addition.ids;
+                    let page =
+                        ExpiryPage { previous: first.previous, is_for_journals: first.is_for_journals, ..addition };
                     self.heads.expiry.note(&key);
-                    break self.store.create(key, ExpiryPage { ids, ..first }.encode_to_vec().into());
+                    break self.store.create(key, page.encode_to_vec().into());
                 }
             }
         }
@@ -120,6 +139,9 @@ impl Transaction<'_> {
         {
             let mut page = decode_page(&key, row)?;
             let due = keys::number_in(&key).unwrap_or_default();
+            // The lists come first. A purged run can have left its id on the page that has the list of the next run.
+            // That id would delete the run, and the list would then subtract it from its tally again.
+            deleted += self.delete_row_lists(&key, &mut page, &mut rows)?;
             while let Some(id) = page.ids.last().filter(|_| rows > 0) {
                 let step = match InvocationId::from_bytes(id) {
                     Some(id) => self.expire(&id, due, page.is_for_journals, &mut rows)?,
@@ -132,7 +154,11 @@ impl Transaction<'_> {
                     page.ids.pop();
                 }
             }
-            if page.ids.is_empty() { self.store.delete(key) } else { self.store.put(key, page.encode_to_vec().into()) }
+            if page.invocations().next().is_none() {
+                self.store.delete(key);
+            } else {
+                self.store.put(key, page.encode_to_vec().into());
+            }
         }
         Ok(deleted)
     }
@@ -156,7 +182,7 @@ impl Transaction<'_> {
             Some(mut row) if page_time(journal_expires_at(&row)) == due => {
                 *rows -= usize::from(row.journal_length == 0);
                 self.shorten_journal(id, &mut row, rows)?;
-                self.save(id, &mut row);
+                self.save_with_row_list(id, &mut row);
                 if row.journal_length > 0 {
                     return Ok(Step::Unfinished);
                 }

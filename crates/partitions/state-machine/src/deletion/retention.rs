@@ -4,9 +4,11 @@
 //! deleted row from it and stop at zero. The row of the invocation is deleted last and records the progress, so that a
 //! later record can continue.
 //!
-//! [`crate::deletion::expiry`] decides which invocations are due. An operator's purge uses the same functions. The
-//! state and promises of a workflow also have a timer, which deletes them as soon as the retention ends. Start at
+//! [`crate::deletion::expiry`] decides which invocations are due. An operator's purge uses the same functions. Start at
 //! [`Transaction::delete_invocation_within`].
+//!
+//! The row of an invocation stays for at least a minute. With a shorter retention, a timer therefore deletes the state
+//! and promises of a workflow earlier.
 
 use std::borrow::Cow;
 use std::ops::ControlFlow;
@@ -25,6 +27,8 @@ use crate::store::StoreError;
 pub(crate) const EXPIRED_ROWS_MAX: usize = 10_000;
 /// A budget without a limit.
 const ALL: usize = usize::MAX;
+/// The tables with the rows of a workflow, which expire with its run.
+pub(super) const WORKFLOW_TABLES: [Table; 3] = [Table::State, Table::Promise, Table::PromiseWaiter];
 
 impl Transaction<'_> {
     /// Applies a `Cleanup`, which has two forms.
@@ -63,7 +67,7 @@ impl Transaction<'_> {
             }
             if expired.journal_only {
                 self.shorten_journal(&id, &mut invocation, &mut rows)?;
-                self.save(&id, &mut invocation);
+                self.save(&id, &mut invocation)?;
             } else {
                 self.delete_invocation_within(&id, invocation, &mut rows)?;
             }
@@ -88,10 +92,11 @@ impl Transaction<'_> {
     ) -> Result<bool, StoreError> {
         self.shorten_journal(id, &mut invocation, rows)?;
         if invocation.journal_length > 0 || !self.delete_workflow(&invocation, rows)? {
-            self.save(id, &mut invocation);
+            self.save(id, &mut invocation)?;
             return Ok(false);
         }
         *rows = rows.saturating_sub(1);
+        self.discard_row_list(id, &invocation)?;
         if let Some(timer) = self.expiry_of_workflow(id, &invocation) {
             self.disarm_timer(&timer);
         }
@@ -111,18 +116,23 @@ impl Transaction<'_> {
         self.with_journal_rows(|this, rows| this.shorten_journal(id, invocation, rows))
     }
 
-    /// Sets the timer that deletes the state and promises of a completed workflow at the end of its retention. Does
-    /// nothing for other invocations.
-    pub(crate) fn expire_workflow_later(&mut self, id: &InvocationId, invocation: &Invocation) {
-        if let Some(timer) = self.expiry_of_workflow(id, invocation) {
+    /// Sets the timer that deletes the state and promises of a completed workflow at the end of its retention, unless
+    /// its page is due then. Does nothing for other invocations. The caller saves the invocation.
+    pub(crate) fn expire_workflow_later(&mut self, id: &InvocationId, invocation: &mut Invocation) {
+        let Some(timer) = self.expiry_of_workflow(id, invocation) else {
+            return;
+        };
+        if timer.due == expires_at(invocation) && self.has(Feature::UntimedWorkflows) {
+            invocation.expires_without_timer = true;
+        } else {
             self.arm_timer(timer, invocation);
         }
     }
 
     /// Returns the timer that deletes the state and promises of a completed workflow. Returns `None` if the invocation
-    /// is not the run of a workflow, if these rows are deleted already, or before version 3.
+    /// is not the run of a workflow, if these rows are deleted already, or if it has no timer.
     pub(crate) fn expiry_of_workflow(&self, id: &InvocationId, invocation: &Invocation) -> Option<TimerKey> {
-        workflow_of(invocation).filter(|_| self.has(Feature::Terms))?;
+        workflow_of(invocation).filter(|_| self.has(Feature::Terms) && !invocation.expires_without_timer)?;
         Some(TimerKey {
             due: retained_until(invocation, invocation.completion_retention_ms),
             kind: TimerKind::Expire,
@@ -142,11 +152,25 @@ impl Transaction<'_> {
         }
         if self.delete_workflow(&invocation, &mut { EXPIRED_ROWS_MAX })? {
             invocation.workflow_deleted = true;
-            self.save_unmodified(&timer.invocation, &invocation);
+            self.save_unmodified(&timer.invocation, &invocation)?;
         } else {
             self.arm_timer(timer, &invocation);
         }
         Ok(())
+    }
+
+    /// Deletes the state and promises of a [forgotten](crate::is_forgotten) run at once, because a handler or an operator
+    /// is about to use its key. Whatever they write then belongs to the next run.
+    pub(crate) fn expire_workflow_now(&mut self, id: &InvocationId, mut run: Invocation) -> Result<(), StoreError> {
+        if run.workflow_deleted {
+            return Ok(());
+        }
+        if let Some(timer) = self.expiry_of_workflow(id, &run) {
+            self.disarm_timer(&timer);
+        }
+        self.delete_workflow(&run, &mut { ALL })?;
+        run.workflow_deleted = true;
+        self.save_unmodified(id, &run)
     }
 
     /// Deletes up to `rows` rows of the state, promises and promise waiters of the workflow that the invocation has
@@ -155,7 +179,7 @@ impl Transaction<'_> {
         let Some((service, key)) = workflow_of(invocation) else {
             return Ok(true);
         };
-        for table in [Table::State, Table::Promise, Table::PromiseWaiter] {
+        for table in WORKFLOW_TABLES {
             if !self.delete_some(&keys::object_of(table, &service, key), rows)? {
                 return Ok(false);
             }
@@ -195,7 +219,7 @@ impl Transaction<'_> {
 
 /// Returns the service and the key of the workflow that the invocation has run. Returns `None` if it is not the run of
 /// a workflow, or if the state and promises of this run are deleted already.
-fn workflow_of(invocation: &Invocation) -> Option<(Cow<'_, str>, &str)> {
+pub(super) fn workflow_of(invocation: &Invocation) -> Option<(Cow<'_, str>, &str)> {
     let target = invocation.target.as_ref()?;
     if target.handler_kind() != proto::HandlerKind::Run || invocation.workflow_deleted {
         return None;

@@ -24,7 +24,7 @@ use crate::cause_of;
 use crate::invocations::lifecycle::listed_status;
 use crate::invocations::retention::counted_until;
 use crate::keys::{self, TallyId};
-use crate::proto::{Failures, Invocation, Tally, TallyKind};
+use crate::proto::{Failures, Invocation, PageLink, RowList, Tally, TallyKind};
 use crate::store::StoreError;
 
 /// The most causes of failure that get their own tallies, for one handler and one rounded end of the retention.
@@ -95,12 +95,18 @@ impl Transaction<'_> {
         }
     }
 
-    /// Moves an invocation that has just completed from the list of unfinished invocations to its tally.
-    pub(crate) fn index_completion(&mut self, id: &InvocationId, row: &Invocation) -> Result<(), StoreError> {
-        if self.indexed.contains(id) {
-            self.store.delete(keys::unfinished(id));
+    /// Moves an invocation that has just completed from the list of unfinished invocations to its tally. The caller must
+    /// [save it with its row list](Self::save_with_row_list).
+    pub(crate) fn index_completion(&mut self, id: &InvocationId, row: &mut Invocation) -> Result<(), StoreError> {
+        if !self.indexed.contains(id) {
+            return Ok(());
         }
-        self.count(id, row)
+        self.store.delete(keys::unfinished(id));
+        let list = if self.has(Feature::RowLists) { RowList::of(self.store, id, row)? } else { None };
+        let has_list = list.is_some();
+        let page = self.add_to_tally(id, row, list)?;
+        row.row_list_page = has_list.then_some(page.number);
+        Ok(())
     }
 
     /// Sets `tally_kind` for an invocation that has just failed. The failure gets the tally of its own cause if that
@@ -130,9 +136,19 @@ impl Transaction<'_> {
     /// Adds a completed invocation to its tally and to the pages of that tally. Does nothing if the index does not
     /// cover its id yet.
     pub(crate) fn count(&mut self, id: &InvocationId, row: &Invocation) -> Result<(), StoreError> {
-        if !self.indexed.contains(id) {
-            return Ok(());
+        if self.indexed.contains(id) {
+            self.add_to_tally(id, row, None)?;
         }
+        Ok(())
+    }
+
+    /// Returns the page that now has the invocation.
+    fn add_to_tally(
+        &mut self,
+        id: &InvocationId,
+        row: &Invocation,
+        list: Option<RowList>,
+    ) -> Result<PageLink, StoreError> {
         let trouble = Trouble::of(row);
         let tally_id = TallyId::of(row, trouble.as_ref());
         let mut tally = self.load_tally(tally_id)?.unwrap_or_else(|| Tally {
@@ -145,9 +161,9 @@ impl Transaction<'_> {
         if let Some((failures, trouble)) = tally.failures.as_mut().zip(trouble) {
             failures.add(&trouble);
         }
-        self.enqueue(id, row, (tally_id, &mut tally))?;
+        let page = self.enqueue(id, row, list, (tally_id, &mut tally))?;
         self.save_tally(tally_id, &tally);
-        Ok(())
+        Ok(page)
     }
 
     /// Subtracts a completed invocation from its tally, which is deleted when it reaches zero. The id stays on its
@@ -165,7 +181,7 @@ impl Transaction<'_> {
     /// version 7 has counted need this, because that version adds an id to one page at a time.
     pub(crate) fn enqueue_again(&mut self, id: &InvocationId, row: &Invocation) -> Result<(), StoreError> {
         let (tally_id, mut tally) = self.tally_with(id, row)?;
-        self.enqueue(id, row, (tally_id, &mut tally))?;
+        self.enqueue(id, row, None, (tally_id, &mut tally))?;
         self.save_tally(tally_id, &tally);
         Ok(())
     }
@@ -179,13 +195,13 @@ impl Transaction<'_> {
         Ok((tally_id, tally))
     }
 
-    fn load_tally(&self, id: TallyId) -> Result<Option<Tally>, StoreError> {
+    pub(super) fn load_tally(&self, id: TallyId) -> Result<Option<Tally>, StoreError> {
         let key = keys::tally(id);
         let row = self.store.get(&key)?;
         row.map(|row| Ok(decode_tally(&key, row)?.1)).transpose()
     }
 
-    fn save_tally(&mut self, id: TallyId, tally: &Tally) {
+    pub(super) fn save_tally(&mut self, id: TallyId, tally: &Tally) {
         match tally.count {
             0 => self.store.delete(keys::tally(id)),
             _ => self.store.put(keys::tally(id), tally.encode_to_vec().into()),

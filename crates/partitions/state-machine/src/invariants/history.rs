@@ -2,24 +2,28 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use abide_types::InvocationId;
+
 use super::{Check, CheckError, ensure};
 use crate::action::Trouble;
 use crate::deletion::expiry::{decode_page, page_time};
 use crate::deletion::retention::journal_expires_at;
+use crate::deletion::row_lists::page_with_list;
 use crate::deletion::tallies::decode_tally;
 use crate::invocations::retention::expires_at;
 use crate::keys::{self, Table, TallyId};
 use crate::legacy::indexed::Indexed;
-use crate::proto::Status;
+use crate::proto::{ExpiryPage, RowList, Status};
 
 impl Check<'_> {
     pub(super) fn history(&mut self) -> Result<(), CheckError> {
         let indexed = Indexed::read(self.store)?;
         let mut expiring = BTreeSet::new();
         for (key, row) in self.rows(Table::Expiry)? {
-            let ids = decode_page(&key, row)?.ids;
-            ensure!(!ids.is_empty(), "the page {key:x?} is empty");
-            expiring.extend(ids.into_iter().map(|id| (keys::number_in(&key), id)));
+            let page = decode_page(&key, row)?;
+            ensure!(page.invocations().next().is_some(), "the page {key:x?} is empty");
+            self.row_lists(&key, &page)?;
+            expiring.extend(page.invocations().map(|id| (keys::number_in(&key), id.clone())));
         }
         let mut unfinished = BTreeSet::new();
         let mut counts = BTreeMap::new();
@@ -45,6 +49,29 @@ impl Check<'_> {
             found.insert(id, tally.count);
         }
         ensure!(found == counts, "the tallies are {found:?} instead of {counts:?}");
+        Ok(())
+    }
+
+    /// Checks that each row list of a page belongs to a completed invocation that links to it, and names all its rows. A
+    /// list may name rows that were deleted since.
+    fn row_lists(&self, key: &[u8], page: &ExpiryPage) -> Result<(), CheckError> {
+        let mut seen = BTreeSet::new();
+        for list in &page.row_lists {
+            let owner = InvocationId::from_bytes(&list.id).and_then(|id| self.invocations.get_key_value(&id));
+            let Some((id, row)) = owner.filter(|(_, row)| row.status() == Status::Completed) else {
+                return Err(CheckError::Violated(format!("no completed invocation has the row list {list:?}")));
+            };
+            ensure!(seen.insert(id), "{id} has two row lists");
+            let is_linked = page_with_list(row)
+                .is_some_and(|(tally, link)| keys::expiry(tally, &link) == key && tally.until.0 == page.counted_until);
+            ensure!(is_linked && list.created_at == row.created_at, "{id} does not link to its row list {list:?}");
+            let listed: BTreeSet<_> = list.keys(id).collect();
+            let present = RowList::of(self.store, id, row)?;
+            ensure!(
+                present.as_ref().is_some_and(|present| present.keys(id).all(|key| listed.contains(&key))),
+                "{id} has the row list {list:?} instead of {present:?}"
+            );
+        }
         Ok(())
     }
 }

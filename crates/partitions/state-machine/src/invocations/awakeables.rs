@@ -86,12 +86,7 @@ impl Transaction<'_> {
             return Ok(());
         }
         self.notify(id, &mut invocation, answer)?;
-        if is_completed {
-            self.save_unmodified(id, &invocation)
-        } else {
-            self.save(id, &mut invocation)
-        }
-        Ok(())
+        if is_completed { self.save_unmodified(id, &invocation) } else { self.save(id, &mut invocation) }
     }
 
     /// Whether a completed invocation can still be restarted from one of its steps.

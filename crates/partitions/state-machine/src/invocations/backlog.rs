@@ -59,7 +59,7 @@ impl Transaction<'_> {
         self.store.put(key.clone(), Bytes::new());
         invocation.deferred = Some(Box::new(deferred));
         invocation.retry = None;
-        self.save_unmodified(&id, &invocation);
+        self.save_unmodified(&id, &invocation)?;
         let lane = Box::new(stored);
         self.actions.push(Action::Deferred { id, key, lane });
         Ok(())

@@ -126,7 +126,7 @@ impl Transaction<'_> {
             // No second signal is sent, but the invocation resumes as if one were, so that it can finish.
             self.start(id, &mut invocation);
         }
-        self.save(id, &mut invocation);
+        self.save(id, &mut invocation)?;
         Ok(OperateOutcome::Appended)
     }
 

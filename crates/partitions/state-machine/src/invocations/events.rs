@@ -1,6 +1,8 @@
 //! The events of an invocation: failed attempts, pauses and suspensions. They are stored beside the
 //! journal and help users to find out what went wrong.
 
+use std::ops::Range;
+
 use abide_types::{Feature, InvocationId};
 use bytes::Bytes;
 use prost::Message as _;
@@ -16,6 +18,11 @@ pub const EVENTS_MAX: u32 = 256;
 
 /// The first version of the service protocol in which a suspension contains its await tree.
 const PROTOCOL_WITH_TREES: u32 = 7;
+
+/// The numbers of the events that an invocation still has.
+pub(crate) fn event_numbers(invocation: &Invocation) -> Range<u32> {
+    invocation.event_count.saturating_sub(EVENTS_MAX)..invocation.event_count
+}
 
 impl Transaction<'_> {
     /// Appends an event unless it repeats the previous failure. The caller saves the invocation.
@@ -75,14 +82,13 @@ impl Transaction<'_> {
         if let Some(retry) = record.retry.filter(|_| self.has(Feature::StoredRetries)) {
             self.back_off(&id, &mut invocation, retry)?;
         }
-        self.save_unmodified(&id, &invocation);
+        self.save_unmodified(&id, &invocation)?;
         Ok(())
     }
 
     /// Deletes the events. The caller saves the invocation.
     pub(crate) fn delete_events(&mut self, id: &InvocationId, invocation: &mut Invocation) {
-        let first = invocation.event_count.saturating_sub(EVENTS_MAX);
-        for number in first..invocation.event_count {
+        for number in event_numbers(invocation) {
             self.store.delete(keys::event(id, number));
         }
         invocation.event_count = 0;

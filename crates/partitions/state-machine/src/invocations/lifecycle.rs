@@ -40,13 +40,26 @@ impl Transaction<'_> {
         Ok(row.filter(|invocation| !is_forgotten(invocation, self.expiry_cutoff())))
     }
 
-    pub(crate) fn save(&mut self, id: &InvocationId, invocation: &mut Invocation) {
+    pub(crate) fn save(&mut self, id: &InvocationId, invocation: &mut Invocation) -> Result<(), StoreError> {
         invocation.modified_at = self.at.0;
-        self.save_unmodified(id, invocation);
+        self.save_unmodified(id, invocation)
     }
 
     /// Saves the invocation without updating `modified_at`. This is for changes that users do not see.
-    pub(crate) fn save_unmodified(&mut self, id: &InvocationId, invocation: &Invocation) {
+    pub(crate) fn save_unmodified(&mut self, id: &InvocationId, invocation: &Invocation) -> Result<(), StoreError> {
+        self.discard_row_list(id, invocation)?;
+        self.write_row(id, invocation);
+        Ok(())
+    }
+
+    /// Like [`Self::save`], but keeps the [row list](crate::deletion::row_lists). The invocation must have gained no row
+    /// since that list was written.
+    pub(crate) fn save_with_row_list(&mut self, id: &InvocationId, invocation: &mut Invocation) {
+        invocation.modified_at = self.at.0;
+        self.write_row(id, invocation);
+    }
+
+    fn write_row(&mut self, id: &InvocationId, invocation: &Invocation) {
         self.report_trouble(id, Some(invocation));
         self.store.put(keys::invocation(id), invocation.encode_to_vec().into());
     }
@@ -142,7 +155,7 @@ impl Transaction<'_> {
         } else {
             self.start_or_queue(&id, &mut invocation)?;
         }
-        self.save(&id, &mut invocation);
+        self.save(&id, &mut invocation)?;
         Ok(Reply::Invoked(Invoked { new: true, is_created: true, execute_at, finished: None }))
     }
 
@@ -212,7 +225,7 @@ impl Transaction<'_> {
         let outcome = if completed { self.retained_outcome(id, &mut existing)? } else { None };
         if let Some(caller) = self.compensating_caller(&invoke).filter(|_| !completed) {
             existing.compensating_caller = caller;
-            self.save_unmodified(id, &existing);
+            self.save_unmodified(id, &existing)?;
         }
         if let Some(sink) = invoke.sink {
             let is_run = invoke.target.as_ref().is_some_and(|target| target.handler_kind() == proto::HandlerKind::Run);
@@ -225,7 +238,7 @@ impl Transaction<'_> {
                 self.respond(sink, outcome.clone())?;
             } else {
                 self.add_sink(id, &mut existing, sink);
-                self.save(id, &mut existing);
+                self.save(id, &mut existing)?;
             }
         }
         let finished =
@@ -341,9 +354,9 @@ impl Transaction<'_> {
         invocation.last_failure = None;
         invocation.paused_by = None;
         self.choose_tally(&mut invocation)?;
-        self.index_completion(id, &invocation)?;
-        self.expire_workflow_later(id, &invocation);
-        self.save(id, &mut invocation);
+        self.expire_workflow_later(id, &mut invocation);
+        self.index_completion(id, &mut invocation)?;
+        self.save_with_row_list(id, &mut invocation);
         Ok(())
     }
 

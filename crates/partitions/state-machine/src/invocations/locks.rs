@@ -15,6 +15,7 @@ impl Transaction<'_> {
     /// Starts the invocation, or queues it if another one holds its key.
     pub(crate) fn start_or_queue(&mut self, id: &InvocationId, invocation: &mut Invocation) -> Result<(), StoreError> {
         let Some((service, key)) = exclusive_object(invocation) else {
+            self.hide_expired_run(invocation)?;
             self.start(id, invocation);
             return Ok(());
         };
@@ -72,7 +73,7 @@ impl Transaction<'_> {
         if let Some(mut next) = self.load(&next_id)? {
             next.inbox = None;
             self.start(&next_id, &mut next);
-            self.save(&next_id, &mut next);
+            self.save(&next_id, &mut next)?;
         }
         Ok(())
     }

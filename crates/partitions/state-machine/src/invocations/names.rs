@@ -52,12 +52,17 @@ impl Transaction<'_> {
     }
 
     /// Adds an invocation that is older than the index, if it has names, and saves it.
-    pub(crate) fn add_missing_names(&mut self, id: &InvocationId, mut invocation: Invocation) {
+    pub(crate) fn add_missing_names(
+        &mut self,
+        id: &InvocationId,
+        mut invocation: Invocation,
+    ) -> Result<(), StoreError> {
         if lacks_name(&invocation) {
             self.note_trouble(id, &invocation);
             self.store_names(id, &mut invocation);
-            self.save_unmodified(id, &invocation);
+            self.save_unmodified(id, &invocation)?;
         }
+        Ok(())
     }
 
     fn store_names(&mut self, id: &InvocationId, invocation: &mut Invocation) {

@@ -57,7 +57,7 @@ impl Transaction<'_> {
                     self.recall(id, &mut invocation)?;
                 }
                 invocation.retry = None;
-                self.save_unmodified(id, &invocation);
+                self.save_unmodified(id, &invocation)?;
                 self.actions.push(Action::RetryNow { id: *id });
             }
             Status::Suspended | Status::Paused => {
@@ -68,7 +68,7 @@ impl Transaction<'_> {
                     invocation.pinned = Some(next_pin(self.term, *deployment, earlier));
                 }
                 self.start(id, &mut invocation);
-                self.save(id, &mut invocation);
+                self.save(id, &mut invocation)?;
             }
         }
         Ok(OperateOutcome::Done)
@@ -108,7 +108,7 @@ impl Transaction<'_> {
             self.stop(&id, &mut invocation, Status::Paused)?;
             self.start(&id, &mut invocation);
         }
-        self.save(&id, &mut invocation);
+        self.save(&id, &mut invocation)?;
         Ok(OperateOutcome::Done)
     }
 
@@ -131,7 +131,7 @@ impl Transaction<'_> {
                 }
                 self.stop(id, &mut invocation, Status::Paused)?;
                 self.record_pause(id, &mut invocation, pause.last_failure.map(|failure| *failure))?;
-                self.save(id, &mut invocation);
+                self.save(id, &mut invocation)?;
                 Ok(OperateOutcome::Appended)
             }
         }
@@ -144,7 +144,7 @@ impl Transaction<'_> {
             let failure =
                 pause.last_failure.unwrap_or(proto::AttemptFailure { failure: pause.failure, ..Default::default() });
             self.record_pause(&id, &mut invocation, Some(failure))?;
-            self.save(&id, &mut invocation);
+            self.save(&id, &mut invocation)?;
         }
         Ok(())
     }
@@ -234,7 +234,7 @@ impl Transaction<'_> {
         }
         let is_done = if purge.operation() == Operation::PurgeJournal {
             self.delete_journal(id, &mut invocation)?;
-            self.save(id, &mut invocation);
+            self.save(id, &mut invocation)?;
             invocation.journal_length == 0
         } else {
             self.with_journal_rows(|this, rows| this.delete_invocation_within(id, invocation, rows))?

@@ -95,11 +95,11 @@ impl Transaction<'_> {
             self.uncount(id, &old)?;
             old.is_restarted = true;
             self.count(id, &old)?;
-            self.save_unmodified(id, &old);
+            self.save_unmodified(id, &old)?;
         }
         if !is_run(&old) && self.has(Feature::Successors) {
             old.restarted_as = Bytes::from(new_id);
-            self.save_unmodified(id, &old);
+            self.save_unmodified(id, &old)?;
         }
         self.index_creation(&new_id);
         match owner {
@@ -115,7 +115,7 @@ impl Transaction<'_> {
         self.trace_start(&new_id, &mut new);
         self.wait_again(&new_id, &mut new, waits)?;
         self.start_or_queue(&new_id, &mut new)?;
-        self.save(&new_id, &mut new);
+        self.save(&new_id, &mut new)?;
         Ok(RestartOutcome::Done)
     }
 

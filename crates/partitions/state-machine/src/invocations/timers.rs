@@ -44,12 +44,12 @@ impl Transaction<'_> {
             TimerKind::Sleep => self.complete_sleep(&timer.invocation, invocation, timer.completion_id),
             TimerKind::Start if invocation.status() == Status::Scheduled => {
                 self.start_or_queue(&timer.invocation, &mut invocation)?;
-                self.save(&timer.invocation, &mut invocation);
+                self.save(&timer.invocation, &mut invocation)?;
                 Ok(())
             }
             TimerKind::Kill => {
                 self.continue_kill(&timer.invocation, &mut invocation, timer.due)?;
-                self.save_unmodified(&timer.invocation, &invocation);
+                self.save_unmodified(&timer.invocation, &invocation)?;
                 Ok(())
             }
             TimerKind::Start | TimerKind::Schedule => Ok(()),

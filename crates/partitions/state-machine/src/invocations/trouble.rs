@@ -110,7 +110,7 @@ impl Transaction<'_> {
         self.uncount(id, &row)?;
         row.is_dismissed = true;
         self.count(id, &row)?;
-        self.save_unmodified(id, &row);
+        self.save_unmodified(id, &row)?;
         Ok(OperateOutcome::Done)
     }
 

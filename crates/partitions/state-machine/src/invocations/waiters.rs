@@ -65,7 +65,7 @@ impl Transaction<'_> {
             Some(_) if sink.kind() == proto::SinkKind::Output => self.respond(sink, None),
             Some(mut invocation) => {
                 self.add_sink(&id, &mut invocation, sink);
-                self.save(&id, &mut invocation);
+                self.save(&id, &mut invocation)?;
                 Ok(())
             }
         }

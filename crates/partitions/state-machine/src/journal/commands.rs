@@ -112,7 +112,7 @@ impl Transaction<'_> {
     }
 
     fn complete_with_output(&mut self, id: &InvocationId, mut invocation: Invocation) -> Result<(), StoreError> {
-        match self.outcome_for_waiter(&mut invocation, |_, _| {})? {
+        match self.outcome_for_waiter(&mut invocation, |_, _| Ok(()))? {
             Some(output) => self.complete_with(id, invocation, output),
             // The invoker rejects an End without an Output.
             None => {
@@ -185,8 +185,8 @@ impl Transaction<'_> {
             // The last output takes effect.
             Command::Output(outcome) => self.set_outcome(invocation, outcome_to_stored(outcome)).map(drop),
             Command::GetLazyState { key, completion } => {
-                let value = match object(invocation) {
-                    Some(object) => self.share_state(keys::state(&object.service, &object.key, &key))?,
+                let value = match self.open_object(invocation)? {
+                    Some(object) => self.share_state(&object, &key)?,
                     None => None,
                 };
                 self.notify_state(id, invocation, completion, value)
@@ -242,10 +242,10 @@ impl Transaction<'_> {
         }
     }
 
-    fn state_names(&self, invocation: &Invocation) -> Result<Vec<Bytes>, StoreError> {
+    fn state_names(&mut self, invocation: &Invocation) -> Result<Vec<Bytes>, StoreError> {
         let mut names = Vec::new();
-        if let Some(object) = object(invocation) {
-            let prefix = keys::state_of(&object.service, &object.key);
+        if let Some(object) = self.open_object(invocation)? {
+            let prefix = keys::state_of(&object.name.service, &object.name.key);
             self.store.scan(&prefix, &keys::prefix_end(&prefix), &mut |key, _| {
                 names.push(Bytes::copy_from_slice(&key[prefix.len()..]));
                 ControlFlow::Continue(())

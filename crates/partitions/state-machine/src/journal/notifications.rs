@@ -160,7 +160,7 @@ impl Transaction<'_> {
     ) -> Result<(), StoreError> {
         if invocation.status() != Status::Completed {
             self.notify(id, &mut invocation, Notification::slept(completion_id))?;
-            self.save(id, &mut invocation);
+            self.save(id, &mut invocation)?;
         }
         Ok(())
     }
@@ -201,7 +201,7 @@ impl Transaction<'_> {
         }
         let notification = Notification::signal(name, crate::convert::signal_result(signal.outcome));
         self.notify(&id, &mut invocation, notification)?;
-        self.save(&id, &mut invocation);
+        self.save(&id, &mut invocation)?;
         Ok(())
     }
 
@@ -236,7 +236,7 @@ impl Transaction<'_> {
             (proto::SinkKind::Schedule | proto::SinkKind::Stream, _) | (_, None) => return Ok(()),
         };
         self.notify_shared(&id, &mut invocation, notification, response.shared_outcome)?;
-        self.save(&id, &mut invocation);
+        self.save(&id, &mut invocation)?;
         Ok(())
     }
 }

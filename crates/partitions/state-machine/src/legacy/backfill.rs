@@ -58,7 +58,7 @@ impl Transaction<'_> {
                 Status::Completed => self.count(&id, &row)?,
                 _ => self.index_creation(&id),
             }
-            self.add_missing_names(&id, row);
+            self.add_missing_names(&id, row)?;
         }
         if next.is_none() {
             self.complete_names();

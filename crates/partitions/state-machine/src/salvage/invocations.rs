@@ -11,7 +11,7 @@ use super::loss::{Loss, LossKind};
 use super::pieces::References;
 use super::rows::{for_each_row, has_rows};
 use crate::invocations::awakeables::restart_key;
-use crate::invocations::events::EVENTS_MAX;
+use crate::invocations::events::event_numbers;
 use crate::invocations::locks::exclusive_object;
 use crate::invocations::names::names_of;
 use crate::journal::commands::object;
@@ -49,6 +49,8 @@ impl Findings {
             let mut row: Invocation = decode_row("decode invocation", &id, value)?;
             self.check_contents(store, &id, &mut row)?;
             row.has_more_sinks = has_rows(store, &keys::rows_of(Table::Sink, &id))?;
+            // The pages were cleared, and the upkeep adds only the id again.
+            row.row_list_page = None;
             self.list(store, &id, &mut row)?;
             store.put(key, row.encode_to_vec().into());
             Ok(())
@@ -97,8 +99,7 @@ impl Findings {
         if row.next_callee > 0 {
             arm(store, id, row, (TimerKind::Kill, Timestamp(row.completed_at), 0));
         }
-        let numbers = row.event_count.saturating_sub(EVENTS_MAX)..row.event_count;
-        let events: Vec<_> = numbers.map(|number| keys::event(id, number)).collect();
+        let events: Vec<_> = event_numbers(row).map(|number| keys::event(id, number)).collect();
         let stored: Result<Vec<_>, _> = events.iter().map(|key| store.get(key)).collect();
         if journal.is_none() || stored?.contains(&None) {
             events.into_iter().for_each(|key| store.delete(key));

@@ -240,7 +240,7 @@ impl Transaction<'_> {
             self.store.put(keys::lock(service, key), Bytes::from(id));
             next.inbox = None;
             self.start(&id, &mut next);
-            self.save(&id, &mut next);
+            self.save(&id, &mut next)?;
         }
         Ok(())
     }

@@ -5,7 +5,7 @@
 
 use std::ops::ControlFlow;
 
-use abide_types::{Feature, HandlerKind, InvocationId, InvocationTarget, ServiceKind};
+use abide_types::{Feature, InvocationId};
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use bytes::Bytes;
@@ -16,6 +16,7 @@ use crate::action::OperateOutcome;
 use crate::apply::Transaction;
 use crate::keys;
 use crate::proto::{self, MutateEntry, MutateState, SharedValue, Status};
+use crate::state::access::run_id;
 use crate::state::rows::{StateValue, read_state, visit_state};
 use crate::store::StoreError;
 
@@ -130,15 +131,7 @@ impl Transaction<'_> {
     /// Whether the workflow is running. If so, marks its invocation, so that completing it applies
     /// the mutation.
     fn mark_running_workflow(&mut self, service: &str, key: &str) -> Result<bool, StoreError> {
-        let (scope, service) = keys::scope_and_service(service);
-        let run = InvocationTarget {
-            service: service.to_owned(),
-            key: Some(key.to_owned()),
-            handler: String::new(),
-            service_kind: ServiceKind::Workflow,
-            handler_kind: HandlerKind::Workflow,
-        };
-        let id = run.scoped_id(scope, None, 0);
+        let id = run_id(service, key);
         let Some(mut run) = self.load(&id)? else {
             return Ok(false);
         };
@@ -194,6 +187,7 @@ impl Transaction<'_> {
     }
 
     fn change_state(&mut self, mutation: &MutateState) -> Result<(), StoreError> {
+        let object = self.open_key(mutation.service_kind(), &mutation.service, &mutation.key)?;
         let prefix = keys::state_of(&mutation.service, &mutation.key);
         if let Some(wanted) = &mutation.version {
             let mut version = StateVersion::default();
@@ -208,8 +202,7 @@ impl Transaction<'_> {
         }
         self.delete_prefix(&prefix)?;
         for entry in &mutation.entries {
-            let row = keys::state(&mutation.service, &mutation.key, entry.key.as_bytes());
-            self.put_state(row, state_value(&entry.value, entry.shared_value.as_ref()))?;
+            self.put_state(&object, entry.key.as_bytes(), state_value(&entry.value, entry.shared_value.as_ref()))?;
         }
         if mutation.expires && self.has(Feature::StateLimits) && !mutation.entries.is_empty() {
             self.put_state_use(&mutation.service, &mutation.key);
@@ -221,12 +214,12 @@ impl Transaction<'_> {
     ///
     /// If the entry has another version, the outcome is `WrongState`, or `Done` if the entry already has the new value.
     /// That happens when a request is repeated after a change of leader.
-    fn version_mismatch(&self, change: &MutateEntry) -> Result<Option<OperateOutcome>, StoreError> {
+    fn version_mismatch(&mut self, change: &MutateEntry) -> Result<Option<OperateOutcome>, StoreError> {
         let Some(expected) = &change.version else {
             return Ok(None);
         };
         let name = change.name.as_bytes();
-        let row = keys::state(&change.service, &change.key, name);
+        let row = self.open_key(change.service_kind(), &change.service, &change.key)?.state(name);
         let current = self.reads.allowing_values(|| read_state(self.store, &row))?;
         if entry_version(name, current.as_deref()) == *expected {
             return Ok(None);
@@ -235,14 +228,15 @@ impl Transaction<'_> {
     }
 
     fn change_entry(&mut self, change: &MutateEntry) -> Result<(), StoreError> {
-        let row = keys::state(&change.service, &change.key, change.name.as_bytes());
+        let object = self.open_key(change.service_kind(), &change.service, &change.key)?;
+        let name = change.name.as_bytes();
         let Some(value) = &change.value else {
-            return self.delete_state(row);
+            return self.delete_state(object.state(name));
         };
         if change.expires {
             self.put_state_use(&change.service, &change.key);
         }
-        self.put_state(row, state_value(value, change.shared_value.as_ref()))
+        self.put_state(&object, name, state_value(value, change.shared_value.as_ref()))
     }
 }
 

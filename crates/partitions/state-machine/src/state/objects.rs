@@ -25,18 +25,18 @@ impl Transaction<'_> {
         name: &[u8],
         value: Option<StateValue>,
     ) -> Result<(), StoreError> {
-        let Some(object) = object(invocation) else {
+        let Some(object) = self.open_object(invocation)? else {
             return Ok(());
         };
-        let row = keys::state(&object.service, &object.key, name);
-        if !self.has_room(invocation, &object, &row, name, value.as_ref())? {
+        let row = object.state(name);
+        if !self.has_room(invocation, &object.name, &row, name, value.as_ref())? {
             return Ok(());
         }
         match value {
             Some(value) => {
-                self.put_state(row, value)?;
+                self.put_state(&object, name, value)?;
                 if self.state_limits.expires {
-                    self.put_state_use(&object.service, &object.key);
+                    self.put_state_use(&object.name.service, &object.name.key);
                 }
             }
             None => self.delete_state(row)?,

@@ -13,6 +13,7 @@ use prost::Message as _;
 use crate::apply::Transaction;
 use crate::keys;
 use crate::proto::SharedValue;
+use crate::state::access::OpenObject;
 use crate::store::{Lookup, Store, StoreError};
 use crate::values::pieces::{SHARED_BYTES_MIN, read_value};
 
@@ -92,20 +93,20 @@ fn reference_of(rows: &(impl Lookup + ?Sized), key: &[u8]) -> Result<Option<Shar
 
 impl Transaction<'_> {
     /// Sets an entry. The pieces of a shared value must be stored.
-    pub(crate) fn put_state(&mut self, key: Bytes, value: StateValue) -> Result<(), StoreError> {
+    pub(crate) fn put_state(&mut self, object: &OpenObject, name: &[u8], value: StateValue) -> Result<(), StoreError> {
+        let key = object.state(name);
         self.release_state(&key)?;
         match value {
             StateValue::Inline(value) if self.is_large(value.len()) => {
                 let value = self.store_value(&value);
-                self.refer_to(key, value);
+                self.refer_to(object, key, value)
             }
-            StateValue::Inline(value) => self.store.put(key, Bytes::copy_from_slice(&value)),
+            StateValue::Inline(value) => self.put_row_of(object, key, Bytes::copy_from_slice(&value)),
             StateValue::Shared(value) => {
                 self.retain(&value, &[])?;
-                self.refer_to(key, value);
+                self.refer_to(object, key, value)
             }
         }
-        Ok(())
     }
 
     pub(crate) fn delete_state(&mut self, key: Bytes) -> Result<(), StoreError> {
@@ -116,22 +117,23 @@ impl Transaction<'_> {
 
     /// Reads an entry whose value is about to be added to a journal. If an earlier version has left a large value in
     /// the row, it becomes a shared value, so that later reads do not copy it.
-    pub(crate) fn share_state(&mut self, key: Bytes) -> Result<Option<StateValue>, StoreError> {
+    pub(crate) fn share_state(&mut self, object: &OpenObject, name: &[u8]) -> Result<Option<StateValue>, StoreError> {
+        let key = object.state(name);
         match StateValue::read(self.store, &key)? {
             Some(StateValue::Inline(value)) if value.len() >= SHARED_BYTES_MIN && self.has(Feature::SharedValues) => {
                 let value =
                     if self.is_large(value.len()) { self.store_value(&value) } else { self.retain_whole(value)? };
-                self.refer_to(key, value.clone());
+                self.refer_to(object, key, value.clone())?;
                 Ok(Some(StateValue::Shared(value)))
             }
             value => Ok(value),
         }
     }
 
-    fn refer_to(&mut self, key: Bytes, value: SharedValue) {
+    fn refer_to(&mut self, object: &OpenObject, key: Bytes, value: SharedValue) -> Result<(), StoreError> {
         let value = SharedValue { offset: 0, ..value };
         self.store.put(keys::state_value(&key), value.encode_to_vec().into());
-        self.store.put(key, Bytes::new());
+        self.put_row_of(object, key, Bytes::new())
     }
 
     fn release_state(&mut self, key: &[u8]) -> Result<(), StoreError> {

@@ -49,7 +49,7 @@ impl Transaction<'_> {
     pub(crate) fn outcome_for_waiter<Row: HasOutcome>(
         &mut self,
         row: &mut Row,
-        save: impl FnOnce(&mut Self, &Row),
+        save: impl FnOnce(&mut Self, &Row) -> Result<(), StoreError>,
     ) -> Result<Option<StoredOutcome>, StoreError> {
         let Some(stored) = row.take_outcome() else {
             return Ok(None);
@@ -58,7 +58,7 @@ impl Transaction<'_> {
             // A large failure stays in the row, because its message determines which tally counts it.
             Some(outcome::Outcome::Success(value)) if self.is_large(value.len()) => {
                 let moved = self.set_outcome(row, stored.inline)?;
-                save(self, row);
+                save(self, row)?;
                 Ok(Some(moved))
             }
             _ => {

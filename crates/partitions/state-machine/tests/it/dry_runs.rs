@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 
 use abide_state_machine::keys::{self, Table};
 use abide_state_machine::proto::{Batch, Cleanup, Command, FireTimer, command::Kind};
-use abide_state_machine::{Deletion, StateMachine, Store, StoreError, due_pages};
+use abide_state_machine::{Deletion, StateMachine, Store, StoreError, VERSION, due_pages};
 use abide_types::{Lsn, PartitionId, Timestamp};
 use bytes::Bytes;
 
@@ -63,8 +63,8 @@ impl Store for Watched {
 }
 
 /// Completed workflows with small and large state, promises and results, and a plain invocation.
-fn history() -> MapStore {
-    let mut world = World::new(1);
+fn history(version: u32) -> MapStore {
+    let mut world = World::at_version(1, version);
     for (number, bytes) in [(1, 1000), (2, 10_000), (3, 400_000)] {
         let text = |seed: usize| (0..bytes / 8).map(|word| format!("{:08x}", word * 31 + seed)).collect::<String>();
         let (id, _) = world.invoke_as(&target("Wf", Some(&number.to_string()), "run"), number, 0, RETENTION_MS);
@@ -100,21 +100,28 @@ fn keys_of(store: &MapStore, table: Table) -> impl Iterator<Item = Bytes> {
 
 #[test]
 fn the_dry_runs_of_pages_read_all_that_the_upkeep_reads() {
-    let store = history();
-    let pages = due_pages(&store, &keys::table_start(Table::Expiry), LATER, usize::MAX).unwrap().pages;
-    let mut read = read_by_dry_runs(&store, pages.iter().flat_map(|page| page.deletions.clone()));
-    read.extend(pages.into_iter().map(|page| page.key));
-    let cleanups = (100..105).map(|seen| Kind::Cleanup(Cleanup { rows_max: 1000, seen, ..Cleanup::default() }));
-    let applied = apply(&store, cleanups);
-    for table in [Table::Invocation, Table::State, Table::Promise, Table::Piece] {
-        assert!(keys_of(&store, table).count() >= 3 && keys_of(&applied.store, table).count() == 0, "{table:?}");
+    for version in [11, VERSION] {
+        let store = history(version);
+        let pages = due_pages(&store, &keys::table_start(Table::Expiry), LATER, usize::MAX).unwrap().pages;
+        let mut read = read_by_dry_runs(&store, pages.iter().flat_map(|page| page.deletions.clone()));
+        read.extend(pages.into_iter().map(|page| page.key));
+        if version == VERSION {
+            // All row lists of a page share one read of its tally.
+            read.extend(keys_of(&store, Table::Tally));
+        }
+        let cleanups = (100..105).map(|seen| Kind::Cleanup(Cleanup { rows_max: 1000, seen, ..Cleanup::default() }));
+        let applied = apply(&store, cleanups);
+        for table in [Table::Invocation, Table::State, Table::Promise, Table::Piece] {
+            assert!(keys_of(&store, table).count() >= 3 && keys_of(&applied.store, table).count() == 0, "{table:?}");
+        }
+        assert_eq!(applied.read.into_inner(), read);
     }
-    assert_eq!(applied.read.into_inner(), read);
 }
 
 #[test]
 fn the_dry_runs_of_timers_read_all_that_their_firing_reads() {
-    let store = history();
+    // Since version 12, only shorter retentions have timers.
+    let store = history(11);
     let read = read_by_dry_runs(&store, keys_of(&store, Table::Timer).map(Deletion::Workflow));
     let applied = apply(&store, keys_of(&store, Table::Timer).map(|key| Kind::FireTimer(FireTimer { key })));
     assert_eq!((keys_of(&store, Table::State).count(), keys_of(&applied.store, Table::State).count()), (3, 0));
@@ -123,12 +130,13 @@ fn the_dry_runs_of_timers_read_all_that_their_firing_reads() {
 
 #[test]
 fn pages_are_listed_when_they_are_due_and_in_parts() {
-    let store = history();
+    let store = history(VERSION);
     let start = keys::table_start(Table::Expiry);
     let early = due_pages(&store, &start, Timestamp(RETENTION_MS), 1).unwrap();
     let first = due_pages(&store, &early.next, LATER, 1).unwrap();
     let second = due_pages(&store, &first.next, LATER, 1).unwrap();
     assert_eq!([&early, &first, &second].map(|listed| listed.pages.len()), [0, 1, 1]);
-    assert_eq!(first.pages[0].deletions.len() + second.pages[0].deletions.len(), 4);
+    assert_eq!(first.pages[0].invocations + second.pages[0].invocations, 4);
+    assert_eq!(first.pages[0].deletions.len() + second.pages[0].deletions.len(), 2);
     assert_eq!(second.next, keys::expiring_at(Timestamp(LATER.0 + 1000)));
 }

@@ -29,6 +29,8 @@ pub(crate) const RUNNERS: &str = "render";
 pub(crate) const MANIFEST_TYPE: &str = "application/vnd.restate.endpointmanifest.v4+json";
 /// How long results of `Receipt` and the state of `Session` are retained.
 pub(crate) const RETENTION: Duration = Duration::from_millis(1500);
+/// How long `Vote` is retained: too long for a timer, and short enough that it expires when a run skips time.
+const VOTE_RETENTION: Duration = Duration::from_secs(3000);
 /// The delay after the first failed attempt of `Flaky` and `Doomed`. It doubles twice.
 pub(crate) const BACK_OFF: Duration = Duration::from_millis(100);
 /// The same for `Patient`, whose back-offs outlast a failover.
@@ -173,7 +175,8 @@ fn services() -> Value {
         {"name": "Rental", "ty": "WORKFLOW", "handlers": [{"name": "run", "ty": "WORKFLOW", "journalRetention": DAY_MS}]},
         {"name": "Payment", "ty": "VIRTUAL_OBJECT", "handlers": [{"name": "run", "ty": "EXCLUSIVE", "journalRetention": DAY_MS}]},
         {"name": "Vote", "ty": "WORKFLOW", "handlers": [
-            {"name": "run", "ty": "WORKFLOW"}, {"name": "cast", "ty": "SHARED"},
+            {"name": "run", "ty": "WORKFLOW", "workflowCompletionRetention": VOTE_RETENTION.as_millis()},
+            {"name": "cast", "ty": "SHARED"},
         ]},
         {"name": "Receipt", "ty": "WORKFLOW", "handlers": [
             {"name": "run", "ty": "WORKFLOW", "workflowCompletionRetention": RETENTION.as_millis()},

@@ -331,16 +331,17 @@ async fn pay(context: &mut Context, token: Token) -> Result<Bytes, Stop> {
 /// Waits for the first vote and returns it.
 async fn count_vote(context: &mut Context, token: Token) -> Result<Bytes, Stop> {
     context.run(token | SIDE_EFFECT, 0).await?;
+    context.set("token", encode(token))?;
     let vote = context.vm.sys_get_promise("vote".to_owned())?;
     context.value(vote).await
 }
 
-/// Fails unless it is the first vote.
+/// Fails unless it is the first vote. Each vote also resolves a promise of its own, often after the run has completed.
 async fn cast_vote(context: &mut Context, token: Token) -> Result<Bytes, Stop> {
     let value = NonEmptyValue::Success(encode(token));
-    let options = PayloadOptions::default();
-    let name = "vote".to_owned();
-    let cast = context.vm.sys_complete_promise(name, value, options)?;
+    let own = context.vm.sys_complete_promise(token.to_string(), value.clone(), PayloadOptions::default())?;
+    context.value(own).await?;
+    let cast = context.vm.sys_complete_promise("vote".to_owned(), value, PayloadOptions::default())?;
     context.value(cast).await
 }
 

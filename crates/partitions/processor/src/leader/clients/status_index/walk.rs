@@ -206,8 +206,8 @@ impl Walk {
         match read_page(store, tally, &link)? {
             None => pages.lost_until = pages.lost_until.max(link.created_until),
             Some(page) => {
-                pages.examined += page.ids.len();
-                for id in page.ids.iter().filter_map(|id| InvocationId::from_bytes(id)) {
+                pages.examined += page.invocations().count();
+                for id in page.invocations().filter_map(|id| InvocationId::from_bytes(id)) {
                     // An operator may have purged the invocation, and a new invocation may have the same ID.
                     let is_listed = |row: &state::Invocation| {
                         listed_status(row) == Some(Status::Completed)
