@@ -14,8 +14,8 @@ use crate::random::Random;
 
 /// The earlier versions of the state machine.
 const OLD_VERSIONS: [u32; 8] = [2, 3, 4, 5, 6, 7, 8, 9];
-/// Replaces the drawn version for every ninth seed. A longer list would change the version of most seeds.
-const LAST_OLD_VERSION: u32 = 10;
+/// Each replaces the drawn version for every ninth seed. A longer list would change the version of most seeds.
+const LAST_OLD_VERSIONS: [u32; 2] = [10, 11];
 
 /// The size of a cluster and the options of its nodes and services.
 #[derive(Debug, Clone)]
@@ -76,7 +76,7 @@ impl Settings {
         let random = Random::new(seed, "settings");
         let has_snapshots = random.chance(0.15);
         let old_version = random.chance(0.15).then(|| random.one_of(OLD_VERSIONS));
-        let old_version = old_version.map(|drawn| if seed.is_multiple_of(9) { LAST_OLD_VERSION } else { drawn });
+        let old_version = old_version.map(|drawn| LAST_OLD_VERSIONS.get(seed as usize % 9).copied().unwrap_or(drawn));
         Self {
             seed,
             nodes: random.one_of([3, 3, 3, 3, 3, 4, 4, 5]),
