@@ -21,11 +21,11 @@ use crate::invocations::cancellation::kill_timer;
 use crate::invocations::events::event_numbers;
 use crate::invocations::locks::exclusive_object;
 use crate::invocations::names::{NAMES_COMPLETE, lacks_name, names_of};
-use crate::journal::commands::object;
 use crate::journal::notification_index;
 use crate::journal::reads::{StoredEntry, journal_rows, read_journal};
 use crate::keys::{self, Table, TimerKey, TimerKind};
 use crate::proto::{Interruption, Invocation, Promise, Schedule, Status, Timer};
+use crate::state::access::object;
 use crate::state::mutations::Waiting;
 use crate::store::{Store, StoreError, decode_row};
 

@@ -30,12 +30,6 @@ use crate::values::outcomes::StoredOutcome;
 /// outbox and a commit in another partition. Later calls are distributed over the cluster.
 const LOCAL_CALLS_MAX: u32 = 64;
 
-/// The object whose state a handler accesses: the service as named in its rows, and the key.
-pub(crate) struct Object {
-    pub(crate) service: String,
-    pub(crate) key: String,
-}
-
 /// A command that was just added to a journal.
 struct Appended {
     index: u32,
@@ -387,14 +381,6 @@ fn raw_entry(entry: proto::Entry) -> RawEntry {
         ty: u16::try_from(entry.ty).unwrap_or(u16::MAX),
         payload: entry.payload,
     }
-}
-
-pub(crate) fn object(invocation: &Invocation) -> Option<Object> {
-    let target = invocation.target.as_ref()?;
-    Some(Object {
-        service: keys::service_in(invocation.concurrency_scope.as_deref(), &target.service).into_owned(),
-        key: target.key.clone()?,
-    })
 }
 
 /// The common part of calls and one-way calls.

@@ -14,10 +14,10 @@ use crate::invocations::awakeables::restart_key;
 use crate::invocations::events::event_numbers;
 use crate::invocations::locks::exclusive_object;
 use crate::invocations::names::names_of;
-use crate::journal::commands::object;
 use crate::journal::reads::{journal_rows, unpack_entries};
 use crate::keys::{self, Table, TimerKey, TimerKind};
 use crate::proto::{Invocation, JournalEntry, Outcome, Status, StoredLane, Timer};
+use crate::state::access::object;
 use crate::store::{Store, StoreError, decode_row};
 
 /// The failure of an invocation whose journal or result is lost.

@@ -15,10 +15,15 @@ use bytes::Bytes;
 
 use crate::apply::Transaction;
 use crate::invocations::retention::is_forgotten;
-use crate::journal::commands::{Object, object};
 use crate::keys;
 use crate::proto::{self, Invocation};
 use crate::store::StoreError;
+
+/// The object whose state a handler accesses: the service as named in its rows, and the key.
+pub(crate) struct Object {
+    pub(crate) service: String,
+    pub(crate) key: String,
+}
 
 /// An object or a workflow whose rows a command may read and write.
 pub(crate) struct OpenObject {
@@ -90,6 +95,15 @@ impl OpenObject {
     pub(super) fn state(&self, name: &[u8]) -> Bytes {
         keys::state(&self.name.service, &self.name.key, name)
     }
+}
+
+/// Returns the object or workflow of a handler, or `None` if it has no key.
+pub(crate) fn object(invocation: &Invocation) -> Option<Object> {
+    let target = invocation.target.as_ref()?;
+    Some(Object {
+        service: keys::service_in(invocation.concurrency_scope.as_deref(), &target.service).into_owned(),
+        key: target.key.clone()?,
+    })
 }
 
 /// Whether the invocation is a shared handler of a workflow. While a run itself is active, no other run has its key.

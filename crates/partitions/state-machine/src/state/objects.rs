@@ -11,9 +11,9 @@ use bytes::Bytes;
 use crate::action::Action;
 use crate::apply::Transaction;
 use crate::deletion::retention::EXPIRED_ROWS_MAX;
-use crate::journal::commands::{Object, object};
 use crate::keys;
 use crate::proto::{self, Invocation};
+use crate::state::access::{Object, object};
 use crate::state::rows::{StateValue, visit_state};
 use crate::store::{Store, StoreError};
 
