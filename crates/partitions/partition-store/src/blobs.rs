@@ -29,6 +29,8 @@ pub(crate) struct Blobs {
     options: BlobOptions,
     /// The rows since the last [`Self::adjust`].
     written: Written,
+    /// That argument of the last [`Self::adjust`].
+    rewrites: u64,
 }
 
 /// The options that change while a column family is open. The default is how it is opened.
@@ -85,7 +87,8 @@ impl Blobs {
     }
 
     /// Adapts the options to the rows that were noted since the last call. Call it only if blob files are allowed.
-    pub(crate) fn adjust(&mut self, db: &Db, family: &impl AsColumnFamilyRef, occasion: Occasion) {
+    /// `rewrites` is how often [`crate::reclaim`] has rewritten blob files on this node.
+    pub(crate) fn adjust(&mut self, db: &Db, family: &impl AsColumnFamilyRef, occasion: Occasion, rewrites: u64) {
         let written = std::mem::take(&mut self.written);
         let number = |name| db.property_int_value_cf(family, name).ok().flatten().unwrap_or(0);
         let blob_bytes = number("rocksdb.live-blob-file-size");
@@ -94,15 +97,13 @@ impl Blobs {
         let is_mostly_large = written.large_bytes > written.bytes / 2;
         let has_much_garbage = number("rocksdb.live-blob-file-garbage-size") > blob_bytes / 4;
         let has_too_many_files = number("rocksdb.num-blob-files") > FILES_MAX + blob_bytes / BYTES_A_FILE;
-        self.set(
-            db,
-            family,
-            BlobOptions {
-                is_enabled,
-                waits_for_compaction: is_enabled && !is_mostly_large && occasion == Occasion::Flush,
-                collects: has_much_garbage || has_too_many_files,
-            },
-        );
+        let collects = has_much_garbage || has_too_many_files;
+        if std::mem::replace(&mut self.rewrites, rewrites) != rewrites && collects {
+            // A rewrite may have left the collection switched off.
+            self.options.collects = false;
+        }
+        let waits_for_compaction = is_enabled && !is_mostly_large && occasion == Occasion::Flush;
+        self.set(db, family, BlobOptions { is_enabled, waits_for_compaction, collects });
     }
 
     fn set(&mut self, db: &Db, family: &impl AsColumnFamilyRef, wanted: BlobOptions) {

@@ -5,16 +5,21 @@
 //! [`PartitionStores::erase`].
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
+use abide_state_machine::keys::{self, Table};
 use abide_types::PartitionId;
 use rocksdb::AsColumnFamilyRef;
 
+use crate::filters::bounds;
 use crate::reclaim::{EVERYTHING, last_level_too};
 use crate::stores::{PartitionStores, family_name};
 
 /// The time between two checks whether the compactions can begin.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// More levels than the tree of a large value has. A value of 32 MiB usually has five.
+const TREE_LEVELS_MAX: u32 = 8;
 
 /// Why the files of a partition can still contain deleted rows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -26,12 +31,37 @@ pub enum Unerased {
     },
     /// Its files are damaged.
     Damaged,
-    /// It has not passed its latest deletions to RocksDB in time.
+    /// It has not deleted its unused pieces, or passed its latest deletions to RocksDB, in time.
     NotSpilled,
     /// A view from before the deletions has not ended in time.
     StillRead,
     /// RocksDB has not rewritten all its files.
     Failed,
+}
+
+/// The wait until a partition has deleted the pieces of the large values that it has released.
+///
+/// A value is a tree. Its release only queues the root as garbage, and deleting a piece queues its children. A busy
+/// partition always has new garbage, so the wait ends after the queue has been replaced once for each level.
+#[derive(Default)]
+struct GarbageWait {
+    /// The last key of the queue that is awaited now.
+    until: Vec<u8>,
+    levels: u32,
+}
+
+impl GarbageWait {
+    /// Whether the wait continues, now that the queue has the keys `queued`.
+    fn continues(&mut self, queued: Option<RangeInclusive<Vec<u8>>>) -> bool {
+        let Some((first, last)) = queued.map(RangeInclusive::into_inner) else {
+            return false;
+        };
+        if first > self.until {
+            self.until = last;
+            self.levels += 1;
+        }
+        self.levels <= TREE_LEVELS_MAX
+    }
 }
 
 impl PartitionStores {
@@ -67,16 +97,23 @@ impl PartitionStores {
     /// that has not happened by the `deadline`.
     fn wait_for_deletions(&self, deadline: Instant) -> BTreeMap<PartitionId, Unerased> {
         let partitions = self.open_partitions();
-        for partition in &partitions {
-            self.spill_requests.add(*partition);
+        let mut awaited: BTreeMap<_, _> =
+            partitions.iter().map(|partition| (*partition, GarbageWait::default())).collect();
+        let is_in_use =
+            |partition: &PartitionId| self.is_intact(*partition) && self.open_partitions().contains(partition);
+        let is_late = |partition: &PartitionId| is_in_use(partition) && self.spill_requests.is_pending(*partition);
+        loop {
+            awaited.keys().for_each(|partition| self.spill_requests.add(*partition));
+            wait_until(deadline, || !awaited.keys().any(is_late));
+            awaited.retain(|partition, wait| {
+                is_late(partition) || is_in_use(partition) && wait.continues(self.garbage_keys(*partition))
+            });
+            if awaited.is_empty() || deadline <= Instant::now() {
+                break;
+            }
         }
-        let is_late = |partition: PartitionId| {
-            let is_in_use = self.is_intact(partition) && self.open_partitions().contains(&partition);
-            is_in_use && self.spill_requests.is_pending(partition)
-        };
-        wait_until(deadline, || !partitions.iter().copied().any(is_late));
-        let late = partitions.iter().copied().filter(|partition| is_late(*partition));
-        let mut unerased: BTreeMap<_, _> = late.map(|partition| (partition, Unerased::NotSpilled)).collect();
+        let mut unerased: BTreeMap<_, _> =
+            awaited.into_keys().map(|partition| (partition, Unerased::NotSpilled)).collect();
 
         // A view of one partition protects the rows of all.
         let written = self.db().latest_sequence_number();
@@ -91,6 +128,18 @@ impl PartitionStores {
         unerased
     }
 
+    /// The first and the last key of the unused pieces that RocksDB has. `None` if it has none, or cannot read them; the
+    /// compaction then fails too.
+    fn garbage_keys(&self, partition: PartitionId) -> Option<RangeInclusive<Vec<u8>>> {
+        let family = self.db().cf_handle(&family_name(partition))?;
+        let table = bounds(&keys::table_start(Table::Garbage), &keys::table_end(Table::Garbage));
+        let mut rows = self.db().raw_iterator_cf_opt(&family, table);
+        rows.seek_to_first();
+        let first = rows.key()?.to_vec();
+        rows.seek_to_last();
+        Some(first..=rows.key()?.to_vec())
+    }
+
     /// Runs a compaction of a whole partition. RocksDB does not report its failure, so this checks that it has replaced
     /// all table files.
     fn rewrite(&self, partition: PartitionId, compact: impl FnOnce() -> Result<(), u64>) -> Result<(), Unerased> {
@@ -99,9 +148,9 @@ impl PartitionStores {
         if before.is_disjoint(&self.table_files(partition)?) { Ok(()) } else { Err(Unerased::Failed) }
     }
 
-    /// Rewrites the blob files of a partition, and checks that none of them is left.
+    /// Rewrites the blob files of a partition that have garbage, and checks that none of them is left.
     fn erase_blobs(&self, family: &impl AsColumnFamilyRef, room: &dyn Fn() -> u64) -> Result<(), Unerased> {
-        let newest = self.blob_files(family).last().map_or(0, |file| file.number);
+        let newest = self.newest_blob_file_with_garbage(family);
         self.rewrite_blobs(family, room).map_err(|needed| Unerased::NoRoom { needed })?;
         let has_old_file = self.blob_files(family).iter().any(|file| file.number <= newest);
         if has_old_file { Err(Unerased::Failed) } else { Ok(()) }

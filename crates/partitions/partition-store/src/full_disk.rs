@@ -1,6 +1,6 @@
 //! The state that the stores of a node share while their disk is full; see [`crate::reclaim`].
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -15,6 +15,9 @@ pub(crate) struct FullDisk {
     /// Held during the compactions of [`crate::reclaim`] and [`crate::erase`], because two concurrent ones would count on
     /// the same free space.
     pub(crate) reclaiming: Mutex<()>,
+    /// Counts the compactions of these modules that have rewritten blob files. Each leaves the garbage collection of its
+    /// partition switched off.
+    pub(crate) blob_rewrites: AtomicU64,
 }
 
 impl FullDisk {

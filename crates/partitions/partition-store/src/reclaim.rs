@@ -58,12 +58,16 @@ impl PartitionStores {
         let names = self.intact_partitions().map(family_name);
         let mut families: Vec<_> = names.filter_map(|name| self.db().cf_handle(&name)).collect();
         families.sort_by_cached_key(|family| self.step_bytes(family));
-        let results = families.iter().map(|family| {
-            // Copying large values takes long, so it has to free enough. Other values are as cheap as table files.
-            let tolerated = self.large_blob_bytes(family) / 4;
-            self.reclaim_family(family, &EVERYTHING, tolerated, room)
-        });
-        results.filter_map(Result::err).min().map_or(Ok(()), Err)
+        // The table files come first, because that also frees the blob files that have expired as a whole.
+        let compact = |family| self.compact_tables(family, &EVERYTHING, &CompactOptions::default(), room);
+        let mut results: Vec<_> = families.iter().map(compact).collect();
+        for (family, result) in families.iter().zip(&mut results) {
+            // Copying large values takes long, so it has to free enough.
+            if result.is_ok() && self.blob_garbage(family) > self.large_blob_bytes(family) / 4 {
+                *result = self.rewrite_blobs(family, room);
+            }
+        }
+        results.into_iter().filter_map(Result::err).min().map_or(Ok(()), Err)
     }
 
     /// Compacts the partitions in which deleted rows probably take much space. Call it every few seconds; it searches
@@ -106,7 +110,7 @@ impl PartitionStores {
             } else {
                 Some(&pieces).filter(|_| all / 4 < most)
             };
-            match (keys.map(|keys| self.reclaim_family(&family, keys, blobs / 4, room)), deleted) {
+            match (keys.map(|keys| self.reclaim_family(&family, keys, room)), deleted) {
                 (Some(Ok(())), _) => {}
                 // There was no room. The number stays unknown, so that the next search tries again.
                 (Some(Err(_)), None) => _ = self.deleted_pieces.lock().counts.remove(&partition),
@@ -131,16 +135,15 @@ impl PartitionStores {
         self.open_partitions().into_iter().filter(|partition| self.is_intact(*partition))
     }
 
-    /// Compacts `keys`, and then rewrites the blob files if their garbage exceeds `tolerated` bytes.
+    /// Compacts `keys`, and then rewrites the blob files if a quarter of them is garbage.
     fn reclaim_family(
         &self,
         family: &impl AsColumnFamilyRef,
         keys: &Range<Bytes>,
-        tolerated: u64,
         room: &dyn Fn() -> u64,
     ) -> Result<(), u64> {
         self.compact_tables(family, keys, &CompactOptions::default(), room)?;
-        if self.blob_garbage(family) <= tolerated {
+        if self.blob_garbage(family) <= self.number(family, "rocksdb.live-blob-file-size") / 4 {
             return Ok(());
         }
         self.rewrite_blobs(family, room)
@@ -160,21 +163,23 @@ impl PartitionStores {
         Ok(())
     }
 
-    /// Copies the live values to new blob files, and deletes the old files. Each step takes as many of the oldest files
-    /// as there is room for, and so makes room for the next. The error is the space that the next step needs.
+    /// Copies the live values to new blob files, up to the last file with garbage, and deletes the old files. Each step
+    /// takes as many of the oldest files as there is room for, and so makes room for the next. The error is the space
+    /// that the next step needs.
     pub(crate) fn rewrite_blobs(&self, family: &impl AsColumnFamilyRef, room: &dyn Fn() -> u64) -> Result<(), u64> {
         let mut files = self.blob_files(family);
-        let newest = files.last().map_or(0, |file| file.number);
+        let newest = self.newest_blob_file_with_garbage(family);
         while let Some(oldest) = files.first().copied().filter(|file| file.number <= newest) {
             let step_bytes = self.step_bytes(family);
             let available = room();
             require(step_bytes + oldest.live_bytes(), available)?;
             let mut needed = step_bytes;
             let fitting = files.iter().take_while(|file| {
-                needed += file.live_bytes();
+                // RocksDB takes a share of the files, which include those that the step has written. It can thus copy more.
+                needed += 2 * file.live_bytes();
                 file.number <= newest && needed <= available
             });
-            self.rewrite_oldest_blobs(family, fitting.count(), files.len());
+            self.rewrite_oldest_blobs(family, fitting.count().max(1), files.len());
             files = self.blob_files(family);
             if files.first().is_some_and(|file| file.number == oldest.number) {
                 // The compaction has failed, which RocksDB does not report.
@@ -195,6 +200,12 @@ impl PartitionStores {
             ("blob_garbage_collection_age_cutoff", &share, "0.25"),
         ];
         self.compact_with(family, &EVERYTHING, &overrides, &last_level_too());
+        self.full_disk.blob_rewrites.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// The number of that file, or 0 if no blob file has garbage.
+    pub(crate) fn newest_blob_file_with_garbage(&self, family: &impl AsColumnFamilyRef) -> u64 {
+        self.blob_files(family).iter().rfind(|file| file.live_bytes() < file.bytes).map_or(0, |file| file.number)
     }
 
     pub(crate) fn blob_files(&self, family: &impl AsColumnFamilyRef) -> Vec<BlobFile> {

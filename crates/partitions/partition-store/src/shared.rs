@@ -189,7 +189,8 @@ impl Shared {
     /// Decides how the next flush and the compactions use blob files; see [`Blobs::adjust`].
     pub fn adjust_blobs(&self, family: &impl AsColumnFamilyRef, occasion: Occasion) {
         if self.stores.allows_blobs() {
-            self.blobs.lock().adjust(self.stores.db(), family, occasion);
+            let rewrites = self.stores.full_disk.blob_rewrites.load(Ordering::Relaxed);
+            self.blobs.lock().adjust(self.stores.db(), family, occasion, rewrites);
         }
     }
 

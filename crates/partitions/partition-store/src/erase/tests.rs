@@ -143,3 +143,38 @@ fn rows_that_an_older_view_protects_are_reported_and_erased_by_the_next_run() {
     assert_eq!(node.erase(u64::MAX), BTreeMap::new());
     assert_eq!(node.has_deleted_values(0), [false, false]);
 }
+
+#[test]
+fn a_partition_is_erased_only_after_it_has_deleted_its_unused_pieces() {
+    let mut node = Node::with_rows(&[5]);
+    let queued = vec![Table::Garbage as u8, 1];
+    node.owners[0].put(queued.clone(), "");
+    node.owners[0].set_applied(Lsn(3));
+    std::thread::scope(|scope| {
+        let erasing = scope.spawn(|| node.stores.erase(&|| u64::MAX, PATIENCE));
+        let store = &mut node.owners[0];
+        // As a processor does, delete the piece only some time after the first spill.
+        let mut checks_after_spill = 0;
+        while !erasing.is_finished() {
+            store.maintain().unwrap();
+            checks_after_spill += u32::from(store.overlay_bytes() == 0);
+            if checks_after_spill == 50 && store.applied() == Lsn(3) {
+                store.delete(queued.clone());
+                store.delete(key(0, 2));
+                store.set_applied(Lsn(4));
+            }
+            std::thread::sleep(POLL_INTERVAL);
+        }
+        assert_eq!(erasing.join().unwrap(), BTreeMap::new());
+    });
+    assert!(!node.has(&value(0, 2)));
+}
+
+#[test]
+fn the_wait_for_garbage_ends_although_a_busy_partition_always_has_some() {
+    let mut wait = GarbageWait::default();
+    assert!((0..20).all(|last| wait.continues(Some(vec![0]..=vec![last]))));
+    let rounds = (1..).take_while(|first| wait.continues(Some(vec![*first]..=vec![*first])));
+    assert_eq!(rounds.count() as u32, TREE_LEVELS_MAX - 1);
+    assert!(!GarbageWait::default().continues(None));
+}
