@@ -9,15 +9,24 @@ from typing import NamedTuple
 
 from bench import WARMUP, Bench, Round, rate_of
 from cluster import Setup
-from history import EXPIRY_LAG
+from history import COMPLETED, EXPIRY_LAG
 from loads import STATE_OF_1_KB
 from second_day import COMPACTION_THREADS, RUNTIME_THREADS
-from usage import nanoseconds_by_thread, of_threads, processor_seconds, reads_by_thread, resident_mib, writes_by_thread
+from usage import (
+    nanoseconds_by_thread,
+    of_threads,
+    processor_seconds,
+    reads_by_thread,
+    resident_mib,
+    writes_by_thread,
+)
 
 CASE = "a-day-of-history"
 RATE = 1600
 # The calls arrive together, as in a saturated cluster. The cost of records and syncs would otherwise hide that of the history.
 BURST = ["--burst", "256"]
+# A machine that is too slow leaves calls out, and then stores fewer. Thousands of waiting calls would change the costs.
+LIMIT = ["--impatient", "1024"]
 # Short enough that no compaction begins.
 EMPTY_SECONDS = 6
 SETTINGS = {
@@ -86,11 +95,14 @@ def measure_kind(bench: Bench, name: str) -> None:
     empty = run(bench, kind, EMPTY_SECONDS)
     # After the first retention, the deletions need some time to reach the last level.
     run(bench, kind, 1.5 * retention)
+    completed = bench.cluster.metrics().total(COMPLETED) or 0
     days = []
     for number in range(1, arguments.days + 1):
         days.append(run(bench, kind, retention))
         bench.note(f"{case}: disk after day {number}", "MiB", bench.cluster.disk_mib())
         bench.note(f"{case}: memory after day {number}", "MiB", resident_mib(bench.cluster.running))
+    stored = ((bench.cluster.metrics().total(COMPLETED) or 0) - completed) / len(days)
+    bench.note(f"{case}: calls of a day", "", stored)
     steady = Costs(*(sum(values) / len(days) for values in zip(*days, strict=True)))
     bench.note(f"{case}: CPU with an empty store", "µs per call", empty.cpu_us)
     bench.note(f"{case}: CPU after a day", "µs per call", steady.cpu_us)
@@ -110,7 +122,7 @@ def set_retention(bench: Bench, kind: Kind, seconds: int) -> None:
 
 def run(bench: Bench, kind: Kind, seconds: float) -> Costs:
     """Makes calls at the fixed rate, and returns the costs of one."""
-    options = [*rate_of(bench.round.arguments.rate or RATE), *BURST, *kind.options]
+    options = [*rate_of(bench.round.arguments.rate or RATE), *BURST, *LIMIT, *kind.options]
     before = Costs.of(bench)
     calls = bench.load(kind.workload, options, seconds, 0)["succeeded"]
     return Costs(*((after - earlier) / calls for after, earlier in zip(Costs.of(bench), before, strict=True)))
