@@ -317,14 +317,16 @@ fn decide(active: &mut ActiveInvocation, retry: Retry, policy: &RetryPolicy) -> 
         }
         Retry::Policy => {
             active.failures = active.failures.saturating_add(1);
-            let Some(delay) = policy.delay(active.failures - active.not_started) else {
+            let counted = active.failures - active.not_started;
+            if policy.delay(counted).is_none() {
                 probe::reached(Probe::RetriesExhausted);
                 return match policy.on_max_attempts {
                     OnMaxAttempts::Pause => Next::Pause,
                     OnMaxAttempts::Kill => Next::Fail,
                 };
-            };
-            with_jitter(delay)
+            }
+            // The maximum counts the failures of all steps, but the delay grows only until a step succeeds.
+            uncounted_delay(policy, counted.min(active.streak))
         }
     };
     let delay_min = match active.streak.saturating_sub(IMMEDIATE_RETRIES) {
@@ -462,6 +464,21 @@ mod tests {
         assert!((3..=4).contains(&delay(Retry::Resend, RESENDS_MAX + 1).as_secs()));
         assert!((3..=4).contains(&delay(Retry::NotStarted, 1).as_secs()));
         assert!((30..=40).contains(&delay(Retry::NotStarted, 1000).as_secs()));
+    }
+
+    #[test]
+    fn progress_resets_the_delay_but_not_the_count_of_attempts() {
+        let (mut attempts, id, _messages) = active();
+        let active = attempts.get_mut(&id).unwrap();
+        let policy = RetryPolicy { max_attempts: Some(5), ..ONE_ATTEMPT };
+        let next = [1, 2, 1, 1, 1].map(|streak| {
+            active.streak = streak;
+            match decide(active, Retry::Policy, &policy) {
+                Next::RetryAfter(delay) => Some(delay.as_secs() / 3),
+                _ => None,
+            }
+        });
+        assert_eq!(next, [Some(1), Some(2), Some(1), Some(1), None]);
     }
 
     #[test]
