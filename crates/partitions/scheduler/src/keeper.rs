@@ -42,7 +42,7 @@ use abide_types::PartitionId;
 pub use self::leases::{LEASES, LeaseControl, Leases};
 pub use self::standing::Standing;
 use crate::leader_queue::{Claim, LeaderQueue};
-use crate::rule_bucket::{RuleBucket, Takeover};
+use crate::rule_bucket::{RateOrigin, RuleBucket, Takeover};
 
 /// The shortest and the longest time between two requests of a leader for the same subject.
 const ASK_AGAIN: (Duration, Duration) = (Duration::from_millis(5), Duration::from_secs(1));
@@ -82,14 +82,14 @@ pub struct LimitedSubject<'a> {
     pub name: &'a str,
     /// The limits of the rule.
     pub limits: &'a Limits,
-    /// Whether the pattern of the rule has a wildcard, such as `client:*`.
-    pub has_wildcard: bool,
+    /// Whether former keepers may have used the starts of the rule.
+    pub origin: RateOrigin,
 }
 
 impl<'a> LimitedSubject<'a> {
-    /// A subject that has a rule of its own.
+    /// A subject that has had a rule of its own since the takeover.
     pub fn named(name: &'a str, limits: &'a Limits) -> Self {
-        Self { name, limits, has_wildcard: false }
+        Self { name, limits, origin: RateOrigin::InheritedName }
     }
 }
 
@@ -114,8 +114,7 @@ struct SubjectCounters {
     rate: Option<(Rate, Option<NonZeroU32>)>,
     /// Exists if there is a rate.
     bucket: Option<RuleBucket>,
-    /// Whether the pattern of the rule has a wildcard.
-    has_wildcard: bool,
+    origin: RateOrigin,
     /// For each partition, an upper bound on its running attempts: those that it has reported, and those granted since.
     running: BTreeMap<PartitionId, u32>,
     queue: LeaderQueue<Waiter>,
@@ -311,8 +310,8 @@ impl Keeper {
 
 impl SubjectCounters {
     fn set_rate(&mut self, limited: LimitedSubject<'_>, leases: Leases, takeover: Takeover, now: Instant) {
-        let LimitedSubject { limits, has_wildcard, .. } = limited;
-        self.has_wildcard = has_wildcard;
+        let LimitedSubject { limits, origin, .. } = limited;
+        self.origin = origin;
         let wanted = limits.rate.map(|rate| (rate, limits.burst));
         if self.rate == wanted {
             return;
@@ -322,7 +321,7 @@ impl SubjectCounters {
             let refill = leases.refill(rate, burst);
             match &self.bucket {
                 Some(bucket) => bucket.adjusted(refill, now),
-                None => RuleBucket::new(refill, takeover, has_wildcard),
+                None => RuleBucket::new(refill, takeover, origin),
             }
         });
     }
@@ -331,7 +330,7 @@ impl SubjectCounters {
     fn is_unused(&self, leases: Leases, takeover: Takeover, now: Instant) -> bool {
         let is_full = match (&self.bucket, self.rate) {
             (Some(bucket), Some((rate, burst))) => {
-                let new = RuleBucket::new(leases.refill(rate, burst), takeover, self.has_wildcard);
+                let new = RuleBucket::new(leases.refill(rate, burst), takeover, self.origin);
                 bucket.full_at().max(new.full_at()) <= now
             }
             _ => true,
@@ -557,12 +556,16 @@ mod tests {
     }
 
     #[test]
-    fn under_a_wildcard_a_client_has_its_burst_a_second_after_the_starts_of_former_keepers() {
+    fn the_first_burst_of_a_client_depends_on_the_origin_of_its_rate() {
         let limits = Limits { burst: NonZeroU32::new(3), ..limits("3/day") };
-        for (has_wildcard, expected) in [(true, [0, 3, 0]), (false, [0, 0, 0])] {
+        for (origin, expected) in [
+            (RateOrigin::InheritedWildcard, [0, 3, 0]),
+            (RateOrigin::InheritedName, [0, 0, 0]),
+            (RateOrigin::New, [3, 0, 0]),
+        ] {
             let begun = abide_clock::now();
             let mut keeper = Keeper::new(LEASES, begun, begun);
-            let client = LimitedSubject { name: "client:ada", limits: &limits, has_wildcard };
+            let client = LimitedSubject { name: "client:ada", limits: &limits, origin };
             let need = Need { from: PartitionId(3), wanted: 5, running: 0, claim: Claim::default(), standing: None };
             let starts = [999, 1000, 60_000].map(|millis| {
                 let now = begun + keeper.former_starts(begun) + Duration::from_millis(millis);

@@ -57,6 +57,7 @@ pub use self::leader_queue::{Claim, LeaderQueue};
 pub use self::limits::Limits;
 pub use self::quickest_commits::CommitPath;
 pub use self::refusals::Call;
+pub use self::rule_bucket::RateOrigin;
 pub use self::runner_waits::WaitingForRunner;
 pub use self::scheduler::Scheduler;
 pub use self::shared::NodeLoad;

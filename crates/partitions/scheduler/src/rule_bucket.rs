@@ -3,7 +3,8 @@
 //! A former leader may have used all starts, so the bucket of a named subject is empty at the takeover. Under a
 //! wildcard, that would also stop all subjects that were never used: at three a day, each new key would wait eight
 //! hours. There, the bucket counts as empty only for [`EXACT_PERIOD`]. Then the subject has its burst, less what this
-//! leader has started. Start at [`RuleBucket::new`].
+//! leader has started. No former leader has counted for a rate that is newer than the takeover, so its bucket begins
+//! full. Start at [`RuleBucket::new`].
 //!
 //! **Invariant:** no [`EXACT_PERIOD`] has more starts than the rate and the burst allow. A period with starts of a
 //! former leader ends while the empty bucket applies. A later one has only starts that this leader has counted.
@@ -25,6 +26,18 @@ pub(crate) struct Takeover {
     pub(crate) former_starts_end: Instant,
 }
 
+/// Whether former leaders may have used the starts of a rule.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
+pub enum RateOrigin {
+    /// The rule had a rate at the takeover, and names its subject.
+    #[default]
+    InheritedName,
+    /// The rule had a rate at the takeover, and its pattern has a wildcard, such as `client:*`.
+    InheritedWildcard,
+    /// The rule has got its rate since the takeover.
+    New,
+}
+
 /// The remaining starts of a subject. The methods are those of [`TokenBucket`].
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct RuleBucket {
@@ -35,13 +48,17 @@ pub(crate) struct RuleBucket {
 
 impl RuleBucket {
     /// The bucket of a subject for which this leader has started nothing yet.
-    pub(crate) fn new(refill: RefillRate, takeover: Takeover, has_wildcard: bool) -> Self {
+    pub(crate) fn new(refill: RefillRate, takeover: Takeover, origin: RateOrigin) -> Self {
         let empty = TokenBucket::empty(refill, takeover.begun);
-        if !has_wildcard {
-            return Self { lasting: empty, initial: None };
+        let full = TokenBucket::full(refill, takeover.begun);
+        match origin {
+            RateOrigin::InheritedName => Self { lasting: empty, initial: None },
+            RateOrigin::InheritedWildcard => {
+                let until = takeover.former_starts_end + EXACT_PERIOD;
+                Self { lasting: full, initial: Some((empty, until)) }
+            }
+            RateOrigin::New => Self { lasting: full, initial: None },
         }
-        let until = takeover.former_starts_end + EXACT_PERIOD;
-        Self { lasting: TokenBucket::full(refill, takeover.begun), initial: Some((empty, until)) }
     }
 
     pub(crate) fn opens_at(&self) -> Instant {
@@ -114,7 +131,7 @@ mod tests {
             steps in prop::collection::vec((0..1200u64, prop::bool::weighted(0.2)), 1..30),
         ) {
             let refill = RefillRate::with_starts(EXACT_PERIOD / rate, NonZeroU32::new(burst).unwrap());
-            let take_over = |now| RuleBucket::new(refill, Takeover { begun: now, former_starts_end: now }, true);
+            let take_over = |now| RuleBucket::new(refill, Takeover { begun: now, former_starts_end: now }, RateOrigin::InheritedWildcard);
             let mut now = abide_clock::now();
             let mut bucket = take_over(now);
             let mut starts = Vec::new();

@@ -4,19 +4,25 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_clock::Instant;
-use abide_schema::RuleBook;
+use abide_schema::{Pattern, RuleBook};
 use abide_types::{InvocationId, PartitionId, QueueId, Timestamp};
 
 use crate::entry::EntryState;
 use crate::fair_queue::QueuedLane;
 use crate::keeper::{Grant, Need};
 use crate::lane::LaneState;
+use crate::rule_bucket::RateOrigin;
 use crate::scheduler::Scheduler;
 
 impl Scheduler {
     /// The rules in force.
     pub fn book(&self) -> &RuleBook {
         self.rules.book()
+    }
+
+    /// Whether former leaders may have used the starts of the rule with this pattern.
+    pub fn rate_origin(&self, pattern: &Pattern) -> RateOrigin {
+        self.rules.origin(pattern)
     }
 
     /// Whether this leader has ever seen a rule for a subject other than a scope. If so, each start needs
@@ -26,7 +32,7 @@ impl Scheduler {
     }
 
     /// Replaces the rules. Running attempts continue and count toward the new limits. `now` and `time` are the same
-    /// moment.
+    /// moment. A new leader calls this at once, even without rules, so that it knows which later ones are new.
     pub fn set_book(&mut self, book: Arc<RuleBook>, now: Instant, time: Timestamp) {
         self.ranks.advance(now);
         self.rules.set_book(book, time, &mut self.ranks);

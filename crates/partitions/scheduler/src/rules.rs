@@ -17,14 +17,14 @@ use std::time::Duration;
 use abide_clock::Instant;
 use abide_clock::random::HashMap;
 use abide_pacing::LimitedPlace;
-use abide_schema::RuleBook;
+use abide_schema::{Pattern, RuleBook};
 use abide_types::{ConcurrencyScope, PartitionId, QueueId, Timestamp};
 
 use self::level::{Context, Level, Room};
 use crate::fair_queue::{QueuedLane, RankCounter};
 use crate::keeper::{Grant, NEEDED_FOR, Need};
 use crate::lane::levels_of;
-use crate::rule_bucket::Takeover;
+use crate::rule_bucket::{RateOrigin, Takeover};
 
 /// The largest number of starts that one request to the keeper asks for, for each subject.
 const WANTED_MAX: usize = 10_000;
@@ -51,7 +51,12 @@ impl Rules {
     pub(crate) fn new(now: Instant) -> Self {
         let takeover = Takeover { begun: now, former_starts_end: now };
         Self {
-            context: Context { book: Arc::default(), clock: (now, Timestamp::default()), takeover },
+            context: Context {
+                book: Arc::default(),
+                clock: (now, Timestamp::default()),
+                takeover,
+                inherited_rates: None,
+            },
             levels: HashMap::default(),
             paused: BTreeSet::new(),
             freed: Vec::new(),
@@ -67,6 +72,10 @@ impl Rules {
         &self.context.book
     }
 
+    pub(crate) fn origin(&self, pattern: &Pattern) -> RateOrigin {
+        self.context.origin(pattern)
+    }
+
     /// Replaces the rules, and releases all waiting lanes so that they are checked again.
     pub(crate) fn set_book(&mut self, book: Arc<RuleBook>, time: Timestamp, ranks: &mut RankCounter) {
         self.has_subjects |= book.has_subjects();
@@ -74,7 +83,7 @@ impl Rules {
             !rule.disabled && pattern.kind().spans_partitions() && rule.limits.concurrency.is_some()
         });
         self.has_priorities = book.rules().any(|(_, rule)| rule.limits.priority > 0);
-        self.context.book = book;
+        self.context.set_book(book);
         self.context.clock = (ranks.now, time);
         for (name, level) in &mut self.levels {
             level.set_rules(name, &self.context);

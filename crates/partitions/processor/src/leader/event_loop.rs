@@ -306,7 +306,7 @@ impl<'a> Leader<'a> {
         for notice in std::iter::once(first).chain(waiting) {
             match notice {
                 Notice::Progress(node, progress) => self.maintenance.on_progress(node, &progress),
-                Notice::AskForStarts(ask) => grants.answer(&mut self.partition, attempts.scheduler.book(), ask),
+                Notice::AskForStarts(ask) => grants.answer(&mut self.partition, &attempts.scheduler, ask),
                 Notice::Departure(id) => {
                     if waiters.depart(&id) {
                         attempts.scheduler.depart(&id, abide_clock::now());

@@ -18,7 +18,8 @@ use super::parts::Parts;
 pub(crate) struct AppliedMetadata {
     view_version: u64,
     table_version: u64,
-    rules_version: u64,
+    /// `None` until the leader has read the rules, and 0 if the cluster has never had any.
+    rules_version: Option<u64>,
     /// The last known leader of each partition to which this partition sends messages.
     leaders: BTreeMap<PartitionId, Option<NodeId>>,
 }
@@ -67,17 +68,15 @@ impl AppliedMetadata {
         partition: &mut Partition<'_>,
         parts: &mut Parts<'_>,
     ) -> Result<(), StoreError> {
-        let Some(stored) = view.raw(keys::LIMITS) else {
-            return Ok(());
-        };
-        if stored.version == self.rules_version {
+        let stored = view.raw(keys::LIMITS);
+        let version = stored.map_or(0, |stored| stored.version);
+        if self.rules_version.replace(version) == Some(version) {
             return Ok(());
         }
-        self.rules_version = stored.version;
-        let book = match partition.context.rule_cache.decode(stored) {
-            Ok(book) => book,
+        let book = match stored.map(|stored| partition.context.rule_cache.decode(stored)).transpose() {
+            Ok(book) => book.unwrap_or_default(),
             Err(error) => {
-                tracing::error!(version = stored.version, %error, "invalid rules; the previous ones stay in force");
+                tracing::error!(version, %error, "invalid rules; the previous ones stay in force");
                 return Ok(());
             }
         };

@@ -1,5 +1,6 @@
 //! A level: the running attempts and the remaining starts of one subject in one partition. Start at [`Level::room`].
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use abide_types::Timestamp;
 use super::usage::Usage;
 use crate::fair_queue::{FairQueue, Precedence, QueuedLane};
 use crate::keeper::{Grant, Standing};
-use crate::rule_bucket::{RuleBucket, Takeover};
+use crate::rule_bucket::{RateOrigin, RuleBucket, Takeover};
 
 /// Whether an attempt can start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -94,9 +95,31 @@ pub(super) struct Context {
     /// One moment on the monotonic clock and as a time of day. It converts the dates at which pauses end.
     pub(super) clock: (Instant, Timestamp),
     pub(super) takeover: Takeover,
+    /// The rules that have had a rate ever since the takeover. `None` until the leader has read the rules.
+    pub(super) inherited_rates: Option<BTreeSet<Pattern>>,
 }
 
 impl Context {
+    /// Replaces the rules. The first book of a leader has those for which former leaders have counted.
+    pub(super) fn set_book(&mut self, book: Arc<RuleBook>) {
+        let with_rates = book.rules().filter(|(_, rule)| rule.limits.rate.is_some());
+        let inherited = with_rates.map(|(pattern, _)| pattern).filter(|pattern| self.has_inherited(pattern));
+        self.inherited_rates = Some(inherited.cloned().collect());
+        self.book = book;
+    }
+
+    pub(super) fn origin(&self, pattern: &Pattern) -> RateOrigin {
+        match (self.has_inherited(pattern), pattern.has_wildcard()) {
+            (true, false) => RateOrigin::InheritedName,
+            (true, true) => RateOrigin::InheritedWildcard,
+            (false, _) => RateOrigin::New,
+        }
+    }
+
+    fn has_inherited(&self, pattern: &Pattern) -> bool {
+        self.inherited_rates.as_ref().is_none_or(|inherited| inherited.contains(pattern))
+    }
+
     /// What the rule for a subject allows; `None` without a rule. The remaining starts of the `former` rule carry over.
     fn allowed(&self, subject: &str, former: Option<&Allowed>) -> Option<Allowed> {
         let (pattern, rule) = self.book.limiting_rule(subject).or_else(|| self.book.rule(subject))?;
@@ -125,7 +148,7 @@ impl Context {
             }),
             (None, _) => Starts::Unlimited,
             (Some(refill), Some(Starts::Counted(former))) => Starts::Counted(former.adjusted(refill, now)),
-            (Some(refill), _) => Starts::Counted(RuleBucket::new(refill, self.takeover, pattern.has_wildcard())),
+            (Some(refill), _) => Starts::Counted(RuleBucket::new(refill, self.takeover, self.origin(pattern))),
         };
         Some(Allowed {
             pattern: pattern.clone(),

@@ -207,6 +207,19 @@ fn a_named_subject_waits_one_interval_after_a_takeover_however_often_other_rules
     assert_eq!(leader.after(ms(HOUR_MS)), [0]);
 }
 
+#[test]
+fn a_rate_that_is_newer_than_the_takeover_begins_with_its_burst() {
+    let rule = ("key:S/k", three_a_day());
+    for earlier_books in [vec![vec![]], vec![vec![("key:S/k", at_most(9))]], vec![vec![rule.clone()], vec![]]] {
+        let mut leader = leader(&earlier_books[0]);
+        earlier_books.iter().for_each(|book| leader.set_rules(book));
+        leader.set_rules(std::slice::from_ref(&rule));
+        (0..5).for_each(|_| _ = leader.send("S/h for key:S/k"));
+        assert_eq!(leader.after(ms(1)), [0, 1, 2], "{earlier_books:?}");
+        assert_eq!(leader.after(ms(HOUR_MS)), NONE, "{earlier_books:?}");
+    }
+}
+
 fn inheriting(pause: Limits) -> Limits {
     Limits { pause_mark: Some(PauseMark::Inherits), ..pause }
 }

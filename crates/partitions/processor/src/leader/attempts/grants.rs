@@ -14,7 +14,6 @@ use abide_partition_client::millis;
 use abide_rpc::proto::partition as wire;
 use abide_scheduler::keeper::{Grant, Keeper, LEASES, LeaseControl, Leases, LimitedSubject, Need, Standing};
 use abide_scheduler::{Claim, Scheduler};
-use abide_schema::RuleBook;
 use abide_state_machine::proto::command::Kind;
 use abide_types::{Epoch, Feature, PartitionId};
 
@@ -163,7 +162,8 @@ impl Grants {
 
     /// Answers another leader's request for starts. Ignores the request if it is outdated or this leader is not the
     /// keeper.
-    pub(crate) fn answer(&mut self, partition: &mut Partition<'_>, book: &RuleBook, ask: wire::AskForStarts) {
+    pub(crate) fn answer(&mut self, partition: &mut Partition<'_>, scheduler: &Scheduler, ask: wire::AskForStarts) {
+        let book = scheduler.book();
         let now = abide_clock::now();
         self.adapt_leases(partition, now);
         let context = partition.context;
@@ -202,7 +202,7 @@ impl Grants {
             };
             let knows_all = reported.is_some_and(|version| rule.version <= version);
             let subject =
-                LimitedSubject { name: &asked.subject, limits: &rule.limits, has_wildcard: pattern.has_wildcard() };
+                LimitedSubject { name: &asked.subject, limits: &rule.limits, origin: scheduler.rate_origin(pattern) };
             let (grant, next) = keeper.answer(subject, need, knows_all, now);
             for to in next {
                 context.post(to, notice(to, &asked.subject, false));
