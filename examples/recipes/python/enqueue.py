@@ -21,9 +21,13 @@ async def enqueue_later(name: str, delay: str = "1h") -> str:
         return str(response.raise_for_status().json()["invocationId"])
 
 
+# A task that has failed keeps that result. After a repair, the failure names the invocation that has taken over.
 async def result(task_id: str) -> httpx2.Response:
     async with httpx2.AsyncClient(timeout=None) as client:
-        return await client.get(f"{URL}/restate/attach/{task_id}")
+        response = await client.get(f"{URL}/restate/attach/{task_id}")
+    has_failed = response.headers.get("x-restate-error-source") == "invocation"
+    successor = response.json().get("restartedAs") if has_failed else None
+    return await result(successor) if successor else response
 
 
 # A batch skips a task that is already cancelled, so this request is safe to repeat.

@@ -134,6 +134,13 @@ class Recipes(unittest.IsolatedAsyncioTestCase):
         self.assertEqual((await cancel(unwanted)).json()["succeeded"], [unwanted])
         self.assertFalse((await result(unwanted)).is_success)
 
+    async def test_the_result_of_a_restarted_task_is_that_of_its_successor(self) -> None:
+        task = (await self.ingress.service_send(buy, Purchase(item="", card="", address=""))).invocation_id
+        self.assertEqual((await result(task)).headers["x-restate-id"], task)
+        async with httpx2.AsyncClient() as client:
+            restarted = await client.patch(f"{os.environ['ABIDE_ADMIN_URL']}/invocations/{task}/restart-as-new")
+        self.assertEqual((await result(task)).headers["x-restate-id"], restarted.json()["new_invocation_id"])
+
     async def test_a_tenant_cannot_approve_the_refund_of_another(self) -> None:
         acme = conversation(self.ingress, "acme", "ada")
         globex = conversation(self.ingress, "globex", "ada")

@@ -10,7 +10,13 @@ export async function enqueue(name: string, seconds = 0): Promise<string> {
   return task.invocationId;
 }
 
-export const result = (id: string): Promise<Response> => fetch(`${url}/restate/attach/${id}`);
+// A task that has failed keeps that result. After a repair, the failure names the invocation that has taken over.
+export async function result(id: string): Promise<Response> {
+  const response = await fetch(`${url}/restate/attach/${id}`);
+  if (response.headers.get("x-restate-error-source") !== "invocation") return response;
+  const { restartedAs } = await response.clone().json();
+  return restartedAs ? result(restartedAs) : response;
+}
 
 // A batch skips a task that is already cancelled, so this request is safe to repeat.
 export const cancel = (id: string): Promise<Response> =>

@@ -114,6 +114,14 @@ test("a task is enqueued once, and can be awaited or cancelled", async () => {
   assert.equal((await result(unwanted)).ok, false);
 });
 
+test("the result of a restarted task is that of its successor", async () => {
+  const { invocationId: task } = await ingress.serviceSendClient(checkout).buy({ item: "", card: "", address: "" });
+  assert.equal((await result(task)).headers.get("x-restate-id"), task);
+  const restart = `${process.env.ABIDE_ADMIN_URL}/invocations/${task}/restart-as-new`;
+  const { new_invocation_id: successor } = await (await fetch(restart, { method: "PATCH" })).json();
+  assert.equal((await result(task)).headers.get("x-restate-id"), successor);
+});
+
 before(async () => {
   const settings = { method: "PATCH", headers: { "content-type": "application/json" }, body: '{"streams": true}' };
   assert.ok((await fetch(`${process.env.ABIDE_ADMIN_URL}/services/Agent`, settings)).ok);

@@ -460,15 +460,21 @@ impl IngressService {
             // Calls can take days, and other requests need the memory.
             Mode::Call => Box::pin(self.partitions.call_and_free(invocation, memory)).await,
         };
-        self.finished(id, finished.map_err(routing(Attempted::Invoke))?)
+        self.finished(id, finished.map_err(routing(Attempted::Invoke))?).await
     }
 
-    fn finished(&self, id: InvocationId, finished: Finished) -> Result<HandledRequest, IngressError> {
+    async fn finished(&self, id: InvocationId, finished: Finished) -> Result<HandledRequest, IngressError> {
         let outcome = match &finished.outcome {
             Outcome::Value(_) => RequestOutcome::Completed,
             Outcome::Failure(_) => RequestOutcome::InvocationError,
         };
-        let response = response::finished(&id, finished, &self.schema());
+        let mut successor = None;
+        // Only a retained failure can have been restarted. A client that saw just the failure would order again.
+        if matches!(finished.outcome, Outcome::Failure(_)) && finished.expires_at.is_some() {
+            let found = Box::pin(self.partitions.get(id)).await;
+            successor = found.map_err(routing(Attempted::Read))?.and_then(|info| info.restarted_as);
+        }
+        let response = response::finished(&id, finished, successor, &self.schema());
         Ok(HandledRequest { response, outcome })
     }
 
@@ -508,7 +514,7 @@ impl IngressService {
             attached => attached,
         };
         match (attached, read_mode) {
-            (AttachOutcome::Finished(finished), _) => self.finished(id, finished),
+            (AttachOutcome::Finished(finished), _) => self.finished(id, finished).await,
             (AttachOutcome::NotReady, _) => Err(IngressError::NotReady),
             (AttachOutcome::NotFound, ReadMode::Attach) => Ok(HandledRequest {
                 response: response::attach_not_found(&id),

@@ -50,11 +50,14 @@ struct ErrorBody<'a> {
     /// Not set in the status of an invocation.
     #[serde(skip_serializing_if = "Option::is_none")]
     source: Option<&'static str>,
+    /// The invocation that has taken over the work after this failure.
+    #[serde(rename = "restartedAs", skip_serializing_if = "Option::is_none")]
+    restarted_as: Option<String>,
 }
 
 impl<'a> ErrorBody<'a> {
     /// The failure of an invocation.
-    fn of_failure(failure: &'a Failure, source: Option<Source>) -> Self {
+    fn of_failure(failure: &'a Failure, source: Option<Source>, successor: Option<InvocationId>) -> Self {
         let metadata = failure.metadata.iter();
         Self {
             code: failure.code,
@@ -62,6 +65,7 @@ impl<'a> ErrorBody<'a> {
             stacktrace: failure.stacktrace.as_deref(),
             metadata: metadata.map(|(key, value)| (key.as_str(), value.as_str())).collect(),
             source: source.map(Source::name),
+            restarted_as: successor.map(|id| id.to_string()),
         }
     }
 }
@@ -100,8 +104,13 @@ pub(crate) fn holding(response: Response, memory: HeldMemory) -> Response {
     response.map(|body| Full::new(memory.attach_to(body.into_inner().unwrap_or_default())))
 }
 
-/// The result of an invocation.
-pub(crate) fn finished(id: &InvocationId, finished: Finished, schema: &Schema) -> Response {
+/// The result of an invocation. A failure names the `successor`, if the invocation was restarted.
+pub(crate) fn finished(
+    id: &InvocationId,
+    finished: Finished,
+    successor: Option<InvocationId>,
+    schema: &Schema,
+) -> Response {
     let Finished { outcome, expires_at, target, memory } = finished;
     let mut response = match outcome {
         Outcome::Value(value) => {
@@ -117,7 +126,7 @@ pub(crate) fn finished(id: &InvocationId, finished: Finished, schema: &Schema) -
             }
             response
         }
-        Outcome::Failure(failure) => holding(failed(&failure), memory),
+        Outcome::Failure(failure) => holding(failed(&failure, successor), memory),
     };
     if let Some(expires) = expires_at.and_then(expiry) {
         response.headers_mut().insert(EXPIRES, expires);
@@ -125,14 +134,14 @@ pub(crate) fn finished(id: &InvocationId, finished: Finished, schema: &Schema) -
     with_id(response, id)
 }
 
-fn failed(failure: &Failure) -> Response {
+fn failed(failure: &Failure, successor: Option<InvocationId>) -> Response {
     // Clients would wait for another response after a 1xx status.
     let status = StatusCode::from_u16(failure.code).ok();
     let status = status.filter(|status| !status.is_informational());
     let source = Source::Invocation;
     error_response(
         status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR),
-        &ErrorBody::of_failure(failure, Some(source)),
+        &ErrorBody::of_failure(failure, Some(source), successor),
         source,
     )
 }
@@ -146,7 +155,7 @@ fn error_response(status: StatusCode, body: &ErrorBody<'_>, source: Source) -> R
 
 /// The response to an attach request for an unknown invocation.
 pub(crate) fn attach_not_found(id: &InvocationId) -> Response {
-    with_id(failed(&Failure::new(StatusCode::NOT_FOUND.as_u16(), "not found")), id)
+    with_id(failed(&Failure::new(StatusCode::NOT_FOUND.as_u16(), "not found"), None), id)
 }
 
 /// The response to a send.
@@ -180,7 +189,7 @@ pub(crate) fn invocation_status(info: &InvocationInfo) -> Response {
         InvocationStatus::Completed => "completed",
     };
     let error = match &info.outcome {
-        Some(Outcome::Failure(failure)) => Some(ErrorBody::of_failure(failure, None)),
+        Some(Outcome::Failure(failure)) => Some(ErrorBody::of_failure(failure, None, info.restarted_as)),
         Some(Outcome::Value(_)) | None => None,
     };
     with_id(json(StatusCode::OK, &Body { stage, error }), &info.id)
@@ -256,6 +265,7 @@ pub(crate) fn error(error: &IngressError) -> Response {
         stacktrace: None,
         metadata: BTreeMap::new(),
         source: Some(source.name()),
+        restarted_as: None,
     };
     let mut response = error_response(status, &body, source);
     if let Some(seconds) = error.retry_after() {

@@ -49,7 +49,7 @@ fn block_on(body: impl Future<Output = Result<http_body_util::Collected<Bytes>, 
 
 fn ended(outcome: Outcome, expires_at: Option<Timestamp>, service: &str) -> Response {
     let target = target(service);
-    finished(&id(), Finished { outcome, expires_at, target, memory: HeldMemory::default() }, &schema())
+    finished(&id(), Finished { outcome, expires_at, target, memory: HeldMemory::default() }, None, &schema())
 }
 
 #[test]
