@@ -55,8 +55,14 @@ pub struct ReplayResult {
 names! {
     /// `unknown` if the journal was not replayed, or the replay failed.
     VerdictName { Compatible = "compatible", Incompatible = "incompatible", Unknown = "unknown" }
-    /// `signals` means that it may wait for an awakeable or a signal.
-    Doubt { Signals = "signals", UnnamedSteps = "unnamed-steps", OldSdk = "old-sdk" }
+    /// `signals` means that it may wait for an awakeable or a signal. `unchecked-input` means that it has no step yet, so
+    /// that no replay has sent its input.
+    Doubt {
+        Signals = "signals",
+        UnnamedSteps = "unnamed-steps",
+        OldSdk = "old-sdk",
+        UncheckedInput = "unchecked-input",
+    }
     /// Why a compatible invocation was not moved.
     MoveObstacle {
         NoStep = "no-step",

@@ -16,6 +16,9 @@ use crate::facts::Facts;
 pub const UNSEEN_EDITS: &str = "no check can see these edits, so they need a new version: renaming a signal, or adding, \
     removing or reordering awakeables, unnamed steps, or values of `ctx.rand` such as a payment key";
 
+const UNCHECKED_INPUTS: &str = "handlers with calls that have no step yet; their inputs were not checked, and a call \
+    fails if the new code cannot read its input";
+
 /// The handlers of one warning. More would exceed the length of a response header.
 const HANDLERS_PER_WARNING: usize = 4;
 
@@ -33,6 +36,10 @@ pub fn doubts_of(recording: &Recording, facts: &Facts) -> Vec<Doubt> {
     if facts.is_pinned && recording.protocol == ProtocolVersion::V5 {
         doubts.push(Doubt::OldSdk);
     }
+    // A replay without steps would run the handler, so its journal is not sent.
+    if recording.probes().is_empty() {
+        doubts.push(Doubt::UncheckedInput);
+    }
     doubts
 }
 
@@ -43,6 +50,7 @@ pub struct Doubts {
     with_signals: BTreeSet<String>,
     with_unnamed_steps: BTreeSet<String>,
     with_old_sdk: BTreeSet<String>,
+    with_unchecked_inputs: BTreeSet<String>,
 }
 
 impl Doubts {
@@ -54,6 +62,7 @@ impl Doubts {
                 Doubt::Signals => &mut self.with_signals,
                 Doubt::UnnamedSteps => &mut self.with_unnamed_steps,
                 Doubt::OldSdk => &mut self.with_old_sdk,
+                Doubt::UncheckedInput => &mut self.with_unchecked_inputs,
                 Doubt::Other(_) => continue,
             };
             handlers.insert(format!("{service}/{handler}"));
@@ -67,6 +76,7 @@ impl Doubts {
             ("handlers that may wait for an awakeable or a signal", &self.with_signals),
             ("handlers with unnamed steps", &self.with_unnamed_steps),
             ("handlers whose random values can change with a newer SDK, which needs a new URL", &self.with_old_sdk),
+            (UNCHECKED_INPUTS, &self.with_unchecked_inputs),
         ] {
             let names: Vec<&str> = handlers.iter().map(String::as_str).collect();
             warnings.extend(names.chunks(HANDLERS_PER_WARNING).map(|names| format!("{title}: {}", names.join(", "))));

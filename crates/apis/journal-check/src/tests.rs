@@ -55,6 +55,17 @@ fn a_journal_without_a_random_seed_depends_on_its_sdk() {
 }
 
 #[test]
+fn the_input_of_a_call_without_a_step_is_not_checked() {
+    let mut delayed = recording();
+    delayed.journal.truncate(1);
+    let result = result_of(&delayed, &Facts { is_pinned: false, ..unfinished() }, Verdict::Compatible).unwrap();
+    let mut doubts = crate::Doubts::default();
+    doubts.add("Order", "buy", &result.doubts);
+    assert_eq!(result.doubts, [Doubt::UncheckedInput]);
+    assert!(doubts.warnings()[1].contains("their inputs were not checked"), "{:?}", doubts.warnings());
+}
+
+#[test]
 fn an_error_after_the_last_step_passes_only_with_a_known_cause() {
     let facts = Facts { failure_cause: Some("order * is locked".to_owned()), ..unfinished() };
     for (message, expected) in [("order 7 is locked", VerdictName::Compatible), ("no total", VerdictName::Unknown)] {

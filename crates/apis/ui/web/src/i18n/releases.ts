@@ -112,6 +112,8 @@ export const enJobs = {
         "unnamed-steps": (handlers: string) => `Handlers with unnamed steps: ${handlers}`,
         "old-sdk": (handlers: string) =>
             `Handlers whose random values can change with a newer SDK, which needs a new URL: ${handlers}`,
+        "unchecked-input": (handlers: string) =>
+            `Handlers with calls that have no step yet. Their inputs were not checked, and a call fails if the new code cannot read its input: ${handlers}`,
     },
     journals: "Journals",
     scopes: { all: "All journals", unfinished: "Only unfinished", completed: "Only completed" },
@@ -185,6 +187,8 @@ export const zhJobs: typeof enJobs = {
         signals: (handlers) => `可能在等待 Awakeable 或信号的处理器：${handlers}`,
         "unnamed-steps": (handlers) => `含有未命名步骤的处理器：${handlers}`,
         "old-sdk": (handlers) => `以下处理器的随机值可能随 SDK 升级而改变，升级时请使用新的 URL：${handlers}`,
+        "unchecked-input": (handlers) =>
+            `以下处理器有尚无步骤的调用，其输入未经检查；如果新代码无法读取输入，调用将失败：${handlers}`,
     },
     journals: "执行记录",
     scopes: { all: "全部执行记录", unfinished: "仅未结束的", completed: "仅已结束的" },
