@@ -85,7 +85,8 @@ async fn backfill(
     let body = json!({ "from": from, "until": until });
     let started: Schedule = post(server, name, "backfill", Some(&body)).await?;
     let [from, until] = [from, until.unwrap_or(context.now)].map(|at| show::local(at, &context.zone));
-    let text = format!("{name} starts the runs from {from} until {until}; `abide schedules show {name}` lists them");
+    let text =
+        format!("{name} starts the missing runs from {from} until {until}; `abide schedules show {name}` lists them");
     Ok(done(started, text, json))
 }
 

@@ -136,6 +136,7 @@ fn reason(run: &Run) -> Option<&str> {
     match &run.reason {
         Some(Skip::Missed) => Some("no leader was available in time"),
         Some(Skip::StillRunning) => Some("the previous run had not ended"),
+        Some(Skip::Taken) => Some("not run: another schedule has started the workflow with the same key"),
         Some(Skip::Other(other)) => Some(other),
         None => run.failure.as_ref()?.lines().next(),
     }

@@ -109,6 +109,6 @@ names! {
         Skipped = "skipped",
     }
 
-    /// Why times were skipped.
-    Skip { Missed = "missed", StillRunning = "still-running" }
+    /// Why times were skipped. `taken` means that another schedule has started the workflow with the same key.
+    Skip { Missed = "missed", StillRunning = "still-running", Taken = "taken" }
 }

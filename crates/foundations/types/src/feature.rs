@@ -140,6 +140,8 @@ features! {
     RowLists = Version(12),
     /// The state and promises of a workflow expire with its run, and need no timer of their own.
     UntimedWorkflows = Version(12),
+    /// A workflow remembers the schedule that has started it, so that another schedule does not take its result.
+    OwnedRuns = Version(12),
     /// Metadata servers store their values with bincode.
     MetadataBincode = Announced("metadata-format-2"),
     /// The write-ahead logs of log servers have salted checksums.

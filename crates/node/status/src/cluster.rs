@@ -1,6 +1,6 @@
 //! The status of the cluster: this node's metadata combined with the statuses that all nodes report.
 //!
-//! [`current`] asks the nodes and looks for problems; `abidectl status` and the admin API show its result.
+//! [`current`] asks the nodes and looks for problems; `abidectl status` and the admin API show [`for_clients`].
 
 use abide_metadata::{Upgrade, keys};
 use abide_processor::RestoreSource;
@@ -9,11 +9,21 @@ use abide_types::{NodeId, PartitionId, Timestamp};
 
 use super::moves;
 use super::outline::outline;
-use super::problems::{find, partitions};
+use super::problems::{find, partitions, schedules};
 use super::survival::{self, Layout, Survival};
 use crate::backup_schedule::{FORKED, Schedule};
 use crate::peer_calls::{self, NodeStatuses};
 use crate::state::{Member, NodeState};
+
+/// [`current`] with the problems of schedules. Those take a read of each partition, which the regular checks avoid.
+pub async fn for_clients(state: &NodeState, member: &Member, with_load: bool) -> ClusterStatus {
+    let mut cluster = current(state, member, with_load).await;
+    let serves = cluster.tolerance.is_some_and(|tolerance| tolerance.serves);
+    if let Some(processors) = member.processors.get().filter(|_| serves) {
+        cluster.problems.extend(schedules::problems(processors).await);
+    }
+    cluster
+}
 
 /// Asks all nodes for their status and adds the tolerance, the moves and the problems that follow from it.
 pub async fn current(state: &NodeState, member: &Member, with_load: bool) -> ClusterStatus {

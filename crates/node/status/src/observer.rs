@@ -44,7 +44,7 @@ impl Observer for AdminObserver {
         {
             return Ok(document.clone());
         }
-        let cluster = cluster::current(&self.state, member, with_load).await;
+        let cluster = cluster::for_clients(&self.state, member, with_load).await;
         let document = json!(ClusterStats::of(&cluster));
         *last = Some((Instant::now(), document.clone()));
         Ok(document)

@@ -14,6 +14,7 @@ pub use abide_state_machine::proto::{
 use abide_state_machine::{proto as state, schedule_id};
 use abide_types::{HandlerKind, InvocationId, InvocationTarget, PartitionId, ServiceKeys};
 use bytes::Bytes;
+use futures::future::try_join_all;
 use prost::Message as _;
 
 use crate::PartitionClient;
@@ -25,6 +26,9 @@ use crate::scan::ScanError;
 
 /// The time that the partition of a run has to describe it.
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The problem of a schedule whose last run has the reason [`SkipReason::Taken`].
+const TAKEN: &str = "another schedule has taken its last run; give each schedule of the workflow its own `key`";
 
 /// Why a handler cannot run on a schedule.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -83,6 +87,12 @@ impl Run {
             idempotency_key,
         })
     }
+}
+
+/// Why the next run of a schedule cannot start with this schema. `None` also if it is paused or has ended.
+pub fn obstacle_of(schema: &Schema, schedule: &state::Schedule) -> Option<RunError> {
+    let definition = schedule.definition.as_ref().filter(|_| schedule.due > 0)?;
+    retained_handler_of(schema, definition).err()
 }
 
 /// The handler that a new or changed schedule invokes. A current deployment must have it.
@@ -147,26 +157,31 @@ impl PartitionClient {
 
     /// All schedules without their payloads, ordered by name.
     pub async fn schedules(&self) -> Result<Vec<state::Schedule>, ScanError> {
-        let table = keys::table_start(Table::Schedule)..keys::table_end(Table::Schedule);
-        let request = page_of(vec![table]);
-        let mut found = Vec::new();
-        for partition in (0..self.partition_count()).map(PartitionId) {
-            self.for_each_row(partition, request.clone(), |row| {
-                let mut schedule = decode(partition, row.value)?;
-                if let Some(definition) = &mut schedule.definition {
-                    definition.payload = Bytes::new();
-                }
-                found.push(schedule);
-                Ok(ControlFlow::Continue(()))
-            })
-            .await?;
-        }
+        let partitions = (0..self.partition_count()).map(PartitionId);
+        let found = try_join_all(partitions.map(|partition| self.schedules_of(partition))).await?;
+        let mut found = found.concat();
         found.sort_by(|one, other| one.name.cmp(&other.name));
         self.report_stuck_runs(&mut found).await;
         Ok(found)
     }
 
-    /// Names a paused or failing run as the problem of its schedule. The stored row knows only whether a run has ended.
+    async fn schedules_of(&self, partition: PartitionId) -> Result<Vec<state::Schedule>, ScanError> {
+        let table = keys::table_start(Table::Schedule)..keys::table_end(Table::Schedule);
+        let mut found = Vec::new();
+        let visited = self.for_each_row(partition, page_of(vec![table]), |row| {
+            let mut schedule = decode(partition, row.value)?;
+            if let Some(definition) = &mut schedule.definition {
+                definition.payload = Bytes::new();
+            }
+            found.push(schedule);
+            Ok(ControlFlow::Continue(()))
+        });
+        visited.await?;
+        Ok(found)
+    }
+
+    /// Names a paused, failing or taken run as the problem of its schedule. The stored row knows only whether a run has
+    /// ended.
     async fn report_stuck_runs(&self, schedules: &mut [state::Schedule]) {
         let ids: Vec<InvocationId> = schedules.iter().flat_map(unfinished_runs).collect();
         let known = self.describe(&ids, DESCRIBE_TIMEOUT).await;
@@ -179,7 +194,8 @@ impl PartitionClient {
                 };
                 Some(format!("the run {id} {trouble}; run `abide invocations why {id}`"))
             });
-            schedule.problem = problem.unwrap_or_default();
+            let is_taken = schedule.history.last().is_some_and(|run| run.skip_reason() == SkipReason::Taken);
+            schedule.problem = problem.or(is_taken.then(|| TAKEN.to_owned())).unwrap_or_default();
         }
     }
 }

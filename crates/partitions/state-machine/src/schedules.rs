@@ -287,12 +287,29 @@ impl Transaction<'_> {
         }
     }
 
+    /// The id of the schedule that sends this request, if it starts a workflow. Only the id of a workflow's run can be
+    /// the same for two schedules, because it lacks their names.
+    pub(crate) fn schedule_of_workflow(&self, invoke: &proto::Invoke) -> Option<Bytes> {
+        let sink = invoke.sink.as_ref().filter(|sink| sink.kind() == proto::SinkKind::Schedule)?;
+        let is_run = invoke.target.as_ref()?.handler_kind() == proto::HandlerKind::Run;
+        (is_run && self.has(Feature::OwnedRuns)).then(|| sink.invocation.clone())
+    }
+
+    /// Tells a schedule that its input has not run, because another schedule has started the workflow.
+    pub(crate) fn report_taken_run(&mut self, sink: proto::Sink) -> Result<(), StoreError> {
+        let Some(schedule) = InvocationId::from_bytes(&sink.invocation) else {
+            return Ok(());
+        };
+        self.send_response(&schedule, proto::Response { sink: Some(sink), is_taken: true, ..Default::default() })
+    }
+
     /// Records the end of a run. If a queued run or a backfill waits for that, makes the timer of the schedule due now.
     pub(crate) fn scheduled_run_ended(
         &mut self,
         id: &InvocationId,
         nominal: u64,
         outcome: Option<proto::Outcome>,
+        is_taken: bool,
     ) -> Result<(), StoreError> {
         let Some(mut schedule) = self.load_schedule(id)? else {
             return Ok(());
@@ -301,7 +318,11 @@ impl Transaction<'_> {
             Some(proto::outcome::Outcome::Failure(failure)) => Some(failure),
             _ => None,
         };
-        schedule.end_run(nominal, failure);
+        if is_taken {
+            schedule.lose_run(nominal);
+        } else {
+            schedule.end_run(nominal, failure);
+        }
         let mut waits = schedule.queued > 0;
         if let Some(backfill) = &mut schedule.backfill
             && backfill.running == nominal

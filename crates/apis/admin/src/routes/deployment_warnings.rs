@@ -6,6 +6,7 @@ use abide_admin_types::services::SchemaInfo;
 use abide_schema::{Deployment, Schema, losses, side_effects};
 use abide_types::{DeploymentId, Feature};
 
+use super::schedule_warnings::stopped_schedules;
 use crate::context::Context;
 use crate::needs::Survey;
 use crate::request::Warnings;
@@ -33,16 +34,29 @@ pub(super) fn warn_of_settings(warnings: &Warnings, prefix: &str, before: &Schem
     }
 }
 
-/// Warns of the handlers and versions that clients lose when the traffic of a deployment changes.
-pub(super) fn warn_of_losses(warnings: &Warnings, before: &Schema, after: &Schema, id: DeploymentId) {
+/// Warns of the handlers, versions and schedules that clients lose when the traffic of a deployment changes.
+pub(super) async fn warn_of_losses(
+    context: &Context,
+    warnings: &Warnings,
+    [before, after]: [&Schema; 2],
+    id: DeploymentId,
+) {
     for loss in losses(before, after, id) {
         warnings.add(&format!("this change {loss}"));
+    }
+    for stopped in stopped_schedules(context, before, after).await {
+        warnings.add(&format!("this change {stopped}"));
     }
 }
 
 /// The notes about the code that was discovered for a deployment. They are part of the body, because a header has no
 /// room for all dropped handlers.
-pub(super) fn notes_on_code(context: &Context, before: &Schema, after: &Schema, id: DeploymentId) -> Vec<SchemaInfo> {
+pub(super) async fn notes_on_code(
+    context: &Context,
+    before: &Schema,
+    after: &Schema,
+    id: DeploymentId,
+) -> Vec<SchemaInfo> {
     let mut messages = Vec::new();
     let lost: Vec<_> = losses(before, after, id).iter().map(ToString::to_string).collect();
     if !lost.is_empty() {
@@ -51,6 +65,9 @@ pub(super) fn notes_on_code(context: &Context, before: &Schema, after: &Schema, 
             message += " If that is not intended, an old process may have answered: register again after the rollout.";
         }
         messages.push(message);
+    }
+    for stopped in stopped_schedules(context, before, after).await {
+        messages.push(format!("This registration {stopped}."));
     }
     let mut services = after.deployment(id).into_iter().flat_map(|deployment| deployment.services.values());
     if !context.engine.has(Feature::CodeVersions) && services.any(|service| service.code_version().is_some()) {

@@ -308,7 +308,7 @@ async fn register(
         if body.keep_private { Ok(next.keep_private(schema, None)) } else { Ok(next) }
     };
     let (before, next) = store(&context, &warnings, body.dry_run, change).await?;
-    let mut notes = notes_on_code(&context, &before, &next, registered.deployment());
+    let mut notes = notes_on_code(&context, &before, &next, registered.deployment()).await;
     if let Some(replaced) = known.filter(|_| !body.dry_run) {
         notes.extend(unfinished_at(&context, &schema, replaced).await);
     }
@@ -592,7 +592,7 @@ async fn update(
         Ok(update_deployment(schema, id, discovered, body.overwrite)?)
     };
     let (before, next) = store(&context, &warnings, body.dry_run, change).await?;
-    show(&next, id, notes_on_code(&context, &before, &next, id))
+    show(&next, id, notes_on_code(&context, &before, &next, id).await)
 }
 
 /// Update a deployment in place, under /v2 only

@@ -34,6 +34,7 @@ pub(crate) mod repairs;
 pub(crate) mod replays;
 pub(crate) mod runners;
 mod schedule_bodies;
+mod schedule_warnings;
 pub(crate) mod schedules;
 pub(crate) mod search;
 pub(crate) mod services;

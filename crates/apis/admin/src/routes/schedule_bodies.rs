@@ -313,6 +313,7 @@ fn run(run: &ScheduleRun) -> Run {
         reason: is_skipped.then(|| match run.skip_reason() {
             SkipReason::Missed => Skip::Missed,
             SkipReason::StillRunning => Skip::StillRunning,
+            SkipReason::Taken => Skip::Taken,
         }),
         until: is_skipped.then(|| shown(run.skipped_until)),
     }

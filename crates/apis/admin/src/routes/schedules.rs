@@ -20,6 +20,7 @@ use utoipa::{IntoParams, OpenApi, ToSchema};
 
 use super::bodies::time_of;
 use super::schedule_bodies::{BackfillRequest, DefinitionBody, ScheduleBody};
+use super::schedule_warnings::{warn_if_ended, warn_of_retained_runs, warn_of_shared_key};
 use super::table::RouteTable;
 use crate::authorize::Readable;
 use crate::context::Context;
@@ -191,29 +192,16 @@ async fn write(
     }
     if is_dry {
         let schedule = existing.unwrap_or_else(|| Schedule { name, ..Default::default() });
-        return Ok(Json(body(Schedule { definition: Some(definition), ..schedule })));
+        let schedule = Schedule { definition: Some(definition), ..schedule };
+        warn_of_shared_key(&context, &warnings, &schedule).await;
+        return Ok(Json(body(schedule)));
     }
     let change = Change::Put(definition);
     context.change_schedule(&name, expected_version, change).await?;
     let schedule = context.schedule(&name).await?;
-    warn_if_ended(&warnings, &schedule);
+    warn_if_ended(&warnings, &schedule, now());
+    warn_of_shared_key(&context, &warnings, &schedule).await;
     Ok(Json(body(schedule)))
-}
-
-/// A schedule that has ended can be replaced or resumed, but nothing runs then.
-fn warn_if_ended(warnings: &Warnings, schedule: &Schedule) {
-    let Schedule { name, runs, definition: Some(definition), .. } = schedule else {
-        return;
-    };
-    let calendar = Calendar::new(name, &definition.times.clone().unwrap_or_default());
-    let remedy = if (1..=*runs).contains(&definition.runs_max) {
-        format!("earlier runs count, so set `max_runs` (`--max-runs`) to {} for one more", runs + 1)
-    } else if calendar.is_ok_and(|calendar| calendar.next(now()).is_none()) {
-        "its last time has passed, so set later times".to_owned()
-    } else {
-        return;
-    };
-    warnings.add(&format!("no run is left: {remedy}, or start one now with `abide schedules trigger {name}`"));
 }
 
 /// Checks what a run would fail at. The error is the reason.
@@ -327,7 +315,7 @@ async fn resume(
     let change = Change::Resume(Empty {});
     context.change_schedule(&name, None, change).await?;
     let schedule = context.schedule(&name).await?;
-    warn_if_ended(&warnings, &schedule);
+    warn_if_ended(&warnings, &schedule, now());
     Ok(Json(body(schedule)))
 }
 
@@ -369,7 +357,7 @@ async fn trigger(State(context): State<Arc<Context>>, Path(name): Path<String>) 
 /// Run past times
 ///
 /// The times of a range run one after the other, beside the regular runs and after earlier backfills. Times whose
-/// invocation is retained do not run again.
+/// invocation is retained do not run again, and a warning names the repair of those that have failed.
 #[utoipa::path(
     post, path = "/schedules/{name}/backfill", operation_id = "backfill_schedule", tag = "schedule",
     params(("name" = String, Path, description = "Name of the schedule.")),
@@ -382,11 +370,12 @@ async fn trigger(State(context): State<Arc<Context>>, Path(name): Path<String>) 
 async fn backfill(
     State(context): State<Arc<Context>>,
     Path(name): Path<String>,
+    Extension(warnings): Extension<Warnings>,
     Json(wanted): Json<BackfillRequest>,
 ) -> Result<Json<ScheduleBody>, AdminError> {
     let schedule = context.schedule(&name).await?;
     let invalid = |reason: String| AdminError::Field { field: "until", reason };
-    let times = schedule.definition.unwrap_or_default().times.unwrap_or_default();
+    let times = schedule.definition.clone().unwrap_or_default().times.unwrap_or_default();
     let (from, until) = wanted.range(&times, now()).map_err(invalid)?;
     if now() < until {
         return Err(invalid("it must not be in the future".to_owned()));
@@ -395,12 +384,12 @@ async fn backfill(
     let calendar = Calendar::new(&name, &times);
     let calendar = calendar.map_err(|error| invalid(error.to_string()))?;
     let next = |at: &Timestamp| calendar.next(*at).filter(|next| *next <= until);
-    let count = std::iter::successors(next(&done_until), next).take(BACKFILL_MAX + 1).count();
-    if count == 0 {
+    let past: Vec<_> = std::iter::successors(next(&done_until), next).take(BACKFILL_MAX + 1).collect();
+    if past.is_empty() {
         let reason = "the schedule has no time in this range";
         return Err(invalid(reason.to_owned()));
     }
-    if count > BACKFILL_MAX {
+    if past.len() > BACKFILL_MAX {
         let reason = format!("the range has more than {BACKFILL_MAX} times: use several requests");
         return Err(invalid(reason));
     }
@@ -411,6 +400,7 @@ async fn backfill(
         return Err(ScheduleError::Busy(name).into());
     }
     let expected_version = replaces.then_some(schedule.version);
+    warn_of_retained_runs(&context, &warnings, &schedule, &past).await;
     context.change_schedule(&name, expected_version, change).await?;
     Ok(Json(body(context.schedule(&name).await?)))
 }

@@ -163,7 +163,7 @@ async fn change(
         warn_of_settings(&warnings, "with the candidate, ", &before, &promote(&schema, id, now)?);
     } else {
         warn_of_settings(&warnings, "", &before, &schema);
-        warn_of_losses(&warnings, &before, &schema, id);
+        warn_of_losses(&context, &warnings, [&before, &schema], id).await;
     }
     for deployment in schema.deployments().filter(gains) {
         if is_paused(&context, deployment.id, now).await {

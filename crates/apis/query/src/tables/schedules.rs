@@ -101,6 +101,7 @@ fn columns() -> Vec<Column<Row>> {
             let reason = last.map(|last| match last.skip_reason() {
                 SkipReason::Missed => "missed",
                 SkipReason::StillRunning => "still-running",
+                SkipReason::Taken => "taken",
             });
             reason.into()
         }),

@@ -26,7 +26,7 @@ impl Cluster for ClusterService {
     async fn describe(&self, request: Request<DescribeCluster>) -> Result<Response<ClusterStatus>, Status> {
         let member = self.state.joined()?;
         let with_load = request.into_inner().with_load;
-        let status = cluster::current(&self.state, member, with_load).await;
+        let status = cluster::for_clients(&self.state, member, with_load).await;
         Ok(Response::new(status))
     }
 

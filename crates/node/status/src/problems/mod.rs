@@ -20,6 +20,7 @@ mod outages;
 pub(crate) mod partitions;
 mod replicas;
 pub(crate) mod report;
+pub(crate) mod schedules;
 mod snapshots;
 mod spread;
 mod surroundings;

@@ -132,6 +132,7 @@ impl Transaction<'_> {
         new.event_count = std::mem::take(&mut old.event_count);
         new.recent_requests.clone_from(&old.recent_requests);
         new.request_id = old.request_id.clone();
+        new.schedule = old.schedule.clone();
         remember_request(new, restart.new_id.clone());
         self.delete_invocation(id, old)
     }

@@ -124,6 +124,7 @@ impl Transaction<'_> {
         let mut invocation = Invocation {
             target: Some(target.clone()),
             compensating_caller: self.compensating_caller(&invoke).unwrap_or_default(),
+            schedule: self.schedule_of_workflow(&invoke).unwrap_or_default(),
             incarnation: self.incarnation(),
             created_at: self.at.0,
             execute_at: invoke.execute_at,
@@ -221,6 +222,9 @@ impl Transaction<'_> {
         invoke: proto::Invoke,
     ) -> Result<Reply, StoreError> {
         let same_request = is_same_request(&existing, &invoke);
+        let is_taken = self
+            .schedule_of_workflow(&invoke)
+            .is_some_and(|schedule| !existing.schedule.is_empty() && existing.schedule != schedule);
         let completed = existing.status() == Status::Completed;
         let outcome = if completed { self.retained_outcome(id, &mut existing)? } else { None };
         if let Some(caller) = self.compensating_caller(&invoke).filter(|_| !completed) {
@@ -234,6 +238,8 @@ impl Transaction<'_> {
             if is_run && !is_schedule {
                 let (code, message) = WORKFLOW_ALREADY_INVOKED;
                 self.respond(sink, Some(proto::Outcome::failed(code, message).into()))?;
+            } else if is_taken {
+                self.report_taken_run(sink)?;
             } else if completed {
                 self.respond(sink, outcome.clone())?;
             } else {

@@ -214,7 +214,7 @@ impl Transaction<'_> {
             return Ok(());
         };
         if sink.kind() == proto::SinkKind::Schedule {
-            return self.scheduled_run_ended(&id, sink.incarnation, response.outcome);
+            return self.scheduled_run_ended(&id, sink.incarnation, response.outcome, response.is_taken);
         }
         if sink.kind() == proto::SinkKind::Stream {
             return self.close_for_owner(&id, sink.incarnation);

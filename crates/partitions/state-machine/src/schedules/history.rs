@@ -58,6 +58,15 @@ impl Schedule {
         }
     }
 
+    /// Turns a started run into a skipped time, because another schedule has taken its invocation.
+    pub(super) fn lose_run(&mut self, nominal: u64) {
+        if let Some(run) = self.history.iter_mut().find(|run| run.running && run.nominal == nominal) {
+            let skip_reason = SkipReason::Taken.into();
+            let is_backfill = run.is_backfill;
+            *run = ScheduleRun { nominal, is_backfill, skip_reason, skipped_until: nominal, ..Default::default() };
+        }
+    }
+
     pub(super) fn end_run(&mut self, nominal: u64, failure: Option<Failure>) {
         let mut runs = self.history.iter_mut();
         let run = runs.find(|run| run.running && run.nominal == nominal);

@@ -305,6 +305,41 @@ fn a_backfill_reports_the_result_of_a_workflow_that_already_ran_since_version_7(
     }
 }
 
+#[test]
+fn a_run_that_another_schedule_has_taken_is_skipped_since_version_12() {
+    for (version, has_ended) in [(12, true), (12, false), (11, true)] {
+        let mut world = World::at_version(1, version);
+        let workflow = target("Wf", Some("sales@2000"), "run");
+        let id = workflow.invocation_id(None, 0);
+        for name in ["other", "tick"] {
+            let change = Some(Change::Put(definition(Overlap::Skip)));
+            let put = state::ChangeSchedule { name: name.to_owned(), change, ..Default::default() };
+            world.apply(PARTITION, Kind::ChangeSchedule(Box::new(put)));
+            let stored = world.stores[0].get(&keys::schedule(&schedule_id(name))).unwrap().unwrap();
+            let run = state::ScheduledRun {
+                id: Bytes::from(id),
+                target: Some(state::Target::from(&workflow)),
+                completion_retention_ms: 60_000,
+                ..Default::default()
+            };
+            let proposed = state::StepSchedule {
+                id: Bytes::from(schedule_id(name)),
+                position: Schedule::decode(stored).unwrap().position,
+                nominal: 2_000,
+                run: Some(run),
+                ..Default::default()
+            };
+            step(&mut world, proposed);
+            if has_ended && name == "other" {
+                finish(&mut world, &id);
+            }
+        }
+        let last = row(&world).unwrap().history.pop().unwrap();
+        let is_taken = last.is_skipped() && last.skip_reason() == state::SkipReason::Taken;
+        assert_eq!((is_taken, last.running), (version == 12, false), "{version}, {has_ended}");
+    }
+}
+
 fn range(from: u64, until: u64) -> Change {
     Change::Backfill(state::Backfill { done_until: from - 1, until, running: 0 })
 }

@@ -275,6 +275,10 @@ export const zhProblems: Messages["problems"] = (code, subjects, values) => {
             "请按照 docs/operate/security.md 更新证书；节点无需重启即可读取新文件",
         ],
         "token-expires": [`${names} ${expires}`, "如果客户端仍然需要，请为其创建新令牌，然后吊销此令牌"],
+        "schedule-blocked": [
+            `${names} 有问题${cause}`,
+            "请运行 `abide schedules` 查看详情；排除原因，或者暂停或删除该定时计划",
+        ],
         "node-duplicate": [
             `另一个进程曾试图以 ${names} 的身份启动，已被拒绝${cause}`,
             "请阻止该进程再次启动，或为它设置单独的 `node-name` 和空的数据目录",

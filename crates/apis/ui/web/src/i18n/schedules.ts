@@ -59,6 +59,7 @@ export const enSchedules = {
     reasons: {
         missed: "No leader was available in time",
         "still-running": "The previous run had not ended",
+        taken: "Not run: another schedule has started the workflow with the same key",
     },
     backfill: (until: string) => `Past times until ${until} run one after the other.`,
     backfilled: "Past time that was run later",
@@ -138,6 +139,7 @@ export const zhSchedules: typeof enSchedules = {
     reasons: {
         missed: "当时没有可用的领导者",
         "still-running": "上次运行尚未结束",
+        taken: "未运行：另一个定时计划已用相同的键启动了该工作流",
     },
     backfill: (until) => `正在依次补运行 ${until} 之前错过的时间。`,
     backfilled: "事后补运行",
