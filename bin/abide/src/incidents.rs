@@ -162,7 +162,7 @@ fn cause(incident: &Incident) -> &str {
 
 /// What follows the advice.
 fn notes(incident: &Incident, trees: &Trees<'_>, target: &str) -> Vec<String> {
-    let mut notes = Vec::new();
+    let mut notes = Vec::from_iter(trees.note_on_callers());
     if let Some(id) = incident.id.as_ref().filter(|_| incident.advice == Some(Advice::Release)) {
         notes.push(last_resort(&format!("--incident {id}{target}")));
     }

@@ -3,6 +3,8 @@
 //! Start at [`run`]. [`search`] finds them, [`waiting`] asks what an invocation waits for, [`journal`] turns journals
 //! into steps.
 
+mod abandoned;
+mod answer;
 mod change;
 mod conditions;
 mod details;
@@ -13,6 +15,7 @@ mod list;
 mod names;
 mod payload;
 pub(crate) mod plan;
+mod questions;
 mod repair;
 mod replay;
 mod restart;
@@ -38,7 +41,8 @@ use crate::server::Server;
 
 /// Runs `abide invocations`.
 pub(crate) async fn run(server: &Server, options: &Invocations, cli: &Cli) -> Result<String, Failure> {
-    use change::{Action, change};
+    use abandoned::Abandoned;
+    use change::{Action, change, change_matches};
     let Some(command) = &options.command else {
         return list::list(server, &options.list, cli.json).await;
     };
@@ -58,16 +62,26 @@ pub(crate) async fn run(server: &Server, options: &Invocations, cli: &Cli) -> Re
         Command::Wake { id, scope } => return repair::wake(server, id, scope.name(), cli.json).await,
         Command::Complete(options) => return repair::complete(server, options, cli.json).await,
         Command::Restart(options) => return restart::restart(server, options, cli).await,
-        Command::Cancel(selection) => (selection, Action::Cancel),
+        Command::Cancel { selection, abandoned: false } => (selection, Action::Cancel),
+        Command::Cancel { selection, abandoned: true } => {
+            return change_matches(server, selection.filter.clone(), Action::Cancel, Abandoned::Only, cli).await;
+        }
         Command::Kill { selection, as_failure: false } => (selection, Action::Kill),
         Command::Kill { selection, as_failure: true } => (selection, Action::KillAsFailure),
         Command::Pause(selection) => (selection, Action::Pause),
         Command::Purge(selection) => (selection, Action::Purge),
-        Command::Dismiss(selection) => (selection, Action::Dismiss),
-        Command::Resume { selection, deployment, check } => {
+        Command::Dismiss { selection, shape: None, .. } => (selection, Action::Dismiss),
+        Command::Dismiss { selection, shape: Some(shape), deployment } => {
+            return answer::dismiss(server, selection, shape, deployment.as_deref(), cli).await;
+        }
+        Command::Resume { selection, deployment, check, skip_abandoned } => {
             let chosen = chosen(server, deployment.deployment.as_deref()).await?;
             let action = if *check { Action::ResumeChecked } else { Action::Resume };
-            return change(server, selection, action(chosen.as_deref()), cli).await;
+            let action = action(chosen.as_deref());
+            if *skip_abandoned {
+                return change_matches(server, selection.filter.clone(), action, Abandoned::Skipped, cli).await;
+            }
+            return change(server, selection, action, cli).await;
         }
     };
     change(server, selection, action, cli).await

@@ -11,8 +11,10 @@ export type BackfillRequest = {
 };
 export type BatchOperationRequest = {
     accept?: string | null;
+    answer?: "show" | "repair" | "continue" | "start-over" | "from-step" | "dismiss" | null;
     deployment?: string | null;
     invocation_ids: Array<string>;
+    shape?: string | null;
 };
 export type BatchOperationResult = {
     failed: Array<FailedInvocationOperation>;
@@ -40,7 +42,7 @@ export type Choice = {
     command: string;
     description: string;
     id: string;
-    kind: "repair" | "continue" | "start-over" | "from-step" | "dismiss";
+    kind: "show" | "repair" | "continue" | "start-over" | "from-step" | "dismiss";
     step?: number;
 };
 export type ClusterDisk = {
@@ -419,11 +421,13 @@ export type LeaderRequest = {
 };
 export type LeftOut = {
     accept?: Array<string>;
+    caller_went_on?: boolean;
     choices?: Array<Choice>;
     commands?: Array<string>;
     id: string;
     message: string;
     reason: "cancelled" | "restarted" | "caller-restarts" | "part-cancelled" | "part-restarted" | "went-on" | "read-state" | "no-replay" | "retained-failure" | "gone" | "not-failed" | "not-permitted" | "too-large" | "not-finalized" | "not-checked" | "other-steps" | "workflow";
+    shape?: string;
     target: string;
 };
 export type ListDeploymentsResponse = {
@@ -516,6 +520,8 @@ export type PeriodFigures = {
     succeeded: number;
 };
 export type Plan = {
+    abandoned?: Array<LeftOut>;
+    awaited?: number;
     expires_at?: string | null;
     incidents: Record<string, number>;
     keeps_state: boolean;
@@ -523,6 +529,7 @@ export type Plan = {
     left_out: Array<LeftOut>;
     matches: number;
     next: string | null;
+    questions?: Array<RepairQuestion>;
     restarts: number;
     scopes?: Array<string>;
     selected: Array<Selected>;
@@ -603,6 +610,41 @@ export type Release = {
     kind: string;
     reason: string | null;
 };
+export type RepairAnswer = {
+    callee?: string;
+    command: string;
+    description: string;
+    id: string;
+    keeps_state: boolean;
+    kept: Array<StepCount>;
+    kept_failures: Array<StepCount>;
+    kind: "show" | "repair" | "continue" | "start-over" | "from-step" | "dismiss";
+    label: string;
+    repeated: Array<StepCount>;
+    shape?: string;
+    step?: number;
+    undone: Array<StepCount>;
+};
+export type RepairQuestion = {
+    accept: Array<string>;
+    choices: Array<RepairAnswer>;
+    example: string;
+    facts: Array<string>;
+    handler: string;
+    reason: "cancelled" | "restarted" | "caller-restarts" | "part-cancelled" | "part-restarted" | "went-on" | "read-state" | "no-replay" | "retained-failure" | "gone" | "not-failed" | "not-permitted" | "too-large" | "not-finalized" | "not-checked" | "other-steps" | "workflow";
+    retried: Array<StepCount>;
+    shape: string;
+    stories: Array<RepairStory>;
+    text: string;
+    trees: Array<Selected>;
+    undone: Array<StepCount>;
+};
+export type RepairStory = {
+    after: StepOutcomes;
+    before: StepOutcomes;
+    handler: string;
+    text: string;
+};
 export type RepeatedStep = {
     count: number;
     finished: boolean;
@@ -614,7 +656,7 @@ export type ReplayRequest = {
 };
 export type ReplayResult = {
     cause: string | null;
-    doubts?: Array<"signals" | "unnamed-steps" | "old-sdk">;
+    doubts?: Array<"signals" | "unnamed-steps" | "old-sdk" | "unchecked-input">;
     invocation_id: string;
     message: string | null;
     moved?: boolean;
@@ -725,7 +767,7 @@ export type ScheduleRun = {
     backfill?: boolean;
     failure?: string;
     invocation_id?: string;
-    reason?: "missed" | "still-running";
+    reason?: "missed" | "still-running" | "taken";
     scheduled_at: string;
     started_at?: string;
     status: "running" | "succeeded" | "failed" | "skipped";
@@ -825,6 +867,15 @@ export type StateSummary = {
     entries: Array<StateEntry>;
     version: string;
 };
+export type StepCount = {
+    count: number;
+    name: string;
+};
+export type StepOutcomes = {
+    failed: Array<StepCount>;
+    finished: Array<StepCount>;
+    open: Array<StepCount>;
+};
 export type StreamMessages = {
     content_type: string;
     first: number;
@@ -921,6 +972,7 @@ export type WaitingChain = {
     links: Array<WaitingInvocation>;
 };
 export type WaitingInvocation = {
+    abandoned?: boolean | null;
     actions: Array<"resume" | "resume-on-latest" | "wake" | "complete-awakeable" | "pause" | "cancel" | "kill" | "restart" | "purge">;
     ahead?: number | null;
     awaits_connection?: boolean | null;

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use abide_input::number;
+use abide_input::text::shell_word;
 use abide_input::time::{self, Direction, TimeError};
 use clap::{Args, Subcommand};
 use jiff::Timestamp;
@@ -37,7 +38,13 @@ pub(crate) enum InvocationsCommand {
         scope: Scope,
     },
     /// Cancel invocations; their handlers can clean up
-    Cancel(Selection),
+    Cancel {
+        #[command(flatten)]
+        selection: Selection,
+        /// Cancel only the matches whose callers have awaited them and have stopped waiting
+        #[arg(long, conflicts_with = "ids")]
+        abandoned: bool,
+    },
     /// End invocations and the invocations that they have called at once, without cleaning up
     Kill {
         #[command(flatten)]
@@ -58,11 +65,23 @@ pub(crate) enum InvocationsCommand {
         /// Replay each journal on that deployment first, and leave those that do not fit where they are
         #[arg(long, requires = "deployment")]
         check: bool,
+        /// Leave out the matches whose callers have awaited them and have stopped waiting
+        #[arg(long, conflicts_with = "ids")]
+        skip_abandoned: bool,
     },
     /// Start completed invocations again, from the beginning or from a step
     Restart(Restart),
     /// Take failed invocations out of their incidents, so that no repair restarts them
-    Dismiss(Selection),
+    Dismiss {
+        #[command(flatten)]
+        selection: Selection,
+        /// Dismiss the whole trees of calls that have this shape, as the plan of a repair names it
+        #[arg(long)]
+        shape: Option<String>,
+        /// Plan the repair for this deployment, to find the same shapes as `restart --deployment`
+        #[arg(long, value_name = "DEPLOYMENT", requires = "shape")]
+        deployment: Option<String>,
+    },
     /// Delete completed invocations
     Purge(Selection),
     /// End the next sleep of an invocation, or start a scheduled one now
@@ -128,6 +147,30 @@ pub(crate) struct Filter {
     pub(crate) until: Option<Timestamp>,
 }
 
+impl Filter {
+    /// The options that select the same invocations in another command line.
+    pub(crate) fn options(&self) -> String {
+        let [since, until] = [self.since, self.until].map(|time| time.map(|time| time.to_string()));
+        let options = [
+            ("--service", &self.service),
+            ("--handler", &self.handler),
+            ("--status", &self.status),
+            ("--on", &self.on),
+            ("--search", &self.search),
+            ("--incident", &self.incident),
+            ("--scope", &self.scope),
+            ("--since", &since),
+            ("--until", &until),
+        ];
+        let given = options.into_iter().filter_map(|(option, value)| {
+            let value = value.as_ref()?;
+            let separator = if value.starts_with('-') { '=' } else { ' ' };
+            Some(format!("{option}{separator}{}", shell_word(value)))
+        });
+        Vec::from_iter(given).join(" ")
+    }
+}
+
 fn past_time(text: &str) -> Result<Timestamp, TimeError> {
     time::on_this_machine(text, Direction::Past)
 }
@@ -188,6 +231,9 @@ pub(crate) struct Restart {
     /// invocations
     #[arg(long, value_name = "REASON", value_delimiter = ',')]
     pub(crate) accept: Vec<String>,
+    /// Restart only the trees of calls that have this shape, as the plan of a repair names it
+    #[arg(long, conflicts_with = "force")]
+    pub(crate) shape: Option<String>,
     /// Only show which steps would be kept, which would run again, and what would be left out
     #[arg(long)]
     pub(crate) dry_run: bool,

@@ -1,4 +1,5 @@
-//! Links the failed incidents whose invocations have called each other, so that they get one repair. Start at [`examine`].
+//! Links the failed incidents whose invocations have called each other, so that they get one repair, and finds the calls
+//! that their callers no longer wait for. Start at [`examine`].
 
 use std::time::Duration;
 
@@ -24,6 +25,12 @@ pub(super) struct Trees<'a> {
     needs_person: bool,
     /// When the first journal expires. No repair is possible afterwards.
     pub(super) expires_at: Option<Time>,
+    /// How many invocations on the page have a caller that has awaited them and has stopped waiting.
+    abandoned: usize,
+    /// Whether the page has all invocations.
+    is_whole: bool,
+    /// Whether a resume could reach abandoned invocations, now or by the time that it is run.
+    may_resume_abandoned: bool,
 }
 
 /// Returns one result for each incident.
@@ -33,8 +40,13 @@ pub(super) async fn examine<'a>(server: &Server, incidents: &'a [Incident]) -> V
     for incident in incidents {
         let filter =
             Filter { service: Some(incident.service.clone()), incident: incident.id.clone(), ..Filter::default() };
-        let plan = timeout_at(deadline, page(server, "repair", &filter, &[("replay", Some("false"))]));
-        plans.push(if incident.advice == Some(Advice::Restart) { plan.await.ok().and_then(Result::ok) } else { None });
+        let plan = match incident.action.as_ref().map(|action| &*action.operation) {
+            Some(operation @ ("repair" | "resume")) if incident.id.is_some() => {
+                timeout_at(deadline, page(server, operation, &filter, &[("replay", Some("false"))])).await.ok()
+            }
+            _ => None,
+        };
+        plans.push(plan.and_then(Result::ok));
     }
     let reached = |plan: &Option<Plan>, other: &Incident| plan.as_ref()?.incidents.get(other.id.as_ref()?).copied();
     let all = || incidents.iter().zip(&plans);
@@ -44,7 +56,15 @@ pub(super) async fn examine<'a>(server: &Server, incidents: &'a [Incident]) -> V
             .map_or(incident, |candidate| candidate.0),
         linked: incidents.iter().filter(|other| other.id != incident.id && reached(plan, other).is_some()).collect(),
         expires_at: plan.as_ref().and_then(|plan| plan.expires_at),
-        needs_person: plan.as_ref().is_some_and(|plan| plan.selected.is_empty() && plan.next.is_none()),
+        needs_person: incident.advice == Some(Advice::Restart)
+            && plan.as_ref().is_some_and(|plan| plan.selected.is_empty() && plan.next.is_none()),
+        abandoned: plan.as_ref().map_or(0, |plan| {
+            let failed = plan.left_out.iter().filter(|left_out| left_out.caller_went_on);
+            plan.abandoned.iter().flatten().chain(failed).count()
+        }),
+        is_whole: plan.as_ref().is_some_and(|plan| plan.next.is_none()),
+        may_resume_abandoned: incident.action.as_ref().is_some_and(|action| action.operation == "resume")
+            && plan.as_ref().is_none_or(|plan| plan.abandoned.is_some() && (plan.awaited > 0 || plan.next.is_some())),
     });
     trees.collect()
 }
@@ -68,6 +88,22 @@ impl Trees<'_> {
     }
 
     pub(super) fn command(&self, usual: fn(&Incident) -> String) -> String {
-        usual(self.repaired_by) + if self.needs_person { " --dry-run" } else { "" }
+        let option = match self {
+            Self { needs_person: true, .. } => " --dry-run",
+            Self { may_resume_abandoned: true, .. } => " --skip-abandoned",
+            _ => "",
+        };
+        usual(self.repaired_by) + option
+    }
+
+    pub(super) fn note_on_callers(&self) -> Option<String> {
+        let at_least = if self.is_whole { "" } else { "at least " };
+        (self.abandoned > 0).then(|| {
+            format!(
+                "for {at_least}{} of them, a caller has awaited the call and has ended or gone on, and may have \
+                 compensated; the command leaves those to you",
+                self.abandoned
+            )
+        })
     }
 }

@@ -7,12 +7,13 @@ use abide_admin_types::invocations::{BatchOperationResult, Succeeded};
 use abide_terminal::{count, inline, json_lines, note, report};
 use abide_types::InvocationId;
 use reqwest::{Method, StatusCode};
-use serde_json::json;
+use serde_json::{Value, json};
 
+use super::abandoned::Abandoned;
 use super::conditions::{check_spelling, with_ids};
 use super::details::{Invocation, missing};
 use super::names::{Purpose, resolve};
-use super::plan::{RandomValues, Summary, for_a_person};
+use super::plan::{Matches, RandomValues, Summary, for_a_person};
 use super::search::Pages;
 use crate::cli::{Cli, Filter, Selection};
 use crate::failure::{Failure, confirm};
@@ -144,7 +145,7 @@ pub(super) async fn change(
     cli: &Cli,
 ) -> Result<String, Failure> {
     if selection.ids.is_empty() {
-        return change_matches(server, selection.filter.clone(), action, cli).await;
+        return change_matches(server, selection.filter.clone(), action, Abandoned::Included, cli).await;
     }
     let mut ids = Vec::new();
     for name in &selection.ids {
@@ -160,18 +161,20 @@ pub(super) async fn change(
 /// The most invocations in one request.
 const BATCH: usize = 1000;
 /// The most errors of a batch that are shown.
-const ERRORS_MAX: usize = 10;
+pub(super) const ERRORS_MAX: usize = 10;
 
 /// Shows the number of matches, asks, and then changes them.
 pub(super) async fn change_matches(
     server: &Server,
     filter: Filter,
     action: Action<'_>,
+    abandoned: Abandoned,
     cli: &Cli,
 ) -> Result<String, Failure> {
-    let mut filter = with_ids(server, filter).await?;
-    let plan = read_plan(server, action, &filter, cli).await?;
-    filter.status = Some(plan.status.clone());
+    let mut matches = Matches::of(with_ids(server, filter).await?);
+    matches.abandoned = abandoned;
+    let plan = read_plan(server, action, &matches, cli).await?;
+    let filter = Filter { status: Some(plan.status.clone()), ..matches.filter };
     if plan.matches == 0 {
         check_spelling(server, &filter).await?;
         note!("no invocation with the status {} matches", plan.status);
@@ -217,14 +220,16 @@ pub(super) async fn change_matches(
 pub(super) async fn read_plan(
     server: &Server,
     action: Action<'_>,
-    filter: &Filter,
+    matches: &Matches,
     cli: &Cli,
 ) -> Result<Summary, Failure> {
     let mut options = Vec::new();
     if let Action::Restart(terms) | Action::Repair(terms) = action {
         options.extend([("continue_on", terms.deployment), ("accept", terms.accept)]);
     }
-    let mut plan = Summary::read(server, action.name(), filter, &options, &target_options(&cli.target)).await?;
+    // Only the plan of a resume says which matches are abandoned.
+    let operation = if matches.abandoned == Abandoned::Only { "resume" } else { action.name() };
+    let mut plan = Summary::read(server, operation, matches, &options, &target_options(&cli.target)).await?;
     plan.random_values = action.random_values().filter(|_| !plan.ids.is_empty());
     Ok(plan)
 }
@@ -255,7 +260,6 @@ pub(super) async fn send_batch(
     ids: &[String],
     action: Action<'_>,
 ) -> Result<BatchOperationResult, Failure> {
-    let path = route(&["internal", "invocations_batch_operations", action.name()]);
     let mut body = json!({ "invocation_ids": ids });
     match action {
         Action::Resume(deployment) | Action::ResumeChecked(deployment) => body["deployment"] = deployment.into(),
@@ -265,7 +269,16 @@ pub(super) async fn send_batch(
         }
         _ => {}
     }
-    let response = server.admin(Method::POST, &path, Some(&body)).await;
+    post_batch(server, action.name(), &body).await
+}
+
+pub(super) async fn post_batch(
+    server: &Server,
+    operation: &str,
+    body: &Value,
+) -> Result<BatchOperationResult, Failure> {
+    let path = route(&["internal", "invocations_batch_operations", operation]);
+    let response = server.admin(Method::POST, &path, Some(body)).await;
     decode(response.map_err(|failure| failure.advise(404, "upgrade the server, or use the `abide` of its version"))?)
         .await
 }

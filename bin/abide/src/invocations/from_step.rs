@@ -116,8 +116,12 @@ pub(super) async fn plan_incident(
     let mut warnings = BTreeMap::<_, usize>::new();
     for (_, _, id) in failed {
         if let Some(reason) = unwanted.get(&id) {
-            let line =
-                format!("skipped without `--accept {reason}`: a caller or callee was ended, dismissed or restarted");
+            let fact = if reason == Reason::WentOn.as_str() {
+                "a caller may have compensated"
+            } else {
+                "a caller or callee was ended, dismissed or restarted"
+            };
+            let line = format!("skipped without `--accept {reason}`: {fact}");
             *warnings.entry(line).or_default() += 1;
             continue;
         }
@@ -137,7 +141,7 @@ pub(super) async fn plan_incident(
     Ok(preview)
 }
 
-/// The matches about whose trees a person has already decided, each with the reason.
+/// The matches about whose trees a person or a caller has already decided, each with the reason.
 async fn unwanted(server: &Server, filter: &Filter, accepted: &[String]) -> Result<BTreeMap<String, String>, Failure> {
     let is_decided =
         |reason: &String| [Reason::PartCancelled, Reason::PartRestarted].iter().any(|part| part.as_str() == reason);
@@ -146,9 +150,9 @@ async fn unwanted(server: &Server, filter: &Filter, accepted: &[String]) -> Resu
     loop {
         let plan = page(server, "repair", filter, &[("replay", Some("false")), ("after", after.as_deref())]).await?;
         for doubt in plan.left_out {
-            if let Some(reason) =
-                doubt.accept.into_iter().find(|reason| is_decided(reason) && !accepted.contains(reason))
-            {
+            let by_caller = doubt.caller_went_on.then(|| Reason::WentOn.as_str().to_owned());
+            let mut reasons = doubt.accept.into_iter().filter(is_decided).chain(by_caller);
+            if let Some(reason) = reasons.find(|reason| !accepted.contains(reason)) {
                 unwanted.insert(doubt.id, reason);
             }
         }

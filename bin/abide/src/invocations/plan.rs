@@ -3,10 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use abide_admin_types::plans::{LeftOut, Plan, Reason, RepeatedStep};
-use abide_terminal::{count, inline, one_line};
+use abide_terminal::{count, inline};
 use reqwest::Method;
 use serde_json::{Value, json};
 
+use super::abandoned::Abandoned;
+use super::details::Invocation;
+use super::questions::{Questions, sentence};
 use super::search::query;
 use crate::cli::Filter;
 use crate::failure::Failure;
@@ -19,8 +22,25 @@ pub(super) const STEPS_MAX: usize = 40;
 const LISTED_MAX: usize = 1000;
 /// The most scopes that are named.
 const SCOPES_MAX: usize = 5;
-/// A reason contains keys and names, which can be long.
-const REASON_CHARS_MAX: usize = 2000;
+
+/// The invocations for which a plan is made.
+pub(super) struct Matches {
+    pub(super) filter: Filter,
+    /// The arguments that select them in a command that the plan advises.
+    selection: String,
+    pub(super) abandoned: Abandoned,
+}
+
+impl Matches {
+    pub(super) fn of(filter: Filter) -> Self {
+        Self { selection: filter.options(), filter, abandoned: Abandoned::Included }
+    }
+
+    pub(super) fn only(Invocation { id, status, .. }: &Invocation) -> Self {
+        let filter = Filter { search: Some(id.clone()), status: Some(status.clone()), ..Filter::default() };
+        Self { filter, selection: id.clone(), abandoned: Abandoned::Included }
+    }
+}
 
 /// All pages of a plan. Only the ids and the scopes grow with the number of invocations.
 #[derive(Default)]
@@ -41,6 +61,15 @@ pub(super) struct Summary {
     pub(super) for_a_person: Vec<LeftOut>,
     /// One of the matches that were cancelled, killed or dismissed.
     pub(super) cancelled: Option<LeftOut>,
+    pub(super) questions: Questions,
+    /// Whether each page came from a node that asks questions.
+    pub(super) has_shapes: bool,
+    /// The matches for a person that have no question, by their reasons: one example, and their number.
+    without_question: BTreeMap<String, (Vec<String>, usize)>,
+    /// What the plan says about the abandoned matches.
+    about_abandoned: Vec<String>,
+    /// The command that asks the questions about the same matches.
+    repair_command: String,
 }
 
 /// What a restart does with a step.
@@ -101,7 +130,7 @@ pub(crate) async fn page(
 
 /// The line for an invocation on which a person has to decide.
 pub(super) fn for_a_person(id: &str, reason: &str) -> String {
-    format!("for a person: {id}: {}", one_line(reason, REASON_CHARS_MAX))
+    format!("for a person: {id}: {}", sentence(reason))
 }
 
 /// The lines with the commands between which a person can choose.
@@ -115,17 +144,36 @@ pub(super) fn options(doubt: &LeftOut) -> Vec<String> {
     lines
 }
 
+fn example(doubt: &LeftOut) -> Vec<String> {
+    let headline = format!("{} [{}]", for_a_person(&doubt.id, &doubt.message), doubt.reason.as_str());
+    [vec![headline], options(doubt)].concat()
+}
+
+/// Returns the abandoned matches of a page, and keeps those of its selected invocations that are `wanted`.
+fn take_abandoned(page: &mut Plan, wanted: Abandoned) -> Result<Vec<LeftOut>, Failure> {
+    if page.abandoned.is_none() && wanted != Abandoned::Included {
+        let message = "cannot tell which invocations are abandoned: a node runs an older version".to_owned();
+        return Err(Failure::Negative { message, hint: Some("upgrade all nodes of the cluster".to_owned()) });
+    }
+    let abandoned = page.abandoned.take().unwrap_or_default();
+    let ids: BTreeSet<_> = abandoned.iter().map(|call| &call.id).collect();
+    page.selected.retain(|selected| wanted.selects(ids.contains(&selected.id)));
+    Ok(abandoned)
+}
+
 impl Summary {
     /// `target` has the options with which an advised command reaches the same server.
     pub(super) async fn read(
         server: &Server,
         operation: &str,
-        filter: &Filter,
+        Matches { filter, selection, abandoned }: &Matches,
         options: &[(&str, Option<&str>)],
         target: &str,
     ) -> Result<Self, Failure> {
-        let mut summary = Self::default();
+        let repair_command = format!("abide invocations restart {selection} --repair --dry-run{target}");
+        let mut summary = Self { has_shapes: true, repair_command, ..Self::default() };
         let mut ranks = BTreeMap::new();
+        let mut all_abandoned = Vec::new();
         let mut progress = Progress::of(None);
         let mut after = None;
         loop {
@@ -135,6 +183,11 @@ impl Summary {
                 let chosen = doubt.choices.iter_mut().map(|choice| &mut choice.command);
                 doubt.commands.iter_mut().chain(chosen).for_each(|command| command.push_str(target));
             }
+            summary.has_shapes &= page.questions.is_some();
+            for question in page.questions.take().unwrap_or_default() {
+                summary.questions.add(question, selection, target);
+            }
+            all_abandoned.extend(take_abandoned(&mut page, *abandoned)?);
             for selected in page.selected.drain(..) {
                 ranks
                     .entry(selected.id)
@@ -147,7 +200,12 @@ impl Summary {
             if after.is_none() {
                 let mut ranked = Vec::from_iter(ranks);
                 ranked.sort_by_key(|(_, rank)| *rank);
-                return Ok(Self { ids: ranked.into_iter().map(|(id, _)| id).collect(), ..summary });
+                let ids = ranked.into_iter().map(|(id, _)| id).collect();
+                return Ok(Self {
+                    ids,
+                    about_abandoned: abandoned.lines(&all_abandoned, selection, target),
+                    ..summary
+                });
             }
         }
     }
@@ -176,6 +234,10 @@ impl Summary {
                 }
                 Reason::CallerRestarts => "that a restarted caller calls again",
                 _ => {
+                    if left_out.shape.is_none() {
+                        let known = self.without_question.entry(left_out.reason.as_str().to_owned());
+                        known.or_insert_with(|| (example(&left_out), 0)).1 += 1;
+                    }
                     self.for_a_person.extend((self.for_a_person.len() < LISTED_MAX).then_some(left_out));
                     "that a person has to decide on"
                 }
@@ -222,10 +284,18 @@ impl Summary {
                 "{calls} came without an idempotency key: if a client has tried again, each try has its effect"
             ));
         }
-        for doubt in &self.for_a_person {
-            lines.push(format!("{} [{}]", for_a_person(&doubt.id, &doubt.message), doubt.reason.as_str()));
-            lines.extend(options(doubt));
+        for (example, number) in self.without_question.values() {
+            lines.extend_from_slice(example);
+            if *number > 1 {
+                lines.push(format!(
+                    "  {} more have this reason; to decide for all, run: {}",
+                    number - 1,
+                    self.repair_command
+                ));
+            }
         }
+        lines.extend_from_slice(&self.about_abandoned);
+        lines.extend(self.questions.lines());
         lines
     }
 
@@ -248,6 +318,7 @@ impl Summary {
             "without_key": self.without_key,
             "left_out": self.skipped.values().sum::<usize>(),
             "for_a_person": self.for_a_person,
+            "questions": self.questions.json(),
         })
     }
 }

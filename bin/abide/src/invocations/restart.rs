@@ -3,18 +3,18 @@
 use std::io::IsTerminal as _;
 
 use abide_admin_types::invocations::{RestartAsNewInvocationResponse, Succeeded};
-use abide_admin_types::plans::{ChoiceKind, Reason};
 use abide_terminal::{json_lines, note, report};
 use futures::TryFutureExt as _;
 use reqwest::Method;
 
+use super::abandoned::Abandoned;
 use super::change::{Action, Terms, announce, change_matches, outcome, read_plan, send_batch};
 use super::conditions::with_ids;
 use super::details::Invocation;
-use super::explain;
 use super::from_step::{self, Preview};
 use super::names::{Purpose, resolve};
-use super::plan::{RandomValues, Summary, for_a_person, options, page};
+use super::plan::{Matches, RandomValues, Summary, for_a_person, options, page};
+use super::{answer, explain};
 use crate::cli::{Cli, Filter, Restart};
 use crate::deployments::names::chosen;
 use crate::failure::{Failure, confirm};
@@ -28,26 +28,31 @@ pub(super) async fn restart(server: &Server, options: &Restart, cli: &Cli) -> Re
     let deployment = chosen(server, options.deployment.deployment.as_deref()).await?;
     let accept = (!options.accept.is_empty()).then(|| options.accept.join(","));
     let terms = Terms { deployment: deployment.as_deref(), accept: accept.as_deref() };
+    if let Some(shape) = &options.shape {
+        return answer::restart(server, options, shape, terms, cli).await;
+    }
     let action = if options.repair { Action::Repair(terms) } else { Action::Restart(terms) };
     let Some(name) = &options.id else {
         let filter = options.filter.clone();
         return match &options.from {
             Some(step) => restart_incident(server, step, options, terms, cli).await,
-            None if options.dry_run => show_plan(server, filter, action, cli).await,
-            None => change_matches(server, filter, action, cli).await,
+            None if options.dry_run => {
+                show_plan(server, &Matches::of(with_ids(server, filter).await?), action, cli).await
+            }
+            None => change_matches(server, filter, action, Abandoned::Included, cli).await,
         };
     };
     let id = &resolve(server, name, options.filter.scope.as_deref(), Purpose::Change).await?;
     let invocation = Invocation::load(server, id).await?;
-    let only = Filter { search: Some(id.clone()), status: Some(invocation.status.clone()), ..Filter::default() };
+    let only = Matches::only(&invocation);
     if options.dry_run && invocation.status != "completed" {
         note!("hint: {}", how_to_end(id, cli));
     }
     if !options.repair && invocation.invoked_by_id.is_some() && invocation.completion_failure.is_some() {
-        warn_of_callers(server, id, &only).await;
+        warn_of_callers(server, id, &only.filter, cli).await;
     }
     if options.dry_run && options.repair {
-        return show_plan(server, only, action, cli).await;
+        return show_plan(server, &only, action, cli).await;
     } else if options.dry_run && options.from.is_none() {
         return preview_start(server, &only, terms, cli).await;
     } else if options.repair {
@@ -87,13 +92,12 @@ fn how_to_end(id: &str, cli: &Cli) -> String {
 }
 
 /// A restart by id ignores the rest of its tree, so it could deliver what a caller has refunded.
-async fn warn_of_callers(server: &Server, id: &str, only: &Filter) {
+async fn warn_of_callers(server: &Server, id: &str, only: &Filter, cli: &Cli) {
     // The restart does not depend on the plan, which an older server lacks.
     let plan = page(server, "repair", only, &[("replay", Some("false"))]).await.unwrap_or_default();
-    for doubt in plan.left_out.iter().filter(|doubt| doubt.accept.iter().any(|name| name == Reason::WentOn.as_str())) {
-        if let Some(first) = doubt.choices.first().filter(|first| first.id != id || first.kind == ChoiceKind::Dismiss) {
-            note!("warning: {}; the safer choice is `{}`", for_a_person(id, &doubt.message), first.command);
-        }
+    if let Some(doubt) = plan.left_out.iter().find(|doubt| doubt.caller_went_on) {
+        let command = format!("abide invocations restart {id} --repair --dry-run{}", target_options(&cli.target));
+        note!("warning: {}; to see the choices for its whole tree, run `{command}`", for_a_person(id, &doubt.message));
     }
 }
 
@@ -106,13 +110,13 @@ fn dry_run(preview: &Preview, cli: &Cli) -> String {
 
 /// What the restart of one invocation from its beginning would do. Unlike a filter, an id overrides what others have
 /// decided about its tree, so those decisions are only warnings.
-async fn preview_start(server: &Server, only: &Filter, terms: Terms<'_>, cli: &Cli) -> Result<String, Failure> {
+async fn preview_start(server: &Server, only: &Matches, terms: Terms<'_>, cli: &Cli) -> Result<String, Failure> {
     let action = Action::Restart(terms);
     let mut plan = read_plan(server, action, only, cli).await?;
     let doubt = plan.for_a_person.first().or(plan.cancelled.as_ref());
     if let Some(doubt) = doubt.filter(|doubt| !doubt.accept.is_empty()) {
         note!("warning: {}", for_a_person(&doubt.id, &doubt.message));
-        let accept = format!("{},cancelled,part-restarted", doubt.accept.join(","));
+        let accept = format!("{},cancelled,part-restarted,went-on", doubt.accept.join(","));
         let accepted = Action::Restart(Terms { accept: Some(&accept), ..terms });
         let doubts = plan.for_a_person;
         plan = read_plan(server, accepted, only, cli).await?;
@@ -201,8 +205,8 @@ fn started(new_invocation_id: String, cli: &Cli) -> String {
     }
 }
 
-async fn show_plan(server: &Server, filter: Filter, action: Action<'_>, cli: &Cli) -> Result<String, Failure> {
-    let plan = read_plan(server, action, &with_ids(server, filter).await?, cli).await?;
+async fn show_plan(server: &Server, matches: &Matches, action: Action<'_>, cli: &Cli) -> Result<String, Failure> {
+    let plan = read_plan(server, action, matches, cli).await?;
     Ok(printed(&plan, action, cli))
 }
 
@@ -211,13 +215,14 @@ fn printed(plan: &Summary, action: Action<'_>, cli: &Cli) -> String {
 }
 
 /// Repairs the tree of one invocation. Returns the new id of its outermost caller.
-async fn repair(server: &Server, id: &str, only: &Filter, terms: Terms<'_>, cli: &Cli) -> Result<String, Failure> {
+async fn repair(server: &Server, id: &str, only: &Matches, terms: Terms<'_>, cli: &Cli) -> Result<String, Failure> {
     let action = Action::Repair(terms);
     let mut plan = read_plan(server, action, only, cli).await?;
     if let Some(doubt) = plan.for_a_person.pop().or(plan.cancelled.take()) {
         let hint = if plan.status == "completed" {
             let show = format!("run `abide invocations show {id}` to see what it has done");
-            [vec![show], options(&doubt)].concat().join("\n")
+            let choices = if plan.questions.is_empty() { options(&doubt) } else { plan.questions.lines() };
+            [vec![show], choices].concat().join("\n")
         } else {
             how_to_end(id, cli)
         };

@@ -31,6 +31,9 @@ pub(crate) fn sentence(chain: &Chain, now: Timestamp) -> String {
         } else if link.dismissed == Some(true) {
             text.push_str(", and its failure was dismissed");
         }
+        if link.abandoned == Some(true) {
+            text.push_str("; a caller has awaited it and has ended or stopped waiting, and may have compensated");
+        }
         if link.cancelling == Some(true) {
             text.push_str("; its cancellation waits for the end of the step");
         }
@@ -134,6 +137,20 @@ fn when(until: Option<Timestamp>, now: Timestamp) -> String {
 
 /// What the user can do about the end of the chain.
 pub(crate) fn advice(chain: &Chain) -> Option<String> {
+    let link = chain.links.last()?;
+    let usual = usual_advice(chain)?;
+    // The plan of a repair asks this question itself.
+    if link.abandoned != Some(true) || link.waits_for == "completed" {
+        return Some(usual);
+    }
+    Some(format!(
+        "run `abide invocations show {id}` to see its caller; if its work is no longer wanted, run \
+         `abide invocations cancel {id}`; otherwise {usual}",
+        id = link.id
+    ))
+}
+
+fn usual_advice(chain: &Chain) -> Option<String> {
     let link = chain.links.last()?;
     let run = |command: &str| format!("run `abide invocations {command} {}`", link.id);
     let on_latest = format!("run `abide invocations resume {} --deployment latest --check`", link.id);

@@ -24,14 +24,11 @@ struct Tool {
     parameters: &'static [Parameter],
 }
 
+/// Each change can let a handler run or keep it from running, so clients have to ask before all of them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Effect {
-    /// Changes nothing.
     Read,
-    /// Can be undone, or only adds something.
     Change,
-    /// Cannot be undone.
-    Destroy,
 }
 
 /// A parameter of a tool and of its command.
@@ -69,6 +66,22 @@ const ACCEPT: Parameter = optional(
     "accept",
     "Reasons of doubts, separated by commas. Use it only after the user has seen their facts and has accepted them",
     Kind::Option("--accept"),
+);
+
+/// For the tools that also take [`INCIDENT`].
+const ID_OR_NONE: Parameter = Parameter { is_required: false, ..ID };
+
+const INCIDENT: Parameter = optional(
+    "incident",
+    "Id of an incident, which starts with inc_, in place of id. A tool that changes something also needs shape",
+    Kind::Option("--incident"),
+);
+
+const SHAPE: Parameter = optional(
+    "shape",
+    "The shape of the choice with which the user has answered a question of plan_repair. Applies to all trees of calls \
+     with that shape",
+    Kind::Option("--shape"),
 );
 
 const FROM: Parameter = optional(
@@ -202,7 +215,7 @@ const TOOLS: [Tool; 20] = [
         name: "set_state",
         description: "Changes an entry in the state of a virtual object or workflow.",
         command: &["state", "set"],
-        effect: Effect::Destroy,
+        effect: Effect::Change,
         parameters: &[
             required("service", "Name of the service"),
             required("key", "Key of the object"),
@@ -228,10 +241,12 @@ const TOOLS: [Tool; 20] = [
     Tool {
         name: "plan_repair",
         description: "Says which steps repair_invocation would run again, \
-            or why a person has to decide and what they can do.",
+            or asks one question for each shape of failure. A journal cannot answer it, and no choice is a default: \
+            put the question and its choices to the user. Then call repair_invocation for continue, \
+            restart_invocation for start-over and from-step, or dismiss_invocation, with the shape of the choice.",
         command: &["invocations", "restart", "--repair", "--dry-run"],
         effect: Effect::Read,
-        parameters: &[ID, ACCEPT],
+        parameters: &[ID_OR_NONE, INCIDENT, ACCEPT],
     },
     Tool {
         name: "repair_invocation",
@@ -239,14 +254,14 @@ const TOOLS: [Tool; 20] = [
             steps. Repeats no finished step. Use it after the cause is fixed.",
         command: &["invocations", "restart", "--repair"],
         effect: Effect::Change,
-        parameters: &[ID, ACCEPT],
+        parameters: &[ID_OR_NONE, INCIDENT, SHAPE, ACCEPT],
     },
     Tool {
         name: "dismiss_invocation",
         description: "Takes a failed invocation out of its incident, so that no repair restarts it. Its result stays.",
         command: &["invocations", "dismiss"],
-        effect: Effect::Destroy,
-        parameters: &[ID],
+        effect: Effect::Change,
+        parameters: &[ID_OR_NONE, INCIDENT, SHAPE],
     },
     Tool {
         name: "plan_restart",
@@ -259,16 +274,16 @@ const TOOLS: [Tool; 20] = [
     Tool {
         name: "restart_invocation",
         description: "Starts a completed invocation again, from the beginning or from a step. Finished steps, such as \
-            payments, happen twice. After a failure, use it only if plan_repair offers it.",
+            payments, happen twice. After a failure, use it only if the user has chosen it in plan_repair.",
         command: &["invocations", "restart"],
         effect: Effect::Change,
-        parameters: &[ID, FROM, ACCEPT],
+        parameters: &[ID_OR_NONE, INCIDENT, SHAPE, FROM, ACCEPT],
     },
     Tool {
         name: "cancel_invocation",
         description: "Cancels an invocation. Its handler can clean up.",
         command: &["invocations", "cancel"],
-        effect: Effect::Destroy,
+        effect: Effect::Change,
         parameters: &[ID],
     },
     Tool {
@@ -276,7 +291,7 @@ const TOOLS: [Tool; 20] = [
         description: "Ends an invocation and all invocations that it has called at once, without cleaning up. \
             Use it only if cancelling does not help.",
         command: &["invocations", "kill"],
-        effect: Effect::Destroy,
+        effect: Effect::Change,
         parameters: &[
             ID,
             optional(
@@ -327,6 +342,7 @@ impl Toolbox {
         cli.target = self.target.clone();
         match commands::output(&self.server, &cli).await {
             Ok(text) if text.is_empty() => Ok("done, without a result".to_owned()),
+            Ok(text) if arguments[INCIDENT.name].is_string() => Ok(cut(without_single_invocations(text))),
             Ok(text) => Ok(cut(text)),
             Err(failure) => {
                 let mut text = format!("error: {failure}");
@@ -369,14 +385,44 @@ impl Tool {
             },
             "annotations": {
                 "readOnlyHint": self.effect == Effect::Read,
-                "destructiveHint": self.effect == Effect::Destroy,
-                "openWorldHint": false,
+                "destructiveHint": self.effect == Effect::Change,
+                "openWorldHint": self.effect == Effect::Change,
             },
         })
     }
 
+    /// Refuses what the schema does not allow. An argument that was ignored, such as `dry_run`, could do harm.
+    fn check(&self, given: &Value) -> Result<(), String> {
+        if !given.is_object() && !given.is_null() {
+            return Err("the arguments must be an object".to_owned());
+        }
+        for (name, value) in given.as_object().into_iter().flatten() {
+            let Some(parameter) = self.parameters.iter().find(|parameter| parameter.name == name) else {
+                let known = Vec::from_iter(self.parameters.iter().map(|parameter| parameter.name));
+                let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
+                return Err(format!("{} has no argument '{name}', so it was not run; it takes: {known}", self.name));
+            };
+            match (&parameter.kind, value) {
+                (Kind::Json, _) | (_, Value::Null) | (Kind::Switch(_), Value::Bool(_)) => {}
+                // Earlier versions took a number for a text, as in `"limit": 5`.
+                (Kind::Argument | Kind::Option(_), Value::String(_) | Value::Number(_)) => {}
+                (Kind::Switch(_), _) => return Err(format!("the argument '{name}' must be true or false")),
+                _ => return Err(format!("the argument '{name}' must be a string")),
+            }
+        }
+        let has = |parameter: &Parameter| !given[parameter.name].is_null();
+        if self.parameters.iter().any(|parameter| parameter.name == INCIDENT.name) && !has(&ID) && !has(&INCIDENT) {
+            return Err("the argument 'id' is missing".to_owned());
+        }
+        if self.effect == Effect::Change && has(&INCIDENT) && !has(&SHAPE) {
+            return Err("the argument 'shape' is missing; call plan_repair to get it".to_owned());
+        }
+        Ok(())
+    }
+
     /// The command with its options and arguments.
     fn command_line(&self, given: &Value) -> Result<Vec<String>, String> {
+        self.check(given)?;
         let mut line: Vec<String> = ["abide", "--json", "--yes"].map(str::to_owned).into();
         line.extend(self.command.iter().copied().map(str::to_owned));
         let mut arguments = Vec::new();
@@ -418,6 +464,15 @@ impl Tool {
     }
 }
 
+/// The result for an incident without its lists of invocations, which would push its questions out of the result.
+fn without_single_invocations(text: String) -> String {
+    let Ok(Value::Object(mut result)) = serde_json::from_str(&text) else {
+        return text;
+    };
+    result.retain(|name, _| !["for_a_person", "new_invocation_ids"].contains(&name.as_str()));
+    Value::Object(result).to_string()
+}
+
 fn cut(mut text: String) -> String {
     if text.len() > MAX_RESULT {
         let end = (0..=MAX_RESULT).rev().find(|end| text.is_char_boundary(*end));
@@ -439,7 +494,7 @@ mod tests {
     #[test]
     fn every_tool_is_a_valid_command() {
         for tool in &TOOLS {
-            let given = tool.parameters.iter().map(|parameter| {
+            let given = tool.parameters.iter().filter(|parameter| parameter.name != INCIDENT.name).map(|parameter| {
                 let value = match parameter.kind {
                     Kind::Switch(_) => json!(true),
                     Kind::Json => json!({ "a": 1 }),
@@ -469,6 +524,32 @@ mod tests {
         assert_eq!(missing.unwrap_err(), "the argument 'key' is missing");
         let missing = tool("show_invocation").command_line(&Value::Null);
         assert_eq!(missing.unwrap_err(), "the argument 'id' is missing");
+    }
+
+    #[test]
+    fn arguments_outside_the_schema_are_refused() {
+        for (name, given, error) in [
+            ("restart_invocation", json!({ "id": "inv_1", "dry_run": true }), "has no argument 'dry_run'"),
+            ("list_services", json!({ "scope": "acme" }), "it takes: none"),
+            ("kill_invocation", json!({ "id": "inv_1", "as_failure": "true" }), "must be true or false"),
+            ("repair_invocation", json!({ "id": "inv_1", "accept": ["went-on"] }), "must be a string"),
+            ("list_invocations", json!(["paused"]), "must be an object"),
+            ("restart_invocation", json!({ "incident": "inc_1" }), "'shape' is missing"),
+            ("dismiss_invocation", json!({ "shape": "7f3a" }), "'id' is missing"),
+        ] {
+            let refusal = tool(name).command_line(&given).unwrap_err();
+            assert!(refusal.contains(error), "{name}: {refusal}");
+        }
+    }
+
+    #[test]
+    fn only_tools_that_read_are_marked_as_safe() {
+        for tool in &TOOLS {
+            let hints = &tool.definition()["annotations"];
+            let reads =
+                ["list_", "show_", "explain_", "get_", "query", "plan_"].iter().any(|verb| tool.name.starts_with(verb));
+            assert_eq!(hints, &json!({ "readOnlyHint": reads, "destructiveHint": !reads, "openWorldHint": !reads }));
+        }
     }
 
     #[test]

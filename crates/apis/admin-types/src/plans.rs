@@ -30,6 +30,18 @@ pub struct Plan {
     /// Whether an object or a workflow would be restarted. Its state and promises stay as they are.
     pub keeps_state: bool,
     pub left_out: Vec<LeftOut>,
+    /// For a repair: one question for each shape of the trees that are left out. Absent before version 0.8.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub questions: Option<Vec<Question>>,
+    /// For a resume: the selected invocations whose callers have awaited them and have stopped waiting. Absent before
+    /// version 0.8.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub abandoned: Option<Vec<LeftOut>>,
+    /// For a resume: how many matches were called by a handler that awaits or has awaited them.
+    #[serde(default)]
+    pub awaited: u64,
     /// How many of the selected invocations a client has started without an idempotency key. It may have tried again.
     #[serde(default)]
     pub without_key: u64,
@@ -77,9 +89,16 @@ pub struct LeftOut {
     /// The commands between which a person can choose.
     #[serde(default)]
     pub commands: Vec<String>,
-    /// The same commands with their meanings. The safest comes first.
+    /// The same commands with their meanings. The first is `show`, and the order of the others recommends none.
     #[serde(default)]
     pub choices: Vec<Choice>,
+    /// For a repair: the shape of its tree, which names its question.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub shape: Option<String>,
+    /// For a repair: whether a caller, at any level, may have compensated for it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub caller_went_on: bool,
 }
 
 /// One way to settle a failure that a plan leaves out.
@@ -98,10 +117,108 @@ pub struct Choice {
     pub description: String,
 }
 
+/// What a person has to decide for the trees of calls with one shape. Names and facts are those of one example.
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[schema(as = RepairQuestion)]
+pub struct Question {
+    /// A hash of the doubts of the trees, of their handlers, and of the names and outcomes of their steps.
+    pub shape: String,
+    /// The outermost handler of the trees, as `Service/handler`.
+    pub handler: String,
+    /// The id of its invocation in the example.
+    pub example: String,
+    /// One invocation of each tree on this page. Send them to the batch operation `answer`.
+    pub trees: Vec<Selected>,
+    #[schema(inline)]
+    pub reason: Reason,
+    /// The reasons that continuing has to accept.
+    pub accept: Vec<String>,
+    pub stories: Vec<Story>,
+    /// The doubts and obstacles that the stories do not tell, in English.
+    pub facts: Vec<String>,
+    /// The steps that may have been undone. Without any, the question is whether `retried` should still run.
+    pub undone: Vec<StepCount>,
+    /// The failed and unfinished steps that run again.
+    pub retried: Vec<StepCount>,
+    /// The question in English. Empty if there is nothing to choose.
+    pub text: String,
+    /// The first is `show`, and the order of the others recommends none.
+    pub choices: Vec<Answer>,
+}
+
+/// The steps of a handler before and after it went on.
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[schema(as = RepairStory)]
+pub struct Story {
+    /// `Service/handler`.
+    pub handler: String,
+    pub before: Outcomes,
+    pub after: Outcomes,
+    /// The same in English.
+    pub text: String,
+}
+
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[schema(as = StepOutcomes)]
+pub struct Outcomes {
+    pub finished: Vec<StepCount>,
+    pub failed: Vec<StepCount>,
+    /// Those without a result.
+    pub open: Vec<StepCount>,
+}
+
+#[derive(Debug, Default, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct StepCount {
+    /// If several names differ only in numbers or ids, those are replaced by `*`.
+    pub name: String,
+    /// In one tree.
+    pub count: u64,
+}
+
+/// One answer to a question, with its effects on each tree.
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[schema(as = RepairAnswer)]
+pub struct Answer {
+    #[schema(inline)]
+    pub kind: ChoiceKind,
+    /// The invocation of the example to which it applies.
+    pub id: String,
+    /// For `--shape` and the batch operation `answer`. Further ways to start over have a suffix. Absent for `show` and
+    /// `repair`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub shape: Option<String>,
+    /// For `from-step`: the index of the first step that runs again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub step: Option<u32>,
+    /// The handler that restarts, if it is a callee. Its callers then continue, unless they have doubts of their own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub callee: Option<String>,
+    /// For `start-over`: the steps that have to be undone.
+    pub undone: Vec<StepCount>,
+    /// The finished steps that count as done.
+    pub kept: Vec<StepCount>,
+    /// The finished steps that run again.
+    pub repeated: Vec<StepCount>,
+    /// For `continue`: the steps that stay failed. The handler then only finishes its reaction to them.
+    pub kept_failures: Vec<StepCount>,
+    /// Whether a restarted handler has written state, which stays as it is.
+    pub keeps_state: bool,
+    /// The answer in English, such as `no, continue them`.
+    pub label: String,
+    /// Its effects in English.
+    pub description: String,
+    /// The command for the example. A filter in place of its id answers for all trees.
+    pub command: String,
+}
+
 names! {
     /// `continue` is a repair that accepts the doubts, and keeps the random values. `start-over` is a restart from the
-    /// beginning, with new ones. `repair` accepts no further doubt.
+    /// beginning, with new ones. `repair` accepts no further doubt. `show` changes nothing.
     ChoiceKind {
+        Show = "show",
         Repair = "repair",
         Continue = "continue",
         StartOver = "start-over",

@@ -109,6 +109,9 @@ pub struct Link {
     /// True if its failure was dismissed, or it was cancelled after its failure.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub dismissed: Option<bool>,
+    /// True if it is stuck or has failed, and a caller that has awaited it has ended or has stopped waiting.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub abandoned: Option<bool>,
 }
 
 names! {

@@ -1,5 +1,5 @@
 // The services of `tests/it/interventions/shops.rs`. Each handler does the steps in its input, which that file describes.
-// The path `/changed` serves them without their bugs.
+// The path `/changed` serves them without their bugs, and `/keyed` also turns `Service` into an object.
 //
 // Prints `listening on 127.0.0.1:PORT`, and `note WHAT VALUE` for the ledger.
 import * as http2 from "node:http2";
@@ -15,8 +15,8 @@ async function callEach(ctx, tasks) {
   if (failures > 0) throw new restate.TerminalError(`${failures} failed`);
 }
 
-function endpoint(isFixed) {
-  async function take(ctx, step) {
+function endpoint(isFixed, defineService = restate.service) {
+  async function take(ctx, step, sent) {
     if (step.run) {
       const key = ctx.rand.uuidv4();
       await ctx.run(step.name ?? "work", () => {
@@ -28,33 +28,37 @@ function endpoint(isFixed) {
     else if (step.each) await callEach(ctx, step.each);
     else if (step.timed) await ctx.genericCall(request(step.timed)).orTimeout(step.within);
     else if (step.begin) ctx.genericCall(request(step.begin));
-    else if (step.send) ctx.genericSend(request(step.send));
+    else if (step.send) sent.push(ctx.genericSend({ ...request(step.send), delay: step.delay }));
+    else if (step.cancel) ctx.cancel(await sent.at(-1).invocationId);
     else if (step.count) ctx.set("count", ((await ctx.get("count")) ?? 0) + 1);
     else if (step.sleep) await ctx.sleep(step.sleep);
     else if (!isFixed) throw new restate.TerminalError(step.bug === true ? "a bug in a handler" : step.bug);
   }
   async function run(ctx, task) {
+    const sent = [];
     try {
       for (const step of task.steps) {
         if (step.unless) {
           if (await ctx.promise(step.unless).peek()) break;
         } else if (step.added) {
           if (isFixed) await ctx.run("added", () => console.log(`note done ${step.added}`));
-        } else await take(ctx, step);
+        } else await take(ctx, step, sent);
       }
     } catch (error) {
       if (task.refund && error instanceof restate.TerminalError) await take(ctx, { run: task.refund, name: "refund" });
+      if (error instanceof restate.TerminalError) for (const step of task.catch ?? []) await take(ctx, step, sent);
       throw error;
     }
     return "done";
   }
-  const kinds = { Service: restate.service, Object: restate.object, Workflow: restate.workflow };
+  const kinds = { Service: defineService, Object: restate.object, Workflow: restate.workflow };
   const resolve = (ctx, name) => ctx.promise(name).resolve(true);
   const services = Object.entries(kinds).map(([name, define]) => define({ name, handlers: name === "Workflow" ? { run, resolve } : { run } }));
   services.push(restate.service({ name: "Pausing", handlers: { run }, options: { retryPolicy: { maxAttempts: 1, onMaxAttempts: "pause" } } }));
   return restate.createEndpointHandler({ services, logger() {} });
 }
 
-const [broken, fixed] = [false, true].map(endpoint);
-const server = http2.createServer((request, response) => (request.url.startsWith("/changed") ? fixed : broken)(request, response));
+const broken = endpoint(false);
+const releases = { changed: endpoint(true), keyed: endpoint(true, restate.object) };
+const server = http2.createServer((request, response) => (releases[request.url.split("/")[1]] ?? broken)(request, response));
 server.listen(0, "127.0.0.1", () => console.log(`listening on 127.0.0.1:${server.address().port}`));

@@ -77,6 +77,21 @@ impl Abide {
         assert!(output.code == Some(code) && is_explained, "{arguments:?}: {output:?}");
     }
 
+    /// Calls tools of `abide mcp` with the official client. `mcp-client.js` describes the arguments and the reply.
+    pub(crate) fn assistant(&self, mode: &str, calls: &Value, options: &[&str]) -> Value {
+        let output = Command::new(node())
+            .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("services/typescript/mcp-client.js"))
+            .arg(beside_the_test("abide"))
+            .args([mode, &calls.to_string()])
+            .args(options)
+            .env("ABIDE_ADMIN_URL", &self.admin)
+            .env("ABIDE_INGRESS_URL", &self.ingress)
+            .output()
+            .unwrap();
+        assert!(output.status.success(), "{output:?}");
+        serde_json::from_slice(&output.stdout).unwrap()
+    }
+
     /// Repeats a command until it succeeds.
     async fn succeeds(&self, arguments: impl CommandLine) {
         eventually(&format!("{arguments:?} succeeds"), async || {
@@ -270,26 +285,12 @@ async fn schedules(abide: &Abide) {
 /// Calls the tools with the official client of the Model Context Protocol, in its versions with and without a
 /// handshake.
 fn tools(abide: &Abide) {
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("services/typescript/mcp-client.js");
-    let client = |mode: &str, calls: &Value, options: &[&str]| -> Value {
-        let output = Command::new(node())
-            .arg(&script)
-            .arg(beside_the_test("abide"))
-            .args([mode, &calls.to_string()])
-            .args(options)
-            .env("ABIDE_ADMIN_URL", &abide.admin)
-            .env("ABIDE_INGRESS_URL", &abide.ingress)
-            .output()
-            .unwrap();
-        assert!(output.status.success(), "{output:?}");
-        serde_json::from_slice(&output.stdout).unwrap()
-    };
     let call = json!(["call_handler", {"handler": "RustBasics/echo", "input": "hi"}]);
     let count = json!(["query", {"sql": "select count(*) as count from sys_service"}]);
     let deletion = json!(["query", {"sql": "delete from state"}]);
     for mode in ["legacy", "2026-07-28"] {
         let calls = json!([["list_services", {}], count, deletion, call, ["list_invocations", {"limit": "1"}]]);
-        let reply = client(mode, &calls, &[]);
+        let reply = abide.assistant(mode, &calls, &[]);
         let tools = reply["tools"].as_array().unwrap();
         assert!(tools.contains(&json!("explain_invocation")), "{tools:?}");
         assert!(!tools.contains(&json!("call_handler")), "{tools:?}");
@@ -299,14 +300,14 @@ fn tools(abide: &Abide) {
         assert!(results[4]["notes"].to_string().contains("showing 1 of"), "{results:?}");
         assert!(results[0]["text"].as_str().unwrap().contains("RustStore"));
 
-        let reply = client(mode, &json!([call]), &["--allow-changes"]);
+        let reply = abide.assistant(mode, &json!([call]), &["--allow-changes"]);
         let text = reply["results"][0]["text"].as_str().unwrap();
         assert!(text.contains(r#""result":"hi""#), "{mode}: {text}");
     }
 
     // A command that would ask in a terminal must not wait for stdin, which the protocol uses.
     let id = abide.prints(&["call", "RustBasics/echo", "\"later\"", "--send", "--delay", "1h"]);
-    let reply = client("legacy", &json!([["cancel_invocation", {"id": id}]]), &["--allow-changes"]);
+    let reply = abide.assistant("legacy", &json!([["cancel_invocation", {"id": id}]]), &["--allow-changes"]);
     assert_eq!(reply["results"][0]["isError"], false, "{reply}");
 }
 

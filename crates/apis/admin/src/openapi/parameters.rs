@@ -22,7 +22,7 @@ macro_rules! names {
 names! {
     BatchOperation = [
         "cancel", "kill", "pause", "resume", "purge", "purge-journal", "restart-as-new", "repair", "dismiss",
-        "resume-checked", "kill-as-failure",
+        "resume-checked", "kill-as-failure", "answer",
     ];
     PlannedOperation = [
         "cancel", "kill", "pause", "resume", "purge", "restart-as-new", "repair", "dismiss", "resume-checked",

@@ -6,8 +6,9 @@ use std::sync::Arc;
 
 use abide_access::{Action, Sender};
 use abide_admin_types::invocations::{BatchOperationResult, FailedInvocationOperation, Succeeded};
+use abide_admin_types::plans::ChoiceKind;
 use abide_inspection::mismatch::has_mismatch;
-use abide_inspection::plan::{Planner, Repaired, Replay};
+use abide_inspection::plan::{Planner, Replay};
 use abide_journal_check::rescue_advice;
 use abide_partition_client::Stored;
 use abide_partition_client::api::{DeploymentChoice, InvocationInfo, OperateOutcome, Operation, RestartOptions};
@@ -22,13 +23,13 @@ use serde::de::{Error, Visitor};
 use serde::{Deserialize, Deserializer};
 use utoipa::{OpenApi, ToSchema};
 
-use super::doubts::{Asked, audit, message, parse_accepted};
-use super::invocations::{
-    dismiss_one, in_body, operation_status, restart_one, restart_result, resume_one, warn_of_other_code,
-};
+use super::answers::Answer;
+use super::doubts::{Asked, audit, parse_accepted};
+use super::invocations::{dismiss_one, in_body, operation_status, restart_one, resume_one, warn_of_other_code};
 use super::planner::{planner, planner_for};
 use super::replays::PlannedReplays;
 use super::table::RouteTable;
+use super::tree_results::{Results, may_change, restarted, result_of};
 use crate::authorize::allow_invocation;
 use crate::context::Context;
 use crate::error::{AdminError, BATCH_MAX};
@@ -74,10 +75,15 @@ impl<'de> Deserialize<'de> for IdText {
 struct BatchBody {
     #[schema(value_type = Vec<String>, max_items = 1000)]
     invocation_ids: Vec<IdText>,
-    /// For resume, resume-checked, restart-as-new and repair: `keep`, `latest` or an id.
+    /// For resume, resume-checked, restart-as-new, repair and answer: `keep`, `latest` or an id.
     deployment: Option<String>,
-    /// For repair and restart-as-new: the doubts that a person has accepted, separated by commas.
+    /// For repair, answer and restart-as-new: the doubts that a person has accepted, separated by commas.
     accept: Option<String>,
+    /// For answer: the `shape` of the choice in the question. Trees that have another shape by now stay as they are.
+    shape: Option<String>,
+    /// For answer: the `kind` of that choice.
+    #[schema(inline)]
+    answer: Option<ChoiceKind>,
 }
 
 async fn check(context: &Context, sender: &Sender, id: InvocationId) -> Result<(), AdminError> {
@@ -98,7 +104,7 @@ async fn check(context: &Context, sender: &Sender, id: InvocationId) -> Result<(
     ),
 )]
 async fn batch(
-    State(context): State<Arc<Context>>,
+    State(shared): State<Arc<Context>>,
     Extension(sender): Extension<Sender>,
     Extension(warnings): Extension<Warnings>,
     Path(name): Path<String>,
@@ -109,7 +115,7 @@ async fn batch(
     if ids.len() > BATCH_MAX {
         return Err(AdminError::BatchTooLarge(ids.len()));
     }
-    let context = &*context;
+    let context = &*shared;
     let sender = &sender;
     let accepted = &parse_accepted(body.accept.as_deref())?;
     let asked = |default| {
@@ -158,6 +164,10 @@ async fn batch(
             }
             result
         }
+        "answer" => {
+            let given = Answer::parse(body.shape.as_deref(), body.answer.as_ref(), asked(DeploymentChoice::Latest)?)?;
+            return Ok(Json(answer(&shared, sender, &warnings, ids, given).await).into_response());
+        }
         _ => return Ok(StatusCode::NOT_FOUND.into_response()),
     };
     // Each dismissal has an entry of its own.
@@ -187,10 +197,6 @@ fn audit_changes(context: &Context, sender: &Sender, changed: &[Succeeded]) {
     if !changed.is_empty() {
         context.access.record_decision(sender, format!("applied to {}", Vec::from_iter(names).join(", ")));
     }
-}
-
-fn restarted(old: InvocationId, new: InvocationId) -> Succeeded {
-    Succeeded::Restarted { old_invocation_id: old.to_string(), new_invocation_id: new.to_string() }
 }
 
 async fn operate(
@@ -239,7 +245,7 @@ where
     report(results)
 }
 
-fn report(results: Vec<(InvocationId, Result<Option<Succeeded>, AdminError>)>) -> BatchOperationResult {
+fn report(results: Results) -> BatchOperationResult {
     let mut all = BatchOperationResult::default();
     for (id, result) in results {
         match result {
@@ -270,38 +276,49 @@ async fn repair(
     asked: &Asked,
     replays: &PlannedReplays<'_>,
 ) -> BatchOperationResult {
-    let mut results = Vec::new();
-    let mut allowed = Vec::new();
-    for id in ids {
-        match check(context, sender, id).await {
-            Ok(()) => allowed.push(id),
-            Err(denied) => results.push((id, Err(denied))),
-        }
-    }
-    let may_change = |info: &InvocationInfo| {
-        !sender.is_limited(Action::Operate) || sender.may_in(Action::Operate, &info.target, info.tenant.as_deref())
-    };
+    let (allowed, mut results) = permitted(context, sender, ids).await;
+    let may_change = |info: &InvocationInfo| may_change(sender, info);
     let planner = planner_for(context, &may_change, asked.clone());
     let repaired = planner.repair(allowed.clone(), replays).await;
     for (id, repaired) in allowed.into_iter().zip(repaired) {
-        let result = match repaired {
-            Repaired::Done { root, successor, accepted } => {
-                audit(context, sender, root, &accepted);
-                Ok(Some(restarted(root, successor)))
-            }
-            Repaired::Before => Ok(None),
-            Repaired::NotFound => Err(AdminError::InvocationNotFound(id)),
-            Repaired::LeftOut(obstacles) => Err(AdminError::Obstacle(message(&obstacles))),
-            Repaired::Unreadable(error) => Err(error.into()),
-            Repaired::Interrupted(at, outcome) => {
-                // Its callees may have been restarted.
-                audit(context, sender, id, &asked.accepted);
-                restart_result(at, outcome.map(|result| (None, result)))
-            }
-        };
-        results.push((id, result));
+        results.push((id, result_of(context, sender, id, repaired, asked)));
     }
     report(results)
+}
+
+/// Runs to its end even if the client leaves. An answer changes several invocations of a tree, and a tree that was
+/// changed in part would have another shape when the client repeats its request.
+async fn answer(
+    context: &Arc<Context>,
+    sender: &Sender,
+    warnings: &Warnings,
+    ids: Vec<InvocationId>,
+    given: Answer,
+) -> BatchOperationResult {
+    let (allowed, mut results) = permitted(context, sender, ids).await;
+    let context = Arc::clone(context);
+    let sender = sender.clone();
+    let warnings = warnings.clone();
+    let task = tokio::spawn(async move {
+        results.extend(given.carry_out(&context, &sender, &warnings, allowed).await);
+        let result = report(results);
+        audit_changes(&context, &sender, &result.succeeded);
+        result
+    });
+    task.await.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
+}
+
+/// The invocations that the client may change, and the refusals for the others.
+async fn permitted(context: &Context, sender: &Sender, ids: Vec<InvocationId>) -> (Vec<InvocationId>, Results) {
+    let mut allowed = Vec::new();
+    let mut refusals = Vec::new();
+    for id in ids {
+        match check(context, sender, id).await {
+            Ok(()) => allowed.push(id),
+            Err(denied) => refusals.push((id, Err(denied))),
+        }
+    }
+    (allowed, refusals)
 }
 
 /// With `replays`, it checks each journal first.

@@ -56,13 +56,13 @@ pub(super) fn message(obstacles: &[Obstacle]) -> String {
 }
 
 impl Asked {
-    pub(super) fn explain(&self, LeftOut { id, target, obstacles, choices }: LeftOut) -> body::LeftOut {
-        let mut doubts = Vec::new();
-        if obstacles.iter().all(|obstacle| obstacle.is_doubt) {
-            doubts.extend(&self.accepted);
-            doubts.extend(obstacles.iter().map(|obstacle| obstacle.reason));
-        }
-        let choices: Vec<_> = choices.into_iter().map(|choice| self.offer(choice, id, &doubts)).collect();
+    pub(super) fn explain(&self, left_out: LeftOut) -> body::LeftOut {
+        let LeftOut { id, target, obstacles, choices, shape, has_caller_that_went_on } = left_out;
+        let doubts = self.doubts(&obstacles);
+        // A script may run the first choice.
+        let show = (!choices.is_empty()).then(|| show(id));
+        let offers = choices.into_iter().map(|choice| self.offer(choice, id, &doubts));
+        let choices: Vec<_> = show.into_iter().chain(offers).collect();
         body::LeftOut {
             id: id.to_string(),
             target,
@@ -71,10 +71,21 @@ impl Asked {
             accept: names(doubts),
             commands: choices.iter().map(|choice| choice.command.clone()).collect(),
             choices,
+            shape: shape.map(|shape| shape.to_string()),
+            caller_went_on: has_caller_that_went_on,
         }
     }
 
-    fn offer(&self, choice: Choice, matched: InvocationId, doubts: &[Reason]) -> body::Choice {
+    /// The reasons that a repair has to accept. Empty if it is impossible.
+    pub(super) fn doubts(&self, obstacles: &[Obstacle]) -> Vec<Reason> {
+        if !obstacles.iter().all(|obstacle| obstacle.is_doubt) {
+            return Vec::new();
+        }
+        self.accepted.iter().copied().chain(obstacles.iter().map(|obstacle| obstacle.reason)).collect()
+    }
+
+    /// The choice for the tree of one invocation.
+    pub(super) fn offer(&self, choice: Choice, matched: InvocationId, doubts: &[Reason]) -> body::Choice {
         let (kind, id, step) = match choice {
             Choice::Repair => (ChoiceKind::Repair, matched, None),
             Choice::RepairCallee(id) => (ChoiceKind::Repair, id, None),
@@ -98,18 +109,33 @@ impl Asked {
             Choice::StartOver(..) if doubts.contains(&Reason::Restarted) => "--accept restarted --dry-run".to_owned(),
             Choice::StartOver(..) => "--dry-run".to_owned(),
         };
-        let deployment = match self.deployment {
+        format!("abide invocations restart {id} {options}{}", self.deployment_option())
+    }
+
+    /// Empty for the default, and otherwise begins with a space.
+    pub(super) fn deployment_option(&self) -> String {
+        match self.deployment {
             DeploymentChoice::Latest => String::new(),
             DeploymentChoice::Keep => " --deployment keep".to_owned(),
             DeploymentChoice::Deployment(id) => format!(" --deployment {id}"),
-        };
-        format!("abide invocations restart {id} {options}{deployment}")
+        }
+    }
+}
+
+/// The choice that changes nothing.
+pub(super) fn show(id: InvocationId) -> body::Choice {
+    body::Choice {
+        kind: ChoiceKind::Show,
+        id: id.to_string(),
+        step: None,
+        command: format!("abide invocations show {id}"),
+        description: "see its steps before you choose".to_owned(),
     }
 }
 
 fn description(choice: Choice) -> &'static str {
     match choice {
-        Choice::Repair => "plan a repair, after you have removed the obstacle",
+        Choice::Repair => "plan a repair of the whole tree; remove any obstacle first",
         Choice::RepairCallee(_) => "plan the repair of the failed call alone, which keeps its payment keys",
         Choice::Continue => {
             "continue with the same payment keys; earlier steps count as done, even if the handler has undone them"
@@ -126,14 +152,14 @@ fn description(choice: Choice) -> &'static str {
 }
 
 /// Each name once, in the order of the alphabet.
-fn names(reasons: impl IntoIterator<Item = Reason>) -> Vec<String> {
+pub(super) fn names(reasons: impl IntoIterator<Item = Reason>) -> Vec<String> {
     let mut names: Vec<_> = reasons.into_iter().map(|reason| name(reason).as_str().to_owned()).collect();
     names.sort();
     names.dedup();
     names
 }
 
-fn name(reason: Reason) -> Name {
+pub(super) fn name(reason: Reason) -> Name {
     match reason {
         Reason::Cancelled => Name::Cancelled,
         Reason::Restarted => Name::Restarted,

@@ -3,6 +3,7 @@
 //! Each resource exports `router()`, which returns a [`table::RouteTable`]; the server merges them. It also exports
 //! `Api`, its part of the document that `openapi` serves. `bodies` has the JSON that several resources share.
 
+mod answers;
 pub(crate) mod batches;
 mod bodies;
 pub(crate) mod cluster;
@@ -30,6 +31,7 @@ mod planner;
 pub(crate) mod plans;
 pub(crate) mod pruning;
 pub(crate) mod query;
+mod questions;
 pub(crate) mod repairs;
 pub(crate) mod replays;
 pub(crate) mod runners;
@@ -44,6 +46,7 @@ pub(crate) mod summary;
 pub(crate) mod system;
 pub(crate) mod table;
 pub(crate) mod traffic;
+mod tree_results;
 mod values;
 pub(crate) mod web_ui;
 pub(crate) mod why;

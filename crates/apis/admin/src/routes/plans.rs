@@ -18,6 +18,7 @@ use super::bodies::time_of;
 use super::doubts::{Asked, parse_accepted};
 use super::invocations::in_body;
 use super::planner::planner_for;
+use super::questions;
 use super::replays::PlannedReplays;
 use super::search::SearchQuery;
 use super::table::RouteTable;
@@ -96,11 +97,15 @@ async fn plan_operation(
             Page { selected: open.map(|stored| (stored.info.id, 0)).collect(), ..Page::default() }
         }
         "restart-as-new" => planner.restarts(found, &is_match).await?,
+        "resume" | "resume-checked" => planner.resumes(found).await?,
         "cancel" | "kill" => Page { selected: planner.order(found, &is_match).await?, ..Page::default() },
         _ => Page { selected: found.iter().map(|stored| (stored.info.id, 0)).collect(), ..Page::default() },
     };
     replays.warn_of_doubts().await;
-    Ok(Json(Plan { status, matches, scopes, next, ..body(page, &asked) }))
+    let mut plan = Plan { status, matches, scopes, next, ..body(page, &asked) };
+    plan.questions.take_if(|_| operation != "repair");
+    plan.abandoned.take_if(|_| !operation.starts_with("resume"));
+    Ok(Json(plan))
 }
 
 fn body(page: Page, asked: &Asked) -> Plan {
@@ -116,6 +121,9 @@ fn body(page: Page, asked: &Asked) -> Plan {
         kept: kept.map(|((handler, name), count)| RepeatedStep { handler, name, finished: true, count }).collect(),
         keeps_state: page.keeps_state,
         left_out: left_out.collect(),
+        questions: Some(page.questions.values().map(|question| questions::body(question, asked)).collect()),
+        abandoned: Some(page.abandoned.into_iter().map(|abandoned| asked.explain(abandoned)).collect()),
+        awaited: page.awaited,
         expires_at: page.expires_at.map(time_of),
         without_key: page.without_key,
         incidents: page.incidents,

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use abide_admin_types::waiting::{Action, Advice, Chain, Link};
 use abide_inspection::explain::{Cause, ChainEnd, explain};
+use abide_inspection::incidents::incident_of;
 use abide_inspection::inspect::Inspected;
 use abide_inspection::mismatch::{differing_step, has_mismatch};
 use abide_partition_client::Blocked;
@@ -70,6 +71,9 @@ async fn why(
     }
     if let Some(link) = links.last_mut().filter(|_| last.stored.row.is_restarted) {
         add_successor(&context, &last.stored.info, link).await?;
+    }
+    if let Some(link) = links.last_mut().filter(|_| incident_of(&last.stored).is_some()) {
+        link.abandoned = planner(&context, &|_| true).abandonment(&last.stored).await?.map(|_| true);
     }
     if let Some(link) = links.last_mut().filter(|_| cause.needs_repair(last) && has_mismatch(&last.stored)) {
         link.mismatch = Some(match differing_step(context.engine.partitions(), &last.stored).await {

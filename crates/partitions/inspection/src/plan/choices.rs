@@ -1,20 +1,18 @@
 //! What a person can do about a tree that a plan leaves out. Start at [`after_repair`].
 //!
-//! A person on call runs the first command that is printed, so the safest choice comes first:
-//!
-//! 1. Usually that is to continue, because the payment keys stay and no finished step before the failure repeats.
-//! 2. A handler that may have undone its work starts over. It would otherwise deliver what it has refunded.
-//! 3. The failure is dismissed if its work is no longer wanted, or if starting over would repeat much of it.
+//! A journal cannot tell a refund from an alert, so the order of the choices is fixed and recommends none of them:
+//! continue, start over, dismiss.
+
+use std::collections::BTreeSet;
 
 use abide_partition_client::Stored;
 use abide_types::{InvocationId, ServiceKind};
 
-use super::obstacle::{Hazard, Obstacle, Reason};
+use super::obstacle::{Obstacle, Reason};
 use super::rules::{Plan, Restart};
 
-/// The most finished steps after a failure that advice may repeat. A journal cannot tell a compensation from the rest
-/// of a loop that has passed over the failure, so this bounds the harm of mistaking one for the other.
-const REPEATED_MAX: u64 = 3;
+/// The most ways to start one tree over that are offered. The others follow when these are settled.
+const BEGINNINGS_MAX: usize = 5;
 
 /// One way to settle a failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,32 +38,20 @@ pub(super) fn after_repair(root: InvocationId, plan: &Plan) -> Vec<Choice> {
     if !obstacles.iter().all(|obstacle| obstacle.is_doubt) {
         return without_doubt(obstacles);
     }
-    // Only the outermost invocation that has compensated starts over. Its callers have not undone their own steps.
-    let undone = plan.restarts.values().filter(|restart| {
-        let hazard = Some(Hazard::Undone(restart.member.stored.info.id));
-        obstacles.iter().any(|obstacle| obstacle.hazard == hazard)
-    });
-    let undone = undone.max_by_key(|restart| restart.rank);
-    let outermost = &undone.unwrap_or(&plan.restarts[&root]).member.stored;
-    let forgotten: u64 = plan.restarts.values().flat_map(|restart| restart.forgotten.values()).sum();
+    let mut choices = Vec::from_iter((has(Reason::NotChecked) && plan.can_check_later).then_some(Choice::Repair));
     // With these two, an accepted repair would get stuck or fail again.
-    let go_on = if has(Reason::OtherSteps) || has(Reason::RetainedFailure) {
-        plan.passed_over.map(Choice::RepairCallee).or_else(|| from_step(obstacles))
+    if has(Reason::OtherSteps) || has(Reason::RetainedFailure) {
+        choices.extend(plan.passed_over.map(Choice::RepairCallee).or_else(|| from_step(obstacles)));
     } else {
-        (forgotten <= REPEATED_MAX).then_some(Choice::Continue)
-    };
-
-    let mut choices = Vec::from_iter(go_on);
-    // A restart from the first step starts over too.
-    if !matches!(go_on, Some(Choice::FromStep(id, 0 | 1)) if id == outermost.info.id) {
-        choices.insert(if undone.is_some() { 0 } else { choices.len() }, start_over(outermost));
+        choices.push(Choice::Continue);
     }
-    let is_unwanted = obstacles.iter().any(|obstacle| obstacle.hazard == Some(Hazard::Unwanted));
-    let is_first_safe = !is_unwanted && undone.map_or(go_on.is_some(), |restart| can_start_over(restart, plan));
-    choices.insert(if is_first_safe { choices.len() } else { 0 }, Choice::Dismiss);
-    if has(Reason::NotChecked) && plan.can_check_later {
-        choices.insert(0, Choice::Repair);
+    for alike in beginnings(root, plan) {
+        let stored = &alike[0].member.stored;
+        // A restart from the first step is the same.
+        choices.retain(|choice| !matches!(choice, Choice::FromStep(id, 0 | 1) if *id == stored.info.id));
+        choices.push(start_over(stored));
     }
+    choices.push(Choice::Dismiss);
     choices
 }
 
@@ -73,7 +59,8 @@ pub(super) fn after_repair(root: InvocationId, plan: &Plan) -> Vec<Choice> {
 pub(super) fn after_restart(stored: &Stored, obstacle: &Obstacle) -> Vec<Choice> {
     match obstacle.reason {
         Reason::Cancelled | Reason::Restarted => vec![start_over(stored)],
-        Reason::PartCancelled | Reason::PartRestarted => vec![Choice::Dismiss, start_over(stored)],
+        Reason::PartCancelled | Reason::PartRestarted => vec![start_over(stored), Choice::Dismiss],
+        Reason::WentOn => vec![Choice::Repair, start_over(stored), Choice::Dismiss],
         _ => without_doubt(std::slice::from_ref(obstacle)),
     }
 }
@@ -84,8 +71,7 @@ fn without_doubt(obstacles: &[Obstacle]) -> Vec<Choice> {
         Reason::CallerRestarts | Reason::NotFailed => Vec::new(),
         Reason::NotFinalized => vec![Choice::Repair],
         Reason::Workflow => vec![Choice::Repair, Choice::Dismiss],
-        // Nothing has checked what that restart would repeat.
-        _ => [Choice::Dismiss].into_iter().chain(from_step(obstacles)).collect(),
+        _ => from_step(obstacles).into_iter().chain([Choice::Dismiss]).collect(),
     }
 }
 
@@ -94,20 +80,48 @@ fn start_over(Stored { info, .. }: &Stored) -> Choice {
 }
 
 /// Only the earliest step of an invocation gets around all its obstacles.
-fn from_step(obstacles: &[Obstacle]) -> Option<Choice> {
+pub(super) fn from_step(obstacles: &[Obstacle]) -> Option<Choice> {
     let steps = obstacles.iter().filter_map(|obstacle| obstacle.restart_from);
     let (id, step) = steps.reduce(|first, next| if next.0 == first.0 { first.min(next) } else { first })?;
     Some(Choice::FromStep(id, step))
 }
 
-/// Whether the steps after the failure look like a whole compensation of this handler's own work.
-fn can_start_over(restart: &Restart, plan: &Plan) -> bool {
-    let later: u64 = restart.forgotten.values().sum();
-    let earlier = restart.member.steps.finished.values().sum::<u64>() - later;
-    let repeats_little = later <= REPEATED_MAX && earlier <= later + REPEATED_MAX;
-    // A callee without finished steps of its own may have refunded the charge of its caller.
-    let mut callers = plan.restarts.values().filter(|other| other.rank > restart.rank);
-    let may_have_undone_caller =
-        earlier == 0 && later > 0 && callers.any(|caller| !caller.member.steps.finished.is_empty());
-    repeats_little && !may_have_undone_caller && !restart.has_live_callee && !restart.member.steps.leaves_update()
+/// The members at which a tree can start over. Those with the same shape start over together, as in a fan-out.
+///
+/// The outermost member that went on comes first. The others that went on follow, because a callee can have refunded
+/// where its caller has only alerted. Then come the callers with finished steps, which a callee can have undone too.
+pub(super) fn beginnings(root: InvocationId, plan: &Plan) -> Vec<Vec<&Restart>> {
+    let went_on = |restart: &&Restart| plan.went_on.contains_key(&restart.member.stored.info.id);
+    let (mut members, others): (Vec<_>, Vec<_>) = subtree(root, plan).into_iter().partition(went_on);
+    if members.is_empty() {
+        return vec![vec![&plan.restarts[&root]]];
+    }
+    members.extend(others.into_iter().filter(|restart| {
+        let has_finished_steps = !restart.member.steps.finished.all(..).is_empty();
+        has_finished_steps && subtree(restart.member.stored.info.id, plan).iter().any(went_on)
+    }));
+    let mut groups = Vec::<Vec<&Restart>>::new();
+    for restart in members {
+        let has_room = groups.len() < BEGINNINGS_MAX;
+        match groups.iter_mut().find(|alike| alike[0].shape == restart.shape) {
+            Some(alike) => alike.push(restart),
+            None if has_room => groups.push(vec![restart]),
+            None => {}
+        }
+    }
+    groups
+}
+
+/// A failed member and its failed callees at all levels. Callers come before their callees.
+pub(super) fn subtree(top: InvocationId, plan: &Plan) -> Vec<&Restart> {
+    let mut found = Vec::new();
+    let mut seen = BTreeSet::new();
+    let mut open = vec![top];
+    while let Some(id) = open.pop() {
+        if let Some(restart) = plan.restarts.get(&id).filter(|_| seen.insert(id)) {
+            open.extend(restart.callees.iter().rev());
+            found.push(restart);
+        }
+    }
+    found
 }

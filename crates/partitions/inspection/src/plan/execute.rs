@@ -4,6 +4,7 @@
 //! earlier at the same key, in whichever tree they are. All other restarts are concurrent.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use abide_partition_client::api::{RestartOutcome, ResumeError};
 use abide_partition_client::scan::ScanError;
@@ -11,11 +12,11 @@ use abide_types::{HandlerKind, InvocationId};
 use futures::lock::Mutex;
 use futures::{StreamExt as _, stream};
 
-use super::member::successor;
+use super::member::{TreeMember, successor};
 use super::obstacle::{Obstacle, Reason};
 use super::planner::{CONCURRENCY, Planner};
 use super::replay::Replayer;
-use super::rules::{Restart, plan};
+use super::rules::{Facts, Restart, plan};
 use super::turns::object_of;
 
 /// The most restarts at a time.
@@ -39,13 +40,22 @@ pub enum Repaired {
     NotFound,
     /// The tree is left to a person.
     LeftOut(Vec<Obstacle>),
+    /// The tree no longer has the shape for which a person has answered.
+    Changed,
     /// The tree cannot be read now.
     Unreadable(ScanError),
     /// The restart of this invocation has not succeeded, and the tree depends on it. Another repair continues from there.
     Interrupted(InvocationId, Result<RestartOutcome, ResumeError>),
 }
 
-type Refusal = (InvocationId, Result<RestartOutcome, ResumeError>);
+pub(super) type Refusal = (InvocationId, Result<RestartOutcome, ResumeError>);
+
+/// A tree as it is now.
+pub(super) struct Tree {
+    pub(super) facts: Facts,
+    /// Its failed invocations, without those that it shares with another tree.
+    pub(super) own: Vec<Arc<TreeMember>>,
+}
 
 /// A restart, with the originals of those that come before it.
 type Scheduled = (Restart, Vec<InvocationId>);
@@ -78,16 +88,11 @@ impl Planner<'_> {
         roots: &Mutex<BTreeSet<InvocationId>>,
         restarts: &Mutex<BTreeMap<InvocationId, Restart>>,
     ) -> Result<Repaired, ScanError> {
-        let Some(stored) = self.read(id).await? else {
-            return Ok(Repaired::NotFound);
+        let facts = match self.read_tree(id, replayer, roots).await? {
+            Ok(tree) => tree.facts,
+            Err(result) => return Ok(result),
         };
-        let top = self.top(&stored).await?;
-        let root = top.root.info.id;
-        if stored.row.is_restarted || !roots.lock().await.insert(root) {
-            return Ok(Repaired::Before);
-        }
-        let (mut facts, _) = self.gather(top, &|_| false).await?.expect("no part of the tree counts as planned");
-        self.check(&mut facts, Some(replayer)).await?;
+        let root = facts.root.stored.info.id;
         let plan = plan(&facts, &self.terms);
         if !plan.obstacles.is_empty() {
             return Ok(Repaired::LeftOut(plan.obstacles));
@@ -96,8 +101,30 @@ impl Planner<'_> {
         Ok(Repaired::Done { root, successor: successor(&facts.root.stored), accepted: plan.accepted })
     }
 
+    /// Reads and checks the tree of an invocation, and adds it to the `roots`. The error says why there is nothing to do.
+    pub(super) async fn read_tree(
+        &self,
+        id: InvocationId,
+        replayer: &dyn Replayer,
+        roots: &Mutex<BTreeSet<InvocationId>>,
+    ) -> Result<Result<Tree, Repaired>, ScanError> {
+        let Some(stored) = self.read(id).await? else {
+            return Ok(Err(Repaired::NotFound));
+        };
+        let top = self.top(&stored).await?;
+        if stored.row.is_restarted || !roots.lock().await.insert(top.root.info.id) {
+            return Ok(Err(Repaired::Before));
+        }
+        let (mut facts, own) = self.gather(top, &|_| false).await?.expect("no part of the tree counts as planned");
+        self.check(&mut facts, Some(replayer)).await?;
+        Ok(Ok(Tree { facts, own }))
+    }
+
     /// Returns the invocations that were not restarted, each with the refusal that is the cause.
-    async fn restart_all(&self, restarts: BTreeMap<InvocationId, Restart>) -> BTreeMap<InvocationId, Refusal> {
+    pub(super) async fn restart_all(
+        &self,
+        restarts: BTreeMap<InvocationId, Restart>,
+    ) -> BTreeMap<InvocationId, Refusal> {
         let mut refused = BTreeMap::new();
         for wave in waves(restarts.into_values().collect()) {
             let results = stream::iter(wave).map(|scheduled| self.restart_one(scheduled, &refused));

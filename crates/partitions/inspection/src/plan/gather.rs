@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use abide_partition_client::Stored;
+use abide_partition_client::api::Outcome;
 use abide_partition_client::scan::ScanError;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
@@ -12,7 +13,7 @@ use super::obstacle::{DEPTH_MAX, TREE_MAX};
 use super::planner::{CONCURRENCY, IsMatch, Planner};
 use super::replay::Replayer;
 use super::rules::{Checks, Facts, can_restart};
-use super::steps::Kind;
+use super::steps::{Kind, Steps};
 
 /// The outermost invocation of a tree, and what has started it.
 pub(super) struct Top {
@@ -116,8 +117,32 @@ impl Planner<'_> {
         if steps.has_peeked || steps.has_read_state {
             checks.changes = self.changes(stored).await?;
         }
+        checks.without_effect = self.without_effect(steps).await?;
         checks.newer_call = self.newer_call(stored).await?;
         Ok(checks)
+    }
+
+    /// A journal shows that a refund was sent, or that a charge was cancelled. Only their rows show what came of it.
+    async fn without_effect(&self, steps: &Steps) -> Result<BTreeSet<String>, ScanError> {
+        let mut found = BTreeSet::new();
+        let Some(reaction) = &steps.reaction else {
+            return Ok(found);
+        };
+        let sent = steps.callees.iter().filter(|(_, call)| call.completion.is_none() && reaction.index <= call.index);
+        for id in sent.map(|(id, _)| id).chain(&steps.cancelled) {
+            let (Some(callee), Some(name)) = (self.latest(*id).await?, steps.name_of_callee(*id)) else {
+                continue;
+            };
+            found.extend(match (steps.cancelled.contains(id), &callee.info.outcome) {
+                (true, Some(Outcome::Value(_))) => {
+                    Some(format!("has cancelled '{name}' too late: that call has succeeded"))
+                }
+                (false, Some(Outcome::Failure(_))) => Some(format!("has sent '{name}', but that call has failed")),
+                (false, None) => Some(format!("has sent '{name}', but that call has not ended")),
+                _ => None,
+            });
+        }
+        Ok(found)
     }
 }
 

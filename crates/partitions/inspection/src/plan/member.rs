@@ -6,6 +6,7 @@ use abide_state_machine::proto::{Failure, Status, outcome::Outcome};
 use abide_types::{HandlerKind, InvocationId};
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
+use super::shape::Shape;
 use super::steps::{Call, Kind, Steps};
 
 /// An invocation with the summary of its journal.
@@ -18,6 +19,11 @@ pub(super) struct TreeMember {
 }
 
 impl TreeMember {
+    /// Its handler, how it has ended, and its steps. Its callees are not part of this.
+    pub(super) fn shape(&self) -> Shape {
+        outline_of(&self.stored).and_shape(self.steps.shape())
+    }
+
     /// The number of runs that have begun and have no result.
     pub(super) fn open_runs(&self) -> usize {
         self.steps.unfinished.values().filter(|step| step.kind == Kind::Run && step.failure.is_none()).count()
@@ -61,6 +67,17 @@ impl TreeMember {
         let original = InvocationId::from_bytes(&callee.row.restarted_from);
         self.steps.callees.get(&callee.info.id).or_else(|| self.steps.callees.get(&original?)).copied()
     }
+}
+
+/// `Service/handler`.
+pub(super) fn handler_of(Stored { info, .. }: &Stored) -> String {
+    format!("{}/{}", info.target.service, info.target.handler)
+}
+
+/// The handler of an invocation, and whether it runs, has succeeded or has failed.
+pub(super) fn outline_of(stored: &Stored) -> Shape {
+    let has_ended = stored.row.status() == Status::Completed;
+    Shape::default().and(&handler_of(stored)).and_number(has_ended).and_number(failure(stored).is_some())
 }
 
 /// The failure with which an invocation has completed.

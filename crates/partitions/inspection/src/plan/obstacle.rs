@@ -8,7 +8,8 @@ use abide_partition_client::scan::ScanError;
 use abide_schema::Schema;
 use abide_types::InvocationId;
 
-use super::member::is_cancelled;
+use super::member::{handler_of, is_cancelled};
+use super::shape::Shape;
 use super::steps::Step;
 
 /// The most levels of callers that are followed.
@@ -41,17 +42,10 @@ pub struct Obstacle {
     pub is_doubt: bool,
     /// The invocation and the step from which a restart would get around it.
     pub(super) restart_from: Option<(InvocationId, u32)>,
-    /// Why a person should not simply accept it.
-    pub(super) hazard: Option<Hazard>,
-}
-
-/// What could go wrong if a tree continued.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Hazard {
-    /// This invocation may have undone the steps that a repair keeps. It could deliver what it has refunded.
-    Undone(InvocationId),
-    /// A person, a caller or a later call may have settled the matter without this work.
-    Unwanted,
+    /// The invocation to which it applies.
+    pub(super) subject: InvocationId,
+    /// Its reason, its handler and its facts, without ids, keys and numbers.
+    pub(super) shape: Shape,
 }
 
 /// The kinds of obstacles.
@@ -137,7 +131,8 @@ impl<'a> Terms<'a> {
         } else {
             (Reason::NotPermitted, "the token does not cover one of its callers or callees".to_owned())
         };
-        Obstacle { reason, message, is_doubt: reason.is_doubt(), restart_from: None, hazard: None }
+        let shape = Shape::default().and_number(reason as u8).and(&handler_of(stored)).and_masked(text);
+        Obstacle { reason, message, is_doubt: reason.is_doubt(), restart_from: None, subject: info.id, shape }
     }
 
     /// Whether a person has accepted the obstacle. A kill ends a whole tree, so `Cancelled` covers its parts.
@@ -188,13 +183,9 @@ impl<'a> Terms<'a> {
 }
 
 impl Obstacle {
-    pub(super) fn with_hazard(self, hazard: Option<Hazard>) -> Self {
-        Self { hazard, ..self }
-    }
-
     pub(super) fn with_restart(self, stored: &Stored, step: u32) -> Self {
         let is_visible = self.reason != Reason::NotPermitted;
-        Self { restart_from: is_visible.then_some((stored.info.id, step)), ..self }
+        Self { restart_from: is_visible.then_some((stored.info.id, step)), shape: self.shape.and_number(step), ..self }
     }
 
     /// The same for a restart that the partition would refuse, whatever a person accepts.

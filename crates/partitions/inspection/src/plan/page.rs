@@ -6,7 +6,10 @@ use abide_partition_client::Stored;
 use abide_types::{InvocationId, Timestamp, parse_generated_key};
 
 use super::choices::Choice;
+use super::member::handler_of;
 use super::obstacle::Obstacle;
+use super::question::Question;
+use super::shape::Shape;
 
 /// What an operation does to one page of matches.
 #[derive(Debug, Default)]
@@ -23,6 +26,12 @@ pub struct Page {
     pub keeps_state: bool,
     /// The matches that are not changed.
     pub left_out: Vec<LeftOut>,
+    /// For a repair: the questions about the trees that are left out.
+    pub questions: BTreeMap<Shape, Question>,
+    /// For a resume: the selected invocations whose callers have stopped waiting.
+    pub abandoned: Vec<LeftOut>,
+    /// For a resume: how many matches have a caller that has awaited them.
+    pub awaited: u64,
     /// How many selected invocations a client has started without an idempotency key. It may have tried again.
     pub without_key: u64,
     /// For a repair: when the next journal of a failed match expires.
@@ -40,8 +49,20 @@ pub struct LeftOut {
     pub target: String,
     /// At least one.
     pub obstacles: Vec<Obstacle>,
-    /// The safest first.
+    /// Their order recommends none of them.
     pub choices: Vec<Choice>,
+    /// For a repair: the shape of its tree.
+    pub shape: Option<Shape>,
+    /// For a repair: whether a caller, at any level, may have compensated for it.
+    pub has_caller_that_went_on: bool,
+}
+
+impl LeftOut {
+    pub(super) fn new(Stored { info, .. }: &Stored, obstacles: Vec<Obstacle>, choices: Vec<Choice>) -> Self {
+        debug_assert!(!obstacles.is_empty());
+        let target = info.target.to_string();
+        Self { id: info.id, target, obstacles, choices, shape: None, has_caller_that_went_on: false }
+    }
 }
 
 impl Page {
@@ -52,11 +73,6 @@ impl Page {
         self.without_key += u64::from(is_generated);
     }
 
-    pub(super) fn leave_out(&mut self, Stored { info, .. }: &Stored, obstacles: Vec<Obstacle>, choices: Vec<Choice>) {
-        debug_assert!(!obstacles.is_empty());
-        self.left_out.push(LeftOut { id: info.id, target: info.target.to_string(), obstacles, choices });
-    }
-
     pub(super) fn add_step(&mut self, stored: &Stored, name: &str, is_finished: bool, count: u64) {
         *self.steps.entry((handler_of(stored), name.to_owned(), is_finished)).or_default() += count;
     }
@@ -64,8 +80,4 @@ impl Page {
     pub(super) fn keep_step(&mut self, stored: &Stored, name: &str, count: u64) {
         *self.kept.entry((handler_of(stored), name.to_owned())).or_default() += count;
     }
-}
-
-fn handler_of(Stored { info, .. }: &Stored) -> String {
-    format!("{}/{}", info.target.service, info.target.handler)
 }

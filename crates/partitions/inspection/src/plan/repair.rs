@@ -1,20 +1,21 @@
 //! Says what a repair would do to one page of matches. Start at [`Planner::repairs`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use abide_partition_client::Stored;
 use abide_partition_client::scan::ScanError;
 use abide_state_machine::journal_expires_at;
-use abide_types::{HandlerKind, ServiceKind};
+use abide_types::{HandlerKind, InvocationId, ServiceKind};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
-use super::choices::{Choice, after_repair};
+use super::choices::{Choice, after_repair, subtree};
 use super::member::failure;
 use super::obstacle::{Obstacle, Reason};
-use super::page::Page;
+use super::page::{LeftOut, Page};
 use super::planner::{CONCURRENCY, IsMatch, Planner};
+use super::question::ask;
 use super::replay::Replayer;
-use super::rules::{Plan, plan};
+use super::rules::{Facts, Plan, plan};
 use crate::incidents::incident_of;
 
 impl Planner<'_> {
@@ -39,7 +40,7 @@ impl Planner<'_> {
         while let Some((top, found)) = tops.next().await {
             if let Some(obstacle) = self.settled(&found) {
                 let choices = Vec::from_iter(obstacle.is_doubt.then_some(Choice::Continue));
-                page.leave_out(&found, vec![obstacle], choices);
+                page.left_out.push(LeftOut::new(&found, vec![obstacle], choices));
             } else {
                 let top = top?;
                 let (_, matches) = trees.entry(top.root.info.id).or_insert((top, BTreeMap::new()));
@@ -67,12 +68,36 @@ impl Planner<'_> {
             for member in own.iter().filter(|member| is_wanted(&member.stored)) {
                 found.insert(member.stored.info.id, member.stored.clone());
             }
-            let choices = after_repair(facts.root.stored.info.id, &plan);
-            for stored in found.values() {
-                page.leave_out(stored, plan.obstacles.clone(), choices.clone());
-            }
+            self.leave_out(&mut page, &facts, &plan, &found);
         }
         Ok(page)
+    }
+
+    /// Adds the `matches` of a tree that has obstacles, and the question about it.
+    fn leave_out(&self, page: &mut Page, facts: &Facts, plan: &Plan, matches: &BTreeMap<InvocationId, Stored>) {
+        let root = &facts.root.stored;
+        let choices = after_repair(root.info.id, plan);
+        let below_reactions: BTreeSet<_> = plan
+            .went_on
+            .keys()
+            .flat_map(|id| subtree(*id, plan).into_iter().skip(1))
+            .map(|restart| restart.member.stored.info.id)
+            .collect();
+        let has_doubtful_caller = plan.obstacles.iter().any(|obstacle| {
+            let is_caller = facts.callers.iter().any(|caller| caller.stored.info.id == obstacle.subject);
+            is_caller && [Reason::WentOn, Reason::NotFailed].contains(&obstacle.reason)
+        });
+        for stored in matches.values() {
+            page.left_out.push(LeftOut {
+                shape: Some(plan.shape),
+                has_caller_that_went_on: has_doubtful_caller || below_reactions.contains(&stored.info.id),
+                ..LeftOut::new(stored, plan.obstacles.clone(), choices.clone())
+            });
+        }
+        let matched = matches.values().next().expect("a tree is found through a match");
+        let question = page.questions.entry(plan.shape);
+        let question = question.or_insert_with(|| ask(facts, plan, &choices, matched, &self.terms));
+        question.trees.insert(matched.info.id, rank_of(root, plan));
     }
 
     /// Why a match needs no repair. A cancelled invocation needs one if its compensation has failed.
@@ -85,13 +110,17 @@ impl Planner<'_> {
     }
 }
 
-fn add_tree(page: &mut Page, root: &Stored, plan: &Plan) {
-    // The calls of one key run again in the order in which they have failed, also if they are in different batches.
+/// The calls of one key run again in the order in which they have failed, also if they are in different batches.
+fn rank_of(root: &Stored, plan: &Plan) -> u64 {
     let keyed = plan
         .restarts
         .values()
         .filter(|restart| restart.member.stored.info.target.handler_kind == HandlerKind::Exclusive);
-    page.select(root, keyed.map(|restart| restart.rank.0).min().unwrap_or(root.row.completed_at));
+    keyed.map(|restart| restart.rank.0).min().unwrap_or(root.row.completed_at)
+}
+
+fn add_tree(page: &mut Page, root: &Stored, plan: &Plan) {
+    page.select(root, rank_of(root, plan));
     for restart in plan.restarts.values() {
         let stored = &restart.member.stored;
         page.restarts += 1;
@@ -99,14 +128,12 @@ fn add_tree(page: &mut Page, root: &Stored, plan: &Plan) {
         for name in &restart.retried {
             page.add_step(stored, name, false, 1);
         }
-        for (name, count) in &restart.forgotten {
-            page.add_step(stored, name, true, *count);
+        let finished = &restart.member.steps.finished;
+        for forgotten in finished.outside(restart.forgets_from..) {
+            page.add_step(stored, &forgotten.name, true, forgotten.count);
         }
-        for (name, count) in &restart.member.steps.finished {
-            let kept = count - restart.forgotten.get(name).unwrap_or(&0);
-            if kept > 0 {
-                page.keep_step(stored, name, kept);
-            }
+        for kept in finished.outside(..restart.forgets_from) {
+            page.keep_step(stored, &kept.name, kept.count);
         }
         if let Some(incident) = incident_of(stored) {
             *page.incidents.entry(incident.to_string()).or_default() += 1;

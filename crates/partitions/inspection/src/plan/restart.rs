@@ -12,7 +12,7 @@ use futures::{StreamExt as _, stream};
 use super::choices::after_restart;
 use super::member::{TreeMember, failure, is_cancelled};
 use super::obstacle::{DEPTH_MAX, NoPlan, Obstacle, Reason, TREE_MAX};
-use super::page::Page;
+use super::page::{LeftOut, Page};
 use super::planner::{CONCURRENCY, IsMatch, Planner};
 use super::steps::Kind;
 
@@ -28,7 +28,7 @@ impl Planner<'_> {
                 Err(NoPlan::Scan(error)) => return Err(error),
                 Err(NoPlan::Obstacle(obstacle)) => {
                     let choices = after_restart(&found, &obstacle);
-                    page.leave_out(&found, vec![obstacle], choices);
+                    page.left_out.push(LeftOut::new(&found, vec![obstacle], choices));
                     continue;
                 }
             };
@@ -38,7 +38,7 @@ impl Planner<'_> {
             for TreeMember { stored, steps, .. } in
                 members.iter().map(Arc::as_ref).filter(|member| (self.terms.may_read)(&member.stored.info))
             {
-                steps.finished.iter().for_each(|(name, count)| page.add_step(stored, name, true, *count));
+                steps.finished.outside(..).iter().for_each(|step| page.add_step(stored, &step.name, true, step.count));
                 let unfinished = steps.unfinished.values().filter(|step| step.has_effect());
                 unfinished.for_each(|step| page.add_step(stored, &step.name, false, 1));
             }
@@ -53,6 +53,12 @@ impl Planner<'_> {
         if found.info.target.service_kind == ServiceKind::Workflow {
             let text = "belongs to a workflow, which continues only after a failure, in a repair or from a step";
             return Err(self.terms.obstacle(Reason::Workflow, found, text).into());
+        }
+        if failure(found).is_some()
+            && let Some(doubt) = self.abandonment(found).await?
+            && !self.terms.accepts(&doubt)
+        {
+            return Err(doubt.into());
         }
         let mut members = Vec::new();
         let mut open = vec![found.clone()];

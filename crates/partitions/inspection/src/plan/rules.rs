@@ -10,7 +10,7 @@
 //! Anything else is a *doubt*, on which a person decides. Doubts come from the structure of journals and from stored
 //! facts, never from the wording of an error.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use abide_partition_client::Stored;
@@ -20,18 +20,18 @@ use abide_state_machine::proto::{Continuation, ReopenedStep};
 use abide_types::{HandlerKind, InvocationId, ServiceKind};
 use bytes::Bytes;
 
-use super::member::{TreeMember, failure, repair_id, successor};
+use super::member::{TreeMember, failure, outline_of, repair_id, successor};
 use super::newer::NewerCall;
-use super::obstacle::{DEPTH_MAX, Hazard, Obstacle, Reason, TREE_MAX, Terms};
+use super::obstacle::{DEPTH_MAX, Obstacle, Reason, TREE_MAX, Terms};
 use super::reads::Change;
 use super::replay::Replay;
-use super::steps::{Kind, Reaction, Step, Steps};
-use crate::incidents::incident_of;
+use super::shape::Shape;
+use super::steps::{Kind, Reaction, Step};
 
 /// The reasons for an invocation that was ended or restarted.
 const PART: [Reason; 2] = [Reason::PartCancelled, Reason::PartRestarted];
-/// The most doubts of one reason that a plan names.
-const NAMED_MAX: usize = 3;
+/// The most different doubts of one reason that a plan names.
+const NAMED_MAX: usize = 5;
 /// The code with which the call of a workflow fails if its key is in use.
 const KEY_IN_USE: u32 = 409;
 
@@ -54,6 +54,8 @@ pub(super) struct Checks {
     pub(super) replay: Replay,
     /// Whether the handler takes the steps that follow a failure also without it.
     pub(super) ignores_failures: bool,
+    /// The cancellations and one-way calls of its reaction that have not had their effect, each as part of a sentence.
+    pub(super) without_effect: BTreeSet<String>,
 }
 
 /// The repair of a tree. It may be carried out only if it has no obstacles.
@@ -68,9 +70,16 @@ pub(super) struct Plan {
     pub(super) can_check_later: bool,
     /// A failed callee that a loop has passed over. It needs a repair of its own.
     pub(super) passed_over: Option<InvocationId>,
+    /// The same for trees that need the same decision. It does not depend on the accepted doubts.
+    pub(super) shape: Shape,
+    /// The members that may have undone their work, each with the entry at which that would have begun.
+    pub(super) went_on: BTreeMap<InvocationId, u32>,
+    /// The first caller outside of the tree that may no longer want its work.
+    pub(super) doubtful_caller: Option<Arc<TreeMember>>,
 }
 
 /// The restart of one invocation.
+#[derive(Clone)]
 pub(super) struct Restart {
     pub(super) member: Arc<TreeMember>,
     pub(super) options: RestartOptions,
@@ -80,10 +89,14 @@ pub(super) struct Restart {
     pub(super) rank: (u64, usize),
     /// The names of the failed and unfinished steps that run again.
     pub(super) retried: Vec<String>,
-    /// How many finished steps of each name are forgotten, and can run again.
-    pub(super) forgotten: BTreeMap<String, u64>,
-    /// Whether a failed or open call, at any depth, still runs or has succeeded, for example as a restart.
-    pub(super) has_live_callee: bool,
+    /// The finished steps from this entry on are forgotten, and can run again.
+    pub(super) forgets_from: u32,
+    /// The failed step that is not retried, because the restart keeps the reaction to it.
+    pub(super) kept_failure: Option<String>,
+    /// The failed or open calls whose callees still run or have succeeded, for example as a restart.
+    pub(super) live_callees: Vec<String>,
+    /// The shape of the tree that begins here.
+    pub(super) shape: Shape,
 }
 
 /// The part of a journal that a restart keeps.
@@ -94,6 +107,23 @@ struct Kept<'a> {
     forgotten: Option<&'a Reaction>,
     /// Whether the failure that has ended the handler is among those that stay.
     fails_again: bool,
+}
+
+impl Restart {
+    /// A restart that depends on no other one.
+    pub(super) fn alone(member: &Arc<TreeMember>, options: RestartOptions) -> Self {
+        Self {
+            member: Arc::clone(member),
+            options,
+            callees: Vec::new(),
+            rank: (member.stored.row.completed_at, 0),
+            retried: Vec::new(),
+            forgets_from: u32::MAX,
+            kept_failure: None,
+            live_callees: Vec::new(),
+            shape: member.shape(),
+        }
+    }
 }
 
 impl Facts {
@@ -108,11 +138,14 @@ impl Facts {
 
 /// Plans the repair of a tree.
 pub(super) fn plan(facts: &Facts, terms: &Terms<'_>) -> Plan {
-    let mut planning = Planning { facts, terms, plan: Plan::default() };
-    match planning.add_tree() {
-        Ok(()) => planning.plan,
-        Err(obstacle) => Plan { obstacles: vec![obstacle.without_doubt()], ..Plan::default() },
-    }
+    let mut planning = Planning { facts, terms, plan: Plan::default(), doubts: BTreeMap::new() };
+    let Err(obstacle) = planning.add_tree() else {
+        return planning.plan;
+    };
+    let subject = facts.members().find(|member| member.stored.info.id == obstacle.subject);
+    let shape =
+        [&facts.root].into_iter().chain(subject).fold(obstacle.shape, |all, member| all.and_shape(member.shape()));
+    Plan { obstacles: vec![obstacle.without_doubt()], shape, ..Plan::default() }
 }
 
 /// Fails if no repair can restart the invocation, whatever a person accepts.
@@ -136,6 +169,8 @@ struct Planning<'a> {
     facts: &'a Facts,
     terms: &'a Terms<'a>,
     plan: Plan,
+    /// The hash of all doubts about each invocation, also of those that are accepted or not named.
+    doubts: BTreeMap<InvocationId, Shape>,
 }
 
 impl<'a> Planning<'a> {
@@ -149,15 +184,20 @@ impl<'a> Planning<'a> {
             let gone = self.terms.obstacle(Reason::Gone, callee, "has a caller that is no longer stored");
             return Err(gone.with_restart(callee, facts.root.steps.first_unfinished()));
         }
+        let mut shape = Shape::default();
         for caller in &facts.callers {
             if let Some(doubt) = self.doubt_of_caller(caller, callee) {
-                let is_in_loop = doubt.reason == Reason::WentOn && caller.has_passed_over(callee);
-                let is_wanted = is_in_loop || doubt.reason == Reason::NotFailed || compensates_for(caller, callee);
-                self.raise(doubt.with_hazard((!is_wanted).then_some(Hazard::Unwanted)));
+                // The charge and the refund of one caller can be calls of the same handler.
+                let is_compensation = compensates_for(caller, callee);
+                shape = shape.and_shape(doubt.shape).and_shape(caller.shape()).and_number(is_compensation);
+                self.plan.doubtful_caller.get_or_insert_with(|| Arc::clone(caller));
+                self.raise(doubt);
             }
             callee = &caller.stored;
         }
-        self.add(&facts.root, Bytes::new(), 0)
+        self.add(&facts.root, Bytes::new(), 0)?;
+        self.plan.shape = shape.and_shape(self.plan.restarts[&facts.root.stored.info.id].shape);
+        Ok(())
     }
 
     /// Adds the restart of a failed invocation after those of its callees.
@@ -173,22 +213,17 @@ impl<'a> Planning<'a> {
         let checks = &self.facts.checks[&stored.info.id];
         let kept = kept_part(member, checks);
         self.find_reactions(member, &kept);
+        checks.without_effect.iter().for_each(|text| self.doubt(Reason::WentOn, member, text));
         self.find_changes(member, checks);
         self.judge_replay(member, &checks.replay, &kept)?;
 
         let from = kept.last_entry;
+        let options =
+            RestartOptions { from, new_id: Some(repair_id(stored)), ..RestartOptions::on(self.terms.deployment) };
         let mut restart = Restart {
-            member: Arc::clone(member),
-            options: RestartOptions {
-                from,
-                new_id: Some(repair_id(stored)),
-                ..RestartOptions::on(self.terms.deployment)
-            },
-            callees: Vec::new(),
-            rank: (stored.row.completed_at, 0),
-            retried: Vec::new(),
-            has_live_callee: false,
-            forgotten: kept.forgotten.map(|reaction| reaction.finished.clone()).unwrap_or_default(),
+            forgets_from: kept.forgotten.map_or(u32::MAX, |reaction| reaction.index),
+            kept_failure: kept.kept_failure(steps.reaction.as_ref()),
+            ..Restart::alone(member, options)
         };
         let mut reopened = Vec::new();
         for (completion, step) in steps.unfinished.iter().filter(|(_, step)| kept.retries(step)) {
@@ -212,6 +247,7 @@ impl<'a> Planning<'a> {
             caller,
             accepts_dismissal: stored.row.is_dismissed,
         };
+        restart.shape = restart.shape.and_shape(self.doubts.get(&stored.info.id).copied().unwrap_or_default());
         restart.options.continuation = self.terms.can_continue.then(|| Box::new(continuation));
         self.plan.restarts.insert(stored.info.id, restart);
         Ok(())
@@ -240,13 +276,14 @@ impl<'a> Planning<'a> {
         // The repair of a failed compensation must not revive the calls that were cancelled with their caller.
         let stays_cancelled = |failure| member.stored.row.cancelled && row.cancelled && is_interruption(row, failure);
         if failure(&callee.stored).is_none_or(stays_cancelled) {
-            restart.has_live_callee |= failure(&callee.stored).is_none();
+            restart.live_callees.extend(failure(&callee.stored).is_none().then(|| step.name.clone()));
+            restart.shape = restart.shape.and_shape(outline_of(&callee.stored));
             return Ok(Some(info.id));
         }
         self.add(callee, successor(&member.stored).into(), depth + 1)?;
         let (failed_at, height) = self.plan.restarts[&info.id].rank;
         restart.rank = restart.rank.max((failed_at, height + 1));
-        restart.has_live_callee |= self.plan.restarts[&info.id].has_live_callee;
+        restart.shape = restart.shape.and_shape(self.plan.restarts[&info.id].shape);
         restart.callees.push(info.id);
         Ok(Some(successor(&callee.stored)))
     }
@@ -283,9 +320,7 @@ impl<'a> Planning<'a> {
     fn find_reactions(&mut self, member: &TreeMember, kept: &Kept<'_>) {
         let steps = &member.steps;
         if let Some(unwanted) = self.terms.unwanted(&member.stored, PART) {
-            // A cancelled invocation is an incident if its compensation has failed, and that is still wanted.
-            let hazard = incident_of(&member.stored).is_none().then_some(Hazard::Unwanted);
-            self.raise(unwanted.with_hazard(hazard));
+            self.raise(unwanted);
         }
         if let Some(reaction) = &steps.reaction {
             if kept.fails_again {
@@ -297,13 +332,13 @@ impl<'a> Planning<'a> {
                 None => "keeps that work",
             };
             let text = format!("{}; an accepted repair {fate}", describe(reaction));
-            self.went_on(member, &text, kept.forgotten.is_some_and(|reaction| can_undo(reaction, steps)));
+            self.went_on(member, &text, reaction.index);
         } else if steps.has_late_timer {
             let text = "has a sleep that ended after the failure, and could time out during the repair";
             self.doubt(Reason::WentOn, member, text);
         } else if steps.ends_unnamed && member.has_failed_itself() {
             let text = "has failed in its own code after a step without a name, which may have compensated";
-            self.went_on(member, text, steps.finished.values().sum::<u64>() > 1);
+            self.went_on(member, text, steps.last_command);
         }
         if steps.has_rejected_signal {
             let retried = steps.unfinished.values().find(|step| kept.retries(step));
@@ -325,15 +360,14 @@ impl<'a> Planning<'a> {
         let is_open_run = step.kind == Kind::Run && step.failure.is_none();
         let runs_again = step.has_effect() && callee.is_none_or(|callee| failure(callee).is_some());
         let is_abandoned = steps.reaction.is_none() && steps.may_have_given_up(step);
-        let may_have_undone = is_abandoned && steps.last_effect > step.index && steps.last_effect == steps.last_command;
         if is_retained {
             let text = format!("would get the failure of '{name}' again");
             self.doubt_at(Reason::RetainedFailure, member, step.index, &text);
         } else if is_open_run && (steps.output.is_some() || member.open_runs() > 1) {
             let text = format!("has ended while '{name}' was running, which may have had its effect");
-            self.went_on(member, &text, may_have_undone);
+            self.went_on(member, &text, step.index + 1);
         } else if runs_again && is_abandoned {
-            self.went_on(member, &format!("may have gone on without the result of '{name}'"), may_have_undone);
+            self.went_on(member, &format!("may have gone on without the result of '{name}'"), step.index + 1);
         }
     }
 
@@ -343,12 +377,11 @@ impl<'a> Planning<'a> {
         if let Some(NewerCall { info, has_effect }) = newer_call {
             let is_visible = (self.terms.may_read)(info);
             let call = if is_visible { format!("{} ({})", info.target, info.id) } else { "another call".to_owned() };
-            let text = format!(
-                "would run after {call}, which has succeeded since, and could override it; dismiss the failure if that \
-                 call has replaced it"
-            );
-            let hazard = has_effect.then_some(Hazard::Unwanted);
-            self.raise(self.terms.obstacle(Reason::ReadState, &member.stored, &text).with_hazard(hazard));
+            let effect = if *has_effect { "and could override it" } else { "but has only read" };
+            let text = format!("would run after {call}, which has succeeded since, {effect}");
+            // The text has the key of the object, which is not part of a shape.
+            let shape = member.shape().and(&info.target.handler).and(effect);
+            self.raise(Obstacle { shape, ..self.terms.obstacle(Reason::ReadState, &member.stored, &text) });
         } else if is_object && member.steps.has_read_state && changes.is_empty() {
             let text = "has read the state of its object; the values are unchanged, but it would overwrite what another \
                 call or repair of this key writes first";
@@ -401,10 +434,15 @@ impl<'a> Planning<'a> {
         self.raise(self.terms.obstacle(reason, &member.stored, text).with_restart(&member.stored, step));
     }
 
-    fn went_on(&mut self, TreeMember { stored, .. }: &TreeMember, text: &str, may_have_undone: bool) {
+    /// Raises the doubt that the steps from the entry `from` on may have undone the earlier ones.
+    fn went_on(&mut self, member: &TreeMember, text: &str, from: u32) {
+        let TreeMember { stored, steps, .. } = member;
+        let has_tried = steps.unfinished.values().any(|step| from <= step.index && step.has_effect());
         // A cancelled handler replays its cancellation, and so only finishes its compensation.
-        let hazard = (may_have_undone && !stored.row.cancelled).then_some(Hazard::Undone(stored.info.id));
-        self.raise(self.terms.obstacle(Reason::WentOn, stored, text).with_hazard(hazard));
+        if (from <= steps.last_effect || has_tried) && !stored.row.cancelled {
+            self.plan.went_on.entry(stored.info.id).or_insert(from);
+        }
+        self.doubt(Reason::WentOn, member, text);
     }
 
     /// A handler that has passed over a failure cannot get another result for it. Its callee can continue alone.
@@ -426,14 +464,14 @@ impl<'a> Planning<'a> {
 
     fn raise(&mut self, doubt: Obstacle) {
         let Plan { obstacles, accepted, .. } = &mut self.plan;
-        // The limit must not hide the only doubt that has a hazard.
-        let is_alike =
-            |named: &&Obstacle| named.reason == doubt.reason && named.hazard.is_some() == doubt.hazard.is_some();
+        let all = self.doubts.entry(doubt.subject).or_default();
+        *all = all.and_shape(doubt.shape);
+        let is_new = obstacles.iter().all(|named| named.shape != doubt.shape);
         if self.terms.accepts(&doubt) {
             if !accepted.contains(&doubt.reason) {
                 accepted.push(doubt.reason);
             }
-        } else if obstacles.iter().filter(is_alike).count() < NAMED_MAX {
+        } else if is_new && obstacles.iter().filter(|named| named.reason == doubt.reason).count() < NAMED_MAX {
             obstacles.push(doubt);
         }
     }
@@ -462,18 +500,15 @@ fn kept_part<'a>(member: &'a TreeMember, checks: &Checks) -> Kept<'a> {
 }
 
 impl Kept<'_> {
+    fn kept_failure(&self, reaction: Option<&Reaction>) -> Option<String> {
+        reaction.filter(|reaction| reaction.index <= self.failures_before).map(|reaction| reaction.cause.clone())
+    }
+
     /// Whether an unfinished step gets a new result.
     fn retries(&self, step: &Step) -> bool {
         let is_forgotten = self.forgotten.is_some_and(|reaction| reaction.index <= step.index);
         !is_forgotten && step.failure.is_none_or(|failure| self.failures_before < failure.index)
     }
-}
-
-/// Whether a reaction can have undone the earlier steps. One that only writes state has refunded no charge, but can
-/// have restored a balance.
-fn can_undo(reaction: &Reaction, steps: &Steps) -> bool {
-    let has_open_effect = steps.unfinished.values().any(|step| step.index >= reaction.index && step.has_effect());
-    has_open_effect || reaction.rewrites_update || !reaction.finished.is_empty()
 }
 
 /// Whether a caller has made this call after its cancellation or after a failure, as it would for a refund.

@@ -1,20 +1,26 @@
 //! What a journal says about the failure of its invocation. Start at [`Steps::add`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use abide_service_protocol::proto::GetEagerStateCommand;
-use abide_service_protocol::{Command, Notification, NotificationId, NotificationResult, RawEntry};
+use abide_service_protocol::{
+    Command, MessageType, Notification, NotificationId, NotificationResult, RawEntry, SignalId,
+};
 use abide_state_machine::{VERSION, attach_target_id};
 use abide_types::{InvocationId, ServiceKeys};
 use prost::Message as _;
-use xxhash_rust::xxh3::xxh3_64;
 
-/// The most names of finished steps in one journal. Further ones are counted together.
+use super::finished::{Effect, Finished};
+use super::shape::Shape;
+
+/// The index of the signal that cancels an invocation.
+const CANCEL: SignalId = SignalId::Index(1);
+/// The most commands after a failure that are named.
 const NAMES_MAX: usize = 20;
 /// Names are cut to this length.
 const CHARS_MAX: usize = 200;
 
-/// The summary of a journal. It keeps no payloads, and of finished steps only their number.
+/// The summary of a journal. It keeps no payloads, and of finished steps only their names and positions.
 #[derive(Debug, Default)]
 pub(super) struct Steps {
     /// The steps that have failed or have no result, by their completion ids.
@@ -22,17 +28,16 @@ pub(super) struct Steps {
     pub(super) callees: BTreeMap<InvocationId, Call>,
     /// The last command before the output.
     pub(super) last_command: u32,
-    /// How many runs and calls of each name have succeeded.
-    pub(super) finished: BTreeMap<String, u64>,
+    pub(super) finished: Finished,
+    /// The invocations that the handler has cancelled.
+    pub(super) cancelled: BTreeSet<InvocationId>,
     /// The name of the last step or signal that has failed, and the index of that failure.
     pub(super) last_failure: Option<(String, u32)>,
     /// The last time that a command other than the output has followed a failure.
     pub(super) reaction: Option<Reaction>,
     pub(super) has_rejected_signal: bool,
     pub(super) has_read_state: bool,
-    /// The hashes of the names of state that were read, each with the first write that has followed.
-    reads: BTreeMap<u64, Option<u32>>,
-    /// The last run or call that has succeeded, or write of state. A restart from there would repeat it.
+    /// The last of the finished steps. A restart from there would repeat it.
     pub(super) last_effect: u32,
     /// Whether the handler has asked for a promise or an output without waiting for it.
     pub(super) has_peeked: bool,
@@ -53,6 +58,9 @@ pub(super) struct Steps {
     last_kept: u32,
     pub(super) output: Option<u32>,
     length: u32,
+    /// The number of commands, and the hash of their names.
+    commands: u32,
+    commands_shape: Shape,
     /// The calls whose callees are not known yet, by the completions that bring their ids.
     unnamed_calls: BTreeMap<u32, Call>,
 }
@@ -77,15 +85,13 @@ pub(super) struct Reaction {
     pub(super) names: Vec<String>,
     /// The number of all commands.
     pub(super) length: usize,
-    /// Whether it writes state that the handler had read and changed before the failure, such as a debited balance.
-    pub(super) rewrites_update: bool,
-    /// Its part of [`Steps::finished`].
-    pub(super) finished: BTreeMap<String, u64>,
 }
 
 #[derive(Debug)]
 pub(super) struct Step {
     pub(super) index: u32,
+    /// Its position among the commands. Unlike `index`, it does not depend on when results have arrived.
+    number: u32,
     pub(super) name: String,
     pub(super) kind: Kind,
     pub(super) failure: Option<Failed>,
@@ -149,12 +155,11 @@ impl Steps {
         self.unfinished.values().map(|step| step.index).min().unwrap_or(self.last_command)
     }
 
-    /// Whether the handler has changed state that it had read, and has not written it again after its failure. If it
-    /// started over, a flag such as `paid` could make it skip a step that it has undone.
-    pub(super) fn leaves_update(&self) -> bool {
-        let reaction = self.reaction.as_ref();
-        let is_early = |write: &u32| reaction.is_none_or(|reaction| *write < reaction.index);
-        self.reads.values().flatten().any(is_early) && !reaction.is_some_and(|reaction| reaction.rewrites_update)
+    /// The names and outcomes of all steps in order, and where the handler has reacted to a failure.
+    pub(super) fn shape(&self) -> Shape {
+        let reaction = self.reaction.as_ref().map_or(0, |reaction| reaction.length as u64);
+        let add = |shape: Shape, step: &Step| shape.and_number(step.number).and_number(step.failure.is_some());
+        self.unfinished.values().fold(self.commands_shape.and_number(reaction), add)
     }
 
     /// Whether the handler may have stopped waiting for a step, as after a timeout.
@@ -168,8 +173,7 @@ impl Steps {
         let index = self.length;
         let mut name = beginning(&entry.command_name());
         let mut kind = Kind::Other;
-        let mut is_sent = false;
-        let mut written = None;
+        let mut effect = None;
         let mut completion = entry.result_completion();
         match Command::decode(entry) {
             Ok(Command::Output(_)) => {
@@ -189,25 +193,46 @@ impl Steps {
                 name = format!("{}/{}", call.service, call.handler);
                 completion = None;
                 self.unnamed_calls.insert(call.invocation_id_completion, Call { index, completion });
-                is_sent = true;
+                effect = Some(Effect::Outside);
             }
             Ok(Command::AttachInvocation { target, .. }) => {
                 let id = attach_target_id(&target, VERSION, keys);
+                name = self.name_of_callee(id).map_or(name, |callee| format!("attach to {callee}"));
                 kind = Kind::Call(id);
                 self.callees.insert(id, Call { index, completion });
             }
-            Ok(Command::SetState { key, .. }) => {
-                name = beginning(&format!("set {}", String::from_utf8_lossy(&key)));
-                written = Some(key);
+            Ok(Command::SendSignal { target, signal, .. }) => {
+                let verb = if signal == CANCEL { "cancel" } else { "signal" };
+                name = format!("{verb} {}", self.name_of_callee(target).unwrap_or("another invocation"));
+                self.cancelled.extend((signal == CANCEL).then_some(target));
+                effect = Some(Effect::Outside);
             }
-            Ok(Command::ClearState { key }) => written = Some(key),
-            Ok(Command::ClearAllState) => self.last_effect = index,
+            Ok(Command::CompleteAwakeable { .. }) => {
+                "complete an awakeable".clone_into(&mut name);
+                effect = Some(Effect::Outside);
+            }
+            Ok(Command::SetState { key, .. }) => {
+                name = of_state("set", &key);
+                effect = Some(Effect::State);
+            }
+            Ok(Command::ClearState { key }) => {
+                name = of_state("clear", &key);
+                effect = Some(Effect::State);
+            }
+            Ok(Command::ClearAllState) => {
+                "clear all state".clone_into(&mut name);
+                effect = Some(Effect::State);
+            }
             Ok(Command::GetPromise { key, .. }) => name = beginning(&key),
             Ok(Command::PeekPromise { .. } | Command::GetInvocationOutput { .. }) => self.has_peeked = true,
             Ok(Command::GetEagerState) => {
-                self.note_read(&GetEagerStateCommand::decode(entry.payload.clone()).unwrap_or_default().key);
+                name = of_state("get", &GetEagerStateCommand::decode(entry.payload.clone()).unwrap_or_default().key);
+                self.has_read_state = true;
             }
-            Ok(Command::GetLazyState { key, .. }) => self.note_read(&key),
+            Ok(Command::GetLazyState { key, .. }) => {
+                name = of_state("get", &key);
+                self.has_read_state = true;
+            }
             Ok(Command::GetEagerStateKeys | Command::GetLazyStateKeys { .. }) => self.has_read_state = true,
             _ => {}
         }
@@ -219,47 +244,37 @@ impl Steps {
             self.last_kept = index;
         }
         self.note_reaction(&name);
-        if let Some(key) = written {
-            self.note_write(&key);
-        }
-        if is_sent {
-            self.finish(index, name.clone());
+        self.note_command(entry, &name);
+        if let Some(effect) = effect {
+            self.finish(index, &name, effect);
         }
         self.last_turn = self.last_result;
         self.last_command = index;
         if let Some(completion) = completion {
-            self.unfinished.insert(completion, Step { index, name, kind, failure: None });
+            self.unfinished.insert(completion, Step { index, number: self.commands, name, kind, failure: None });
         }
     }
 
-    fn note_read(&mut self, key: &[u8]) {
-        self.has_read_state = true;
-        self.reads.entry(xxh3_64(key)).or_default();
+    /// The handler that a call or a one-way call of this journal has started.
+    pub(super) fn name_of_callee(&self, id: InvocationId) -> Option<&str> {
+        let call = self.callees.get(&id)?;
+        let open = call.completion.and_then(|completion| self.unfinished.get(&completion));
+        open.map(|step| &*step.name).or_else(|| self.finished.name_at(call.index))
     }
 
-    fn note_write(&mut self, key: &[u8]) {
-        self.last_effect = self.length;
-        let Some(first_write) = self.reads.get_mut(&xxh3_64(key)) else {
-            return;
-        };
-        let first_write = *first_write.get_or_insert(self.length);
-        if let Some(reaction) = &mut self.reaction {
-            reaction.rewrites_update |= first_write < reaction.index;
-        }
+    /// The names of called handlers are not masked, because `Bank1/pay` and `Bank2/pay` are different code.
+    fn note_command(&mut self, entry: &RawEntry, name: &str) {
+        self.commands += 1;
+        let is_call = [MessageType::Call, MessageType::OneWayCall].iter().any(|call| call.code() == entry.ty);
+        let shape = self.commands_shape.and_number(is_call);
+        self.commands_shape = if is_call { shape.and(name) } else { shape.and_masked(name) };
     }
 
     fn note_reaction(&mut self, name: &str) {
         let previous = self.last_command;
         if let Some((cause, _)) = self.last_failure.as_ref().filter(|(_, index)| previous < *index) {
-            self.reaction = Some(Reaction {
-                cause: cause.clone(),
-                previous,
-                index: self.length,
-                names: Vec::new(),
-                length: 0,
-                rewrites_update: false,
-                finished: BTreeMap::new(),
-            });
+            self.reaction =
+                Some(Reaction { cause: cause.clone(), previous, index: self.length, names: Vec::new(), length: 0 });
         }
         if let Some(reaction) = &mut self.reaction {
             reaction.length += 1;
@@ -321,19 +336,19 @@ impl Steps {
             }
         }
         if step.has_effect() {
-            self.finish(step.index, step.name);
+            self.finish(step.index, &step.name, Effect::Outside);
         } else {
             self.last_event = index;
         }
     }
 
-    fn finish(&mut self, index: u32, name: String) {
+    fn finish(&mut self, index: u32, name: &str, effect: Effect) {
         self.last_effect = self.last_effect.max(index);
-        let has_room = self.finished.len() < NAMES_MAX || self.finished.contains_key(&name);
-        let name = if has_room { name } else { "further steps".to_owned() };
-        if let Some(reaction) = self.reaction.as_mut().filter(|reaction| index >= reaction.index) {
-            *reaction.finished.entry(name.clone()).or_default() += 1;
-        }
-        *self.finished.entry(name).or_default() += 1;
+        self.finished.add(index, name, effect);
     }
+}
+
+/// The name of a read or a write, such as `set balance`.
+fn of_state(verb: &str, key: &[u8]) -> String {
+    beginning(&format!("{verb} {}", String::from_utf8_lossy(key)))
 }

@@ -5,7 +5,7 @@
 //! | word | entry |
 //! | --- | --- |
 //! | `run:x`, `sleep:x`, `promise:x` | a step with the name `x` |
-//! | `call:b`, `send:a` | a call, and the id of its callee |
+//! | `call:b`, `send:a`, `cancel:b` | a call and the id of its callee, or its cancellation |
 //! | `ok:x`, `fail:x` | the result of that step or call |
 //! | `get`, `set`, `get:x` | a read or a write of state |
 //! | `throw`, `return` | the output |
@@ -13,6 +13,8 @@
 //! Words in capitals are further facts about the invocation.
 
 #![allow(clippy::unwrap_used, reason = "tests")]
+
+mod questions;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,7 +29,6 @@ use abide_state_machine::{keys, outcome_to_stored};
 use abide_types::{InvocationId, PartitionId, PartitionKey, ServiceKeys, Timestamp};
 use prost::Message;
 
-use super::choices::{Choice, after_repair};
 use super::member::TreeMember;
 use super::newer::NewerCall;
 use super::reads::Change;
@@ -59,6 +60,13 @@ fn entries(word: &str) -> Vec<RawEntry> {
         "send" => {
             let send = sdk::OneWayCallCommand { invocation_id_notification_idx, ..Default::default() };
             vec![command(MessageType::OneWayCall, &send), callee]
+        }
+        "cancel" => {
+            let signal_id = Some(sdk::send_signal_command::SignalId::Idx(1));
+            let result = Some(sdk::send_signal_command::Result::Void(Default::default()));
+            let target_invocation_id = id_of(&name).to_string();
+            let signal = sdk::SendSignalCommand { target_invocation_id, signal_id, result, ..Default::default() };
+            vec![command(MessageType::SendSignal, &signal)]
         }
         "get" => {
             let result = Some(sdk::get_eager_state_command::Result::Value(Default::default()));
@@ -92,7 +100,8 @@ fn failed() -> Outcome {
 
 fn member(name: &str, journal: &str) -> Arc<TreeMember> {
     let has = |word| journal.contains(word);
-    let mut target = proto::Target { service: name.to_owned(), ..Default::default() };
+    let service = if has("TWIN") { "b" } else { name };
+    let mut target = proto::Target { service: service.to_owned(), ..Default::default() };
     if has("OBJECT") {
         target.set_service_kind(ServiceKind::VirtualObject);
     } else if has("WORKFLOW") {
@@ -136,6 +145,7 @@ fn checks(journal: &str) -> Checks {
                 let info = member("n", "return").stored.info.clone();
                 checks.newer_call = Some(NewerCall { info, has_effect: kind != "GETTER" });
             }
+            ("LATE", _) => drop(checks.without_effect.insert("has cancelled too late".to_owned())),
             ("IGNORES", _) => checks.ignores_failures = true,
             ("CHANGED", _) => checks.changes.push(Change { step: 1, what: String::new() }),
             ("DIFFERS", step) => {
@@ -148,18 +158,24 @@ fn checks(journal: &str) -> Checks {
     checks
 }
 
-fn plan_of(tree: &str, accepted: &[Reason]) -> Plan {
+fn facts_of(tree: &str) -> Facts {
     let journals: BTreeMap<_, _> = tree.split("; ").map(|pair| pair.split_once(" = ").unwrap()).collect();
     let find = |name| journals.get(name).map(|journal| member(name, journal));
-    let facts = Facts {
+    Facts {
         root: find("a").unwrap(),
         callers: find("s").into_iter().collect(),
         callees: ["b", "c"].into_iter().filter_map(|name| Some((id_of(name), find(name)?))).collect(),
         checks: journals.iter().map(|(name, journal)| (id_of(name), checks(journal))).collect(),
-    };
-    let may_read = |info: &InvocationInfo| info.idempotency_key.is_none();
-    let terms = Terms { accepted: accepted.to_vec(), ..Terms::new(&may_read, !tree.contains("OLD"), Arc::default()) };
-    plan(&facts, &terms)
+    }
+}
+
+fn terms_of(tree: &str, accepted: &[Reason]) -> Terms<'static> {
+    let may_read = &|info: &InvocationInfo| info.idempotency_key.is_none();
+    Terms { accepted: accepted.to_vec(), ..Terms::new(may_read, !tree.contains("OLD"), Arc::default()) }
+}
+
+fn plan_of(tree: &str, accepted: &[Reason]) -> Plan {
+    plan(&facts_of(tree), &terms_of(tree, accepted))
 }
 
 /// The reasons against a repair. Without any, each restart with its last kept entry and the steps that run again.
@@ -168,7 +184,9 @@ fn planned(tree: &str, accepted: &[Reason]) -> String {
     let mut parts: Vec<_> = plan.obstacles.iter().map(|obstacle| format!("{:?}", obstacle.reason)).collect();
     parts.dedup();
     for restart in plan.restarts.values().filter(|_| plan.obstacles.is_empty()) {
-        let repeated: String = restart.forgotten.keys().chain(&restart.retried).flat_map(|name| [" ", name]).collect();
+        let forgotten = restart.member.steps.finished.outside(restart.forgets_from..);
+        let names = forgotten.iter().map(|step| &step.name).chain(&restart.retried);
+        let repeated: String = names.flat_map(|name| [" ", name]).collect();
         parts.push(format!("{}..{}{repeated}", restart.member.stored.info.target.service, restart.options.from));
     }
     parts.join(", ")
@@ -243,103 +261,5 @@ fn some_obstacles_cannot_be_accepted() {
         ("a = return", Reason::NotFailed),
     ] {
         assert_eq!(planned(tree, &[reason, Reason::PartCancelled]), format!("{reason:?}"), "{tree}");
-    }
-}
-
-fn offered(tree: &str) -> String {
-    let name = |id: InvocationId| char::from(id.uuid()[0]);
-    let choices = after_repair(id_of("a"), &plan_of(tree, &[])).into_iter().map(|choice| match choice {
-        Choice::StartOver(id, _) => format!("start {} over", name(id)),
-        Choice::FromStep(id, step) => format!("{} from {step}", name(id)),
-        Choice::RepairCallee(id) => format!("repair {}", name(id)),
-        other => format!("{other:?}").to_lowercase(),
-    });
-    Vec::from_iter(choices).join(", ")
-}
-
-#[test]
-fn continuing_comes_first_unless_the_work_may_be_undone() {
-    for tree in [
-        "a = get run:x fail:x throw OBJECT",
-        "a = run:x ok:x run:y run:z fail:y throw",
-        "a = run:x ok:x run:y fail:y set throw",
-        "a = get run:x fail:x throw OBJECT NEWER:GETTER",
-        "a = get:plan set:status run:x fail:x set:status throw OBJECT",
-        "a = run:x ok:x throw UNTESTED",
-        "s = call:a fail:a call:c ok:c throw; a = run:x fail:x throw",
-        // The refund `r` has failed too.
-        "a = run:x ok:x run:y fail:y run:r fail:r throw",
-        "a = run:x ok:x call:b sleep:t ok:t throw DIFFERS:9; b = run:x fail:x throw",
-        "s = call:a fail:a return; a = run:x fail:x throw",
-        "s = run:x fail:x send:a throw; a = run:r fail:r throw",
-    ] {
-        assert_eq!(offered(tree), "continue, start a over, dismiss", "{tree}");
-    }
-}
-
-#[test]
-fn the_outermost_handler_that_may_have_compensated_starts_over() {
-    let saga = "run:x ok:x run:y fail:y run:r ok:r throw";
-    for (tree, first) in [
-        (format!("a = {saga}"), 'a'),
-        (format!("a = get run:x ok:x call:b fail:b throw OBJECT; b = {saga}"), 'b'),
-        (format!("a = run:x ok:x call:b fail:b run:r ok:r throw; b = {saga}"), 'a'),
-        ("a = run:x ok:x get set run:y fail:y set throw OBJECT".to_owned(), 'a'),
-        ("a = run:x ok:x run:y fail:y send:c throw".to_owned(), 'a'),
-        ("a = run:x ok:x run:y sleep:t ok:t run:r ok:r throw DIFFERS:9".to_owned(), 'a'),
-    ] {
-        assert_eq!(offered(&tree), format!("start {first} over, continue, dismiss"), "{tree}");
-    }
-}
-
-#[test]
-fn work_that_a_caller_has_settled_is_dismissed_first() {
-    for caller in ["run:x ok:x return", "send:a throw CANCELLED", "call:a fail:a run:r ok:r return"] {
-        let tree = format!("s = {caller}; a = run:x fail:x throw");
-        assert_eq!(offered(&tree), "dismiss, continue, start a over", "{tree}");
-    }
-}
-
-#[test]
-fn a_restart_that_would_override_or_repeat_later_work_is_not_first() {
-    for tree in [
-        "a = run:x fail:x throw OBJECT NEWER",
-        "a = get run:x fail:x throw OBJECT NEWER",
-        "a = get:paid run:x ok:x set:paid run:y fail:y run:r ok:r throw WORKFLOW",
-        "a = run:x ok:x call:b fail:b throw; b = run:y fail:y run:r ok:r throw",
-        "a = run:x ok:x call:b fail:b run:r ok:r throw; b = return SUCCESSOR",
-    ] {
-        assert!(offered(tree).starts_with("dismiss, "), "{tree}");
-    }
-}
-
-#[test]
-fn a_step_is_advised_only_if_continuing_is_futile() {
-    for (tree, choices) in [
-        ("a = run:x ok:x run:y ok:y throw DIFFERS:3", "a from 3, start a over, dismiss"),
-        ("a = promise:p fail:p throw WORKFLOW", "a from 1, dismiss"),
-        ("a = run:1 fail:1 run:2 ok:2 throw", "dismiss, start a over"),
-        ("a = run:x ok:x run:y fail:y run:r ok:r throw DIFFERS:3", "start a over, a from 3, dismiss"),
-        ("a = run:x ok:x run:y fail:y throw DOWN", "repair, continue, start a over, dismiss"),
-        ("a = call:b fail:b call:c ok:c throw; b = run:x fail:x throw", "repair b, start a over, dismiss"),
-        ("a = call:b fail:b throw", "dismiss, a from 1"),
-        ("a = return", ""),
-    ] {
-        assert_eq!(offered(tree), choices, "{tree}");
-    }
-}
-
-#[test]
-fn a_loop_with_named_steps_is_counted_whole_and_not_repeated_by_advice() {
-    for (failed, later, choices) in [
-        ('b', 24, "dismiss, start a over"),
-        ('v', 4, "dismiss, start a over"),
-        ('w', 3, "dismiss, start a over, continue"),
-    ] {
-        let step = |name| format!("run:{name} {}:{name} ", if name == failed { "fail" } else { "ok" });
-        let tree = format!("a = {}throw", ('a'..='z').map(step).collect::<String>());
-        assert_eq!(offered(&tree), choices, "{failed}");
-        let accepted = plan_of(&tree, &[Reason::WentOn]);
-        assert_eq!(accepted.restarts[&id_of("a")].forgotten.values().sum::<u64>(), later);
     }
 }

@@ -113,9 +113,10 @@ impl Tenant {
         for operation in operations {
             self.api.patch(&format!("{admin}/invocations/{id}/{operation}")).await.expect_status(403);
         }
-        for operation in operations.into_iter().chain(["resume-checked", "repair"]) {
+        for operation in operations.into_iter().chain(["resume-checked", "repair", "answer"]) {
             let url = format!("{admin}/internal/invocations_batch_operations/{operation}");
-            let result = self.api.post(&url, &json!({ "invocation_ids": [id] })).await.expect_success();
+            let body = json!({ "invocation_ids": [id], "shape": "0", "answer": "dismiss" });
+            let result = self.api.post(&url, &body).await.expect_success();
             assert!(result["failed"][0]["error"].to_string().contains("needs the grant"), "{operation}: {result}");
         }
         let deleted = self.api.json(Method::DELETE, &format!("{admin}/invocations/{id}"), &Value::Null).await;

@@ -1,4 +1,4 @@
-//! Runs the first command that Abide prints, and counts the effects. `shops.rs` describes the tasks.
+//! Runs the commands that Abide prints for one invocation, and counts the effects. `shops.rs` describes the tasks.
 
 use abide_test_cluster::Language;
 use serde_json::{Value, json};
@@ -11,16 +11,16 @@ impl Node {
         self.abide.json(&["invocations", "restart", id, "--repair", "--dry-run"]).remove(0)
     }
 
-    /// Runs the first choice for a failure, which must be of this kind.
-    async fn choose_first(&self, id: &str, kind: &str) {
+    /// Runs the choice of this kind for a failure.
+    async fn choose(&self, id: &str, kind: &str) {
         let plan = self.repair_plan(id);
-        let first = &plan["for_a_person"][0]["choices"][0];
-        assert_eq!(first["kind"], kind, "{plan}");
-        self.follow(first["command"].as_str().unwrap());
+        let mut choices = plan["for_a_person"][0]["choices"].as_array().unwrap().iter();
+        let choice = choices.find(|choice| choice["kind"] == kind).unwrap_or_else(|| panic!("{plan}"));
+        self.follow(choice["command"].as_str().unwrap());
         self.settle(0).await;
     }
 
-    async fn run_to_end(&self, task: &Value) -> String {
+    pub(super) async fn run_to_end(&self, task: &Value) -> String {
         let id = self.place(task).await;
         self.has(&id, "status", "completed").await;
         id
@@ -38,7 +38,7 @@ fn with_refund(mut task: Value) -> Value {
 }
 
 /// The first command between backticks that contains `word`.
-fn hinted<'a>(text: &'a str, word: &str) -> &'a str {
+pub(super) fn hinted<'a>(text: &'a str, word: &str) -> &'a str {
     text.split('`').find(|part| part.starts_with("abide ") && part.contains(word)).expect(text)
 }
 
@@ -52,8 +52,8 @@ async fn only_the_handler_that_has_refunded_starts_over() {
 
     let warning = node.abide.run("invocations restart parcel --from broken --dry-run").stderr;
     assert!(warning.contains("may have compensated: 'refund'"), "{warning}");
-    node.choose_first(&order, "start-over").await;
-    node.choose_first(&node.id_in("Object", "failed"), "dismiss").await;
+    node.choose(&order, "start-over").await;
+    node.choose(&node.id_in("Object", "failed"), "dismiss").await;
     let successor = node.abide.prints(&["invocations", "restart", &order, "--repair"]);
     node.result(&successor).await;
 
@@ -64,7 +64,7 @@ async fn only_the_handler_that_has_refunded_starts_over() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_dry_run_names_the_kept_steps_and_the_first_choice_keeps_the_payment_key() {
+async fn each_dry_run_names_the_kept_steps_and_continuing_keeps_the_payment_key() {
     let node = Node::with(Language::Shops).await;
     let id =
         node.run_to_end(&keyed("Object", "ada", json!([{ "count": true }, { "run": "fee" }, broken("charge")]))).await;
@@ -82,7 +82,7 @@ async fn each_dry_run_names_the_kept_steps_and_the_first_choice_keeps_the_paymen
         assert!(expected.iter().all(|line| plan.contains(line)), "{options}: {plan}");
         assert_eq!(node.abide.json(command.trim())[0]["keeps_random_values"], is_kept, "{options}");
     }
-    node.choose_first(&id, "continue").await;
+    node.choose(&id, "continue").await;
     node.ends_with("charge fee").await;
 }
 
@@ -106,8 +106,8 @@ async fn only_a_later_success_of_the_same_key_is_a_doubt() {
     }
     assert_eq!(node.repair_plan(&suspension)["for_a_person"][0]["reason"], "read-state");
     node.abide.rejects(&["invocations", "restart", &suspension, "--repair"], 1, &activation);
-    node.choose_first(&suspension, "dismiss").await;
-    node.choose_first(&payout, "continue").await;
+    node.choose(&suspension, "dismiss").await;
+    node.choose(&payout, "continue").await;
     assert_eq!(node.notes("done").await, ["open", "activate", "first", "second", "payout"]);
 }
 
@@ -182,7 +182,7 @@ async fn a_call_that_a_loop_has_passed_over_continues_alone_with_its_payment_key
     let payroll = node.run_to_end(&service(json!([{ "each": payouts }]))).await;
     node.fix();
     let plan = node.repair_plan(&payroll);
-    node.choose_first(plan["for_a_person"][0]["choices"][0]["id"].as_str().unwrap(), "continue").await;
-    node.choose_first(&payroll, "dismiss").await;
+    node.choose(plan["for_a_person"][0]["choices"][1]["id"].as_str().unwrap(), "continue").await;
+    node.choose(&payroll, "dismiss").await;
     node.ends_with("ada bob").await;
 }

@@ -23,6 +23,7 @@ impl Node {
         let plan = self.abide.json(&["invocations", "restart", name, "--repair", "--dry-run"]);
         let doubt = &plan[0]["for_a_person"][0];
         assert_eq!(doubt["reason"], reason, "{plan:?}");
+        assert_eq!(doubt["choices"][0]["kind"], "show", "{plan:?}");
         self.abide.rejects(&["invocations", "restart", name, "--repair"], 1, fact);
         let mut commands = doubt["commands"].as_array().unwrap().iter().filter_map(Value::as_str);
         self.follow(commands.find(|command| command.contains(choice)).unwrap());

@@ -1,11 +1,14 @@
 //! What operators and failures do to invocations of the TypeScript SDK. `tests/differential` combines operations at
 //! random.
 
+mod abandoned;
+mod answers;
 mod choices;
 mod doubts;
 mod incidents;
 mod once;
 mod repairs;
+mod schedules;
 mod shops;
 mod waits;
 

@@ -1,12 +1,13 @@
 //! Does what Abide advises after a bug, and counts the effects in a ledger outside of Abide.
 //!
 //! An order is a *task*: the input of a handler in `shops.js`, with a `service`, a `key`, `steps`, and optionally a `refund`
-//! that follows any failure. A step is one of these:
+//! or the steps `catch`, which follow any failure. A step is one of these:
 //!
 //! | step | the handler |
 //! | --- | --- |
 //! | `run` | has the effect with this name, unless the step has a `bug`. With `stuck`, that pauses the invocation |
 //! | `calls`, `begin`, `send` | calls tasks and awaits them, calls one without awaiting it, or sends one |
+//! | `cancel` | cancels the last task that it has sent, which can have a `delay` |
 //! | `each` | calls tasks one after the other, passes over their failures, and fails at the end |
 //! | `timed` | calls a task with the timeout `within` |
 //! | `count`, `sleep` | reads and changes its state, or sleeps |
@@ -159,10 +160,9 @@ async fn shop(language: Language, seed: u64) {
     let printed = node.follow_advice(&mut random);
     node.settle(0).await;
     let after = node.ledger().await;
-    let failed = "select i.id from sys_invocation i where completion_result = 'failure'";
-    let listed = node.cluster.query(0, failed).await.into_iter().map(|row| row["id"].as_str().unwrap().to_owned());
-    let listed = listed.filter(|id| printed.contains(&format!("for a person: {id}")));
-    let inputs: String = listed.map(|id| node.abide.prints(&["invocations", "show", &id, "--json"])).collect();
+    let plan = node.abide.json("invocations restart --status failed --repair --dry-run").remove(0);
+    let listed = plan["for_a_person"].as_array().unwrap().iter().map(|doubt| doubt["id"].as_str().unwrap());
+    let inputs: String = listed.map(|id| node.abide.prints(&["invocations", "show", id, "--json"])).collect();
     for (_, Order { name, effects, needs_person, is_cancelled, .. }) in orders {
         let of = |ledger: &BTreeSet<String>| {
             BTreeSet::from_iter(ledger.iter().filter(|effect| effect.starts_with(&name)).cloned())

@@ -1,4 +1,4 @@
-//! Fails each step of each recipe, follows the first advice that `abide` prints, and counts the effects.
+//! Fails each step of each recipe, follows the advice of `abide`, answers its questions truthfully, and counts the effects.
 //!
 //! A run without faults finds the steps. A step that runs only after a failure, such as a refund, is then failed
 //! together with the step that has led to it.
@@ -17,12 +17,12 @@ const FAULTS: [Fault; 3] = [Fault::FailsAfterEffect, Fault::Refused, Fault::Unan
 const ROUNDS_MAX: usize = 4;
 
 #[tokio::test]
-async fn in_typescript_the_first_advice_finishes_the_work_once() {
+async fn in_typescript_the_advice_finishes_the_work_once() {
     fail_each_step(&TYPESCRIPT).await;
 }
 
 #[tokio::test]
-async fn in_python_the_first_advice_finishes_the_work_once() {
+async fn in_python_the_advice_finishes_the_work_once() {
     fail_each_step(&PYTHON).await;
 }
 
@@ -65,7 +65,7 @@ async fn run_case(shop: &mut Shop, recipe: &Recipe, faults: &[(String, Fault)]) 
     shop.settle().await;
     shop.until(|| faults.iter().all(|(step, _)| shop.steps().contains(step))).await;
     shop.set_faults(&[]);
-    let commands = resolve_incidents(shop).await?;
+    let commands = resolve_incidents(shop, recipe).await?;
 
     let effects = shop.effects(recipe).await;
     let is_dismissed = commands.iter().any(|command| command.contains(" dismiss "));
@@ -82,11 +82,11 @@ async fn run_case(shop: &mut Shop, recipe: &Recipe, faults: &[(String, Fault)]) 
 }
 
 /// Returns the commands that were advised.
-async fn resolve_incidents(shop: &mut Shop) -> Result<Vec<String>, String> {
+async fn resolve_incidents(shop: &mut Shop, recipe: &Recipe) -> Result<Vec<String>, String> {
     let mut commands = Vec::new();
     for _ in 0..=ROUNDS_MAX {
         let has_ended = shop.settle().await;
-        let command = follow_advice(shop).await;
+        let command = follow_advice(shop, recipe).await;
         if has_ended && command.is_none() {
             return Ok(commands);
         }
@@ -95,9 +95,9 @@ async fn resolve_incidents(shop: &mut Shop) -> Result<Vec<String>, String> {
     Err("the advice does not end the incident".to_owned())
 }
 
-/// Runs the first command of `abide incidents`, and then the first command that its plan prints, if there is one.
-/// Returns the last of them, or `None` without an incident.
-pub(super) async fn follow_advice(shop: &Shop) -> Option<String> {
+/// Runs the first command of `abide incidents`, and answers the question that its plan prints, if there is one. Returns
+/// the last command, or `None` without an incident.
+pub(super) async fn follow_advice(shop: &Shop, recipe: &Recipe) -> Option<String> {
     let incidents = shop.run("abide incidents").await;
     if incidents.trim().is_empty() {
         return None;
@@ -105,11 +105,25 @@ pub(super) async fn follow_advice(shop: &Shop) -> Option<String> {
     println!("$ abide incidents\n{incidents}");
     let mut command = first_command(&incidents).unwrap().to_owned();
     let plan = confirm(shop, &command).await;
-    if let Some(choice) = first_command(&plan) {
-        command = choice.replace(" --dry-run", "");
+    let labels = true_answers(shop, recipe, &plan).await;
+    let answer = labels.into_iter().find_map(|label| plan.find(label).and_then(|at| first_command(&plan[at..])));
+    if let Some(answer) = answer {
+        answer.clone_into(&mut command);
         confirm(shop, &command).await;
     }
     Some(command)
+}
+
+/// The beginnings of the answers that the ledger allows, the best first.
+async fn true_answers(shop: &Shop, recipe: &Recipe, plan: &str) -> Vec<&'static str> {
+    let has_stopped_halfway = plan.contains("only finishes what followed");
+    let is_undone = !has_stopped_halfway && shop.effects(recipe).await.is_empty();
+    match (plan.contains("Has that undone"), is_undone) {
+        (true, true) => vec!["  yes, start"],
+        (true, false) => vec!["  no, continue", "  no, restart"],
+        (false, _) if recipe.may_be_dismissed => vec!["  no, dismiss", "  no, cancel"],
+        (false, _) => vec!["  yes, continue", "  yes, restart", "  no, dismiss"],
+    }
 }
 
 fn first_command(text: &str) -> Option<&str> {

@@ -78,7 +78,7 @@ async fn a_late_approval_is_refused(shop: &mut Shop) {
     assert_eq!(shop.answer(&request).await, "404");
 
     // The refused answers are an incident, whose repair must not approve the new run either.
-    assert!(follow_advice(shop).await.is_some());
+    assert!(follow_advice(shop, &APPROVAL).await.is_some());
     shop.until_none("target_handler_name = 'decide' and status <> 'completed'").await;
     assert_eq!(shop.run("abide call Order/CASE/status").await.trim(), r#""undecided""#);
 }

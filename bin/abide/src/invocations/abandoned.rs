@@ -1,0 +1,53 @@
+//! The stuck calls whose callers have awaited them and have stopped waiting. Start at [`Abandoned`].
+//!
+//! For example, a sale has timed out on its paused printer, and has refunded. A resume would still print the ticket.
+
+use abide_admin_types::plans::LeftOut;
+use abide_terminal::{count, one_line};
+
+/// The most invocations that are listed.
+const LISTED_MAX: usize = 10;
+/// A message contains a key, which can be long.
+const MESSAGE_CHARS_MAX: usize = 400;
+
+/// What a command does with the abandoned invocations among its matches.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Abandoned {
+    #[default]
+    Included,
+    Skipped,
+    Only,
+}
+
+impl Abandoned {
+    pub(super) fn selects(self, is_abandoned: bool) -> bool {
+        match self {
+            Self::Included => true,
+            Self::Skipped => !is_abandoned,
+            Self::Only => is_abandoned,
+        }
+    }
+
+    /// Lists the abandoned invocations. `selection` and `target` are the options of the commands that it advises.
+    pub(super) fn lines(self, found: &[LeftOut], selection: &str, target: &str) -> Vec<String> {
+        let Some(first) = found.first().filter(|_| self != Self::Only) else {
+            return Vec::new();
+        };
+        let invocations = count(found.len(), "invocation");
+        let mut lines = vec![match self {
+            Self::Skipped => format!("skipped {invocations} that a caller no longer waits for:"),
+            _ => format!("warning: this includes {invocations} that a caller no longer waits for:"),
+        }];
+        let listed = found.iter().take(LISTED_MAX);
+        lines.extend(listed.map(|call| format!("  {}: {}", call.id, one_line(&call.message, MESSAGE_CHARS_MAX))));
+        lines.extend((found.len() > LISTED_MAX).then(|| format!("  and {} more", found.len() - LISTED_MAX)));
+        lines.push(format!("Is their work still wanted? See one: abide invocations show {}{target}", first.id));
+        if self == Self::Skipped {
+            lines.push("  yes, resume them: repeat this command without `--skip-abandoned`".to_owned());
+        } else {
+            lines.push("  not yet known: repeat this command with `--skip-abandoned`".to_owned());
+        }
+        lines.push(format!("  no, cancel them:  abide invocations cancel {selection} --abandoned{target}"));
+        lines
+    }
+}

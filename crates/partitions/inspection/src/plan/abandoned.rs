@@ -1,0 +1,69 @@
+//! Finds the calls that their callers no longer wait for. Start at [`Planner::abandonment`].
+//!
+//! For example, a sale has timed out on its paused printer, has refunded, and has ended. Resuming or restarting the
+//! printer would deliver a ticket that is no longer paid for.
+
+use abide_partition_client::Stored;
+use abide_partition_client::scan::ScanError;
+use abide_state_machine::proto::Status;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+
+use super::member::{TreeMember, failure};
+use super::obstacle::{DEPTH_MAX, Obstacle, Reason};
+use super::page::{LeftOut, Page};
+use super::planner::{CONCURRENCY, Planner};
+
+impl Planner<'_> {
+    /// Selects all `matches` for a resume, and also lists those that are abandoned.
+    pub async fn resumes(&self, matches: Vec<Stored>) -> Result<Page, ScanError> {
+        let examined = stream::iter(matches)
+            .map(|stored| async { Ok::<_, ScanError>((self.abandonment(&stored).await?, stored)) });
+        let mut examined = examined.buffered(CONCURRENCY);
+        let mut page = Page::default();
+        while let Some((doubt, stored)) = examined.try_next().await? {
+            page.selected.insert(stored.info.id, 0);
+            page.awaited += u64::from(has_awaiting_caller(&stored));
+            page.abandoned.extend(doubt.map(|doubt| LeftOut::new(&stored, vec![doubt], Vec::new())));
+        }
+        Ok(page)
+    }
+
+    /// The doubt `went-on`, if a caller at any level has awaited an invocation and has stopped waiting.
+    pub async fn abandonment(&self, stored: &Stored) -> Result<Option<Obstacle>, ScanError> {
+        let mut callee = stored.clone();
+        for _ in 0..DEPTH_MAX {
+            // A cancelled invocation has its compensation left to do, and the caller of a refund wants it in any case.
+            if !has_awaiting_caller(&callee) || callee.row.cancelled || !callee.row.compensating_caller.is_empty() {
+                break;
+            }
+            let Some(caller) = self.caller_of(&callee).await? else {
+                let text = "has a caller that has awaited it and has ended, and that may have compensated";
+                return Ok(Some(self.terms.obstacle(Reason::WentOn, &callee, text)));
+            };
+            if let Some(fate) = why_it_waits_no_more(&caller, &callee) {
+                let text = format!("has awaited it and {fate}, and may have compensated");
+                return Ok(Some(self.terms.obstacle(Reason::WentOn, &caller.stored, &text)));
+            }
+            callee = caller.stored.clone();
+        }
+        Ok(None)
+    }
+}
+
+fn has_awaiting_caller(stored: &Stored) -> bool {
+    stored.info.invoked_by.is_some() && !stored.row.is_sent
+}
+
+fn why_it_waits_no_more(caller: &TreeMember, callee: &Stored) -> Option<&'static str> {
+    let steps = &caller.steps;
+    let Some(called_at) = caller.called_at(callee) else {
+        return Some(if caller.has_journal { "has started again without it" } else { "has ended" });
+    };
+    if caller.stored.row.status() == Status::Completed {
+        Some("has ended")
+    } else if failure(callee).is_some() && steps.reaction.is_some() {
+        Some("has done more work after its failure")
+    } else {
+        (called_at < steps.last_wake && steps.last_wake < steps.last_command).then_some("went on when a sleep ended")
+    }
+}

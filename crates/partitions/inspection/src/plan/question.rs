@@ -1,0 +1,232 @@
+//! The one question for all trees with the same shape, and what each answer would do. Start at [`ask`].
+//!
+//! For example: "'charge' finished, 'print' failed, and then 'mark as failed' ran. Has that undone 'charge'?"
+
+use std::collections::BTreeMap;
+
+use abide_partition_client::Stored;
+use abide_types::InvocationId;
+
+use super::choices::{Choice, beginnings, subtree};
+use super::finished::{StepCount, merged};
+use super::member::{TreeMember, handler_of};
+use super::obstacle::{Obstacle, Reason, Terms};
+use super::rules::{Facts, Plan, Restart};
+use super::shape::Shape;
+use super::steps::Step;
+
+/// What a person has to decide for the trees of one shape. Names and facts are those of the first tree.
+#[derive(Debug)]
+pub struct Question {
+    /// What the trees have in common.
+    pub shape: Shape,
+    /// The outermost invocation of the first tree.
+    pub example: InvocationId,
+    /// Its handler.
+    pub handler: String,
+    /// One invocation of each tree, with its rank.
+    pub trees: BTreeMap<InvocationId, u64>,
+    /// What the handlers that went on have done.
+    pub stories: Vec<Story>,
+    /// The obstacles that the stories do not tell.
+    pub facts: Vec<String>,
+    /// The steps that may have been undone. If there are none, the question is whether the work is still wanted.
+    pub undone: Vec<StepCount>,
+    /// The failed and unfinished steps that would run again if the trees continued.
+    pub retried: Vec<StepCount>,
+    /// The obstacles of the first tree.
+    pub obstacles: Vec<Obstacle>,
+    /// In the order of the choices.
+    pub answers: Vec<Answer>,
+}
+
+/// The steps of one handler before and after the point at which it went on.
+#[derive(Debug)]
+pub struct Story {
+    /// `Service/handler`.
+    pub handler: String,
+    /// The steps before that point.
+    pub before: Outcomes,
+    /// The steps after it.
+    pub after: Outcomes,
+}
+
+/// Steps by their outcomes.
+#[derive(Debug)]
+pub struct Outcomes {
+    /// Those that have had their effect.
+    pub finished: Vec<StepCount>,
+    /// Those that have failed.
+    pub failed: Vec<StepCount>,
+    /// Those without a result.
+    pub open: Vec<StepCount>,
+}
+
+/// A choice with its effects on one tree.
+#[derive(Debug)]
+pub struct Answer {
+    /// The choice for the first tree.
+    pub choice: Choice,
+    /// The handler that starts over or restarts from a step, if it is a callee. Its callers then continue.
+    pub callee: Option<String>,
+    /// For starting over: the steps that have to be undone.
+    pub undone: Vec<StepCount>,
+    /// The finished steps that count as done.
+    pub kept: Vec<StepCount>,
+    /// The finished steps that run again.
+    pub repeated: Vec<StepCount>,
+    /// For continuing: the steps that stay failed, so that the handler only finishes its reaction to them.
+    pub kept_failures: Vec<StepCount>,
+    /// Whether a restarted handler has written state, which stays.
+    pub keeps_state: bool,
+}
+
+/// The question for a tree with obstacles. `matched` is its invocation that the client has selected.
+pub(super) fn ask(facts: &Facts, plan: &Plan, choices: &[Choice], matched: &Stored, terms: &Terms<'_>) -> Question {
+    let root = &facts.root.stored;
+    let shown = if (terms.may_read)(&root.info) { root } else { matched };
+    let has_only_doubts = plan.obstacles.iter().all(|obstacle| obstacle.is_doubt);
+    let alike = if has_only_doubts { beginnings(root.info.id, plan) } else { Vec::new() };
+    let mut stories = Vec::new();
+    if let Some(caller) = plan.doubtful_caller.as_ref().filter(|_| has_only_doubts) {
+        stories.extend(story_of_caller(caller));
+    }
+    for Restart { member, .. } in alike.iter().map(|alike| alike[0]) {
+        let from = plan.went_on.get(&member.stored.info.id);
+        // A caller that has only passed the failure on is told for its finished steps.
+        stories.extend((!plan.went_on.is_empty()).then(|| story(member, from.copied().unwrap_or(u32::MAX))));
+    }
+    let all = subtree(root.info.id, plan);
+    Question {
+        shape: plan.shape,
+        example: shown.info.id,
+        handler: handler_of(shown),
+        trees: BTreeMap::new(),
+        stories,
+        facts: untold(plan, &alike),
+        undone: if has_only_doubts { undone(&all, plan) } else { Vec::new() },
+        retried: once_each(all.iter().flat_map(|restart| &restart.retried)),
+        obstacles: plan.obstacles.clone(),
+        answers: choices.iter().map(|choice| answer(*choice, facts, plan, &alike)).collect(),
+    }
+}
+
+/// The messages of the obstacles, except those about a reaction that a story tells. That is the first `went-on` of its
+/// member.
+fn untold(plan: &Plan, told: &[Vec<&Restart>]) -> Vec<String> {
+    let with_reactions = told.iter().flatten().filter(|restart| restart.member.steps.reaction.is_some());
+    let ids = with_reactions.map(|restart| restart.member.stored.info.id);
+    let mut ids: Vec<_> = ids.filter(|id| plan.went_on.contains_key(id)).collect();
+    let mut facts = Vec::new();
+    for obstacle in &plan.obstacles {
+        match ids.iter().position(|id| *id == obstacle.subject && obstacle.reason == Reason::WentOn) {
+            Some(position) => drop(ids.swap_remove(position)),
+            None => facts.push(obstacle.message.clone()),
+        }
+    }
+    facts
+}
+
+fn story(member: &TreeMember, from: u32) -> Story {
+    let steps = &member.steps;
+    let unfinished = |is_after: bool, has_failed: bool| {
+        let is_wanted = |step: &&Step| (from <= step.index) == is_after && step.failure.is_some() == has_failed;
+        let wanted = steps.unfinished.values().filter(|step| step.has_effect() || has_failed).filter(is_wanted);
+        once_each(wanted.map(|step| &step.name))
+    };
+    let outcomes = |finished, is_after| Outcomes {
+        finished,
+        failed: unfinished(is_after, true),
+        open: unfinished(is_after, false),
+    };
+    Story {
+        handler: handler_of(&member.stored),
+        before: outcomes(steps.finished.all(..from), false),
+        after: outcomes(steps.finished.all(from..), true),
+    }
+}
+
+/// `None` if the caller has neither reacted to a failure nor left a step without a result.
+fn story_of_caller(caller: &TreeMember) -> Option<Story> {
+    let steps = &caller.steps;
+    let after_open_step = || steps.unfinished.values().find(|step| step.has_effect()).map(|step| step.index + 1);
+    let from = steps.reaction.as_ref().map(|reaction| reaction.index).or_else(after_open_step)?;
+    Some(story(caller, from))
+}
+
+/// The steps of these members that came before a handler went on. Without any, the failed steps, which may have taken
+/// effect. Empty if none of the members went on.
+fn undone(members: &[&Restart], plan: &Plan) -> Vec<StepCount> {
+    let from = |restart: &Restart| plan.went_on.get(&restart.member.stored.info.id).copied();
+    if members.iter().all(|restart| from(restart).is_none()) {
+        return Vec::new();
+    }
+    let stories = members.iter().map(|restart| story(&restart.member, from(restart).unwrap_or(u32::MAX)).before);
+    let before: Vec<_> = stories.collect();
+    let finished = merged(before.iter().flat_map(|steps| steps.finished.clone()));
+    if !finished.is_empty() {
+        return finished;
+    }
+    let mut unfinished = before.into_iter().rev().map(|steps| [steps.failed, steps.open].concat());
+    unfinished.find(|steps| !steps.is_empty()).unwrap_or_default()
+}
+
+fn answer(choice: Choice, facts: &Facts, plan: &Plan, beginnings: &[Vec<&Restart>]) -> Answer {
+    let root = facts.root.stored.info.id;
+    let mut answer = Answer {
+        choice,
+        callee: None,
+        undone: Vec::new(),
+        kept: Vec::new(),
+        repeated: Vec::new(),
+        kept_failures: Vec::new(),
+        keeps_state: false,
+    };
+    let (id, step) = match choice {
+        Choice::Continue => return continuing(answer, &subtree(root, plan)),
+        Choice::StartOver(id, _) => (id, 0),
+        Choice::FromStep(id, step) => (id, step),
+        Choice::Repair | Choice::RepairCallee(_) | Choice::Dismiss => return answer,
+    };
+    let Some(member) = facts.members().find(|member| member.stored.info.id == id) else {
+        return answer;
+    };
+    let alike = beginnings.iter().find(|alike| step == 0 && alike[0].member.stored.info.id == id);
+    let times = alike.map_or(1, Vec::len) as u64;
+    let callees = repeated_callees(member, step, plan);
+    let own = plan.restarts.get(&id).filter(|_| step == 0);
+    let live = own.into_iter().chain(callees.iter().copied()).flat_map(|restart| &restart.live_callees);
+    let of_callees = callees.iter().flat_map(|restart| restart.member.steps.finished.all(..));
+    let repeated = member.steps.finished.all(step..).into_iter().chain(of_callees).chain(once_each(live));
+    answer.callee = (id != root).then(|| handler_of(&member.stored));
+    answer.kept = member.steps.finished.all(..step);
+    answer.repeated = merged(repeated.map(|steps| StepCount { count: steps.count * times, ..steps }));
+    answer.keeps_state = member.steps.finished.has_written_state()
+        || callees.iter().any(|restart| restart.member.steps.finished.has_written_state());
+    if matches!(choice, Choice::StartOver(..)) {
+        answer.undone = undone(&subtree(id, plan), plan);
+    }
+    answer
+}
+
+fn continuing(answer: Answer, members: &[&Restart]) -> Answer {
+    let finished = || members.iter().map(|restart| (&restart.member.steps.finished, restart.forgets_from));
+    Answer {
+        kept: merged(finished().flat_map(|(steps, from)| steps.all(..from))),
+        repeated: merged(finished().flat_map(|(steps, from)| steps.all(from..))),
+        kept_failures: once_each(members.iter().filter_map(|restart| restart.kept_failure.as_ref())),
+        ..answer
+    }
+}
+
+/// The failed callees, at all levels, that a member calls again if it restarts from `step`.
+pub(super) fn repeated_callees<'a>(member: &TreeMember, step: u32, plan: &'a Plan) -> Vec<&'a Restart> {
+    let direct = plan.restarts.get(&member.stored.info.id).into_iter().flat_map(|restart| &restart.callees);
+    let is_repeated =
+        |id: &&InvocationId| step == 0 || member.called_at(&plan.restarts[id].member.stored) >= Some(step);
+    direct.filter(is_repeated).flat_map(|id| subtree(*id, plan)).collect()
+}
+
+fn once_each<'a>(names: impl Iterator<Item = &'a String>) -> Vec<StepCount> {
+    merged(names.map(|name| StepCount { name: name.clone(), count: 1 }))
+}
