@@ -3,6 +3,7 @@ import { createHash } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { build } from "esbuild";
+import { minify } from "terser";
 
 const root = fileURLToPath(new URL("..", import.meta.url));
 
@@ -37,7 +38,8 @@ export async function bundle({ dev = false } = {}) {
         legalComments: "none",
     });
     const text = (extension) => result.outputFiles.find((file) => file.path.endsWith(extension)).text.trim();
-    const script = text(".js");
+    // Terser makes the output of esbuild a few percent smaller, but takes seconds.
+    const script = dev ? text(".js") : (await minify(text(".js"), { ecma: 2020, compress: { passes: 2 } })).code;
     const style = text(".css");
     const html = `<!doctype html>
 <html lang="en">

@@ -7,12 +7,13 @@ import { isActive, lastChange, startChange } from "../data/jobs";
 import { loadPlan } from "../data/plans";
 import type { Criteria } from "../data/search";
 import { messages } from "../i18n";
-import { invalidate } from "../lib/resource";
 import { toast } from "./dialog";
+import { askBefore } from "./invocation-actions";
 import { JobProgress } from "./job";
 import { describeError } from "./loaded";
 import { PlanView } from "./plan";
-import { choose, explainEmpty } from "./recovery";
+import type { OnAbandoned } from "./questions";
+import { decisions, explainEmpty, refreshCounts } from "./recovery";
 
 /** Resolves to null if the user declines. */
 export type Ask = (
@@ -38,16 +39,23 @@ export function useBulkChange(subject: string) {
         setCounting(null);
         examined.value = null;
         if (!plan) return;
-        if (plan.ids.length === 0) return explainEmpty(plan);
-        const answer = await ask(
-            plan.ids.length,
-            <PlanView plan={plan} incident={criteria.incident} onChoose={choose} />,
-        );
-        if (!answer) return;
-        await startChange(plan.ids, action, answer.deployment, { check: answer.check });
-        for (const key of ["invocations:", "incidents", "counts"]) invalidate(key);
+        const onAbandoned: OnAbandoned = (calls, decided) => {
+            const ids = calls.map(({ id }) => id);
+            const askToCancel: Ask = (count) => askBefore("cancel", messages.value.invocations.shown(count));
+            change(ids, decided, decided === "resume" ? ask : askToCancel);
+        };
+        if (plan.ids.length === 0) return explainEmpty(plan, onAbandoned);
+        const details = <PlanView plan={plan} incident={criteria.incident} {...decisions} onAbandoned={onAbandoned} />;
+        await change(plan.ids, action, ask, details);
     };
     return { counting, isBlocked: examined.value !== null || isActive(lastChange.value), perform };
+}
+
+async function change(ids: string[], action: Action, ask: Ask, details?: ComponentChildren) {
+    const answer = await ask(ids.length, details);
+    if (!answer) return;
+    await startChange(ids, action, answer.deployment, { check: answer.check });
+    refreshCounts();
 }
 
 /** Not part of a list, which disappears with its last row. */

@@ -6,6 +6,7 @@ import { formatDateTime, formatNumber } from "../lib/format";
 import { Link } from "../lib/router";
 import { shorten } from "../lib/text";
 import { Badge, Button, CopyButton, Note } from "./basics";
+import { Abandoned, type OnAbandoned, type OnAnswer, Questions } from "./questions";
 import { RetentionHint } from "./retention-hint";
 import { StepPreview } from "./step-preview";
 import "./job.css";
@@ -14,19 +15,26 @@ const maxScopes = 5;
 /** Reasons that need no decision. */
 const harmless = ["cancelled", "restarted", "caller-restarts"];
 
-export const needsDecision = ({ leftOut }: Plan): boolean =>
-    [...leftOut.keys()].some((reason) => !harmless.includes(reason));
+export const needsDecision = ({ leftOut, questions, abandoned }: Plan): boolean =>
+    questions.size > 0 || abandoned.length > 0 || [...leftOut.keys()].some((reason) => !harmless.includes(reason));
 
-interface PlanProps {
+/** What happens when the user decides on a part of a plan. */
+export interface Decisions {
+    onChoose: (choice: Choice, left: LeftOut) => void;
+    onAnswer: OnAnswer;
+}
+
+interface PlanProps extends Decisions {
     plan: Plan;
     /** The incident for which the plan was made. */
     incident?: string;
-    onChoose: (choice: Choice, left: LeftOut) => void;
+    /** For the plan of a resume. */
+    onAbandoned?: OnAbandoned;
 }
 
-export function PlanView({ plan, incident, onChoose }: PlanProps) {
+export function PlanView({ plan, incident, onChoose, onAnswer, onAbandoned }: PlanProps) {
     const t = messages.value.plans;
-    const { restarts, steps, kept, keepsState, leftOut } = plan;
+    const { restarts, steps, kept, keepsState, leftOut, questions, abandoned } = plan;
     const scopes = [...plan.scopes].sort().slice(0, maxScopes).join(", ") + (plan.scopes.size > maxScopes ? ", …" : "");
     const others = incident ? [...plan.incidents].filter(([id]) => id !== incident) : [];
     return (
@@ -37,6 +45,8 @@ export function PlanView({ plan, incident, onChoose }: PlanProps) {
             {keepsState && <p>{t.keepsState}</p>}
             {plan.withoutKey > 0 && <p>{t.withoutKey(plan.withoutKey)}</p>}
             {others.length > 0 && <OtherIncidents counts={others} />}
+            {questions.size > 0 && <Questions questions={[...questions.values()]} onAnswer={onAnswer} />}
+            {abandoned.length > 0 && onAbandoned && <Abandoned calls={abandoned} onDecide={onAbandoned} />}
             {leftOut.size > 0 && (
                 <section class="plan" aria-label={t.leftOut}>
                     <h3>{t.leftOut}</h3>
@@ -57,7 +67,7 @@ export function PlanView({ plan, incident, onChoose }: PlanProps) {
                     ))}
                 </section>
             )}
-            {leftOut.size > 0 && plan.expiresAt < Infinity && <Expiry plan={plan} />}
+            {leftOut.size + questions.size > 0 && plan.expiresAt < Infinity && <Expiry plan={plan} />}
         </>
     );
 }
@@ -72,14 +82,17 @@ function LeftOutItem({ left, onChoose }: { left: LeftOut } & Pick<PlanProps, "on
                 {shorten(target)}
             </Link>
             <small class="muted">{message}</small>
-            {choices.map((choice, at) => (
-                <div key={choice.command} class="choice">
-                    <Button look={at === 0 ? "small primary" : "small"} onClick={() => onChoose(choice, left)}>
-                        {t.choices[choice.kind]}
-                    </Button>
-                    <small>{t.choiceTexts[choice.kind]}</small>
-                </div>
-            ))}
+            {choices.map(
+                (choice) =>
+                    choice.kind !== "show" && (
+                        <div key={choice.command} class="choice">
+                            <Button look="small" onClick={() => onChoose(choice, left)}>
+                                {t.choices[choice.kind]}
+                            </Button>
+                            <small>{t.choiceTexts[choice.kind]}</small>
+                        </div>
+                    ),
+            )}
             {showsCommands &&
                 commands.map((command) => (
                     <small key={command}>
@@ -92,10 +105,14 @@ function LeftOutItem({ left, onChoose }: { left: LeftOut } & Pick<PlanProps, "on
 
 function Expiry({ plan }: { plan: Plan }) {
     const examples = [...plan.leftOut.values()].flatMap((group) => group.examples);
+    const targets = [
+        ...examples.map(({ target }) => target),
+        ...[...plan.questions.values()].map(({ handler }) => handler),
+    ];
     return (
         <div>
             <p>{messages.value.plans.expires(formatDateTime(plan.expiresAt))}</p>
-            <RetentionHint services={examples.flatMap(({ target }) => target.split("/", 1))} />
+            <RetentionHint services={targets.flatMap((target) => target.split("/", 1))} />
         </div>
     );
 }

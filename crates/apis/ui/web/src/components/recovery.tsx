@@ -1,12 +1,25 @@
-/** The ways to settle one failed invocation. Each shows what it will do, and asks first. Start at [`repairTree`]. */
-import { act, actOnAll, getInvocations, refreshInvocations, restart } from "../data/invocations";
-import { type Choice, type LeftOut, type Plan, loadPlan, previewRestart } from "../data/plans";
+/** The ways to settle failed invocations. Each shows what it will do, and asks first. Start at [`repairTree`]. */
+import { type Action, act, actOnAll, getInvocations, refreshInvocations, restart } from "../data/invocations";
+import { startChange } from "../data/jobs";
+import {
+    type Answer,
+    type Choice,
+    type LeftOut,
+    type Plan,
+    type Question,
+    loadPlan,
+    previewRestart,
+    treesOf,
+} from "../data/plans";
 import { messages } from "../i18n";
 import { invalidate } from "../lib/resource";
 import { Link } from "../lib/router";
+import { Note } from "./basics";
 import { confirm, toast, toastError } from "./dialog";
 import { askBefore, askIfSuperseded } from "./invocation-actions";
-import { PlanView, needsDecision } from "./plan";
+import { type Decisions, PlanView, needsDecision } from "./plan";
+import { answerEffects, answerLabel, questionText, totalOf } from "./question-texts";
+import { Facts, type OnAbandoned } from "./questions";
 import { StepPreview } from "./step-preview";
 
 interface Named {
@@ -19,7 +32,7 @@ export async function repairTree({ id, target }: Named, signal: AbortSignal, acc
     const [service] = target.split("/");
     const plan = await loadPlan("repair", { name: id, service, accept }, signal);
     if (plan.ids.length === 0) return explainEmpty(plan);
-    const answer = await askBefore("repair", target, { details: <PlanView plan={plan} onChoose={choose} /> });
+    const answer = await askBefore("repair", target, { details: <PlanView plan={plan} {...decisions} /> });
     if (!answer) return;
     const { started, failed } = await actOnAll([id], "repair", answer.deployment, { accept });
     for (const next of started) announceNew(next, id, "repair");
@@ -28,28 +41,72 @@ export async function repairTree({ id, target }: Named, signal: AbortSignal, acc
 }
 
 /** Says why a plan selects nothing, with the choices that remain. */
-export async function explainEmpty(plan: Plan) {
+export async function explainEmpty(plan: Plan, onAbandoned?: OnAbandoned) {
     const { plans, jobs } = messages.value;
     const hasDoubt = needsDecision(plan);
     await confirm({
         title: hasDoubt ? plans.doubt : plans.nothing,
         text: hasDoubt ? plans.decide : jobs.noneMatches,
-        details: <PlanView plan={plan} onChoose={choose} />,
+        details: <PlanView plan={plan} {...decisions} onAbandoned={onAbandoned} />,
         action: null,
     });
 }
 
-/** Follows a choice of a plan. Its question replaces that of the plan. */
-export function choose(choice: Choice, left: LeftOut) {
-    follow(choice, left).catch(toastError);
+/** Each asks for confirmation, and that dialog replaces the plan. */
+export const decisions: Decisions = {
+    onChoose: (choice, left) => follow(choice, left).catch(toastError),
+    onAnswer: (question, answer) => give(question, answer).catch(toastError),
+};
+
+/** Applies an answer to all trees of its question. */
+async function give(question: Question, answer: Answer) {
+    const { plans } = messages.value;
+    const { kind, id, shape } = answer;
+    if (!shape) return repairTree(await named(id), new AbortController().signal);
+    const ids = treesOf(question);
+    const repeated = kind === "continue" ? 0 : totalOf(answer.repeated) * ids.length;
+    const details = (
+        <>
+            <div class="plan question">
+                <Facts question={question} />
+            </div>
+            {repeated > 0 && <Note tone="amber">{plans.twice(repeated)}</Note>}
+        </>
+    );
+    const action = answerLabel(question, answer);
+    if (!(await confirm({ title: questionText(question), text: answerEffects(question, answer), details, action })))
+        return;
+    const operation: Action = kind === "continue" ? "repair" : kind === "dismiss" ? "dismiss" : "restart";
+    const decision = { answer, accept: kind === "continue" ? question.accept.join(",") : undefined };
+    if (ids.length > 1) {
+        await startChange(ids, operation, "latest", decision);
+    } else {
+        // The page of an invocation shows no progress.
+        const { started, succeeded, failed } = await actOnAll(ids, operation, "latest", decision);
+        for (const next of started) announceNew(next, id, kind === "continue" ? "repair" : "restart");
+        if (succeeded > started.length) toast(messages.value.invocation.done.dismiss);
+        for (const { error, isSpared } of failed) toast(error, isSpared ? "green" : "red");
+        refreshInvocations();
+    }
+    refreshCounts();
+}
+
+export function refreshCounts() {
+    for (const key of ["invocations:", "incidents", "counts"]) invalidate(key);
+}
+
+async function named(id: string) {
+    const [invocation] = await getInvocations([id]);
+    if (!invocation) throw new Error(messages.value.invocation.unknown);
+    return invocation;
 }
 
 async function follow({ kind, id, step }: Choice, left: LeftOut) {
     const { plans, invocation: t } = messages.value;
     // A choice can be about another member of the tree.
-    const [invocation] = await getInvocations([id]);
-    if (!invocation) throw new Error(t.unknown);
+    const invocation = await named(id);
     const { signal } = new AbortController();
+    if (kind === "show") return;
     if (kind === "dismiss") return dismiss(invocation);
     if (kind === "repair") return repairTree(invocation, signal);
     if (kind === "continue") return repairTree(invocation, signal, left.accept?.join(","));

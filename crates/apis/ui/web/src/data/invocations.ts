@@ -314,6 +314,8 @@ export interface Decision {
     accept?: string;
     /** A resume replays each journal first, and leaves those that do not fit. */
     check?: boolean;
+    /** The choice of a question, which applies to the whole tree of each invocation. */
+    answer?: Pick<api.RepairAnswer, "kind" | "shape">;
 }
 
 export async function act(id: string, action: Exclude<Action, "restart" | "repair">, deployment: Deployment) {
@@ -349,18 +351,21 @@ export async function actOnAll(
     ids: string[],
     action: Action,
     deployment: Deployment,
-    { accept, check }: Decision = {},
+    { accept, check, answer }: Decision = {},
 ): Promise<BatchResult> {
     const result: BatchResult = { succeeded: 0, started: [], failed: [] };
-    const error = action === "repair" ? messages.value.plans.alreadyRepaired : messages.value.jobs.spared;
+    const operation = answer ? "answer" : check ? "resume-checked" : operationOf(action);
+    const error = action === "repair" || answer ? messages.value.plans.alreadyRepaired : messages.value.jobs.spared;
     for (let at = 0; at < ids.length; at += maxBatch) {
         const part = await getJson<api.BatchOperationResult>(
-            route("internal", "invocations_batch_operations", check ? "resume-checked" : operationOf(action)),
+            route("internal", "invocations_batch_operations", operation),
             {
                 method: "POST",
                 body: {
                     invocation_ids: ids.slice(at, at + maxBatch),
                     accept,
+                    shape: answer?.shape,
+                    answer: answer?.kind,
                     ...((action === "resume" || deployment === "latest") && { deployment }),
                 },
                 timeout: 60_000,

@@ -65,6 +65,8 @@ const maxSpared = 200;
 /** The most invocations in one request for replays or moves. */
 const replayBatch = 100;
 const changeBatch = 1000;
+/** The server plans each tree again before it applies an answer. */
+const answerBatch = 250;
 
 const jobs = new Map<string, Signal<Job | null>>();
 
@@ -237,7 +239,7 @@ export function startChange(ids: string[], action: Action, deployment: Deploymen
     return run(lastChange, {
         kind: action,
         find: async () => ({ total: ids.length, pages: [ids] }),
-        batchSize: changeBatch,
+        batchSize: decision?.answer ? answerBatch : changeBatch,
         perform: async (batch) => {
             const { failed } = await actOnAll(batch, action, deployment, decision);
             const refusals = new Map(failed.map((refusal) => [refusal.invocation_id, refusal]));

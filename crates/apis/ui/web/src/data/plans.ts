@@ -11,6 +11,9 @@ type Page = api.Plan;
 export type LeftOut = api.LeftOut;
 export type Choice = NonNullable<LeftOut["choices"]>[number];
 export type PlannedStep = api.RepeatedStep;
+export type Question = api.RepairQuestion;
+export type Answer = api.RepairAnswer;
+export type StepCount = api.StepCount;
 type Planned = Criteria & Pick<Decision, "accept">;
 
 /** The sum of all pages. */
@@ -28,7 +31,11 @@ export interface Plan {
     /** When the first journal expires, in milliseconds since 1970. */
     expiresAt: number;
     scopes: Set<string>;
-    /** By reason, with the first [`maxLeftOut`] of each. */
+    /** By shape, each with the trees of all pages. */
+    questions: Map<string, Question>;
+    /** The matches of a resume that their callers no longer wait for. They are not among the `ids`. */
+    abandoned: LeftOut[];
+    /** The matches that no question covers. By reason, with the first [`maxLeftOut`] of each. */
     leftOut: Map<string, { count: number; examples: Page["left_out"] }>;
     incidents: Map<string, number>;
 }
@@ -52,6 +59,8 @@ export async function loadPlan(
         withoutKey: 0,
         expiresAt: Infinity,
         scopes: new Set(),
+        questions: new Map(),
+        abandoned: [],
         leftOut: new Map(),
         incidents: new Map(),
     };
@@ -63,7 +72,16 @@ export async function loadPlan(
         for (const { id, rank } of page.selected) ranks.set(id, Math.min(rank, ranks.get(id) ?? rank));
         plan.steps = sumSteps([...plan.steps, ...page.steps]);
         plan.kept = sumSteps([...plan.kept, ...(page.kept ?? [])]);
-        for (const left of page.left_out) {
+        for (const question of page.questions ?? []) {
+            const known = plan.questions.get(question.shape);
+            if (known) known.trees.push(...question.trees);
+            else plan.questions.set(question.shape, question);
+        }
+        for (const call of page.abandoned ?? []) {
+            plan.abandoned.push(call);
+            ranks.delete(call.id);
+        }
+        for (const left of page.left_out.filter(({ shape }) => !shape)) {
             const group = plan.leftOut.get(left.reason) ?? { count: 0, examples: [] };
             if (++group.count <= maxLeftOut) group.examples.push(left);
             plan.leftOut.set(left.reason, group);
@@ -80,8 +98,12 @@ export async function loadPlan(
         after = page.next;
     } while (after !== null);
     const ids = [...ranks].sort((a, b) => a[1] - b[1]).map(([id]) => id);
-    return { ...plan, ids: await narrowed(ids, criteria, signal) };
+    const isListed = await listedBy(criteria, signal);
+    return { ...plan, ids: ids.filter(isListed), abandoned: plan.abandoned.filter(({ id }) => isListed(id)) };
 }
+
+/** One ID for each tree of a question, in the order in which they have to be sent. */
+export const treesOf = ({ trees }: Question): string[] => trees.toSorted((a, b) => a.rank - b.rank).map(({ id }) => id);
 
 /** Counts equal steps together. The finished ones come first, then the most frequent. */
 function sumSteps(steps: PlannedStep[]): PlannedStep[] {
@@ -137,10 +159,10 @@ function getPage(action: Action, criteria: Planned, after: string | null, signal
 }
 
 /** An action must not reach beyond the list, but a plan has only one status, and older servers ignore its period. */
-async function narrowed(ids: string[], criteria: Criteria, signal: AbortSignal): Promise<string[]> {
-    if (!isBounded(criteria) && (criteria.statuses?.length ?? 0) <= 1) return ids;
+async function listedBy(criteria: Criteria, signal: AbortSignal): Promise<(id: string) => boolean> {
+    if (!isBounded(criteria) && (criteria.statuses?.length ?? 0) <= 1) return () => true;
     const listed = new Set<string>();
     for await (const page of pagesOf(await countMatches(criteria, signal), signal))
         for (const { id } of page) listed.add(id);
-    return ids.filter((id) => listed.has(id));
+    return (id) => listed.has(id);
 }

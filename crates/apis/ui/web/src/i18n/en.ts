@@ -3,6 +3,7 @@ import { enIncidents } from "./incidents";
 import { enInstances } from "./instances";
 import { enKafka } from "./kafka";
 import { enPlans } from "./plans";
+import { enQuestions } from "./questions";
 import { enStreams } from "./streams";
 import { enVersions } from "./versions";
 import { enFigures, enJobs, enRepair, enTraffic } from "./releases";
@@ -251,6 +252,7 @@ export const en = {
     streams: enStreams,
     incidents: enIncidents,
     plans: enPlans,
+    questions: enQuestions,
     byKey: enByKey,
     traffic: enTraffic,
     jobs: enJobs,

@@ -24,7 +24,7 @@ export const enPlans = {
     expires: (time: string) => `These failures begin to expire at ${time}.`,
     retain: "To keep later failures for a week, run this now and after each registration:",
     doubt: "A person has to decide",
-    decide: "Check the facts of each invocation, then choose. Each choice asks before it changes anything.",
+    decide: "A journal cannot tell which choice is right. Each one asks before it changes anything.",
     choices: {
         repair: "Try again",
         continue: "Continue",
@@ -93,7 +93,7 @@ export const zhPlans: typeof enPlans = {
     expires: (time) => `这些失败将从 ${time} 起过期。`,
     retain: "若要将今后的失败保留一周，请现在以及每次注册之后执行：",
     doubt: "需要人工决定",
-    decide: "请核对每个调用的情况，再做选择。每个选项都会先请你确认。",
+    decide: "仅凭执行记录无法判断哪个选项正确。每个选项都会先请你确认。",
     choices: { repair: "重试", continue: "继续", "start-over": "从头开始", "from-step": "从某一步", dismiss: "忽略" },
     choiceTexts: {
         repair: "为可以继续的部分生成修复计划。如有障碍，请先排除。",

@@ -4,6 +4,7 @@ import { zhIncidents } from "./incidents";
 import { zhInstances } from "./instances";
 import { zhKafka } from "./kafka";
 import { zhPlans } from "./plans";
+import { zhQuestions } from "./questions";
 import { zhStreams } from "./streams";
 import { zhVersions } from "./versions";
 import { zhProblems } from "./problems";
@@ -249,6 +250,7 @@ export const zh: Messages = {
     streams: zhStreams,
     incidents: zhIncidents,
     plans: zhPlans,
+    questions: zhQuestions,
     byKey: zhByKey,
     traffic: zhTraffic,
     jobs: zhJobs,

@@ -1,4 +1,4 @@
-// Follows the first advice of the UI after a failure, and counts the effects.
+// Follows the advice of the UI after a failure, answers its questions, and counts the effects.
 import assert from "node:assert/strict";
 import { checkDialog, checkView } from "../visit.mjs";
 import { eventually } from "./cluster.mjs";
@@ -20,7 +20,16 @@ async function choicesOf(page, within = page) {
     await button(within, "Repair").click();
     const choices = page.locator(".choice").getByRole("button");
     await choices.first().waitFor();
+    assert.equal(await page.locator(".choice .primary").count(), 0);
     return choices.allInnerTexts();
+}
+
+/** Clicks an answer, and confirms it. */
+async function answer(page, label, within = page) {
+    await button(within.locator(".choice"), label).click();
+    await page.locator(".choice").first().waitFor({ state: "detached" });
+    await checkDialog(page);
+    await confirm(page, label);
 }
 
 async function previewOf(page) {
@@ -57,17 +66,14 @@ for (const [kind, target] of [
         await deploy(t, sdk[kind]({ name, handlers: { run } }));
         await complete(target);
         const page = await open(t, "overview");
-        assert.deepEqual(await choicesOf(page, incident(page, `${name}/run`)), ["Start over", "Continue", "Dismiss"]);
+        assert.deepEqual(await choicesOf(page, incident(page, `${name}/run`)), [
+            "No, continue them",
+            "Yes, start them over",
+            "Not wanted any more",
+        ]);
+        await page.getByText("Repeats 2 finished steps in each: ‘charge’ and ‘refund’. Payment keys are new").waitFor();
         await checkDialog(page);
-        await confirm(page, "Start over");
-        assert.deepEqual(await previewOf(page), {
-            kept: [],
-            again: ["charge", "refund", "deliver"],
-            keepsRandom: false,
-        });
-        await page.getByText("A failed step may have taken effect").waitFor();
-        await checkDialog(page);
-        await confirm(page, "Start over");
+        await answer(page, "Yes, start them over");
         await eventually("it is delivered", () => effects.includes("deliver"));
         assert.deepEqual(effects, ["charge", "refund", "charge", "deliver"]);
         assert.equal(keys.size, 2);
@@ -89,11 +95,9 @@ scenario("an object whose charge got no answer continues with the same payment k
     };
     await deploy(t, sdk.object({ name: "subscription", handlers: { renew } }));
     const page = await open(t, `invocations/${await complete("subscription/ada/renew")}`);
-    assert.deepEqual(await choicesOf(page), ["Continue", "Start over", "Dismiss"]);
-    await confirm(page, "Continue");
-    assert.deepEqual(await previewOf(page), { kept: ["price"], again: ["charge"], keepsRandom: true });
-    await checkDialog(page);
-    await confirm(page, "Repair");
+    assert.deepEqual(await choicesOf(page), ["Yes, continue them", "Yes, but start them over", "No, dismiss them"]);
+    await page.getByText("Keeps ‘price’. Retries ‘charge’. Repeats no finished step. Payment keys stay.").waitFor();
+    await answer(page, "Yes, continue them");
     await page.getByRole("link", { name: "Open it" }).click();
     await status(page, "Succeeded").waitFor();
     assert.deepEqual(keys, [keys[0], keys[0]]);
@@ -107,15 +111,13 @@ scenario("a later call of the key is a doubt, and the old call can be dismissed"
     await deploy(t, sdk.object({ name: "account", handlers: { set } }));
     for (const wanted of ["suspended", "active"]) await complete("account/ada/set", wanted);
     const page = await open(t, "overview");
-    assert.equal((await choicesOf(page, incident(page, "account/set")))[0], "Dismiss");
-    await page.getByText("may have changed since the failure").waitFor();
-    await checkDialog(page);
-    await confirm(page, "Dismiss");
-    await button(page.getByRole("dialog", { name: "Dismiss account/ada/set?" }), "Dismiss").click();
+    await choicesOf(page, incident(page, "account/set"));
+    await page.getByText("which has succeeded since, and could override it").waitFor();
+    await answer(page, "No, dismiss them");
     await incident(page, "account/set").waitFor({ state: "detached" });
 });
 
-scenario("a loop is not continued over its finished steps, and a restart counts them all", async (t) => {
+scenario("the answers about a loop count all finished steps that they repeat", async (t) => {
     const all = async (ctx) => {
         for (let customer = 0; customer < 50; customer++) {
             // Names that differ only in digits would show the plan that this is a loop.
@@ -129,9 +131,9 @@ scenario("a loop is not continued over its finished steps, and a restart counts 
     };
     await deploy(t, sdk.service({ name: "bills", handlers: { all } }));
     const page = await open(t, `invocations/${await complete("bills/all")}`);
-    const choices = await choicesOf(page);
-    assert.equal(choices[0], "Dismiss");
-    assert.ok(!choices.includes("Continue"));
+    await choicesOf(page);
+    await page.getByText("Can repeat 48 finished steps in each").waitFor();
+    await page.getByText("Repeats 49 finished steps in each").waitFor();
     await confirm(page, "Close");
     await step(page, "bill b").locator(".select").click();
     await button(page, "Restart from here").click();
@@ -206,9 +208,9 @@ scenario("work that does not fit the fixed code stays an incident, and restarts 
     await button(group, "Kill as failure").click();
     await confirm(page, "Kill as failure");
     const [first] = await choicesOf(page, group);
-    await confirm(page, first);
-    assert.deepEqual((await previewOf(page)).kept, ["dump"]);
-    await confirm(page, "Restart");
+    assert.equal(first, "Yes, restart them from step 3");
+    await page.getByText("Keeps ‘dump’.").waitFor();
+    await answer(page, first);
     await eventually("it is uploaded", () => effects.includes("upload"));
     assert.deepEqual(effects, ["dump", "upload"]);
 });
@@ -228,4 +230,65 @@ scenario("a bad input that outlasts its cancellation is killed, which frees its 
     await button(why(page), "Kill").click();
     await confirm(page, "Kill");
     await status(page, "Succeeded").waitFor();
+});
+
+scenario("an incident has one question for each shape, and one answer settles all its sales", async (t) => {
+    const effects = { charge: 0, refund: 0, mark: 0, print: 0 };
+    let isDown = true;
+    const buy = async (ctx, reaction) => {
+        await ctx.run("charge", () => effects.charge++);
+        try {
+            await ctx.run("print", () => {
+                if (isDown) throw new sdk.TerminalError("the printer is down");
+                effects.print++;
+            });
+        } catch (error) {
+            if (error instanceof sdk.TerminalError) await ctx.run(reaction, () => effects[reaction]++);
+            throw error;
+        }
+    };
+    await deploy(t, sdk.service({ name: "sale", handlers: { buy } }));
+    await Promise.all(Array.from({ length: 30 }, (_, number) => complete("sale/buy", number < 10 ? "refund" : "mark")));
+    isDown = false;
+    const page = await open(t, "overview");
+    for (const [headline, label, printed] of [
+        ["20 of sale/buy", "No, continue them", 20],
+        ["10 of sale/buy", "Yes, start them over", 30],
+    ]) {
+        await choicesOf(page, incident(page, "sale/buy"));
+        await checkDialog(page);
+        await answer(page, label, page.locator(".question", { hasText: headline }));
+        await eventually("the tickets are printed", () => effects.print === printed);
+    }
+    assert.deepEqual(effects, { charge: 40, refund: 10, mark: 20, print: 30 });
+    await incident(page, "sale/buy").waitFor({ state: "detached" });
+});
+
+scenario("the resume of an incident lists a call whose caller has ended, which can then be cancelled", async (t) => {
+    const printed = [];
+    let isDown = true;
+    const issue = (ctx, order) =>
+        ctx.run("print", () => {
+            if (isDown) throw new Error("the printer is down");
+            printed.push(order);
+        });
+    const printer = sdk.service({ name: "printer", options: pausesAtOnce, handlers: { issue } });
+    const buy = (ctx, patience) => ctx.serviceClient(printer).issue(patience).orTimeout(patience);
+    await deploy(t, printer, sdk.service({ name: "box", handlers: { buy } }));
+    await cluster.send("box/buy", 3_600_000);
+    await complete("box/buy", 1);
+    const page = await open(t, "overview");
+    const group = incident(page, "printer/issue");
+    await group.getByText("2 paused").waitFor();
+    isDown = false;
+    await button(group, "Resume").click();
+    await page.getByRole("region", { name: "Left out: a caller no longer waits" }).waitFor();
+    await checkDialog(page);
+    await confirm(page, "Resume");
+    await group.getByText("1 paused").waitFor();
+    await button(group, "Resume").click();
+    await confirm(page, "No, cancel them");
+    await confirm(page, "Confirm cancellation");
+    await group.waitFor({ state: "detached" });
+    assert.deepEqual(printed, [3_600_000]);
 });

@@ -1,5 +1,5 @@
 /** Why an invocation waits: one sentence for each link of the chain, and what to do about the last one. */
-import { Button, Command, CopyButton } from "../../components/basics";
+import { Button, Command, CopyButton, Note } from "../../components/basics";
 import { describeError } from "../../components/loaded";
 import { Reason } from "../../components/reason";
 import { Rescue } from "../../components/rescue";
@@ -54,6 +54,7 @@ export function Why({ chain: { data, error, reload } }: { chain: Resource<Chain>
                     {data.end === "deadlock" && <li>{t.why.deadlock}</li>}
                 </ol>
             )}
+            {last?.abandoned && <Note tone="amber">{t.questions.isAbandoned}</Note>}
             {data?.advice && last && <Advised advice={data.advice} link={last} isOwn={isOwn} />}
             {isOwn && data.advice !== "kill" && last?.waits_for === "paused" && offers(last, "kill-as-failure") && (
                 <div class="row wrap advice">
