@@ -29,7 +29,7 @@ pub(crate) struct Blobs {
     options: BlobOptions,
     /// The rows since the last [`Self::adjust`].
     written: Written,
-    /// That argument of the last [`Self::adjust`].
+    /// How often blob files had been rewritten at the last [`Self::adjust`].
     rewrites: u64,
 }
 

@@ -182,7 +182,8 @@ impl PartitionStores {
             self.rewrite_oldest_blobs(family, fitting.count().max(1), files.len());
             files = self.blob_files(family);
             if files.first().is_some_and(|file| file.number == oldest.number) {
-                // The compaction has failed, which RocksDB does not report.
+                // RocksDB does not report that a compaction has failed.
+                tracing::warn!(file = oldest.number, "cannot rewrite a blob file; its garbage stays on the disk");
                 break;
             }
         }

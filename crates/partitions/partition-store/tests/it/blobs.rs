@@ -125,13 +125,16 @@ fn the_regular_search_does_not_rewrite_a_history_of_small_values() {
     partition.stores.compact();
     partition.flush(rows_of(1), 0..0);
     assert_eq!(partition.number("num-blob-files"), 1);
-    let rewritten = partition.stores.compacted_rows();
     let start = Instant::now();
-    for search in 0..5 {
-        partition.stores.reclaim_deleted(&|| u64::MAX, start + search * Duration::from_secs(600));
-    }
-    // Only the first search compacts, because it does not know yet that no piece of a large value was deleted.
-    assert!(partition.stores.compacted_rows() - rewritten <= u64::from(2 * ROWS + 2));
+    let search = |partition: &Partition, number: u32| {
+        partition.stores.reclaim_deleted(&|| u64::MAX, start + number * Duration::from_secs(600));
+    };
+    // The first search compacts, because it does not know yet that no piece of a large value was deleted.
+    (0..2).for_each(|number| search(&partition, number));
+    partition.flush(rows_of(2), 0..0);
+    let rewritten = partition.stores.compacted_rows();
+    (2..5).for_each(|number| search(&partition, number));
+    assert_eq!(partition.stores.compacted_rows(), rewritten);
 }
 
 #[test]
