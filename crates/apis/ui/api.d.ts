@@ -618,6 +618,7 @@ export type RepairAnswer = {
     keeps_state: boolean;
     kept: Array<StepCount>;
     kept_failures: Array<StepCount>;
+    keyed_calls: Array<StepCount>;
     kind: "show" | "repair" | "continue" | "start-over" | "from-step" | "dismiss";
     label: string;
     repeated: Array<StepCount>;

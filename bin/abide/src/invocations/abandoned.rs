@@ -35,8 +35,8 @@ impl Abandoned {
         };
         let invocations = count(found.len(), "invocation");
         let mut lines = vec![match self {
-            Self::Skipped => format!("skipped {invocations} that a caller no longer waits for:"),
-            _ => format!("warning: this includes {invocations} that a caller no longer waits for:"),
+            Self::Skipped => format!("skipped {invocations} that a caller may no longer wait for:"),
+            _ => format!("warning: this includes {invocations} that a caller may no longer wait for:"),
         }];
         let listed = found.iter().take(LISTED_MAX);
         lines.extend(listed.map(|call| format!("  {}: {}", call.id, one_line(&call.message, MESSAGE_CHARS_MAX))));

@@ -32,7 +32,7 @@ pub(crate) fn sentence(chain: &Chain, now: Timestamp) -> String {
             text.push_str(", and its failure was dismissed");
         }
         if link.abandoned == Some(true) {
-            text.push_str("; a caller has awaited it and has ended or stopped waiting, and may have compensated");
+            text.push_str("; a caller has awaited it and has ended or gone on without it, and may have compensated");
         }
         if link.cancelling == Some(true) {
             text.push_str("; its cancellation waits for the end of the step");

@@ -204,6 +204,9 @@ pub struct Answer {
     pub repeated: Vec<StepCount>,
     /// For `continue`: the steps that stay failed. The handler then only finishes its reaction to them.
     pub kept_failures: Vec<StepCount>,
+    /// The repeated calls that have an idempotency key or start a workflow. If their keys are the same again, they do
+    /// not run, and return their old results or an error.
+    pub keyed_calls: Vec<StepCount>,
     /// Whether a restarted handler has written state, which stays as it is.
     pub keeps_state: bool,
     /// The answer in English, such as `no, continue them`.

@@ -284,7 +284,7 @@ impl Inspected {
 }
 
 /// The last wait that the handler has reported.
-fn await_tree(stored: &Stored) -> Option<Await> {
+pub(crate) fn await_tree(stored: &Stored) -> Option<Await> {
     let is_invoked = stored.row.status() == Status::Invoked;
     let tree = if is_invoked { &stored.attempt.awaiting } else { &stored.row.awaiting };
     Await::decode(tree.clone()).ok()

@@ -7,12 +7,19 @@ import * as http2 from "node:http2";
 import * as restate from "@restatedev/restate-sdk";
 
 const { json } = restate.serde;
-const request = (task) => ({ service: task.service, method: "run", key: task.key ?? undefined, parameter: task, inputSerde: json, outputSerde: json });
+const request = (task) => ({ service: task.service, method: "run", key: task.key ?? undefined, idempotencyKey: task.once, parameter: task, inputSerde: json, outputSerde: json });
 
 async function callEach(ctx, tasks) {
   let failures = 0;
   for (const task of tasks) await ctx.genericCall(request(task)).catch(() => failures++);
   if (failures > 0) throw new restate.TerminalError(`${failures} failed`);
+}
+
+async function awaitWithNotice(ctx, task) {
+  const call = ctx.genericCall(request(task));
+  await restate.RestatePromise.race([call, ctx.sleep(1)]);
+  await ctx.run("notice", () => console.log("note done notice"));
+  await call;
 }
 
 function endpoint(isFixed, defineService = restate.service) {
@@ -27,6 +34,7 @@ function endpoint(isFixed, defineService = restate.service) {
     } else if (step.calls) await restate.RestatePromise.all(step.calls.map((task) => ctx.genericCall(request(task))));
     else if (step.each) await callEach(ctx, step.each);
     else if (step.timed) await ctx.genericCall(request(step.timed)).orTimeout(step.within);
+    else if (step.late) await awaitWithNotice(ctx, step.late);
     else if (step.begin) ctx.genericCall(request(step.begin));
     else if (step.send) sent.push(ctx.genericSend({ ...request(step.send), delay: step.delay }));
     else if (step.cancel) ctx.cancel(await sent.at(-1).invocationId);

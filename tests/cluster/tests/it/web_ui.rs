@@ -23,7 +23,7 @@ fn users_list_workflows_by_key_and_repair_one_in_a_browser() {
 }
 
 #[test]
-fn the_first_advice_is_safe_to_follow_in_a_browser() {
+fn users_answer_the_questions_of_repairs_in_a_browser() {
     run_scenarios("test/cluster/advice.mjs");
 }
 

@@ -8,6 +8,10 @@ use super::doubts::{Asked, name, names, show};
 /// The most steps that one list names.
 const NAMED_MAX: usize = 8;
 
+/// A list of calls follows it.
+const SAME_KEY: &str = "a call with the same idempotency key or workflow key as before, such as an order number, does not \
+    run again, so check the code that calls";
+
 pub(super) fn body(question: &Question, asked: &Asked) -> body::Question {
     let doubts = asked.doubts(&question.obstacles);
     let mut choices = Vec::new();
@@ -44,8 +48,11 @@ pub(super) fn body(question: &Question, asked: &Asked) -> body::Question {
     }
 }
 
-fn text(Question { undone, retried, .. }: &Question) -> String {
-    if !undone.is_empty() {
+fn text(question: &Question) -> String {
+    let Question { undone, retried, .. } = question;
+    if has_partial_answers(question) {
+        format!("Has that undone any of {}?", list(undone))
+    } else if !undone.is_empty() {
         format!("Has that undone {}?", list(undone))
     } else if !retried.is_empty() {
         format!("Should {} still run?", list(retried))
@@ -94,8 +101,9 @@ fn answer_body(question: &Question, answer: &Answer, shape: String, asked: &Aske
         kept: counts(&answer.kept),
         repeated: counts(&answer.repeated),
         kept_failures: counts(&answer.kept_failures),
+        keyed_calls: counts(&answer.keyed_calls),
         keeps_state: answer.keeps_state,
-        label: label(question, answer),
+        label: label(question, answer) + &condition(answer),
         description: effects(question, answer).unwrap_or(for_one.description),
         command,
     }
@@ -111,16 +119,31 @@ fn label(question: &Question, answer: &Answer) -> String {
         Choice::Continue => format!("{if_nothing_is_undone}, continue them"),
         Choice::FromStep(_, step) => format!("{if_nothing_is_undone}, restart {subject} from step {step}"),
         Choice::StartOver(..) if !asks_if_undone => "yes, but start them over".to_owned(),
-        Choice::StartOver(..) if is_whole(question, answer) => format!("yes, start {subject} over"),
-        Choice::StartOver(..) => format!("only {}, start {subject} over", list(&answer.undone)),
+        Choice::StartOver(..) if is_partial(question, answer) => {
+            format!("only {}, start {subject} over", list(&answer.undone))
+        }
+        Choice::StartOver(..) if has_partial_answers(question) => format!("yes, all, start {subject} over"),
+        Choice::StartOver(..) => format!("yes, start {subject} over"),
         Choice::Dismiss if asks_if_undone => "not wanted any more".to_owned(),
         Choice::Dismiss => "no, dismiss them".to_owned(),
     }
 }
 
-/// Whether starting over needs all steps to be undone about which the question asks.
-fn is_whole(question: &Question, answer: &Answer) -> bool {
-    answer.undone.iter().map(|step| &step.name).eq(question.undone.iter().map(|step| &step.name))
+/// A journal does not show whether a key is an order number or a random value.
+fn condition(answer: &Answer) -> String {
+    match &answer.keyed_calls[..] {
+        [] => String::new(),
+        calls => format!(", but only with a new key for {}", list(calls)),
+    }
+}
+
+/// Whether an answer starts over where only some of the steps are undone about which the question asks.
+fn is_partial(question: &Question, answer: &Answer) -> bool {
+    matches!(answer.choice, Choice::StartOver(..)) && answer.undone != question.undone
+}
+
+fn has_partial_answers(question: &Question) -> bool {
+    question.answers.iter().any(|answer| is_partial(question, answer))
 }
 
 /// What an answer does to each tree. `None` if the description of the choice says all.
@@ -141,7 +164,8 @@ fn effects(question: &Question, answer: &Answer) -> Option<String> {
         Choice::Continue => vec![
             with_list("keeps", &answer.kept),
             with_list("retries", &question.retried),
-            with_list("only finishes what followed the failure of", &answer.kept_failures),
+            with_list("only finishes what followed the failure of", &answer.kept_failures)
+                .map(|clause| clause + ", so another question can follow"),
             repeats("can repeat"),
             Some("payment keys stay".to_owned()),
         ],
@@ -149,6 +173,7 @@ fn effects(question: &Question, answer: &Answer) -> Option<String> {
             with_list("keeps", &answer.kept),
             repeats("repeats"),
             Some(keys_after(answer.choice).to_owned()),
+            with_list(SAME_KEY, &answer.keyed_calls),
             answer.keeps_state.then(|| "state stays, so a flag in it can make the handler skip steps".to_owned()),
             answer.callee.as_ref().map(|_| "callers without a doubt of their own continue".to_owned()),
         ],
@@ -159,7 +184,7 @@ fn effects(question: &Question, answer: &Answer) -> Option<String> {
 fn keys_after(choice: Choice) -> &'static str {
     match choice {
         Choice::FromStep(_, 2..) => "its own payment keys stay",
-        _ => "payment keys are new, although a failed step may have taken effect",
+        _ => "payment keys from `ctx.rand` are new, although a failed step may have taken effect",
     }
 }
 

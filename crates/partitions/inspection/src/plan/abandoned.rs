@@ -5,13 +5,15 @@
 
 use abide_partition_client::Stored;
 use abide_partition_client::scan::ScanError;
+use abide_service_protocol::NotificationId;
 use abide_state_machine::proto::Status;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
-use super::member::{TreeMember, failure};
+use super::member::TreeMember;
 use super::obstacle::{DEPTH_MAX, Obstacle, Reason};
 use super::page::{LeftOut, Page};
 use super::planner::{CONCURRENCY, Planner};
+use crate::inspect::await_tree;
 
 impl Planner<'_> {
     /// Selects all `matches` for a resume, and also lists those that are abandoned.
@@ -55,15 +57,14 @@ fn has_awaiting_caller(stored: &Stored) -> bool {
 }
 
 fn why_it_waits_no_more(caller: &TreeMember, callee: &Stored) -> Option<&'static str> {
-    let steps = &caller.steps;
     let Some(called_at) = caller.called_at(callee) else {
         return Some(if caller.has_journal { "has started again without it" } else { "has ended" });
     };
     if caller.stored.row.status() == Status::Completed {
-        Some("has ended")
-    } else if failure(callee).is_some() && steps.reaction.is_some() {
-        Some("has done more work after its failure")
-    } else {
-        (called_at < steps.last_wake && steps.last_wake < steps.last_command).then_some("went on when a sleep ended")
+        return Some("has ended");
     }
+    // A caller that has only sent a notice of the delay awaits the call again.
+    let result = caller.call_of(callee).and_then(|call| call.completion).map(NotificationId::Completion);
+    let is_awaited = await_tree(&caller.stored).is_some_and(|wait| wait.leaves().any(|id| Some(id) == result.as_ref()));
+    (!is_awaited && caller.steps.has_turned_since(called_at)).then_some("went on without its result")
 }

@@ -2,7 +2,7 @@
 
 use std::ops::RangeBounds;
 
-use abide_service_protocol::cause::cause_of;
+use super::names::mask;
 
 /// The most names in one journal. Further ones are counted together.
 const NAMES_MAX: usize = 100;
@@ -40,7 +40,7 @@ struct Group {
 
 impl Finished {
     pub(super) fn add(&mut self, index: u32, name: &str, effect: Effect) {
-        let masked = cause_of(name);
+        let masked = mask(name);
         let has_room = self.0.len() < NAMES_MAX || self.0.iter().any(|group| group.masked == masked);
         let (masked, name) = if has_room { (masked, name) } else { (FURTHER.to_owned(), FURTHER) };
         let Some(group) = self.0.iter_mut().find(|group| group.masked == masked && group.effect == effect) else {
@@ -88,7 +88,7 @@ fn counts<'a>(groups: impl Iterator<Item = &'a Group>, part: &impl RangeBounds<u
 pub(super) fn merged(steps: impl IntoIterator<Item = StepCount>) -> Vec<StepCount> {
     let mut all = Vec::<(String, StepCount)>::new();
     for step in steps {
-        let mut masked = cause_of(&step.name);
+        let mut masked = mask(&step.name);
         if all.len() >= NAMES_MAX && !all.iter().any(|(known, _)| *known == masked) {
             FURTHER.clone_into(&mut masked);
         }

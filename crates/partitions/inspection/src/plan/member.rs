@@ -63,7 +63,7 @@ impl TreeMember {
     }
 
     /// The step that has called or sent `callee`, or its original.
-    fn call_of(&self, callee: &Stored) -> Option<Call> {
+    pub(super) fn call_of(&self, callee: &Stored) -> Option<Call> {
         let original = InvocationId::from_bytes(&callee.row.restarted_from);
         self.steps.callees.get(&callee.info.id).or_else(|| self.steps.callees.get(&original?)).copied()
     }

@@ -7,7 +7,7 @@
 //! | --- | --- |
 //! | `gather`, `steps`, `finished`, `reads`, `newer`, `replay` | collect the facts about a tree |
 //! | `rules` | a pure function from those facts to the restarts of a repair, and its doubts |
-//! | `shape`, `question`, `choices` | one question for all trees with the same doubts and steps, and its answers |
+//! | `names`, `shape`, `question`, `choices` | one question for all trees with the same doubts and steps, and its answers |
 //! | `repair`, `execute`, `answer` | show that plan, and carry out the plan or an answer |
 //! | `abandoned` | the calls that their callers no longer wait for |
 //! | `restart` | what a restart from the beginning or from a chosen step needs and repeats |
@@ -23,6 +23,7 @@ mod execute;
 mod finished;
 mod gather;
 mod member;
+mod names;
 mod newer;
 mod obstacle;
 mod order;

@@ -2,16 +2,17 @@
 //!
 //! For example: "'charge' finished, 'print' failed, and then 'mark as failed' ran. Has that undone 'charge'?"
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use abide_partition_client::Stored;
-use abide_types::InvocationId;
+use abide_schema::Schema;
+use abide_types::{HandlerKind, InvocationId};
 
 use super::choices::{Choice, beginnings, subtree};
 use super::finished::{StepCount, merged};
 use super::member::{TreeMember, handler_of};
 use super::obstacle::{Obstacle, Reason, Terms};
-use super::rules::{Facts, Plan, Restart};
+use super::rules::{Facts, LiveCallee, Plan, Restart};
 use super::shape::Shape;
 use super::steps::Step;
 
@@ -77,6 +78,8 @@ pub struct Answer {
     pub repeated: Vec<StepCount>,
     /// For continuing: the steps that stay failed, so that the handler only finishes its reaction to them.
     pub kept_failures: Vec<StepCount>,
+    /// The repeated calls that have an idempotency key or start a workflow. With the same key, they do not run again.
+    pub keyed_calls: Vec<StepCount>,
     /// Whether a restarted handler has written state, which stays.
     pub keeps_state: bool,
 }
@@ -103,11 +106,11 @@ pub(super) fn ask(facts: &Facts, plan: &Plan, choices: &[Choice], matched: &Stor
         handler: handler_of(shown),
         trees: BTreeMap::new(),
         stories,
-        facts: untold(plan, &alike),
+        facts: untold(plan, &alike).into_iter().chain(about_live_callees(&all)).collect(),
         undone: if has_only_doubts { undone(&all, plan) } else { Vec::new() },
         retried: once_each(all.iter().flat_map(|restart| &restart.retried)),
         obstacles: plan.obstacles.clone(),
-        answers: choices.iter().map(|choice| answer(*choice, facts, plan, &alike)).collect(),
+        answers: choices.iter().map(|choice| answer(*choice, facts, plan, &alike, &terms.schema)).collect(),
     }
 }
 
@@ -125,6 +128,15 @@ fn untold(plan: &Plan, told: &[Vec<&Restart>]) -> Vec<String> {
         }
     }
     facts
+}
+
+fn about_live_callees(members: &[&Restart]) -> BTreeSet<String> {
+    let live = members.iter().flat_map(|restart| &restart.live_callees);
+    let sentence = |callee: &LiveCallee| {
+        let state = if callee.has_succeeded { "has succeeded since" } else { "has not ended" };
+        format!("the call of '{}' {state}", callee.name)
+    };
+    live.map(sentence).collect()
 }
 
 fn story(member: &TreeMember, from: u32) -> Story {
@@ -163,7 +175,12 @@ fn undone(members: &[&Restart], plan: &Plan) -> Vec<StepCount> {
     }
     let stories = members.iter().map(|restart| story(&restart.member, from(restart).unwrap_or(u32::MAX)).before);
     let before: Vec<_> = stories.collect();
-    let finished = merged(before.iter().flat_map(|steps| steps.finished.clone()));
+    let succeeded_since = members.iter().flat_map(|restart| {
+        let is_earlier = move |callee: &&LiveCallee| from(restart).is_none_or(|from| callee.index < from);
+        restart.live_callees.iter().filter(is_earlier).filter(|callee| callee.has_succeeded)
+    });
+    let succeeded_since = once_each(succeeded_since.map(|callee| &callee.name));
+    let finished = merged(before.iter().flat_map(|steps| steps.finished.clone()).chain(succeeded_since));
     if !finished.is_empty() {
         return finished;
     }
@@ -171,42 +188,65 @@ fn undone(members: &[&Restart], plan: &Plan) -> Vec<StepCount> {
     unfinished.find(|steps| !steps.is_empty()).unwrap_or_default()
 }
 
-fn answer(choice: Choice, facts: &Facts, plan: &Plan, beginnings: &[Vec<&Restart>]) -> Answer {
+fn answer(choice: Choice, facts: &Facts, plan: &Plan, beginnings: &[Vec<&Restart>], schema: &Schema) -> Answer {
     let root = facts.root.stored.info.id;
-    let mut answer = Answer {
+    let without_effects = Answer {
         choice,
         callee: None,
         undone: Vec::new(),
         kept: Vec::new(),
         repeated: Vec::new(),
         kept_failures: Vec::new(),
+        keyed_calls: Vec::new(),
         keeps_state: false,
     };
-    let (id, step) = match choice {
-        Choice::Continue => return continuing(answer, &subtree(root, plan)),
-        Choice::StartOver(id, _) => (id, 0),
-        Choice::FromStep(id, step) => (id, step),
-        Choice::Repair | Choice::RepairCallee(_) | Choice::Dismiss => return answer,
+    let (members, step): (Vec<&TreeMember>, _) = match choice {
+        Choice::Continue => return continuing(without_effects, &subtree(root, plan)),
+        Choice::StartOver(id, _) => {
+            let alike = beginnings.iter().filter(|alike| alike[0].member.stored.info.id == id).flatten();
+            (alike.map(|restart| &*restart.member).collect(), 0)
+        }
+        Choice::FromStep(id, step) => (
+            facts.members().filter(|member| member.stored.info.id == id).take(1).map(|member| &**member).collect(),
+            step,
+        ),
+        Choice::Repair | Choice::RepairCallee(_) | Choice::Dismiss => return without_effects,
     };
-    let Some(member) = facts.members().find(|member| member.stored.info.id == id) else {
-        return answer;
-    };
-    let alike = beginnings.iter().find(|alike| step == 0 && alike[0].member.stored.info.id == id);
-    let times = alike.map_or(1, Vec::len) as u64;
-    let callees = repeated_callees(member, step, plan);
-    let own = plan.restarts.get(&id).filter(|_| step == 0);
-    let live = own.into_iter().chain(callees.iter().copied()).flat_map(|restart| &restart.live_callees);
-    let of_callees = callees.iter().flat_map(|restart| restart.member.steps.finished.all(..));
-    let repeated = member.steps.finished.all(step..).into_iter().chain(of_callees).chain(once_each(live));
-    answer.callee = (id != root).then(|| handler_of(&member.stored));
-    answer.kept = member.steps.finished.all(..step);
-    answer.repeated = merged(repeated.map(|steps| StepCount { count: steps.count * times, ..steps }));
-    answer.keeps_state = member.steps.finished.has_written_state()
-        || callees.iter().any(|restart| restart.member.steps.finished.has_written_state());
-    if matches!(choice, Choice::StartOver(..)) {
-        answer.undone = undone(&subtree(id, plan), plan);
+    let callee = members.first().filter(|member| member.stored.info.id != root);
+    let mut answer = Answer { callee: callee.map(|member| handler_of(&member.stored)), ..without_effects };
+    if step == 0 {
+        let subtrees = members.iter().flat_map(|member| subtree(member.stored.info.id, plan));
+        answer.undone = undone(&Vec::from_iter(subtrees), plan);
     }
-    answer
+    restarting(answer, &members, step, plan, schema)
+}
+
+/// Adds what it means that `members` restart from a step, together with the failed calls that they make again.
+fn restarting(answer: Answer, members: &[&TreeMember], step: u32, plan: &Plan, schema: &Schema) -> Answer {
+    let callees = members.iter().flat_map(|member| repeated_callees(member, step, plan));
+    let callees = callees.map(|restart| (&*restart.member, 0));
+    let parts: Vec<_> = members.iter().map(|member| (*member, step)).chain(callees).collect();
+    let mut repeated = Vec::new();
+    let mut keyed_calls = BTreeSet::new();
+    for (member, from) in &parts {
+        repeated.extend(member.steps.finished.all(*from..));
+        let live = plan.restarts.get(&member.stored.info.id).into_iter().flat_map(|restart| &restart.live_callees);
+        repeated.extend(once_each(live.filter(|callee| *from <= callee.index).map(|callee| &callee.name)));
+        for ((service, handler), last) in &member.steps.last_calls {
+            let called = schema.resolve_retained(service, handler);
+            let is_workflow = called.is_ok_and(|called| called.handler_kind == HandlerKind::Workflow);
+            if last.with_key >= Some(*from) || is_workflow && last.index >= *from {
+                keyed_calls.insert(format!("{service}/{handler}"));
+            }
+        }
+    }
+    Answer {
+        kept: merged(members.iter().flat_map(|member| member.steps.finished.all(..step))),
+        repeated: merged(repeated),
+        keyed_calls: once_each(keyed_calls.iter()),
+        keeps_state: parts.iter().any(|(member, _)| member.steps.finished.has_written_state()),
+        ..answer
+    }
 }
 
 fn continuing(answer: Answer, members: &[&Restart]) -> Answer {

@@ -94,9 +94,19 @@ pub(super) struct Restart {
     /// The failed step that is not retried, because the restart keeps the reaction to it.
     pub(super) kept_failure: Option<String>,
     /// The failed or open calls whose callees still run or have succeeded, for example as a restart.
-    pub(super) live_callees: Vec<String>,
+    pub(super) live_callees: Vec<LiveCallee>,
     /// The shape of the tree that begins here.
     pub(super) shape: Shape,
+}
+
+/// A callee whose result its caller's journal lacks, and that a repair does not restart.
+#[derive(Clone)]
+pub(super) struct LiveCallee {
+    /// The position and the name of the call.
+    pub(super) index: u32,
+    pub(super) name: String,
+    /// False while it runs.
+    pub(super) has_succeeded: bool,
 }
 
 /// The part of a journal that a restart keeps.
@@ -276,7 +286,8 @@ impl<'a> Planning<'a> {
         // The repair of a failed compensation must not revive the calls that were cancelled with their caller.
         let stays_cancelled = |failure| member.stored.row.cancelled && row.cancelled && is_interruption(row, failure);
         if failure(&callee.stored).is_none_or(stays_cancelled) {
-            restart.live_callees.extend(failure(&callee.stored).is_none().then(|| step.name.clone()));
+            let live = LiveCallee { index: step.index, name: step.name.clone(), has_succeeded: info.outcome.is_some() };
+            restart.live_callees.extend(failure(&callee.stored).is_none().then_some(live));
             restart.shape = restart.shape.and_shape(outline_of(&callee.stored));
             return Ok(Some(info.id));
         }

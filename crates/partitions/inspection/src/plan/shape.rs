@@ -2,8 +2,9 @@
 
 use std::fmt;
 
-use abide_service_protocol::cause::cause_of;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::names::mask;
 
 /// A hash of handlers, of the names and outcomes of their steps in order, and of doubts.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -17,7 +18,7 @@ impl Shape {
 
     /// Adds a text without its numbers and ids, so that `charge 17` and `charge 18` are the same step.
     pub(super) fn and_masked(self, text: &str) -> Self {
-        self.and(&cause_of(text))
+        self.and(&mask(text))
     }
 
     pub(super) fn and_number(self, number: impl Into<u64>) -> Self {

@@ -29,6 +29,8 @@ pub(super) struct Steps {
     /// The last command before the output.
     pub(super) last_command: u32,
     pub(super) finished: Finished,
+    /// The last call of each handler, by its service and name.
+    pub(super) last_calls: BTreeMap<(String, String), LastCall>,
     /// The invocations that the handler has cancelled.
     pub(super) cancelled: BTreeSet<InvocationId>,
     /// The name of the last step or signal that has failed, and the index of that failure.
@@ -51,6 +53,8 @@ pub(super) struct Steps {
     /// given up on the steps that were open.
     last_event: u32,
     last_turn: u32,
+    /// The last of those events that a command follows.
+    last_answered_event: u32,
     last_result: u32,
     /// The last result of a step that began after `last_turn`.
     last_result_of_turn: u32,
@@ -71,6 +75,14 @@ pub(super) struct Call {
     pub(super) index: u32,
     /// The completion with the result. A one-way call has none.
     pub(super) completion: Option<u32>,
+}
+
+/// Where a journal has last called a handler.
+#[derive(Debug, Default, Clone, Copy)]
+pub(super) struct LastCall {
+    pub(super) index: u32,
+    /// The same among the calls with an idempotency key.
+    pub(super) with_key: Option<u32>,
 }
 
 /// The commands that follow a failure.
@@ -162,6 +174,12 @@ impl Steps {
         self.unfinished.values().fold(self.commands_shape.and_number(reaction), add)
     }
 
+    /// Whether a failure, a timer, a promise or a signal has followed the entry `index`, and then another command.
+    pub(super) fn has_turned_since(&self, index: u32) -> bool {
+        let has_reacted = self.reaction.as_ref().is_some_and(|reaction| index < reaction.index);
+        has_reacted || index < self.last_answered_event
+    }
+
     /// Whether the handler may have stopped waiting for a step, as after a timeout.
     pub(super) fn may_have_given_up(&self, step: &Step) -> bool {
         let end = self.last_result_of_turn..self.output.unwrap_or(self.length);
@@ -186,11 +204,11 @@ impl Steps {
                 completion = Some(id);
             }
             Ok(Command::Call(call)) => {
-                name = format!("{}/{}", call.service, call.handler);
+                name = self.note_call(call.service, call.handler, call.idempotency_key.is_some());
                 self.unnamed_calls.insert(call.invocation_id_completion, Call { index, completion });
             }
             Ok(Command::OneWayCall(call)) => {
-                name = format!("{}/{}", call.service, call.handler);
+                name = self.note_call(call.service, call.handler, call.idempotency_key.is_some());
                 completion = None;
                 self.unnamed_calls.insert(call.invocation_id_completion, Call { index, completion });
                 effect = Some(Effect::Outside);
@@ -249,6 +267,7 @@ impl Steps {
             self.finish(index, &name, effect);
         }
         self.last_turn = self.last_result;
+        self.last_answered_event = self.last_event;
         self.last_command = index;
         if let Some(completion) = completion {
             self.unfinished.insert(completion, Step { index, number: self.commands, name, kind, failure: None });
@@ -260,6 +279,16 @@ impl Steps {
         let call = self.callees.get(&id)?;
         let open = call.completion.and_then(|completion| self.unfinished.get(&completion));
         open.map(|step| &*step.name).or_else(|| self.finished.name_at(call.index))
+    }
+
+    /// Returns the name of the step.
+    fn note_call(&mut self, service: String, handler: String, has_key: bool) -> String {
+        let name = format!("{service}/{handler}");
+        let last = self.last_calls.entry((service, handler)).or_default();
+        last.index = self.length;
+        last.with_key = has_key.then_some(self.length).or(last.with_key);
+        self.commands_shape = self.commands_shape.and_number(has_key);
+        name
     }
 
     /// The names of called handlers are not masked, because `Bank1/pay` and `Bank2/pay` are different code.

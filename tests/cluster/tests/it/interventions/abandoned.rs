@@ -43,7 +43,7 @@ async fn the_advised_resume_leaves_out_a_call_whose_caller_has_ended() {
     assert!(!why("waiting").contains("a caller"), "{}", why("waiting"));
 
     let said = node.confirms(&advised);
-    assert!(said.contains("skipped 1 invocation that a caller no longer waits for"), "{said}");
+    assert!(said.contains("skipped 1 invocation that a caller may no longer wait for"), "{said}");
     node.settle(2).await;
     let cancel = &said[said.find("abide invocations cancel").expect(&said)..];
     node.follow(cancel.lines().next().unwrap());
@@ -52,10 +52,28 @@ async fn the_advised_resume_leaves_out_a_call_whose_caller_has_ended() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_running_caller_abandons_a_call_only_if_it_does_not_await_it_again() {
+    let node = Node::with(Language::Shops).await;
+    let printer =
+        |effect: &str| json!({ "service": "Pausing", "steps": [{ "run": effect, "bug": true, "stuck": true }] });
+    node.place(&service(json!([{ "late": printer("late") }]))).await;
+    let both = json!([{ "calls": [printer("refunded"), service(json!([broken("seat")]))] }]);
+    node.place(&json!({ "service": "Service", "steps": both, "catch": [{ "run": "refund" }, { "sleep": HOUR }] }))
+        .await;
+    node.shows("api/v1/incidents?service=Pausing", "/incidents/0/paused", 2).await;
+    node.settle(4).await;
+    node.fix();
+    let said = node.confirms(node.abide.json("incidents --service Pausing")[0]["command"].as_str().unwrap());
+    assert!(said.contains("has awaited it and went on without its result"), "{said}");
+    node.settle(2).await;
+    assert_eq!(Vec::from_iter(node.ledger().await), ["late", "notice", "refund"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_plain_resume_warns_and_resumes_all() {
     let (node, advised) = with_paused_printers().await;
     let said = node.confirms(advised.strip_suffix(" --skip-abandoned").expect(&advised));
-    assert!(said.contains("warning: this includes 1 invocation that a caller no longer waits for"), "{said}");
+    assert!(said.contains("warning: this includes 1 invocation that a caller may no longer wait for"), "{said}");
     node.settle(0).await;
     assert_eq!(Vec::from_iter(node.ledger().await), ["refund", "ticket-refunded", "ticket-waiting"]);
 }

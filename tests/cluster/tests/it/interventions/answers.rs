@@ -141,12 +141,12 @@ async fn dismissing_runs_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_answer_about_nested_handlers_settles_the_whole_tree() {
-    let inner_over = "only 'charge', start Workflow/run over";
+    let inner_over = "only 'charge', start Object/run over";
     // The reactions of the caller and of the callee, the answers, and the effects that follow.
     let cases: [(_, _, &[_], _); 8] = [
         ("", "refund", &["no, continue them"], "print receipt"),
         ("", "refund", &[inner_over], "charge print receipt"),
-        ("", "refund", &["yes, start them over"], "fee charge print receipt"),
+        ("", "refund", &["yes, all, start them over"], "fee charge print receipt"),
         ("", "refund", &["not wanted any more"], ""),
         ("mark", "refund", &[inner_over, "no, continue them"], "charge print receipt"),
         ("mark", "alert", &["no, continue them"], "print receipt"),
@@ -159,7 +159,7 @@ async fn each_answer_about_nested_handlers_settles_the_whole_tree() {
         let order = &number.to_string();
         let mut callee = task(steps(order, "charge print"), steps(order, inner));
         if answers.contains(&inner_over) {
-            callee["service"] = "Workflow".into();
+            callee["service"] = "Object".into();
             callee["key"] = order.as_str().into();
         }
         let calling = [steps(order, "fee"), vec![json!({ "calls": [callee] })], steps(order, "receipt")].concat();
@@ -175,6 +175,24 @@ async fn each_answer_about_nested_handlers_settles_the_whole_tree() {
         assert_eq!(node.effects().await[&order], format!("{} {effects}", before[&order]).trim_end(), "{answers:?}");
     }
     assert_eq!(node.abide.json("incidents"), [] as [Value; 0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn starting_over_names_the_calls_that_need_a_new_key_and_works_after_their_purge() {
+    let node = Node::with(Language::Shops).await;
+    let mut sales = Vec::new();
+    for (service, key, once) in [("Workflow", "flow", None), ("Object", "once", Some("order-7"))] {
+        let payment = json!({ "service": service, "key": key, "once": once, "steps": steps(key, "charge") });
+        let calling = [vec![json!({ "calls": [payment] })], steps(key, "print")].concat();
+        sales.push((service, key, node.run_to_end(&task(calling, steps(key, "refund"))).await));
+    }
+    node.fix();
+    for (service, key, id) in sales {
+        node.answers(&id, &format!("yes, start them over, but only with a new key for '{service}/run'"));
+        node.abide.prints(&["invocations", "purge", &format!("{service}/{key}"), "--yes"]);
+        node.result(&node.abide.prints(&["invocations", "restart", &id])).await;
+        assert_eq!(node.effects().await[key], "charge refund charge print");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,7 +1,7 @@
 //! Does what Abide advises after a bug, and counts the effects in a ledger outside of Abide.
 //!
 //! An order is a *task*: the input of a handler in `shops.js`, with a `service`, a `key`, `steps`, and optionally a `refund`
-//! or the steps `catch`, which follow any failure. A step is one of these:
+//! or the steps `catch`, which follow any failure. A handler calls it with the idempotency key `once`. A step is one of these:
 //!
 //! | step | the handler |
 //! | --- | --- |
@@ -10,6 +10,7 @@
 //! | `cancel` | cancels the last task that it has sent, which can have a `delay` |
 //! | `each` | calls tasks one after the other, passes over their failures, and fails at the end |
 //! | `timed` | calls a task with the timeout `within` |
+//! | `late` | calls a task, has the effect `notice` after a short sleep, and awaits the task again |
 //! | `count`, `sleep` | reads and changes its state, or sleeps |
 //! | `unless` | returns if a peek finds this promise, which the handler `resolve` resolves |
 //! | `added` | has this effect, but only in the fixed code |

@@ -20,9 +20,17 @@ function list(steps: StepCount[]): string {
 const about = (steps: StepCount[], text: (steps: string) => string): string[] =>
     steps.length > 0 ? [text(list(steps))] : [];
 
-export function questionText({ undone, retried }: Question): string {
+/** Whether an answer starts over where only some of the steps are undone about which the question asks. */
+const isPartial = (question: Question, { kind, undone }: Answer): boolean =>
+    kind === "start-over" && JSON.stringify(undone) !== JSON.stringify(question.undone);
+
+const hasPartialAnswers = (question: Question): boolean =>
+    question.choices.some((answer) => isPartial(question, answer));
+
+export function questionText(question: Question): string {
     const t = messages.value.questions;
-    return [...about(undone, t.isUndone), ...about(retried, t.shouldRun)][0] ?? t.isWanted;
+    const isUndone = hasPartialAnswers(question) ? t.isAnyUndone : t.isUndone;
+    return [...about(question.undone, isUndone), ...about(question.retried, t.shouldRun)][0] ?? t.isWanted;
 }
 
 export function storyText({ handler, before, after }: Story, question: Question): string {
@@ -36,11 +44,13 @@ export function storyText({ handler, before, after }: Story, question: Question)
     return handler === question.handler ? text : t.within(handler, text);
 }
 
-export function answerLabel({ undone }: Question, answer: Answer): string {
+export const answerLabel = (question: Question, answer: Answer): string =>
+    [decisionOf(question, answer), ...about(answer.keyed_calls, messages.value.questions.withNewKey)].join("");
+
+function decisionOf(question: Question, answer: Answer): string {
     const { questions: t, plans } = messages.value;
-    const asksIfUndone = undone.length > 0;
+    const asksIfUndone = question.undone.length > 0;
     const ifNothingIsUndone = asksIfUndone ? t.no : t.yes;
-    const names = (steps: StepCount[]) => JSON.stringify(steps.map(({ name }) => name));
     switch (answer.kind) {
         case "continue":
             return ifNothingIsUndone(t.continue);
@@ -49,7 +59,8 @@ export function answerLabel({ undone }: Question, answer: Answer): string {
         case "start-over": {
             const action = t.startOver(answer.callee);
             if (!asksIfUndone) return t.yesBut(action);
-            return names(answer.undone) === names(undone) ? t.yes(action) : t.only(list(answer.undone), action);
+            if (isPartial(question, answer)) return t.only(list(answer.undone), action);
+            return hasPartialAnswers(question) ? t.yesAll(action) : t.yes(action);
         }
         case "dismiss":
             return asksIfUndone ? t.notWanted : t.no(t.dismiss);
@@ -70,6 +81,7 @@ export function answerEffects({ retried }: Question, answer: Answer): string {
         sentences.push(...about(retried, t.retries), ...about(answer.kept_failures, t.onlyFinishes));
     sentences.push(repeated.length > 0 ? repeats(totalOf(repeated), list(repeated)) : t.repeatsNothing);
     sentences.push(kind === "continue" || step > 1 ? t.sameKeys : t.newKeys);
+    sentences.push(...about(answer.keyed_calls, t.sameCallKey));
     if (answer.keeps_state) sentences.push(t.keepsState);
     if (answer.callee) sentences.push(t.callersContinue);
     return sentences.join(" ");

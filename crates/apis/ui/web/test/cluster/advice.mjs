@@ -71,7 +71,7 @@ for (const [kind, target] of [
             "Yes, start them over",
             "Not wanted any more",
         ]);
-        await page.getByText("Repeats 2 finished steps in each: ‘charge’ and ‘refund’. Payment keys are new").waitFor();
+        await page.getByText("Repeats 2 finished steps in each: ‘charge’ and ‘refund’. Payment keys from").waitFor();
         await checkDialog(page);
         await answer(page, "Yes, start them over");
         await eventually("it is delivered", () => effects.includes("deliver"));

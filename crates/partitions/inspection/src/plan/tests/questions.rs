@@ -96,7 +96,7 @@ fn parallel_callees_start_over_together_only_if_they_are_alike() {
 #[test]
 fn starting_over_counts_a_callee_that_has_succeeded_since() {
     let tree = "a = run:x ok:x call:b fail:b run:r ok:r throw; b = return SUCCESSOR";
-    assert_eq!(asked(tree), "x? continue (r), start a over (x r /), dismiss");
+    assert_eq!(asked(tree), "x /? continue (r), start a over (x r /), dismiss");
 }
 
 #[test]
@@ -123,6 +123,8 @@ fn trees_that_may_need_other_answers_have_other_shapes() {
         "a = run:x ok:x run:y fail:y run:r fail:r throw".to_owned(),
         "a = run:x ok:x run:y fail:y run:r throw".to_owned(),
         "a = run:r ok:r run:y fail:y run:x ok:x throw".to_owned(),
+        "a = run:x ok:x run:y fail:y run:refund-1 ok:refund-1 throw".to_owned(),
+        "a = run:x ok:x run:y fail:y run:mark-2 ok:mark-2 throw".to_owned(),
         format!("a = call:b fail:b throw; b = {SAGA}"),
         "a = call:b fail:b throw; b = run:x ok:x run:y fail:y run:m ok:m throw".to_owned(),
         "a = call:b fail:b run:r ok:r throw; b = run:x fail:x throw".to_owned(),
