@@ -19,6 +19,7 @@ mod questions;
 mod repair;
 mod replay;
 mod restart;
+mod restarts;
 mod search;
 mod sentence;
 mod show;

@@ -421,6 +421,7 @@ export type LeaderRequest = {
 };
 export type LeftOut = {
     accept?: Array<string>;
+    behind?: string;
     caller_went_on?: boolean;
     choices?: Array<Choice>;
     commands?: Array<string>;
@@ -621,6 +622,7 @@ export type RepairAnswer = {
     keyed_calls: Array<StepCount>;
     kind: "show" | "repair" | "continue" | "start-over" | "from-step" | "dismiss";
     label: string;
+    reaction: Array<StepCount>;
     repeated: Array<StepCount>;
     shape?: string;
     step?: number;
@@ -633,6 +635,7 @@ export type RepairQuestion = {
     facts: Array<string>;
     handler: string;
     reason: "cancelled" | "restarted" | "caller-restarts" | "part-cancelled" | "part-restarted" | "went-on" | "read-state" | "no-replay" | "retained-failure" | "gone" | "not-failed" | "not-permitted" | "too-large" | "not-finalized" | "not-checked" | "other-steps" | "workflow";
+    repeated: Array<StepCount>;
     retried: Array<StepCount>;
     shape: string;
     stories: Array<RepairStory>;

@@ -2,7 +2,9 @@
 //!
 //! For example, a sale has timed out on its paused printer, and has refunded. A resume would still print the ticket.
 
-use abide_admin_types::plans::LeftOut;
+use std::collections::BTreeSet;
+
+use abide_admin_types::plans::{LeftOut, Selected};
 use abide_terminal::{count, one_line};
 
 /// The most invocations that are listed.
@@ -20,11 +22,20 @@ pub(super) enum Abandoned {
 }
 
 impl Abandoned {
-    pub(super) fn selects(self, is_abandoned: bool) -> bool {
+    /// Changes the invocations that a page of a plan has selected. `found` are its abandoned calls.
+    pub(super) fn select(self, selected: &mut Vec<Selected>, found: &[LeftOut]) {
         match self {
-            Self::Included => true,
-            Self::Skipped => !is_abandoned,
-            Self::Only => is_abandoned,
+            Self::Included => {}
+            Self::Skipped => {
+                // A call that waits for a key would start when its holder has ended.
+                let skipped: BTreeSet<_> = found.iter().map(|call| call.behind.as_ref().unwrap_or(&call.id)).collect();
+                selected.retain(|selected| !skipped.contains(&selected.id));
+            }
+            Self::Only => {
+                let waiting_first =
+                    |call: &LeftOut| Selected { id: call.id.clone(), rank: call.behind.is_none().into() };
+                *selected = found.iter().map(waiting_first).collect();
+            }
         }
     }
 
@@ -41,6 +52,12 @@ impl Abandoned {
         let listed = found.iter().take(LISTED_MAX);
         lines.extend(listed.map(|call| format!("  {}: {}", call.id, one_line(&call.message, MESSAGE_CHARS_MAX))));
         lines.extend((found.len() > LISTED_MAX).then(|| format!("  and {} more", found.len() - LISTED_MAX)));
+        if self == Self::Skipped && found.iter().any(|call| call.behind.is_some()) {
+            lines.push(
+                "Some wait for a key, so its holder is skipped too. Repeat this command after a cancellation."
+                    .to_owned(),
+            );
+        }
         lines.push(format!("Is their work still wanted? See one: abide invocations show {}{target}", first.id));
         if self == Self::Skipped {
             lines.push("  yes, resume them: repeat this command without `--skip-abandoned`".to_owned());

@@ -11,6 +11,7 @@ use super::details::Invocation;
 use super::names::{Purpose, resolve};
 use super::plan::Matches;
 use super::questions::{answers, facts, sentence};
+use super::restarts::restart_from_step;
 use crate::cli::{Cli, Filter, Restart, Selection};
 use crate::deployments::names::chosen;
 use crate::failure::{Failure, confirm};
@@ -24,7 +25,8 @@ const BATCH: usize = 250;
 struct Given<'a> {
     shape: &'a str,
     kind: ChoiceKind,
-    step: Option<&'a str>,
+    /// The command line, if it has `--from`.
+    from: Option<&'a Restart>,
     terms: Terms<'a>,
     is_dry_run: bool,
 }
@@ -42,7 +44,8 @@ pub(super) async fn restart(
         (false, Some(_)) => ChoiceKind::FromStep,
         (false, None) => ChoiceKind::StartOver,
     };
-    let given = Given { shape, kind, step: options.from.as_deref(), terms, is_dry_run: options.dry_run };
+    let given =
+        Given { shape, kind, from: options.from.as_ref().and(Some(options)), terms, is_dry_run: options.dry_run };
     answer(server, &matches(server, options.id.as_ref(), &options.filter).await?, &given, cli).await
 }
 
@@ -60,7 +63,7 @@ pub(super) async fn dismiss(
     }
     let deployment = chosen(server, deployment).await?;
     let terms = Terms { deployment: deployment.as_deref(), accept: None };
-    let given = Given { shape, kind: ChoiceKind::Dismiss, step: None, terms, is_dry_run: false };
+    let given = Given { shape, kind: ChoiceKind::Dismiss, from: None, terms, is_dry_run: false };
     answer(server, &matches(server, selection.ids.first(), &selection.filter).await?, &given, cli).await
 }
 
@@ -93,6 +96,10 @@ async fn answer(server: &Server, matches: &Matches, given: &Given<'_>, cli: &Cli
             [vec![message], rest].concat().join("\n") + "\n"
         });
     };
+    // The question leaves it to the user to name the step.
+    if let Some(options) = given.from.filter(|_| !question.repeated.is_empty()) {
+        return restart_from_step(server, options, Some(in_order(question)), given.terms, cli).await;
+    }
     let answer = given.find(question)?;
     let lines = announce(question, answer);
     if given.is_dry_run && cli.json {
@@ -113,7 +120,9 @@ impl Given<'_> {
     fn find<'q>(&self, question: &'q Question) -> Result<&'q Answer, Failure> {
         let is_given = |answer: &&Answer| {
             let step = answer.step.map(|step| step.to_string());
-            answer.kind == self.kind && answer.shape.as_deref() == Some(self.shape) && step.as_deref() == self.step
+            answer.kind == self.kind
+                && answer.shape.as_deref() == Some(self.shape)
+                && step.as_ref() == self.from.and_then(|options| options.from.as_ref())
         };
         let has_accepted =
             self.kind != ChoiceKind::Continue || question.accept.iter().all(|reason| self.accepts(reason));
@@ -145,15 +154,21 @@ fn announce(question: &Question, answer: &Answer) -> Vec<String> {
     lines
 }
 
-async fn send(server: &Server, question: &Question, given: &Given<'_>, cli: &Cli) -> Result<String, Failure> {
+/// One id for each tree, in the order in which they have to be restarted.
+fn in_order(question: &Question) -> Vec<String> {
     let mut trees = Vec::from_iter(&question.trees);
     trees.sort_by_key(|tree| tree.rank);
+    trees.into_iter().map(|tree| tree.id.clone()).collect()
+}
+
+async fn send(server: &Server, question: &Question, given: &Given<'_>, cli: &Cli) -> Result<String, Failure> {
+    let trees = in_order(question);
     let mut progress = Progress::of(trees.len() as u64);
     let mut changed = Vec::new();
     let mut failed = Vec::new();
     for batch in trees.chunks(BATCH) {
         let body = json!({
-            "invocation_ids": Vec::from_iter(batch.iter().map(|tree| &tree.id)),
+            "invocation_ids": batch,
             "shape": given.shape,
             "answer": given.kind,
             "deployment": given.terms.deployment,

@@ -112,9 +112,19 @@ pub(super) async fn plan_incident(
         );
     }
     failed.sort();
+    plan_all(server, failed.into_iter().map(|(_, _, id)| id).collect(), &unwanted, wanted).await
+}
+
+/// The same for some invocations. It skips the `unwanted` ones, each of which has its reason.
+pub(super) async fn plan_all(
+    server: &Server,
+    ids: Vec<String>,
+    unwanted: &BTreeMap<String, String>,
+    wanted: &str,
+) -> Result<Preview, Failure> {
     let mut preview = Preview::default();
     let mut warnings = BTreeMap::<_, usize>::new();
-    for (_, _, id) in failed {
+    for id in ids {
         if let Some(reason) = unwanted.get(&id) {
             let fact = if reason == Reason::WentOn.as_str() {
                 "a caller may have compensated"

@@ -156,8 +156,7 @@ fn take_abandoned(page: &mut Plan, wanted: Abandoned) -> Result<Vec<LeftOut>, Fa
         return Err(Failure::Negative { message, hint: Some("upgrade all nodes of the cluster".to_owned()) });
     }
     let abandoned = page.abandoned.take().unwrap_or_default();
-    let ids: BTreeSet<_> = abandoned.iter().map(|call| &call.id).collect();
-    page.selected.retain(|selected| wanted.selects(ids.contains(&selected.id)));
+    wanted.select(&mut page.selected, &abandoned);
     Ok(abandoned)
 }
 

@@ -12,6 +12,9 @@ const SHOWN_MAX: usize = 10;
 /// A sentence contains keys and names, which can be long.
 const SENTENCE_CHARS_MAX: usize = 2000;
 
+const IF_PARTLY_UNDONE: &str = "  If only some are undone, continuing goes without those, and starting over repeats the \
+    others. If neither is right, finish the work by hand.";
+
 /// The questions by their shapes.
 #[derive(Default)]
 pub(super) struct Questions(BTreeMap<String, Question>);
@@ -100,6 +103,14 @@ pub(super) fn answers(question: &Question) -> Vec<String> {
     for answer in answers {
         lines.push(format!("  {}: {}", sentence(&answer.label), answer.command));
         lines.push(format!("      {}", sentence(&answer.description)));
+    }
+    let mut ways_to_start_over = answers.iter().filter(|answer| answer.kind == ChoiceKind::StartOver);
+    match (ways_to_start_over.next(), ways_to_start_over.next()) {
+        (Some(answer), _) if !question.repeated.is_empty() => {
+            lines.push(format!("  no, repeat only one step and the later ones: {} --from STEP", answer.command));
+        }
+        (Some(_), None) if question.undone.len() > 1 => lines.push(IF_PARTLY_UNDONE.to_owned()),
+        _ => {}
     }
     lines
 }

@@ -2,26 +2,22 @@
 
 use std::io::IsTerminal as _;
 
-use abide_admin_types::invocations::{RestartAsNewInvocationResponse, Succeeded};
-use abide_terminal::{json_lines, note, report};
-use futures::TryFutureExt as _;
-use reqwest::Method;
+use abide_admin_types::invocations::Succeeded;
+use abide_terminal::{json_lines, note};
 
 use super::abandoned::Abandoned;
-use super::change::{Action, Terms, announce, change_matches, outcome, read_plan, send_batch};
+use super::change::{Action, Terms, announce, change_matches, read_plan, send_batch};
 use super::conditions::with_ids;
 use super::details::Invocation;
-use super::from_step::{self, Preview};
 use super::names::{Purpose, resolve};
 use super::plan::{Matches, RandomValues, Summary, for_a_person, options, page};
-use super::{answer, explain};
+use super::restarts::{AFTER_DRY_RUN, check_successor, dry_run, restart_from_step, send, started};
+use super::{answer, from_step};
 use crate::cli::{Cli, Filter, Restart};
 use crate::deployments::names::chosen;
 use crate::failure::{Failure, confirm};
 use crate::incidents::target_options;
-use crate::server::{Server, decode, parameters, route};
-
-const AFTER_DRY_RUN: &str = "to restart, repeat the command without `--dry-run`";
+use crate::server::Server;
 
 /// Starts the new invocation and returns its id. With conditions, it restarts all matches.
 pub(super) async fn restart(server: &Server, options: &Restart, cli: &Cli) -> Result<String, Failure> {
@@ -35,7 +31,7 @@ pub(super) async fn restart(server: &Server, options: &Restart, cli: &Cli) -> Re
     let Some(name) = &options.id else {
         let filter = options.filter.clone();
         return match &options.from {
-            Some(step) => restart_incident(server, step, options, terms, cli).await,
+            Some(_) => restart_from_step(server, options, None, terms, cli).await,
             None if options.dry_run => {
                 show_plan(server, &Matches::of(with_ids(server, filter).await?), action, cli).await
             }
@@ -101,13 +97,6 @@ async fn warn_of_callers(server: &Server, id: &str, only: &Filter, cli: &Cli) {
     }
 }
 
-fn dry_run(preview: &Preview, cli: &Cli) -> String {
-    if !cli.json {
-        note!("hint: {AFTER_DRY_RUN}");
-    }
-    preview.output(cli.json)
-}
-
 /// What the restart of one invocation from its beginning would do. Unlike a filter, an id overrides what others have
 /// decided about its tree, so those decisions are only warnings.
 async fn preview_start(server: &Server, only: &Matches, terms: Terms<'_>, cli: &Cli) -> Result<String, Failure> {
@@ -127,82 +116,6 @@ async fn preview_start(server: &Server, only: &Matches, terms: Terms<'_>, cli: &
         note!("hint: {AFTER_DRY_RUN}");
     }
     Ok(printed(&plan, action, cli))
-}
-
-/// Fails if the invocation only looks failed, because a restart has taken over its work.
-async fn check_successor(server: &Server, id: &str) -> Result<(), Failure> {
-    let link = explain(server, id).await?.links.into_iter().next();
-    if link.as_ref().is_some_and(|link| link.dismissed.is_some()) {
-        note!("warning: {id} was dismissed or cancelled after its failure");
-    }
-    let Some(successor) = link.filter(|link| link.superseded == Some(true)).and_then(|link| link.restarted_as) else {
-        return Ok(());
-    };
-    Err(Failure::Negative {
-        message: format!("{id} was restarted before, as {successor}, which runs or has succeeded"),
-        hint: Some(format!("run `abide invocations show {successor}`; to do its work twice, add `--accept restarted`")),
-    })
-}
-
-/// Restarts all invocations of an incident from a step, one by one in the order in which they have failed.
-async fn restart_incident(
-    server: &Server,
-    step: &str,
-    options: &Restart,
-    terms: Terms<'_>,
-    cli: &Cli,
-) -> Result<String, Failure> {
-    let preview = from_step::plan_incident(server, options, step).await?;
-    let restarts = &preview.restarts;
-    if options.dry_run {
-        return Ok(dry_run(&preview, cli));
-    }
-    confirm(&preview.lines(), cli.yes || restarts.is_empty())?;
-    let mut done = String::new();
-    let mut failed = 0;
-    for (id, kept) in restarts {
-        // Another operator may have been faster while this one was asked.
-        let restarted = check_successor(server, id).and_then(|()| send(server, id, Some(*kept), options.force, terms));
-        match restarted.await {
-            Ok(new) => done.push_str(&started(new, cli)),
-            Err(failure) => {
-                report(&failure, failure.hint().as_deref());
-                failed += 1;
-            }
-        }
-    }
-    outcome(done, failed, restarts.len())
-}
-
-/// Restarts one invocation, which keeps its entries up to `from`. Returns the id under which it continues.
-async fn send(server: &Server, id: &str, from: Option<u32>, force: bool, terms: Terms<'_>) -> Result<String, Failure> {
-    let query = parameters(&[
-        ("from", from.map(|index| index.to_string()).as_deref()),
-        ("deployment", terms.deployment),
-        ("force", force.then_some("true")),
-        ("accept", terms.accept),
-    ]);
-    let path = route(&["invocations", id, "restart-as-new"]) + &query;
-    let response = server.admin(Method::PATCH, &path, None).await;
-    let response = response.map_err(|failure| {
-        failure
-            .advise(400, format!("run `abide invocations show {id}` to see what it has done"))
-            .advise(410, "call the handler again with `abide call`")
-            .advise(
-                422,
-                format!("a workflow continues only after a failure, with `abide invocations restart {id} --repair`"),
-            )
-    })?;
-    let RestartAsNewInvocationResponse { new_invocation_id } = decode(response).await?;
-    Ok(new_invocation_id)
-}
-
-fn started(new_invocation_id: String, cli: &Cli) -> String {
-    if cli.json {
-        json_lines(serde_json::to_value(RestartAsNewInvocationResponse { new_invocation_id }))
-    } else {
-        new_invocation_id + "\n"
-    }
 }
 
 async fn show_plan(server: &Server, matches: &Matches, action: Action<'_>, cli: &Cli) -> Result<String, Failure> {

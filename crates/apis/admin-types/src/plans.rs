@@ -34,8 +34,8 @@ pub struct Plan {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub questions: Option<Vec<Question>>,
-    /// For a resume: the selected invocations whose callers have awaited them and have stopped waiting. Absent before
-    /// version 0.8.0.
+    /// For a resume: the calls that it would let run, although their callers have stopped waiting. Absent before version
+    /// 0.8.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub abandoned: Option<Vec<LeftOut>>,
@@ -99,6 +99,10 @@ pub struct LeftOut {
     /// For a repair: whether a caller, at any level, may have compensated for it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub caller_went_on: bool,
+    /// For an abandoned call that is not a match, but waits for a key: the match whose end lets it start.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub behind: Option<String>,
 }
 
 /// One way to settle a failure that a plan leaves out.
@@ -136,8 +140,10 @@ pub struct Question {
     pub stories: Vec<Story>,
     /// The doubts and obstacles that the stories do not tell, in English.
     pub facts: Vec<String>,
-    /// The steps that may have been undone. Without any, the question is whether `retried` should still run.
+    /// The steps that may have been undone. The question is about the first of these three lists that is not empty.
     pub undone: Vec<StepCount>,
+    /// If the trees can only start over: the finished steps that would run a second time.
+    pub repeated: Vec<StepCount>,
     /// The failed and unfinished steps that run again.
     pub retried: Vec<StepCount>,
     /// The question in English. Empty if there is nothing to choose.
@@ -198,6 +204,8 @@ pub struct Answer {
     pub callee: Option<String>,
     /// For `start-over`: the steps that have to be undone.
     pub undone: Vec<StepCount>,
+    /// If the same callee can start over in several ways: the steps that this one has run after its failure.
+    pub reaction: Vec<StepCount>,
     /// The finished steps that count as done.
     pub kept: Vec<StepCount>,
     /// The finished steps that run again.

@@ -62,7 +62,9 @@ function endpoint(isFixed, defineService = restate.service) {
   const kinds = { Service: defineService, Object: restate.object, Workflow: restate.workflow };
   const resolve = (ctx, name) => ctx.promise(name).resolve(true);
   const services = Object.entries(kinds).map(([name, define]) => define({ name, handlers: name === "Workflow" ? { run, resolve } : { run } }));
-  services.push(restate.service({ name: "Pausing", handlers: { run }, options: { retryPolicy: { maxAttempts: 1, onMaxAttempts: "pause" } } }));
+  const pausing = { retryPolicy: { maxAttempts: 1, onMaxAttempts: "pause" } };
+  services.push(restate.service({ name: "Pausing", handlers: { run }, options: pausing }));
+  services.push(restate.object({ name: "PausingObject", handlers: { run }, options: pausing }));
   return restate.createEndpointHandler({ services, logger() {} });
 }
 

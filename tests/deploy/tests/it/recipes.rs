@@ -37,7 +37,7 @@ const TYPESCRIPT: Language = Language {
     erase: "npm run erase",
     cancel: r#"node --import tsx --eval 'import("./enqueue.ts").then(({ cancel }) => cancel(process.env.id))'"#,
     test: "npm test",
-    passed: "... pass 20",
+    passed: "... pass 21",
 };
 
 const PYTHON: Language = Language {
@@ -49,7 +49,7 @@ const PYTHON: Language = Language {
     erase: "python erase.py",
     cancel: r#"python -c 'import asyncio, enqueue, os; asyncio.run(enqueue.cancel(os.environ["id"]))'"#,
     test: "python -m unittest",
-    passed: "Ran 11 tests in ...",
+    passed: "Ran 12 tests in ...",
 };
 
 #[test]

@@ -57,7 +57,7 @@ pub(super) fn message(obstacles: &[Obstacle]) -> String {
 
 impl Asked {
     pub(super) fn explain(&self, left_out: LeftOut) -> body::LeftOut {
-        let LeftOut { id, target, obstacles, choices, shape, has_caller_that_went_on } = left_out;
+        let LeftOut { id, target, obstacles, choices, shape, has_caller_that_went_on, behind } = left_out;
         let doubts = self.doubts(&obstacles);
         // A script may run the first choice.
         let show = (!choices.is_empty()).then(|| show(id));
@@ -73,6 +73,7 @@ impl Asked {
             choices,
             shape: shape.map(|shape| shape.to_string()),
             caller_went_on: has_caller_that_went_on,
+            behind: behind.map(|id| id.to_string()),
         }
     }
 

@@ -42,6 +42,7 @@ pub(super) fn body(question: &Question, asked: &Asked) -> body::Question {
         stories: question.stories.iter().map(story_body).collect(),
         facts: question.facts.clone(),
         undone: counts(&question.undone),
+        repeated: counts(&question.repeated),
         retried: counts(&question.retried),
         text,
         choices,
@@ -49,11 +50,13 @@ pub(super) fn body(question: &Question, asked: &Asked) -> body::Question {
 }
 
 fn text(question: &Question) -> String {
-    let Question { undone, retried, .. } = question;
+    let Question { undone, repeated, retried, .. } = question;
     if has_partial_answers(question) {
         format!("Has that undone any of {}?", list(undone))
     } else if !undone.is_empty() {
         format!("Has that undone {}?", list(undone))
+    } else if !repeated.is_empty() {
+        format!("Can {} run a second time without harm?", list(repeated))
     } else if !retried.is_empty() {
         format!("Should {} still run?", list(retried))
     } else {
@@ -98,6 +101,7 @@ fn answer_body(question: &Question, answer: &Answer, shape: String, asked: &Aske
         step: for_one.step,
         callee: answer.callee.clone(),
         undone: counts(&answer.undone),
+        reaction: counts(&answer.reaction),
         kept: counts(&answer.kept),
         repeated: counts(&answer.repeated),
         kept_failures: counts(&answer.kept_failures),
@@ -118,23 +122,31 @@ fn label(question: &Question, answer: &Answer) -> String {
         Choice::RepairCallee(_) => "repair the failed call alone".to_owned(),
         Choice::Continue => format!("{if_nothing_is_undone}, continue them"),
         Choice::FromStep(_, step) => format!("{if_nothing_is_undone}, restart {subject} from step {step}"),
-        Choice::StartOver(..) if !asks_if_undone => "yes, but start them over".to_owned(),
+        Choice::StartOver(..) if !question.repeated.is_empty() => "yes, start them over".to_owned(),
+        Choice::StartOver(..) if !asks_if_undone && answer.repeated.is_empty() => "yes, but start them over".to_owned(),
+        Choice::StartOver(..) if !asks_if_undone => {
+            format!("yes, but start them over and repeat {}", list(&answer.repeated))
+        }
         Choice::StartOver(..) if is_partial(question, answer) => {
             format!("only {}, start {subject} over", list(&answer.undone))
         }
         Choice::StartOver(..) if has_partial_answers(question) => format!("yes, all, start {subject} over"),
         Choice::StartOver(..) => format!("yes, start {subject} over"),
-        Choice::Dismiss if asks_if_undone => "not wanted any more".to_owned(),
+        Choice::Dismiss if asks_if_undone || !question.repeated.is_empty() => "not wanted any more".to_owned(),
         Choice::Dismiss => "no, dismiss them".to_owned(),
     }
 }
 
-/// A journal does not show whether a key is an order number or a random value.
-fn condition(answer: &Answer) -> String {
-    match &answer.keyed_calls[..] {
-        [] => String::new(),
-        calls => format!(", but only with a new key for {}", list(calls)),
+/// What limits an answer. A journal does not show whether a key is an order number or a random value.
+fn condition(Answer { reaction, keyed_calls, .. }: &Answer) -> String {
+    let mut text = String::new();
+    if !reaction.is_empty() {
+        text += &format!(" where {} ran", list(reaction));
     }
+    if !keyed_calls.is_empty() {
+        text += &format!(", but only with a new key for {}", list(keyed_calls));
+    }
+    text
 }
 
 /// Whether an answer starts over where only some of the steps are undone about which the question asks.

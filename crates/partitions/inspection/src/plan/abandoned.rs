@@ -4,9 +4,12 @@
 //! printer would deliver a ticket that is no longer paid for.
 
 use abide_partition_client::Stored;
-use abide_partition_client::scan::ScanError;
+use abide_partition_client::rows::page_of;
+use abide_partition_client::scan::{ScanError, ScanRequest};
 use abide_service_protocol::NotificationId;
+use abide_state_machine::keys;
 use abide_state_machine::proto::Status;
+use abide_types::{HandlerKind, InvocationId};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::member::TreeMember;
@@ -15,19 +18,62 @@ use super::page::{LeftOut, Page};
 use super::planner::{CONCURRENCY, Planner};
 use crate::inspect::await_tree;
 
+/// The most calls in the queue of one key that are examined.
+const QUEUED_MAX: usize = 1000;
+
 impl Planner<'_> {
-    /// Selects all `matches` for a resume, and also lists those that are abandoned.
+    /// Selects all `matches` for a resume, and also lists the abandoned calls that it would let run.
     pub async fn resumes(&self, matches: Vec<Stored>) -> Result<Page, ScanError> {
         let examined = stream::iter(matches)
-            .map(|stored| async { Ok::<_, ScanError>((self.abandonment(&stored).await?, stored)) });
+            .map(|stored| async { Ok::<_, ScanError>((self.released_by(&stored).await?, stored)) });
         let mut examined = examined.buffered(CONCURRENCY);
         let mut page = Page::default();
-        while let Some((doubt, stored)) = examined.try_next().await? {
+        while let Some((abandoned, stored)) = examined.try_next().await? {
             page.selected.insert(stored.info.id, 0);
-            page.awaited += u64::from(has_awaiting_caller(&stored));
-            page.abandoned.extend(doubt.map(|doubt| LeftOut::new(&stored, vec![doubt], Vec::new())));
+            page.awaited += u64::from(has_awaiting_caller(&stored) || !abandoned.is_empty());
+            page.abandoned.extend(abandoned);
         }
         Ok(page)
+    }
+
+    /// The abandoned ones among an invocation and the calls that wait for a key that it or one of its callers holds.
+    async fn released_by(&self, stored: &Stored) -> Result<Vec<LeftOut>, ScanError> {
+        let own = self.abandonment(stored).await?;
+        let mut found = Vec::from_iter(own.map(|doubt| LeftOut::new(stored, vec![doubt], Vec::new())));
+        let mut holder = stored.clone();
+        for _ in 0..DEPTH_MAX {
+            for id in self.queue_behind(&holder).await? {
+                if let Some(queued) = self.read(id).await?.filter(|queued| (self.terms.may_read)(&queued.info))
+                    && let Some(doubt) = self.abandonment(&queued).await?
+                {
+                    found.push(LeftOut {
+                        behind: Some(stored.info.id),
+                        ..LeftOut::new(&queued, vec![doubt], Vec::new())
+                    });
+                }
+            }
+            if !has_awaiting_caller(&holder) {
+                break;
+            }
+            let Some(caller) = self.caller_of(&holder).await? else {
+                break;
+            };
+            holder = caller.stored.clone();
+        }
+        Ok(found)
+    }
+
+    /// The first invocations that wait for the key that `holder` holds.
+    async fn queue_behind(&self, Stored { info, row, .. }: &Stored) -> Result<Vec<InvocationId>, ScanError> {
+        let is_holding = ![Status::Completed, Status::Scheduled, Status::Inboxed].contains(&row.status());
+        if info.target.handler_kind != HandlerKind::Exclusive || !is_holding {
+            return Ok(Vec::new());
+        }
+        let service = keys::service_in(row.concurrency_scope.as_deref(), &info.target.service);
+        let inbox = keys::inbox_of(&service, info.target.key.as_deref().unwrap_or_default());
+        let request = ScanRequest { rows_max: QUEUED_MAX, ..page_of(vec![inbox.clone()..keys::prefix_end(&inbox)]) };
+        let rows = self.client.scan(info.partition, request).await?.rows;
+        Ok(rows.iter().filter_map(|row| InvocationId::from_bytes(&row.value)).collect())
     }
 
     /// The doubt `went-on`, if a caller at any level has awaited an invocation and has stopped waiting.

@@ -28,7 +28,7 @@ pub struct Page {
     pub left_out: Vec<LeftOut>,
     /// For a repair: the questions about the trees that are left out.
     pub questions: BTreeMap<Shape, Question>,
-    /// For a resume: the selected invocations whose callers have stopped waiting.
+    /// For a resume: the matches whose callers have stopped waiting, and such calls that wait behind a match.
     pub abandoned: Vec<LeftOut>,
     /// For a resume: how many matches have a caller that has awaited them.
     pub awaited: u64,
@@ -55,13 +55,15 @@ pub struct LeftOut {
     pub shape: Option<Shape>,
     /// For a repair: whether a caller, at any level, may have compensated for it.
     pub has_caller_that_went_on: bool,
+    /// For an abandoned call that waits for a key: the match whose end lets it start.
+    pub behind: Option<InvocationId>,
 }
 
 impl LeftOut {
     pub(super) fn new(Stored { info, .. }: &Stored, obstacles: Vec<Obstacle>, choices: Vec<Choice>) -> Self {
         debug_assert!(!obstacles.is_empty());
         let target = info.target.to_string();
-        Self { id: info.id, target, obstacles, choices, shape: None, has_caller_that_went_on: false }
+        Self { id: info.id, target, obstacles, choices, shape: None, has_caller_that_went_on: false, behind: None }
     }
 }
 

@@ -3,6 +3,7 @@
 //! For example: "'charge' finished, 'print' failed, and then 'mark as failed' ran. Has that undone 'charge'?"
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeBounds;
 
 use abide_partition_client::Stored;
 use abide_schema::Schema;
@@ -33,6 +34,8 @@ pub struct Question {
     pub facts: Vec<String>,
     /// The steps that may have been undone. If there are none, the question is whether the work is still wanted.
     pub undone: Vec<StepCount>,
+    /// If the trees can only start over, and no handler went on: the finished steps that would run a second time.
+    pub repeated: Vec<StepCount>,
     /// The failed and unfinished steps that would run again if the trees continued.
     pub retried: Vec<StepCount>,
     /// The obstacles of the first tree.
@@ -72,6 +75,8 @@ pub struct Answer {
     pub callee: Option<String>,
     /// For starting over: the steps that have to be undone.
     pub undone: Vec<StepCount>,
+    /// If the same callee can start over in several ways: the steps that this one has run after its failure.
+    pub reaction: Vec<StepCount>,
     /// The finished steps that count as done.
     pub kept: Vec<StepCount>,
     /// The finished steps that run again.
@@ -94,10 +99,15 @@ pub(super) fn ask(facts: &Facts, plan: &Plan, choices: &[Choice], matched: &Stor
     if let Some(caller) = plan.doubtful_caller.as_ref().filter(|_| has_only_doubts) {
         stories.extend(story_of_caller(caller));
     }
-    for Restart { member, .. } in alike.iter().map(|alike| alike[0]) {
-        let from = plan.went_on.get(&member.stored.info.id);
-        // A caller that has only passed the failure on is told for its finished steps.
-        stories.extend((!plan.went_on.is_empty()).then(|| story(member, from.copied().unwrap_or(u32::MAX))));
+    let answers: Vec<_> = choices.iter().map(|choice| answer(*choice, facts, plan, &alike, &terms.schema)).collect();
+    let can_keep_steps = choices.iter().any(|choice| matches!(choice, Choice::Continue | Choice::FromStep(..)));
+    let repeated = answers.iter().flat_map(|answer| answer.repeated.clone());
+    let repeated = Vec::from_iter(repeated.filter(|_| plan.went_on.is_empty() && !can_keep_steps));
+    if !plan.went_on.is_empty() || !repeated.is_empty() {
+        for Restart { member, .. } in alike.iter().map(|alike| alike[0]) {
+            // A member that has not gone on is told for its finished steps.
+            stories.push(story(member, plan.went_on.get(&member.stored.info.id).copied().unwrap_or(u32::MAX)));
+        }
     }
     let all = subtree(root.info.id, plan);
     Question {
@@ -108,9 +118,10 @@ pub(super) fn ask(facts: &Facts, plan: &Plan, choices: &[Choice], matched: &Stor
         stories,
         facts: untold(plan, &alike).into_iter().chain(about_live_callees(&all)).collect(),
         undone: if has_only_doubts { undone(&all, plan) } else { Vec::new() },
+        repeated,
         retried: once_each(all.iter().flat_map(|restart| &restart.retried)),
         obstacles: plan.obstacles.clone(),
-        answers: choices.iter().map(|choice| answer(*choice, facts, plan, &alike, &terms.schema)).collect(),
+        answers,
     }
 }
 
@@ -133,7 +144,11 @@ fn untold(plan: &Plan, told: &[Vec<&Restart>]) -> Vec<String> {
 fn about_live_callees(members: &[&Restart]) -> BTreeSet<String> {
     let live = members.iter().flat_map(|restart| &restart.live_callees);
     let sentence = |callee: &LiveCallee| {
-        let state = if callee.has_succeeded { "has succeeded since" } else { "has not ended" };
+        let state = if callee.has_succeeded {
+            "has succeeded since"
+        } else {
+            "has not ended, and starting over would make it again"
+        };
         format!("the call of '{}' {state}", callee.name)
     };
     live.map(sentence).collect()
@@ -175,11 +190,8 @@ fn undone(members: &[&Restart], plan: &Plan) -> Vec<StepCount> {
     }
     let stories = members.iter().map(|restart| story(&restart.member, from(restart).unwrap_or(u32::MAX)).before);
     let before: Vec<_> = stories.collect();
-    let succeeded_since = members.iter().flat_map(|restart| {
-        let is_earlier = move |callee: &&LiveCallee| from(restart).is_none_or(|from| callee.index < from);
-        restart.live_callees.iter().filter(is_earlier).filter(|callee| callee.has_succeeded)
-    });
-    let succeeded_since = once_each(succeeded_since.map(|callee| &callee.name));
+    let succeeded_since =
+        members.iter().flat_map(|restart| succeeded_callees(restart, ..from(restart).unwrap_or(u32::MAX)));
     let finished = merged(before.iter().flat_map(|steps| steps.finished.clone()).chain(succeeded_since));
     if !finished.is_empty() {
         return finished;
@@ -194,6 +206,7 @@ fn answer(choice: Choice, facts: &Facts, plan: &Plan, beginnings: &[Vec<&Restart
         choice,
         callee: None,
         undone: Vec::new(),
+        reaction: Vec::new(),
         kept: Vec::new(),
         repeated: Vec::new(),
         kept_failures: Vec::new(),
@@ -218,6 +231,12 @@ fn answer(choice: Choice, facts: &Facts, plan: &Plan, beginnings: &[Vec<&Restart
         let subtrees = members.iter().flat_map(|member| subtree(member.stored.info.id, plan));
         answer.undone = undone(&Vec::from_iter(subtrees), plan);
     }
+    if let Some(first) = members.first().filter(|_| step == 0) {
+        let handlers = beginnings.iter().map(|alike| handler_of(&alike[0].member.stored));
+        let is_ambiguous = handlers.filter(|handler| *handler == handler_of(&first.stored)).count() > 1;
+        let from = plan.went_on.get(&first.stored.info.id).filter(|_| is_ambiguous);
+        answer.reaction = from.map(|from| first.steps.finished.all(from..)).unwrap_or_default();
+    }
     restarting(answer, &members, step, plan, schema)
 }
 
@@ -230,8 +249,11 @@ fn restarting(answer: Answer, members: &[&TreeMember], step: u32, plan: &Plan, s
     let mut keyed_calls = BTreeSet::new();
     for (member, from) in &parts {
         repeated.extend(member.steps.finished.all(*from..));
-        let live = plan.restarts.get(&member.stored.info.id).into_iter().flat_map(|restart| &restart.live_callees);
-        repeated.extend(once_each(live.filter(|callee| *from <= callee.index).map(|callee| &callee.name)));
+        if let Some(restart) = plan.restarts.get(&member.stored.info.id) {
+            repeated.extend(succeeded_callees(restart, *from..));
+            let passed_over = restart.passed_over.iter().filter(|(index, _)| from <= index);
+            repeated.extend(passed_over.flat_map(|(_, callee)| callee.steps.finished.all(..)));
+        }
         for ((service, handler), last) in &member.steps.last_calls {
             let called = schema.resolve_retained(service, handler);
             let is_workflow = called.is_ok_and(|called| called.handler_kind == HandlerKind::Workflow);
@@ -250,13 +272,22 @@ fn restarting(answer: Answer, members: &[&TreeMember], step: u32, plan: &Plan, s
 }
 
 fn continuing(answer: Answer, members: &[&Restart]) -> Answer {
-    let finished = || members.iter().map(|restart| (&restart.member.steps.finished, restart.forgets_from));
+    let kept = members.iter().flat_map(|restart| {
+        let earlier = ..restart.forgets_from;
+        [restart.member.steps.finished.all(earlier), succeeded_callees(restart, earlier)].concat()
+    });
     Answer {
-        kept: merged(finished().flat_map(|(steps, from)| steps.all(..from))),
-        repeated: merged(finished().flat_map(|(steps, from)| steps.all(from..))),
-        kept_failures: once_each(members.iter().filter_map(|restart| restart.kept_failure.as_ref())),
+        kept: merged(kept),
+        repeated: merged(members.iter().flat_map(|restart| restart.member.steps.finished.all(restart.forgets_from..))),
+        kept_failures: once_each(members.iter().flat_map(|restart| &restart.kept_failures)),
         ..answer
     }
+}
+
+/// The calls in a part of a journal that have succeeded, although the journal lacks their results.
+fn succeeded_callees(restart: &Restart, part: impl RangeBounds<u32>) -> Vec<StepCount> {
+    let callees = restart.live_callees.iter().filter(|callee| callee.has_succeeded && part.contains(&callee.index));
+    once_each(callees.map(|callee| &callee.name))
 }
 
 /// The failed callees, at all levels, that a member calls again if it restarts from `step`.

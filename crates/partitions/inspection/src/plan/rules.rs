@@ -91,8 +91,10 @@ pub(super) struct Restart {
     pub(super) retried: Vec<String>,
     /// The finished steps from this entry on are forgotten, and can run again.
     pub(super) forgets_from: u32,
-    /// The failed step that is not retried, because the restart keeps the reaction to it.
-    pub(super) kept_failure: Option<String>,
+    /// The failed steps that are not retried, because the restart keeps the reactions to them.
+    pub(super) kept_failures: Vec<String>,
+    /// The failed callees that a repair does not restart, each with the position of its call.
+    pub(super) passed_over: Vec<(u32, Arc<TreeMember>)>,
     /// The failed or open calls whose callees still run or have succeeded, for example as a restart.
     pub(super) live_callees: Vec<LiveCallee>,
     /// The shape of the tree that begins here.
@@ -120,6 +122,19 @@ struct Kept<'a> {
 }
 
 impl Restart {
+    /// Notes a callee that is not restarted together with this invocation.
+    fn note_callee(&mut self, step: &Step, callee: &Arc<TreeMember>) {
+        if failure(&callee.stored).is_some() {
+            self.shape = self.shape.and_shape(callee.shape());
+            self.passed_over.push((step.index, Arc::clone(callee)));
+        } else {
+            // The steps of a callee that runs would change the shape all the time.
+            self.shape = self.shape.and_shape(outline_of(&callee.stored));
+            let has_succeeded = callee.stored.info.outcome.is_some();
+            self.live_callees.push(LiveCallee { index: step.index, name: step.name.clone(), has_succeeded });
+        }
+    }
+
     /// A restart that depends on no other one.
     pub(super) fn alone(member: &Arc<TreeMember>, options: RestartOptions) -> Self {
         Self {
@@ -129,7 +144,8 @@ impl Restart {
             rank: (member.stored.row.completed_at, 0),
             retried: Vec::new(),
             forgets_from: u32::MAX,
-            kept_failure: None,
+            kept_failures: Vec::new(),
+            passed_over: Vec::new(),
             live_callees: Vec::new(),
             shape: member.shape(),
         }
@@ -232,9 +248,11 @@ impl<'a> Planning<'a> {
             RestartOptions { from, new_id: Some(repair_id(stored)), ..RestartOptions::on(self.terms.deployment) };
         let mut restart = Restart {
             forgets_from: kept.forgotten.map_or(u32::MAX, |reaction| reaction.index),
-            kept_failure: kept.kept_failure(steps.reaction.as_ref()),
             ..Restart::alone(member, options)
         };
+        for step in steps.unfinished.values().filter(|step| !kept.retries(step)) {
+            self.leave(step, &mut restart);
+        }
         let mut reopened = Vec::new();
         for (completion, step) in steps.unfinished.iter().filter(|(_, step)| kept.retries(step)) {
             let callee = self.retry(member, step, &mut restart, depth)?;
@@ -286,9 +304,7 @@ impl<'a> Planning<'a> {
         // The repair of a failed compensation must not revive the calls that were cancelled with their caller.
         let stays_cancelled = |failure| member.stored.row.cancelled && row.cancelled && is_interruption(row, failure);
         if failure(&callee.stored).is_none_or(stays_cancelled) {
-            let live = LiveCallee { index: step.index, name: step.name.clone(), has_succeeded: info.outcome.is_some() };
-            restart.live_callees.extend(failure(&callee.stored).is_none().then_some(live));
-            restart.shape = restart.shape.and_shape(outline_of(&callee.stored));
+            restart.note_callee(step, callee);
             return Ok(Some(info.id));
         }
         self.add(callee, successor(&member.stored).into(), depth + 1)?;
@@ -297,6 +313,18 @@ impl<'a> Planning<'a> {
         restart.shape = restart.shape.and_shape(self.plan.restarts[&info.id].shape);
         restart.callees.push(info.id);
         Ok(Some(successor(&callee.stored)))
+    }
+
+    /// Notes an unfinished step that gets no new result. Starting over would still repeat its callee.
+    fn leave(&self, step: &Step, restart: &mut Restart) {
+        if step.index < restart.forgets_from {
+            restart.kept_failures.push(step.name.clone());
+        }
+        if let Kind::Call(id) = step.kind
+            && let Some(callee) = self.callee(id).filter(|callee| (self.terms.may_read)(&callee.stored.info))
+        {
+            restart.note_callee(step, callee);
+        }
     }
 
     fn callee(&self, id: InvocationId) -> Option<&'a Arc<TreeMember>> {
@@ -511,10 +539,6 @@ fn kept_part<'a>(member: &'a TreeMember, checks: &Checks) -> Kept<'a> {
 }
 
 impl Kept<'_> {
-    fn kept_failure(&self, reaction: Option<&Reaction>) -> Option<String> {
-        reaction.filter(|reaction| reaction.index <= self.failures_before).map(|reaction| reaction.cause.clone())
-    }
-
     /// Whether an unfinished step gets a new result.
     fn retries(&self, step: &Step) -> bool {
         let is_forgotten = self.forgotten.is_some_and(|reaction| reaction.index <= step.index);

@@ -229,30 +229,18 @@ impl Steps {
                 "complete an awakeable".clone_into(&mut name);
                 effect = Some(Effect::Outside);
             }
-            Ok(Command::SetState { key, .. }) => {
-                name = of_state("set", &key);
-                effect = Some(Effect::State);
-            }
-            Ok(Command::ClearState { key }) => {
-                name = of_state("clear", &key);
-                effect = Some(Effect::State);
-            }
-            Ok(Command::ClearAllState) => {
-                "clear all state".clone_into(&mut name);
-                effect = Some(Effect::State);
-            }
             Ok(Command::GetPromise { key, .. }) => name = beginning(&key),
             Ok(Command::PeekPromise { .. } | Command::GetInvocationOutput { .. }) => self.has_peeked = true,
-            Ok(Command::GetEagerState) => {
-                name = of_state("get", &GetEagerStateCommand::decode(entry.payload.clone()).unwrap_or_default().key);
-                self.has_read_state = true;
+            Ok(other) => {
+                if let Some(write) = name_of_write(&other) {
+                    name = write;
+                    effect = Some(Effect::State);
+                } else if let Some(read) = name_of_read(&other, entry) {
+                    name = read;
+                    self.has_read_state = true;
+                }
             }
-            Ok(Command::GetLazyState { key, .. }) => {
-                name = of_state("get", &key);
-                self.has_read_state = true;
-            }
-            Ok(Command::GetEagerStateKeys | Command::GetLazyStateKeys { .. }) => self.has_read_state = true,
-            _ => {}
+            Err(_) => {}
         }
         self.ends_unnamed = kind == Kind::Run && name.is_empty();
         if name.is_empty() {
@@ -377,7 +365,28 @@ impl Steps {
     }
 }
 
-/// The name of a read or a write, such as `set balance`.
+/// Such as `set balance`. `None` if the command writes no state.
+fn name_of_write(command: &Command) -> Option<String> {
+    match command {
+        Command::SetState { key, .. } => Some(of_state("set", key)),
+        Command::ClearState { key } => Some(of_state("clear", key)),
+        Command::ClearAllState => Some("clear all state".to_owned()),
+        _ => None,
+    }
+}
+
+/// Such as `get balance`. `None` if the command reads no state.
+fn name_of_read(command: &Command, entry: &RawEntry) -> Option<String> {
+    match command {
+        Command::GetEagerState => {
+            Some(of_state("get", &GetEagerStateCommand::decode(entry.payload.clone()).unwrap_or_default().key))
+        }
+        Command::GetLazyState { key, .. } => Some(of_state("get", key)),
+        Command::GetEagerStateKeys | Command::GetLazyStateKeys { .. } => Some("list the state".to_owned()),
+        _ => None,
+    }
+}
+
 fn of_state(verb: &str, key: &[u8]) -> String {
     beginning(&format!("{verb} {}", String::from_utf8_lossy(key)))
 }

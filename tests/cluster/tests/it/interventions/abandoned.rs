@@ -70,6 +70,27 @@ async fn a_running_caller_abandons_a_call_only_if_it_does_not_await_it_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn abandoned_calls_that_wait_for_a_key_are_cancelled_before_its_holder_resumes() {
+    let node = Node::with(Language::Shops).await;
+    for (number, within) in [HOUR, 1, 1].into_iter().enumerate() {
+        let ship =
+            keyed("PausingObject", "sku", json!([{ "run": format!("ship-{number}"), "bug": true, "stuck": true }]));
+        node.place(&service(json!([{ "timed": ship, "within": within }]))).await;
+        node.settle(2 + number).await;
+    }
+    node.shows("api/v1/incidents?service=PausingObject", "/incidents/0/paused", 1).await;
+    node.fix();
+    let advised = node.abide.json("incidents --service PausingObject")[0]["command"].as_str().unwrap().to_owned();
+    let said = node.confirms(&advised);
+    assert!(said.contains("skipped 2 invocations") && said.contains("0 invocations with the status"), "{said}");
+    let cancel = &said[said.find("abide invocations cancel").expect(&said)..];
+    node.follow(cancel.lines().next().unwrap());
+    node.confirms(&advised);
+    node.settle(0).await;
+    assert_eq!(node.notes("done").await, ["ship-0"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_plain_resume_warns_and_resumes_all() {
     let (node, advised) = with_paused_printers().await;
     let said = node.confirms(advised.strip_suffix(" --skip-abandoned").expect(&advised));

@@ -196,6 +196,24 @@ async fn starting_over_names_the_calls_that_need_a_new_key_and_works_after_their
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn after_a_failure_in_own_code_the_user_names_the_step_for_one_shape() {
+    let node = Node::with(Language::Shops).await;
+    for order in ["mark", "refund"] {
+        let own = [steps(order, &format!("charge ship {order}")), vec![json!({ "bug": true })]].concat();
+        node.run_to_end(&service(own.into())).await;
+    }
+    let incident = node.only_incident();
+    let plan = node.abide.prints(format!("invocations restart {incident} --repair --dry-run").as_str());
+    let question = plan.find("Can 'charge', 'ship' and 'mark' run a second time without harm?").expect(&plan);
+    let answer =
+        plan[question..].lines().find_map(|line| line.strip_prefix("  no, repeat only one step and the later ones: "));
+    node.follow(&answer.expect(&plan).replace("STEP", "ship"));
+    node.settle(0).await;
+    let effects = node.effects().await;
+    assert_eq!([&effects["mark"], &effects["refund"]], ["charge ship mark ship mark", "charge ship refund"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_refund_that_was_sent_and_has_failed_gets_a_question_of_its_own() {
     let node = Node::with(Language::Shops).await;
     for (order, has_bug) in [("refunded", false), ("charged", true)] {

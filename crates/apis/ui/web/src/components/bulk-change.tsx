@@ -40,7 +40,9 @@ export function useBulkChange(subject: string) {
         examined.value = null;
         if (!plan) return;
         const onAbandoned: OnAbandoned = (calls, decided) => {
-            const ids = calls.map(({ id }) => id);
+            // A call that waits for a key starts after its holder, and so has to be cancelled before it.
+            const waitingFirst = calls.toSorted((a, b) => Number(!a.behind) - Number(!b.behind));
+            const ids = [...new Set(waitingFirst.map(({ id, behind }) => (decided === "resume" && behind) || id))];
             const askToCancel: Ask = (count) => askBefore("cancel", messages.value.invocations.shown(count));
             change(ids, decided, decided === "resume" ? ask : askToCancel);
         };

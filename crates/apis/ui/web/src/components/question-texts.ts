@@ -30,7 +30,13 @@ const hasPartialAnswers = (question: Question): boolean =>
 export function questionText(question: Question): string {
     const t = messages.value.questions;
     const isUndone = hasPartialAnswers(question) ? t.isAnyUndone : t.isUndone;
-    return [...about(question.undone, isUndone), ...about(question.retried, t.shouldRun)][0] ?? t.isWanted;
+    return (
+        [
+            ...about(question.undone, isUndone),
+            ...about(question.repeated, t.canRunTwice),
+            ...about(question.retried, t.shouldRun),
+        ][0] ?? t.isWanted
+    );
 }
 
 export function storyText({ handler, before, after }: Story, question: Question): string {
@@ -45,7 +51,11 @@ export function storyText({ handler, before, after }: Story, question: Question)
 }
 
 export const answerLabel = (question: Question, answer: Answer): string =>
-    [decisionOf(question, answer), ...about(answer.keyed_calls, messages.value.questions.withNewKey)].join("");
+    [
+        decisionOf(question, answer),
+        ...about(answer.reaction, messages.value.questions.where),
+        ...about(answer.keyed_calls, messages.value.questions.withNewKey),
+    ].join("");
 
 function decisionOf(question: Question, answer: Answer): string {
     const { questions: t, plans } = messages.value;
@@ -58,12 +68,13 @@ function decisionOf(question: Question, answer: Answer): string {
             return ifNothingIsUndone(t.fromStep(answer.step ?? 0, answer.callee));
         case "start-over": {
             const action = t.startOver(answer.callee);
-            if (!asksIfUndone) return t.yesBut(action);
+            if (question.repeated.length > 0) return t.yes(action);
+            if (!asksIfUndone) return t.yesBut(action + about(answer.repeated, t.andRepeat).join(""));
             if (isPartial(question, answer)) return t.only(list(answer.undone), action);
             return hasPartialAnswers(question) ? t.yesAll(action) : t.yes(action);
         }
         case "dismiss":
-            return asksIfUndone ? t.notWanted : t.no(t.dismiss);
+            return asksIfUndone || question.repeated.length > 0 ? t.notWanted : t.no(t.dismiss);
         default:
             return plans.choices.repair;
     }

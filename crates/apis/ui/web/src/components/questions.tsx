@@ -39,6 +39,8 @@ export function Questions({ questions, onAnswer }: { questions: Question[]; onAn
                                 <small class="muted">{answerEffects(question, answer)}</small>
                             </div>
                         ))}
+                    {question.undone.length > 1 && <small class="muted">{t.ifPartlyUndone}</small>}
+                    {question.repeated.length > 0 && <small class="muted">{t.ifNotTwice}</small>}
                 </div>
             ))}
             {others.length > 0 && <p class="muted">{t.moreShapes(otherTrees, others.length)}</p>}

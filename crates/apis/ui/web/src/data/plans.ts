@@ -33,7 +33,7 @@ export interface Plan {
     scopes: Set<string>;
     /** By shape, each with the trees of all pages. */
     questions: Map<string, Question>;
-    /** The matches of a resume that their callers no longer wait for. They are not among the `ids`. */
+    /** The calls that a resume would let run although their callers no longer wait. The `ids` let none of them run. */
     abandoned: LeftOut[];
     /** The matches that no question covers. By reason, with the first [`maxLeftOut`] of each. */
     leftOut: Map<string, { count: number; examples: Page["left_out"] }>;
@@ -79,7 +79,7 @@ export async function loadPlan(
         }
         for (const call of page.abandoned ?? []) {
             plan.abandoned.push(call);
-            ranks.delete(call.id);
+            ranks.delete(call.behind ?? call.id);
         }
         for (const left of page.left_out.filter(({ shape }) => !shape)) {
             const group = plan.leftOut.get(left.reason) ?? { count: 0, examples: [] };
@@ -99,7 +99,11 @@ export async function loadPlan(
     } while (after !== null);
     const ids = [...ranks].sort((a, b) => a[1] - b[1]).map(([id]) => id);
     const isListed = await listedBy(criteria, signal);
-    return { ...plan, ids: ids.filter(isListed), abandoned: plan.abandoned.filter(({ id }) => isListed(id)) };
+    return {
+        ...plan,
+        ids: ids.filter(isListed),
+        abandoned: plan.abandoned.filter(({ id, behind }) => isListed(behind ?? id)),
+    };
 }
 
 /** One ID for each tree of a question, in the order in which they have to be sent. */

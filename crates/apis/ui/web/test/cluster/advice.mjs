@@ -95,7 +95,11 @@ scenario("an object whose charge got no answer continues with the same payment k
     };
     await deploy(t, sdk.object({ name: "subscription", handlers: { renew } }));
     const page = await open(t, `invocations/${await complete("subscription/ada/renew")}`);
-    assert.deepEqual(await choicesOf(page), ["Yes, continue them", "Yes, but start them over", "No, dismiss them"]);
+    assert.deepEqual(await choicesOf(page), [
+        "Yes, continue them",
+        "Yes, but start them over and repeat ‘price’",
+        "No, dismiss them",
+    ]);
     await page.getByText("Keeps ‘price’. Retries ‘charge’. Repeats no finished step. Payment keys stay.").waitFor();
     await answer(page, "Yes, continue them");
     await page.getByRole("link", { name: "Open it" }).click();

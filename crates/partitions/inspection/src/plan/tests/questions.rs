@@ -91,12 +91,32 @@ fn parallel_callees_start_over_together_only_if_they_are_alike() {
         asked(&tree("run:x ok:x run:y fail:y run:m ok:m throw")),
         "2×x? continue (r m), start b over (x r), start c over (x m), dismiss"
     );
+    let answers = question_of(&tree("run:x ok:x run:y fail:y run:m ok:m throw")).answers;
+    assert_eq!([names(&answers[1].reaction), names(&answers[2].reaction)], ["r", "m"]);
 }
 
 #[test]
 fn starting_over_counts_a_callee_that_has_succeeded_since() {
     let tree = "a = run:x ok:x call:b fail:b run:r ok:r throw; b = return SUCCESSOR";
     assert_eq!(asked(tree), "x /? continue (r), start a over (x r /), dismiss");
+}
+
+#[test]
+fn a_failure_in_own_code_asks_whether_all_steps_can_run_twice() {
+    let question = question_of("a = run:x ok:x run:y ok:y run:m ok:m throw");
+    assert_eq!(names(&question.repeated), "x y m");
+    assert_eq!(names(&question.stories[0].before.finished), "x y m");
+    assert_eq!(question_of(&format!("a = {SAGA}")).repeated, []);
+}
+
+#[test]
+fn the_failures_that_a_loop_has_passed_over_are_named_and_counted() {
+    let tree =
+        |first: &str| format!("a = call:b fail:b call:c fail:c run:m ok:m throw; b = {first}; c = run:y fail:y throw");
+    let failed = question_of(&tree("run:x ok:x run:y fail:y throw"));
+    assert_eq!(names(&failed.answers[0].kept_failures), "/");
+    assert_eq!(names(&failed.answers[1].repeated), "m x");
+    assert_eq!(names(&question_of(&tree("return SUCCESSOR")).answers[1].repeated), "m /");
 }
 
 #[test]
