@@ -992,6 +992,7 @@ export type WaitingInvocation = {
     id: string;
     key?: string | null;
     latest_deployment?: string | null;
+    may_be_timeout?: boolean | null;
     mismatch?: string | null;
     name?: string | null;
     next?: string | null;

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use abide_admin_types::invocations::SummarizedInvocation;
 use abide_admin_types::replays::{ReplayResult, VerdictName};
 use abide_journal_check::Doubts;
-use abide_terminal::{count, json_lines, note, piece};
+use abide_terminal::{count, json_lines, note, one_line, piece};
 use serde_json::json;
 
 use crate::cli::Check;
@@ -20,6 +20,8 @@ use crate::server::Server;
 const CAUSES_MAX: usize = 50;
 /// The most causes that are counted. Errors that quote their input can have one for each invocation.
 const COUNTED_CAUSES_MAX: usize = 10_000;
+/// The length at which the error of an SDK is cut. It can quote two large inputs.
+const SDK_CHARACTERS_MAX: usize = 700;
 
 const DEBUG_HINT: &str =
     "to debug one, run `abide invocations export ID > FILE` and `abide invocations replay FILE --at URL`";
@@ -105,7 +107,11 @@ impl Causes {
     fn add(&mut self, found: &SummarizedInvocation, verdict: &str, result: &ReplayResult) {
         let handler = format!("{}/{}", found.service, found.handler);
         let reason = first_line(result.reason.as_deref().unwrap_or_default());
-        let line = format!("of {handler} {verdict}: {reason} (for example {})", found.id);
+        let mut line = format!("of {handler} {verdict}: {reason} (for example {})", found.id);
+        if let Some(message) = &result.message {
+            let words = Vec::from_iter(message.split_whitespace());
+            line += &format!("\n  the SDK says: {}", one_line(&words.join(" "), SDK_CHARACTERS_MAX));
+        }
         let cause = result.cause.as_deref().unwrap_or(reason);
         let key = [handler, verdict.to_owned(), cause.to_owned()];
         if self.0.len() < COUNTED_CAUSES_MAX || self.0.contains_key(&key) {

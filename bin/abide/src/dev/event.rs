@@ -14,7 +14,7 @@ use crate::local::project;
 /// What to do about a handler that is not deterministic.
 pub(crate) const DETERMINISM_HINT: &str = "a replay must repeat the same steps with the same names and arguments; \
     get the time, random numbers and external data in a step, do not use the context inside a step, \
-    and combine steps with the functions of the SDK, such as `RestatePromise.all`";
+    and await parallel steps with the functions of the SDK, not with those of the language";
 /// What to do about a handler that awaits two steps in a way that the SDK does not control.
 pub(crate) const CONTEXT_HINT: &str = "the handler uses its context in two places at the same time; \
     replace `Promise.all`, `race` or `any` over steps with `RestatePromise.all`, `race` or `any`, and do not use the context inside `ctx.run`";

@@ -15,8 +15,27 @@ const CORE_ONE_OF: u32 = 20;
 const ENTRIES_MAX: usize = 50_000;
 
 /// Other files, such as logs and JSON, can be data that the service writes itself.
-const EXTENSIONS: [&str; 17] = [
-    "cjs", "cts", "go", "gradle", "java", "js", "jsx", "kt", "kts", "mjs", "mts", "py", "rs", "sh", "toml", "ts", "tsx",
+const EXTENSIONS: [&str; 20] = [
+    "cjs",
+    "cts",
+    "go",
+    "gradle",
+    "java",
+    "js",
+    "jsx",
+    "kt",
+    "kts",
+    "mjs",
+    "mts",
+    "properties",
+    "py",
+    "rs",
+    "sh",
+    "toml",
+    "ts",
+    "tsx",
+    "yaml",
+    "yml",
 ];
 const NAMES: [&str; 6] = [".env", "go.mod", "package.json", "pom.xml", "requirements.txt", "tsconfig.json"];
 /// Folders with packages and the results of builds. Hidden folders and virtual environments of Python are also skipped.
@@ -133,6 +152,8 @@ mod tests {
         assert!(save("src/shop.ts", None));
         assert!(save("src/vendor/stripe.ts", Some("a")));
         assert!(save(".env", Some("A=1")));
+        assert!(save("src/main/resources/application.properties", Some("a=1")));
+        assert!(save("config/application.yml", Some("a: 1")));
         for other in [
             "orders.json",
             "shop.log",

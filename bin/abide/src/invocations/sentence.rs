@@ -86,6 +86,9 @@ fn clause(link: &Link, now: Timestamp) -> String {
             "waits in vain, because a recovery has lost the result of ".to_owned()
         }
         "call" => "waits for the result of ".to_owned(),
+        "sleep" if link.may_be_timeout == Some(true) => format!(
+            "has a timer that ends {when}. Its SDK hides what else it awaits, so that can be the timeout of an awakeable"
+        ),
         "sleep" => format!("sleeps and continues {when}"),
         "schedule" => format!("is scheduled to start {when}"),
         "promise" => format!("waits for the promise '{name}'"),
@@ -198,6 +201,10 @@ fn usual_advice(chain: &Chain) -> Option<String> {
         }
         _ if link.awaits_connection == Some(true) => {
             "raise the hard limit on open files of the nodes and restart them; over HTTP/1.1, each attempt needs a connection"
+                .to_owned()
+        }
+        _ if link.may_be_timeout == Some(true) => {
+            "ask again when it is suspended, by default a minute after its last step; its SDK then reports its waits"
                 .to_owned()
         }
         _ if link.cancelling == Some(true) => format!("{} to end it now, without its compensation", run("kill")),

@@ -59,6 +59,9 @@ pub struct Link {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>, format = DateTime)]
     pub timeout_at: Option<Time>,
+    /// Its sleep can be the timeout of an awakeable, because its SDK reports its waits only when it suspends.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub may_be_timeout: Option<bool>,
     /// The first line of its last failure.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,

@@ -50,7 +50,11 @@ pub fn verdict_without_replay(
         None => format!("the deployment lacks the handler {}/{}", recording.service, recording.handler),
         Some(offered) if offered.handler_type != facts.handler_type => "the handler has another type".to_owned(),
         Some(offered) if facts.is_pinned && !offered.protocols.contains(&protocol) => {
-            format!("the deployment does not support its protocol version {protocol}")
+            let newest = offered.protocols.end();
+            format!(
+                "the deployment does not support its protocol version {protocol}: the newest of its SDK is {newest}, \
+                 so use the SDK that has begun the invocation, in that version or a later one"
+            )
         }
         Some(offered) if !offered.can_replay || !facts.can_replay => return Some(Verdict::Unchecked),
         // Without a recorded step, there is nothing to compare.

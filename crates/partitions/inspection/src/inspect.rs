@@ -178,11 +178,21 @@ impl Inspected {
             || self.has_passed_on_awakeable()
     }
 
+    /// Whether the SDK reports what a running handler awaits, which it does from protocol 7.
+    fn reports_waits(&self) -> bool {
+        let pinned = self.stored.row.pinned.as_ref();
+        pinned.is_some_and(|pinned| u32::from(ProtocolVersion::V7.number()) <= pinned.protocol)
+    }
+
+    /// Whether an open sleep can be the timeout of an awakeable, because the SDK has not reported what it awaits.
+    pub fn may_sleep_as_timeout(&self) -> bool {
+        self.awaited.is_none() && !self.reports_waits()
+    }
+
     /// Whether the last attempt may have ended while the handler waited for something that the SDK had not reported.
     fn hides_wait(&self) -> bool {
         let Stored { info, row, .. } = &self.stored;
-        let has_trees =
-            row.pinned.as_ref().is_some_and(|pinned| u32::from(ProtocolVersion::V7.number()) <= pinned.protocol);
+        let has_trees = self.reports_waits();
         match &info.last_failure {
             _ if self.awaited.is_some() => false,
             // The attempt ended because the handler threw an error, so it was not waiting.

@@ -17,8 +17,10 @@ pub fn has_mismatch(stored: &Stored) -> bool {
 pub async fn differing_step(client: &PartitionClient, stored: &Stored) -> Option<Difference> {
     let failure = stored.attempt.failure.as_ref().or(stored.row.last_failure.as_deref())?;
     let related = failure.related_command.as_ref()?;
+    let cause = failure.failure.as_ref()?;
     let error = proto::Error {
-        code: failure.failure.as_ref()?.code,
+        code: cause.code,
+        message: cause.message.clone(),
         related_command_index: related.index,
         related_command_name: Some(related.name.clone()),
         related_command_type: related.ty,

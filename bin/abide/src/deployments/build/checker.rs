@@ -11,7 +11,7 @@ use abide_journal_check::{
     Facts, FirstReplay, HandlerType, OfferedHandler, TIMED_OUT, TIMEOUT, result_of, verdict_without_replay,
 };
 use abide_service_protocol::cause::cause_of;
-use abide_service_protocol::replay::{Recording, Verdict, can_replay, is_tested, tested_sdks};
+use abide_service_protocol::replay::{Recording, Verdict, can_replay, is_tested, needed_sdk};
 use abide_terminal::inline;
 use reqwest::{Method, Response};
 use tokio::sync::Semaphore;
@@ -57,7 +57,7 @@ impl<'a> Checker<'a> {
         if !is_tested(sdk) {
             return Err(Failure::Negative {
                 message: format!("cannot check the build: checks are untested with its SDK '{}'", inline(sdk)),
-                hint: Some(format!("use at least {}", tested_sdks())),
+                hint: Some(format!("use at least {}", needed_sdk(sdk))),
             });
         }
         let mut handlers = BTreeMap::new();

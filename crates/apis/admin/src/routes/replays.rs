@@ -16,7 +16,7 @@ use abide_journal_check::{
 use abide_partition_client::api::{DeploymentChoice, InvocationStatus, OperateOutcome, Operation, ResumeError};
 use abide_partition_client::{Stored, cause_of};
 use abide_schema::{Deployment, Schema};
-use abide_service_protocol::replay::{Recording, Verdict, failed, is_tested, tested_sdks};
+use abide_service_protocol::replay::{Recording, Verdict, failed, is_tested, needed_sdk};
 use abide_types::{DeploymentId, Feature, InvocationId};
 use axum::extract::{Extension, Path, State};
 use axum::response::{IntoResponse, Response};
@@ -186,7 +186,8 @@ async fn run(
     let deployment = schema.deployment(id).ok_or(AdminError::DeploymentNotFound(id))?;
     let sdk = deployment.sdk_version.clone().unwrap_or_else(|| "unknown".to_owned());
     if !is_tested(&sdk) {
-        return Err(ReleaseError::UntestedSdk(id, sdk, tested_sdks()).into());
+        let needed = needed_sdk(&sdk);
+        return Err(ReleaseError::UntestedSdk(id, sdk, needed).into());
     }
     let _permit = context.replays.requests.try_acquire().map_err(|_| ReleaseError::Busy)?;
     let check = &Check { context, schema: &schema, deployment, moves, begun: Instant::now() };

@@ -143,7 +143,10 @@ fn link(schema: &Schema, inspected: &Inspected, cause: &Cause) -> Link {
             link.result_lost = Some(true);
         }
         Cause::Limit(rule) => link.rule = rule.clone(),
-        Cause::Sleep(until) => link.until = Some(time_of(*until)),
+        Cause::Sleep(until) => {
+            link.until = Some(time_of(*until));
+            link.may_be_timeout = inspected.may_sleep_as_timeout().then_some(true);
+        }
         Cause::Scheduled => link.until = info.execute_at.map(time_of),
         Cause::Promise(name) | Cause::Step(name) | Cause::Working(name) => link.name = Some(name.clone()),
         Cause::Retry { is_limited } => {
@@ -245,6 +248,7 @@ fn advice(schema: &Schema, inspected: &Inspected, cause: &Cause) -> Option<Advic
             Advice::Kill
         }
         (Cause::Paused | Cause::Retry { .. }, _) => Advice::Release,
+        (Cause::Sleep(_), _) if inspected.may_sleep_as_timeout() => return None,
         (Cause::Sleep(_) | Cause::Scheduled, _) => Advice::Wake,
         (Cause::Signal, _) if !inspected.awakeables().is_empty() => Advice::CompleteAwakeable,
         (Cause::Limit(Some(_)), _) => Advice::ChangeRule,

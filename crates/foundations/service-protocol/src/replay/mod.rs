@@ -6,6 +6,7 @@
 
 mod declaration;
 mod export;
+mod header_order;
 mod probe;
 mod recording;
 mod sdks;
@@ -14,4 +15,4 @@ pub use declaration::{DECLARE_IT, NO_REPLAY, can_replay};
 pub use export::ExportError;
 pub use probe::{Difference, HEADER, Probe, Verdict, failed};
 pub use recording::Recording;
-pub use sdks::{TESTED_SDKS, is_tested, tested_sdks};
+pub use sdks::{TESTED_SDKS, is_tested, needed_sdk};

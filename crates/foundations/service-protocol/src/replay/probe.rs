@@ -2,6 +2,7 @@
 
 use bytes::{Bytes, BytesMut};
 
+use super::header_order;
 use super::recording::Recording;
 use crate::invocation_code::{JOURNAL_MISMATCH, PROTOCOL_VIOLATION};
 use crate::{Command, Frame, FrameDecoder, MessageClass, MessageType, RawEntry, decode_control, frame, proto};
@@ -42,7 +43,7 @@ pub struct Difference {
     pub recorded: String,
     /// A sentence about the step.
     pub reason: String,
-    /// The error of the SDK, if it has sent one.
+    /// The error of the SDK, if it has sent one about the recorded command.
     pub message: String,
 }
 
@@ -140,7 +141,7 @@ impl Probe<'_> {
         })
     }
 
-    /// Never reads the text of an error: SDKs name the two sides in different orders.
+    /// The verdict never depends on the text of an error: SDKs name the two sides in different orders.
     fn on_error(&self, error: &proto::Error) -> Verdict {
         let text: String = error.message.chars().take(TEXT_CHARACTERS_MAX).collect();
         if error.code == u32::from(PROTOCOL_VIOLATION) && self.has_output() {
@@ -174,11 +175,16 @@ impl Probe<'_> {
                 let reason = "the handler returns another result".to_owned();
                 return Verdict::OtherResult(self.difference(step, reason, &text));
             }
+            _ if is_same && header_order::is_only_difference(&error.message) => {
+                "the handler passes the same headers in another order; sort them, in Java with a TreeMap".to_owned()
+            }
             _ if is_same => "the handler has other arguments here, or waits after it for something else".to_owned(),
             Some(ty) => format!("the handler has {} here", title(ty, name)),
             None => "the handler has another step here".to_owned(),
         };
-        Verdict::Incompatible(self.difference(step, reason, &text))
+        // The SDK has then compared the handler's step with the barrier, of which the user knows nothing.
+        let is_about_barrier = self.replaces_last && step == last;
+        Verdict::Incompatible(self.difference(step, reason, if is_about_barrier { "" } else { &text }))
     }
 
     fn last(&self) -> u32 {

@@ -9,9 +9,11 @@ pub const TESTED_SDKS: [(&str, [u32; 3]); 5] = [
     ("restate-sdk-java", [2, 4, 0]),
 ];
 
-/// [`TESTED_SDKS`] as a list for a message.
-pub fn tested_sdks() -> String {
-    TESTED_SDKS.map(|(name, [major, minor, patch])| format!("{name}/{major}.{minor}.{patch}")).join(", ")
+/// The oldest tested version of the SDK that reports `sdk_version`, or of each SDK if that one is unknown.
+pub fn needed_sdk(sdk_version: &str) -> String {
+    let describe = |(name, [major, minor, patch]): (&str, [u32; 3])| format!("{name}/{major}.{minor}.{patch}");
+    let same = TESTED_SDKS.into_iter().find(|(name, _)| sdk_version.split('/').next() == Some(name));
+    same.map_or_else(|| TESTED_SDKS.map(describe).join(", "), describe)
 }
 
 /// Whether an endpoint that reports `sdk_version` has a tested version, or a later one.
@@ -28,6 +30,12 @@ pub fn is_tested(sdk_version: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_old_sdk_gets_its_own_needed_version() {
+        assert_eq!(needed_sdk("restate-sdk-java/2.3.0_abcdef"), "restate-sdk-java/2.4.0");
+        assert_eq!(needed_sdk("unknown").matches("restate-sdk-").count(), TESTED_SDKS.len());
+    }
 
     #[test]
     fn older_and_other_sdks_are_not_tested() {

@@ -79,7 +79,7 @@ function causeText(link: WaitingLink): string {
             if (link.result_lost) return t.lostCallee;
             return link.timeout_at ? t.calleeOrTimeout(timeUntil(link.timeout_at)) : t.callee;
         case "sleep":
-            return t.sleep(when);
+            return link.may_be_timeout ? t.sleepOrTimeout(when) : t.sleep(when);
         case "schedule":
             return t.scheduled(when);
         case "promise":

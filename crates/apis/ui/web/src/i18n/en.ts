@@ -751,6 +751,8 @@ export const en = {
         lostCallee: "waits in vain, because a recovery has lost the result of ",
         callee: "waits for the result of ",
         sleep: (when: string) => `sleeps and wakes up ${when}.`,
+        sleepOrTimeout: (when: string) =>
+            `has a timer that ends ${when}. Until it suspends, its SDK hides whether that is the timeout of an awakeable.`,
         promise: (name: string) => `waits for promise ${name} to be resolved.`,
         orTimeout: (wait: string, when: string) => `${wait.replace(/\.$/, "")}, or times out ${when}.`,
         calleeOrTimeout: (when: string) => `times out ${when}, unless it gets the result of `,

@@ -731,6 +731,8 @@ export const zh: Messages = {
         lostCallee: "无法继续，因为集群恢复时丢失了以下调用的结果：",
         callee: "正在等待以下调用的结果：",
         sleep: (when) => `正在休眠，${when}唤醒。`,
+        sleepOrTimeout: (when) =>
+            `有一个${when}到期的定时器。在挂起之前，它的 SDK 不会说明这是否是某个 awakeable 的超时。`,
         promise: (name) => `正在等待 Promise ${name} 完成。`,
         orTimeout: (wait, when) => `${wait.replace(/。$/, "")}，否则将在${when}超时。`,
         calleeOrTimeout: (when) => `将在${when}超时，正在等待以下调用的结果：`,
