@@ -1,11 +1,8 @@
 """Three small services written with the official Python SDK: a plain service, a virtual object and a workflow."""
 
-import asyncio
 import os
 from datetime import timedelta
 
-import hypercorn.asyncio
-import hypercorn.config
 import restate
 from restate import (
     Context,
@@ -14,6 +11,7 @@ from restate import (
     WorkflowContext,
     WorkflowSharedContext,
 )
+from server import serve
 
 PAUSE = timedelta(milliseconds=int(os.environ.get("PAUSE_MS", "2000")))
 
@@ -76,7 +74,7 @@ async def confirm(ctx: WorkflowSharedContext, by: str) -> None:
     await ctx.promise("confirmed", type_hint=str).resolve(by)
 
 
+app = restate.app([greeter, counter, signup])
+
 if __name__ == "__main__":
-    config = hypercorn.config.Config()
-    config.bind = [f"127.0.0.1:{os.environ.get('PORT', '9080')}"]
-    asyncio.run(hypercorn.asyncio.serve(restate.app([greeter, counter, signup]), config))
+    serve("services:app")

@@ -1,6 +1,7 @@
 // Three small services written with the official TypeScript SDK: a plain service, a virtual object and a workflow. Types
 // are in comments, so that Node.js can run this file without a build.
 import * as restate from "@restatedev/restate-sdk";
+import { serve } from "./serve.ts";
 
 const PAUSE_MS = Number(process.env.PAUSE_MS ?? 2000);
 
@@ -68,7 +69,4 @@ const signup = restate.workflow({
   },
 });
 
-restate.serve({
-  services: [greeter, counter, signup],
-  port: Number(process.env.PORT ?? 9080),
-});
+serve({ services: [greeter, counter, signup] });

@@ -1,9 +1,9 @@
 //! `abide init`: writes a small service from the folder `templates`.
 
 use std::path::Path;
-use std::{fs, io};
+use std::{env, fs, io};
 
-use abide_terminal::json_lines;
+use abide_terminal::{json_lines, note};
 use serde_json::json;
 
 use crate::cli::{Init, Language};
@@ -14,6 +14,8 @@ struct Template {
     files: &'static [(&'static str, &'static str)],
     start: &'static str,
     test: &'static str,
+    /// The programs that these commands need, each with what a user installs to get it.
+    tools: &'static [(&'static str, &'static str)],
 }
 
 /// The name and the content of a file in a folder of `templates`, where it can have another name.
@@ -26,48 +28,101 @@ macro_rules! source {
     };
 }
 
+const TYPESCRIPT: Template = Template {
+    files: &[
+        source!("typescript", "package.json"),
+        source!("typescript", "service.ts"),
+        source!("typescript", "service.test.ts"),
+        source!("typescript", "serve.ts"),
+        source!("typescript", "node20.ts"),
+        source!("typescript", "env.ts"),
+        source!("typescript", "abide-test.toml"),
+        source!("typescript", ".gitignore", "gitignore"),
+    ],
+    start: "npm run dev",
+    test: "npm test",
+    tools: &[("npm", "Node.js 20.19 or later")],
+};
+
+const PYTHON: Template = Template {
+    files: &[
+        source!("python", "requirements.txt"),
+        source!("python", "service.py"),
+        source!("python", "server.py"),
+        source!("python", "start.sh"),
+        source!("python", "test_service.py"),
+        source!("python", "abide-test.toml"),
+        source!("python", ".gitignore", "gitignore"),
+    ],
+    start: "sh start.sh",
+    test: "python3 -m unittest",
+    tools: &[("python3", "Python 3.11 or later")],
+};
+
+const RUST: Template = Template {
+    files: &[
+        // Under its real name, `cargo install --git` would take it for a package of this repository.
+        source!("rust", "Cargo.toml", "manifest.toml"),
+        source!("rust", "src/main.rs", "main.rs"),
+        source!("rust", "src/serve.rs", "serve.rs"),
+        source!("rust", "tests/greeter.rs", "greeter.rs"),
+        source!("rust", "abide-test.toml"),
+        source!("rust", ".gitignore", "gitignore"),
+    ],
+    start: "cargo run",
+    test: "cargo test",
+    tools: &[("cargo", "Rust")],
+};
+
+const GO: Template = Template {
+    files: &[
+        source!("go", "go.mod"),
+        source!("go", "go.sum"),
+        source!("go", "main.go"),
+        source!("go", "main_test.go"),
+        source!("go", "serve.go"),
+        source!("go", "version.go"),
+        source!("go", "env.go"),
+        source!("go", "abide-test.toml"),
+        source!("go", ".gitignore", "gitignore"),
+    ],
+    start: "go run .",
+    // Go would otherwise repeat the result of an earlier run from its cache.
+    test: "go test -count=1 ./...",
+    tools: &[("go", "Go 1.25 or later")],
+};
+
+const JAVA: Template = Template {
+    files: &[
+        source!("java", "pom.xml"),
+        source!("java", "src/main/java/greeter/Greeter.java"),
+        source!("java", "src/main/java/greeter/Application.java"),
+        source!("java", "src/main/java/greeter/Version.java"),
+        source!("java", "src/main/java/greeter/EnvFile.java"),
+        source!("java", "src/main/resources/application.properties"),
+        source!("java", "src/test/java/greeter/GreeterTest.java"),
+        source!("java", ".mvn/maven.config"),
+        source!("java", "abide-test.toml"),
+        source!("java", ".gitignore", "gitignore"),
+    ],
+    start: "mvn --quiet spring-boot:run",
+    test: "mvn --quiet test",
+    tools: &[("javac", "a JDK 17 or later"), ("mvn", "Maven 3.6.3 or later")],
+};
+
 const fn template(language: Language) -> Template {
     match language {
-        Language::Typescript => Template {
-            files: &[
-                source!("typescript", "package.json"),
-                source!("typescript", "service.ts"),
-                source!("typescript", "service.test.ts"),
-                source!("typescript", "serve.ts"),
-                source!("typescript", "node20.ts"),
-                source!("typescript", "env.ts"),
-                source!("typescript", "abide-test.toml"),
-                source!("typescript", ".gitignore", "gitignore"),
-            ],
-            start: "npm run dev",
-            test: "npm test",
-        },
-        Language::Python => Template {
-            files: &[
-                source!("python", "requirements.txt"),
-                source!("python", "service.py"),
-                source!("python", "start.sh"),
-                source!("python", "test_service.py"),
-                source!("python", "abide-test.toml"),
-                source!("python", ".gitignore", "gitignore"),
-            ],
-            start: "sh start.sh",
-            test: "python3 -m unittest",
-        },
-        Language::Rust => Template {
-            files: &[
-                // Under its real name, `cargo install --git` would take it for a package of this repository.
-                source!("rust", "Cargo.toml", "manifest.toml"),
-                source!("rust", "src/main.rs", "main.rs"),
-                source!("rust", "src/serve.rs", "serve.rs"),
-                source!("rust", "tests/greeter.rs", "greeter.rs"),
-                source!("rust", "abide-test.toml"),
-                source!("rust", ".gitignore", "gitignore"),
-            ],
-            start: "cargo run",
-            test: "cargo test",
-        },
+        Language::Typescript => TYPESCRIPT,
+        Language::Python => PYTHON,
+        Language::Rust => RUST,
+        Language::Go => GO,
+        Language::Java => JAVA,
     }
+}
+
+fn is_installed(program: &str) -> bool {
+    let path = env::var_os("PATH").unwrap_or_default();
+    env::split_paths(&path).any(|folder| folder.join(program).is_file())
 }
 
 /// The only file that may exist already, as it often does in a new repository.
@@ -89,7 +144,7 @@ fn add_lines(path: &Path, content: &str) -> io::Result<()> {
 
 /// Writes all files, or none if one of them exists.
 pub(crate) fn run(options: &Init, json: bool) -> Result<String, Failure> {
-    let Template { files, start, test } = template(options.language);
+    let Template { files, start, test, tools } = template(options.language);
     let others = files.iter().filter(|(name, _)| *name != IGNORED);
     let mut paths = others.map(|(name, _)| options.folder.join(name));
     if let Some(path) = paths.find(|path| path.symlink_metadata().is_ok()) {
@@ -104,6 +159,9 @@ pub(crate) fn run(options: &Init, json: bool) -> Result<String, Failure> {
         created
             .and_then(|()| add_lines(&path, content))
             .map_err(|source| Failure::Io { what: format!("write {}", path.display()), source })?;
+    }
+    for (program, package) in tools.iter().filter(|(program, _)| !is_installed(program)) {
+        note!("warning: cannot find the program '{program}'; install {package} before you start the service");
     }
     let names: Vec<&str> = files.iter().map(|(name, _)| *name).collect();
     if json {
@@ -134,10 +192,28 @@ mod tests {
             (Language::Typescript, "typescript", r#"restate-sdk": ""#),
             (Language::Python, "python", "restate-sdk=="),
             (Language::Rust, "rust", r#"restate-sdk = ""#),
+            (Language::Go, "go", "restatedev/sdk-go "),
+            (Language::Java, "java", "<restate.version>"),
         ] {
             let (_, manifest) = template(language).files[0];
             let (_, version) = manifest.split_once(before).unwrap();
             assert!(is_tested(&format!("restate-sdk-{sdk}/{version}")), "{sdk}");
+        }
+    }
+
+    #[test]
+    fn the_examples_have_the_servers_of_the_templates() {
+        let examples = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples");
+        for (template, server, copy) in [
+            (TYPESCRIPT, "serve.ts", "typescript/serve.ts"),
+            (TYPESCRIPT, "serve.ts", "recipes/typescript/server.ts"),
+            (PYTHON, "server.py", "python/server.py"),
+            (PYTHON, "server.py", "recipes/python/server.py"),
+            (RUST, "src/serve.rs", "rust/src/serve.rs"),
+            (GO, "serve.go", "recipes/go/serve.go"),
+        ] {
+            let (_, original) = template.files.iter().find(|(name, _)| *name == server).unwrap();
+            assert_eq!(fs::read_to_string(examples.join(copy)).unwrap(), *original, "{copy}");
         }
     }
 

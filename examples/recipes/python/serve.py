@@ -1,10 +1,5 @@
 """Serves all recipes."""
 
-import asyncio
-import os
-
-import hypercorn.asyncio
-import hypercorn.config
 import restate
 from agent import agent
 from approval import order
@@ -17,6 +12,7 @@ from progress import book
 from providers import providers
 from rate_limit import mailer
 from retries import billing
+from server import serve
 from signup import signup
 from state import cart
 from support import support
@@ -30,6 +26,4 @@ app = restate.app([
 ])
 
 if __name__ == "__main__":
-    config = hypercorn.config.Config()
-    config.bind = [f"127.0.0.1:{os.environ.get('PORT', '9080')}"]
-    asyncio.run(hypercorn.asyncio.serve(app, config))
+    serve("serve:app")

@@ -1,6 +1,5 @@
 // Serves all recipes.
 import "./polyfill.ts";
-import * as restate from "@restatedev/restate-sdk";
 import { agent } from "./agent.ts";
 import { order } from "./approval.ts";
 import { checkout } from "./compensation.ts";
@@ -12,16 +11,16 @@ import { book } from "./progress.ts";
 import { providers } from "./providers.ts";
 import { mailer } from "./rate-limit.ts";
 import { billing } from "./retries.ts";
+import { serve } from "./server.ts";
 import { signup } from "./signup.ts";
 import { cart } from "./state.ts";
 import { reports } from "./tasks.ts";
 import { timeouts } from "./timeouts.ts";
 import { contracts } from "./webhook.ts";
 
-restate.serve({
+serve({
   services: [
     signup, reports, book, timeouts, mailer, renewals, preview,
     cart, order, contracts, checkout, billing, campaign, parcel, agent, ledger, providers,
   ],
-  port: Number(process.env.PORT ?? 9080),
 });

@@ -8,6 +8,8 @@
 
 #![allow(missing_docs, reason = "the SDK's macros generate methods without documentation")]
 
+mod serve;
+
 use std::fs::OpenOptions;
 use std::io::Write;
 use std::net::SocketAddr;
@@ -117,10 +119,11 @@ impl Signup {
 }
 
 #[tokio::main]
-async fn main() {
+async fn main() -> std::io::Result<()> {
     tracing_subscriber::fmt::init();
     let arguments = Arguments::parse();
     let greeter = Greeter { ledger: arguments.ledger, pause: Duration::from_millis(arguments.pause_ms) };
     let endpoint = Endpoint::builder().bind(greeter).bind(Counter).bind(Signup).build();
-    HttpServer::new(endpoint).listen_and_serve(arguments.listen).await;
+    println!("serving at {}", arguments.listen);
+    serve::serve(endpoint, arguments.listen).await
 }

@@ -76,4 +76,8 @@ pub(crate) enum Language {
     #[value(alias = "py")]
     Python,
     Rust,
+    #[value(alias = "golang")]
+    Go,
+    /// With Spring Boot
+    Java,
 }

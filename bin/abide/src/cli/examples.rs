@@ -11,7 +11,7 @@ Run `abide help COMMAND` to learn more about a command.";
 pub(super) const INIT: &str = "\
 Examples:
   abide init typescript
-  abide init python shop";
+  abide init go shop";
 
 pub(super) const DEV: &str = "\
 The server is the `abide-server` in the folder ABIDE_BIN, beside this program, or on the PATH. Environment variables
@@ -40,7 +40,7 @@ attempts to the service. Register that deployment once too: `abide services regi
 
 Examples:
   abide run -- node app.js
-  abide run --service payments --port 9080 -- python -m hypercorn app:app
+  abide run --service payments --port 9080 -- python -m uvicorn app:app --port 9080
   abide run --connect render-v1 --slots 2 -- java -jar render.jar";
 
 pub(super) const RUNNERS: &str = "\

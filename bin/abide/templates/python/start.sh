@@ -9,7 +9,6 @@ if ! cmp -s requirements.txt .venv/requirements.txt; then
     .venv/bin/pip install --quiet --disable-pip-version-check --requirement requirements.txt
     cp requirements.txt .venv/requirements.txt
 fi
-# Loads .env before any of your code. Granian serves HTTP/2, and lets running steps finish after SIGTERM.
-main='import dotenv, granian.cli; dotenv.load_dotenv(".env"); granian.cli.entrypoint()'
 export PYTHONUNBUFFERED=1
-exec .venv/bin/python -c "$main" --interface asginl --log-level warning --host 127.0.0.1 --port "${PORT:-9080}" service:app
+# Loads .env before any of your code.
+exec .venv/bin/python -c 'import dotenv, server; dotenv.load_dotenv(".env"); server.serve("service:app")'

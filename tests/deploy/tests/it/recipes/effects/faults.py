@@ -5,7 +5,6 @@ import functools
 import inspect
 import json
 import os
-import runpy
 from collections import Counter
 from collections.abc import Callable
 from pathlib import Path
@@ -14,6 +13,7 @@ from unittest.mock import patch
 
 from restate import TerminalError
 from restate.server_context import ServerInvocationContext
+from server import serve
 
 run_typed = ServerInvocationContext.run_typed
 
@@ -54,5 +54,8 @@ def run_with_faults(
     return run_typed(ctx, name, with_faults(f"{name} {counts[name]}", action), *args, **kwargs)
 
 
-with patch.object(ServerInvocationContext, "run_typed", run_with_faults):
-    runpy.run_path("serve.py", run_name="__main__")
+# The worker of Granian either inherits this patch or imports this file again.
+patch.object(ServerInvocationContext, "run_typed", run_with_faults).start()
+
+if __name__ == "__main__":
+    serve("serve:app")

@@ -1,0 +1,36 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"os"
+	"os/signal"
+	"syscall"
+
+	"github.com/restatedev/sdk-go/server"
+)
+
+// serve listens at the port in the variable PORT. Unlike the SDK's Start, it lets running steps finish after SIGTERM.
+func serve(endpoint *server.Restate) error {
+	handler, err := endpoint.Handler()
+	if err != nil {
+		return err
+	}
+	address := "127.0.0.1:" + cmp.Or(os.Getenv("PORT"), "9080")
+	web := &http.Server{Addr: address, Handler: handler, Protocols: new(http.Protocols)}
+	web.Protocols.SetUnencryptedHTTP2(true)
+	// Proxies such as nginx forward requests over HTTP/1.1.
+	web.Protocols.SetHTTP1(true)
+	sigterm := make(chan os.Signal, 1)
+	signal.Notify(sigterm, syscall.SIGTERM)
+	failure := make(chan error, 1)
+	go func() { failure <- web.ListenAndServe() }()
+	select {
+	case err := <-failure:
+		return err
+	case <-sigterm:
+		// This sends GOAWAY, which asks Abide to continue each handler on another process.
+		return web.Shutdown(context.Background())
+	}
+}

@@ -1,0 +1,58 @@
+<?xml version="1.0" encoding="UTF-8"?>
+<project xmlns="http://maven.apache.org/POM/4.0.0">
+  <modelVersion>4.0.0</modelVersion>
+  <parent>
+    <groupId>org.springframework.boot</groupId>
+    <artifactId>spring-boot-starter-parent</artifactId>
+    <version>3.5.16</version>
+    <relativePath/>
+  </parent>
+  <groupId>recipes</groupId>
+  <artifactId>recipes</artifactId>
+  <version>1</version>
+
+  <properties>
+    <java.version>17</java.version>
+    <restate.version>2.4.1</restate.version>
+  </properties>
+
+  <dependencies>
+    <dependency>
+      <groupId>dev.restate</groupId>
+      <artifactId>sdk-spring-boot-starter</artifactId>
+      <version>${restate.version}</version>
+    </dependency>
+    <dependency>
+      <groupId>com.fasterxml.jackson.core</groupId>
+      <artifactId>jackson-databind</artifactId>
+    </dependency>
+    <dependency>
+      <groupId>org.junit.jupiter</groupId>
+      <artifactId>junit-jupiter</artifactId>
+      <scope>test</scope>
+    </dependency>
+  </dependencies>
+
+  <build>
+    <finalName>app</finalName>
+    <plugins>
+      <plugin>
+        <artifactId>maven-compiler-plugin</artifactId>
+        <configuration>
+          <!-- Generates a typed client for each service, such as CartClient. -->
+          <annotationProcessorPaths>
+            <path>
+              <groupId>dev.restate</groupId>
+              <artifactId>sdk-api-gen</artifactId>
+              <version>${restate.version}</version>
+            </path>
+          </annotationProcessorPaths>
+        </configuration>
+      </plugin>
+      <plugin>
+        <groupId>org.springframework.boot</groupId>
+        <artifactId>spring-boot-maven-plugin</artifactId>
+      </plugin>
+    </plugins>
+  </build>
+</project>
