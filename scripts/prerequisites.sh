@@ -62,7 +62,7 @@ find_missing_for_builds() {
     pkg-config --exists openssl 2>/dev/null || need libssl-dev openssl-devel openssl@3
     # It downloads the RocksDB library, Kafka and the Java SDK.
     if ! have mvn; then
-        if wants java kafka; then need maven maven maven; elif rocksdb_is_missing; then optional=' maven'; fi
+        if wants java java-lints kafka; then need maven maven maven; elif rocksdb_is_missing; then optional=' maven'; fi
     fi
 }
 
@@ -105,7 +105,7 @@ find_missing_for_the_gate() {
 
 find_missing_for_suites() {
     # On macOS, `javac` also exists without a JDK.
-    ! wants java kafka || javac -version >/dev/null 2>&1 || need default-jdk-headless java-devel temurin
+    ! wants java java-lints kafka || javac -version >/dev/null 2>&1 || need default-jdk-headless java-devel temurin
     ! wants go || have go || need golang-go golang go
     # The tests of the SDKs run it.
     ! wants python || have timeout || need coreutils coreutils coreutils

@@ -13,10 +13,11 @@ use tempfile::TempDir;
 /// PostgreSQL refuses to run as root, so root starts it as this user.
 const UNPRIVILEGED: u32 = 65_534;
 
-/// A new database that listens only on a socket in its folder.
+/// A new database that listens on a socket in its folder.
 pub struct Postgres {
     _server: Process,
     folder: TempDir,
+    port: u16,
 }
 
 impl Postgres {
@@ -25,6 +26,18 @@ impl Postgres {
     /// # Errors
     /// PostgreSQL is not installed, or cannot create its files.
     pub async fn start() -> io::Result<Self> {
+        Self::listen("", 5432).await
+    }
+
+    /// Like [`Self::start`], for clients such as JDBC that need a port on the loopback address.
+    ///
+    /// # Errors
+    /// As for [`Self::start`].
+    pub async fn start_at(port: u16) -> io::Result<Self> {
+        Self::listen("127.0.0.1", port).await
+    }
+
+    async fn listen(address: &str, port: u16) -> io::Result<Self> {
         // Not in TMPDIR, which that user may be unable to enter.
         let folder = TempDir::with_prefix_in("abide-postgres-", "/tmp")?;
         fs::set_permissions(&folder, Permissions::from_mode(0o700))?;
@@ -49,16 +62,21 @@ impl Postgres {
             return Err(io::Error::other(format!("{created:?}")));
         }
         let mut server = command("postgres");
-        server.args(["-p", "5432", "-h", "", "-k"]).arg(folder.path());
+        server.args(["-p", &port.to_string(), "-h", address, "-k"]).arg(folder.path());
         let mut server = Process::start("PostgreSQL", &mut server, &folder.path().join("log"))?;
         server.wait_for_line("its readiness", |line| line.contains("ready to accept").then_some(())).await;
-        Ok(Self { _server: server, folder })
+        Ok(Self { _server: server, folder, port })
     }
 
     /// The environment of its clients.
     pub fn variables(&self) -> [(&'static str, String); 4] {
         let host = self.folder.path().display().to_string();
-        [("PGHOST", host), ("PGPORT", "5432".into()), ("PGUSER", "test".into()), ("PGDATABASE", "postgres".into())]
+        [
+            ("PGHOST", host),
+            ("PGPORT", self.port.to_string()),
+            ("PGUSER", "test".into()),
+            ("PGDATABASE", "postgres".into()),
+        ]
     }
 }
 

@@ -7,7 +7,8 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use abide_test_cluster::observe::{eventually, require, within};
-use abide_test_cluster::{Process, ToolOutput, beside_the_test, free_ports};
+use abide_test_cluster::{Api, Process, ToolOutput, beside_the_test, free_ports};
+use http::Method;
 
 use crate::listings;
 
@@ -23,6 +24,8 @@ struct Template {
     /// Writes the process id and the variable COLOUR to the file `seen`.
     report: &'static str,
     failure: &'static str,
+    /// The name and the content of a file that `report` needs.
+    helper: Option<(&'static str, &'static str)>,
 }
 
 const TYPESCRIPT: Template = Template {
@@ -31,6 +34,7 @@ const TYPESCRIPT: Template = Template {
     advice: "      // Kill this process",
     report: r#"process.getBuiltinModule("fs").writeFileSync("seen", `${process.pid} ${process.env.COLOUR} ${ticket}`);"#,
     failure: r#"throw new Error("out of tickets");"#,
+    helper: None,
 };
 const PYTHON: Template = Template {
     language: "python",
@@ -38,6 +42,7 @@ const PYTHON: Template = Template {
     advice: "    # Kill this process",
     report: r#"    import os, pathlib; pathlib.Path("seen").write_text(f"{os.getpid()} {os.getenv('COLOUR')} {ticket}")"#,
     failure: r#"    raise RuntimeError("out of tickets")"#,
+    helper: None,
 };
 const RUST: Template = Template {
     language: "rust",
@@ -45,6 +50,43 @@ const RUST: Template = Template {
     advice: "        // Kill this process",
     report: r#"std::fs::write("seen", format!("{} {} {ticket}", std::process::id(), std::env::var("COLOUR")?))?;"#,
     failure: r#"Err::<(), _>(std::io::Error::other("out of tickets"))?;"#,
+    helper: None,
+};
+const GO: Template = Template {
+    language: "go",
+    file: "main.go",
+    advice: "\t// Kill this process",
+    report: "report(ticket)",
+    failure: r#"panic("out of tickets")"#,
+    helper: Some((
+        "report.go",
+        r#"package main
+        import ("fmt"; "os")
+        func report(ticket int) {
+            os.WriteFile("seen", fmt.Append(nil, os.Getpid(), " "+os.Getenv("COLOUR")+" ", ticket), 0o600)
+        }"#,
+    )),
+};
+const JAVA: Template = Template {
+    language: "java",
+    file: "src/main/java/greeter/Greeter.java",
+    advice: "    // Kill this process",
+    report: "Report.write(ticket);",
+    failure: r#"if (ticket >= 0) throw new IllegalStateException("out of tickets");"#,
+    helper: Some((
+        "src/main/java/greeter/Report.java",
+        r#"package greeter;
+        @org.springframework.stereotype.Component
+        class Report {
+          static String colour;
+          Report(org.springframework.core.env.Environment environment) { colour = environment.getProperty("colour"); }
+          static void write(int ticket) {
+            try (var seen = new java.io.FileWriter("seen")) {
+              seen.write(ProcessHandle.current().pid() + " " + colour + " " + ticket);
+            } catch (java.io.IOException error) { throw new IllegalStateException(error); }
+          }
+        }"#,
+    )),
 };
 
 /// `abide` in a project, without any address.
@@ -106,7 +148,11 @@ async fn survives_editing(template: &Template, command: &[&str]) {
     let project = project.path();
     prints(project, &["init", template.language]);
     assert!(fs::read_to_string(project.join(".gitignore")).unwrap().contains(".env"));
-    fs::write(project.join(".env"), "COLOUR=red # as the logo\n").unwrap();
+    // Some editors on Windows write a byte order mark.
+    fs::write(project.join(".env"), "\u{feff}COLOUR=red # as the logo\r\n").unwrap();
+    if let Some((name, content)) = template.helper {
+        fs::write(project.join(name), content).unwrap();
+    }
     let original = fs::read_to_string(project.join(template.file)).unwrap();
     let save = |line: &str| {
         let edited = original.replace(template.advice, &format!("{}\n{line}\n{}", template.report, template.advice));
@@ -152,6 +198,39 @@ async fn in_typescript() {
 #[tokio::test]
 async fn in_python() {
     survives_editing(&PYTHON, &["--", "sh", "start.sh"]).await;
+}
+
+#[tokio::test]
+async fn in_go() {
+    survives_editing(&GO, &["--", "go", "run", "."]).await;
+}
+
+#[tokio::test]
+async fn in_java() {
+    survives_editing(&JAVA, &["--", "mvn", "--quiet", "spring-boot:run"]).await;
+}
+
+#[tokio::test]
+async fn in_python_a_port_is_not_shared_and_no_worker_survives_a_kill() {
+    let project = tempfile::tempdir().unwrap();
+    let project = project.path();
+    prints(project, &["init", "python"]);
+    let port = free_ports(1);
+    let start = |log: &str| {
+        let mut command = Command::new("sh");
+        command.arg("start.sh").current_dir(project).env("PORT", port.to_string());
+        Process::start("the service", &mut command, &project.join(log)).unwrap()
+    };
+    let is_healthy =
+        async || Api::default().request(Method::GET, &format!("http://127.0.0.1:{port}/health"), &[], "").await.is_ok();
+    let first = start("first.log");
+    within(STARTED_WITHIN, "the service answers", async || require(is_healthy().await, first.output())).await;
+
+    let mut second = start("second.log");
+    assert!(second.wait_for_exit(STARTED_WITHIN).await);
+    assert!(second.output().contains("Address already in use"), "{}", second.output());
+    kill(&first.id().to_string());
+    eventually("the worker ends", async || require(!is_healthy().await, "it answers")).await;
 }
 
 #[tokio::test]
@@ -237,9 +316,9 @@ fn the_files_of_the_page_on_languages_call_each_other() {
     let project = tempfile::tempdir().unwrap();
     let project = project.path();
     prints(project, &["init", "typescript"]);
+    prints(project, &["init", "go", "greeter"]);
     listings::save("docs/guide/languages.md", project);
-    assert!(Command::new("go").args(["mod", "tidy"]).current_dir(project.join("stock")).status().unwrap().success());
     let program = beside_the_test("abide");
-    let offer = prints(project, &["test", "--", program.to_str().unwrap(), "call", "Shop/offer", r#""tea""#]);
-    assert!(offer.starts_with(r#""tea costs 9, and "#), "{offer}");
+    let welcome = prints(project, &["test", "--", program.to_str().unwrap(), "call", "Shop/welcome", r#""Ada""#]);
+    assert!(welcome.starts_with(r#""Hello Ada, your ticket is "#), "{welcome}");
 }

@@ -5,6 +5,7 @@
 mod cluster_script;
 mod docs;
 mod image;
+mod languages;
 mod manual;
 mod nginx;
 mod prerequisites;

@@ -131,7 +131,12 @@ async fn in_python_the_database_changes_once_despite_kills() {
 
 /// Runs a program of the recipes until it is dropped.
 fn spawn(session: &Session, language: &Language, command: &str) -> Child {
-    let script = format!("{} && PORT=$ABIDE_SERVICES_PORT exec {command}", language.enter);
+    spawn_after(session, language.enter, command)
+}
+
+/// Like [`spawn`], with the commands that enter the folder of the program.
+fn spawn_after(session: &Session, enter: &str, command: &str) -> Child {
+    let script = format!("{enter} && PORT=$ABIDE_SERVICES_PORT exec {command}");
     session.process("bash").args(["-c", &script]).spawn().unwrap()
 }
 

@@ -3,6 +3,7 @@
 mod catalog;
 mod erasure;
 mod incidents;
+mod ports;
 mod repeats;
 mod shop;
 

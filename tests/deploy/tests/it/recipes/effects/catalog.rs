@@ -32,6 +32,16 @@ pub(super) const PURCHASE: Recipe = recipe(
 
 pub(super) const WEBHOOK: Recipe = recipe("Contracts/sign", r#""lease""#, &["sign lease ..."]);
 
+const TASK: Recipe = recipe("Reports/build", r#""sales""#, &["end sales"]);
+
+const PLAN: Recipe = Recipe {
+    probe: Some(r#"abide sql --json "select status from sys_invocation where status = 'scheduled'""#),
+    ..recipe("Reports/plan", "", &["end draft", r#"{"status":"scheduled"}"#])
+};
+
+/// The recipes that Go and Java have too.
+pub(super) const PORTED: &[Recipe] = &[APPROVAL, PURCHASE, TASK, PLAN];
+
 pub(super) const RECIPES: &[Recipe] = &[
     APPROVAL,
     PURCHASE,
@@ -55,11 +65,8 @@ pub(super) const RECIPES: &[Recipe] = &[
     ),
     recipe("Book/CASE/run", r#"["one", "two"]"#, &["end one", "end two"]),
     recipe("Preview/CASE/changed", "", &["end CASE"]),
-    recipe("Reports/build", r#""sales""#, &["end sales"]),
-    Recipe {
-        probe: Some(r#"abide sql --json "select status from sys_invocation where status = 'scheduled'""#),
-        ..recipe("Reports/plan", "", &["end draft", r#"{"status":"scheduled"}"#])
-    },
+    TASK,
+    PLAN,
     recipe("Timeouts/step", r#""sales""#, &["end sales"]),
     Recipe { has_deadline: true, may_be_dismissed: true, ..recipe("Timeouts/deadline", r#""sales""#, &["end sales"]) },
     Recipe {

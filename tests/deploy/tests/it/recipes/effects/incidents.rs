@@ -9,7 +9,7 @@ use regex::Regex;
 
 use super::catalog::{RECIPES, Recipe, WITHOUT_EFFECTS};
 use super::shop::{Fault, Shop};
-use crate::recipes::{Language, PYTHON, TYPESCRIPT};
+use crate::recipes::{PYTHON, TYPESCRIPT};
 
 /// The first fault leaves an effect, so the compensations that it finds have something to undo.
 const FAULTS: [Fault; 3] = [Fault::FailsAfterEffect, Fault::Refused, Fault::Unanswered];
@@ -18,20 +18,19 @@ const ROUNDS_MAX: usize = 4;
 
 #[tokio::test]
 async fn in_typescript_the_advice_finishes_the_work_once() {
-    fail_each_step(&TYPESCRIPT).await;
+    fail_each_step(Shop::start(&TYPESCRIPT).await, RECIPES).await;
 }
 
 #[tokio::test]
 async fn in_python_the_advice_finishes_the_work_once() {
-    fail_each_step(&PYTHON).await;
+    fail_each_step(Shop::start(&PYTHON).await, RECIPES).await;
 }
 
-async fn fail_each_step(language: &Language) {
-    let mut shop = Shop::start(language).await;
+pub(super) async fn fail_each_step(mut shop: Shop, recipes: &[Recipe]) {
     let mut untested = shop.column("name", "sys_service where public").await;
     untested.retain(|service| !WITHOUT_EFFECTS.contains(&service.as_str()));
     let mut problems = Vec::new();
-    for recipe in RECIPES {
+    for recipe in recipes {
         let mut known = BTreeSet::new();
         let mut cases = VecDeque::from([Vec::new()]);
         while let Some(faults) = cases.pop_front() {

@@ -57,7 +57,7 @@ async fn a_double_click_on_cancel_refunds(shop: &mut Shop, language: &Language) 
     assert_times(shop, &PURCHASE, 1).await;
 }
 
-async fn a_second_request_has_no_effect(shop: &mut Shop, recipe: &Recipe) {
+pub(super) async fn a_second_request_has_no_effect(shop: &mut Shop, recipe: &Recipe) {
     shop.next_case().await;
     shop.send(recipe).await;
     shop.send(recipe).await;

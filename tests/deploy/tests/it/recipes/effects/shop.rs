@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use tokio::process::Child;
 
 use super::catalog::Recipe;
-use crate::recipes::{Language, spawn, start_node};
+use crate::recipes::{Language, spawn_after, start_node};
 use crate::repository::root;
 
 /// Ends a wait that hangs. Generous, because tests share few cores.
@@ -41,7 +41,7 @@ pub(super) enum Fault {
 pub(super) struct Shop {
     _service: Child,
     pub(super) session: Session,
-    _postgres: Postgres,
+    postgres: Option<Postgres>,
     case: usize,
     /// The number of lines that the service has printed in earlier cases.
     earlier_lines: usize,
@@ -54,6 +54,15 @@ impl Shop {
         let mut session = Session::new(&root()).unwrap();
         let postgres = Postgres::start().await.unwrap();
         session.environment.extend(postgres.variables());
+        let mut shop = Shop::serve(session, language.enter, language.serve_with_faults).await;
+        shop.postgres = Some(postgres);
+        shop.run("psql --set ON_ERROR_STOP=1 --file examples/recipes/schema.sql").await;
+        shop.run("abide streams enable Agent").await;
+        shop
+    }
+
+    /// Starts a node, and the recipes that `command` serves after the commands in `enter`.
+    pub(super) async fn serve(mut session: Session, enter: &str, command: &str) -> Shop {
         let settings = [
             // A call that is on its way to another partition would be missing from the unfinished invocations.
             ("ABIDE_DEFAULT_NUM_PARTITIONS", "1"),
@@ -63,20 +72,12 @@ impl Shop {
             ("WORD_MS", "0"),
         ];
         session.environment.extend(settings.map(|(name, value)| (name, value.to_owned())));
-        let serve = format!(r#"{} >"$TMPDIR/service.log" 2>"$TMPDIR/errors.log""#, language.serve_with_faults);
-        let service = spawn(&session, language, &serve);
+        let serve = format!(r#"{command} >"$TMPDIR/service.log" 2>"$TMPDIR/errors.log""#);
+        let service = spawn_after(&session, enter, &serve);
         start_node(&session).await;
-        let shop = Shop {
-            _service: service,
-            session,
-            _postgres: postgres,
-            case: 0,
-            earlier_lines: 0,
-            answered: BTreeSet::new(),
-        };
+        let shop =
+            Shop { _service: service, session, postgres: None, case: 0, earlier_lines: 0, answered: BTreeSet::new() };
         shop.set_faults(&[]);
-        shop.run("psql --set ON_ERROR_STOP=1 --file examples/recipes/schema.sql").await;
-        shop.run("abide streams enable Agent").await;
         shop
     }
 

@@ -40,7 +40,7 @@ func place(ctx restate.Context, name string) (int, error) {
 func main() {
 	order := restate.NewService("Order", restate.WithMetadata("abide.version", os.Getenv("VERSION")))
 	order.Handler("place", restate.NewServiceHandler(place))
-	if err := serve(server.NewRestate().Bind(order), "127.0.0.1:"+os.Getenv("PORT")); err != nil {
+	if err := serve(server.NewRestate().Bind(order)); err != nil {
 		log.Fatal(err)
 	}
 }
