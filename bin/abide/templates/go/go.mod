@@ -2,10 +2,7 @@ module greeter
 
 go 1.25.0
 
-require (
-	github.com/joho/godotenv v1.5.1
-	github.com/restatedev/sdk-go v1.2.0
-)
+require github.com/restatedev/sdk-go v1.2.0
 
 require (
 	github.com/bahlo/generic-list-go v0.2.0 // indirect

@@ -9,6 +9,8 @@ import (
 
 	restate "github.com/restatedev/sdk-go"
 	"github.com/restatedev/sdk-go/server"
+
+	_ "greeter/env"
 )
 
 func greet(ctx restate.Context, name string) (string, error) {
@@ -27,9 +29,6 @@ func greet(ctx restate.Context, name string) (string, error) {
 }
 
 func main() {
-	if err := loadEnvFile(); err != nil {
-		log.Fatal(err)
-	}
 	greeter := restate.NewService("Greeter", withVersion).Handler("greet", restate.NewServiceHandler(greet))
 	if err := serve(server.NewRestate().Bind(greeter)); err != nil {
 		log.Fatal(err)

@@ -211,6 +211,40 @@ async fn in_java() {
 }
 
 #[tokio::test]
+async fn go_and_java_read_the_usual_forms_of_variables_before_any_code() {
+    let variables = "# A comment\nexport A=pa$SW0rd#1 # a comment\nB='{\"a\": \"b c\"}'\nC = \"one\\n\\\"two\\\"\"\nD= # none\n\
+        E=from the file\nSPRING_PROFILES_ACTIVE=dev\n";
+    let go = r#"package main
+        import ("fmt"; "os")
+        var early = []string{os.Getenv("A"), os.Getenv("B"), os.Getenv("C"), os.Getenv("D"), os.Getenv("E")}
+        func init() { fmt.Printf("<%s|%s|%s|%s|%s>\n", early[0], early[1], early[2], early[3], early[4]); os.Exit(0) }"#;
+    let java = r#"package greeter;
+        @org.springframework.stereotype.Component @org.springframework.context.annotation.Profile("dev")
+        class Early {
+          Early(org.springframework.core.env.Environment it) {
+            System.out.println(it.resolvePlaceholders("<${A}|${B}|${C}|${D}|${E}>"));
+            Runtime.getRuntime().halt(0);
+          }
+        }"#;
+    for (language, file, code, start) in [
+        ("go", "early.go", go, "go run ."),
+        ("java", "src/main/java/greeter/Early.java", java, "mvn --quiet spring-boot:run"),
+    ] {
+        let project = tempfile::tempdir().unwrap();
+        let project = project.path();
+        prints(project, &["init", language]);
+        fs::write(project.join(".env"), variables).unwrap();
+        fs::write(project.join(file), code).unwrap();
+        let mut command = Command::new("sh");
+        command.args(["-c", start]).current_dir(project).env("E", "set").env("PORT", free_ports(1).to_string());
+        let mut process = Process::start(language, &mut command, &project.join("log")).unwrap();
+        process.wait_for_exit(STARTED_WITHIN).await;
+        let expected = "<pa$SW0rd#1|{\"a\": \"b c\"}|one\n\"two\"||set>";
+        assert!(process.output().contains(expected), "{}", process.output());
+    }
+}
+
+#[tokio::test]
 async fn in_python_a_port_is_not_shared_and_no_worker_survives_a_kill() {
     let project = tempfile::tempdir().unwrap();
     let project = project.path();

@@ -18,7 +18,6 @@ public class Application {
   /** Starts Spring. */
   public static void main(String[] arguments) {
     var application = new SpringApplication(Application.class);
-    application.addListeners(new EnvFile());
     application.addInitializers(Application::requireFreePort);
     application.run(arguments);
   }

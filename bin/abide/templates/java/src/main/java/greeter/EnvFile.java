@@ -1,35 +1,66 @@
 package greeter;
 
-import io.github.cdimascio.dotenv.internal.DotenvParser;
-import io.github.cdimascio.dotenv.internal.DotenvReader;
 import java.io.IOException;
+import java.io.UncheckedIOException;
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.util.HashMap;
-import java.util.List;
-import org.springframework.boot.context.event.ApplicationEnvironmentPreparedEvent;
-import org.springframework.context.ApplicationListener;
+import java.util.Map;
+import java.util.regex.MatchResult;
+import java.util.regex.Pattern;
+import org.springframework.boot.SpringApplication;
+import org.springframework.boot.context.config.ConfigDataEnvironmentPostProcessor;
+import org.springframework.boot.env.EnvironmentPostProcessor;
+import org.springframework.core.annotation.Order;
+import org.springframework.core.env.ConfigurableEnvironment;
 import org.springframework.core.env.SystemEnvironmentPropertySource;
 
-/** Gives Spring the variables of the file .env, unless they are set already. */
-final class EnvFile implements ApplicationListener<ApplicationEnvironmentPreparedEvent> {
+/**
+ * Gives Spring the variables of the file .env, unless they are set already. spring.factories runs
+ * this before Spring chooses its profiles, also in a test.
+ */
+@Order(ConfigDataEnvironmentPostProcessor.ORDER - 1)
+final class EnvFile implements EnvironmentPostProcessor {
+  private static final Path FILE = Path.of(".env");
+
+  /** A value is in single quotes, in double quotes, or ends before a comment. */
+  private static final Pattern ASSIGNMENT =
+      Pattern.compile(
+          "(?m)^\\h*(?:export\\h+)?([\\w.]+)\\h*="
+              + "(?:\\h*'([^']*)'|\\h*\"((?:[^\"\\\\]++|\\\\.)*+)\"|(.*?))"
+              + "(?:\\h+#.*)?\\h*$");
+
+  private static final Pattern ESCAPE = Pattern.compile("\\\\[n\"\\\\]");
+
   @Override
-  public void onApplicationEvent(ApplicationEnvironmentPreparedEvent event) {
-    var variables = new HashMap<String, Object>();
-    var parser = new DotenvParser(new Lines(), /* throwIfMissing= */ false, true);
-    parser.parse().forEach(entry -> variables.put(entry.getKey(), entry.getValue()));
+  public void postProcessEnvironment(ConfigurableEnvironment environment, SpringApplication app) {
+    Map<String, Object> variables = new HashMap<>();
+    ASSIGNMENT.matcher(read()).results().forEach(it -> variables.put(it.group(1), valueOf(it)));
     // With this suffix, Spring reads SPRING_DATASOURCE_URL as spring.datasource.url.
     var source = new SystemEnvironmentPropertySource("dotenv-systemEnvironment", variables);
-    event.getEnvironment().getPropertySources().addAfter("systemEnvironment", source);
+    environment.getPropertySources().addAfter("systemEnvironment", source);
   }
 
-  /** Drops the byte order mark with which some editors begin a file. */
-  private static final class Lines extends DotenvReader {
-    Lines() {
-      super("./", ".env");
+  private static String read() {
+    try {
+      String text = Files.exists(FILE) ? Files.readString(FILE) : "";
+      // Editors on Windows add these.
+      return text.replaceFirst("^\\x{FEFF}", "").replace("\r\n", "\n");
+    } catch (IOException error) {
+      throw new UncheckedIOException("cannot read .env", error);
     }
+  }
 
-    @Override
-    public List<String> read() throws IOException {
-      return super.read().stream().map(line -> line.replaceFirst("^\\x{FEFF}", "")).toList();
+  private static String valueOf(MatchResult assignment) {
+    if (assignment.group(2) != null) {
+      return assignment.group(2);
     }
+    if (assignment.group(3) != null) {
+      // As a replacement, an escaped quote or backslash stands for that character.
+      return ESCAPE
+          .matcher(assignment.group(3))
+          .replaceAll(escape -> escape.group().equals("\\n") ? "\n" : escape.group());
+    }
+    return assignment.group(4).strip();
   }
 }
