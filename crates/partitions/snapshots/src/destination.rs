@@ -118,6 +118,10 @@ impl Destination {
     fn store_error(&self, doing: &'static str, path: &str, source: StoreError) -> RepositoryError {
         match source {
             StoreError::NotFound { .. } => self.missing(path),
+            StoreError::PermissionDenied { .. } | StoreError::Unauthenticated { .. } => {
+                let place = format!("{path} in {} (a new key needs a restart of the node)", self.url);
+                RepositoryError::Store { doing, place, source: Box::new(source) }
+            }
             source => {
                 RepositoryError::Store { doing, place: format!("{path} in {}", self.url), source: Box::new(source) }
             }
@@ -205,23 +209,29 @@ impl Destination {
                 self.on_disk("write", root.join(path), replace).await
             }
             Backend::Bucket { uploader, prefix, .. } => {
-                let mode = match expected {
+                let mut mode = match expected {
                     Some(Version::Tag(tag)) => PutMode::Update(tag),
                     Some(Version::Content(_)) => return Ok(false),
                     None => PutMode::Create,
                 };
                 let at = below(prefix, path);
                 let bytes = Bytes::from(bytes);
-                let put = put_object(uploader, &at, bytes.clone(), mode);
-                let Err(error) = put.await else {
-                    return Ok(true);
-                };
-                // A store can keep the document and still answer with an error. The retry then
-                // fails its condition.
-                match (self.document(path).await, error) {
-                    (Ok(Some(stored)), _) if stored.bytes == bytes => Ok(true),
-                    (read, StoreError::Precondition { .. } | StoreError::AlreadyExists { .. }) => read.map(|_| false),
-                    (_, source) => Err(self.store_error("write", path, source)),
+                loop {
+                    let Err(error) = put_object(uploader, &at, bytes.clone(), mode.clone()).await else {
+                        return Ok(true);
+                    };
+                    // A store can keep the document and still answer with an error. The retry then
+                    // fails its condition.
+                    match (self.document(path).await, error) {
+                        (Ok(Some(stored)), _) if stored.bytes == bytes => return Ok(true),
+                        (read, StoreError::Precondition { .. } | StoreError::AlreadyExists { .. }) => {
+                            match read?.and_then(|stored| without_quotes(&mode, &stored.version)) {
+                                Some(unquoted) => mode = unquoted,
+                                None => return Ok(false),
+                            }
+                        }
+                        (_, source) => return Err(self.store_error("write", path, source)),
+                    }
                 }
             }
         }
@@ -413,6 +423,29 @@ fn below(prefix: &ObjectPath, path: &str) -> ObjectPath {
     path.split('/').fold(prefix.clone(), |path, part| path.join(part))
 }
 
+/// The same condition with an unquoted ETag, if a store has refused it although its ETag is still the `stored` one.
+///
+/// Ceph and some other stores return an ETag in quotes, but accept it in `If-Match` only without them.
+fn without_quotes(refused: &PutMode, stored: &Version) -> Option<PutMode> {
+    let (PutMode::Update(expected), Version::Tag(stored)) = (refused, stored) else {
+        return None;
+    };
+    let quoted = expected.e_tag.as_ref().filter(|_| expected.e_tag == stored.e_tag)?;
+    let e_tag = Some(quoted.strip_prefix('"')?.strip_suffix('"')?.to_owned());
+    Some(PutMode::Update(UpdateVersion { e_tag, version: expected.version.clone() }))
+}
+
+/// Names the variables of the library, which differ from those of Azure's command line.
+fn azure_from_environment() -> Result<MicrosoftAzureBuilder, StoreError> {
+    let builder = MicrosoftAzureBuilder::from_env();
+    let is_emulated = builder.get_config_value(&AzureConfigKey::UseEmulator).is_some_and(|value| value != "false");
+    if builder.get_config_value(&AzureConfigKey::AccountName).is_none() && !is_emulated {
+        let advice = "set AZURE_STORAGE_ACCOUNT_NAME, and for a key AZURE_STORAGE_ACCOUNT_KEY, and restart the node";
+        return Err(StoreError::Generic { store: "MicrosoftAzure", source: advice.into() });
+    }
+    Ok(builder)
+}
+
 fn bucket_of(scheme: &str, bucket: &str, prefix: ObjectPath, settings: &StoreSettings) -> Result<Backend, StoreError> {
     // Keep the provider if the process has already installed one.
     #[allow(deprecated, reason = "the post-quantum provider needs another C library")]
@@ -443,7 +476,7 @@ fn bucket_of(scheme: &str, bucket: &str, prefix: ObjectPath, settings: &StoreSet
                 .build()?,
         ),
         "az" => Arc::new(
-            MicrosoftAzureBuilder::from_env()
+            azure_from_environment()?
                 .with_container_name(bucket)
                 .with_retry(retry)
                 .with_config(AzureConfigKey::Client(key), within)

@@ -58,6 +58,8 @@ pub(crate) struct Bucket {
     /// The methods and keys of the requests since [`Bucket::fail`].
     pub(crate) requests: Vec<String>,
     pub(crate) checksums: Checksums,
+    /// Whether `If-Match` must lack the quotes of the ETag, as in Ceph.
+    pub(crate) wants_bare_tags: bool,
     /// The keys of the uploads that were refused because they had a checksum, or because they had none.
     pub(crate) refused: Vec<String>,
     failing: Range<usize>,
@@ -164,7 +166,7 @@ fn serve(stream: &mut BufReader<TcpStream>, bucket: &Mutex<Bucket>) -> Option<()
     let length = body.len();
     drop(bucket);
     let head = format!(
-        "HTTP/1.1 {status} X\r\netag: {tag}\r\nlast-modified: Thu, 01 Jan 2026 00:00:00 GMT\r\ncontent-length: {length}\r\n\r\n"
+        "HTTP/1.1 {status} X\r\netag: \"{tag}\"\r\nlast-modified: Thu, 01 Jan 2026 00:00:00 GMT\r\ncontent-length: {length}\r\n\r\n"
     );
     let response = [head.into_bytes(), body].concat();
     let is_cut = fault == Some(Fault::CutReply);
@@ -212,7 +214,8 @@ impl Bucket {
             );
         }
         let object = self.objects.get(key);
-        let is_changed = |tag: &String| object.is_none_or(|object| object.tag.to_string() != *tag);
+        let quote = if self.wants_bare_tags { "" } else { "\"" };
+        let is_changed = |tag: &String| object.is_none_or(|object| format!("{quote}{}{quote}", object.tag) != *tag);
         let mut xml = String::new();
         match (method.as_str(), object) {
             ("GET", _) if has("prefix") => xml = self.list(&fields["prefix"]),

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod checksums;
+mod conditions;
 mod faults;
 mod faulty_store;
 mod partition_snapshots;
