@@ -224,6 +224,15 @@ groups:
         annotations:
           summary: "a record of {{ $labels.topic }} cannot be processed and blocks its partition"
 
+      - alert: AbideKafkaRecordsLost
+        # A new series can have counted before its first scrape.
+        expr: >-
+          increase(abide_kafka_ingress_lost_total[1h]) > 0
+          or (abide_kafka_ingress_lost_total > 0 unless abide_kafka_ingress_lost_total offset 1h)
+        labels: {severity: warning}
+        annotations:
+          summary: "records of {{ $labels.topic }} were deleted before they had run"
+
       - alert: AbideKafkaLag
         expr: sum by (cluster_name, subscription, topic) (restate_kafka_ingress_consumer_lag) > 100000
         for: 15m

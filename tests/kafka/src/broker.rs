@@ -12,6 +12,7 @@ use rdkafka::ClientConfig;
 use rdkafka::TopicPartitionList;
 use rdkafka::admin::{AdminClient, AdminOptions, NewPartitions, NewTopic, TopicReplication};
 use rdkafka::client::DefaultClientContext;
+use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer as _};
 use rdkafka::topic_partition_list::Offset;
 use tempfile::TempDir;
 
@@ -29,6 +30,7 @@ pub const PASSWORD: &str = "a secret of alice";
 pub struct Broker {
     port: u16,
     secure_port: u16,
+    mutual_port: u16,
     certificate: String,
     process: Option<Process>,
     folder: TempDir,
@@ -40,20 +42,25 @@ impl Broker {
         let folder = folder();
         let port = free_port();
         let secure_port = free_port();
+        let mutual_port = free_port();
         let controller = free_port();
         let certified = rcgen::generate_simple_self_signed(vec!["127.0.0.1".to_owned()]).unwrap();
         let certificate = certified.cert.pem();
         let keys = certified.signing_key.serialize_pem() + &certificate;
         fs::write(folder.path().join("keys.pem"), keys).unwrap();
+        fs::write(folder.path().join("clients.pem"), &certificate).unwrap();
         let data = folder.path().join("data");
         let config = format!(
             "process.roles=broker,controller\n\
              node.id=1\n\
              controller.quorum.voters=1@127.0.0.1:{controller}\n\
-             listeners=PLAINTEXT://127.0.0.1:{port},SECURE://127.0.0.1:{secure_port},CONTROLLER://127.0.0.1:{controller}\n\
-             advertised.listeners=PLAINTEXT://127.0.0.1:{port},SECURE://127.0.0.1:{secure_port}\n\
+             listeners=PLAINTEXT://127.0.0.1:{port},SECURE://127.0.0.1:{secure_port},MUTUAL://127.0.0.1:{mutual_port},CONTROLLER://127.0.0.1:{controller}\n\
+             advertised.listeners=PLAINTEXT://127.0.0.1:{port},SECURE://127.0.0.1:{secure_port},MUTUAL://127.0.0.1:{mutual_port}\n\
              controller.listener.names=CONTROLLER\n\
-             listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SECURE:SASL_SSL\n\
+             listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SECURE:SASL_SSL,MUTUAL:SSL\n\
+             listener.name.mutual.ssl.client.auth=required\n\
+             listener.name.mutual.ssl.truststore.type=PEM\n\
+             listener.name.mutual.ssl.truststore.location=clients.pem\n\
              sasl.enabled.mechanisms=SCRAM-SHA-512,OAUTHBEARER\n\
              listener.name.secure.oauthbearer.sasl.jaas.config=org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required unsecuredLoginStringClaim_sub=\"broker\";\n\
              listener.name.secure.scram-sha-512.sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required;\n\
@@ -63,6 +70,7 @@ impl Broker {
              offsets.topic.replication.factor=1\n\
              offsets.topic.num.partitions=2\n\
              transaction.state.log.replication.factor=1\n\
+             transaction.state.log.num.partitions=1\n\
              transaction.state.log.min.isr=1\n\
              group.initial.rebalance.delay.ms=0\n\
              auto.create.topics.enable=false\n",
@@ -80,7 +88,7 @@ impl Broker {
             "cannot format the broker's folder:\n{}",
             String::from_utf8_lossy(&formatted.stderr)
         );
-        let mut broker = Broker { port, secure_port, certificate, process: None, folder };
+        let mut broker = Broker { port, secure_port, mutual_port, certificate, process: None, folder };
         broker.restart();
         broker.wait_until_ready().await;
         broker
@@ -99,6 +107,53 @@ impl Broker {
     /// The certificate of that listener in PEM.
     pub fn certificate(&self) -> &str {
         &self.certificate
+    }
+
+    /// `host:port` of the listener that requires a certificate of its clients.
+    pub fn mutual_address(&self) -> String {
+        format!("127.0.0.1:{}", self.mutual_port)
+    }
+
+    /// Restarts the broker, so that this listener accepts only the client with this certificate.
+    pub async fn trust_only(&mut self, certificate: &str) {
+        fs::write(self.folder.path().join("clients.pem"), certificate).unwrap();
+        self.kill();
+        self.restart();
+        self.wait_until_ready().await;
+    }
+
+    /// Restarts the broker at another port, which becomes its [`Self::address`].
+    pub async fn move_away(&mut self) {
+        self.kill();
+        let file = self.folder.path().join("server.properties");
+        let former = self.address();
+        self.port = free_port();
+        fs::write(&file, fs::read_to_string(&file).unwrap().replace(&former, &self.address())).unwrap();
+        self.restart();
+        self.wait_until_ready().await;
+    }
+
+    /// A consumer of another program.
+    pub fn consumer(&self, group: &str) -> BaseConsumer {
+        let mut config = ClientConfig::new();
+        config.set("bootstrap.servers", self.address()).set("group.id", group).set("enable.auto.commit", "false");
+        config.set_log_level(rdkafka::config::RDKafkaLogLevel::Emerg);
+        config.create().unwrap()
+    }
+
+    /// The offset that a group has committed for the first partition of a topic.
+    pub fn committed(&self, group: &str, topic: &str) -> Option<i64> {
+        let mut list = TopicPartitionList::new();
+        list.add_partition(topic, 0);
+        let answer = self.consumer(group).committed_offsets(list, Duration::from_secs(30)).ok()?;
+        answer.find_partition(topic, 0)?.offset().to_raw().filter(|offset| *offset >= 0)
+    }
+
+    /// Sets that offset, as `kafka-consumer-groups --reset-offsets` does.
+    pub async fn reset_group(&self, group: &str, topic: &str, offset: i64) {
+        let mut list = TopicPartitionList::new();
+        list.add_partition_offset(topic, 0, Offset::Offset(offset)).unwrap();
+        until("the group is reset", async || self.consumer(group).commit(&list, CommitMode::Sync).is_ok()).await;
     }
 
     /// `kill -9`.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use rdkafka::ClientConfig;
 use rdkafka::message::{Header, OwnedHeaders};
-use rdkafka::producer::{FutureProducer, FutureRecord};
+use rdkafka::producer::{FutureProducer, FutureRecord, Producer as _};
 
 /// A record to write.
 #[derive(Debug, Clone, Copy, Default)]
@@ -45,6 +45,24 @@ impl Producer {
             .set("message.timeout.ms", "120000");
         config.set_log_level(rdkafka::config::RDKafkaLogLevel::Emerg);
         Producer { client: config.create().unwrap() }
+    }
+
+    /// Writes records to the first partition of a topic in one transaction, and commits or aborts it.
+    pub async fn transact(address: &str, topic: &str, value: &str, count: usize, commits: bool) {
+        let timeout = Duration::from_secs(60);
+        let mut config = ClientConfig::new();
+        config.set("bootstrap.servers", address).set("transactional.id", "till").set("linger.ms", "0");
+        let producer = Producer { client: config.create().unwrap() };
+        producer.client.init_transactions(timeout).unwrap();
+        producer.client.begin_transaction().unwrap();
+        for _ in 0..count {
+            producer
+                .write(Record { topic, partition: Some(0), value: Some(value.as_bytes()), ..Record::default() })
+                .await;
+        }
+        let client = &producer.client;
+        let ended = if commits { client.commit_transaction(timeout) } else { client.abort_transaction(timeout) };
+        ended.unwrap();
     }
 
     /// Writes a record and returns its partition and offset.

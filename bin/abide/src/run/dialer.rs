@@ -5,9 +5,11 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use abide_renewal::Renewable;
 use abide_rpc::{Dialer, Dialing, Proxy, Stream, Tcp};
 use abide_terminal::note;
 use reqwest::Url;
+use rustls::CertificateError::{BadSignature, UnknownIssuer};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
@@ -19,7 +21,8 @@ use crate::failure::Failure;
 /// Connects to a URL, with TLS if its scheme is `https`.
 #[derive(Debug)]
 pub(super) struct NodeDialer {
-    tls: Arc<ClientConfig>,
+    /// The authorities of `--cacert`. Without them, each connection trusts those that this machine has at that time.
+    authorities: Option<Renewable<RootCertStore>>,
     /// The URLs that are reached through a proxy.
     proxies: BTreeMap<String, Proxy>,
 }
@@ -27,29 +30,42 @@ pub(super) struct NodeDialer {
 impl NodeDialer {
     /// Trusts the authorities in a file, or else those of this machine.
     pub(super) fn new(addresses: &[String], authority: Option<&Path>) -> Result<Self, Failure> {
-        let mut roots = RootCertStore::empty();
-        if let Some(path) = authority {
-            let failed = Failure::cannot(&format!("read {}", path.display()));
-            let read = std::fs::read(path).and_then(|bytes| {
-                let text = abide_input::text::in_utf8(&bytes);
-                let (added, _) = roots.add_parsable_certificates(CertificateDer::pem_slice_iter(&text).flatten());
-                if added == 0 { Err(io::Error::other("it contains no certificate")) } else { Ok(()) }
-            });
-            read.map_err(failed)?;
-        } else {
-            roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-        }
+        let authorities =
+            authority.map(|path| follow(path).map_err(Failure::cannot(&format!("read {}", path.display()))));
+        let proxies = addresses
+            .iter()
+            .filter_map(|address| Some((address.clone(), proxy_for(address, |name| std::env::var(name).ok())?)));
+        Ok(Self { authorities: authorities.transpose()?, proxies: proxies.collect() })
+    }
+
+    fn connector(&self) -> TlsConnector {
+        let roots = match &self.authorities {
+            Some(authorities) => authorities.get().expect("the file was usable"),
+            None => Arc::new(roots_of(rustls_native_certs::load_native_certs().certs)),
+        };
         #[allow(deprecated, reason = "the post-quantum provider needs another C library")]
         let provider = rustls::crypto::ring::default_provider();
         let config = ClientConfig::builder_with_provider(provider.into());
         let config = config.with_safe_default_protocol_versions().expect("ring supports the default versions");
         let mut config = config.with_root_certificates(roots).with_no_client_auth();
         config.alpn_protocols = vec![b"h2".to_vec()];
-        let proxies = addresses
-            .iter()
-            .filter_map(|address| Some((address.clone(), proxy_for(address, |name| std::env::var(name).ok())?)));
-        Ok(Self { tls: Arc::new(config), proxies: proxies.collect() })
+        TlsConnector::from(Arc::new(config))
     }
+}
+
+fn follow(path: &Path) -> io::Result<Renewable<RootCertStore>> {
+    let parse = |contents: &[Vec<u8>]| {
+        let roots = roots_of(CertificateDer::pem_slice_iter(&contents[0]).flatten());
+        if roots.is_empty() { Err(io::Error::other("it contains no certificate")) } else { Ok(roots) }
+    };
+    let authorities = Renewable::load(&path.display().to_string(), vec![path.to_owned()], parse)?;
+    Ok(authorities.followed_with(|problem| note!("warning: {problem}")))
+}
+
+fn roots_of<'a>(certificates: impl IntoIterator<Item = CertificateDer<'a>>) -> RootCertStore {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(certificates);
+    roots
 }
 
 impl Dialer for NodeDialer {
@@ -70,9 +86,14 @@ impl Dialer for NodeDialer {
                 return Ok(stream);
             }
             let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned()).map_err(io::Error::other)?;
-            let secured = TlsConnector::from(Arc::clone(&self.tls)).connect(name, stream).await.map_err(|error| {
-                let is_untrusted = error.to_string().contains("UnknownIssuer");
-                if is_untrusted { io::Error::other("its certificate is not trusted; set `--cacert`") } else { error }
+            let secured = self.connector().connect(name, stream).await.map_err(|error| {
+                // A new authority of the same name causes a bad signature.
+                match error.get_ref().and_then(|cause| cause.downcast_ref()) {
+                    Some(rustls::Error::InvalidCertificate(UnknownIssuer | BadSignature)) => io::Error::other(
+                        "its certificate is not trusted; set `--cacert`, or add its authority to that file",
+                    ),
+                    _ => error,
+                }
             });
             Ok(Box::new(secured?) as Box<dyn Stream>)
         })

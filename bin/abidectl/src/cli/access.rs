@@ -13,6 +13,11 @@ pub(crate) enum Access {
     /// Create and revoke tokens of clients and operators
     #[command(subcommand)]
     Token(Token),
+    /// Print the public part of a key that signs requests to services
+    PublicKey {
+        /// File with the private key
+        file: std::path::PathBuf,
+    },
 }
 
 #[derive(Debug, Subcommand)]

@@ -1,7 +1,6 @@
 //! `abidectl access ca`: creates certificates for nodes and operators.
 //!
-//! The authority's certificate starts with a line that names the cluster, so that later commands need no option for it.
-//! Programs ignore text before a certificate.
+//! The subject of the authority's certificate names the cluster, so that later commands need no option for it.
 
 use std::fs;
 use std::io::{self, Write as _};
@@ -15,6 +14,9 @@ use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
     date_time_ymd,
 };
+use rustls::RootCertStore;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
 
 use crate::cli::Ca;
 use crate::failure::Failure;
@@ -23,7 +25,9 @@ use crate::failure::Failure;
 const AUTHORITY_DAYS: u16 = 3650;
 /// The lifetime of the certificates of nodes that are created with the authority.
 const NODE_DAYS: u16 = 365;
-/// The start of the first line of the authority's certificate.
+/// What precedes the name of the cluster in the subject of the authority.
+const SUBJECT: &str = "Abide cluster ";
+/// What precedes it in the first line of `ca.pem`, from which versions up to 0.7.0 read it.
 const CLUSTER: &str = "cluster: ";
 
 pub(crate) fn run(command: &Ca) -> Result<String, Failure> {
@@ -62,7 +66,8 @@ fn copy_for_nodes(nodes: &[String], from: &Path, to: &Path) -> Result<(), Failur
 
 fn read(folder: &Path, name: &str) -> Result<String, Failure> {
     let path = folder.join(name);
-    fs::read_to_string(&path).map_err(|source| Failure::File { action: "read", path, source })
+    let text = fs::read(&path).and_then(|bytes| abide_input::text::decode(&bytes));
+    text.map_err(|source| Failure::File { action: "read", path, source })
 }
 
 fn init(cluster: &str, folder: &Path) -> Result<String, Failure> {
@@ -89,11 +94,13 @@ fn init(cluster: &str, folder: &Path) -> Result<String, Failure> {
 }
 
 fn issue(node: &str, is_shared: bool, hosts: &[String], days: u16, folder: &Path) -> Result<String, Failure> {
-    let certificate = read(folder, "ca.pem")?;
-    let cluster = certificate.lines().next();
-    let cluster = cluster.and_then(|line| line.strip_prefix(CLUSTER));
-    let cluster = cluster.unwrap_or_default();
+    let certificates = read(folder, "ca.pem")?;
     let key = KeyPair::from_pem(&read(folder, "ca.key")?).map_err(invalid)?;
+    let cluster = &cluster_of(&certificates, &key).ok_or_else(|| Failure::File {
+        action: "use",
+        path: folder.join("ca.pem"),
+        source: io::Error::other("it lacks the certificate that `abidectl access ca init` has created for ca.key"),
+    })?;
     let issuer = Issuer::new(authority(cluster)?, key);
     let mut names = vec![name_of(Role::Node, cluster)];
     names.extend(own_name_of(node, cluster).filter(|_| !is_shared));
@@ -103,11 +110,21 @@ fn issue(node: &str, is_shared: bool, hosts: &[String], days: u16, folder: &Path
     Ok(format!("Created {0}.pem and {0}.key.\n", path.display()))
 }
 
+/// The cluster that the certificate of `key` names. During a rotation, the file also has another authority.
+fn cluster_of(certificates: &str, key: &KeyPair) -> Option<String> {
+    let mut authorities = RootCertStore::empty();
+    authorities.add_parsable_certificates(CertificateDer::pem_slice_iter(certificates.as_bytes()).flatten());
+    let own = authorities.roots.iter().find(|root| root.subject_public_key_info.ends_with(key.public_key_raw()))?;
+    // The common name is the only part of the subject, so the subject ends with it.
+    let subject = String::from_utf8_lossy(&own.subject);
+    Some(subject.split_once(SUBJECT)?.1.to_owned())
+}
+
 fn authority(cluster: &str) -> Result<CertificateParams, Failure> {
     let mut params = valid_for(Vec::new(), AUTHORITY_DAYS)?;
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    let name = format!("Abide cluster {cluster}");
+    let name = format!("{SUBJECT}{cluster}");
     params.distinguished_name.push(DnType::CommonName, name);
     Ok(params)
 }
@@ -258,5 +275,21 @@ mod tests {
         assert_eq!(read("ca.pem"), authority);
         assert_ne!(read("node1.pem"), node);
         fs::remove_dir_all(&path).unwrap();
+    }
+
+    #[test]
+    fn the_cluster_comes_from_the_certificate_of_the_key_however_the_file_was_saved() {
+        let [folder, other] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        init("shop", folder.path()).unwrap();
+        init("other", other.path()).unwrap();
+        let [own, foreign] = [&folder, &other].map(|folder| read(folder.path(), "ca.pem").unwrap());
+        let key = KeyPair::from_pem(&read(folder.path(), "ca.key").unwrap()).unwrap();
+        let bare = own.split_once('\n').unwrap().1;
+        for saved in [format!("\u{feff}{own}"), bare.replace('\n', "\r\n"), format!("{foreign}{own}")] {
+            fs::write(folder.path().join("ca.pem"), saved).unwrap();
+            assert_eq!(cluster_of(&read(folder.path(), "ca.pem").unwrap(), &key).as_deref(), Some("shop"));
+        }
+        fs::write(folder.path().join("ca.pem"), foreign).unwrap();
+        assert!(issue("node1", false, &[], 1, folder.path()).is_err());
     }
 }

@@ -21,6 +21,7 @@ mod nodes;
 mod partitions;
 mod placement;
 mod provision;
+mod public_key;
 mod recover;
 mod replication;
 mod restore;
@@ -50,6 +51,7 @@ pub(crate) async fn run(cli: &Cli) -> Result<String, Failure> {
     match &cli.command {
         Command::Completions { shell } => return Ok(completions::script(*shell)),
         Command::Access(cli::Access::Ca(command)) => return access::run(command),
+        Command::Access(cli::Access::PublicKey { file }) => return public_key::run(file, cli.json),
         Command::Partitions(cli::Partitions::Locate { target, scope }) => {
             let key = partitions::key_of(target, scope.as_deref())?;
             let cluster = Node::connect(&cli.target).await?.describe().await?;
@@ -86,6 +88,7 @@ pub(crate) async fn run(cli: &Cli) -> Result<String, Failure> {
         Command::Access(cli::Access::Token(command)) => tokens::run(&node, command, json).await,
         // Handled above.
         Command::Access(cli::Access::Ca(command)) => access::run(command),
+        Command::Access(cli::Access::PublicKey { file }) => public_key::run(file, json),
         Command::Completions { shell } => Ok(completions::script(*shell)),
         Command::Provision(settings) => provision::provision(&node, settings, cli.yes, json).await,
     }

@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use abide_access::{Denied, Visible};
+use abide_schema::{KafkaProperties, Subscription};
 use abide_types::{NodeId, PartitionId, Timestamp};
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -60,6 +61,9 @@ pub trait Sql: Send + Sync {
 pub trait Observer: Send + Sync {
     /// The status of the cluster as the API shows it, or the reason why it is unknown. It may be a second old.
     async fn stats(&self, with_load: bool) -> Result<serde_json::Value, String>;
+
+    /// Waits some seconds until a new subscription knows its first records. Returns whether it does.
+    async fn awaits_start(&self, subscription: &Subscription, properties: &KafkaProperties) -> bool;
 
     /// What happened in the cluster after the event with this number, the oldest event first.
     fn events(&self, after: u64) -> Vec<ClusterEvent>;

@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 
 use crate::health::Sample;
 use crate::oauth::Tokens;
-use crate::requests::partition_list;
+use crate::requests::{REQUEST_TIMEOUT, offsets, partition_list};
 use crate::start::{self, StartOffsets};
 
 /// The least that a client fetches in advance. One response of a broker can have this size anyway.
@@ -23,7 +23,10 @@ const PREFETCH_KIB_MIN: usize = 1024;
 /// The most that a client fetches in advance. More would use memory without reading faster.
 const PREFETCH_KIB_MAX: usize = 16 * 1024;
 /// Defaults that differ from those of librdkafka.
-const DEFAULTS: [(&str, &str); 2] = [
+const DEFAULTS: [(&str, &str); 3] = [
+    // By default, a client without brokers begins again 19 times a second, each time with a warning. The reader
+    // replaces such a client instead.
+    ("metadata.recovery.strategy", "none"),
     // The default of one second delays reading after the queue was full.
     ("fetch.queue.backoff.ms", "20"),
     // The default finds new partitions after five minutes.
@@ -46,11 +49,20 @@ const AUTHORITY_VARIABLES: [&str; 2] = ["SSL_CERT_FILE", "SSL_CERT_DIR"];
 
 pub(crate) type Consumer = StreamConsumer<Context>;
 
+/// Where an assignment begins.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Begin {
+    /// Records before this offset are older than the subscription.
+    pub(crate) start: i64,
+    /// The offset that the client asks for. `None` means the oldest record.
+    pub(crate) offset: Option<i64>,
+}
+
 /// What the client reports besides records. The rate is limited by rebalances and the statistics
 /// interval.
 pub(crate) enum ClientEvent {
-    /// These partitions were assigned to this consumer, each with the first offset to deliver.
-    Assigned(BTreeMap<i32, i64>),
+    /// These partitions were assigned to this consumer.
+    Assigned(BTreeMap<i32, Begin>),
     /// These partitions were taken away from this consumer.
     Revoked(Vec<i32>),
     /// The client's lag and connections.
@@ -141,6 +153,16 @@ fn config(properties: &KafkaProperties, environment_has_authorities: bool) -> Cl
     config
 }
 
+/// Omits the value of an invalid property, which may be a secret.
+pub(crate) fn describe_invalid(error: &KafkaError) -> String {
+    match error {
+        KafkaError::ClientConfig(_, cause, name, _) => {
+            format!("invalid property '{name}': {cause}")
+        }
+        other => other.to_string(),
+    }
+}
+
 /// Whether the client recovers from the error without help.
 pub(crate) fn is_transient(error: &KafkaError) -> bool {
     use RDKafkaErrorCode::{AllBrokersDown, BrokerTransportFailure, NodeUpdate, OperationTimedOut, Resolve};
@@ -176,22 +198,29 @@ impl Context {
         self.last_error.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Prepares partitions that are about to be assigned. Returns the first offset to deliver of each.
+    /// Prepares partitions that are about to be assigned.
     fn prepare(
         &self,
         consumer: &BaseConsumer<Self>,
         partitions: &TopicPartitionList,
-    ) -> KafkaResult<BTreeMap<i32, i64>> {
-        let mut first: BTreeMap<_, _> = numbers(partitions).into_iter().map(|partition| (partition, 0)).collect();
-        if first.is_empty() || self.events.is_closed() {
-            return Ok(first);
+    ) -> KafkaResult<BTreeMap<i32, Begin>> {
+        let numbers = numbers(partitions);
+        if numbers.is_empty() || self.events.is_closed() {
+            return Ok(BTreeMap::new());
         }
+        let list = || partition_list(&self.topic, numbers.iter().copied());
         // A partition stays paused across rebalances. Resuming it later would rewind the fetcher.
-        consumer.resume(&partition_list(&self.topic, first.keys().copied()))?;
-        if let Some(start) = self.start.get() {
-            first.extend(start.apply(consumer, &self.topic, partitions)?);
-        }
-        Ok(first)
+        consumer.resume(&list())?;
+        let committed = offsets(&consumer.committed_offsets(list(), REQUEST_TIMEOUT)?)?;
+        let starts = match self.start.get() {
+            Some(start) => start.apply(consumer, &self.topic, partitions, &committed)?,
+            None => BTreeMap::new(),
+        };
+        let begin = |number: i32| {
+            let start = starts.get(&number).copied();
+            (number, Begin { start: start.unwrap_or(0), offset: committed.get(&number).copied().or(start) })
+        };
+        Ok(numbers.iter().copied().map(begin).collect())
     }
 }
 

@@ -36,10 +36,20 @@ pub(crate) struct Continuity {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error(
     "the topic was deleted and created again, or its partition {partition} has lost records, so new records would be skipped as \
-     duplicates; delete the subscription, and create a new one with `auto.offset.reset` set to `earliest`"
+     duplicates; delete the subscription, and create a new one with `auto.offset.reset` set to `earliest`; \
+     if you have set `group.id`, choose a new one, because the consumer group still has the old offsets"
 )]
 pub(crate) struct ReusedOffsets {
     partition: i32,
+}
+
+/// What a check has found out about some partitions.
+#[derive(Debug, Default)]
+pub(crate) struct Findings {
+    /// The partitions that are now protected by a mark.
+    pub(crate) marked: BTreeSet<i32>,
+    /// The offset of the next record of each partition. The client does not learn it for a paused one.
+    pub(crate) ends: BTreeMap<i32, i64>,
 }
 
 /// What a partition of the topic looked like at one time.
@@ -79,31 +89,28 @@ impl Continuity {
         self.cached().reused.map_or(Ok(()), Err)
     }
 
-    /// Compares partitions with their marks, and renews the marks. Returns the partitions that are now protected by a
-    /// mark.
+    /// Compares partitions with their marks, and renews the marks.
     ///
     /// A failed request is ignored, so that records still arrive while a broker or the metadata plane is down. The next
     /// check makes up for it.
-    pub(crate) async fn check(
-        self,
-        consumer: Arc<Consumer>,
-        partitions: Vec<i32>,
-    ) -> Result<BTreeSet<i32>, ReusedOffsets> {
+    pub(crate) async fn check(self, consumer: Arc<Consumer>, partitions: Vec<i32>) -> Result<Findings, ReusedOffsets> {
         self.verdict()?;
         let known = self.cached().partitions;
         let topic = self.topic.clone();
         let asked = tokio::task::spawn_blocking(move || {
             let lookup = |times| ask_brokers(&consumer, &topic, times);
             let now = Timestamp::from_system(abide_clock::time_of_day());
-            let news = examine(&known, &partitions, now, &lookup)?;
+            let ends = lookup(partitions.iter().map(|partition| (*partition, Offset::End)).collect())?;
+            let news = examine(&known, &ends, now, &lookup)?;
             let has_mark = |partition: &i32| known.contains_key(partition) || news.partitions.contains_key(partition);
-            KafkaResult::Ok((partitions.into_iter().filter(has_mark).collect(), news))
+            let marked = partitions.into_iter().filter(has_mark).collect();
+            KafkaResult::Ok((Findings { marked, ends }, news))
         });
-        let (marked, news) = match asked.await {
+        let (findings, news) = match asked.await {
             Ok(Ok(found)) => found,
             failure => {
                 tracing::debug!(topic = self.topic, ?failure, "cannot check the offsets");
-                return Ok(BTreeSet::new());
+                return Ok(Findings::default());
             }
         };
         if news != Marks::default() {
@@ -112,7 +119,7 @@ impl Continuity {
                 tracing::warn!(topic = self.topic, "cannot store the marks of a topic");
             }
         }
-        news.reused.map_or(Ok(marked), Err)
+        news.reused.map_or(Ok(findings), Err)
     }
 
     fn cached(&self) -> Marks {
@@ -147,9 +154,13 @@ impl Marks {
 
 /// Returns the marks to replace, or the first partition that contradicts its mark. A partition without records gets no
 /// mark.
-fn examine(known: &BTreeMap<i32, Mark>, partitions: &[i32], now: Timestamp, lookup: Lookup<'_>) -> KafkaResult<Marks> {
+fn examine(
+    known: &BTreeMap<i32, Mark>,
+    ends: &BTreeMap<i32, i64>,
+    now: Timestamp,
+    lookup: Lookup<'_>,
+) -> KafkaResult<Marks> {
     let time = |at: u64| Offset::Offset(at.try_into().unwrap_or(i64::MAX));
-    let ends = lookup(partitions.iter().map(|partition| (*partition, Offset::End)).collect())?;
     let marked = || ends.keys().filter_map(|partition| Some((*partition, known.get(partition)?)));
     let newer = lookup(marked().map(|(partition, mark)| (partition, time(mark.at))).collect())?;
     let mut news = Marks::default();
@@ -209,7 +220,8 @@ mod tests {
             });
             Ok(found.collect())
         };
-        examine(&known.partitions, &[0], Timestamp(now), &lookup).unwrap()
+        let ends = lookup(BTreeMap::from([(0, Offset::End)])).unwrap();
+        examine(&known.partitions, &ends, Timestamp(now), &lookup).unwrap()
     }
 
     fn is_reused(before: &[i64], after: &[i64]) -> bool {

@@ -10,10 +10,16 @@ use abide_schema::KafkaProperties;
 use rdkafka::Statistics;
 use tokio::time::Instant;
 
+use crate::position::Extent;
+
 /// Good samples in a row that prove a recovery. One could fall between joining and a failing fetch.
 const GOOD_SAMPLES: u32 = 2;
 /// A rebalance waits for crashed members, by default for 10 seconds. A longer one is stuck.
 const MAX_REBALANCE: Duration = Duration::from_secs(30);
+/// A client without a coordinator for so long is replaced. Only a new one resolves the bootstrap servers again.
+const MAX_CUT_OFF: Duration = Duration::from_secs(20);
+/// Why a client without a coordinator cannot read.
+pub(crate) const NO_COORDINATOR: &str = "cannot reach the broker that coordinates the consumer group";
 /// How long a broker may be silent beyond the time for which it holds an empty fetch.
 const MAX_SILENCE: Duration = Duration::from_secs(1);
 /// The client's default for `fetch.wait.max.ms`.
@@ -22,8 +28,10 @@ const DEFAULT_FETCH_WAIT: Duration = Duration::from_millis(500);
 /// The part of the client's statistics that a session uses.
 #[derive(Debug, Default)]
 pub(crate) struct Sample {
-    /// Number of records that are not consumed yet, by partition.
-    pub(crate) lag: BTreeMap<i32, i64>,
+    /// The offsets of the partitions from which the client has fetched.
+    pub(crate) extents: BTreeMap<i32, Extent>,
+    /// The number of all partitions of the topic; 0 if the client does not know them.
+    pub(crate) partitions: u32,
     has_coordinator: bool,
     is_member: bool,
     /// For each partition whose broker is connected: how long a request has had no response.
@@ -40,8 +48,13 @@ impl Sample {
         };
         let topic = statistics.topics.get(topic);
         for (number, partition) in topic.iter().flat_map(|topic| &topic.partitions) {
-            if partition.consumer_lag_stored >= 0 {
-                sample.lag.insert(*number, partition.consumer_lag_stored);
+            // The client has a further partition, -1, for its own use.
+            sample.partitions += u32::from(*number >= 0);
+            if partition.lo_offset >= 0 && partition.ls_offset >= 0 {
+                let is_drained = partition.fetchq_cnt == 0;
+                sample
+                    .extents
+                    .insert(*number, Extent { first: partition.lo_offset, end: partition.ls_offset, is_drained });
             }
             let broker = statistics
                 .brokers
@@ -73,6 +86,7 @@ pub(crate) struct Health {
     max_silence: Duration,
     good_samples: u32,
     rebalancing_since: Option<Instant>,
+    cut_off_since: Option<Instant>,
 }
 
 impl Health {
@@ -83,6 +97,7 @@ impl Health {
             max_silence: wait.map_or(DEFAULT_FETCH_WAIT, Duration::from_millis) + MAX_SILENCE,
             good_samples: 0,
             rebalancing_since: None,
+            cut_off_since: None,
         }
     }
 
@@ -91,14 +106,20 @@ impl Health {
         self.good_samples = 0;
     }
 
+    /// Whether the client has lacked its coordinator for so long that a new client must try.
+    pub(crate) fn is_cut_off(&self) -> bool {
+        self.cut_off_since.is_some_and(|since| since.elapsed() >= MAX_CUT_OFF)
+    }
+
     /// Judges a sample. `fetching` are the assigned partitions that are not paused.
     pub(crate) fn judge(&mut self, sample: &Sample, fetching: impl IntoIterator<Item = i32>, now: Instant) -> Verdict {
         let good_samples = std::mem::take(&mut self.good_samples);
         let rebalancing_since = self.rebalancing_since.take();
         if !sample.has_coordinator {
-            let reason = "cannot reach the broker that coordinates the consumer group";
-            return Verdict::Failing(reason.to_owned());
+            self.cut_off_since.get_or_insert(now);
+            return Verdict::Failing(NO_COORDINATOR.to_owned());
         }
+        self.cut_off_since = None;
         for partition in fetching {
             let silence = sample.silence.get(&partition);
             if silence.is_none_or(|silence| *silence > self.max_silence) {

@@ -13,6 +13,7 @@
 //!
 //! A partition without a committed offset is read from the subscription's stored start ([`start`]).
 //! A subscription stops if its topic uses offsets again, because it would skip their records ([`continuity`]).
+//! Records that a broker has deleted before they were read are counted ([`position`]).
 //! A consumer that cannot progress is listed in [`Outages`].
 //!
 //! Not here: the definition of subscriptions (`abide_schema`) and deduplication
@@ -25,6 +26,7 @@ mod metrics;
 mod oauth;
 mod options;
 mod outages;
+mod position;
 mod reader;
 mod record;
 mod requests;
@@ -32,8 +34,11 @@ mod session;
 mod start;
 mod state;
 mod subscriptions;
+mod tls_files;
 mod trace;
 
+pub use self::metrics::LAG;
 pub use options::KafkaOptions;
-pub use outages::{Outage, Outages};
+pub use outages::{Outage, Outages, Share};
+pub use start::await_start;
 pub use subscriptions::KafkaIngress;

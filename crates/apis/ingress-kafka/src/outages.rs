@@ -26,6 +26,17 @@ pub struct Outage {
     pub age: Duration,
 }
 
+/// The partitions of its topic that the consumer of one node holds.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Share {
+    /// The consumer group.
+    pub group: String,
+    /// The number of its partitions.
+    pub held: u32,
+    /// The number of all partitions of the topic; 0 if it does not know them.
+    pub total: u32,
+}
+
 /// A handle to the outages of one node. Clones share their state.
 #[derive(Debug, Clone, Default)]
 pub struct Outages {
@@ -43,12 +54,20 @@ impl Outages {
         outages
     }
 
+    /// The ID and the share of each subscription whose consumer works, and is not in a rebalance.
+    pub fn shares(&self) -> Vec<(String, Share)> {
+        let reports = lock(&self.reports);
+        let reports = reports.iter().filter_map(Weak::upgrade);
+        reports.filter_map(|report| Some((report.subscription.clone(), lock(&report.share).clone()?))).collect()
+    }
+
     /// Creates the reporter of a subscription.
     pub(crate) fn reporter(&self, subscription: &Subscription) -> Reporter {
         let report = Arc::new(Report {
             subscription: subscription.id.to_string(),
             source: subscription.source(),
             causes: Mutex::default(),
+            share: Mutex::default(),
         });
         let mut reports = lock(&self.reports);
         reports.retain(|report| report.strong_count() > 0);
@@ -77,6 +96,10 @@ impl Reporter {
         causes.insert(cause, (since, reason));
     }
 
+    pub(crate) fn set_share(&self, share: Option<Share>) {
+        *lock(&self.0.share) = share;
+    }
+
     /// Ends a cause.
     pub(crate) fn clear(&self, cause: Cause) {
         lock(&self.0.causes).remove(&cause);
@@ -89,6 +112,7 @@ struct Report {
     source: String,
     /// The beginning and the reason of each cause.
     causes: Mutex<BTreeMap<Cause, (Instant, String)>>,
+    share: Mutex<Option<Share>>,
 }
 
 impl Report {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_pacing::Backoff;
+use abide_schema::KafkaProperties;
 use rdkafka::consumer::Consumer as _;
 use rdkafka::error::KafkaError;
 use tokio::sync::{mpsc, oneshot};
@@ -19,6 +20,7 @@ use crate::outages::Cause;
 use crate::session::{Session, SessionError};
 use crate::start::{self, StartError, StartOffsets};
 use crate::state::{RETRY_AFTER, Reader};
+use crate::tls_files;
 
 /// How long the client may take to commit offsets and leave its group.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -41,8 +43,12 @@ impl Reader {
     pub(crate) async fn run(mut self, stop: CancellationToken) {
         let id = self.subscription.id;
         let mut backoff = Backoff::new(RETRY_AFTER.0, RETRY_AFTER.1);
+        self.with_files =
+            tokio::task::block_in_place(|| tls_files::follow(&self.subscription.cluster, &self.properties));
         while !stop.is_cancelled() {
-            let failure = match abide_supervisor::catch(self.session(&stop)).await {
+            let end = stop.child_token();
+            let failure = match abide_supervisor::catch(self.session_with_files(&end)).await {
+                Ok(Ok(())) if end.is_cancelled() => continue,
                 Ok(Ok(())) => return,
                 Ok(Err(failure)) => failure,
                 Err(panic) => format!("panicked {}", panic.description).into(),
@@ -61,11 +67,24 @@ impl Reader {
         }
     }
 
+    /// Runs one session with the current TLS files. Cancels `end` when they are replaced.
+    async fn session_with_files(&mut self, end: &CancellationToken) -> Result<(), Failure> {
+        let Some(with_files) = self.with_files.clone() else {
+            return self.session(self.properties.clone(), end).await;
+        };
+        let properties = with_files.get()?;
+        let mut session = std::pin::pin!(self.session(KafkaProperties::clone(&properties), end));
+        tokio::select! {
+            ended = &mut session => return ended,
+            () = with_files.replacement_of(&properties) => end.cancel(),
+        }
+        session.await
+    }
+
     /// Runs one session, from creating its client to closing it.
-    async fn session(&mut self, stop: &CancellationToken) -> Result<(), Failure> {
+    async fn session(&mut self, mut properties: KafkaProperties, stop: &CancellationToken) -> Result<(), Failure> {
         self.continuity().verdict().map_err(|reused| reused.to_string())?;
         client::check_brokers(&self.properties)?;
-        let mut properties = self.properties.clone();
         client::limit_prefetch(&mut properties, self.options.memory_bytes);
         let tokens = match Account::take(&mut properties) {
             Some(account) => match stop.run_until_cancelled(Tokens::start(account)).await {
@@ -82,7 +101,7 @@ impl Reader {
             tokens,
             sender,
         );
-        let consumer = Arc::new(connected.map_err(|error| describe_invalid(&error))?);
+        let consumer = Arc::new(connected.map_err(|error| client::describe_invalid(&error))?);
         let ended = self.consume(&consumer, events, stop).await;
         let ended = ended.map_err(|failure| Failure { reason: consumer.context().explain(&failure.reason), ..failure });
         close(consumer).await;
@@ -107,7 +126,7 @@ impl Reader {
         ended.map_err(|error| Failure {
             reason: match &error {
                 SessionError::Client(error) => describe(error),
-                SessionError::Reused(reused) => reused.to_string(),
+                other => other.to_string(),
             },
             progress: session.progress,
         })
@@ -133,16 +152,6 @@ fn describe(error: &KafkaError) -> String {
     match error {
         KafkaError::MessageConsumption(code) | KafkaError::MessageConsumptionFatal(code) => {
             format!("cannot read the topic: {code}")
-        }
-        other => other.to_string(),
-    }
-}
-
-/// Omits the value of an invalid property, which may be a secret.
-fn describe_invalid(error: &KafkaError) -> String {
-    match error {
-        KafkaError::ClientConfig(_, cause, name, _) => {
-            format!("invalid property '{name}': {cause}")
         }
         other => other.to_string(),
     }

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use abide_partition_client::api::{IngestOutcome, Produced, Producer};
 use abide_partition_client::source::{Batch, Source};
+use abide_schema::Subscription;
 use abide_types::PartitionId;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
@@ -23,13 +24,14 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-use crate::client::{self, ClientEvent, Consumer};
-use crate::continuity::ReusedOffsets;
-use crate::health::{Health, Sample, Verdict};
+use crate::client::{self, Begin, ClientEvent, Consumer};
+use crate::continuity::{Findings, ReusedOffsets};
+use crate::health::{Health, NO_COORDINATOR, Sample, Verdict};
 use crate::metrics::Metrics;
-use crate::outages::Cause;
+use crate::outages::{Cause, Share};
+use crate::position::Position;
 use crate::record::{Record, producer};
-use crate::requests::{REQUEST_TIMEOUT, partition_list};
+use crate::requests::{REQUEST_TIMEOUT, offsets, partition_list};
 use crate::state::{RETRY_AFTER, Reader};
 use crate::trace;
 
@@ -48,6 +50,8 @@ pub(crate) enum SessionError {
     Client(#[from] KafkaError),
     #[error(transparent)]
     Reused(#[from] ReusedOffsets),
+    #[error("{NO_COORDINATOR}")]
+    CutOff,
 }
 
 /// One partition of the topic, while it is assigned to this client.
@@ -60,6 +64,7 @@ struct Assignment {
     start: i64,
     /// The lowest expected offset.
     next: i64,
+    position: Position,
     /// The record that cannot be converted and the ones after it, or the records that wait for the first check.
     held: VecDeque<Record>,
     /// Whether a check of the continuity has released the partition. Before, its records could belong to a new topic.
@@ -67,6 +72,17 @@ struct Assignment {
     retry: Option<Retry>,
     duplicates_logged: bool,
     metrics: Metrics,
+}
+
+impl Assignment {
+    /// Lets the client commit that all offsets up to and including this one are done.
+    fn store(&mut self, consumer: &Consumer, subscription: &Subscription, partition: i32, offset: i64) {
+        self.position.on_stored(offset);
+        // Fails if the partition was just revoked; the event follows.
+        if let Err(error) = consumer.store_offset(&subscription.topic, partition, offset) {
+            tracing::debug!(subscription = %subscription.id, partition, offset, %error, "cannot store offset");
+        }
+    }
 }
 
 /// When the conversion of a record is retried.
@@ -102,8 +118,7 @@ type LowWatermark = Pin<Box<dyn Future<Output = (i32, Option<i64>)> + Send>>;
 struct Checked {
     /// The assignments when it began, by partition, and whether they had records that waited.
     assignments: BTreeMap<i32, (u64, bool)>,
-    /// The partitions that have a mark.
-    marked: Result<BTreeSet<i32>, ReusedOffsets>,
+    findings: Result<Findings, ReusedOffsets>,
 }
 
 /// The state of one client's assignments and deliveries.
@@ -131,6 +146,7 @@ pub(crate) struct Session<'a> {
 
 impl Drop for Session<'_> {
     fn drop(&mut self) {
+        self.reader.reporter.set_share(None);
         for partition in self.assigned.keys() {
             self.reader.reporter.clear(Cause::Blocked(*partition));
         }
@@ -176,7 +192,13 @@ impl<'a> Session<'a> {
             tokio::select! {
                 biased;
                 () = stop.cancelled() => return Ok(()),
-                Some(event) = self.events.recv() => self.on_client_event(event)?,
+                Some(event) = self.events.recv() => {
+                    self.on_client_event(event)?;
+                    self.store_idle_positions()?;
+                    if self.health.is_cut_off() {
+                        return Err(SessionError::CutOff);
+                    }
+                }
                 Some(delivered) = self.in_flight.next(), if !self.in_flight.is_empty() => {
                     self.on_delivered(delivered);
                 }
@@ -229,13 +251,16 @@ impl<'a> Session<'a> {
             .collect();
         let partitions = assignments.keys().copied().collect();
         let check = self.reader.continuity().check(Arc::clone(&self.consumer), partitions);
-        self.checks.push(Box::pin(check.map(|marked| Checked { assignments, marked })));
+        self.checks.push(Box::pin(check.map(|findings| Checked { assignments, findings })));
     }
 
     /// Releases the partitions that the check has covered. An empty one has no mark yet, so its first record needs
     /// another check.
     fn on_checked(&mut self, checked: Checked) -> Result<(), SessionError> {
-        let marked = checked.marked?;
+        let Findings { marked, ends } = checked.findings?;
+        for (partition, end) in ends {
+            self.assigned.entry(partition).and_modify(|assigned| assigned.position.on_end(end));
+        }
         let mut ready = BTreeSet::new();
         for (partition, (assignment, has_waited)) in checked.assignments {
             if let Some(assigned) = self.assigned.get_mut(&partition)
@@ -259,9 +284,9 @@ impl<'a> Session<'a> {
         match event {
             ClientEvent::Assigned(partitions) => {
                 tracing::info!(subscription = %id, partitions = ?partitions.keys(), "partitions assigned");
-                self.health.on_rebalance();
-                for (partition, start) in partitions {
-                    self.assign(partition, start);
+                self.on_rebalance();
+                for (partition, begin) in partitions {
+                    self.assign(partition, begin);
                 }
                 if self.back_pressure == BackPressure::Paused {
                     return self.pause_all();
@@ -269,7 +294,7 @@ impl<'a> Session<'a> {
             }
             ClientEvent::Revoked(partitions) => {
                 tracing::info!(subscription = %id, ?partitions, "partitions revoked");
-                self.health.on_rebalance();
+                self.on_rebalance();
                 for partition in partitions {
                     self.unassign(partition);
                 }
@@ -280,10 +305,38 @@ impl<'a> Session<'a> {
         Ok(())
     }
 
+    fn on_rebalance(&mut self) {
+        self.health.on_rebalance();
+        self.reader.reporter.set_share(None);
+    }
+
+    /// Stores the offsets after the last record of each partition, such as those of an aborted transaction. They would
+    /// otherwise stay as lag. The client's position includes its last message, so none must be left to handle.
+    fn store_idle_positions(&mut self) -> KafkaResult<()> {
+        // The positions can belong to an assignment whose event is still to come.
+        if !self.events.is_empty() {
+            return Ok(());
+        }
+        let positions = offsets(&self.consumer.position()?)?;
+        for (partition, assigned) in &mut self.assigned {
+            if let Some(position) = positions.get(partition) {
+                assigned.position.pass_over_to(*position);
+            }
+            let is_idle = assigned.held.is_empty() && assigned.source.is_idle();
+            if let Some(offset) = assigned.position.unstored().filter(|_| is_idle) {
+                assigned.store(&self.consumer, &self.reader.subscription, *partition, offset);
+            }
+        }
+        Ok(())
+    }
+
     fn on_sample(&mut self, sample: &Sample) {
-        for (partition, records) in &sample.lag {
-            if let Some(assigned) = self.assigned.get(partition) {
-                assigned.metrics.lag(*records);
+        for (partition, assigned) in &mut self.assigned {
+            let lost = sample.extents.get(partition).map_or(0, |extent| assigned.position.on_sample(*extent));
+            if lost > 0 {
+                assigned.metrics.lost.increment(lost);
+                tracing::warn!(subscription = %self.reader.subscription.id, partition, offsets = lost,
+                    "the broker has deleted records before they were read");
             }
         }
         // The client needs no connection for a paused partition.
@@ -293,7 +346,16 @@ impl<'a> Session<'a> {
             .iter()
             .filter(|(_, assigned)| !is_paused && assigned.retry.is_none())
             .map(|(partition, _)| *partition);
-        match self.health.judge(sample, fetching, Instant::now()) {
+        let verdict = self.health.judge(sample, fetching, Instant::now());
+        // Without a broker, the client only knows where the partitions ended earlier.
+        let is_current = !matches!(verdict, Verdict::Failing(_));
+        for assigned in self.assigned.values() {
+            assigned.metrics.lag(assigned.position.lag().filter(|_| is_current));
+        }
+        let held = u32::try_from(self.assigned.len()).unwrap_or(u32::MAX);
+        let share = || Share { group: self.reader.group().to_owned(), held, total: sample.partitions };
+        self.reader.reporter.set_share((verdict == Verdict::Working).then(share));
+        match verdict {
             Verdict::Working => {
                 self.consumer.context().forget_error();
                 self.reader.reporter.clear(Cause::Client);
@@ -314,7 +376,7 @@ impl<'a> Session<'a> {
         }
     }
 
-    fn assign(&mut self, partition: i32, start: i64) {
+    fn assign(&mut self, partition: i32, Begin { start, offset }: Begin) {
         self.unassign(partition);
         let subscription = &self.reader.subscription;
         let group = self.reader.group();
@@ -326,6 +388,7 @@ impl<'a> Session<'a> {
             source: Source::default(),
             start,
             next: 0,
+            position: Position::new(offset),
             held: VecDeque::new(),
             is_checked: false,
             retry: None,
@@ -355,18 +418,19 @@ impl<'a> Session<'a> {
         };
         let partition = record.partition;
         match self.assigned.get(&partition) {
-            None => self.assign(partition, 0),
+            None => self.assign(partition, Begin::default()),
             Some(assigned) if record.offset < assigned.start => return Ok(()),
             Some(assigned) if record.offset < assigned.next => {
                 tracing::warn!(subscription = %self.reader.subscription.id, topic = self.reader.subscription.topic,
                     partition, offset = record.offset, "offsets went back; records that were accepted before are ignored");
-                let start = assigned.start;
-                self.assign(partition, start);
+                let begin = Begin { start: assigned.start, offset: None };
+                self.assign(partition, begin);
             }
             Some(_) => {}
         }
         if let Some(assigned) = self.assigned.get_mut(&partition) {
             assigned.next = record.offset + 1;
+            assigned.position.on_record(record.offset);
             let bytes = record.bytes();
             assigned.held.push_back(record);
             if !assigned.is_checked {
@@ -486,6 +550,7 @@ impl<'a> Session<'a> {
         while let Some(record) = assigned.held.pop_front_if(|record| record.offset < first) {
             tracing::warn!(subscription = %self.reader.subscription.id, partition, offset = record.offset,
                 "skipped a blocking record that was deleted from its topic");
+            assigned.metrics.lost.increment(1);
             is_gone = true;
         }
         if is_gone { self.retry_blocked(None) } else { Ok(()) }
@@ -524,12 +589,7 @@ impl<'a> Session<'a> {
                     "ignoring records that were accepted before");
             }
             if let Some(offset) = assigned.source.accepted(batch.to, &batch.offsets) {
-                let topic = &self.reader.subscription.topic;
-                // Fails if the partition was just revoked; the event follows.
-                if let Err(error) = self.consumer.store_offset(topic, partition, offset) {
-                    tracing::debug!(subscription = %self.reader.subscription.id, partition, offset, %error,
-                        "cannot store offset");
-                }
+                assigned.store(&self.consumer, &self.reader.subscription, partition, offset);
             }
             self.send(partition, batch.to);
         }

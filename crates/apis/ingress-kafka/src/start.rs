@@ -25,6 +25,7 @@ use crate::requests::{REQUEST_TIMEOUT, offsets, partition_list};
 
 /// The two names of the property that selects the start.
 pub(crate) const RESET_PROPERTIES: [&str; 2] = ["auto.offset.reset", "topic.auto.offset.reset"];
+const KEY_PREFIX: &str = "subscription-start";
 /// A record that is dated further in the future does not tell when it was written.
 const MAX_PRODUCER_SKEW: Duration = Duration::from_secs(60);
 
@@ -32,6 +33,16 @@ const MAX_PRODUCER_SKEW: Duration = Duration::from_secs(60);
 pub(crate) fn begins_at_end(properties: &KafkaProperties) -> bool {
     let mut values = RESET_PROPERTIES.iter().filter_map(|name| properties.get(*name));
     values.all(|value| matches!(&*value.to_lowercase(), "latest" | "largest" | "end"))
+}
+
+/// Waits some seconds until a consumer has stored the start of a new subscription. Returns whether the start is certain.
+///
+/// A client that writes records right after it has created a subscription can then give them any timestamps.
+pub async fn await_start(metadata: &Metadata, subscription: &Subscription, properties: &KafkaProperties) -> bool {
+    let key = metadata_key(KEY_PREFIX, subscription, properties.get("group.id").map_or("", String::as_str));
+    let mut views = metadata.watch();
+    let stored = views.wait_for(|view| view.raw(&key).is_some());
+    !begins_at_end(properties) || matches!(tokio::time::timeout(REQUEST_TIMEOUT, stored).await, Ok(Ok(_)))
 }
 
 /// The key of a document about the records that a subscription reads from one source with one consumer group.
@@ -69,7 +80,7 @@ impl StartOffsets {
         group: &str,
         consumer: &Arc<StreamConsumer<impl ConsumerContext + 'static>>,
     ) -> Result<Self, StartError> {
-        let key = metadata_key("subscription-start", subscription, group);
+        let key = metadata_key(KEY_PREFIX, subscription, group);
         loop {
             if let Some(stored) = metadata.read(&key).await? {
                 return Ok(serde_json::from_slice(&stored.value)?);
@@ -125,14 +136,10 @@ impl StartOffsets {
         consumer: &BaseConsumer<impl ConsumerContext>,
         topic: &str,
         assignment: &TopicPartitionList,
+        committed: &BTreeMap<i32, i64>,
     ) -> KafkaResult<BTreeMap<i32, i64>> {
         let mut first = self.offsets.clone();
         first.retain(|partition, _| assignment.find_partition(topic, *partition).is_some());
-        if first.is_empty() {
-            return Ok(first);
-        }
-        let asked = partition_list(topic, first.keys().copied());
-        let committed = offsets(&consumer.committed_offsets(asked, REQUEST_TIMEOUT)?)?;
         let mut started = TopicPartitionList::new();
         for (partition, start) in &mut first {
             if let Some(committed) = committed.get(partition) {

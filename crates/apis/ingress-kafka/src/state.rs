@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use abide_metadata::Metadata;
 use abide_partition_client::PartitionClient;
+use abide_renewal::Renewable;
 use abide_schema::{KafkaProperties, Schema, Subscription};
 use tokio::sync::watch;
 
@@ -20,6 +21,8 @@ pub(crate) struct Reader {
     pub(crate) subscription: Subscription,
     /// Client properties of the cluster and the subscription.
     pub(crate) properties: KafkaProperties,
+    /// The same with the contents of their files, if they name any. Set when the reader runs.
+    pub(crate) with_files: Option<Renewable<KafkaProperties>>,
     pub(crate) options: KafkaOptions,
     pub(crate) partitions: PartitionClient,
     pub(crate) schema: watch::Receiver<Arc<Schema>>,

@@ -112,6 +112,7 @@ impl KafkaIngress {
             let reader = Reader {
                 subscription: subscription.clone(),
                 properties: properties.clone(),
+                with_files: None,
                 options: self.options.for_one_of(schema.subscriptions().count()),
                 partitions: self.partitions.clone(),
                 schema: self.schema.clone(),

@@ -14,6 +14,7 @@ use parking_lot::RwLock;
 use crate::denied::Denied;
 use crate::identity::{Identity, Owner, Requested, Sender, now};
 use crate::issuers::{Issuers, TrustedIssuer};
+use crate::jwt::IssuerOutage;
 use crate::role::Action;
 use crate::target::Target;
 use crate::tokens::{Hash, Tokens, credentials_in, hash, is_token, parse_hash};
@@ -105,6 +106,11 @@ impl AccessControl {
         *known = Arc::new(next);
     }
 
+    /// The identity providers whose keys this node has failed to read the last time.
+    pub fn issuer_outages(&self) -> Vec<IssuerOutage> {
+        self.issuers.outages()
+    }
+
     /// Finds out who sends a request. `trusted_as` says why a client needs no token, if it does not.
     pub async fn identify(
         &self,
@@ -158,9 +164,11 @@ impl AccessControl {
             // Credentials of other issuers are meant for a handler.
             return owner.unwrap_or(Err(Denied::NoToken)).into();
         }
-        let owner = self.owner(&hash(&credentials)).await;
-        let owner = owner.filter(|owner| owner.is_valid_at(now));
-        owner.ok_or(Denied::InvalidToken).into()
+        match self.owner(&hash(&credentials)).await {
+            Some(owner) if owner.is_valid_at(now) => Identity::Token(owner),
+            Some(_) => Identity::Unknown(Denied::ExpiredToken),
+            None => Identity::Unknown(Denied::InvalidToken),
+        }
     }
 
     async fn owner(&self, token: &Hash) -> Option<Arc<Owner>> {
@@ -288,7 +296,7 @@ mod tests {
         };
         let bearer = format!("Bearer {viewer}");
         assert_eq!(decide(&bearer, Action::View, 9).await, Ok(()));
-        assert_eq!(decide(&bearer, Action::View, u64::MAX).await, Err(Denied::InvalidToken));
+        assert_eq!(decide(&bearer, Action::View, u64::MAX).await, Err(Denied::ExpiredToken));
         let denied = decide(&bearer, Action::Deploy, 9).await.unwrap_err().to_string();
         assert_eq!(denied, "the token 'alice' needs the grant 'developer'");
         let password = STANDARD.encode(format!("any:{viewer}"));
@@ -364,7 +372,7 @@ mod tests {
         assert_eq!(shop.client(), Some("shop"));
         // It has expired since then.
         let old = sender(&access, &old, 0).await;
-        assert_eq!(allow(&old), Err(Denied::InvalidToken));
+        assert_eq!(allow(&old), Err(Denied::ExpiredToken));
         tokens.revoke("old").unwrap();
         access.set_tokens(&tokens);
         assert_eq!(allow(&shop), Ok(()));

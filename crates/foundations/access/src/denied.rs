@@ -8,9 +8,12 @@ pub enum Denied {
     /// The request has no token.
     #[error("a token is required: send it in the header 'authorization: Bearer …'")]
     NoToken,
-    /// The token was revoked, has expired or never existed.
+    /// The token was revoked or never existed.
     #[error("the token is not valid")]
     InvalidToken,
+    /// The time of the token is over.
+    #[error("the token is not valid: it has expired")]
+    ExpiredToken,
     /// This node does not know the token, and cannot find out whether it is new.
     #[error("cannot check the token: the metadata servers do not answer")]
     Unchecked,

@@ -166,7 +166,8 @@ impl Identity {
         match self {
             Self::Trusted(_) => Ok(()),
             Self::Unknown(denied) => Err(denied.clone()),
-            Self::Token(owner) if !owner.is_valid() => Err(Denied::InvalidToken),
+            Self::Token(owner) if owner.has_expired() => Err(Denied::ExpiredToken),
+            Self::Token(owner) if owner.is_revoked.load(Ordering::Relaxed) => Err(Denied::InvalidToken),
             Self::Token(owner) if owner.allows(action, target) => Ok(()),
             Self::Token(owner) => Err(owner.missing(action, target)),
         }
@@ -202,8 +203,9 @@ impl Owner {
     }
 
     /// Whether the token is still valid. Streams can outlive it.
-    fn is_valid(&self) -> bool {
-        !self.is_revoked.load(Ordering::Relaxed) && self.expires_at_ms.is_none_or(|expires_at| now() < expires_at)
+    /// Reads the clock only for a token that can expire.
+    fn has_expired(&self) -> bool {
+        self.expires_at_ms.is_some_and(|expires_at| expires_at <= now())
     }
 
     pub(crate) fn is_valid_at(&self, now: u64) -> bool {

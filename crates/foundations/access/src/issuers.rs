@@ -10,7 +10,7 @@ use serde_json::{Map, Value};
 use crate::denied::Denied;
 use crate::grant::Grant;
 use crate::identity::Owner;
-use crate::jwt::{Issuer, Verified, issuer_of};
+use crate::jwt::{Issuer, IssuerOutage, Verified, issuer_of};
 use crate::tokens::{Hash, hash};
 
 /// Maximum number of verified tokens that a node remembers. Signatures take much longer than hashes.
@@ -51,6 +51,10 @@ struct Remembered {
 impl Issuers {
     pub(crate) fn new(trusted: Vec<TrustedIssuer>) -> Self {
         Self { trusted, remembered: RwLock::default() }
+    }
+
+    pub(crate) fn outages(&self) -> Vec<IssuerOutage> {
+        self.trusted.iter().filter_map(|trusted| trusted.issuer.outage()).collect()
     }
 
     /// Finds out whose token it is. `None` if it is not for this cluster.

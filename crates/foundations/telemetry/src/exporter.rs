@@ -43,7 +43,8 @@ impl SpanExporter for Exporter {
         let is_failing = dropped > 0;
         match (self.is_failing.swap(is_failing, Ordering::Relaxed), is_failing) {
             (false, true) => {
-                tracing::warn!(%error, spans = dropped, "cannot send spans; dropping them")
+                let hint = "new `tracing-headers` need a restart";
+                tracing::warn!(%error, spans = dropped, hint, "cannot send spans; dropping them")
             }
             (true, false) => tracing::info!("sending spans works again"),
             _ => {}

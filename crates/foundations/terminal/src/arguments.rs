@@ -17,6 +17,17 @@ pub fn arguments(program: Command) -> ArgMatches {
     parsed.unwrap_or_else(|error| exit_with(&with_groups(error, &program)))
 }
 
+/// Parses an SQL query from a file, which can begin with a byte order mark or a comment.
+///
+/// # Errors
+/// A comment without a further line is rather a mistyped option.
+pub fn query(text: &str) -> Result<String, &'static str> {
+    if text.starts_with('-') && !text.contains('\n') {
+        return Err("this is neither an option nor a query");
+    }
+    Ok(text.trim_start_matches('\u{feff}').to_owned())
+}
+
 /// Prints the help or the error of a parser, and exits. An error does not repeat the credentials in an argument.
 pub fn exit_with(error: &Error) -> ! {
     match without_credentials(error) {

@@ -14,11 +14,11 @@ mod streams;
 mod style;
 mod table;
 
-pub use arguments::{arguments, exit_with};
+pub use arguments::{arguments, exit_with, query};
 pub use confirm::{Answer, confirm};
 pub use escape::{escape, inline, one_line};
 pub use format::{count, duration, or_dash, short_duration, since, size, time, until};
 pub use rows::{Row, Rows};
-pub use streams::{note_line, payload, piece, redraw, report, report_unmasked, root_cause, with_notes};
+pub use streams::{note_line, payload, piece, raw, redraw, report, report_unmasked, root_cause, with_notes};
 pub use style::{Style, TableStyle, TimeFormat, use_style};
-pub use table::{json_lines, table};
+pub use table::{json_line, json_lines, table};

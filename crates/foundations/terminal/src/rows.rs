@@ -1,13 +1,14 @@
 //! The result of an SQL query, with columns in the order of the query.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::Deserialize;
 use serde::de::{Deserializer, MapAccess, Visitor};
-use serde_json::Value;
+use serde_json::value::RawValue;
 
 use crate::escape::escape;
-use crate::table::{json_lines, table, table_with};
+use crate::table::{json_line, table, table_with};
 
 /// The response to a query.
 #[derive(Debug, Default, Deserialize)]
@@ -18,17 +19,14 @@ pub struct Rows {
     pub error: Option<String>,
 }
 
-/// A row whose columns stay in the order of the query.
+/// A row whose columns stay in the order of the query, and whose numbers keep their digits.
 #[derive(Debug)]
-pub struct Row(Vec<(String, Value)>);
+pub struct Row(Vec<(String, Box<RawValue>)>);
 
 impl Rows {
     /// One object per line.
     pub fn into_json_lines(self) -> String {
-        json_lines(self.rows.into_iter().map(|row| {
-            let members = row.0.into_iter();
-            Value::Object(members.collect())
-        }))
+        self.rows.into_iter().map(|row| json_line(&BTreeMap::from_iter(row.0))).collect()
     }
 
     /// A table. Empty if there are no rows.
@@ -95,11 +93,10 @@ impl<'de> Deserialize<'de> for Row {
     }
 }
 
-fn plain(value: &Value) -> String {
-    match value {
-        Value::String(text) => text.clone(),
-        Value::Null => "-".to_owned(),
-        other => other.to_string(),
+fn plain(value: &RawValue) -> String {
+    match serde_json::from_str::<Option<String>>(value.get()) {
+        Ok(text) => text.unwrap_or_else(|| "-".to_owned()),
+        Err(_) => value.get().to_owned(),
     }
 }
 

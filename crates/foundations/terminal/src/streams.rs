@@ -56,7 +56,7 @@ pub async fn with_notes<T>(work: impl Future<Output = T>) -> (T, Vec<String>) {
 /// # Errors
 /// Fails if stdout cannot be written for another reason.
 pub fn piece(text: &str) -> io::Result<bool> {
-    write(&escape(text))
+    write(escape(text).as_bytes())
 }
 
 /// Like [`piece`], but replaces the content of the terminal.
@@ -64,7 +64,7 @@ pub fn piece(text: &str) -> io::Result<bool> {
 /// # Errors
 /// As for [`piece`].
 pub fn redraw(text: &str) -> io::Result<bool> {
-    write(&format!("{CLEAR}{}", escape(text)))
+    write(format!("{CLEAR}{}", escape(text)).as_bytes())
 }
 
 /// Like [`piece`], for the result of a handler or a value of its state. Files and pipes receive an equivalent value.
@@ -72,7 +72,20 @@ pub fn redraw(text: &str) -> io::Result<bool> {
 /// # Errors
 /// As for [`piece`].
 pub fn payload(text: &str) -> io::Result<bool> {
-    write(&payload_text(text, io::stdout().is_terminal()))
+    write(payload_text(text, io::stdout().is_terminal()).as_bytes())
+}
+
+/// Like [`payload`], for any bytes. Files and pipes receive exactly these.
+///
+/// # Errors
+/// As for [`piece`]. A terminal also refuses bytes that are not text.
+pub fn raw(bytes: &[u8]) -> io::Result<bool> {
+    if !io::stdout().is_terminal() {
+        return write(bytes);
+    }
+    let text = str::from_utf8(bytes).map_err(|_| io::Error::other("it is not text; redirect it to a file"))?;
+    let end = if text.is_empty() || text.ends_with('\n') { "" } else { "\n" };
+    piece(&format!("{text}{end}"))
 }
 
 fn payload_text(text: &str, is_terminal: bool) -> Cow<'_, str> {
@@ -83,9 +96,9 @@ fn payload_text(text: &str, is_terminal: bool) -> Cow<'_, str> {
     if is_terminal { escape(text) } else { Cow::Borrowed(text) }
 }
 
-fn write(text: &str) -> io::Result<bool> {
+fn write(bytes: &[u8]) -> io::Result<bool> {
     let mut stdout = io::stdout().lock();
-    let written = stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush());
+    let written = stdout.write_all(bytes).and_then(|()| stdout.flush());
     match written {
         Ok(()) => Ok(true),
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(false),

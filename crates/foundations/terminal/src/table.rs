@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 
 use comfy_table::{Table, presets};
+use serde::Serialize;
 use serde_json::Value;
 
 use crate::escape::{NAME_CHARACTERS_MAX, one_line};
@@ -47,6 +48,23 @@ pub(crate) fn table_with(
         text.push('\n');
     }
     text
+}
+
+/// One line of JSON. Unlike a [`Value`], a part that is a [`RawValue`](serde_json::value::RawValue) keeps each digit.
+pub fn json_line(value: &impl Serialize) -> String {
+    let json = serde_json::to_string(value).expect("the names of all members are texts");
+    let mut line = String::with_capacity(json.len() + 1);
+    let mut is_in_text = false;
+    let mut is_escaped = false;
+    // A raw value also keeps its line breaks and indentation.
+    for character in json.chars() {
+        is_in_text ^= character == '"' && !is_escaped;
+        is_escaped = character == '\\' && !is_escaped;
+        if is_in_text || !character.is_ascii_whitespace() {
+            line.push(character);
+        }
+    }
+    line + "\n"
 }
 
 /// One object per line.

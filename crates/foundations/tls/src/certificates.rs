@@ -4,6 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use abide_renewal::{Renewable, Unreadable};
 use parking_lot::RwLock;
 use rustls::client::WebPkiServerVerifier;
 use rustls::crypto::{CryptoProvider, ring};
@@ -65,6 +66,12 @@ pub enum CertificateError {
     },
 }
 
+impl From<Unreadable> for CertificateError {
+    fn from(Unreadable { path, source }: Unreadable) -> Self {
+        Self::Unreadable { path, source }
+    }
+}
+
 /// What is wrong with the files of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CertificateProblem {
@@ -77,6 +84,8 @@ pub struct CertificateProblem {
 /// The last usable certificates that the files have contained.
 pub struct Certificates {
     files: CertificateFiles,
+    /// What the files contain. It replaces `loaded` if the other nodes would accept it.
+    offered: Renewable<Loaded>,
     loaded: RwLock<Loaded>,
     problem: RwLock<Option<CertificateProblem>>,
 }
@@ -111,18 +120,26 @@ impl Certificates {
     /// # Errors
     /// A file is missing or invalid.
     pub async fn load(files: CertificateFiles) -> Result<Self, CertificateError> {
-        let content = read(&files).await?;
-        let loaded = configure(&files, content)?;
-        Ok(Self { files, loaded: RwLock::new(loaded), problem: RwLock::new(None) })
+        let paths = vec![files.certificate.clone(), files.key.clone(), files.authority.clone()];
+        let named = files.clone();
+        let parse = move |contents: &[Vec<u8>]| {
+            let [certificate, key, authority] = [0, 1, 2].map(|index| contents[index].clone());
+            configure(&named, Content { certificate, key, authority })
+        };
+        let offered = blocking(move || Renewable::load("the certificates", paths, parse)).await?;
+        let loaded = Loaded::clone(&offered.get().expect("the files were usable"));
+        Ok(Self { files, offered, loaded: RwLock::new(loaded), problem: RwLock::new(None) })
     }
 
     /// Reads the files again, and records their problem. `holder` is `None` if the node has no peers.
     ///
     /// The certificate is checked even if the files are unchanged, because the time decides whether it is valid.
     pub(crate) async fn reload(&self, holder: Option<Holder<'_>>) {
-        let problem = match self.read_changes().await {
-            Ok(offered) => self.choose(offered, holder),
-            Err(error) => Some(CertificateProblem { reason: error.to_string(), is_in_use: false }),
+        let offered = self.offered.clone();
+        blocking(move || offered.renew()).await;
+        let problem = match self.offered.problem().map_or_else(|| self.offered.get(), Err) {
+            Ok(offered) => self.choose(Loaded::clone(&offered), holder),
+            Err(reason) => Some(CertificateProblem { reason, is_in_use: false }),
         };
         let before = std::mem::replace(&mut *self.problem.write(), problem.clone());
         // Once, because the files can stay invalid for a long time.
@@ -138,12 +155,6 @@ impl Certificates {
             }
             None => tracing::info!("the certificates are valid again"),
         }
-    }
-
-    async fn read_changes(&self) -> Result<Loaded, CertificateError> {
-        let content = read(&self.files).await?;
-        let in_use = self.loaded.read().clone();
-        if content == in_use.content { Ok(in_use) } else { configure(&self.files, content) }
     }
 
     /// Uses the `offered` certificate, unless it has a defect and the former one has none.
@@ -191,17 +202,13 @@ impl Certificates {
     }
 }
 
-async fn read(files: &CertificateFiles) -> Result<Content, CertificateError> {
-    let read = async |path: &Path| {
-        let read = tokio::fs::read(path).await;
-        let read = read.map(|bytes| abide_input::text::in_utf8(&bytes).into_owned());
-        read.map_err(|source| CertificateError::Unreadable { path: path.to_owned(), source })
-    };
-    Ok(Content {
-        certificate: read(&files.certificate).await?,
-        key: read(&files.key).await?,
-        authority: read(&files.authority).await?,
-    })
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    match tokio::task::spawn_blocking(work).await {
+        Ok(done) => done,
+        // The runtime is shutting down, and drops this task too.
+        Err(error) if error.is_cancelled() => std::future::pending().await,
+        Err(error) => std::panic::resume_unwind(error.into_panic()),
+    }
 }
 
 fn configure(files: &CertificateFiles, content: Content) -> Result<Loaded, CertificateError> {

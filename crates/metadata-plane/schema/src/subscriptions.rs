@@ -194,6 +194,28 @@ impl Schema {
         self.subscriptions().filter(|other| other.id != subscription.id && other.has_ends_of(subscription))
     }
 
+    /// The subscriptions of other handlers that read the same topic with the same consumer group.
+    pub fn subscriptions_in_group_of<'a>(
+        &'a self,
+        subscription: &'a Subscription,
+    ) -> impl Iterator<Item = &'a Subscription> {
+        // The same brokers can be registered under two names.
+        let reading = |subscription: &'a Subscription| {
+            let mut properties = self.consumer_properties(subscription)?;
+            let brokers = BROKERS.iter().find_map(|name| properties.remove(*name));
+            Some((brokers, properties.remove(GROUP_ID), &subscription.topic))
+        };
+        let own = reading(subscription);
+        self.subscriptions().filter(move |other| other.sink() != subscription.sink() && reading(other) == own)
+    }
+
+    /// Whether the Kafka cluster names a consumer group, and a request for `wanted` gets the default instead.
+    pub fn ignores_group_of_cluster(&self, wanted: &Subscription) -> bool {
+        let cluster = self.kafka_cluster(&wanted.cluster);
+        !wanted.options.contains_key(GROUP_ID)
+            && cluster.is_some_and(|cluster| cluster.properties.contains_key(GROUP_ID))
+    }
+
     /// Returns this schema with an additional subscription. The consumer group and client id get
     /// default values.
     pub fn add_subscription(&self, mut subscription: Subscription) -> Result<Self, SubscriptionError> {

@@ -55,7 +55,7 @@ pub(crate) async fn start(
     let prometheus = recorder::install(&config)?;
     // Invalid settings should fail the start before other nodes rely on this one.
     let snapshots = SnapshotRepository::open(options::snapshots(&config))?;
-    backups::read_key(&config).map_err(NodeError::Component)?;
+    let backup_key = backups::follow_key(&config).map_err(NodeError::Component)?;
     let (tracer, exporting) = options::tracing(&config)?;
     let access = options::access(&config)?;
     let background = CancellationToken::new();
@@ -67,6 +67,9 @@ pub(crate) async fn start(
     warn_if_open(&config, &ports);
     let audit = AuditLog::open(config.node_dir().join("audit")).map_err(NodeError::Audit)?;
     let state = NodeState::new(config, tls, ports, log_filter, audit, commit);
+    if let Some(key) = backup_key {
+        state.backup_key.get_or_init(|| key);
+    }
     let state = Arc::new(state);
     let storage = databases::open(&state, Arc::clone(&snapshots), &fatal).await?;
     tls::follow(&state, &background);

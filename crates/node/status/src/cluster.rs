@@ -101,6 +101,7 @@ pub fn describe(state: &NodeState, member: &Member, statuses: NodeStatuses) -> C
         }),
         upgrade: Some(crate::upgrade::status(&Upgrade::of(&view), &document, &view.nodes)),
         ending_tokens: crate::credentials::tokens(&view).filter(|token| token.is_ending).collect(),
+        expired_tokens: crate::credentials::expired_tokens(&view),
         schema_bytes: bytes_of(keys::SCHEMA),
         rules_bytes: bytes_of(keys::LIMITS),
         backups: schedule.status(now),

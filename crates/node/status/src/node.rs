@@ -1,11 +1,12 @@
 //! The status of this node, as `cluster.proto` describes it.
 
 use abide_clock::agreement::{self, ClockFault};
+use abide_ingress_kafka::Share;
 use abide_metadata::{MetadataServer, Relation, ServerState};
 use abide_rpc::proto::cluster::clock_status::Fault;
 use abide_rpc::proto::cluster::{
-    ClockStatus, FileStatus, LogStatus, MetadataServerStatus, NodeStatus, Outage, PanicStatus, RelatedServer, VoterSet,
-    outage, related_server,
+    ClockStatus, FileStatus, LogStatus, MetadataServerStatus, NodeStatus, Outage, PanicStatus, RelatedServer,
+    TopicShare, VoterSet, outage, related_server,
 };
 use abide_types::{NodeId, PartitionId};
 
@@ -42,6 +43,9 @@ pub fn describe(state: &NodeState) -> NodeStatus {
         outages: member.map(outages).unwrap_or_default(),
         credentials: crate::credentials::of_node(state),
         certificate_problem: crate::credentials::problem_of_node(state),
+        broken_credentials: crate::credentials::broken_files(),
+        unreachable_issuers: crate::credentials::unreachable_issuers(state),
+        topic_shares: member.map(topic_shares).unwrap_or_default(),
         link_failures: member.map(|member| member.fabric.link_failures()).unwrap_or_default(),
         duplicate: incarnation.and_then(|own| state.duplicates.of(own.node)),
         files: Some(file_status(state)),
@@ -83,6 +87,11 @@ fn outages(member: &Member) -> Vec<Outage> {
         age_ms: replicas::millis(outage.age),
     });
     deployments.chain(subscriptions).collect()
+}
+
+fn topic_shares(member: &Member) -> Vec<TopicShare> {
+    let shares = member.kafka.get().into_iter().flat_map(|outages| outages.shares());
+    shares.map(|(subscription, Share { group, held, total })| TopicShare { subscription, group, held, total }).collect()
 }
 
 fn clock(fault: ClockFault) -> ClockStatus {

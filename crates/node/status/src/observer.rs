@@ -6,6 +6,7 @@ use std::time::Duration;
 use abide_admin_ports::{ClusterEvent, ClusterStats, FilterChange, FilterState, Observer};
 use abide_ingress_http::{NodeStatus, Refreshed, Stats};
 use abide_rpc::proto::cluster::LogFilterChange;
+use abide_schema::{KafkaProperties, Subscription};
 use async_trait::async_trait;
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
@@ -48,6 +49,13 @@ impl Observer for AdminObserver {
         let document = json!(ClusterStats::of(&cluster));
         *last = Some((Instant::now(), document.clone()));
         Ok(document)
+    }
+
+    async fn awaits_start(&self, subscription: &Subscription, properties: &KafkaProperties) -> bool {
+        match self.state.joined() {
+            Ok(member) => abide_ingress_kafka::await_start(&member.metadata, subscription, properties).await,
+            Err(_) => false,
+        }
     }
 
     fn events(&self, after: u64) -> Vec<ClusterEvent> {

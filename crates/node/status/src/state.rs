@@ -178,6 +178,10 @@ pub struct NodeState {
     pub duplicates: Failures,
     /// Writes the current metrics as text.
     pub metrics: OnceLock<MetricsText>,
+    /// Set when it checks the tokens of clients.
+    pub access: OnceLock<Arc<abide_access::AccessControl>>,
+    /// Set if backups have the secrets of the cluster.
+    pub backup_key: OnceLock<abide_renewal::Renewable<String>>,
     phase: AtomicU8,
 }
 
@@ -247,6 +251,8 @@ impl NodeState {
             failures: Failures::default(),
             duplicates: Failures::default(),
             metrics: OnceLock::new(),
+            access: OnceLock::new(),
+            backup_key: OnceLock::new(),
             phase: AtomicU8::new(Phase::Starting as u8),
         }
     }

@@ -6,7 +6,6 @@ use abide_service_protocol::{ErrorCode, Failure, invocation_code};
 
 use crate::api::{AttemptFailure, RelatedCommand, Retry};
 use crate::connection::error::ExchangeError;
-use crate::lambda::LambdaError;
 
 /// Why an attempt failed. The deployment is added by
 /// [`into_attempt_failure`](Self::into_attempt_failure). Boxed to keep results small on the path of
@@ -120,12 +119,8 @@ impl From<&ExchangeError> for AttemptError {
         let failure = Self::coded(ErrorCode::Rt0010, error.to_string());
         match error {
             ExchangeError::Refused(_) | ExchangeError::Stale(_) => failure.resending(),
-            ExchangeError::Connect(_)
-            | ExchangeError::IdToken(_)
-            | ExchangeError::Function(LambdaError::Credentials(_) | LambdaError::Role { .. }) => failure.not_started(),
-            ExchangeError::Function(LambdaError::Rejected { status, .. }) if matches!(status.as_u16(), 429 | 503) => {
-                failure.not_started()
-            }
+            ExchangeError::Connect(_) | ExchangeError::IdToken(_) => failure.not_started(),
+            ExchangeError::Function(error) if !error.can_have_run() => failure.not_started(),
             ExchangeError::Broken(_) | ExchangeError::Function(_) => failure,
         }
     }

@@ -15,7 +15,6 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::AbortOnDropHandle;
 
 use crate::api::{Attempt, AttemptHandle, Effect, Effects};
 use crate::attempt;
@@ -26,7 +25,6 @@ use crate::attempt::request_limits::RequestLimits;
 use crate::attempt::shared::Shared;
 use crate::attempt::slots::{Claim, Slots};
 use crate::attempt::unfinished::Unfinished;
-use crate::auth::identity::RELOAD_INTERVAL;
 use crate::failure::AttemptError;
 use crate::metrics::Metrics;
 use crate::options::InvokerOptions;
@@ -84,11 +82,6 @@ impl Invoker {
             request_limits: RequestLimits::default(),
             orphans: std::sync::OnceLock::new(),
             outages: probes::outages(shared.clone()),
-            _key_reloader: options.identity.clone().map(|identity| {
-                let reloads = identity.reload_on_change(RELOAD_INTERVAL);
-                let reloads = abide_supervisor::guard("request identity", reloads);
-                AbortOnDropHandle::new(tokio::spawn(reloads))
-            }),
             options,
             schema,
             metrics,

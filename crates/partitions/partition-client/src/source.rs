@@ -103,6 +103,11 @@ impl<T> Source<T> {
         stored_up_to
     }
 
+    /// Whether the cluster has accepted all messages.
+    pub fn is_idle(&self) -> bool {
+        self.pending.is_empty()
+    }
+
     /// Size of the messages that were not sent yet.
     pub fn waiting_bytes(&self) -> usize {
         let buffers = self.buffers.values();

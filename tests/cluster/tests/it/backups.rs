@@ -5,6 +5,7 @@ mod forks;
 mod mistakes;
 mod outage;
 mod staging;
+mod undeletable;
 
 use std::fs;
 use std::time::{Duration, Instant};

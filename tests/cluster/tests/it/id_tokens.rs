@@ -6,7 +6,7 @@ use std::path::{Path as FilePath, PathBuf};
 use std::process::Command;
 use std::sync::{Arc, Mutex};
 
-use abide_test_cluster::{Answer, Cluster, Language, Options, Services};
+use abide_test_cluster::{Answer, Cluster, Language, Options, Services, observe};
 use axum::body::Body;
 use axum::extract::{Path, RawQuery, Request, State};
 use axum::response::{IntoResponse, Response};
@@ -161,7 +161,7 @@ async fn a_node_outside_of_google_cloud_uses_the_key_of_a_service_account() {
         "private_key": fs::read_to_string(folder.path().join("private.pem")).unwrap(),
         "token_uri": format!("{google}token"),
     });
-    fs::write(&file, key.to_string()).unwrap();
+    fs::write(&file, "{").unwrap();
 
     let (private, _services) = private_services().await;
     let cluster = start(&[
@@ -173,6 +173,12 @@ async fn a_node_outside_of_google_cloud_uses_the_key_of_a_service_account() {
         "audience": "shop",
         "impersonate_service_account": "caller@example.com",
     }});
+    observe::problem(&cluster, 0, "credential-invalid").await;
+    fs::write(&file, key.to_string()).unwrap();
+    observe::healthy(&cluster).await;
+    // The node keeps the key for its first token.
+    fs::remove_file(&file).unwrap();
+    observe::problem(&cluster, 0, "credential-invalid").await;
     register(&cluster, &private, auth).await.expect_success();
     let answer = cluster.call(0, "RustBasics/echo", &json!("hi")).await;
     assert_eq!(answer.expect_success(), "hi");

@@ -12,6 +12,7 @@ mod bad_input;
 mod bounds;
 mod clones;
 mod code_versions;
+mod credentials;
 mod damage;
 mod failover;
 mod faults;

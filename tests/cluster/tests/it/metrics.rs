@@ -148,7 +148,7 @@ pub fn expressions() -> Vec<(String, String)> {
     }
     found.extend(rules());
     // Grafana's variables match any value.
-    let filled = |text: String| text.replace("$cluster", ".*").replace("$node", ".*");
+    let filled = |text: String| text.replace("$cluster", ".*").replace("$node", ".*").replace("$__rate_interval", "1m");
     found.into_iter().map(|(place, text)| (place, filled(text))).collect()
 }
 

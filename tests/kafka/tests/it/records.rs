@@ -10,7 +10,7 @@ use abide_test_cluster::{Cluster, Options};
 use abide_test_kafka::{Broker, Endpoint, IdentityProvider, PASSWORD, Producer, Record, USER};
 use serde_json::json;
 
-use crate::setup::wait_for;
+use crate::setup::{metric, wait_for};
 
 /// Waits until the node has logged `words`, in lower or upper case.
 async fn wait_until_logged(cluster: &Cluster, words: &str) {
@@ -31,15 +31,6 @@ async fn subscribe(cluster: &Cluster, source: &str, sink: &str) -> String {
 
 fn record<'a>(topic: &'a str, key: Option<&'a str>, value: &'a str) -> Record<'a> {
     Record { topic, key: key.map(str::as_bytes), value: Some(value.as_bytes()), ..Record::default() }
-}
-
-/// The value of a metric for one partition of a topic.
-async fn metric(cluster: &Cluster, name: &str, topic: &str, partition: i32) -> Option<f64> {
-    let text = cluster.api().get(&format!("{}/metrics", cluster.admin(0))).await.text();
-    let labels = [format!("topic=\"{topic}\""), format!("partition=\"{partition}\"")];
-    let line =
-        text.lines().find(|line| line.starts_with(name) && labels.iter().all(|label| line.contains(label.as_str())))?;
-    line.rsplit_once(' ')?.1.parse().ok()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -219,5 +210,6 @@ async fn an_invalid_record_blocks_its_partition_and_is_reported() {
     wait_for(&endpoint, "behind", 1).await;
     assert_eq!(blocked().await, Some(0.0));
     assert_eq!(endpoint.received("poison"), []);
+    assert_eq!(metric(&cluster, "abide_kafka_ingress_lost_total", "mixed", 0).await, Some(1.0));
     cluster.assert_running();
 }

@@ -15,6 +15,15 @@ pub(crate) async fn wait_for(endpoint: &Endpoint, body: &str, count: usize) -> V
     .await
 }
 
+/// The value of a metric for one partition of a topic.
+pub(crate) async fn metric(cluster: &Cluster, name: &str, topic: &str, partition: i32) -> Option<f64> {
+    let text = cluster.api().get(&format!("{}/metrics", cluster.admin(0))).await.text();
+    let labels = [format!("topic=\"{topic}\""), format!("partition=\"{partition}\"")];
+    let line =
+        text.lines().find(|line| line.starts_with(name) && labels.iter().all(|label| line.contains(label.as_str())))?;
+    line.rsplit_once(' ')?.1.parse().ok()
+}
+
 /// The running parts. The cluster knows the broker as `k`.
 pub(crate) struct Setup {
     pub(crate) broker: Broker,
@@ -28,8 +37,12 @@ impl Setup {
     }
 
     pub(crate) async fn start_with(options: Options) -> Setup {
+        Setup::start_nodes(1, options).await
+    }
+
+    pub(crate) async fn start_nodes(nodes: usize, options: Options) -> Setup {
         let (broker, endpoint) = tokio::join!(Broker::start(), Endpoint::start());
-        let cluster = Cluster::start(1, options).await;
+        let cluster = Cluster::start(nodes, options).await;
         cluster.register(&endpoint.uri()).await;
         let setup = Setup { broker, endpoint, cluster };
         let properties = json!({ "bootstrap.servers": setup.broker.address() });
@@ -45,11 +58,15 @@ impl Setup {
 
     /// Subscribes `Keyed/take` to `cluster/topic`, and returns the id.
     pub(crate) async fn subscribe(&self, source: &str, options: Value) -> String {
-        let url = format!("{}/subscriptions", self.cluster.admin(0));
-        let source = format!("kafka://{source}");
-        let body = json!({ "source": source, "sink": "service://Keyed/take", "options": options });
-        let answer = self.cluster.api().post(&url, &body).await.expect_success();
-        answer["id"].as_str().unwrap().to_owned()
+        let body = json!({ "source": format!("kafka://{source}"), "sink": "service://Keyed/take", "options": options });
+        self.create(&body).await.0
+    }
+
+    /// Creates any subscription, and returns its id and the warnings.
+    pub(crate) async fn create(&self, body: &Value) -> (String, String) {
+        let answer = self.cluster.api().post(&format!("{}/subscriptions", self.cluster.admin(0)), body).await;
+        let warnings = answer.headers.get_all("warning").iter().map(|warning| warning.to_str().unwrap());
+        (answer.expect_success()["id"].as_str().unwrap().to_owned(), warnings.collect())
     }
 
     pub(crate) async fn unsubscribe(&self, id: &str) {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use abide_access::Handler;
 use abide_admin_types::services::SchemaInfo;
-use abide_schema::{KafkaProperties, Subscription, SubscriptionError};
+use abide_schema::{KafkaProperties, Schema, Subscription, SubscriptionError};
 use abide_types::{SubscriptionId, Timestamp};
 use axum::extract::{Extension, Path, State};
 use axum::response::{IntoResponse, Response};
@@ -117,15 +117,42 @@ async fn create(
     } else {
         warnings.add(&format!("the subscription exists already as {id}; delete it first to read the topic again"));
     }
+    warn_of_others(&schema, subscription, &wanted, &warnings);
+    // Until then, only its timestamp tells whether a record is newer than the subscription.
+    if let Some((observer, properties)) = context.observer.as_ref().zip(schema.consumer_properties(subscription))
+        && !observer.awaits_start(subscription, &properties).await
+    {
+        warnings.add(
+            "no node has reached the brokers yet; until one does, new records are skipped if their timestamps are \
+             older than the subscription",
+        );
+    }
+    let location = [(header::LOCATION, format!("subscriptions/{id}"))];
+    let body = Json(SubscriptionBody::from(subscription));
+    Ok((StatusCode::CREATED, location, body).into_response())
+}
+
+/// Warns if a subscription would repeat the records of another consumer, take them away, or leave its backlog.
+fn warn_of_others(schema: &Schema, subscription: &Subscription, wanted: &Subscription, warnings: &Warnings) {
     if let Some(other) = schema.subscriptions_beside(subscription).next() {
         warnings.add(&format!(
             "{} has the same source and sink, so a record can run twice; delete one of the subscriptions",
             other.id
         ));
     }
-    let location = [(header::LOCATION, format!("subscriptions/{id}"))];
-    let body = Json(SubscriptionBody::from(subscription));
-    Ok((StatusCode::CREATED, location, body).into_response())
+    if let Some(other) = schema.subscriptions_in_group_of(subscription).next() {
+        warnings.add(&format!(
+            "{} reads the same topic with the same consumer group, so each handler gets only a part of the records; \
+             give each subscription its own `group.id`",
+            other.id
+        ));
+    }
+    if schema.ignores_group_of_cluster(wanted) {
+        warnings.add(
+            "the `group.id` of the Kafka cluster is ignored, so this subscription has a new consumer group without a \
+             backlog; to continue the other group, delete it, and set `group.id` in the `options` of a new one",
+        );
+    }
 }
 
 #[derive(Deserialize, IntoParams)]

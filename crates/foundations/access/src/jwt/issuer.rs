@@ -12,7 +12,7 @@ use serde_json::{Map, Value};
 
 use crate::identity::now;
 use crate::jwt::invalid::InvalidJwt;
-use crate::jwt::key_set::KeySet;
+use crate::jwt::key_set::{IssuerOutage, KeySet};
 use crate::jwt::key_source::{KeyAccess, KeySource, KeySourceError};
 use crate::jwt::provider;
 
@@ -122,6 +122,11 @@ impl Issuer {
     /// Increases when the keys change. Tokens that were valid before must then be verified again.
     pub fn keys_version(&self) -> u64 {
         self.keys.version()
+    }
+
+    /// Why the last request for the keys has failed.
+    pub(crate) fn outage(&self) -> Option<IssuerOutage> {
+        self.keys.outage()
     }
 
     /// Verifies the signature and the claims of a token. `jsonwebtoken::decode` cannot do this: it rejects header

@@ -8,6 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_clock::{Instant, now};
+use abide_types::credentials::masked_text;
+use abide_types::error_chain;
 use jsonwebtoken::jwk::{Jwk, PublicKeyUse};
 use jsonwebtoken::{Algorithm, DecodingKey};
 use parking_lot::RwLock;
@@ -16,7 +18,7 @@ use serde_json::Value;
 use tokio::sync::Mutex;
 
 use crate::jwt::invalid::InvalidJwt;
-use crate::jwt::key_source::{KeyAccess, KeySource, KeySourceError};
+use crate::jwt::key_source::{AccessFiles, KeyAccess, KeySource, KeySourceError};
 
 /// After this time, the keys are read again. Tokens with a removed key work for so long.
 const RENEW_AFTER: Duration = Duration::from_secs(10 * 60);
@@ -25,11 +27,22 @@ const PAUSE: Duration = Duration::from_secs(10);
 /// Maximum number of keys that are tried for a token without a key ID.
 const CANDIDATES_MAX: usize = 4;
 
+/// A node has failed to read the keys of an issuer.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct IssuerOutage {
+    /// The name of the issuer.
+    pub issuer: String,
+    /// The error of the last request.
+    pub reason: String,
+    /// Whether the node has keys from an earlier request. Otherwise it refuses all tokens of the issuer.
+    pub has_keys: bool,
+}
+
 /// The public keys of an issuer.
 pub(crate) struct KeySet {
     issuer: String,
     source: KeySource,
-    access: KeyAccess,
+    access: AccessFiles,
     known: RwLock<Known>,
     /// When the keys were last requested. Locked during a request.
     requested_at: Mutex<Option<Instant>>,
@@ -43,6 +56,8 @@ struct Known {
     keys: Arc<Vec<PublicKey>>,
     /// Increases when the keys change.
     version: u64,
+    /// Why the last request has failed.
+    failure: Option<String>,
 }
 
 struct PublicKey {
@@ -53,6 +68,7 @@ struct PublicKey {
 
 impl KeySet {
     pub(crate) fn new(issuer: String, source: KeySource, access: KeyAccess) -> Self {
+        let access = AccessFiles::follow(&issuer, access);
         Self { issuer, source, access, known: RwLock::default(), requested_at: Mutex::default() }
     }
 
@@ -92,12 +108,24 @@ impl KeySet {
             let known = self.known.read();
             (known.version, known.read_at)
         };
-        let is_old = read_at.is_none_or(|at| now() - at > RENEW_AFTER);
-        let can_request = || self.requested_at.try_lock().is_ok_and(|at| is_over(*at));
-        if is_old && can_request() {
-            tokio::spawn(Arc::clone(self).renew());
+        if read_at.is_none_or(|at| now() - at > RENEW_AFTER) {
+            self.renew_in_background();
         }
         version
+    }
+
+    /// Why the last request has failed. Repeats that request, so that an outage ends even if no token arrives.
+    pub(crate) fn outage(self: &Arc<Self>) -> Option<IssuerOutage> {
+        let Known { failure, read_at, .. } = &*self.known.read();
+        let reason = failure.clone()?;
+        self.renew_in_background();
+        Some(IssuerOutage { issuer: self.issuer.clone(), reason, has_keys: read_at.is_some() })
+    }
+
+    fn renew_in_background(self: &Arc<Self>) {
+        if self.requested_at.try_lock().is_ok_and(|at| is_over(*at)) {
+            tokio::spawn(Arc::clone(self).renew());
+        }
     }
 
     /// Reads the keys, unless this was done a moment ago.
@@ -113,6 +141,7 @@ impl KeySet {
             Err(error) => {
                 let cause = error.source().map(ToString::to_string);
                 tracing::warn!(issuer = self.issuer, %error, cause, "cannot read the keys of an issuer");
+                self.known.write().failure = Some(masked_text(&error_chain(&error)).into_owned());
             }
         }
     }
@@ -120,6 +149,7 @@ impl KeySet {
     fn replace(&self, keys: Vec<PublicKey>, document: Vec<u8>) {
         let mut known = self.known.write();
         known.read_at = Some(now());
+        known.failure = None;
         if known.document != document {
             known.version += 1;
             known.keys = Arc::new(keys);

@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use abide_input::text;
+use abide_renewal::Renewable;
+use abide_types::credentials::masked_address;
 use reqwest::redirect::Policy;
 use reqwest::{Certificate, Client, Url, header};
 use serde::Deserialize;
@@ -36,6 +38,32 @@ pub struct KeyAccess {
     pub token_file: Option<PathBuf>,
 }
 
+/// The contents of the files of a [`KeyAccess`].
+pub(crate) struct AccessFiles {
+    authorities: Option<Renewable<Vec<Certificate>>>,
+    token: Option<Renewable<String>>,
+}
+
+impl AccessFiles {
+    pub(crate) fn follow(issuer: &str, access: KeyAccess) -> Self {
+        let authorities = |contents: &[Vec<u8>]| match Certificate::from_pem_bundle(&contents[0]) {
+            Ok(found) if !found.is_empty() => Ok(found),
+            _ => Err("it contains no certificate in PEM format".to_owned()),
+        };
+        let token = |contents: &[Vec<u8>]| match text::token(&String::from_utf8_lossy(&contents[0])) {
+            "" => Err("it is empty".to_owned()),
+            token => Ok(token.to_owned()),
+        };
+        let name = |option: &str| format!("the `{option}` of the issuer {}", masked_address(issuer));
+        let KeyAccess { authority_file, token_file } = access;
+        Self {
+            authorities: authority_file
+                .map(|path| Renewable::expect(&name("authority-file"), vec![path], authorities).followed()),
+            token: token_file.map(|path| Renewable::expect(&name("token-file"), vec![path], token).followed()),
+        }
+    }
+}
+
 /// Why keys cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum KeySourceError {
@@ -58,6 +86,9 @@ pub enum KeySourceError {
         /// The reason.
         source: std::io::Error,
     },
+    /// The authority or the token for the request has never been usable.
+    #[error("{0}")]
+    Access(String),
     /// The document is too large.
     #[error("{0} has more than {DOCUMENT_BYTES_MAX} bytes")]
     TooLarge(String),
@@ -86,7 +117,7 @@ impl KeySource {
     }
 
     /// Reads the key set.
-    pub(crate) async fn read(&self, issuer: &str, access: &KeyAccess) -> Result<Vec<u8>, KeySourceError> {
+    pub(crate) async fn read(&self, issuer: &str, access: &AccessFiles) -> Result<Vec<u8>, KeySourceError> {
         match self {
             Self::File(path) => read_file(path).await,
             Self::Url(url) => request(url, access).await,
@@ -119,17 +150,16 @@ fn check_url(url: &str) -> Result<(), KeySourceError> {
 }
 
 /// Requests are minutes apart, so each has its own connection.
-async fn request(url: &str, access: &KeyAccess) -> Result<Vec<u8>, KeySourceError> {
+async fn request(url: &str, access: &AccessFiles) -> Result<Vec<u8>, KeySourceError> {
     let cannot = |source| KeySourceError::Request { url: url.to_owned(), source };
     // A redirect could lead to a URL without TLS.
     let mut client = Client::builder().timeout(TIMEOUT).redirect(Policy::none());
-    if let Some(path) = &access.authority_file {
-        let authorities = Certificate::from_pem_bundle(&text::in_utf8(&read_file(path).await?));
-        client = client.tls_certs_only(authorities.map_err(cannot)?);
+    if let Some(authorities) = &access.authorities {
+        client = client.tls_certs_only(authorities.get().map_err(KeySourceError::Access)?.iter().cloned());
     }
     let mut request = client.build().map_err(cannot)?.get(url);
-    if let Some(path) = &access.token_file {
-        request = request.bearer_auth(text::token(&String::from_utf8_lossy(&read_file(path).await?)));
+    if let Some(token) = &access.token {
+        request = request.bearer_auth(token.get().map_err(KeySourceError::Access)?);
     }
     let request = request.header(header::ACCEPT, "application/json");
     let response = request.send().await.map_err(cannot)?;

@@ -10,5 +10,6 @@ mod signing_key;
 
 pub use invalid::InvalidJwt;
 pub use issuer::{Issuer, IssuerError, IssuerOptions, Verified, issuer_of};
+pub use key_set::IssuerOutage;
 pub use key_source::{KeyAccess, KeySource, KeySourceError};
 pub use signing_key::{SigningError, SigningKey};

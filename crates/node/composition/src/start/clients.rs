@@ -64,6 +64,7 @@ impl ClientServers<'_> {
         let stop = self.running.clients.clone();
         let (access, follow) = access::follow(&self.member.metadata, access, stop);
         self.spawn("access", follow);
+        self.running.state.access.get_or_init(|| Arc::clone(&access));
         let limits = ClientLimits {
             budget: ByteBudget::new(memory.as_usize()),
             access,

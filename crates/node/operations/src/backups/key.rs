@@ -2,19 +2,27 @@
 
 use abide_config::Config;
 use abide_encryption::BackupKey;
-use abide_input::text;
+use abide_node_status::state::NodeState;
+use abide_renewal::Renewable;
 
-/// The key in `worker.snapshots.backup-key-file`, if that is set. Each backup reads it again, so that it can be
-/// replaced.
-pub fn read_key(config: &Config) -> Result<Option<BackupKey>, String> {
+/// Follows `worker.snapshots.backup-key-file`, if that is set.
+pub fn follow_key(config: &Config) -> Result<Option<Renewable<String>>, String> {
     let Some(path) = &config.worker.snapshots.backup_key_file else {
         return Ok(None);
     };
-    let invalid = |reason: &dyn std::fmt::Display| {
-        format!("cannot use `worker.snapshots.backup-key-file` {}: {reason}", path.display())
+    let parse = |contents: &[Vec<u8>]| {
+        let text = str::from_utf8(&contents[0]).map_err(|error| error.to_string())?.trim();
+        let hint = "it is too short; create one with `openssl rand -hex 32`";
+        BackupKey::new(text).map(|_| text.to_owned()).ok_or_else(|| hint.to_owned())
     };
-    let content = std::fs::read(path).and_then(|bytes| text::decode(&bytes));
-    let key = BackupKey::new(content.map_err(|error| invalid(&error))?.trim());
-    let hint = "it is too short; create one with `openssl rand -hex 32`";
-    key.map(Some).ok_or_else(|| invalid(&hint))
+    let name = format!("`worker.snapshots.backup-key-file` {}", path.display());
+    let key = Renewable::load(&name, vec![path.clone()], parse);
+    Ok(Some(key.map_err(|reason| format!("cannot use {name}: {reason}"))?.followed()))
+}
+
+/// The key for a backup or a restore. An operator may have put it in place a moment ago.
+pub(crate) fn current_key(state: &NodeState) -> Option<BackupKey> {
+    let key = state.backup_key.get()?;
+    key.renew();
+    BackupKey::new(&key.get().expect("the file was usable"))
 }

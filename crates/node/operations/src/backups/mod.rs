@@ -11,4 +11,5 @@ mod tests;
 pub(crate) mod verify;
 
 pub(crate) use destinations::check_destination;
-pub use key::read_key;
+pub(crate) use key::current_key;
+pub use key::follow_key;

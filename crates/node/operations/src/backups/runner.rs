@@ -21,8 +21,8 @@ use futures::FutureExt as _;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
+use super::current_key;
 use super::list::{self, Recorded};
-use super::read_key;
 use crate::commit;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -149,6 +149,8 @@ impl Runner<'_> {
             let read = timeout(within, read.boxed()).await;
             let read = read.map_err(|_| format!("cannot check all backups within {within:?}"))?;
             let history = history.insert(read.map_err(failed("check the backups"))?);
+            // A deletion whose marker stayed would block all backups for two hours.
+            backups.abandon(&known).await.map_err(failed("remove markers, so no old backups are deleted"))?;
             // After a recovery during the run, all backups that it has found are from before that recovery.
             if recovered == recoveries(&self.metadata.view()) {
                 self.prune(id, &backups, &known, history, &settings.url).await?;
@@ -194,7 +196,7 @@ impl Runner<'_> {
     async fn create(&self, id: &str, destination: Destination, ancestry: Ancestry) -> Result<(), String> {
         let processors = self.state.member.get().and_then(|member| member.processors.get());
         let router = processors.ok_or("the node is starting")?.router();
-        let key = read_key(&self.state.config)?;
+        let key = current_key(self.state);
         let order = Order { id: id.to_owned(), destination, key, is_scheduled: true, ancestry };
         let (progress, mut steps) = mpsc::channel(1);
         let made = tokio::select! {

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use abide_encryption::BackupKey;
 use abide_processor::backup::{self, BackupError, Progress, notify};
 use abide_rpc::proto::snapshots::{Backup, backup_progress::Step};
 use abide_snapshots::{BackupManifest, Backups, Check, Depth, KnownFiles, ListedBackup, RepositoryError, Rivals};
@@ -99,6 +100,24 @@ pub(crate) async fn verify(
         }
     }
     Ok(summary)
+}
+
+/// Fails if a restore with this node's key would refuse an intact backup.
+pub(crate) async fn restorable(
+    url: &str,
+    manifest: BackupManifest,
+    key: Option<&BackupKey>,
+    progress: &Progress,
+) -> Result<(), String> {
+    let id = manifest.id.clone();
+    if key.is_none() && !manifest.secrets.is_empty() {
+        let warning =
+            "warning: this node has no `worker.snapshots.backup-key-file`, so a restore would lack the secrets";
+        notify(progress, Step::Doing(warning.to_owned())).await.map_err(|error| error_chain(&error))?;
+    }
+    let plan = backup::plan_restore(url, manifest, key);
+    plan.map(drop)
+        .map_err(|error| format!("backup {id} is intact, but this node cannot restore it: {}", error_chain(&error)))
 }
 
 async fn read(check: &Check<'_>, backup: ListedBackup, progress: &Progress) -> Result<(), BackupError> {

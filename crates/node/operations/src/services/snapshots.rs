@@ -26,7 +26,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
-use crate::backups::{check_destination, list, read_key, verify};
+use crate::backups::{check_destination, current_key, list, verify};
 use crate::{commit, salvage, snapshots};
 
 /// A warning before the deletion of a backup from which this cluster was restored.
@@ -92,7 +92,7 @@ impl Snapshots for SnapshotsService {
         let url = request.into_inner().url;
         let router = self.router()?;
         let destination = self.destination(&url)?;
-        let key = read_key(&self.state.config).map_err(Status::unknown)?;
+        let key = current_key(&self.state);
         let state = Arc::clone(&self.state);
         Ok(run_with_progress(|progress| {
             Box::pin(async move {
@@ -149,12 +149,16 @@ impl Snapshots for SnapshotsService {
         let repository = Arc::clone(&self.repository);
         Ok(run_with_progress(|progress| {
             Box::pin(async move {
+                let manifest = found.manifest.as_ref().ok().cloned();
                 let verified = verify::verify(&backups, found, repository.known_files(), &progress);
                 let backup = verified.await.map_err(|error| error_chain(&error))?;
                 let Backup { id, problem, .. } = &backup;
                 if !problem.is_empty() {
                     note(&state, &url, id, Event::Damaged).await;
                     return Err(format!("backup {id} is damaged: {problem}"));
+                }
+                if let Some(manifest) = manifest {
+                    verify::restorable(&url, manifest, current_key(&state).as_ref(), &progress).await?;
                 }
                 note(&state, &url, id, Event::Verified).await;
                 Ok(backup)
@@ -201,7 +205,7 @@ impl Snapshots for SnapshotsService {
         let PlanRestoreRequest { url, id, paused } = request.into_inner();
         let manifest = self.find(&url, &id).await?.manifest;
         let manifest = manifest.map_err(|error| to_status(&error))?;
-        let key = read_key(&self.state.config).map_err(Status::unknown)?;
+        let key = current_key(&self.state);
         let plan = backup::plan_restore(&url, manifest, key.as_ref());
         let mut plan = plan.map_err(|error| Status::data_loss(error_chain(&error)))?;
         plan.documents.extend(paused.then(|| Document { key: keys::PAUSED.to_owned(), value: "{}".into() }));

@@ -224,7 +224,8 @@ pub const FAMILIES: &[Family] = &[
     gauge("abide_metadata_version", &[], "Latest metadata version on this node."),
     // Kafka.
     counter("restate_kafka_ingress_requests_total", &["subscription", "topic", "partition"], "Kafka records accepted durably.").when(KAFKA),
-    gauge("restate_kafka_ingress_consumer_lag", &["subscription", "topic", "partition"], "Kafka records that are not consumed yet.").when(KAFKA),
+    gauge("restate_kafka_ingress_consumer_lag", &["subscription", "topic", "partition"], "Kafka records that are not consumed yet. A node that does not know the number has no series.").when(KAFKA),
+    counter("abide_kafka_ingress_lost_total", &["subscription", "topic", "partition"], "Offsets of a topic that were deleted before their records had run.").when(KAFKA),
     counter("abide_kafka_ingress_repetitions_total", &["subscription", "topic", "partition"], "Kafka records that were consumed again and ignored.").when(KAFKA),
     gauge("abide_kafka_ingress_blocked", &["subscription", "topic", "partition"], "1 while a Kafka record cannot be converted to an invocation.").when(KAFKA),
     // Tracing.

@@ -50,8 +50,17 @@ pub fn text(state: &Arc<NodeState>, prometheus: &PrometheusHandle) -> MetricsTex
             return prometheus.render();
         };
         gauges.update(&state);
-        prometheus.render() + &of_services(&state).unwrap_or_default()
+        without_unknown_lags(prometheus.render()) + &of_services(&state).unwrap_or_default()
     })
+}
+
+/// The recorder cannot remove a series, so a lag that is unknown is NaN there. That would spoil each sum.
+fn without_unknown_lags(text: String) -> String {
+    if !text.contains(" NaN\n") {
+        return text;
+    }
+    let is_unknown = |line: &str| line.starts_with(abide_ingress_kafka::LAG) && line.ends_with(" NaN\n");
+    text.split_inclusive('\n').filter(|line| !is_unknown(line)).collect()
 }
 
 fn of_services(state: &NodeState) -> Option<String> {

@@ -4,8 +4,8 @@ use abide_rpc::proto::cluster::{ClusterStatus, Problem};
 
 use super::report::Report;
 use super::{
-    backups, credentials, disks, documents, expiry, exposure, links, locations, log_copies, metadata, moves, nodes,
-    outages, partitions, replicas, snapshots, spread, surroundings,
+    backups, consumer_groups, credentials, disks, documents, expiry, exposure, links, locations, log_copies, metadata,
+    moves, nodes, outages, partitions, replicas, snapshots, spread, surroundings,
 };
 use crate::survival::{Layout, Survival};
 
@@ -19,6 +19,8 @@ pub(crate) fn problems(cluster: &ClusterStatus, layout: &Layout, survival: &Surv
     replicas::check(cluster, survival, &mut report);
     log_copies::check(cluster, &mut report);
     credentials::check_defects(cluster, &mut report);
+    credentials::check_renewals(cluster, &mut report);
+    consumer_groups::check(cluster, &mut report);
     links::check(cluster, &mut report);
     surroundings::check(cluster, &mut report);
     nodes::check(cluster, survival, &mut report);

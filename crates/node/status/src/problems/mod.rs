@@ -4,6 +4,7 @@
 //! never disagree. Each problem is reported once and lists everything that it affects.
 
 mod backups;
+mod consumer_groups;
 mod credentials;
 mod disks;
 mod documents;

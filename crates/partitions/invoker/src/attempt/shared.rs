@@ -6,7 +6,6 @@ use abide_memory::MemoryPool;
 use abide_schema::{Deployment, Schema};
 use abide_types::DeploymentId;
 use tokio::sync::watch;
-use tokio_util::task::AbortOnDropHandle;
 
 use crate::api::{Effect, Retry};
 use crate::attempt::idle_limits::IdleLimits;
@@ -37,8 +36,6 @@ pub(crate) struct Shared {
     pub(crate) outages: Outages,
     /// Set on the nodes of a cluster.
     pub(crate) orphans: OnceLock<Arc<Orphans>>,
-    /// Reloads the signing key when its file changes.
-    pub(crate) _key_reloader: Option<AbortOnDropHandle<()>>,
     pub(crate) metrics: Arc<Metrics>,
 }
 

@@ -8,6 +8,7 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use abide_renewal::Renewable;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use http::{HeaderMap, HeaderName, HeaderValue};
@@ -54,8 +55,8 @@ pub(crate) struct IdTokenError {
 /// Requests tokens and keeps them until they expire.
 #[derive(Debug)]
 pub struct IdTokens {
-    /// The account from the key file, or why the file is unusable. `None` if the node uses the account of its machine.
-    account: Option<Result<ServiceAccount, String>>,
+    /// The account from the key file. `None` if the node uses the account of its machine.
+    account: Option<Renewable<ServiceAccount>>,
     metadata_url: String,
     /// The URL of the IAM API, which ends with a slash.
     iam_url: String,
@@ -69,7 +70,7 @@ impl Default for IdTokens {
         let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
         let host = variable(METADATA_VARIABLE).unwrap_or_else(|| METADATA_HOST.to_owned());
         Self {
-            account: variable(KEY_VARIABLE).map(|path| ServiceAccount::read(path.as_ref())),
+            account: variable(KEY_VARIABLE).map(|path| ServiceAccount::follow(path.into())),
             metadata_url: format!("http://{host}"),
             iam_url: variable(IAM_VARIABLE).unwrap_or_else(|| IAM_URL.to_owned()),
             http: Mutex::default(),
@@ -113,7 +114,7 @@ impl IdTokens {
             id_token: String,
         }
         if let Some(account) = &self.account {
-            let account = account.as_ref().map_err(Clone::clone)?;
+            let account = account.get()?;
             let request = account.exchange(&self.http()?, "target_audience", audience)?;
             let issued = text(request).await?;
             return Ok(parse::<Issued>(&issued)?.id_token);
@@ -134,7 +135,7 @@ impl IdTokens {
         }
         let access = match &self.account {
             Some(own) => {
-                let own = own.as_ref().map_err(Clone::clone)?;
+                let own = own.get()?;
                 text(own.exchange(&self.http()?, "scope", SCOPE)?).await?
             }
             None => self.metadata("token").await?,

@@ -1,7 +1,7 @@
 //! Signs requests, so that endpoints can verify that they come from this cluster.
 //!
 //! A request contains a JWT for its path, signed with an Ed25519 key. Endpoints are configured with
-//! the public key. The key file is checked periodically; a new valid key replaces the current one.
+//! the public key. A new valid key in the file replaces the current one.
 //! Start at [`Identity::load`].
 
 use std::path::{Path, PathBuf};
@@ -9,14 +9,11 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use abide_access::jwt::SigningKey;
+use abide_renewal::{Renewable, Unreadable};
 use http::{HeaderMap, HeaderValue};
-use parking_lot::RwLock;
 use rustls::pki_types::PrivatePkcs8KeyDer;
 use rustls::pki_types::pem::PemObject as _;
 use serde::Serialize;
-
-/// How often the key file is checked.
-pub(crate) const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Why the signing key cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -47,23 +44,22 @@ pub enum IdentityError {
     },
 }
 
+impl From<Unreadable> for IdentityError {
+    fn from(Unreadable { path, source }: Unreadable) -> Self {
+        Self::Read { path, source }
+    }
+}
+
 /// The current signing key, shared by all clones.
 #[derive(Clone)]
 pub struct Identity {
-    shared: Arc<Shared>,
-}
-
-struct Shared {
-    path: PathBuf,
     /// How long a signature is valid before and after it was created, to allow for clock skew.
     window: Duration,
-    key: RwLock<Arc<Key>>,
+    key: Renewable<Key>,
 }
 
 /// A parsed key.
 struct Key {
-    /// The content of the file, to detect changes.
-    pem: Vec<u8>,
     signer: SigningKey,
     public_key: String,
 }
@@ -84,52 +80,29 @@ impl Identity {
     /// # Errors
     /// The file cannot be read or contains no valid key.
     pub fn load(path: &Path, window: Duration) -> Result<Self, IdentityError> {
-        let key = Key::parse(path, read(path)?)?;
-        tracing::info!(public_key = key.public_key, "signing requests to services");
-        Ok(Self { shared: Arc::new(Shared { path: path.to_owned(), window, key: RwLock::new(Arc::new(key)) }) })
+        let named = path.to_owned();
+        let parse = move |contents: &[Vec<u8>]| {
+            let key = Key::parse(&named, &contents[0])?;
+            tracing::info!(public_key = key.public_key, "signing requests to services");
+            Ok::<_, IdentityError>(key)
+        };
+        let key = Renewable::load("the signing key", vec![path.to_owned()], parse)?;
+        Ok(Self { window, key: key.followed() })
     }
 
     /// The public key in the format that endpoints are configured with.
     pub fn public_key(&self) -> String {
-        self.shared.key.read().public_key.clone()
+        self.key().public_key.clone()
     }
 
-    /// Reloads the key whenever its file changes. Runs until dropped.
-    pub(crate) async fn reload_on_change(self, every: Duration) {
-        let mut interval = tokio::time::interval(every);
-        interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        // Log each invalid content only once.
-        let mut rejected = Vec::new();
-        loop {
-            interval.tick().await;
-            match tokio::fs::read(&self.shared.path).await {
-                Ok(pem) if pem != self.shared.key.read().pem && pem != rejected => {
-                    if let Err(error) = self.replace(pem.clone()) {
-                        tracing::warn!(%error, "cannot replace the request identity key");
-                        rejected = pem;
-                    }
-                }
-                Ok(_) => {}
-                // The file may be in the process of being replaced.
-                Err(error) => {
-                    tracing::debug!(path = %self.shared.path.display(), %error, "cannot read the request identity key");
-                }
-            }
-        }
-    }
-
-    fn replace(&self, pem: Vec<u8>) -> Result<(), IdentityError> {
-        let key = Key::parse(&self.shared.path, pem)?;
-        tracing::info!(public_key = key.public_key, "replaced the request identity key");
-        *self.shared.key.write() = Arc::new(key);
-        Ok(())
+    fn key(&self) -> Arc<Key> {
+        self.key.get().expect("the file was usable")
     }
 
     /// Signs a request. `path` is relative to the deployment's address; `key` is the key of the
     /// object or workflow.
     pub(crate) fn sign(&self, path: &[&str], key: Option<&str>, headers: &mut HeaderMap) {
-        let signer = self.shared.key.read().clone();
-        let token = signer.token(path, key, abide_clock::time_of_day(), self.shared.window);
+        let token = self.key().token(path, key, abide_clock::time_of_day(), self.window);
         headers.insert("x-restate-signature-scheme", HeaderValue::from_static("v1"));
         headers.insert(
             "x-restate-jwt-v1",
@@ -144,16 +117,11 @@ impl std::fmt::Debug for Identity {
     }
 }
 
-fn read(path: &Path) -> Result<Vec<u8>, IdentityError> {
-    std::fs::read(path).map_err(|source| IdentityError::Read { path: path.to_owned(), source })
-}
-
 impl Key {
-    fn parse(path: &Path, pem: Vec<u8>) -> Result<Self, IdentityError> {
+    fn parse(path: &Path, pem: &[u8]) -> Result<Self, IdentityError> {
         let bad_pem =
             |reason: &dyn std::fmt::Display| IdentityError::Pem { path: path.to_owned(), reason: reason.to_string() };
-        let text = abide_input::text::in_utf8(&pem).into_owned();
-        let mut keys = PrivatePkcs8KeyDer::pem_slice_iter(&text);
+        let mut keys = PrivatePkcs8KeyDer::pem_slice_iter(pem);
         let der = keys.next().ok_or_else(|| bad_pem(&"no private key found"))?.map_err(|error| bad_pem(&error))?;
         if keys.next().is_some() {
             return Err(bad_pem(&"more than one private key found"));
@@ -161,7 +129,7 @@ impl Key {
         let signer = SigningKey::ed25519(der.secret_pkcs8_der())
             .map_err(|error| IdentityError::Key { path: path.to_owned(), reason: error.to_string() })?;
         let public_key = format!("publickeyv1_{}", bs58::encode(signer.public_key()).into_string());
-        Ok(Self { signer: signer.with_id(public_key.clone()), public_key, pem })
+        Ok(Self { signer: signer.with_id(public_key.clone()), public_key })
     }
 
     fn token(&self, path: &[&str], key: Option<&str>, now: SystemTime, window: Duration) -> String {
@@ -197,7 +165,7 @@ mod tests {
     }
 
     fn key(number: u8) -> Key {
-        Key::parse(Path::new("k"), pem(number).into_bytes()).unwrap()
+        Key::parse(Path::new("k"), pem(number).as_bytes()).unwrap()
     }
 
     #[test]
@@ -228,7 +196,7 @@ mod tests {
 
     #[test]
     fn invalid_key_files_are_rejected() {
-        let parse = |pem: &str| Key::parse(Path::new("k"), pem.as_bytes().to_vec()).err().unwrap();
+        let parse = |pem: &str| Key::parse(Path::new("k"), pem.as_bytes()).err().unwrap();
         assert!(matches!(parse("nothing"), IdentityError::Pem { .. }));
         let two = pem(1) + &pem(2);
         assert!(matches!(parse(&two), IdentityError::Pem { .. }));
@@ -237,23 +205,18 @@ mod tests {
         assert!(matches!(Identity::load(Path::new("/no/such/file"), Duration::ZERO), Err(IdentityError::Read { .. })));
     }
 
-    #[tokio::test]
-    async fn a_new_key_replaces_the_current_one() {
+    #[test]
+    fn a_new_key_replaces_the_current_one() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("key.pem");
         std::fs::write(&path, pem(1)).unwrap();
         let identity = Identity::load(&path, Duration::from_secs(60)).unwrap();
-        let first = identity.public_key();
-        let every = Duration::from_millis(2);
-        let reloader = tokio::spawn(identity.clone().reload_on_change(every));
-        std::fs::write(&path, "half a ke").unwrap();
-        tokio::time::sleep(every * 10).await;
-        assert_eq!(identity.public_key(), first);
-        std::fs::write(&path, pem(2)).unwrap();
-        while identity.public_key() == first {
-            tokio::time::sleep(every).await;
-        }
-        assert_eq!(identity.public_key(), key(2).public_key);
-        reloader.abort();
+        let after = |content: &str| {
+            std::fs::write(&path, content).unwrap();
+            identity.key.renew();
+            identity.public_key()
+        };
+        assert_eq!(after("half a ke"), key(1).public_key);
+        assert_eq!(after(&pem(2)), key(2).public_key);
     }
 }

@@ -2,10 +2,11 @@
 //!
 //! A request that is signed with the key is exchanged for a token. Start at [`ServiceAccount::exchange`].
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use abide_access::jwt::SigningKey;
+use abide_renewal::Renewable;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use reqwest::{Client, RequestBuilder};
@@ -24,8 +25,14 @@ pub(crate) struct ServiceAccount {
 }
 
 impl ServiceAccount {
-    /// Reads a key file, as Google creates it.
-    pub(crate) fn read(path: &Path) -> Result<Self, String> {
+    /// Follows a key file, as Google creates it.
+    pub(crate) fn follow(path: PathBuf) -> Renewable<Self> {
+        let paths = vec![path.clone()];
+        let parse = move |contents: &[Vec<u8>]| Self::parse(&path, &contents[0]);
+        Renewable::expect("the key of the Google service account", paths, parse).followed()
+    }
+
+    fn parse(path: &Path, json: &[u8]) -> Result<Self, String> {
         #[derive(Deserialize)]
         struct File {
             client_email: String,
@@ -33,8 +40,7 @@ impl ServiceAccount {
             token_uri: String,
         }
         let invalid = |reason: &dyn std::fmt::Display| format!("invalid key file {}: {reason}", path.display());
-        let json = std::fs::read(path).map_err(|error| format!("cannot read {}: {error}", path.display()))?;
-        let file: File = serde_json::from_slice(&json).map_err(|error| invalid(&error))?;
+        let file: File = serde_json::from_slice(json).map_err(|error| invalid(&error))?;
         let pem = file.private_key.lines();
         let pem: String = pem.filter(|line| !line.starts_with("-----")).collect();
         let key = STANDARD.decode(pem.trim()).map_err(|error| invalid(&error))?;

@@ -3,6 +3,7 @@
 use std::sync::{Arc, OnceLock};
 
 use abide_schema::HttpVersion;
+use rustls::CertificateError::{BadSignature, UnknownIssuer};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, RootCertStore};
 use tokio_rustls::TlsConnector;
@@ -22,10 +23,13 @@ pub(crate) async fn wrap(
         .map_err(|error| format!("invalid TLS server name '{}': {error}", address.host()))?;
     let mut config = config()?;
     config.alpn_protocols = versions.iter().map(|version| alpn(*version).to_vec()).collect();
-    TlsConnector::from(Arc::new(config))
-        .connect(name, stream)
-        .await
-        .map_err(|error| format!("TLS with {} failed: {error}", address.shown()))
+    TlsConnector::from(Arc::new(config)).connect(name, stream).await.map_err(|error| {
+        let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
+        let is_untrusted = matches!(cause, Some(rustls::Error::InvalidCertificate(UnknownIssuer | BadSignature)));
+        let advice =
+            if is_untrusted { "; after you add an authority to a node's machine, restart the node" } else { "" };
+        format!("TLS with {} failed: {error}{advice}", address.shown())
+    })
 }
 
 /// The negotiated version. Endpoints without ALPN use HTTP/1.1.

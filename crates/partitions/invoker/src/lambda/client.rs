@@ -8,6 +8,7 @@ use http::header::{CONTENT_TYPE, RETRY_AFTER};
 use http::{HeaderName, Request, Response, StatusCode};
 use object_store::ClientOptions;
 use object_store::aws::AwsAuthorizer;
+use object_store::client::HttpErrorKind;
 use object_store::client::{HttpClient, HttpConnector as _, HttpRequestBody, ReqwestConnector};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
@@ -19,6 +20,8 @@ use crate::lambda::event;
 
 /// The response header that AWS sets if the function has failed.
 const FUNCTION_ERROR: HeaderName = HeaderName::from_static("x-amz-function-error");
+/// Names the exception with which AWS has refused a request.
+const ERROR_TYPE: &str = "x-amzn-errortype";
 
 /// A function and the role with which it is called.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -92,8 +95,11 @@ impl Lambda {
             }
             status => {
                 let explanation = serde_json::from_slice::<Explanation>(&body).unwrap_or_default();
-                let message = explanation.message;
-                Err(LambdaError::Rejected { status, message: message.unwrap_or_else(|| "no explanation".to_owned()) })
+                let mut message = explanation.message.unwrap_or_else(|| "no explanation".to_owned());
+                if status == StatusCode::FORBIDDEN {
+                    message.push_str("; a new access key in the environment needs a restart of the node");
+                }
+                Err(LambdaError::Rejected { status, message, has_type: head.headers.contains_key(ERROR_TYPE) })
             }
         }
     }
@@ -113,5 +119,5 @@ fn unreachable(error: object_store::client::HttpError) -> LambdaError {
         text = format!("{text}: {cause}");
         source = cause.source();
     }
-    LambdaError::Unreachable(text)
+    if error.kind() == HttpErrorKind::Connect { LambdaError::Connect(text) } else { LambdaError::Unreachable(text) }
 }

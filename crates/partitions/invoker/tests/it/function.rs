@@ -87,6 +87,9 @@ impl Aws {
             if status == 200 {
                 response = response.header("x-amz-function-error", "Unhandled");
             }
+            if text.ends_with("Exception") {
+                response = response.header("x-amzn-errortype", text);
+            }
             return Ok(response.body(text.into()).unwrap());
         }
         let event: Value = serde_json::from_slice(&body).unwrap();
@@ -218,6 +221,30 @@ async fn a_503_of_aws_counts_if_the_function_answers_its_probe() {
         assert!(transcript.contains("503"), "{transcript}");
         assert_eq!(!transcript.contains("NotStarted"), is_counted, "{transcript}");
     }
+}
+
+/// The errors are those of the operation `Invoke` in the API reference of AWS Lambda.
+#[tokio::test]
+async fn only_attempts_that_can_have_reached_the_function_count() {
+    let aws = Arc::new(Aws::default());
+    let url = aws.start().await;
+    for (refusal, is_counted) in [
+        ((502, "ResourceNotReadyException"), false),
+        ((502, "ENILimitReachedException"), false),
+        ((409, "ResourceConflictException"), false),
+        ((408, "SnapStartTimeoutException"), false),
+        ((404, "ResourceNotFoundException"), false),
+        ((500, "ServiceException"), true),
+        ((502, "the page of a proxy"), true),
+    ] {
+        *aws.refusals.lock().unwrap() = vec![refusal; 10];
+        let transcript = leader(&url).run("Object", "h").await;
+        assert!(transcript.contains(&refusal.0.to_string()), "{transcript}");
+        assert_eq!(!transcript.contains("NotStarted"), is_counted, "{transcript}");
+    }
+    let closed = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
+    let transcript = leader(&format!("http://{closed}")).run("Object", "h").await;
+    assert!(transcript.contains("NotStarted"), "{transcript}");
 }
 
 #[tokio::test]

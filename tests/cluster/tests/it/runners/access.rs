@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use abide_test_cluster::Certificates;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
@@ -145,4 +146,32 @@ async fn no_port_listens_without_the_option() {
     let create = ["access", "token", "create", "gpu", "--grant", "runner on render-*", "--connect-key"];
     let error = cluster.try_operator(&create).await.unwrap_err();
     assert!(error.contains("no running node accepts runners") && error.contains("dial-in.bind-port"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_runner_follows_the_rotation_of_the_authority_and_survives_a_broken_file() {
+    let mut cluster = Cluster::prepare(1, Options::small());
+    let certificates = Certificates::create(&cluster).await;
+    let next = certificates.create_next(&cluster).await;
+    let mut variables = certificates.variables(cluster.name(0), "accept");
+    variables.push(port_variable(free_port()));
+    cluster.set_environment(0, variables);
+    let mut farm = Farm::start_prepared(cluster).await;
+    let trusted = farm.cluster.folder().join("trusted.pem");
+    fs::write(&trusted, certificates.authority()).unwrap();
+    let options = format!("render-v1 --cacert {}", trusted.display());
+    let runner = farm.spawn("runner", &mut farm.run_command(&options, "http2 v1"));
+    farm.register(1).await;
+
+    let jobs = farm.send(5, &json!({})).await;
+    fs::write(&trusted, [certificates.authority(), next.authority()].concat()).unwrap();
+    certificates.replace(farm.cluster.name(0), &next);
+    farm.cluster.kill_and_restart(0).await;
+    farm.expect_results(&jobs, "v1").await;
+    farm.expect_results(&farm.send(1, &json!({})).await, "v1").await;
+
+    fs::write(&trusted, "").unwrap();
+    observe::until("a warning", async || runner.output().contains("the former one stays in use")).await;
+    farm.cluster.kill_and_restart(0).await;
+    farm.expect_results(&farm.send(1, &json!({})).await, "v1").await;
 }

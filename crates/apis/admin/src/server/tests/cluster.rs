@@ -12,6 +12,10 @@ struct FakeObserver {
 
 #[async_trait]
 impl Observer for FakeObserver {
+    async fn awaits_start(&self, _: &abide_schema::Subscription, _: &abide_schema::KafkaProperties) -> bool {
+        true
+    }
+
     async fn stats(&self, with_load: bool) -> Result<Value, String> {
         match self.has_status {
             true if with_load => Ok(json!({ "status": "healthy", "load": 1 })),

@@ -88,6 +88,12 @@ export const zhProblems: Messages["problems"] = (code, subjects, values) => {
             "请启动该服务，或检查这些节点与服务地址之间的网络",
         ],
         "subscription-failing": [`订阅没有进展（${names}）${cause}`, "请检查 Kafka 代理、主题和凭据"],
+        "subscription-group-shared": [
+            `消费者组的其他成员取走了订阅 ${names} 的部分记录`,
+            "请停止其他消费者，或为每个订阅设置不同的 `group.id`",
+        ],
+        "credential-invalid": [`${names} 无法使用某个凭据文件${cause}`, "请在重新启动该节点之前更正此文件"],
+        "issuer-unreachable": [`${names} 无法读取身份提供方的密钥${cause}`, "请检查身份提供方和网络"],
         "data-diverged": [
             `集群已从较旧的数据副本继续运行，可能丢失了已确认的调用（${names}）`,
             "请决定保留哪份数据，参见 docs/operate/recovery.md",
@@ -275,6 +281,7 @@ export const zhProblems: Messages["problems"] = (code, subjects, values) => {
             "请按照 docs/operate/security.md 更新证书；节点无需重启即可读取新文件",
         ],
         "token-expires": [`${names} ${expires}`, "如果客户端仍然需要，请为其创建新令牌，然后吊销此令牌"],
+        "token-expired": [`${names} 已过期`, "请为其客户端创建新令牌，然后运行 `abidectl access token prune`"],
         "schedule-blocked": [
             `${names} 有问题${cause}`,
             "请运行 `abide schedules` 查看详情；排除原因，或者暂停或删除该定时计划",

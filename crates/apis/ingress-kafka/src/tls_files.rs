@@ -1,0 +1,64 @@
+//! Follows the files that the TLS properties of a client name. Start at [`follow`].
+//!
+//! The Kafka client reads them only when it is created, so a reader creates a new one when they change. The client gets
+//! their last usable contents instead of their paths, so that it can also be created while a file is broken.
+
+use std::path::{Path, PathBuf};
+
+use abide_renewal::Renewable;
+use abide_schema::KafkaProperties;
+use rdkafka::ClientConfig;
+use rdkafka::consumer::BaseConsumer;
+
+use crate::client::describe_invalid;
+
+/// Each property with a path, and the property for its content, if there is one.
+const FILES: [(&str, Option<&str>); 5] = [
+    (AUTHORITY, Some("ssl.ca.pem")),
+    ("ssl.certificate.location", Some("ssl.certificate.pem")),
+    ("ssl.key.location", Some("ssl.key.pem")),
+    ("ssl.keystore.location", None),
+    ("ssl.crl.location", None),
+];
+/// It can also name a folder, or be the word `probe`.
+const AUTHORITY: &str = "ssl.ca.location";
+
+/// The properties with the contents of their files. `None` if the client reads no file. Blocks.
+pub(crate) fn follow(cluster: &str, properties: &KafkaProperties) -> Option<Renewable<KafkaProperties>> {
+    properties.get("security.protocol").filter(|protocol| protocol.to_lowercase().ends_with("ssl"))?;
+    let is_read = |(location, content): &(&str, Option<&str>)| {
+        let is_named = |path: &String| *location != AUTHORITY || Path::new(path).is_file();
+        let has_content = content.is_some_and(|content| properties.contains_key(content));
+        properties.get(*location).is_some_and(|path| !path.is_empty() && is_named(path)) && !has_content
+    };
+    let files = Vec::from_iter(FILES.into_iter().filter(is_read));
+    let paths = Vec::from_iter(files.iter().map(|(location, _)| PathBuf::from(&properties[*location])));
+    if paths.is_empty() {
+        return None;
+    }
+    let original = properties.clone();
+    let parse = move |contents: &[Vec<u8>]| {
+        let mut properties = original.clone();
+        for ((location, content), bytes) in files.iter().zip(contents) {
+            if let Some(content) = content {
+                properties.remove(*location);
+                properties.insert((*content).to_owned(), String::from_utf8_lossy(bytes).into_owned());
+            }
+        }
+        check(&properties).map(|()| properties)
+    };
+    Some(Renewable::expect(&format!("the TLS files of the Kafka cluster '{cluster}'"), paths, parse).followed())
+}
+
+/// Creates a client without brokers, which parses the certificates and compares the key with its certificate.
+fn check(properties: &KafkaProperties) -> Result<(), String> {
+    let mut config = ClientConfig::new();
+    config.set("security.protocol", "ssl");
+    for (name, value) in properties.iter().filter(|(name, _)| name.starts_with("ssl.")) {
+        if value.is_empty() && name.ends_with(".pem") {
+            return Err(format!("the content for {name} is empty"));
+        }
+        config.set(name, value);
+    }
+    config.create::<BaseConsumer>().map(drop).map_err(|error| describe_invalid(&error))
+}
