@@ -38,9 +38,17 @@ pub(crate) fn text_or_stdin(text: &str) -> Result<String, Failure> {
     if text != "-" {
         return Ok(text.trim_start_matches('\u{feff}').to_owned());
     }
+    abide_input::text::decode(&bytes_or_stdin(text)?).map_err(Failure::Input)
+}
+
+/// Like [`text_or_stdin`], for a value that need not be text, and stays as it is.
+pub(crate) fn bytes_or_stdin(text: &str) -> Result<Vec<u8>, Failure> {
+    if text != "-" {
+        return Ok(text.into());
+    }
     let mut input = Vec::new();
-    let read = std::io::stdin().read_to_end(&mut input);
-    read.and_then(|_| abide_input::text::decode(&input)).map_err(Failure::Input)
+    std::io::stdin().read_to_end(&mut input).map_err(Failure::Input)?;
+    Ok(input)
 }
 
 /// Rejects text that is not JSON, with a hint about the likely mistake.

@@ -6,20 +6,23 @@
 mod mistakes;
 mod progress;
 
-use abide_terminal::note;
+use abide_terminal::{json_line, note};
+use reqwest::header::CONTENT_TYPE;
 use reqwest::{RequestBuilder, Response};
-use serde_json::{Value, json};
+use serde::de::IgnoredAny;
+use serde_json::Value;
 
 use self::progress::Identity;
-use crate::arguments::{check_json, name_and_value, parts, text_or_stdin};
+use crate::arguments::{bytes_or_stdin, check_json, name_and_value, parts, text_or_stdin};
 use crate::cli::Call;
 use crate::failure::Failure;
+use crate::json::{members, raw};
 use crate::legacy;
 use crate::server::{Server, bytes, decode, parameters, route};
 
 const IDEMPOTENCY_KEY: &str = "idempotency-key";
 
-/// Calls the handler and returns its result.
+/// Calls the handler and returns its result. Prints a result itself if that is not JSON.
 pub(crate) async fn run(server: &Server, call: &Call, json: bool) -> Result<String, Failure> {
     let parts = parts(&call.target)?;
     let sends = call.send || call.delay.is_some();
@@ -36,7 +39,7 @@ pub(crate) async fn run(server: &Server, call: &Call, json: bool) -> Result<Stri
         None => route(&parts),
     };
     let path = path + &parameters(&[("delay", call.delay.as_deref())]);
-    let input = call.input.as_deref().map(text_or_stdin).transpose()?;
+    let input = call.input.as_deref().map(|input| read_input(call, input)).transpose()?;
     let request = || with_content(server.request(&path), call, input.clone());
     let response =
         if sends { server.call(request()?).await } else { wait_for_result(server, call, &parts, request).await };
@@ -58,15 +61,43 @@ pub(crate) async fn run(server: &Server, call: &Call, json: bool) -> Result<Stri
     }
     let id = response.headers().get("x-restate-id");
     let id = id.and_then(|id| id.to_str().ok()).map(str::to_owned);
+    let content_type = response.headers().get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
+    let has_json = content_type.is_some_and(is_json);
     let bytes = bytes(response).await?;
-    let text = String::from_utf8_lossy(&bytes);
     if json {
-        let result = serde_json::from_str(&text).unwrap_or_else(|_| Value::String(text.into()));
-        let output = json!({ "invocation_id": id, "result": result });
-        return Ok(format!("{output}\n"));
+        let mut output = members("result", &bytes);
+        output.insert("invocation_id".to_owned(), raw(&id));
+        return Ok(json_line(&output));
     }
-    let end = if text.is_empty() || text.ends_with('\n') { "" } else { "\n" };
-    Ok(format!("{text}{end}"))
+    match str::from_utf8(&bytes) {
+        Ok(text) if has_json && serde_json::from_str::<IgnoredAny>(text).is_ok() => {
+            Ok(format!("{}\n", text.strip_suffix('\n').unwrap_or(text)))
+        }
+        _ => abide_terminal::raw(&bytes).map(|_| String::new()).map_err(Failure::Output),
+    }
+}
+
+fn is_json(content_type: &str) -> bool {
+    let media_type = content_type.split(';').next().unwrap_or_default().trim().to_lowercase();
+    media_type == "application/json" || media_type.ends_with("+json")
+}
+
+fn content_type_of(call: &Call) -> Option<&str> {
+    let mut headers = call.headers.iter().flat_map(|header| name_and_value(header));
+    Some(headers.find(|(name, _)| name.eq_ignore_ascii_case(CONTENT_TYPE.as_str()))?.1)
+}
+
+/// JSON loses the byte order mark of an editor. Any other type stays as it is.
+fn read_input(call: &Call, input: &str) -> Result<Vec<u8>, Failure> {
+    match content_type_of(call) {
+        Some(content_type) if is_json(content_type) => text_or_stdin(input).map(String::into_bytes),
+        Some(_) => bytes_or_stdin(input),
+        None => {
+            let text = text_or_stdin(input)?;
+            check_json(&text, "input")?;
+            Ok(text.into_bytes())
+        }
+    }
 }
 
 /// Sends a call, and explains a long wait. The response has the id only at its end, so the id is derived from a key.
@@ -101,22 +132,19 @@ async fn wait_for_result(
 }
 
 /// Adds the headers and the input.
-fn with_content(mut request: RequestBuilder, call: &Call, input: Option<String>) -> Result<RequestBuilder, Failure> {
+fn with_content(mut request: RequestBuilder, call: &Call, input: Option<Vec<u8>>) -> Result<RequestBuilder, Failure> {
     if let Some(key) = &call.idempotency_key {
         request = request.header(IDEMPOTENCY_KEY, key);
     }
-    let mut has_type = false;
     for header in &call.headers {
         let (name, value) = name_and_value(header)?;
-        has_type |= name.eq_ignore_ascii_case("content-type");
         request = request.header(name, value);
     }
     let Some(input) = input else {
         return Ok(request);
     };
-    if has_type {
+    if content_type_of(call).is_some() {
         return Ok(request.body(input));
     }
-    check_json(&input, "input")?;
     Ok(request.header("content-type", "application/json").body(input))
 }

@@ -199,6 +199,7 @@ pub(crate) enum Command {
     #[command(after_help = examples::SQL)]
     Sql {
         /// SQL query
+        #[arg(allow_hyphen_values = true, value_parser = abide_terminal::query)]
         query: String,
     },
     /// Offer tools to AI assistants over the Model Context Protocol (MCP)
@@ -223,6 +224,7 @@ pub(crate) struct Call {
     /// Handler, as `Service/handler` or `Service/key/handler`
     pub(crate) target: String,
     /// Input in JSON; `-` reads it from stdin [default: no input]
+    #[arg(allow_negative_numbers = true)]
     pub(crate) input: Option<String>,
     /// Call the handler in this scope
     #[arg(long, value_parser = scope::parse)]

@@ -1,8 +1,13 @@
 //! Responses of the server in the output of `--json`.
 
+use std::collections::BTreeMap;
+
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
 use jiff::Timestamp;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use serde_json::value::RawValue;
 
 /// A response with its JSON, which also has the fields that this version does not know.
 #[derive(Deserialize)]
@@ -12,6 +17,21 @@ pub(crate) struct WithJson<T> {
     pub(crate) json: Value,
     #[serde(flatten)]
     pub(crate) body: T,
+}
+
+/// A user's value as the members of an object: `name` has it as JSON with all its digits, or else as a text. Other
+/// bytes are in hexadecimal there, and again in a member that ends with `_base64`.
+pub(crate) fn members(name: &str, bytes: &[u8]) -> BTreeMap<String, Box<RawValue>> {
+    let Ok(text) = str::from_utf8(bytes) else {
+        let base64 = (format!("{name}_base64"), raw(&BASE64_STANDARD.encode(bytes)));
+        return BTreeMap::from([(name.to_owned(), raw(&format!("0x{}", hex::encode(bytes)))), base64]);
+    };
+    BTreeMap::from([(name.to_owned(), serde_json::from_str(text).unwrap_or_else(|_| raw(&text)))])
+}
+
+/// A value beside those that must keep their digits.
+pub(crate) fn raw(value: &impl Serialize) -> Box<RawValue> {
+    serde_json::value::to_raw_value(value).expect("the names of all members are texts")
 }
 
 /// The items of the list in a field.

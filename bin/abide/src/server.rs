@@ -123,7 +123,12 @@ impl Server {
     }
 
     /// Like [`Self::admin`], with a body that is sent unchanged.
-    pub(crate) async fn send_bytes(&self, method: Method, path: &str, body: String) -> Result<Response, Failure> {
+    pub(crate) async fn send_bytes(
+        &self,
+        method: Method,
+        path: &str,
+        body: impl Into<reqwest::Body>,
+    ) -> Result<Response, Failure> {
         let request = self.http.request(method, format!("{}{path}", self.admin.first()));
         self.send(Api::Admin, request.body(body).timeout(ADMIN_TIMEOUT)).await
     }

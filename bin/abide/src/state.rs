@@ -7,14 +7,15 @@ mod copy;
 mod values;
 
 use abide_admin_types::state::StatePageEntry;
-use abide_terminal::{inline, json_lines, note, size, table};
+use abide_terminal::{inline, json_line, json_lines, note, size, table};
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use self::values::{Object, Part, shown};
-use crate::arguments::{check_json, text_or_stdin};
+use crate::arguments::{bytes_or_stdin, check_json, text_or_stdin};
 use crate::cli::{Cli, State};
 use crate::failure::{Failure, confirm};
+use crate::json::{members, raw};
 use crate::scope::{checked, qualified};
 use crate::server::{Server, quote};
 use crate::services::check_names;
@@ -29,7 +30,7 @@ const PLANNED_NAMES_MAX: usize = 10;
 /// Runs `abide state`.
 pub(crate) async fn run(server: &Server, command: &State, cli: &Cli) -> Result<String, Failure> {
     match command {
-        State::Get { service, key, name, scope, selection } => {
+        State::Get { service, key, name, raw, scope, selection } => {
             let scope = checked(server, scope.name()).await?;
             let part = Part {
                 prefix: selection.prefix.as_deref(),
@@ -39,15 +40,24 @@ pub(crate) async fn run(server: &Server, command: &State, cli: &Cli) -> Result<S
             match (key, name) {
                 (None, _) => keys(server, scope, service, part, cli.json).await,
                 (Some(key), None) => entries(server, Object { scope, service, key }, part, cli.json).await,
-                (Some(key), Some(name)) => get(server, Object { scope, service, key }, name, cli.json).await,
+                (Some(key), Some(name)) => {
+                    let value = get(server, Object { scope, service, key }, name).await?;
+                    if *raw {
+                        return abide_terminal::raw(&value).map(|_| String::new()).map_err(Failure::Output);
+                    }
+                    Ok(if cli.json { to_json(name, &value) } else { format!("{}\n", shown(&value)) })
+                }
             }
         }
         State::Copy(options) => copy::run(options, cli).await,
         State::Set(options) => {
-            let value = text_or_stdin(&options.value)?;
-            if !options.raw {
-                check_json(&value, "value")?;
-            }
+            let value = if options.raw {
+                bytes_or_stdin(&options.value)?
+            } else {
+                let text = text_or_stdin(&options.value)?;
+                check_json(&text, "value")?;
+                text.into_bytes()
+            };
             let scope = checked(server, options.scope.name()).await?;
             let object = Object { scope, service: &options.service, key: &options.key };
             let version = values::version(server, object, Some(&options.name)).await?;
@@ -133,7 +143,7 @@ async fn entries(server: &Server, object: Object<'_>, part: Part<'_>, json: bool
         note!("only the first {shown} entries are shown; use `--prefix` or `--limit` to see others");
     }
     if json {
-        return Ok(json_lines(entries.iter().map(|entry| to_json(&entry.name, values::text(entry)))));
+        return Ok(entries.iter().map(|entry| to_json(&entry.name, &values::content(entry))).collect());
     }
     if entries.is_empty() {
         match part.prefix {
@@ -144,15 +154,15 @@ async fn entries(server: &Server, object: Object<'_>, part: Part<'_>, json: bool
     }
     let row = |entry: StatePageEntry| {
         let end = if entry.is_cut { "…" } else { "" };
-        let text = values::text(&entry).trim_end().replace('\n', " ") + end;
+        let text = shown(&values::content(&entry)).trim_end().replace('\n', " ") + end;
         vec![entry.name, size(entry.size as u64), text]
     };
     Ok(table(&["NAME", "SIZE", "VALUE"], entries.into_iter().map(row)))
 }
 
-async fn get(server: &Server, object: Object<'_>, name: &str, json: bool) -> Result<String, Failure> {
+async fn get(server: &Server, object: Object<'_>, name: &str) -> Result<Vec<u8>, Failure> {
     let value = values::value(server, object, name).await?;
-    let value = value.ok_or_else(|| Failure::NotFound {
+    value.ok_or_else(|| Failure::NotFound {
         what: format!("entry '{}' of {object}", inline(name)),
         hint: format!(
             "run `abide state get {} {}{}` to see all entries",
@@ -160,17 +170,14 @@ async fn get(server: &Server, object: Object<'_>, name: &str, json: bool) -> Res
             inline(&abide_input::text::shell_word(object.key)),
             object.scope.map(|scope| format!(" --scope {scope}")).unwrap_or_default()
         ),
-    })?;
-    if json {
-        return Ok(json_lines([to_json(name, shown(&value))]));
-    }
-    Ok(format!("{}\n", shown(&value)))
+    })
 }
 
-/// An entry. Its value is JSON as most services store it, or else a text.
-fn to_json(name: &str, text: String) -> Value {
-    let value = serde_json::from_str(&text).unwrap_or(Value::String(text));
-    json!({ "name": name, "value": value })
+/// The line of an entry for `--json`.
+fn to_json(name: &str, value: &[u8]) -> String {
+    let mut entry = members("value", value);
+    entry.insert("name".to_owned(), raw(&name));
+    json_line(&entry)
 }
 
 async fn remove(server: &Server, object: Object<'_>, name: &str, yes: bool) -> Result<(), Failure> {

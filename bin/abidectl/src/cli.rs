@@ -131,6 +131,7 @@ pub(crate) enum Command {
     #[command(after_help = examples::SQL_EXAMPLES)]
     Sql {
         /// SQL query
+        #[arg(allow_hyphen_values = true, value_parser = abide_terminal::query)]
         query: String,
         /// Same as `--json`
         #[arg(long, hide = true)]

@@ -192,6 +192,7 @@ pub(crate) struct Complete {
     /// Id of the awakeable, or of an invocation that waits for only one
     pub(crate) id: String,
     /// Value in JSON; `-` reads it from stdin [default: no value]
+    #[arg(allow_negative_numbers = true)]
     pub(crate) value: Option<String>,
     /// Reject the awakeable with this message
     #[arg(long, value_name = "REASON", conflicts_with = "value")]

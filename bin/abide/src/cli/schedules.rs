@@ -69,6 +69,7 @@ pub(crate) struct SetSchedule {
     /// Handler, as `Service/handler` or `Service/key/handler`
     pub(crate) target: String,
     /// Input in JSON; `-` reads it from stdin [default: no input]
+    #[arg(allow_negative_numbers = true)]
     pub(crate) input: Option<String>,
     /// Run at the times of this cron expression; can be repeated
     #[arg(long, value_name = "EXPRESSION", required_unless_present = "interval")]

@@ -18,6 +18,9 @@ pub(crate) enum State {
         key: Option<String>,
         /// Name of the entry [default: all entries]
         name: Option<String>,
+        /// Print exactly the bytes of the entry, without a line break or a conversion to hexadecimal
+        #[arg(long, requires = "name", conflicts_with = "json")]
+        raw: bool,
         #[command(flatten)]
         scope: Scope,
         #[command(flatten)]
@@ -81,6 +84,7 @@ pub(crate) struct SetState {
     /// Name of the entry
     pub(crate) name: String,
     /// Value in JSON; `-` reads it from stdin
+    #[arg(allow_negative_numbers = true)]
     pub(crate) value: String,
     /// Store the value as it is, even if it is not JSON
     #[arg(long)]

@@ -6,7 +6,7 @@
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::tools::Toolbox;
+use super::tools::{Texts, Toolbox};
 
 /// The version without a handshake.
 const MODERN: &str = "2026-07-28";
@@ -45,6 +45,7 @@ pub(super) struct Request {
     pub(super) id: Value,
     method: String,
     params: Value,
+    texts: Texts,
 }
 
 /// The reply to a request.
@@ -97,7 +98,7 @@ pub(super) fn parse(line: &str) -> Result<Message, Reply> {
     let Raw { id, method, params } =
         serde_json::from_value(value).map_err(|error| fail(INVALID_REQUEST, error.to_string()))?;
     Ok(match (id, method) {
-        (Some(id), Some(method)) => Message::Request(Request { id, method, params }),
+        (Some(id), Some(method)) => Message::Request(Request { id, method, params, texts: argument_texts(line) }),
         (None, Some(method)) if method == "notifications/cancelled" => {
             Message::Cancelled { id: params["requestId"].clone() }
         }
@@ -105,12 +106,18 @@ pub(super) fn parse(line: &str) -> Result<Message, Reply> {
     })
 }
 
+fn argument_texts(line: &str) -> Texts {
+    let member = |json: &str, name: &str| serde_json::from_str::<Texts>(json).ok()?.remove(name);
+    let arguments = member(line, "params").and_then(|params| member(params.get(), "arguments"));
+    arguments.and_then(|arguments| serde_json::from_str(arguments.get()).ok()).unwrap_or_default()
+}
+
 /// Carries out a request.
 pub(super) async fn answer(request: Request, toolbox: &Toolbox) -> Reply {
-    let Request { id, method, params } = request;
+    let Request { id, method, params, texts } = request;
     let result = match params["_meta"][VERSION_KEY].as_str() {
-        None => result(&method, &params, toolbox, false).await,
-        Some(MODERN) => result(&method, &params, toolbox, true).await.map(complete),
+        None => result(&method, &params, &texts, toolbox, false).await,
+        Some(MODERN) => result(&method, &params, &texts, toolbox, true).await.map(complete),
         Some(requested) => Err(ProtocolError {
             code: UNSUPPORTED_VERSION,
             message: format!("unsupported protocol version '{requested}'"),
@@ -120,7 +127,13 @@ pub(super) async fn answer(request: Request, toolbox: &Toolbox) -> Reply {
     Reply { id, result }
 }
 
-async fn result(method: &str, params: &Value, toolbox: &Toolbox, modern: bool) -> Result<Value, ProtocolError> {
+async fn result(
+    method: &str,
+    params: &Value,
+    texts: &Texts,
+    toolbox: &Toolbox,
+    modern: bool,
+) -> Result<Value, ProtocolError> {
     match method {
         "initialize" => Ok(initialize(params)),
         "server/discover" => Ok(cacheable(json!({
@@ -135,7 +148,7 @@ async fn result(method: &str, params: &Value, toolbox: &Toolbox, modern: bool) -
         }
         "tools/call" => {
             let name = params["name"].as_str().unwrap_or_default();
-            let (called, notes) = abide_terminal::with_notes(toolbox.call(name, &params["arguments"])).await;
+            let (called, notes) = abide_terminal::with_notes(toolbox.call(name, &params["arguments"], texts)).await;
             let (text, is_error) = match called {
                 Some(Ok(text)) => (text, false),
                 Some(Err(text)) => (text, true),

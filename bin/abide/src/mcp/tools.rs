@@ -2,14 +2,20 @@
 //!
 //! Tools that change something exist only if the user allows them. Start at [`TOOLS`].
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
+use abide_terminal::json_line;
 use clap::FromArgMatches as _;
+use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
 
 use crate::cli::{self, Cli, Target};
 use crate::commands;
 use crate::server::Server;
+
+/// The arguments of a call as the client has written them. A [`Value`] rounds their numbers.
+pub(super) type Texts = BTreeMap<String, Box<RawValue>>;
 
 /// The longest result. A longer one would fill the memory of an assistant.
 const MAX_RESULT: usize = 100_000;
@@ -322,19 +328,19 @@ impl Toolbox {
     }
 
     /// Runs a tool. The result is text, also in case of an error. `None` if there is no such tool.
-    pub(super) async fn call(&self, name: &str, arguments: &Value) -> Option<Result<String, String>> {
+    pub(super) async fn call(&self, name: &str, arguments: &Value, texts: &Texts) -> Option<Result<String, String>> {
         let tool = TOOLS.iter().find(|tool| tool.name == name)?;
-        Some(self.run(tool, arguments).await)
+        Some(self.run(tool, arguments, texts).await)
     }
 
-    async fn run(&self, tool: &Tool, arguments: &Value) -> Result<String, String> {
+    async fn run(&self, tool: &Tool, arguments: &Value, texts: &Texts) -> Result<String, String> {
         if tool.effect != Effect::Read && !self.allow_changes {
             return Err(format!(
                 "{} changes something, which is not allowed; the user has to start `abide mcp --allow-changes`",
                 tool.name
             ));
         }
-        let line = tool.command_line(arguments)?;
+        let line = tool.command_line(arguments, texts)?;
         let mut cli = cli::command()
             .try_get_matches_from(line)
             .and_then(|matches| Cli::from_arg_matches(&matches))
@@ -421,7 +427,7 @@ impl Tool {
     }
 
     /// The command with its options and arguments.
-    fn command_line(&self, given: &Value) -> Result<Vec<String>, String> {
+    fn command_line(&self, given: &Value, texts: &Texts) -> Result<Vec<String>, String> {
         self.check(given)?;
         let mut line: Vec<String> = ["abide", "--json", "--yes"].map(str::to_owned).into();
         line.extend(self.command.iter().copied().map(str::to_owned));
@@ -451,7 +457,9 @@ impl Tool {
                         return Err(format!("the argument '{missing}' is missing"));
                     }
                     arguments.push(match parameter.kind {
-                        Kind::Json => value.to_string(),
+                        Kind::Json => texts
+                            .get(parameter.name)
+                            .map_or_else(|| value.to_string(), |text| json_line(text).trim_end().to_owned()),
                         _ => text,
                     });
                 }
@@ -504,7 +512,7 @@ mod tests {
                 };
                 (parameter.name.to_owned(), value)
             });
-            let line = tool.command_line(&Value::Object(given.collect())).unwrap();
+            let line = tool.command_line(&Value::Object(given.collect()), &Texts::new()).unwrap();
             let parsed = cli::command().try_get_matches_from(&line);
             assert!(parsed.is_ok(), "{line:?}: {}", parsed.unwrap_err());
         }
@@ -513,16 +521,16 @@ mod tests {
     #[test]
     fn arguments_cannot_become_options() {
         let given = json!({ "handler": "--admin=x", "input": "-", "send": false });
-        let line = tool("call_handler").command_line(&given).unwrap();
+        let line = tool("call_handler").command_line(&given, &Texts::new()).unwrap();
         let expected = ["abide", "--json", "--yes", "call", "--", "--admin=x", "\"-\""];
         assert_eq!(line, expected);
     }
 
     #[test]
     fn missing_arguments_are_named() {
-        let missing = tool("get_state").command_line(&json!({ "service": "A", "name": "x" }));
+        let missing = tool("get_state").command_line(&json!({ "service": "A", "name": "x" }), &Texts::new());
         assert_eq!(missing.unwrap_err(), "the argument 'key' is missing");
-        let missing = tool("show_invocation").command_line(&Value::Null);
+        let missing = tool("show_invocation").command_line(&Value::Null, &Texts::new());
         assert_eq!(missing.unwrap_err(), "the argument 'id' is missing");
     }
 
@@ -537,7 +545,7 @@ mod tests {
             ("restart_invocation", json!({ "incident": "inc_1" }), "'shape' is missing"),
             ("dismiss_invocation", json!({ "shape": "7f3a" }), "'id' is missing"),
         ] {
-            let refusal = tool(name).command_line(&given).unwrap_err();
+            let refusal = tool(name).command_line(&given, &Texts::new()).unwrap_err();
             assert!(refusal.contains(error), "{name}: {refusal}");
         }
     }

@@ -2,7 +2,10 @@
 //!
 //! The server checks all schedules before the first one changes. Start at [`apply`].
 
-use abide_terminal::{count, json_lines, note, report};
+use std::collections::BTreeMap;
+
+use abide_terminal::{count, json_line, note, report};
+use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use super::files::{FIELDS, declared};
@@ -10,6 +13,7 @@ use super::requests::{Request, Schedule, all, delete, get, put};
 use super::show::{local, zone};
 use crate::cli::{Apply, Cli};
 use crate::failure::{Failure, confirm};
+use crate::json::raw;
 use crate::server::{Server, parameters};
 
 /// The fields whose values can be read in another way than their author expects.
@@ -27,8 +31,8 @@ enum Change {
 #[derive(Debug)]
 struct Difference {
     field: &'static str,
-    from: Value,
-    to: Value,
+    from: Box<RawValue>,
+    to: Box<RawValue>,
 }
 
 /// Applies the files. Returns the changes.
@@ -114,7 +118,7 @@ async fn compare(server: &Server, name: &str, definition: &Value) -> Result<Opti
         let written = &definition[field];
         let stored = &wanted.fields[field];
         if !written.is_null() && written != stored {
-            note!("{name}: reading the {field} {written} as {}", shown(stored));
+            note!("{name}: reading the {field} {written} as {}", shown(&raw(stored)));
         }
     }
     // An end without a time of day is the beginning of that day, and excludes its runs.
@@ -134,9 +138,9 @@ fn differences<S>(existing: &Schedule<S>, wanted: &Schedule<S>) -> Vec<Differenc
         "payload" => existing.payload_text() != wanted.payload_text(),
         field => existing.fields[field] != wanted.fields[field],
     });
-    let value = |schedule: &Schedule<S>, field: &str| match (field, &schedule.payload) {
-        ("payload", Some(json)) => serde_json::from_str(json.get()).unwrap_or_default(),
-        _ => schedule.fields[field].clone(),
+    let value = |schedule: &Schedule<S>, field: &str| match field {
+        "payload" => raw(&schedule.payload),
+        _ => raw(&schedule.fields[field]),
     };
     let difference = |field| Difference { field, from: value(existing, field), to: value(wanted, field) };
     fields.map(difference).collect()
@@ -182,12 +186,12 @@ fn text(name: &str, change: &Change, is_done: bool, json: bool) -> String {
     };
     if json {
         let fields = differences.iter().map(|difference| {
-            let values = json!({ "from": difference.from, "to": difference.to });
-            (difference.field.to_owned(), values)
+            let values = BTreeMap::from([("from", &difference.from), ("to", &difference.to)]);
+            (difference.field, values)
         });
-        let fields: Value = fields.collect();
-        let change = json!({ "name": name, "change": verb, "done": is_done, "fields": fields });
-        return json_lines([change]);
+        let fields = raw(&BTreeMap::from_iter(fields));
+        let change = [("name", raw(&name)), ("change", raw(&verb)), ("done", raw(&is_done)), ("fields", fields)];
+        return json_line(&BTreeMap::from(change));
     }
     let end = if is_done { "d" } else { "" };
     let mut text = format!("{verb}{end} {name}\n");
@@ -197,10 +201,10 @@ fn text(name: &str, change: &Change, is_done: bool, json: bool) -> String {
     text
 }
 
-fn shown(value: &Value) -> String {
-    match value {
-        Value::Null => "none".to_owned(),
-        value => value.to_string(),
+fn shown(value: &RawValue) -> String {
+    match value.get() {
+        "null" => "none".to_owned(),
+        _ => json_line(&value).trim_end().to_owned(),
     }
 }
 

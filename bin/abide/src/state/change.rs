@@ -27,7 +27,7 @@ pub(super) async fn entry(
     object: Object<'_>,
     name: &str,
     version: &str,
-    value: Option<String>,
+    value: Option<Vec<u8>>,
 ) -> Result<(), Failure> {
     let path = object.path(name, Some(version))?;
     let response = match value {

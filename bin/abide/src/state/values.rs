@@ -57,10 +57,10 @@ pub(super) struct Part<'a> {
     pub(super) value_bytes: Option<usize>,
 }
 
-/// The value of an entry as text, or its bytes in hexadecimal.
-pub(super) fn text(entry: &StatePageEntry) -> String {
-    let binary = BASE64_STANDARD.decode(entry.value_base64.as_deref().unwrap_or_default());
-    entry.value.clone().unwrap_or_else(|| hexadecimal(&binary.unwrap_or_default()))
+/// The bytes of an entry, which the server sends as a text or in base64.
+pub(super) fn content(entry: &StatePageEntry) -> Vec<u8> {
+    let binary = || BASE64_STANDARD.decode(entry.value_base64.as_deref().unwrap_or_default()).unwrap_or_default();
+    entry.value.clone().map_or_else(binary, String::into_bytes)
 }
 
 /// The entries in the order of their names, and whether the limit has left out others.
@@ -146,6 +146,6 @@ mod tests {
         assert_eq!(shown(b"\"x\""), "\"x\"");
         assert_eq!(shown(&[0xff, 0x01]), "0xff01");
         let entry = StatePageEntry { value_base64: Some("/wE=".to_owned()), ..StatePageEntry::default() };
-        assert_eq!(text(&entry), "0xff01");
+        assert_eq!(shown(&content(&entry)), "0xff01");
     }
 }

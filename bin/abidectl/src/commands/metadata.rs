@@ -91,11 +91,11 @@ fn written(key: &str, version: u64, value: &Value, json: bool) -> String {
 /// The argument, or stdin if it is `-`.
 fn given(argument: &str) -> Result<String, Failure> {
     if argument != "-" {
-        return Ok(argument.to_owned());
+        return Ok(argument.trim_start_matches('\u{feff}').to_owned());
     }
-    let mut text = String::new();
-    std::io::stdin().read_to_string(&mut text).map_err(Failure::Input)?;
-    Ok(text)
+    let mut bytes = Vec::new();
+    std::io::stdin().read_to_end(&mut bytes).map_err(Failure::Input)?;
+    abide_input::text::decode(&bytes).map_err(Failure::Input)
 }
 
 fn parse(what: &'static str, text: &str) -> Result<Value, Failure> {

@@ -11,6 +11,10 @@ use crate::response::Response;
 const TRUE: HeaderValue = HeaderValue::from_static("true");
 const VARY: HeaderValue =
     HeaderValue::from_static("origin, access-control-request-method, access-control-request-headers");
+/// The headers that the manual describes. A browser hides all others from a script of another website.
+const EXPOSED: HeaderValue = HeaderValue::from_static(
+    "x-restate-id, x-restate-error-source, idempotency-expires, retry-after, www-authenticate",
+);
 
 /// The website whose script sent the request, unless it is not `allowed`.
 pub(crate) fn origin(request: &HeaderMap, allowed: &[OriginPattern]) -> Option<HeaderValue> {
@@ -40,6 +44,7 @@ pub(crate) fn allow<B>(origin: Option<HeaderValue>, mut response: http::Response
     let headers = response.headers_mut();
     if let Some(origin) = origin {
         headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
+        headers.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, EXPOSED);
     }
     headers.insert(header::VARY, VARY);
     headers.insert(header::ACCESS_CONTROL_ALLOW_CREDENTIALS, TRUE);

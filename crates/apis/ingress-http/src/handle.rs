@@ -112,11 +112,12 @@ impl IngressService {
     /// Handles one request and returns its response.
     pub(crate) async fn respond(&self, request: Request<RequestBody>, client: &ClientInfo) -> Response {
         let (mut parts, body) = request.into_parts();
-        if announced_length(&parts).is_some_and(|length| length > self.options.request_bytes_max as u64) {
-            return response::content_length_exceeded();
-        }
         let allowed = &self.options.allowed_origins;
         let origin = cors::origin(&parts.headers, allowed);
+        if announced_length(&parts).is_some_and(|length| length > self.options.request_bytes_max as u64) {
+            let response = response::content_length_exceeded();
+            return if origin.is_some() { cors::allow(origin, response) } else { response };
+        }
         if parts.method == Method::OPTIONS {
             return cors::preflight(&parts.headers, origin);
         }

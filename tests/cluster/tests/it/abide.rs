@@ -8,6 +8,7 @@ mod nested_calls;
 mod pauses;
 mod scoped_objects;
 mod tokens;
+mod values;
 mod warnings;
 
 use std::collections::BTreeMap;
