@@ -98,7 +98,7 @@ const JAVA: Template = Template {
         source!("java", "src/main/java/greeter/Greeter.java"),
         source!("java", "src/main/java/greeter/Application.java"),
         source!("java", "src/main/java/greeter/Version.java"),
-        source!("java", "src/main/java/greeter/EnvFile.java"),
+        source!("java", "src/main/java/dotenv/EnvFile.java"),
         source!("java", "src/main/resources/application.properties"),
         source!("java", "src/main/resources/META-INF/spring.factories"),
         source!("java", "src/test/java/greeter/GreeterTest.java"),

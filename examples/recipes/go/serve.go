@@ -11,7 +11,8 @@ import (
 	"github.com/restatedev/sdk-go/server"
 )
 
-// serve listens at the port in the variable PORT. Unlike the SDK's Start, it lets running steps finish after SIGTERM.
+// serve listens at the port in the variable PORT. Unlike the SDK's Start, it lets running steps finish after SIGTERM
+// or Ctrl-C.
 func serve(endpoint *server.Restate) error {
 	handler, err := endpoint.Handler()
 	if err != nil {
@@ -22,14 +23,16 @@ func serve(endpoint *server.Restate) error {
 	web.Protocols.SetUnencryptedHTTP2(true)
 	// Proxies such as nginx forward requests over HTTP/1.1.
 	web.Protocols.SetHTTP1(true)
-	sigterm := make(chan os.Signal, 1)
-	signal.Notify(sigterm, syscall.SIGTERM)
+	stop := make(chan os.Signal, 1)
+	signal.Notify(stop, syscall.SIGTERM, os.Interrupt)
 	failure := make(chan error, 1)
 	go func() { failure <- web.ListenAndServe() }()
 	select {
 	case err := <-failure:
 		return err
-	case <-sigterm:
+	case <-stop:
+		// A second signal ends the process at once.
+		signal.Stop(stop)
 		// This sends GOAWAY, which asks Abide to continue each handler on another process.
 		return web.Shutdown(context.Background())
 	}

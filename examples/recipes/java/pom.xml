@@ -39,7 +39,7 @@
       <plugin>
         <artifactId>maven-compiler-plugin</artifactId>
         <configuration>
-          <!-- Generates a typed client for each service, such as CartClient. -->
+          <!-- Generates a typed client for each service, such as CartClient. Add other processors, such as Lombok, here. -->
           <annotationProcessorPaths>
             <path>
               <groupId>dev.restate</groupId>

@@ -35,7 +35,7 @@
       <plugin>
         <artifactId>maven-compiler-plugin</artifactId>
         <configuration>
-          <!-- Generates a typed client for each service, such as GreeterClient. -->
+          <!-- Generates a typed client for each service, such as GreeterClient. Add other processors, such as Lombok, here. -->
           <annotationProcessorPaths>
             <path>
               <groupId>dev.restate</groupId>

@@ -4,6 +4,7 @@ import dev.restate.sdk.springboot.EnableRestate;
 import java.io.IOException;
 import java.io.UncheckedIOException;
 import java.net.ServerSocket;
+import java.util.Map;
 import org.springframework.boot.SpringApplication;
 import org.springframework.boot.autoconfigure.SpringBootApplication;
 import org.springframework.context.ConfigurableApplicationContext;
@@ -18,6 +19,8 @@ public class Application {
   /** Starts Spring. */
   public static void main(String[] arguments) {
     var application = new SpringApplication(Application.class);
+    // If you add a web server, it takes a free port until you set one, because 8080 is Abide's.
+    application.setDefaultProperties(Map.of("server.port", 0));
     application.addInitializers(Application::requireFreePort);
     application.run(arguments);
   }

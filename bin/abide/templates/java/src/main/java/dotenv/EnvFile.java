@@ -1,4 +1,4 @@
-package greeter;
+package dotenv;
 
 import java.io.IOException;
 import java.io.UncheckedIOException;
