@@ -10,7 +10,7 @@ import (
 	restate "github.com/restatedev/sdk-go"
 	"github.com/restatedev/sdk-go/server"
 
-	_ "greeter/env"
+	_ "greeter/env" // Reads .env. Each package that needs it before main() must import it too.
 )
 
 func greet(ctx restate.Context, name string) (string, error) {

@@ -1,5 +1,5 @@
-// Package env sets the variables of the file .env, unless they are set already. Go initializes it before the package that
-// imports it, so the variables of that package can use them too.
+// Package env sets the variables of the file .env, unless they are set already. Import it in each package that reads
+// variables during its initialization. Otherwise Go can initialize that package first.
 package env
 
 import (
