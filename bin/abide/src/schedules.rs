@@ -11,6 +11,7 @@ mod triggered;
 
 use abide_admin_types::schedules::{ScheduleTimesResponse, TriggerScheduleResponse};
 use abide_input::time::{self, Context, Direction};
+use abide_terminal::note;
 use serde_json::{Map, Value, json};
 
 use self::requests::{Request, Schedule, all, delete, get, post};
@@ -112,7 +113,11 @@ fn definition(options: &SetSchedule) -> Result<Request, Failure> {
         Some(input) => {
             let text = text_or_stdin(input)?;
             check_json(&text, "input")?;
-            serde_json::from_str(&text).unwrap_or_default()
+            let payload: Option<_> = serde_json::from_str(&text).unwrap_or_default();
+            if payload.is_none() {
+                note!("warning: in a schedule, `null` means that the handler gets no input");
+            }
+            payload
         }
         None => None,
     };

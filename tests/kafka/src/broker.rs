@@ -190,6 +190,14 @@ impl Broker {
         }
     }
 
+    /// Deletes a group with its offsets, as Kafka does when the group has had no members for a week.
+    pub async fn delete_group(&self, group: &str) {
+        self.wait_until_group_is_empty(group).await;
+        for result in self.admin().delete_groups(&[group], &AdminOptions::new()).await.unwrap() {
+            result.unwrap_or_else(|(group, error)| panic!("{group}: {error}"));
+        }
+    }
+
     /// Deletes a topic, and creates an empty one with the same name.
     pub async fn recreate_topic(&self, name: &str, partitions: i32) {
         let admin = self.admin();

@@ -5,10 +5,10 @@
 use std::collections::BTreeMap;
 
 use abide_terminal::{count, json_line, note, report};
+use serde_json::json;
 use serde_json::value::RawValue;
-use serde_json::{Value, json};
 
-use super::files::{FIELDS, declared};
+use super::files::{Declared, FIELDS, declared};
 use super::requests::{Request, Schedule, all, delete, get, put};
 use super::show::{local, zone};
 use crate::cli::{Apply, Cli};
@@ -40,7 +40,7 @@ pub(super) async fn apply(server: &Server, options: &Apply, cli: &Cli) -> Result
     let declared = declared(&options.files)?;
     let mut changes = Vec::new();
     for (name, declared) in &declared {
-        let compared = compare(server, name, &declared.definition).await;
+        let compared = compare(server, name, declared).await;
         if let Some(change) = compared.map_err(|failure| declared.locate(name, failure))? {
             changes.push((name.clone(), change));
         }
@@ -103,9 +103,10 @@ async fn find(server: &Server, name: &str) -> Result<Option<Schedule>, Failure> 
 }
 
 /// What to do so that the schedule has this definition. `None` if it has.
-async fn compare(server: &Server, name: &str, definition: &Value) -> Result<Option<Change>, Failure> {
+async fn compare(server: &Server, name: &str, declared: &Declared) -> Result<Option<Change>, Failure> {
+    let definition = &declared.definition;
     let existing = find(server, name).await?;
-    let mut request = Request::from(definition.clone());
+    let mut request = Request { payload: declared.payload.clone(), ..Request::from(definition.clone()) };
     request.fields["dry_run"] = true.into();
     // The server writes values in its own format.
     let wanted = put(server, name, &request).await?;

@@ -7,6 +7,8 @@ use std::sync::Arc;
 use abide_input::text::{decode, line_of, parse_toml};
 use abide_terminal::note;
 use serde_json::Value;
+use serde_json::value::{RawValue, to_raw_value};
+use toml::de::{DeTable, DeValue};
 
 use crate::arguments::text_or_stdin;
 use crate::failure::Failure;
@@ -36,6 +38,8 @@ pub(super) const FIELDS: [&str; 15] = [
 pub(super) struct Declared {
     /// The request that creates it.
     pub(super) definition: Value,
+    /// The payload of the definition, with each digit that the file has.
+    pub(super) payload: Option<Box<RawValue>>,
     file: String,
     /// The content of the file.
     text: Arc<str>,
@@ -59,12 +63,18 @@ pub(super) fn declared(files: &[String]) -> Result<BTreeMap<String, Declared>, F
         if parsed.is_empty() {
             note!("warning: '{file}' contains no schedules");
         }
+        let written = DeTable::parse(&text).map_err(|error| invalid(error.to_string()))?.into_inner();
         for (name, definition) in parsed {
             let line = line_of(&text, [&*name]).unwrap_or(1);
             if !definition.is_table() {
                 return Err(invalid(format!("'{name}' in line {line} is outside of a table")));
             }
-            let schedule = Declared { definition: json_of(definition), file: file.clone(), text: text.clone() };
+            let payload = written.get(&*name).and_then(|table| table.get_ref().get("payload"));
+            let payload = payload.map(|payload| exact_json_of(payload.get_ref())).transpose();
+            let payload =
+                payload.map_err(|_| invalid(format!("the payload of '{name}' has a number that JSON lacks")))?;
+            let schedule =
+                Declared { definition: json_of(definition), payload, file: file.clone(), text: text.clone() };
             if declared.insert(name.clone(), schedule).is_some() {
                 return Err(invalid(format!("another file contains '{name}' too")));
             }
@@ -103,6 +113,25 @@ fn json_of(value: toml::Value) -> Value {
     }
 }
 
+/// Like [`json_of`], without rounding numbers. Fails for `inf` and `nan`.
+fn exact_json_of(value: &DeValue<'_>) -> serde_json::Result<Box<RawValue>> {
+    match value {
+        DeValue::String(text) => to_raw_value(text),
+        DeValue::Integer(number) => to_raw_value(&i128::from_str_radix(number.as_str(), number.radix()).ok()),
+        DeValue::Float(number) => RawValue::from_string(number.as_str().trim_start_matches('+').to_owned()),
+        DeValue::Boolean(flag) => to_raw_value(flag),
+        DeValue::Datetime(at) => to_raw_value(&at.to_string()),
+        DeValue::Array(values) => {
+            let values = values.iter().map(|value| exact_json_of(value.get_ref()));
+            to_raw_value(&values.collect::<Result<Vec<_>, _>>()?)
+        }
+        DeValue::Table(fields) => {
+            let fields = fields.iter().map(|(name, value)| Ok((name.get_ref(), exact_json_of(value.get_ref())?)));
+            to_raw_value(&fields.collect::<serde_json::Result<BTreeMap<_, _>>>()?)
+        }
+    }
+}
+
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
@@ -118,6 +147,19 @@ mod tests {
             json_of(parsed["a"].clone()),
             json!({"start": "2027-01-31T09:00:00Z", "headers": {"x": "y"}, "cron": ["@daily"]})
         );
+    }
+
+    #[test]
+    fn a_payload_keeps_its_digits() {
+        let payload = |text: &str| {
+            let file = tempfile::NamedTempFile::new().unwrap();
+            fs::write(&file, format!("[a]\npayload = {text}")).unwrap();
+            let declared = declared(&[file.path().display().to_string()]);
+            declared.map(|declared| declared["a"].payload.as_ref().unwrap().get().to_owned())
+        };
+        let written = "{ z = 19.90, a = [+1_000.123456789012345678901, -7, 1e-07, 'é', 0xff] }";
+        assert_eq!(payload(written).unwrap(), r#"{"a":[1000.123456789012345678901,-7,1e-07,"é",255],"z":19.90}"#);
+        assert!(payload("[inf]").unwrap_err().to_string().contains("JSON lacks"));
     }
 
     #[test]

@@ -1,13 +1,16 @@
 //! `abidectl metadata get`, `put` and `patch`.
 
+use std::fmt::Display;
 use std::io::Read as _;
 
 use abide_rpc::proto::cluster::StoredDocument;
 use abide_rpc::proto::operations::PutDocument;
-use abide_terminal::note;
+use abide_terminal::{json_line, note};
 use json_patch::Patch;
+use serde::Serialize;
 use serde_json::{Value, json};
 
+use super::exact_json::ExactJson;
 use crate::cli::{self, Cli};
 use crate::client::Node;
 use crate::confirm::{Answer, confirm};
@@ -39,16 +42,23 @@ pub(crate) async fn patch(node: &Node, target: &cli::Document, patch: &str, cli:
     let key = target.key.clone();
     let before = node.document(key.clone(), true).await?.document;
     let stored = before.as_ref().ok_or_else(|| Failure::NoDocument { key: key.clone() })?;
-    let mut new = parse("document", &String::from_utf8_lossy(&stored.value))?;
+    let old = parse("document", &String::from_utf8_lossy(&stored.value))?;
+    // The library for patches needs a `Value`.
+    if let Some(number) = old.inexact_number().or(parse("patch", &text)?.inexact_number()) {
+        note!(
+            "warning: a patch changes the digits of {number}; `abidectl metadata put --key {key} --value -` keeps them"
+        );
+    }
+    let mut new = json!(old);
     json_patch::patch(&mut new, &patch).map_err(|source| Failure::Patch { key, source })?;
-    write(node, target, before, &new, cli).await
+    write(node, target, before, &ExactJson::Other(new), cli).await
 }
 
 async fn write(
     node: &Node,
     target: &cli::Document,
     before: Option<StoredDocument>,
-    new: &Value,
+    new: &ExactJson,
     cli: &Cli,
 ) -> Result<String, Failure> {
     let seen = before.as_ref().map_or(0, |document| document.version);
@@ -60,7 +70,8 @@ async fn write(
         dry_run: true,
     };
     send(node, request.clone()).await?;
-    let old = before.map_or(Value::Null, |document| serde_json::from_slice(&document.value).unwrap_or(Value::Null));
+    let old = before.and_then(|document| ExactJson::parse(&String::from_utf8_lossy(&document.value)).ok());
+    let old = old.unwrap_or(ExactJson::Other(Value::Null));
     let mut plan = vec![format!("{} (version {seen}) will change:", target.key)];
     plan.extend(difference(&old, new));
     plan.push("All nodes apply this change immediately, without further checks.".to_owned());
@@ -81,9 +92,17 @@ async fn send(node: &Node, request: PutDocument) -> Result<u64, Failure> {
     Ok(node.reply(answer)?.version)
 }
 
-fn written(key: &str, version: u64, value: &Value, json: bool) -> String {
+/// The output of `--json`.
+#[derive(Serialize)]
+struct Versioned<'a> {
+    key: &'a str,
+    value: &'a ExactJson,
+    version: u64,
+}
+
+fn written(key: &str, version: u64, value: &ExactJson, json: bool) -> String {
     if json {
-        return json_lines([json!({ "key": key, "version": version, "value": value })]);
+        return json_line(&Versioned { key, value, version });
     }
     format!("{value:#}\n")
 }
@@ -98,13 +117,13 @@ fn given(argument: &str) -> Result<String, Failure> {
     abide_input::text::decode(&bytes).map_err(Failure::Input)
 }
 
-fn parse(what: &'static str, text: &str) -> Result<Value, Failure> {
-    serde_json::from_str(text).map_err(|error| Failure::NotJson { what, detail: error.to_string() })
+fn parse(what: &'static str, text: &str) -> Result<ExactJson, Failure> {
+    ExactJson::parse(text).map_err(|error| Failure::NotJson { what, detail: error.to_string() })
 }
 
 /// The added and removed lines.
-fn difference(old: &Value, new: &Value) -> Vec<String> {
-    let lines = |value: &Value| -> Vec<String> { format!("{value:#}").lines().map(str::to_owned).collect() };
+fn difference(old: &dyn Display, new: &dyn Display) -> Vec<String> {
+    let lines = |value: &dyn Display| -> Vec<String> { format!("{value:#}").lines().map(str::to_owned).collect() };
     let old = lines(old);
     let new = lines(new);
     let start = old.iter().zip(&new).take_while(|(old, new)| old == new).count();
@@ -128,16 +147,9 @@ fn list(keys: &[String], json: bool) -> String {
 
 fn show(document: &StoredDocument, json: bool) -> String {
     // All documents are JSON. Show anything else as text.
-    let text = || Value::String(String::from_utf8_lossy(&document.value).into_owned());
-    let value: Value = serde_json::from_slice(&document.value).unwrap_or_else(|_| text());
-    if json {
-        return json_lines([json!({
-            "key": document.key,
-            "version": document.version,
-            "value": value,
-        })]);
-    }
-    format!("{value:#}\n")
+    let text = String::from_utf8_lossy(&document.value);
+    let value = ExactJson::parse(&text).unwrap_or_else(|_| ExactJson::Other(text.into()));
+    written(&document.key, document.version, &value, json)
 }
 
 #[cfg(test)]

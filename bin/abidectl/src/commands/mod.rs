@@ -11,6 +11,7 @@ mod completions;
 mod config;
 mod connect_key;
 mod dump;
+mod exact_json;
 mod health;
 mod log_filter;
 mod logs;

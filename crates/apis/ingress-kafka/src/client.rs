@@ -52,10 +52,10 @@ pub(crate) type Consumer = StreamConsumer<Context>;
 /// Where an assignment begins.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Begin {
-    /// Records before this offset are older than the subscription.
-    pub(crate) start: i64,
-    /// The offset that the client asks for. `None` means the oldest record.
-    pub(crate) offset: Option<i64>,
+    /// Records before this offset are older than the subscription. `None` if it wants all.
+    pub(crate) start: Option<i64>,
+    /// The offset that the group has committed.
+    pub(crate) committed: Option<i64>,
 }
 
 /// What the client reports besides records. The rate is limited by rebalances and the statistics
@@ -218,7 +218,7 @@ impl Context {
         };
         let begin = |number: i32| {
             let start = starts.get(&number).copied();
-            (number, Begin { start: start.unwrap_or(0), offset: committed.get(&number).copied().or(start) })
+            (number, Begin { start, committed: committed.get(&number).copied() })
         };
         Ok(numbers.iter().copied().map(begin).collect())
     }

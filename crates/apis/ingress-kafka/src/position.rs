@@ -4,7 +4,13 @@
 //! also have harmless gaps, from transactions and compaction. A gap counts as lost only if it lies before the first
 //! offset that the broker still has. Start at [`Position::on_sample`].
 
+use std::collections::BTreeMap;
 use std::ops::Range;
+
+use abide_partition_client::PartitionClient;
+use bytes::Bytes;
+
+use crate::requests::REQUEST_TIMEOUT;
 
 /// The offsets of a partition on its broker, as the client has last seen them.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -20,8 +26,11 @@ pub(crate) struct Extent {
 /// The offsets of one assignment.
 #[derive(Debug, Default)]
 pub(crate) struct Position {
-    /// The offset after all that were read or passed over. `None` if the group begins with the oldest record.
+    /// The offset after all that were read or passed over. `None` until then, if the group has no offset.
     read: Option<i64>,
+    /// If the group has no offset: where the client has begun, and where it should have. They are compared once.
+    begun_at: Option<i64>,
+    expected_at: Option<i64>,
     /// The offset after all that are done.
     stored: Option<i64>,
     /// The offsets without a record since the last sample.
@@ -31,9 +40,16 @@ pub(crate) struct Position {
 }
 
 impl Position {
-    /// Begins at the offset that the group has committed, or at the start of the subscription.
-    pub(crate) fn new(begin: Option<i64>) -> Self {
-        Self { read: begin, stored: begin, ..Self::default() }
+    /// Begins at the offset that the group has committed.
+    pub(crate) fn new(committed: Option<i64>) -> Self {
+        Self { read: committed, stored: committed, ..Self::default() }
+    }
+
+    /// Notes the first offset that has to run, for a group without offsets. Kafka deletes those of a group that has had
+    /// no members for a week, so this can be a subscription that has already read much.
+    pub(crate) fn expect_at(&mut self, offset: i64) {
+        self.expected_at = Some(offset);
+        self.stored = self.stored.or(Some(offset));
     }
 
     pub(crate) fn on_record(&mut self, offset: i64) {
@@ -43,6 +59,9 @@ impl Position {
 
     /// Notes that the client has no further record before `offset`.
     pub(crate) fn pass_over_to(&mut self, offset: i64) {
+        if self.read.is_none() {
+            self.begun_at = Some(offset);
+        }
         let read = self.read.get_or_insert(offset);
         if *read < offset {
             self.gaps.push(*read..offset);
@@ -69,8 +88,14 @@ impl Position {
         self.first = extent.first;
         self.on_end(extent.end);
         // If the broker has deleted all records, no later one reveals the gap.
-        if extent.is_drained && self.read.is_some() {
+        let has_missed_its_start = self.expected_at.is_some_and(|expected| expected < extent.first);
+        if extent.is_drained && (self.read.is_some() || has_missed_its_start) {
             self.pass_over_to(extent.first);
+        }
+        if let Some(begun) = self.begun_at
+            && let Some(expected) = self.expected_at.take()
+        {
+            self.gaps.push(expected..begun);
         }
         let lost = |gap: Range<i64>| u64::try_from(gap.end.min(extent.first) - gap.start).unwrap_or(0);
         self.gaps.drain(..).map(lost).sum()
@@ -81,6 +106,19 @@ impl Position {
         let done = self.stored.map_or(self.first, |stored| stored.max(self.first));
         Some((self.end? - done).max(0))
     }
+}
+
+/// The offset after the highest one that the cluster has accepted, for each partition of a topic with its producer.
+///
+/// A partition is left out if the cluster does not answer, because only the count of lost offsets depends on it.
+pub(crate) async fn accepted_ends(client: PartitionClient, producers: Vec<(i32, Bytes)>) -> BTreeMap<i32, i64> {
+    let client = &client;
+    let ends = producers.into_iter().map(|(partition, producer)| async move {
+        let highest = tokio::time::timeout(REQUEST_TIMEOUT, client.highest_accepted(&producer)).await.ok()?.ok()??;
+        // The position of a record is its offset plus one.
+        Some((partition, i64::try_from(highest).ok()?))
+    });
+    futures::future::join_all(ends).await.into_iter().flatten().collect()
 }
 
 #[cfg(test)]
@@ -109,6 +147,21 @@ mod tests {
         assert_eq!(position.lag(), Some(5));
         position.on_record(15);
         assert_eq!(position.on_sample(extent(15, 20)), 0);
+    }
+
+    #[test]
+    fn a_group_without_offsets_loses_what_lies_after_the_accepted_records() {
+        for (expected, lost) in [(10, 5), (15, 0), (18, 0)] {
+            let mut position = Position::new(None);
+            position.on_record(15);
+            assert_eq!(position.on_sample(extent(15, 20)), 0);
+            position.expect_at(expected);
+            assert_eq!(position.on_sample(extent(15, 20)), lost);
+            assert_eq!(position.on_sample(extent(15, 20)), 0);
+        }
+        let mut position = Position::new(None);
+        position.expect_at(10);
+        assert_eq!(position.on_sample(Extent { is_drained: true, ..extent(20, 20) }), 10);
     }
 
     #[test]

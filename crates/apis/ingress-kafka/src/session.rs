@@ -29,7 +29,7 @@ use crate::continuity::{Findings, ReusedOffsets};
 use crate::health::{Health, NO_COORDINATOR, Sample, Verdict};
 use crate::metrics::Metrics;
 use crate::outages::{Cause, Share};
-use crate::position::Position;
+use crate::position::{Position, accepted_ends};
 use crate::record::{Record, producer};
 use crate::requests::{REQUEST_TIMEOUT, offsets, partition_list};
 use crate::state::{RETRY_AFTER, Reader};
@@ -60,11 +60,13 @@ struct Assignment {
     assignment: u64,
     producer: Producer,
     source: Source<Produced>,
-    /// Records before this offset are older than the subscription.
-    start: i64,
+    /// Records before this offset are older than the subscription. `None` if it wants all.
+    start: Option<i64>,
     /// The lowest expected offset.
     next: i64,
     position: Position,
+    /// Whether the group has no offset, so that the first check has to ask the cluster what it has accepted.
+    lacks_begin: bool,
     /// The record that cannot be converted and the ones after it, or the records that wait for the first check.
     held: VecDeque<Record>,
     /// Whether a check of the continuity has released the partition. Before, its records could belong to a new topic.
@@ -119,6 +121,8 @@ struct Checked {
     /// The assignments when it began, by partition, and whether they had records that waited.
     assignments: BTreeMap<i32, (u64, bool)>,
     findings: Result<Findings, ReusedOffsets>,
+    /// The offset after the highest accepted one, by partition, for those whose group has no offset.
+    accepted: BTreeMap<i32, i64>,
 }
 
 /// The state of one client's assignments and deliveries.
@@ -251,7 +255,11 @@ impl<'a> Session<'a> {
             .collect();
         let partitions = assignments.keys().copied().collect();
         let check = self.reader.continuity().check(Arc::clone(&self.consumer), partitions);
-        self.checks.push(Box::pin(check.map(|findings| Checked { assignments, findings })));
+        let without_begin = self.assigned.iter().filter(|(_, assigned)| assigned.lacks_begin);
+        let producers = without_begin.map(|(partition, assigned)| (*partition, assigned.producer.id.clone()));
+        let accepted = accepted_ends(self.reader.partitions.clone(), producers.collect());
+        let both = futures::future::join(check, accepted);
+        self.checks.push(Box::pin(both.map(|(findings, accepted)| Checked { assignments, findings, accepted })));
     }
 
     /// Releases the partitions that the check has covered. An empty one has no mark yet, so its first record needs
@@ -263,6 +271,13 @@ impl<'a> Session<'a> {
         }
         let mut ready = BTreeSet::new();
         for (partition, (assignment, has_waited)) in checked.assignments {
+            if let Some(assigned) = self.assigned.get_mut(&partition)
+                && assigned.assignment == assignment
+                && std::mem::take(&mut assigned.lacks_begin)
+                && let Some(expected) = checked.accepted.get(&partition).copied().max(assigned.start)
+            {
+                assigned.position.expect_at(expected);
+            }
             if let Some(assigned) = self.assigned.get_mut(&partition)
                 && (assigned.assignment, assigned.is_checked) == (assignment, false)
                 && (has_waited || marked.contains(&partition))
@@ -376,7 +391,7 @@ impl<'a> Session<'a> {
         }
     }
 
-    fn assign(&mut self, partition: i32, Begin { start, offset }: Begin) {
+    fn assign(&mut self, partition: i32, Begin { start, committed }: Begin) {
         self.unassign(partition);
         let subscription = &self.reader.subscription;
         let group = self.reader.group();
@@ -388,7 +403,8 @@ impl<'a> Session<'a> {
             source: Source::default(),
             start,
             next: 0,
-            position: Position::new(offset),
+            position: Position::new(committed),
+            lacks_begin: committed.is_none(),
             held: VecDeque::new(),
             is_checked: false,
             retry: None,
@@ -419,11 +435,11 @@ impl<'a> Session<'a> {
         let partition = record.partition;
         match self.assigned.get(&partition) {
             None => self.assign(partition, Begin::default()),
-            Some(assigned) if record.offset < assigned.start => return Ok(()),
+            Some(assigned) if Some(record.offset) < assigned.start => return Ok(()),
             Some(assigned) if record.offset < assigned.next => {
                 tracing::warn!(subscription = %self.reader.subscription.id, topic = self.reader.subscription.topic,
                     partition, offset = record.offset, "offsets went back; records that were accepted before are ignored");
-                let begin = Begin { start: assigned.start, offset: None };
+                let begin = Begin { start: assigned.start, committed: Some(record.offset) };
                 self.assign(partition, begin);
             }
             Some(_) => {}

@@ -7,6 +7,8 @@ use std::path::{Path, PathBuf};
 
 use abide_renewal::Renewable;
 use abide_schema::KafkaProperties;
+use abide_tls::Lifetime;
+use abide_types::Timestamp;
 use rdkafka::ClientConfig;
 use rdkafka::consumer::BaseConsumer;
 
@@ -45,9 +47,21 @@ pub(crate) fn follow(cluster: &str, properties: &KafkaProperties) -> Option<Rene
                 properties.insert((*content).to_owned(), String::from_utf8_lossy(bytes).into_owned());
             }
         }
+        check_lifetime(&properties)?;
         check(&properties).map(|()| properties)
     };
     Some(Renewable::expect(&format!("the TLS files of the Kafka cluster '{cluster}'"), paths, parse).followed())
+}
+
+/// The client would present any certificate, and the broker's refusal does not say why.
+fn check_lifetime(properties: &KafkaProperties) -> Result<(), String> {
+    let certificate = properties.get("ssl.certificate.pem");
+    let now = Timestamp::from_system(abide_clock::time_of_day()).0;
+    match certificate.and_then(|text| Lifetime::of_pem(text.as_bytes())) {
+        Some(lifetime) if lifetime.until < now => Err("the client certificate has expired".to_owned()),
+        Some(lifetime) if now < lifetime.from => Err("the client certificate is not valid yet".to_owned()),
+        _ => Ok(()),
+    }
 }
 
 /// Creates a client without brokers, which parses the certificates and compares the key with its certificate.

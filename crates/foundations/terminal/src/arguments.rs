@@ -12,9 +12,23 @@ pub fn arguments(program: Command) -> ArgMatches {
         ErrorKind::DisplayHelp | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
             parse(with_short_help(program.clone()))
         }
+        // To clap, `-1.5e-3` is several short options.
+        ErrorKind::UnknownArgument if has_negative_number() => parse(with_hyphen_values(program.clone())),
         _ => Err(error),
     });
     parsed.unwrap_or_else(|error| exit_with(&with_groups(error, &program)))
+}
+
+fn has_negative_number() -> bool {
+    let is_negative = |text: &str| text.starts_with('-') && serde_json::from_str::<serde_json::Number>(text).is_ok();
+    std::env::args_os().any(|argument| argument.to_str().is_some_and(is_negative))
+}
+
+/// Lets each argument that can be a negative number begin with a hyphen.
+fn with_hyphen_values(command: Command) -> Command {
+    let allow =
+        |option: Arg| if option.is_allow_negative_numbers_set() { option.allow_hyphen_values(true) } else { option };
+    command.mut_args(allow).mut_subcommands(with_hyphen_values)
 }
 
 /// Parses an SQL query from a file, which can begin with a byte order mark or a comment.

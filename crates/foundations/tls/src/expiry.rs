@@ -1,6 +1,7 @@
 //! When certificates expire, and from when on operators are told. Start at [`Lifetime`].
 
 use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
 use yasna::tags::TAG_UTCTIME;
 use yasna::{ASN1Result, BERReader, Tag};
 
@@ -27,6 +28,12 @@ pub struct Lifetimes {
 }
 
 impl Lifetime {
+    /// That of the first certificate in a PEM text. `None` if it cannot be read.
+    pub fn of_pem(text: &[u8]) -> Option<Self> {
+        let certificate = CertificateDer::from_pem_slice(text).ok()?;
+        fields(&certificate).ok().map(|fields| fields.lifetime)
+    }
+
     /// Whether the last quarter has begun, and at most 30 days are left. Tools such as cert-manager renew a certificate
     /// when a third is left, so a renewal that works causes no warning.
     pub fn is_ending(self, now: u64) -> bool {

@@ -72,6 +72,45 @@ async fn the_group_of_a_kafka_cluster_gets_a_warning_whose_advice_continues_its_
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn losses_are_counted_exactly_after_the_offsets_of_the_group_have_expired() {
+    let mut setup = Setup::start().await;
+    // Three records run before the outage, and three are written during it.
+    let topics = [("lossy", "earliest", 5), ("whole", "latest", 3)];
+    for (topic, reset, _) in topics {
+        setup.broker.create_topic(topic, 1).await;
+        setup.subscribe(&format!("k/{topic}"), json!({ "group.id": topic, "auto.offset.reset": reset })).await;
+        for _ in 0..3 {
+            setup.write(topic, 0, b"a", "before").await;
+        }
+        until_committed(&setup, topic, topic, 3).await;
+    }
+    setup.cluster.terminate(0).await;
+    for (topic, _, first_kept) in topics {
+        setup.broker.delete_group(topic).await;
+        for _ in 0..3 {
+            setup.write(topic, 0, b"a", topic).await;
+        }
+        setup.broker.delete_records(topic, 0, first_kept).await;
+    }
+    setup.start_node().await;
+    for (topic, _, first_kept) in topics {
+        wait_for(&setup.endpoint, topic, 6 - first_kept as usize).await;
+        until_committed(&setup, topic, topic, 6).await;
+        until_metric(&setup, LAG, topic, Some(0.0)).await;
+        until_metric(&setup, LOST, topic, Some((first_kept - 3) as f64)).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_masked_secret_of_a_response_is_refused() {
+    let setup = Setup::start().await;
+    let body =
+        json!({ "source": "kafka://k/a", "sink": "service://Keyed/take", "options": { "sasl.password": "***" } });
+    let answer = setup.cluster.api().post(&format!("{}/subscriptions", setup.cluster.admin(0)), &body).await;
+    assert!(answer.expect_status(400).text().contains("'sasl.password' is masked"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn records_that_expire_unread_are_counted_once() {
     let mut setup = Setup::start().await;
     // The whole backlog of the second topic expires.

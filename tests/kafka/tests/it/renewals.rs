@@ -33,6 +33,14 @@ async fn a_client_certificate_is_renewed_and_a_broken_one_keeps_the_former() {
     setup.write("orders", 0, b"a", "order").await;
     wait_for(&setup.endpoint, "order", 1).await;
 
+    let mut expired = rcgen::CertificateParams::new(["expired".to_owned()]).unwrap();
+    expired.not_after = rcgen::date_time_ymd(2001, 1, 1);
+    fs::write(&certificate, expired.self_signed(&old.signing_key).unwrap().pem()).unwrap();
+    let problem = observe::problem(&setup.cluster, 0, "credential-invalid").await;
+    assert!(problem["message"].as_str().unwrap().contains("has expired"), "{problem}");
+    fs::write(&certificate, old.cert.pem()).unwrap();
+    observe::healthy(&setup.cluster).await;
+
     // The key of the new certificate is missing, and the client has to connect again.
     fs::write(&certificate, new.cert.pem()).unwrap();
     observe::problem(&setup.cluster, 0, "credential-invalid").await;

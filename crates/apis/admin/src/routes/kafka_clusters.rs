@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, OpenApi, ToSchema};
 
 use super::bodies::{parsed, time, without_secrets};
-use super::subscriptions::SubscriptionBody;
+use super::subscriptions::{SubscriptionBody, reject_masks};
 use super::table::RouteTable;
 use crate::context::Context;
 use crate::error::AdminError;
@@ -63,6 +63,7 @@ struct CreateBody {
     ),
 )]
 async fn create(State(context): State<Arc<Context>>, Json(body): Json<CreateBody>) -> Result<Response, AdminError> {
+    reject_masks("properties", &body.properties)?;
     let cluster = KafkaCluster {
         name: body.name.to_string(),
         properties: body.properties,

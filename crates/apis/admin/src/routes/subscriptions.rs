@@ -88,6 +88,7 @@ async fn create(
 ) -> Result<Response, AdminError> {
     let (cluster, topic) = parts("source", "kafka", body.source)?;
     let (service, handler) = parts("sink", "service", body.sink)?;
+    reject_masks("options", body.options.iter().flatten())?;
     let has_id = body.id.is_some();
     let generated = || SubscriptionId(ulid::Ulid::generate().into());
     let wanted = Subscription {
@@ -130,6 +131,19 @@ async fn create(
     let location = [(header::LOCATION, format!("subscriptions/{id}"))];
     let body = Json(SubscriptionBody::from(subscription));
     Ok((StatusCode::CREATED, location, body).into_response())
+}
+
+/// Fails if a request repeats the mask that a response has in place of a secret.
+pub(super) fn reject_masks<'a>(
+    field: &'static str,
+    properties: impl IntoIterator<Item = (&'a String, &'a String)>,
+) -> Result<(), AdminError> {
+    match properties.into_iter().find(|(_, value)| *value == abide_types::credentials::MASK) {
+        Some((name, _)) => {
+            Err(AdminError::Field { field, reason: format!("'{name}' is masked as in a response; use its real value") })
+        }
+        None => Ok(()),
+    }
 }
 
 /// Warns if a subscription would repeat the records of another consumer, take them away, or leave its backlog.

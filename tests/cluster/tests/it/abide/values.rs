@@ -92,7 +92,7 @@ async fn bytes_stay_as_they_are() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn numbers_keep_each_digit() {
-    let (_cluster, abide) = start().await;
+    let (cluster, abide) = start().await;
     abide.prints("streams enable Mirror");
     for seed in 0..SEEDS {
         let numbers = &*numbers_of(seed);
@@ -119,13 +119,23 @@ async fn numbers_keep_each_digit() {
         let plan = piped(&abide, &["schedules", "apply", "--file", "-", "--dry-run", "--json"], file.as_bytes());
         assert!(String::from_utf8_lossy(&plan).contains(numbers));
 
+        let put = ["metadata", "put", "--key", "mine", "--value", numbers, "--yes", "--json"];
+        assert!(cluster.tool(0, &put).await.stdout.contains(numbers));
+        let patch = ["metadata", "patch", "--key", "mine", "--patch", "[]", "--dry-run"];
+        assert!(cluster.tool(0, &patch).await.stderr.contains("changes the digits"));
+        assert!(cluster.tool(0, "metadata get mine --json").await.stdout.contains(numbers));
+
         let call = json!({"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params":
             {"name": "call_handler", "arguments": {"handler": "Mirror/a/bytes", "input": "NUMBERS"}}});
         let call = call.to_string().replace(r#""NUMBERS""#, numbers) + "\n";
         let reply = String::from_utf8(piped(&abide, &["mcp", "--allow-changes"], call.as_bytes())).unwrap();
         assert!(reply.contains(numbers), "{reply}");
     }
-    assert_eq!(abide.prints("call Mirror/a/bytes -1.50"), "-1.50");
+    for number in ["-1.50", "-1.5e-3", "-1e+21"] {
+        assert_eq!(abide.prints(&["call", "Mirror/a/bytes", number]), number);
+        abide.prints(&["state", "set", "Mirror", "a", "last", number, "--yes"]);
+        assert_eq!(abide.prints("state get Mirror a last"), number);
+    }
     assert_eq!(abide.prints(&["sql", "--json", "select 51.248178375505404 as it"]), r#"{"it":51.248178375505404}"#);
 }
 
