@@ -38,6 +38,7 @@ pub(crate) fn follow(cluster: &str, properties: &KafkaProperties) -> Option<Rene
     if paths.is_empty() {
         return None;
     }
+    let has_only_a_path = files.iter().any(|(_, content)| content.is_none());
     let original = properties.clone();
     let parse = move |contents: &[Vec<u8>]| {
         let mut properties = original.clone();
@@ -50,7 +51,11 @@ pub(crate) fn follow(cluster: &str, properties: &KafkaProperties) -> Option<Rene
         check_lifetime(&properties)?;
         check(&properties).map(|()| properties)
     };
-    Some(Renewable::expect(&format!("the TLS files of the Kafka cluster '{cluster}'"), paths, parse).followed())
+    let renewable = Renewable::expect(&format!("the TLS files of the Kafka cluster '{cluster}'"), paths, parse);
+    if has_only_a_path {
+        renewable.mark_as_reference();
+    }
+    Some(renewable.followed())
 }
 
 /// The client would present any certificate, and the broker's refusal does not say why.
@@ -75,4 +80,28 @@ fn check(properties: &KafkaProperties) -> Result<(), String> {
         config.set(name, value);
     }
     config.create::<BaseConsumer>().map(drop).map_err(|error| describe_invalid(&error))
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_broken_file_that_the_client_reads_itself_has_no_former_content() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let path = file.path().display().to_string();
+        let authority = rcgen::generate_simple_self_signed(["ca".to_owned()]).unwrap().cert.pem();
+        for (name, has_former) in [(AUTHORITY, true), ("ssl.crl.location", false)] {
+            std::fs::write(&file, &authority).unwrap();
+            let properties = [("security.protocol", "SSL"), (name, &path)];
+            let properties = properties.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+            let followed = follow(name, &properties).unwrap();
+            assert_eq!(followed.problem(), None);
+            std::fs::write(&file, "").unwrap();
+            followed.renew();
+            let problem = abide_renewal::problems().into_iter().find(|problem| problem.name.contains(name));
+            assert_eq!(problem.unwrap().has_former, has_former, "{name}");
+        }
+    }
 }

@@ -53,6 +53,8 @@ struct Shared<T> {
 struct State<T> {
     value: Option<Arc<T>>,
     problem: Option<String>,
+    /// Whether the value only names a file, which its user reads again.
+    is_reference: bool,
 }
 
 impl<T: Send + Sync + 'static> Renewable<T> {
@@ -66,7 +68,7 @@ impl<T: Send + Sync + 'static> Renewable<T> {
         parse: impl Fn(&[Vec<u8>]) -> Result<T, E> + Send + Sync + 'static,
     ) -> Result<Self, E> {
         let contents = read(&paths)?;
-        let state = State { value: Some(Arc::new(parse(&contents)?)), problem: None };
+        let state = State { value: Some(Arc::new(parse(&contents)?)), problem: None, is_reference: false };
         let parse = Box::new(move |contents: &[Vec<u8>]| parse(contents).map_err(|error| error.to_string()));
         Ok(Self::new(name, paths, parse, Some(contents), state))
     }
@@ -77,7 +79,8 @@ impl<T: Send + Sync + 'static> Renewable<T> {
         paths: Vec<PathBuf>,
         parse: impl Fn(&[Vec<u8>]) -> Result<T, String> + Send + Sync + 'static,
     ) -> Self {
-        let renewable = Self::new(name, paths, Box::new(parse), None, State { value: None, problem: None });
+        let renewable =
+            Self::new(name, paths, Box::new(parse), None, State { value: None, problem: None, is_reference: false });
         renewable.renew();
         renewable
     }
@@ -101,6 +104,11 @@ impl<T: Send + Sync + 'static> Renewable<T> {
         let shared: Arc<dyn Followed> = self.0.clone();
         followed::add(&shared, report);
         self
+    }
+
+    /// Notes that the value only names one of the files. Its problem then does not promise that the former content works.
+    pub fn mark_as_reference(&self) {
+        self.0.state.send_modify(|state| state.is_reference = true);
     }
 
     /// Reads the files again now. Blocks.
@@ -148,7 +156,11 @@ impl<T: Send + Sync> Followed for Shared<T> {
 
     fn problem(&self) -> Option<Problem> {
         let state = self.state.borrow();
-        Some(Problem { name: self.name.clone(), reason: state.problem.clone()?, has_former: state.value.is_some() })
+        Some(Problem {
+            name: self.name.clone(),
+            reason: state.problem.clone()?,
+            has_former: state.value.is_some() && !state.is_reference,
+        })
     }
 }
 

@@ -6,10 +6,14 @@
 use abide_rpc::proto::cluster::{ClusterStatus, NodeEntry, TopicShare};
 use abide_types::Role;
 
-use super::report::{Report, Severity, has_role};
+use super::report::{Report, Severity, has_role, node_name};
 
 pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
-    let workers = Vec::from_iter(cluster.nodes.iter().filter(|node| has_role(node, Role::Worker)));
+    let workers = cluster.nodes.iter().filter(|node| has_role(node, Role::Worker));
+    let (dead, workers): (Vec<_>, Vec<_>) = workers.partition(|node| node.liveness == "dead");
+    // Kafka takes the partitions of a stopped node away only after the timeout of its session.
+    let doubt = dead.first().map(|node| format!(", unless {} has just stopped or is cut off", node_name(node)));
+    let doubt = doubt.unwrap_or_default();
     for TopicShare { subscription, group, .. } in workers.first().map_or(&[][..], |node| shares_of(node)) {
         let share_of =
             |node: &&'_ NodeEntry| shares_of(node).iter().find(|share| share.subscription == *subscription).cloned();
@@ -27,7 +31,7 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
         };
         let message = format!(
             "subscription {subscription} reads {part} partitions of its topic; \
-             other members of the consumer group {group:?} take the records of the rest"
+             other members of the consumer group {group:?} take the records of the rest{doubt}"
         );
         let advice = "stop the other consumers, or give each subscription its own `group.id`; \
                       docs/guide/kafka.md says how to read the missed records";
@@ -55,6 +59,17 @@ mod tests {
         let mut report = Report::default();
         check(&ClusterStatus { nodes: shares.iter().map(node).collect(), ..ClusterStatus::default() }, &mut report);
         !report.into_problems().is_empty()
+    }
+
+    #[test]
+    fn a_dead_node_does_not_hide_another_consumer() {
+        let worker = NodeEntry { roles: vec![Role::Worker.to_string()], ..NodeEntry::default() };
+        let share = TopicShare { held: 1, total: 3, ..TopicShare::default() };
+        let status = Some(NodeStatus { topic_shares: vec![share], ..NodeStatus::default() });
+        let nodes = vec![NodeEntry { liveness: "dead".to_owned(), ..worker.clone() }, NodeEntry { status, ..worker }];
+        let mut report = Report::default();
+        check(&ClusterStatus { nodes, ..ClusterStatus::default() }, &mut report);
+        assert!(report.into_problems()[0].message.ends_with("has just stopped or is cut off"));
     }
 
     #[test]
