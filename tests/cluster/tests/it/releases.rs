@@ -119,7 +119,8 @@ fn the_incompatible_one_gets_nothing(shop: &Shop) {
     let difference = "step 1 is Run 'reserve', but the handler has Run 'validate' here";
     let line = format!("{WAITING} invocations of Order/run incompatible: {difference}");
     assert!(check.stdout.starts_with(&line), "{}", check.stdout);
-    assert_eq!(check.stdout.lines().count(), 1, "{}", check.stdout);
+    let further = Vec::from_iter(check.stdout.lines().skip(1));
+    assert!(matches!(further[..], [reason] if reason.starts_with("  the SDK says: ")), "{}", check.stdout);
     let first = shop.url("first");
     abide.rejects(&["deployments", "move", &first, "--to", &url], 1, "0 of 12 moved");
     abide.rejects(&["deployments", "remove", &first], 1, "new invocations");
