@@ -38,6 +38,7 @@ function endpoint(isFixed, defineService = restate.service) {
     else if (step.begin) ctx.genericCall(request(step.begin));
     else if (step.send) sent.push(ctx.genericSend({ ...request(step.send), delay: step.delay }));
     else if (step.cancel) ctx.cancel(await sent.at(-1).invocationId);
+    else if (step.own) await ctx.genericCall(request({ service: "Service", steps: [], owner: ctx.request()[step.own] }));
     else if (step.count) ctx.set("count", ((await ctx.get("count")) ?? 0) + 1);
     else if (step.sleep) await ctx.sleep(step.sleep);
     else if (!isFixed) throw new restate.TerminalError(step.bug === true ? "a bug in a handler" : step.bug);

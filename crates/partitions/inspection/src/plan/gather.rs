@@ -111,7 +111,7 @@ impl Planner<'_> {
         let TreeMember { stored, steps, .. } = member;
         let mut checks = Checks::default();
         if let Some(replayer) = replayer.filter(|_| steps.last_copied() > 0 || member.has_failed_itself()) {
-            checks.replay = self.replay(replayer, stored).await;
+            (checks.replay, checks.under_new_id) = self.replay_for_restart(replayer, stored).await;
             checks.ignores_failures = steps.reaction.is_some() && self.ignores_failures(replayer, stored).await;
         }
         if steps.has_peeked || steps.has_read_state {

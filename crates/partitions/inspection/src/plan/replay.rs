@@ -1,10 +1,12 @@
 //! Asks whether the code on which an invocation would continue takes its steps. Start at [`Planner::replay`].
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use abide_partition_client::Stored;
 use abide_partition_client::api::DeploymentChoice;
 use abide_service_protocol::replay::{Difference, NO_REPLAY, Recording, Verdict};
 use abide_service_protocol::{MessageType, Notification, RawEntry};
-use abide_types::DeploymentId;
+use abide_types::{DeploymentId, HandlerKind, InvocationId};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 
@@ -62,7 +64,32 @@ impl Planner<'_> {
 
     /// Replays a whole journal at its [destination](Self::destination).
     pub async fn replay(&self, replayer: &dyn Replayer, stored: &Stored) -> Replay {
-        self.replay_part(replayer, stored, |_| true).await
+        self.replay_changed(replayer, stored, |_| {}).await
+    }
+
+    /// Also returns the first command that differs only under the ID of a restart, which has no idempotency key.
+    ///
+    /// That takes a second replay, so it is done only for a journal with a command that contains the ID or the key.
+    pub(super) async fn replay_for_restart(
+        &self,
+        replayer: &dyn Replayer,
+        stored: &Stored,
+    ) -> (Replay, Option<Difference>) {
+        let names_itself = AtomicBool::new(false);
+        let inspect = |recording: &mut Recording| names_itself.store(has_own_name(recording), Ordering::Relaxed);
+        let replay = self.replay_changed(replayer, stored, inspect).await;
+        let keeps_id = stored.info.target.handler_kind == HandlerKind::Workflow;
+        if keeps_id || !names_itself.into_inner() {
+            return (replay, None);
+        }
+        let rename = |recording: &mut Recording| {
+            recording.id = InvocationId::new(recording.id.partition_key(), recording.id.uuid().map(|byte| !byte));
+            recording.idempotency_key = None;
+        };
+        match self.replay_changed(replayer, stored, rename).await {
+            Replay::Differs(difference) => (replay, Some(difference)),
+            _ => (replay, None),
+        }
     }
 
     /// Whether the handler takes all its steps even if the failed ones have no result yet.
@@ -72,10 +99,15 @@ impl Planner<'_> {
                 && Notification::decode(entry).is_ok_and(|notification| notification.is_failure());
             !is_failure && entry.ty != MessageType::Output.code()
         };
-        self.replay_part(replayer, stored, is_kept).await == Replay::Same
+        self.replay_changed(replayer, stored, |recording| recording.journal.retain(is_kept)).await == Replay::Same
     }
 
-    async fn replay_part(&self, replayer: &dyn Replayer, stored: &Stored, is_kept: fn(&RawEntry) -> bool) -> Replay {
+    async fn replay_changed(
+        &self,
+        replayer: &dyn Replayer,
+        stored: &Stored,
+        change: impl FnOnce(&mut Recording) + Send,
+    ) -> Replay {
         let Some(at) = self.destination(stored) else {
             return Replay::Impossible("no deployment has the handler".to_owned());
         };
@@ -83,7 +115,7 @@ impl Planner<'_> {
             let inspected = inspect(self.client, stored.info.id, Detail::Entries).await;
             let inspected = inspected.map_err(|error| error.to_string())?.ok_or("it is no longer stored")?;
             let mut recording = inspected.recording().map_err(|error| error.to_string())?;
-            recording.journal.retain(is_kept);
+            change(&mut recording);
             Ok(ReadRecording { recording, may_await_signal: inspected.may_await_signal() })
         };
         match replayer.replay(stored, at, recording.boxed()).await {
@@ -95,4 +127,13 @@ impl Planner<'_> {
             Some(Verdict::Escaped(_)) => Replay::Escaped,
         }
     }
+}
+
+/// Whether a command after the input contains the invocation's ID or its idempotency key.
+fn has_own_name(recording: &Recording) -> bool {
+    let id = recording.id.to_string();
+    let names = [Some(&id), recording.idempotency_key.as_ref()];
+    let commands = recording.journal.iter().skip(1).filter(|entry| !entry.is_notification());
+    let mut texts = commands.map(|command| String::from_utf8_lossy(&command.payload));
+    texts.any(|text| names.iter().flatten().any(|name| text.contains(*name)))
 }

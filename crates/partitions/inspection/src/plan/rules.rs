@@ -15,6 +15,7 @@ use std::sync::Arc;
 
 use abide_partition_client::Stored;
 use abide_partition_client::api::RestartOptions;
+use abide_service_protocol::replay::Difference;
 use abide_state_machine::is_interruption;
 use abide_state_machine::proto::{Continuation, ReopenedStep};
 use abide_types::{HandlerKind, InvocationId, ServiceKind};
@@ -52,6 +53,8 @@ pub(super) struct Checks {
     /// An exclusive call of the same object that has succeeded since.
     pub(super) newer_call: Option<NewerCall>,
     pub(super) replay: Replay,
+    /// The first command that the handler does not repeat with the ID of a restart.
+    pub(super) under_new_id: Option<Difference>,
     /// Whether the handler takes the steps that follow a failure also without it.
     pub(super) ignores_failures: bool,
     /// The cancellations and one-way calls of its reaction that have not had their effect, each as part of a sentence.
@@ -241,7 +244,7 @@ impl<'a> Planning<'a> {
         self.find_reactions(member, &kept);
         checks.without_effect.iter().for_each(|text| self.doubt(Reason::WentOn, member, text));
         self.find_changes(member, checks);
-        self.judge_replay(member, &checks.replay, &kept)?;
+        self.judge_replay(member, checks, &kept)?;
 
         let from = kept.last_entry;
         let options =
@@ -434,8 +437,8 @@ impl<'a> Planning<'a> {
     }
 
     /// Rule 3.
-    fn judge_replay(&mut self, member: &TreeMember, replay: &Replay, kept: &Kept<'_>) -> Result<(), Obstacle> {
-        match replay {
+    fn judge_replay(&mut self, member: &TreeMember, checks: &Checks, kept: &Kept<'_>) -> Result<(), Obstacle> {
+        match &checks.replay {
             Replay::Escaped => return Err(self.terms.no_replay(&member.stored)),
             Replay::Impossible(reason) => {
                 self.plan.can_check_later = true;
@@ -448,6 +451,13 @@ impl<'a> Planning<'a> {
             Replay::Differs(difference) if difference.step <= kept.last_entry => {
                 let text = format!("has taken a step that the fixed code does not: {difference}");
                 self.doubt_at(Reason::OtherSteps, member, difference.step, &text);
+            }
+            _ if let Some(Difference { step, .. }) = checks.under_new_id
+                && step <= kept.last_entry =>
+            {
+                let text =
+                    format!("has used its own ID or idempotency key in step {step}, which a restart does not keep");
+                self.doubt_at(Reason::OtherSteps, member, step, &text);
             }
             Replay::Same if member.has_failed_itself() => {
                 let text = "has no failed step, and fails in the same way when the code replays its steps; fix the code, or \

@@ -186,3 +186,18 @@ async fn a_call_that_a_loop_has_passed_over_continues_alone_with_its_payment_key
     node.choose(&payroll, "dismiss").await;
     node.ends_with("ada bob").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_step_with_the_invocations_own_id_is_not_kept() {
+    let node = Node::with(Language::Shops).await;
+    let steps = |name: &str| json!([{ "run": name }, { "own": "id" }, { "run": "ship", "bug": true }]);
+    let plain = node.run_to_end(&json!({ "service": "Service", "steps": steps("charge") })).await;
+    let workflow = node.run_to_end(&keyed("Workflow", "order", steps("book"))).await;
+    node.fix();
+    node.abide.rejects(&["invocations", "restart", &plain, "--repair", "--yes"], 1, "its own ID or idempotency key");
+    node.choose(&plain, "from-step").await;
+    // A workflow keeps its ID.
+    node.abide.prints(&["invocations", "restart", &workflow, "--repair", "--yes"]);
+    node.settle(0).await;
+    assert_eq!(node.notes("done").await, ["charge", "book", "ship", "ship"]);
+}

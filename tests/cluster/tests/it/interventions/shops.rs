@@ -11,6 +11,7 @@
 //! | `each` | calls tasks one after the other, passes over their failures, and fails at the end |
 //! | `timed` | calls a task with the timeout `within` |
 //! | `late` | calls a task, has the effect `notice` after a short sleep, and awaits the task again |
+//! | `own` | calls a service with this field of its own request, such as the `id` |
 //! | `count`, `sleep` | reads and changes its state, or sleeps |
 //! | `unless` | returns if a peek finds this promise, which the handler `resolve` resolves |
 //! | `added` | has this effect, but only in the fixed code |
