@@ -17,7 +17,7 @@ mod test;
 use std::path::PathBuf;
 
 use abide_local_cluster::{LocalCluster, LocalNode};
-use abide_terminal::Style;
+use abide_terminal::{Heading, Style, with_headings};
 use clap::{Args, CommandFactory as _, Parser, Subcommand};
 
 pub(crate) use self::deployments::{Check, Deployments, DeploymentsCommand, Move, Prune, Ramp};
@@ -243,16 +243,24 @@ pub(crate) struct Call {
     pub(crate) headers: Vec<String>,
 }
 
+/// The headings of the list of commands.
+const GROUPS: [Heading; 5] = [
+    ("Develop", &["init", "dev", "test", "call"]),
+    ("Deploy", &["services", "deployments", "run", "runners"]),
+    ("Inspect and repair", &["invocations", "incidents", "state", "streams", "sql"]),
+    ("Control when handlers start", &["schedules", "limits"]),
+    ("Other commands", &["mcp", "completions", "help"]),
+];
+
 /// The commands as the program uses them.
 pub(crate) fn command() -> clap::Command {
-    // `abide help state get` is enough. Each group would list its own `help` otherwise.
-    Cli::command().mut_subcommands(|command| command.disable_help_subcommand(true))
+    with_headings(Cli::command(), &GROUPS)
 }
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
-    use abide_terminal::manual::{examples, leaves, mentions, words};
+    use abide_terminal::manual::{examples, leaves, mentions, visible, words};
 
     use super::*;
 
@@ -266,6 +274,16 @@ mod tests {
         assert!(commands.len() > 15, "{commands:?}");
         commands.retain(|name| !mentions(PAGE, name));
         assert_eq!(commands, [""; 0]);
+    }
+
+    #[test]
+    fn every_command_has_one_heading() {
+        let command = command();
+        let mut declared: Vec<&str> = visible(&command).map(clap::Command::get_name).chain(["help"]).collect();
+        let mut listed: Vec<&str> = GROUPS.iter().flat_map(|(_, names)| *names).copied().collect();
+        declared.sort_unstable();
+        listed.sort_unstable();
+        assert_eq!(listed, declared);
     }
 
     #[test]

@@ -23,9 +23,7 @@ use crate::services::check_names;
 const MOVE_ADVICE: &str = "to check and move them, run";
 
 /// The advice for attempts that the abort timeout ends. A command follows it.
-pub(crate) const TIMEOUT_ADVICE: &str = "the abort timeout ends each attempt, so the running step loses its work and \
-    starts again; if the step needs more time, raise `abortTimeout` (Python: `abort_timeout`) in the options of the \
-    handler and register it, or send `{\"abort_timeout\": \"1h\"}` to `PATCH /services/NAME`; then run";
+pub(crate) const TIMEOUT_ADVICE: &str = "the abort timeout ends each attempt; raise the handler's `abortTimeout` (Python: `abort_timeout`), register it, and run";
 
 /// The advice for a service that answers no pings. A command follows it.
 pub(crate) const KEEP_ALIVE_ADVICE: &str = "if a step blocks the service, make it asynchronous, raise \
@@ -163,8 +161,10 @@ fn cause(incident: &Incident) -> &str {
 /// What follows the advice.
 fn notes(incident: &Incident, trees: &Trees<'_>, target: &str) -> Vec<String> {
     let mut notes = Vec::from_iter(trees.note_on_callers());
-    if let Some(id) = incident.id.as_ref().filter(|_| incident.advice == Some(Advice::Release)) {
-        notes.push(last_resort(&format!("--incident {id}{target}")));
+    // While they still retry, the fix is the only next step.
+    let has_stopped = incident.advice == Some(Advice::Release) && incident.paused > 0;
+    if let Some(id) = incident.id.as_ref().filter(|_| has_stopped) {
+        notes.push(format!("if no fix can help, run `abide invocations kill --incident {id}{target} --as-failure`"));
     }
     if let Some(at) = trees.expires_at {
         // A repair needs the journals of the whole tree.
@@ -172,21 +172,12 @@ fn notes(incident: &Incident, trees: &Trees<'_>, target: &str) -> Vec<String> {
         let incidents = registered.chain([incident]);
         let services: BTreeSet<_> = incidents.map(|incident| shell_word(&incident.service)).collect();
         notes.push(format!(
-            "they begin to expire at {}; to keep later failures for a week, raise `journal_retention` and \
-             `idempotency_retention` with: abide services retain {} --for 7d{target}",
+            "they begin to expire at {}; to keep later failures for a week, run: abide services retain {} --for 7d{target}",
             at.0.strftime("%F %R UTC"),
             Vec::from_iter(services).join(" ")
         ));
     }
     notes
-}
-
-/// The advice for stuck invocations that no resume can help. `selection` has the arguments that select them.
-pub(crate) fn last_resort(selection: &str) -> String {
-    format!(
-        "if an input or a stored result is at fault, run `abide invocations kill {selection} --as-failure`; callers get \
-         the error, and may compensate; then dismiss the failure, or plan its restart with `--from STEP --dry-run`"
-    )
 }
 
 /// The way out for invocations whose journals do not fit the code of the current deployment.

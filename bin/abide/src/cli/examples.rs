@@ -86,6 +86,34 @@ Examples:
   abide invocations why inv_1gdJBtdVEcM942bjcDmb1c1khoaJe11Hbz
   abide invocations restart inv_1gdJBtdVEcM942bjcDmb1c1khoaJe11Hbz --from charge";
 
+pub(super) const CANCEL: &str = "\
+Examples:
+  abide invocations cancel Order/42
+  abide invocations cancel --service Order --status scheduled";
+
+pub(super) const KILL: &str = "\
+Examples:
+  abide invocations kill Order/42
+  abide invocations kill --incident inc_3fa2c19b07de --as-failure";
+
+pub(super) const RESUME: &str = "\
+Examples:
+  abide invocations resume Order/42
+  abide invocations resume --incident inc_3fa2c19b07de --deployment latest --check";
+
+pub(super) const RESTART: &str = "\
+Without `--repair` or `--from`, all steps run again.
+
+Examples:
+  abide invocations restart --incident inc_3fa2c19b07de --repair --dry-run
+  abide invocations restart Order/42 --repair
+  abide invocations restart Order/42 --from charge";
+
+pub(super) const COMPLETE: &str = "\
+Examples:
+  abide invocations complete Order/42 '\"approved\"'
+  abide invocations complete Order/42 --reject 'out of stock'";
+
 pub(super) const INCIDENTS: &str = "\
 Examples:
   abide incidents

@@ -8,6 +8,7 @@ use abide_input::time::{self, Direction, TimeError};
 use clap::{Args, Subcommand};
 use jiff::Timestamp;
 
+use super::examples;
 use super::scope::{self, Scope};
 
 /// Invocations and what to do with them.
@@ -38,6 +39,7 @@ pub(crate) enum InvocationsCommand {
         scope: Scope,
     },
     /// Cancel invocations; their handlers can clean up
+    #[command(after_help = examples::CANCEL)]
     Cancel {
         #[command(flatten)]
         selection: Selection,
@@ -46,6 +48,7 @@ pub(crate) enum InvocationsCommand {
         abandoned: bool,
     },
     /// End invocations and the invocations that they have called at once, without cleaning up
+    #[command(after_help = examples::KILL)]
     Kill {
         #[command(flatten)]
         selection: Selection,
@@ -57,6 +60,7 @@ pub(crate) enum InvocationsCommand {
     /// Stop the attempts of invocations until they are resumed
     Pause(Selection),
     /// Continue paused invocations, and retry failing ones now
+    #[command(after_help = examples::RESUME)]
     Resume {
         #[command(flatten)]
         selection: Selection,
@@ -70,6 +74,7 @@ pub(crate) enum InvocationsCommand {
         skip_abandoned: bool,
     },
     /// Start completed invocations again, from the beginning or from a step
+    #[command(after_help = examples::RESTART)]
     Restart(Restart),
     /// Take failed invocations out of their incidents, so that no repair restarts them
     Dismiss {
@@ -92,6 +97,7 @@ pub(crate) enum InvocationsCommand {
         scope: Scope,
     },
     /// Resolve or reject an awakeable
+    #[command(after_help = examples::COMPLETE)]
     Complete(Complete),
     /// Print the journal of an invocation without secret headers, for `replay`
     Export {

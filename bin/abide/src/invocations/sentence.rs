@@ -6,7 +6,7 @@ use abide_terminal::{count, duration, inline, one_line};
 use jiff::Timestamp;
 
 use crate::format::millis_between;
-use crate::incidents::{KEEP_ALIVE_ADVICE, TIMEOUT_ADVICE, last_resort};
+use crate::incidents::{KEEP_ALIVE_ADVICE, TIMEOUT_ADVICE};
 use crate::legacy::is_mismatch;
 
 /// The length at which the sentence about a differing step is cut. It contains the names of two steps.
@@ -216,23 +216,19 @@ fn usual_advice(chain: &Chain) -> Option<String> {
 
 /// The advice for an invocation that fails on the current deployment.
 fn release_advice(link: &Link, on_latest: &str) -> String {
-    let fix = match (&link.deployment, &link.mismatch) {
+    match (&link.deployment, &link.mismatch) {
         (Some(deployment), Some(mismatch)) => {
             let mismatch = one_line(mismatch, MISMATCH_CHARACTERS_MAX);
             let rescue = rescue_advice(deployment, "");
-            return format!("{mismatch}; {rescue}; otherwise make the handler deterministic, and {on_latest}");
+            format!("{mismatch}; {rescue}; otherwise make the handler deterministic, and {on_latest}")
         }
         (Some(deployment), None) if link.can_roll_back == Some(true) => {
-            format!("register a fix or run `abide deployments rollback {deployment}`")
+            format!(
+                "fix the cause, or undo the release with `abide deployments rollback {deployment}`; then {on_latest}"
+            )
         }
-        _ => "check, deploy and register a fix".to_owned(),
-    };
-    format!(
-        "if the code is at fault, {fix}, and then {on_latest}; \
-         otherwise remove the cause and run `abide invocations resume {}`; {}",
-        link.id,
-        last_resort(&link.id)
-    )
+        _ => format!("fix the cause, then {on_latest}"),
+    }
 }
 
 #[cfg(test)]
@@ -340,7 +336,7 @@ mod tests {
             "raise-timeout",
             expect![[r#"
                 Service0/run runs the step 'export' again after 2 failed attempts. Last failure: [500] inactive
-                the abort timeout ends each attempt, so the running step loses its work and starts again; if the step needs more time, raise `abortTimeout` (Python: `abort_timeout`) in the options of the handler and register it, or send `{"abort_timeout": "1h"}` to `PATCH /services/NAME`; then run `abide invocations resume inv_0 --deployment latest --check`
+                the abort timeout ends each attempt; raise the handler's `abortTimeout` (Python: `abort_timeout`), register it, and run `abide invocations resume inv_0 --deployment latest --check`
             "#]],
         );
     }

@@ -63,6 +63,9 @@ pub(super) async fn show(server: &Server, id: &str, json: bool) -> Result<String
     text.extend(earlier.into_iter().map(|failure| field_lines(&[("earlier failure", Some(failure))])));
     let mut steps: Vec<&Step> = journal.steps.iter().chain(&journal.signals).collect();
     steps.sort_by_key(|step| step.index);
+    if steps.windows(2).any(|pair| pair[1].index > pair[0].index + 1) {
+        note!("STEP is the position in the journal, which `restart --from` takes; results fill the gaps");
+    }
     let open = awaited.iter().map(|id| ["-", "Awakeable", id, "-", "open", "-"].map(str::to_owned).into());
     if !steps.is_empty() {
         text.push('\n');

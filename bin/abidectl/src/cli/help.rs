@@ -1,13 +1,12 @@
-//! Headings in the list of commands, which clap cannot derive. Start at [`command`].
+//! The headings in the list of commands. Start at [`command`].
 
-use std::fmt::Write as _;
+use abide_terminal::{Heading, with_headings};
+use clap::CommandFactory as _;
 
-use clap::{CommandFactory as _, Subcommand as _};
-
-use super::{Cli, Command};
+use super::Cli;
 
 /// The headings of the list of commands.
-pub(super) const GROUPS: [(&str, &[&str]); 5] = [
+pub(super) const GROUPS: [Heading; 5] = [
     ("Monitoring", &["status", "top", "sql", "health"]),
     ("Cluster management", &["provision", "nodes", "partitions", "config", "upgrade", "log-filter", "access"]),
     ("Data protection", &["snapshots", "backup", "recover"]),
@@ -17,34 +16,7 @@ pub(super) const GROUPS: [(&str, &[&str]); 5] = [
 
 /// The commands as the program uses them.
 pub(crate) fn command() -> clap::Command {
-    Cli::command()
-        .help_template(template())
-        // `abidectl help nodes list` is enough. Each group would list its own `help` otherwise.
-        .mut_subcommands(|command| command.disable_help_subcommand(true))
-}
-
-/// The help of the program with a heading for each group. clap supports only one heading for all commands.
-fn template() -> String {
-    let commands = Command::augment_subcommands(clap::Command::new("abidectl"));
-    let styles = commands.get_styles();
-    let header = styles.get_header();
-    let literal = styles.get_literal();
-    let width = GROUPS.iter().flat_map(|(_, names)| *names);
-    let width = width.map(|name| name.len()).max().unwrap_or_default();
-    let mut text = "{about-with-newline}\n{usage-heading} {usage}\n".to_owned();
-    for (heading, names) in GROUPS {
-        // Writing to a string does not fail.
-        let _ = writeln!(text, "\n{header}{heading}:{header:#}");
-        for name in names {
-            let about = commands
-                .find_subcommand(name)
-                .and_then(clap::Command::get_about)
-                .map_or_else(|| "Show help for a command".to_owned(), ToString::to_string);
-            let _ = writeln!(text, "  {literal}{name:width$}{literal:#}  {about}");
-        }
-    }
-    let _ = write!(text, "\n{header}Global options:{header:#}\n{{options}}{{after-help}}");
-    text
+    with_headings(Cli::command(), &GROUPS)
 }
 
 #[cfg(test)]

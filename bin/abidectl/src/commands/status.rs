@@ -160,9 +160,10 @@ fn page(cluster: &ClusterStatus, extra: bool) -> String {
 }
 
 /// The line that says how many nodes and zones can fail now.
-fn tolerance(Tolerance { nodes, zones, .. }: Tolerance) -> String {
+fn tolerance(Tolerance { serves, nodes, zones }: Tolerance) -> String {
     let (nodes, zones) = match (nodes as usize, zones.map(|zones| zones as usize)) {
-        (0, _) => return "no node and no zone can fail now\n".to_owned(),
+        _ if !serves => return "a part of the cluster has stopped, and another failure can stop more\n".to_owned(),
+        (0, _) => return "if a node fails now, calls can stop until it is back\n".to_owned(),
         (nodes, zones) => (count(nodes, "node"), zones),
     };
     match zones {
@@ -290,12 +291,14 @@ mod tests {
         let lines = [(0, None), (1, None), (2, Some(0)), (2, Some(1))]
             .map(|(nodes, zones)| format!("{}\n", shown(nodes, zones, false).lines().nth(2).unwrap()));
         expect![[r#"
-            no node and no zone can fail now
+            if a node fails now, calls can stop until it is back
             1 node can fail now; the zones are unknown
             2 nodes can fail now, but no zone
             2 nodes or 1 zone can fail now
         "#]]
         .assert_eq(&lines.concat());
+        let stopped = text(show(&ClusterStatus { tolerance: Some(Tolerance::default()), ..judged() }, false, false));
+        assert!(stopped.contains("a part of the cluster has stopped"), "{stopped}");
         assert!(shown(1, None, true).contains(r#""tolerance":{"nodes":1,"zones":null}"#));
     }
 

@@ -7,6 +7,9 @@ use clap::{Args, ValueEnum};
 /// The style from the command line. Tests use the defaults.
 static STYLE: OnceLock<Style> = OnceLock::new();
 
+/// If one value had a description, clap would spread each option of each help over several lines.
+const NO_HELP: Option<&str> = None;
+
 /// The format of tables and times.
 #[derive(Debug, Clone, Copy, Args)]
 #[command(next_help_heading = "Global options")]
@@ -23,8 +26,10 @@ pub struct Style {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum TableStyle {
     /// By two spaces.
+    #[value(help = NO_HELP)]
     Compact,
     /// By lines.
+    #[value(help = NO_HELP)]
     Borders,
 }
 
@@ -32,10 +37,13 @@ pub enum TableStyle {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum TimeFormat {
     /// As the time that has elapsed since.
+    #[value(help = NO_HELP)]
     Human,
     /// As `2026-03-01T12:00:00Z`.
+    #[value(help = NO_HELP)]
     Iso8601,
     /// As `Sun, 1 Mar 2026 12:00:00 +0000`.
+    #[value(help = NO_HELP)]
     Rfc2822,
 }
 

@@ -9,6 +9,7 @@ use abide_admin_types::invocations::{BatchOperationResult, FailedInvocationOpera
 use abide_admin_types::plans::ChoiceKind;
 use abide_inspection::mismatch::has_mismatch;
 use abide_inspection::plan::{Planner, Replay};
+use abide_journal_check::UNSEEN_EDITS;
 use abide_journal_check::rescue_advice;
 use abide_partition_client::Stored;
 use abide_partition_client::api::{DeploymentChoice, InvocationInfo, OperateOutcome, Operation, RestartOptions};
@@ -25,7 +26,7 @@ use utoipa::{OpenApi, ToSchema};
 
 use super::answers::Answer;
 use super::doubts::{Asked, audit, parse_accepted};
-use super::invocations::{dismiss_one, in_body, operation_status, restart_one, resume_one, warn_of_other_code};
+use super::invocations::{changes_deployment, dismiss_one, in_body, operation_status, restart_one, resume_one};
 use super::planner::{planner, planner_for};
 use super::replays::PlannedReplays;
 use super::table::RouteTable;
@@ -156,10 +157,9 @@ async fn batch(
             let result = if name == "repair" {
                 repair(context, sender, ids, &asked, replays).await
             } else {
-                resume(context, sender, ids, &asked, (name == "resume-checked").then_some(replays)).await
+                resume(context, sender, &warnings, ids, &asked, (name == "resume-checked").then_some(replays)).await
             };
             if !result.succeeded.is_empty() {
-                warn_of_other_code(&warnings, asked.deployment);
                 replays.warn_of_doubts().await;
             }
             result
@@ -325,6 +325,7 @@ async fn permitted(context: &Context, sender: &Sender, ids: Vec<InvocationId>) -
 async fn resume(
     context: &Context,
     sender: &Sender,
+    warnings: &Warnings,
     ids: Vec<InvocationId>,
     asked: &Asked,
     replays: Option<&PlannedReplays<'_>>,
@@ -335,7 +336,11 @@ async fn resume(
         if let Some(replays) = replays {
             check_journal(context, planner, replays, id).await?;
         }
+        let needs_warning = changes_deployment(context, id, asked.deployment).await;
         resume_one(context, id, asked.deployment).await?;
+        if needs_warning {
+            warnings.add(UNSEEN_EDITS);
+        }
         Ok(Some(Succeeded::Id(id.to_string())))
     });
     resumed.await

@@ -18,10 +18,10 @@ use http::{StatusCode, header};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, OpenApi, ToSchema};
 
-use super::doubts::{audit, parse_accepted};
+use super::doubts::{Asked, audit, parse_accepted};
 use super::invocation_bodies::InvocationBody;
 use super::large_failures::LargeFailures;
-use super::planner::planner;
+use super::planner::{planner, planner_for};
 use super::table::RouteTable;
 use crate::authorize::Readable;
 use crate::context::Context;
@@ -345,13 +345,21 @@ async fn resume(
 ) -> Result<StatusCode, AdminError> {
     let id = parse_id(&id)?;
     let deployment = in_query(query.deployment.as_deref(), DeploymentChoice::Keep)?;
-    warn_of_other_code(&warnings, deployment);
+    if changes_deployment(&context, id, deployment).await {
+        warnings.add(UNSEEN_EDITS);
+    }
     resume_one(&context, id, deployment).await
 }
 
-pub(super) fn warn_of_other_code(warnings: &Warnings, deployment: DeploymentChoice) {
-    if deployment != DeploymentChoice::Keep {
-        warnings.add(UNSEEN_EDITS);
+/// Whether an invocation would continue on another deployment than its own. True if that cannot be ruled out.
+pub(super) async fn changes_deployment(context: &Context, id: InvocationId, deployment: DeploymentChoice) -> bool {
+    if deployment == DeploymentChoice::Keep {
+        return false;
+    }
+    let planner = planner_for(context, &|_| true, Asked { deployment, accepted: Vec::new() });
+    match planner.read(id).await {
+        Ok(Some(stored)) => stored.deployment().is_some_and(|own| planner.destination(&stored) != Some(own)),
+        _ => true,
     }
 }
 
@@ -416,11 +424,12 @@ async fn restart_as_new(
         keeps_id = stored.info.target.handler_kind == HandlerKind::Workflow;
         options.continuation = planner.continuation(stored, options.from).await?;
     }
+    // Only a restart that copies steps keeps the random seed.
+    let needs_warning = query.from > Some(0) && changes_deployment(&context, id, deployment).await;
     let new = restart_one(&context, id, options).await?;
     audit(&context, &sender, id, &accepted);
-    // Only a restart that copies steps keeps the random seed.
-    if query.from > Some(0) {
-        warn_of_other_code(&warnings, deployment);
+    if needs_warning {
+        warnings.add(UNSEEN_EDITS);
     }
     let new_invocation_id = if keeps_id { id } else { new }.to_string();
     Ok(Json(RestartAsNewInvocationResponse { new_invocation_id }).into_response())

@@ -235,10 +235,15 @@ impl<'a> PlannedReplays<'a> {
         let Some(deployment) = schema.deployment(at) else {
             return unknown("the deployment does not exist");
         };
+        let info = &stored.info;
+        // On its own deployment, nothing shows that the code was edited.
+        let has_other_code = stored.deployment() != Some(at);
+        if has_other_code && info.status == InvocationStatus::Completed {
+            self.warnings.add(UNSEEN_EDITS);
+        }
         if !deployment.sdk_version.as_deref().is_some_and(is_tested) {
             return None;
         }
-        let info = &stored.info;
         if context.access.is_on() && !self.sender.may_in(Action::Operate, &info.target, info.tenant.as_deref()) {
             return unknown("a replay calls the service, so it needs the right to restart");
         }
@@ -262,6 +267,7 @@ impl<'a> PlannedReplays<'a> {
             }
             // A refused resume continues nothing. A repair expects a difference after the steps that it keeps.
             Ok(Verdict::Incompatible(_)) if !facts.is_completed => {}
+            _ if !has_other_code => {}
             _ => self.doubts.lock().await.add(&recording.service, &recording.handler, &doubts_of(&recording, &facts)),
         }
         verdict.ok().or_else(|| unknown(TIMED_OUT))

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use abide_rpc::proto::cluster::ClusterStatus;
 use abide_rpc::proto::cluster::related_server::Relation;
+use abide_rpc::proto::cluster::{ClusterStatus, NodeEntry};
 use abide_types::{NodeId, Role};
 
 use super::links::Missing;
-use super::report::{Report, Severity, has_role, name_of, node_name, node_subject};
+use super::report::{Report, Severity, has_role, name_of, node_name, node_subject, spare_node};
 use crate::survival::{Layout, Quorum, Survival};
 
 const RECOVER: &str = "if their disks are lost for good, run `abidectl recover`";
@@ -65,6 +65,12 @@ pub(super) fn check(cluster: &ClusterStatus, layout: &Layout, survival: &Surviva
              check the logs of the nodes with the role metadata-server and the network between them",
         );
     } else if !missing.is_empty() && survival.metadata.tolerance.nodes == 0 {
+        let can_vote = |node: &NodeEntry| has_role(node, Role::MetadataServer) && node.state == "active";
+        let spare = spare_node(cluster, |node| can_vote(node) && !weakest.nodes.contains(&NodeId(node.node)));
+        let advice = |stopped: &str| match &spare {
+            Some(spare) => format!("{}, or remove it so that {spare} can get its vote", start(stopped)),
+            None => start(stopped),
+        };
         report
             .add(
                 Severity::Warning,
@@ -74,8 +80,9 @@ pub(super) fn check(cluster: &ClusterStatus, layout: &Layout, survival: &Surviva
                     "{reachable} of {total} voting metadata servers are reachable: after one more failure, \
                  metadata cannot change and leaders cannot fail over"
                 ),
-                voters.advice(|stopped| format!("{}, or remove it so that another node gets its vote", start(stopped))),
+                voters.advice(advice),
             )
+            .with("spare", spare.as_deref().unwrap_or_default())
             .with("answering", &voters.answering());
     }
 }

@@ -9,7 +9,7 @@ use abide_types::{NodeId, PartitionId, Role};
 use super::links::Missing;
 use super::moves::is_handover;
 use super::outages::{self, Lack, Stopped};
-use super::report::{Report, Severity, can_hold_replicas, has_role, reachable_leader, replica};
+use super::report::{Report, Severity, can_hold_replicas, has_role, reachable_leader, replica, spare_node};
 use crate::survival::{Layout, Survival};
 
 /// After a takeover, a follower may need this long to read the end of the closed segment from other nodes.
@@ -148,7 +148,13 @@ impl Partitions {
 
     fn report_redundancy(&self, cluster: &ClusterStatus, report: &mut Report, target: usize) {
         let missing = missing_replicas(cluster, &self.at_risk);
-        let advice = "start the dead nodes again, or remove them so that their replicas move to other nodes";
+        let at_risk = || cluster.partitions.iter().filter(|entry| self.at_risk.contains(&entry.partition));
+        let lacks_a_replica = |node: u32| at_risk().any(|entry| !entry.replicas.contains(&node));
+        let spare = spare_node(cluster, |node| can_hold_replicas(node) && lacks_a_replica(node.node));
+        let advice = match spare {
+            Some(_) => "start the dead nodes again, or remove them so that their replicas move to other nodes",
+            None => "start the dead nodes again",
+        };
         let problem = report.add_partitions(
             Severity::Warning,
             "partitions-at-risk",
@@ -156,7 +162,7 @@ impl Partitions {
             |partitions| format!("no spare replica, one more failure stops writes: {partitions}"),
             &missing.advice(|_| advice.to_owned()),
         );
-        missing.note(problem);
+        missing.note(problem.map(|values| values.with("spare", spare.as_deref().unwrap_or_default())));
         let missing = Missing::among(cluster, |node| has_role(node, Role::LogServer));
         let advice = "start the dead nodes, if there are any; the cluster adds replicas on its own where nodes are \
                       available, unless `abidectl partitions placement show` lists a partition as frozen";

@@ -155,6 +155,12 @@ pub(super) fn is_reachable(node: &NodeEntry) -> bool {
     node.status.is_some() && node.liveness != "dead"
 }
 
+/// A reachable node that can take the place of a missing one. Without it, a removal repairs nothing.
+pub(super) fn spare_node(cluster: &ClusterStatus, fits: impl Fn(&NodeEntry) -> bool) -> Option<String> {
+    let spare = cluster.nodes.iter().find(|node| is_reachable(node) && fits(node));
+    spare.map(|node| node_subject(node.node))
+}
+
 /// Whether a node has the roles for replicas and is not draining.
 pub(crate) fn can_hold_replicas(node: &NodeEntry) -> bool {
     has_role(node, Role::Worker) && has_role(node, Role::LogServer) && node.state == "active"

@@ -129,6 +129,22 @@ fn a_single_node_is_healthy_without_replicas() {
 }
 
 #[test]
+fn a_removal_is_advised_only_if_another_node_can_take_over() {
+    let advised = |cluster: &ClusterStatus| {
+        let page = links::page(cluster);
+        ["so that N4 can get its vote", "so that their replicas move"].map(|advice| page.contains(advice))
+    };
+    let mut cluster = healthy();
+    kill(&mut cluster, 3);
+    assert_eq!(advised(&cluster), [false; 2]);
+    assert!(!links::page(&cluster).contains("so that"));
+    cluster.nodes.push(node(4));
+    assert_eq!(advised(&cluster), [true; 2]);
+    cluster.nodes[3].state = "draining".to_owned();
+    assert_eq!(advised(&cluster), [false; 2]);
+}
+
+#[test]
 fn a_dead_follower_puts_quorums_at_risk() {
     let mut cluster = healthy();
     kill(&mut cluster, 3);

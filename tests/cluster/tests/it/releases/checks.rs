@@ -127,7 +127,7 @@ async fn each_command_names_the_same_doubts() {
         abide.run(&["deployments", "check", url]),
         abide.run(&["deployments", "move", url, "--to", &standby, "--force", "--dry-run"]),
         abide.run(&["invocations", "replay", export.to_str().unwrap(), "--at", url]),
-        abide.run(&["invocations", "resume", &id, "--deployment", "latest", "--check"]),
+        abide.run(&["invocations", "resume", &id, "--deployment", &standby, "--check"]),
     ] {
         assert_says(&output, 0, &doubts);
         assert_eq!(output.stderr.matches("ctx.rand").count(), 1, "{output:?}");
@@ -135,6 +135,24 @@ async fn each_command_names_the_same_doubts() {
     abide.prints(&["invocations", "kill", &id, "--yes"]);
     let plan = abide.run(&["invocations", "restart", &id, "--repair", "--accept", "cancelled", "--dry-run"]);
     assert!(plan.stderr.contains("unnamed steps: Expense/approve"), "{plan:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nothing_warns_of_edits_on_the_same_deployment() {
+    let production = Production::start().await;
+    let abide = &production.abide;
+    let id = production.begin("Expense/approve", "a").await;
+    let is_quiet = |arguments: &[&str]| {
+        let output = abide.run(&[&["invocations"], arguments].concat());
+        assert!(output.is_success(), "{output:?}");
+        assert!(!output.stderr.contains("no check can see") && !output.stderr.contains("unnamed steps"), "{output:?}");
+    };
+    for check in [&[][..], &["--check"]] {
+        abide.prints(&["invocations", "pause", &id]);
+        is_quiet(&[&["resume", &id, "--deployment", "latest"], check].concat());
+    }
+    abide.prints(&["invocations", "kill", &id, "--yes"]);
+    is_quiet(&["restart", &id, "--repair", "--accept", "cancelled", "--yes"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -19,7 +19,7 @@ fn failure(node: u32, answer: Answer, error: &str) -> LinkFailure {
     LinkFailure { node, answer: answer.into(), error: error.to_owned(), has_inbound: false }
 }
 
-fn page(cluster: &ClusterStatus) -> String {
+pub(super) fn page(cluster: &ClusterStatus) -> String {
     let lines = |problem: Problem| format!("{} [{}]\n    {}\n", problem.message, problem.code, problem.advice);
     problems(cluster).into_iter().map(lines).collect()
 }
