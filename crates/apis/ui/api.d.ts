@@ -173,6 +173,20 @@ export type ClusterTolerance = {
     nodes: number;
     zones: number | null;
 };
+export type Counts = {
+    attempts: number;
+    cancelled: number;
+    failed: number;
+    failed_attempts: number;
+    largest_journal_bytes: number;
+    p50_ms: number | null;
+    p99_ms: number | null;
+    replayed_bytes: number;
+    replays: number;
+    sent_bytes: number;
+    state_bytes: number;
+    succeeded: number;
+};
 export type CreateKafkaClusterRequest = {
     name: string;
     properties: Record<string, string>;
@@ -501,6 +515,16 @@ export type NeededBy = {
 };
 export type NodeChangeEffects = {
     effects: Array<string>;
+};
+export type OverallFigures = {
+    complete: boolean;
+    from: string;
+    period_ms: number;
+    periods: Array<PeriodFigures>;
+    retained_only: boolean;
+    services: Array<ServiceTotal>;
+    to: string;
+    total: Counts;
 };
 export type PauseScheduleRequest = {
     note?: string;
@@ -833,6 +857,21 @@ export type ServiceRetryPolicyMetadata = {
     max_interval: string;
     on_max_attempts: "Pause" | "Kill";
 };
+export type ServiceTotal = {
+    attempts: number;
+    cancelled: number;
+    failed: number;
+    failed_attempts: number;
+    largest_journal_bytes: number;
+    p50_ms: number | null;
+    p99_ms: number | null;
+    replayed_bytes: number;
+    replays: number;
+    sent_bytes: number;
+    service: string;
+    state_bytes: number;
+    succeeded: number;
+};
 export type ServiceTraffic = {
     name: string;
     percent: number;
@@ -967,6 +1006,7 @@ export type VersionInformation = {
     ingress_endpoint?: string;
     max_admin_api_version: number;
     min_admin_api_version: number;
+    release: string;
     version: string;
 };
 export type WaitingChain = {

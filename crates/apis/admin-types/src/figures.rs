@@ -1,4 +1,4 @@
-//! Completions, failures, durations and bytes of a service.
+//! Completions, failures, durations and bytes of services.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -21,6 +21,35 @@ pub struct ServiceFigures {
     /// The history of each deployment.
     pub deployments: Vec<DeploymentFigures>,
     pub releases: Vec<Release>,
+}
+
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct OverallFigures {
+    #[schema(value_type = String, format = DateTime)]
+    pub from: Time,
+    #[schema(value_type = String, format = DateTime)]
+    pub to: Time,
+    /// The length of each period: a minute for up to an hour, otherwise ten minutes.
+    pub period_ms: u64,
+    /// False if a node has not answered or runs an older version, so that its part is missing.
+    pub complete: bool,
+    /// True if a grant covers only a scope or a handler. Its figures then come from its retained invocations, and lack
+    /// attempts and bytes.
+    pub retained_only: bool,
+    /// The sums of all services.
+    pub total: Counts,
+    /// The sums for each service.
+    pub services: Vec<ServiceTotal>,
+    /// The history of all services, the oldest period first. Those in which nothing happened are left out.
+    pub periods: Vec<PeriodFigures>,
+}
+
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct ServiceTotal {
+    pub service: String,
+    #[serde(flatten)]
+    #[schema(inline)]
+    pub counts: Counts,
 }
 
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]

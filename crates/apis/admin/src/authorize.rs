@@ -87,6 +87,7 @@ fn subject_of<'a>(action: Action, first: &str, rest: [Option<&'a str>; 3]) -> Re
         | ("subscriptions", [None, ..])
         | ("api", [Some("v1"), Some("deployments"), Some("needs")])
         | ("api", [Some("v1"), Some("watch" | "traffic" | "incidents" | "runners" | "plans" | "stream-messages"), _])
+        | ("api", [Some("v1"), Some("figures"), None])
             if action == Action::View =>
         {
             Resource::Each
@@ -117,6 +118,12 @@ pub(crate) fn covered_by(grant: &Grant) -> Search {
         scope: grant.scope().map(str::to_owned),
         ..Search::default()
     }
+}
+
+/// The searches for the scopes and handlers that limited grants cover. Grants on whole services are left out.
+pub(crate) fn covered_parts(visible: &Visible) -> Vec<Search> {
+    let parts = visible.limited_grants().filter(|grant| grant.handler().or(grant.scope()).is_some());
+    parts.map(covered_by).collect()
 }
 
 /// Rejects requests whose sender lacks the permission, and records changes. Operators with a certificate need no token,

@@ -139,7 +139,7 @@ impl Figures {
     /// Encodes the periods of all series and the counts of ramps, for [`Self::restore`].
     pub fn save(&self) -> Vec<u8> {
         let book = self.book();
-        let report = Report { series: book.series(|_| true, 0, 1), ramps: book.ramp_counts(), reviews: Vec::new() };
+        let report = Report { series: book.series(|_| true, 0, 1), ramps: book.ramp_counts(), ..Report::default() };
         drop(book);
         report.encode_to_vec()
     }
@@ -183,9 +183,10 @@ impl Figures {
     fn report(&self, query: &Query) -> Report {
         let book = self.book();
         Report {
-            series: book.series(|service| service == query.service, query.since, query.period_ms),
+            series: book.series(|service| query.all_services || service == query.service, query.since, query.period_ms),
             ramps: book.ramp_counts(),
             reviews: book.reviews.clone(),
+            all_services: query.all_services,
         }
     }
 

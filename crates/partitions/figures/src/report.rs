@@ -32,6 +32,9 @@ pub struct Query {
     /// The length of the reported periods.
     #[prost(uint64, tag = "3")]
     pub period_ms: u64,
+    /// Whether to report the series of all services. Older nodes ignore it.
+    #[prost(bool, tag = "4")]
+    pub all_services: bool,
 }
 
 /// The figures of one node or of several.
@@ -46,6 +49,9 @@ pub struct Report {
     /// The findings of the node that judges the ramps.
     #[prost(message, repeated, tag = "3")]
     pub reviews: Vec<Review>,
+    /// Repeats [`Query::all_services`], so that the empty report of an older node is not taken for an idle node.
+    #[prost(bool, tag = "4")]
+    pub all_services: bool,
 }
 
 /// The figures of a handler at a deployment.
@@ -155,7 +161,8 @@ pub async fn collect(client: &PartitionClient, query: &Query) -> Collected {
     });
     let mut all = Report::default();
     let mut answered = BTreeSet::new();
-    for (node, report) in futures::future::join_all(calls).await.into_iter().flatten() {
+    let reports = futures::future::join_all(calls).await.into_iter().flatten();
+    for (node, report) in reports.filter(|(_, report)| report.all_services == query.all_services) {
         answered.insert(node);
         all.series.extend(report.series);
         all.ramps.extend(report.ramps);

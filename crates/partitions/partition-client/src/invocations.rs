@@ -199,6 +199,14 @@ impl Stored {
         self.row.labels.iter().map(|label| (label.key.as_str(), label.value.as_str()))
     }
 
+    /// Whether a cancellation or a kill has ended the invocation.
+    pub fn was_interrupted(&self) -> bool {
+        match self.row.outcome.as_ref().and_then(|stored| stored.outcome.as_ref()) {
+            Some(state::outcome::Outcome::Failure(failure)) => abide_state_machine::is_interruption(&self.row, failure),
+            _ => false,
+        }
+    }
+
     /// The deployment to which the invocation is pinned, or else that of its last attempt.
     pub fn deployment(&self) -> Option<DeploymentId> {
         self.info.deployment.or(self.attempt.deployment)

@@ -20,7 +20,7 @@ use super::bodies::time_of;
 use super::invocations::parse_status;
 use super::large_failures::LargeFailures;
 use super::table::RouteTable;
-use crate::authorize::{Readable, covered_by};
+use crate::authorize::{Readable, covered_parts};
 use crate::context::Context;
 use crate::error::AdminError;
 use crate::openapi::parameters::StatusName;
@@ -145,8 +145,7 @@ async fn summarize_visible(
 /// Summarizes the services of which the sender may read only a handler or a scope. Leaders do not count by those, so
 /// this reads the rows. The result lists one more invocation than the limit if there are more.
 async fn summarize_parts(context: &Context, filter: &SummaryFilter, visible: &Visible) -> Result<Summary, AdminError> {
-    let parts = visible.limited_grants().filter(|grant| grant.handler().or(grant.scope()).is_some());
-    let parts: Vec<_> = parts.map(covered_by).collect();
+    let parts = covered_parts(visible);
     let mut summary = Summary { counts: Vec::new(), latest: Vec::new(), next: None, complete: true };
     let visit = |Stored { info, .. }| {
         let service = &info.target.service;

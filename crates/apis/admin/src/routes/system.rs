@@ -56,6 +56,8 @@ pub(crate) fn router() -> RouteTable {
 struct VersionBody<'a> {
     /// Semantic version of the interface. Clients select the form of their requests by it.
     version: &'static str,
+    /// The release of Abide that this node runs.
+    release: &'static str,
     /// Lowest supported version prefix.
     min_admin_api_version: u8,
     /// Highest supported version prefix.
@@ -76,6 +78,7 @@ struct VersionBody<'a> {
 async fn version(State(context): State<Arc<Context>>) -> Response {
     let body = VersionBody {
         version: abide_types::INTERFACE_VERSION,
+        release: env!("CARGO_PKG_VERSION"),
         min_admin_api_version: 2,
         max_admin_api_version: 5,
         ingress_endpoint: context.options.ingress_endpoint.as_deref(),

@@ -5,11 +5,12 @@ use super::*;
 #[tokio::test]
 async fn version_health_and_metrics_are_served() {
     let api = api();
+    let (status, body) = api.get("/version").await;
     check(
-        api.get("/version").await,
+        (status, body.replace(env!("CARGO_PKG_VERSION"), "RELEASE")),
         "-",
         expect![[r#"
-            200 {"version":"1.8.1","min_admin_api_version":2,"max_admin_api_version":5,"ingress_endpoint":"http://ingress:8080/","features":{"code_versions":true,"gcp_workload_identity_federation":false,"inconsistent_state_mutation_cleanup":false,"invocation_source_ingestion":false,"invoker_yield":false,"kafka_scope":false,"preflight_invocation_termination_retention":false,"preflight_signal_recording":false,"protocol_v7":true,"schema_bilrost_encoding":false,"scoped_key_rules":true,"scoped_promise_table_migration":false,"scoped_state_table_migration":false,"scoped_virtual_objects":true,"time_filters":true,"unique_random_seeds":false,"vqueue_obsolete_cleanup":false,"vqueues":false,"vqueues_async_refill":false,"vqueues_migration_skip_completed":false}}
+            200 {"version":"1.8.1","release":"RELEASE","min_admin_api_version":2,"max_admin_api_version":5,"ingress_endpoint":"http://ingress:8080/","features":{"code_versions":true,"gcp_workload_identity_federation":false,"inconsistent_state_mutation_cleanup":false,"invocation_source_ingestion":false,"invoker_yield":false,"kafka_scope":false,"preflight_invocation_termination_retention":false,"preflight_signal_recording":false,"protocol_v7":true,"schema_bilrost_encoding":false,"scoped_key_rules":true,"scoped_promise_table_migration":false,"scoped_state_table_migration":false,"scoped_virtual_objects":true,"time_filters":true,"unique_random_seeds":false,"vqueue_obsolete_cleanup":false,"vqueues":false,"vqueues_async_refill":false,"vqueues_migration_skip_completed":false}}
         "#]],
     );
     assert_eq!(api.get("/health").await, (200, String::new()));
