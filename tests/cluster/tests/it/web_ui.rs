@@ -33,6 +33,11 @@ fn operators_see_what_needs_attention_in_a_browser() {
 }
 
 #[test]
+fn users_answer_the_questions_of_an_ordinary_day_in_a_browser() {
+    run_scenarios("test/cluster/everyday.mjs");
+}
+
+#[test]
 fn all_pages_show_a_sample_in_a_browser() {
     run_scenarios("test/cluster/pages.mjs");
 }

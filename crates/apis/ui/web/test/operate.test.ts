@@ -194,8 +194,7 @@ test("every error code of an attempt is explained", () => {
     const folder = `${process.cwd()}/../../../partitions/invoker/src/`;
     const sources = readdirSync(folder, { recursive: true, encoding: "utf8" }).filter((name) => name.endsWith(".rs"));
     const codes = sources.flatMap((name) => [...readFileSync(folder + name, "utf8").matchAll(/ErrorCode::Rt(\d{4})/g)]);
-    // The handler failed: its own message says why.
-    const found = new Set(codes.map(([, code]) => `RT${code}`).filter((code) => code !== "RT0007"));
+    const found = new Set(codes.map(([, code]) => `RT${code}`));
     assert.ok(found.size > 10);
     assert.deepEqual(
         [...found].filter((code) => !(code in en.invocation.codes && code in zh.invocation.codes)),

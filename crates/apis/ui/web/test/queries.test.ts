@@ -14,6 +14,8 @@ import {
     searchInvocations,
 } from "../src/data/invocations";
 import { calleeOf, getJournalBytes, loadJournal, loadPayload, toSteps } from "../src/data/journal";
+import { findArranged, sorts } from "../src/data/arranged";
+import { getCallees } from "../src/data/callees";
 import { findObjects, findRuns } from "../src/data/by-key";
 import { countRemaining } from "../src/data/deployments";
 import { countInstances, listInstances } from "../src/data/instances";
@@ -92,8 +94,19 @@ test("the queries of the UI are recorded", async () => {
     await listInstances("payments");
     await findKeys("Counter", { start: "", scope: "" });
     await findKeys("Counter", { start: "k", scope: "acme" });
-    await findObjects("Counter", { start: "k", scope: "acme" });
-    await findRuns("Signup", "run", { start: "", scope: "" }, "all", { since: 1, until: 2 });
+    await findObjects("Counter", { start: "k", scope: "acme" }, [id]);
+    await findRuns("Signup", "run", { start: "", scope: "" }, "all", { since: 1, until: 2 }, null);
+    await getCallees([id], signal);
+    const none = { name: "", deployment: "", incident: "", service: "", handler: "", key: "", scope: "" };
+    const everything = { ...none, filter: "all", hidesNested: false, endedSince: 0, since: 0, until: 0 } as const;
+    for (const sort of sorts) await findArranged(everything, sort, null, signal);
+    const narrowed = { service: "Counter", handler: "add", scope: "acme", deployment: "dp_1", hidesNested: true };
+    await findArranged(
+        { ...everything, ...narrowed, filter: "failed", since: 1, endedSince: 1 },
+        "slowest",
+        [id],
+        signal,
+    );
     await partitionOf(id, signal);
     await loadLog(3, signal);
     await loadLimits(signal);

@@ -143,6 +143,11 @@ test("a period without data is zero for a count, and a gap for a latency", () =>
         linesOf(history, measure, 10).map((line) => line.map(({ at, value }) => `${at}:${value}`).join(" "));
     assert.deepEqual(values("succeeded"), ["10:2 20:2 30:0 50:0 60:2"]);
     assert.deepEqual(values("p50_ms"), ["10:7 20:7", "60:7"]);
+    const until = (now: number) =>
+        linesOf(history, "succeeded", 10, now).map((line) => line.map(({ at, value }) => `${at}:${value}`).join(" "));
+    assert.deepEqual(until(65), ["10:2 20:2 30:0", "60:2"], "the last period is not over");
+    assert.deepEqual(until(75), ["10:2 20:2 30:0 50:0 60:2"]);
+    assert.deepEqual(until(80), ["10:2 20:2 30:0 50:0 60:2 70:0"], "the calls have stopped");
 });
 
 test("a cancellation of all lists the spared invocations, and does not count them as changed", async () => {

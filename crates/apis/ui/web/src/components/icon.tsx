@@ -2,6 +2,8 @@
 const paths = {
     overview: "M2.5 2.5h4.5v5H2.5zM9 2.5h4.5v3H9zM9 8h4.5v5.5H9zM2.5 10H7v3.5H2.5z",
     invocations: "M2.5 4h6M4.5 8h7M7.5 12h6",
+    workflows: "M2.5 2.5h4v4h-4zM9.5 9.5h4v4h-4zM4.5 6.5v3a2 2 0 0 0 2 2h3",
+    objects: "M3.5 7.5h9v6h-9zM5.5 7.5V5a2.5 2.5 0 0 1 5 0v2.5",
     services: "M8 2 13.5 5v6L8 14 2.5 11V5zM2.5 5 8 8l5.5-3M8 8v6",
     deployments: "M8 10V2.5M5 5.5l3-3 3 3M2.5 9.5v4h11v-4",
     cluster:

@@ -1,6 +1,6 @@
 /** The status of an invocation as a badge, and a list of invocations. */
 import type { ComponentChildren } from "preact";
-import { type ShownStatus, type Summary, createdAt, isFinal, isHeld, shownStatus } from "../data/invocations";
+import { type ShownStatus, type Summary, isFinal, isHeld, lengthOf, shownStatus } from "../data/invocations";
 import { useStart } from "../data/starts";
 import { messages } from "../i18n";
 import { now } from "../lib/clock";
@@ -30,12 +30,17 @@ const tones: Record<ShownStatus, Tone> = {
 
 export function StatusBadge({ invocation }: { invocation: Summary }) {
     const status = shownStatus(invocation);
+    // Its restart has taken over, so its failure needs no attention.
+    if (isRestartedFailure(invocation)) return <Badge>{messages.value.everyday.restarted}</Badge>;
     return (
         <Badge tone={tones[status]} live={status === "running"}>
             {messages.value.status[status]}
         </Badge>
     );
 }
+
+export const isRestartedFailure = (invocation: Summary): boolean =>
+    shownStatus(invocation) === "failed" && Boolean(invocation.restarted_as);
 
 /** `service/key/handler` with the handler emphasized, since it tells rows apart. */
 export function Target({ target, scope }: { target: string; scope?: string }) {
@@ -94,18 +99,24 @@ function Start({ invocation }: { invocation: Summary }) {
     );
 }
 
+function Length({ invocation, withUnfinished }: { invocation: Summary; withUnfinished: boolean }) {
+    if (isFinal(invocation)) return <>{formatDuration(lengthOf(invocation, 0))}</>;
+    if (!withUnfinished || invocation.status === "scheduled") return null;
+    return <span class="muted">{formatDuration(Math.max(lengthOf(invocation, now.value), 0))}</span>;
+}
+
 interface ColumnOptions {
     /** What is said about each invocation, and its title. */
     detail?: { title: string; cell: (row: Summary) => ComponentChildren };
-    /** Adds how long completed invocations took. */
-    duration?: boolean;
+    /** Adds how long invocations took. `all` includes the unfinished ones, whose rows must say when they were due. */
+    duration?: "completed" | "all";
 }
 
 /** Columns of a table of invocations. On phones, the detail is below the target. */
-export function invocationColumns({ detail, duration = false }: ColumnOptions = {}): Column<Summary>[] {
+export function invocationColumns({ detail, duration }: ColumnOptions = {}): Column<Summary>[] {
     const t = messages.value.invocations;
     const { title, cell } = detail ?? { title: t.details, cell: detailOf };
-    const columns: (Column<Summary> | false)[] = [
+    const columns: (Column<Summary> | undefined)[] = [
         {
             title: t.target,
             width: "minmax(200px, 2fr)",
@@ -122,17 +133,18 @@ export function invocationColumns({ detail, duration = false }: ColumnOptions = 
         duration && {
             title: t.duration,
             width: "80px",
+            narrow: duration === "all" ? "64px" : undefined,
             align: "end",
-            cell: (row) => (isFinal(row) ? formatDuration((parseTime(row.modified_at) ?? 0) - createdAt(row)) : ""),
+            cell: (row) => <Length invocation={row} withUnfinished={duration === "all"} />,
         },
         {
             title: isNarrow.value ? t.age : t.created,
             width: "104px",
-            narrow: "48px",
+            narrow: duration === "all" ? undefined : "48px",
             align: "end",
             cell: (row) => <Time at={parseTime(row.created_at)} short={isNarrow.value} />,
         },
         { title: t.id, width: "88px", align: "end", cell: (row) => <code class="muted">…{row.id.slice(-7)}</code> },
     ];
-    return columns.filter((column) => column !== false);
+    return columns.filter((column) => column !== undefined);
 }

@@ -21,6 +21,12 @@ export function useCluster() {
     return useResource("cluster", load, { every: 5000 });
 }
 
+/** The release of the node that answers. Empty until it is known. Every token may read it. */
+export function useRelease(): string {
+    const load = (signal: AbortSignal) => getJson<api.VersionInformation>(route("version"), { signal });
+    return useResource("release", load).data?.release ?? "";
+}
+
 /** Whether the token of the user covers only some services or scopes. */
 export const useIsLimited = (): boolean => isDenied(useCluster().error);
 

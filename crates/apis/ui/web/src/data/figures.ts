@@ -1,4 +1,4 @@
-/** Completions, failures and durations of a service, by handler and deployment. */
+/** Completions, failures and durations: of a service by handler and deployment, or the sums of all services. */
 import type * as api from "../../../api";
 import type { Narrow } from "../lib/narrow";
 import { getJson, nullOn, route } from "../lib/api";
@@ -16,6 +16,7 @@ export type Sent = Omit<api.PeriodFigures, keyof Counts | "at">;
 /** Older servers do not count what they send. */
 export type Total = api.HandlerFigures;
 export type History = api.DeploymentFigures;
+export type Overall = api.OverallFigures;
 export type Figures = Narrow<api.ServiceFigures, { releases: Release[] }>;
 
 const minute = 60_000;
@@ -49,14 +50,29 @@ export function useFigures(service: string, last: Range, handler = "") {
     return useResource(`figures:${url}`, load, { every: 10_000 });
 }
 
-/** The server counts cancellations and kills among `failed`. In the UI, `failed` has only the other failures. */
+/** The figures of all services that the user may see. Null if the server is too old to have them. */
+export function useOverall(last: Range) {
+    const load = async (signal: AbortSignal) => {
+        const request = getJson<Overall>(`${route("api", "v1", "figures")}?last=${last}`, { signal });
+        // An older server denies unknown routes to a limited token.
+        const overall = await request.catch(nullOn("unknown-route", "missing-grant"));
+        if (overall) takeOutCancelled([overall.total, ...overall.services, ...overall.periods]);
+        return overall;
+    };
+    return useResource(`overall:${last}`, load, { every: (data) => (data === null ? 0 : 10_000) });
+}
+
 function splitFailures(figures: Figures): Figures {
-    const periods = figures.deployments.flatMap((history) => history.periods);
-    for (const counts of [...figures.totals, ...periods]) {
+    takeOutCancelled([...figures.totals, ...figures.deployments.flatMap((history) => history.periods)]);
+    return figures;
+}
+
+/** The server counts cancellations and kills among `failed`. In the UI, `failed` has only the other failures. */
+function takeOutCancelled(all: Counts[]) {
+    for (const counts of all) {
         counts.cancelled ??= 0;
         counts.failed -= counts.cancelled;
     }
-    return figures;
 }
 
 /** The sums of all deployments for each handler that had an attempt, the most bytes first. */
@@ -84,8 +100,17 @@ export interface Point {
     value: number;
 }
 
-/** One measure over time, as lines. In a period without data, a count is zero and a latency has a gap. */
-export function linesOf({ periods }: History, measure: keyof Counts, periodMs: number): Point[][] {
+/**
+ * One measure over time, as lines. In a period without data, a count is zero and a latency has a gap.
+ *
+ * The period that contains `now` is not over. Its count is a point of its own, because a line to it would look like a drop.
+ */
+export function linesOf(
+    { periods }: Pick<History, "periods">,
+    measure: keyof Counts,
+    periodMs: number,
+    now = Infinity,
+): Point[][] {
     const isCount = measure !== "p50_ms" && measure !== "p99_ms";
     const lines: Point[][] = [];
     for (const period of periods) {
@@ -93,9 +118,14 @@ export function linesOf({ periods }: History, measure: keyof Counts, periodMs: n
         if (value === null) continue;
         const line = lines.at(-1);
         const next = (line?.at(-1)?.at ?? 0) + periodMs;
-        if (line && at <= next) line.push({ at, value });
+        if (isCount && at + periodMs > now) lines.push([{ at, value }]);
+        else if (line && at <= next) line.push({ at, value });
         else if (line && isCount) line.push({ at: next, value: 0 }, { at: at - periodMs, value: 0 }, { at, value });
         else lines.push([{ at, value }]);
     }
+    const last = lines.findLast(([first]) => first && first.at + periodMs <= now);
+    const end = (last?.at(-1)?.at ?? Infinity) + periodMs;
+    // Calls that have stopped are a drop to zero.
+    if (isCount && Number.isFinite(now) && end + periodMs <= now) last?.push({ at: end, value: 0 });
     return lines;
 }

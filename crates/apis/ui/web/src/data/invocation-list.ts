@@ -9,6 +9,7 @@ import { useEffect, useMemo, useState } from "preact/hooks";
 import { TimedOut } from "../lib/api";
 import { type Period, isBounded } from "../lib/period";
 import { type Resource, beforeNextTry, pause, useResource } from "../lib/resource";
+import { useIsLimited } from "./cluster";
 import {
     type Action,
     type Count,
@@ -40,14 +41,32 @@ export interface Selection extends Period {
     deployment: string;
     incident: string;
     service: string;
+    handler: string;
     key: string;
     scope: string;
+    /** Leaves out the invocations that a handler has called or sent. */
+    hidesNested: boolean;
+    /** Selects what the figures count: calls that have ended since this time, and no cancellation as a failure. */
+    endedSince: number;
 }
 
 export const isByResult = (filter: Filter) => filter === "succeeded" || filter === "failed";
 
+/** Undefined if the filter allows all. */
+export function statusesOf(filter: Filter): Status[] | undefined {
+    if (filter === "all") return undefined;
+    return isByResult(filter) ? ["completed"] : statuses[filter];
+}
+
+/** The search for a selection. It lacks the conditions that only SQL has. */
+export function criteriaOf({ filter, hidesNested: _nested, endedSince: _ended, ...rest }: Selection): Criteria {
+    return { ...rest, statuses: isByResult(filter) ? [filter] : statusesOf(filter) };
+}
+
 /** The part of a selection to which an action applies. Null if there is none. */
-export function criteriaFor({ filter, ...rest }: Selection, action: Action): Criteria | null {
+export function criteriaFor({ filter, hidesNested, endedSince, ...rest }: Selection, action: Action): Criteria | null {
+    // The server would include the hidden ones.
+    if (hidesNested || endedSince) return null;
     // A repair also restarts callers, so its plan cannot be narrowed to the listed range of time.
     if (action === "repair") return filter === "failed" && !isBounded(rest) ? { ...rest, statuses: [filter] } : null;
     if (isByResult(filter)) return null;
@@ -86,11 +105,11 @@ const pageSize = 100;
 const maxLoaded = 10_000;
 const searchLimit = 500;
 
-async function load({ filter, ...rest }: Selection, seconds: number, signal: AbortSignal): Promise<Found> {
-    const { name, deployment, incident, service, key, scope, since, until } = rest;
-    const listed = filter === "all" || isByResult(filter) ? undefined : statuses[filter];
+async function load(selection: Selection, seconds: number, signal: AbortSignal): Promise<Found> {
+    const { filter, name, deployment, incident, service, key, scope, since, until } = selection;
+    const listed = statusesOf(filter);
     if (isByResult(filter) || name || key || scope || deployment || incident || until) {
-        const criteria = { ...rest, statuses: isByResult(filter) ? [filter] : listed };
+        const criteria = criteriaOf(selection);
         const { rows, count, isPartial } = await findNewest(criteria, searchLimit, { signal, timeout: seconds * 1000 });
         const parts = [{ status: undefined, rows, next: null }];
         return { total: count ?? undefined, parts, isPartial, isLive: false, isSample: false, complete: true };
@@ -224,11 +243,12 @@ export interface InvocationList {
     keepLooking: () => void;
 }
 
-export function useInvocationList(selection: Selection): InvocationList {
+/** Loads nothing unless `isWanted`. */
+export function useInvocationList(selection: Selection, isWanted: boolean): InvocationList {
     const key = JSON.stringify(selection);
     const [seconds, setSeconds] = useState(3);
     const [older, setOlder] = useState<Part[]>(partsBefore(key));
-    const resource = useResource(`invocations:${key}`, (signal) => load(selection, seconds, signal), {
+    const resource = useResource(isWanted ? `invocations:${key}` : null, (signal) => load(selection, seconds, signal), {
         every: (data) => (data?.isLive ? 5000 : 0),
     });
     const { data, error } = resource;
@@ -291,11 +311,16 @@ const maxCountedByResult = 5000;
  *
  * The server has counts by service and status in memory. Most others are known only for the list that is shown.
  */
-export function useFilterCounts(selection: Selection, list: InvocationList): (filter: Filter) => number | undefined {
+export function useFilterCounts(
+    selection: Selection,
+    listed: number | undefined,
+): (filter: Filter) => number | undefined {
     const { filter: shown, service, ...others } = selection;
     const all = useCounts().data?.counts;
     const counts = Object.values(others).some(Boolean) ? null : all;
-    const areFew = counts && countIn(counts, [undefined], "") <= maxCountedByResult;
+    // For a tenant, a search also finds nested calls, which the counts by status leave out.
+    const isLimited = useIsLimited();
+    const areFew = !isLimited && counts && countIn(counts, [undefined], "") <= maxCountedByResult;
     const { data: failed } = useResource(
         areFew ? `failed:${service}` : null,
         async (signal) => (await countMatches({ service, statuses: ["failed"] }, signal)).count,
@@ -304,7 +329,7 @@ export function useFilterCounts(selection: Selection, list: InvocationList): (fi
     return (filter) => {
         if (counts && !isByResult(filter))
             return countIn(counts, filter === "all" ? [undefined] : statuses[filter], service);
-        if (filter === shown) return list.resource.data?.total;
+        if (filter === shown) return listed;
         if (!counts || failed === undefined) return undefined;
         return filter === "failed" ? failed : Math.max(countIn(counts, ["completed"], service) - failed, 0);
     };

@@ -34,6 +34,7 @@ export interface Summary extends Blocker {
     retry_count?: number | null;
     next_retry_at?: string | null;
     scheduled_start_at?: string | null;
+    completed_at?: string | null;
     last_failure?: string | null;
     completion_result?: "success" | "failure" | null;
     completion_failure?: string | null;
@@ -56,7 +57,6 @@ export interface Invocation extends Summary {
     last_attempt_deployment_id?: string;
     trace_id?: string;
     running_at?: string;
-    completed_at?: string;
     last_start_at?: string;
     last_failure_error_code?: string;
     journal_size?: number;
@@ -75,6 +75,12 @@ export const labelsOf = ({ labels }: Invocation) =>
     Object.entries(JSON.parse(labels ?? "{}") as Record<string, string>);
 
 export const isFinal = (invocation: Summary) => invocation.status === "completed";
+
+/** The time from when an invocation was due until its end, or until `now`. Negative while it is not due. */
+export function lengthOf(invocation: Summary, now: number): number {
+    const end = isFinal(invocation) ? parseTime(invocation.completed_at ?? invocation.modified_at) : now;
+    return (end ?? now) - Math.max(createdAt(invocation), parseTime(invocation.scheduled_start_at) ?? 0);
+}
 
 /** A completed invocation is shown by its result, and one that must not start as held. */
 export type ShownStatus = Status | "held" | "succeeded" | "failed" | "cancelled" | "killed";
@@ -178,15 +184,23 @@ export interface SummaryQuery {
 
 /** Counts and the newest invocations, from memory. Null if the server is too old to have them. */
 export async function getSummary(query: SummaryQuery, signal?: AbortSignal): Promise<SummaryPage | null> {
+    const page = await getListed(query, signal);
+    return page && { ...page, latest: await withDetails(page.latest, signal) };
+}
+
+/** The same without the details that only SQL has. */
+export function getListed(query: SummaryQuery, signal?: AbortSignal): Promise<SummaryPage | null> {
     const search = new URLSearchParams();
     for (const [name, value] of Object.entries(query)) {
         if (value) search.set(name, String(value));
     }
     const url = `${route("api", "v1", "invocations", "summary")}?${search}`;
-    const page = await getJson<SummaryPage>(url, { signal }).catch(nullOn("unknown-route", "not-implemented"));
-    if (!page) return null;
-    const latest = await withResults(page.latest, signal);
-    return { ...page, latest: await withBlockers(latest, signal) };
+    return getJson<SummaryPage>(url, { signal }).catch(nullOn("unknown-route", "not-implemented"));
+}
+
+/** Adds what a list shows, and the server's lists lack. */
+export async function withDetails<Row extends Summary>(listed: Row[], signal?: AbortSignal): Promise<Row[]> {
+    return withBlockers(await withResults(listed, signal), signal);
 }
 
 /** The statuses in which an invocation waits for its next attempt. */
@@ -203,30 +217,29 @@ export async function withBlockers<Row extends Summary>(listed: Row[], signal?: 
     return listed.map((row) => ({ ...row, ...blockers.get(row.id) }));
 }
 
-type Result = Pick<Summary, "completion_result" | "completion_failure">;
+type Result = Pick<Summary, "completion_result" | "completion_failure" | "scheduled_start_at" | "completed_at">;
 
 /** Results of completed invocations. A restarted workflow completes again, so the time is part of the key. */
 const results = new Map<string, Result>();
 const maxResults = 20_000;
 const resultKey = (row: Summary) => `${row.id} ${row.modified_at}`;
 
-/** Adds whether completed invocations succeeded, which the summary does not tell. */
-async function withResults(latest: Summary[], signal?: AbortSignal): Promise<Summary[]> {
-    const missing = latest.filter(
-        (row) => row.status === "completed" && !row.completion_result && !results.has(resultKey(row)),
-    );
+/** Adds when completed invocations were due and have ended. Older servers also do not list their results. */
+async function withResults<Row extends Summary>(latest: Row[], signal?: AbortSignal): Promise<Row[]> {
+    const missing = latest.filter((row) => row.status === "completed" && !results.has(resultKey(row)));
     if (missing.length > 0) {
         if (results.size > maxResults) results.clear();
         const found = await rows<Result & { id: string }>(
-            sql`select id, completion_result, completion_failure from sys_invocation where id in (${missing.map((row) => row.id)})`,
+            sql`select id, completion_result, completion_failure, scheduled_start_at, completed_at from sys_invocation where id in (${missing.map((row) => row.id)})`,
             { signal },
-        );
+            // Without them, a list is still useful.
+        ).catch(() => []);
         for (const { id, ...result } of found) {
             const row = missing.find((row) => row.id === id);
             if (row) results.set(resultKey(row), result);
         }
     }
-    return latest.map((row) => (row.status === "completed" ? { ...row, ...results.get(resultKey(row)) } : row));
+    return latest.map((row) => (row.status === "completed" ? { ...results.get(resultKey(row)), ...row } : row));
 }
 
 /** Counts by reading all invocations, for servers without a summary. Never call this on a timer. */

@@ -1,11 +1,11 @@
 /** What an action would do to the invocations of a filter, as the server plans it. Start at [`loadPlan`]. */
 import type * as api from "../../../api";
 import { getJson, route } from "../lib/api";
-import { isBounded, toParameters } from "../lib/period";
+import { isBounded } from "../lib/period";
 import { persistently } from "../lib/resource";
 import { type Action, type Decision, operationOf } from "./invocations";
 import { loadJournal, toSteps } from "./journal";
-import { type Criteria, countMatches, pagesOf } from "./search";
+import { type Criteria, countMatches, pagesOf, toSearch } from "./search";
 
 type Page = api.Plan;
 export type LeftOut = api.LeftOut;
@@ -141,23 +141,9 @@ export async function previewRestart(
 }
 
 function getPage(action: Action, criteria: Planned, after: string | null, signal: AbortSignal) {
-    const { name: q, service, key, scope, deployment, incident, accept, statuses = [] } = criteria;
+    const { accept, statuses = [] } = criteria;
     const status = statuses.length > 1 ? "unfinished" : statuses[0];
-    const search = new URLSearchParams();
-    for (const [name, value] of Object.entries({
-        q,
-        service,
-        key,
-        scope,
-        deployment,
-        incident,
-        status,
-        after,
-        accept,
-        ...toParameters(criteria),
-    })) {
-        if (value) search.set(name, value);
-    }
+    const search = toSearch(criteria, { status, after, accept });
     const url = `${route("api", "v1", "plans", operationOf(action))}?${search}`;
     return persistently(() => getJson<Page>(url, { signal, timeout: 60_000 }), signal);
 }

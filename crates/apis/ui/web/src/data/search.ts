@@ -4,7 +4,7 @@ import type { Narrow } from "../lib/narrow";
 import { type RequestOptions, getJson, route } from "../lib/api";
 import { type Period, isBounded, isWithin, toParameters } from "../lib/period";
 import { persistently } from "../lib/resource";
-import { type Status, createdAt, newestFirst, withBlockers } from "./invocations";
+import { type Status, createdAt, newestFirst, withDetails } from "./invocations";
 
 export type SearchStatus = Status | "unfinished" | "succeeded" | "failed";
 
@@ -13,6 +13,7 @@ export interface Criteria extends Partial<Period> {
     /** An ID, a key, an idempotency key, the value of a label, or `name=value`. */
     name?: string;
     service?: string;
+    handler?: string;
     key?: string;
     scope?: string;
     deployment?: string;
@@ -26,16 +27,24 @@ type Answer = Narrow<api.InvocationSearch, { invocations: Match[] }>;
 
 const maxRepeatedKey = 1000;
 
-function ask(criteria: Criteria, more: Record<string, string | null | undefined>, options: RequestOptions) {
-    const { name, service, key, scope, deployment, incident } = criteria;
-    // Older servers find a key only as a name. A long one does not fit into the address twice.
-    const q = name || (key && key.length <= maxRepeatedKey ? key : undefined);
+type More = Record<string, string | null | undefined>;
+
+/** The query of a search or a plan, without the statuses. Both must select the same invocations. */
+export function toSearch(criteria: Criteria, more: More): URLSearchParams {
+    const { name: q, service, handler, key, scope, deployment, incident } = criteria;
     const search = new URLSearchParams();
-    const parameters = { q, key, scope, service, deployment, incident, ...toParameters(criteria), ...more };
+    const parameters = { q, key, scope, service, handler, deployment, incident, ...toParameters(criteria), ...more };
     for (const [parameter, value] of Object.entries(parameters)) {
         if (value) search.set(parameter, value);
     }
-    return getJson<Answer>(`${route("api", "v1", "invocations")}?${search}`, options);
+    return search;
+}
+
+function ask(criteria: Criteria, more: More, options: RequestOptions) {
+    const { name, key } = criteria;
+    // Older servers find a key only as a name. A long one does not fit into the address twice.
+    const q = name || (key && key.length <= maxRepeatedKey ? key : undefined);
+    return getJson<Answer>(`${route("api", "v1", "invocations")}?${toSearch(criteria, { q, ...more })}`, options);
 }
 
 /** Older servers ignore the parameters for the time, key, scope and incident. */
@@ -66,7 +75,7 @@ export async function findNewest(criteria: Criteria, limit: number, options: Req
         invocations.length < (count ?? 0) && invocations.every((row) => createdAt(row) >= (criteria.since ?? 0));
     const complete = answers.every((answer) => answer.complete);
     return {
-        rows: await withBlockers(rows.slice(0, limit), options.signal),
+        rows: await withDetails(rows.slice(0, limit), options.signal),
         isPartial: !complete || rows.length > limit || answers.some(hasOlder),
         count: complete && !criteria.key && !isBounded(criteria) ? total(answers) : null,
     };

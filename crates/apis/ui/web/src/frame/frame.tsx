@@ -4,7 +4,7 @@ import { Button, Empty, Note } from "../components/basics";
 import { Dialog, Dialogs } from "../components/dialog";
 import { Icon } from "../components/icon";
 import { Menu } from "../components/menu";
-import { nameOfThisNode } from "../data/cluster";
+import { nameOfThisNode, useRelease } from "../data/cluster";
 import { messages } from "../i18n";
 import { silentSince } from "../lib/connection";
 import { formatTime } from "../lib/format";
@@ -98,15 +98,17 @@ function Guarded({ children }: { children: preact.ComponentChildren }) {
 function Sidebar({ onHelp }: { onHelp: () => void }) {
     const t = messages.value.frame;
     const current = findPage(segments.value)?.page.name;
+    const release = useRelease();
     const highlighted =
         current === "state" || current === "streams" ? "services" : current === "instances" ? "deployments" : current;
     return (
         <nav class="sidebar" aria-label={t.navigation}>
-            <Link class="brand" to={["overview"]} aria-label="Abide">
+            <Link class="brand" to={["overview"]} aria-label={`Abide ${release}`}>
                 <Logo />
                 <span>Abide</span>
+                <span class="muted release-name">{release}</span>
             </Link>
-            {navigation.map(({ name, icon }, index) => (
+            {navigation.map(({ name, icon, key }) => (
                 <Link
                     key={name}
                     class="nav-link"
@@ -116,7 +118,7 @@ function Sidebar({ onHelp }: { onHelp: () => void }) {
                 >
                     <Icon name={icon} />
                     <span>{t.pages[name]}</span>
-                    <kbd aria-hidden="true">{index + 1}</kbd>
+                    <kbd aria-hidden="true">{key}</kbd>
                 </Link>
             ))}
             <button type="button" class="nav-link help" onClick={onHelp} title={t.shortcuts} aria-label={t.shortcuts}>
@@ -205,7 +207,7 @@ function Shortcuts({ onClose }: { onClose: () => void }) {
     const t = messages.value;
     const keys: [string[], string][] = [
         [["/"], t.keys.find],
-        [["1", "–", "7"], t.keys.pages],
+        [["1", "–", "7", "w", "o", "l"], t.keys.pages],
         [["↑", "↓"], t.keys.rows],
         [["Esc"], t.keys.close],
         [["?"], t.keys.help],
@@ -237,7 +239,7 @@ function shortcut(event: KeyboardEvent, showHelp: () => void) {
     const target = event.target as HTMLElement;
     const typing = target.closest("input, textarea, select, [contenteditable], dialog");
     if (typing || event.metaKey || event.ctrlKey || event.altKey) return;
-    const page = navigation[Number(event.key) - 1];
+    const page = navigation.find(({ key }) => key === event.key);
     if (page) navigate(to([page.name]));
     else if (event.key === "/") document.getElementById("find")?.focus();
     else if (event.key === "?") showHelp();

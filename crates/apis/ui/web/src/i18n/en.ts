@@ -1,4 +1,5 @@
 import { enByKey } from "./by-key";
+import { enEveryday } from "./everyday";
 import { enIncidents } from "./incidents";
 import { enInstances } from "./instances";
 import { enKafka } from "./kafka";
@@ -44,6 +45,9 @@ export const en = {
         pages: {
             overview: "Overview",
             invocations: "Invocations",
+            workflows: "Workflows",
+            objects: "Objects",
+            limits: "Limits",
             services: "Services",
             deployments: "Deployments",
             schedules: "Schedules",
@@ -87,7 +91,7 @@ export const en = {
         label: (state: string) => `Cluster: ${state}`,
     },
     operate: {
-        tabs: { cluster: "Status", limits: "Limits", kafka: "Kafka" },
+        tabs: { cluster: "Status", kafka: "Kafka" },
         tabsLabel: "Cluster pages",
         summary: (nodes: string, partitions: string) => `${nodes} nodes and ${partitions} partitions are active.`,
         rates: {
@@ -102,7 +106,7 @@ export const en = {
         leftToMove: (replicas: number, leaders: number) =>
             `About ${plural(replicas, "replica")} and ${plural(leaders, "leader")} are left to move.`,
         tolerance: (nodes: number, zones: number | null) => {
-            if (nodes === 0) return "No node and no zone can fail now.";
+            if (nodes === 0) return "If a node fails now, calls can stop until it is back.";
             if (zones === null) return `${plural(nodes, "node")} can fail now; the zones are unknown.`;
             if (zones === 0) return `${plural(nodes, "node")} can fail now, but no zone.`;
             return `${plural(nodes, "node")} or ${plural(zones, "zone")} can fail now.`;
@@ -254,6 +258,7 @@ export const en = {
     plans: enPlans,
     questions: enQuestions,
     byKey: enByKey,
+    everyday: enEveryday,
     traffic: enTraffic,
     jobs: enJobs,
     figures: enFigures,
@@ -298,7 +303,6 @@ export const en = {
         inFlight: "In flight",
         failing: "Retrying",
         pausedCount: "Paused",
-        completedCount: "Ended",
         counting: "Counting…",
         recent: "Latest invocations",
         viewAll: "View all",
@@ -497,7 +501,7 @@ export const en = {
         filters: {
             all: "All",
             active: "In flight",
-            attention: "Needs attention",
+            attention: "Stuck",
             failing: "Retrying",
             paused: "Paused",
             scheduled: "Scheduled",
@@ -648,6 +652,7 @@ export const en = {
         codes: {
             RT0001: "The handler did not react within the abort timeout, so its attempt was ended. Increase the timeout if its steps take longer.",
             RT0003: "A message is larger than the server accepts. Store large values elsewhere and pass a reference.",
+            RT0007: "The handler has thrown an error that is not terminal, so Abide retries it. Fix the cause that the error names.",
             RT0010: "The deployment is unreachable or the connection broke. Check that its process runs and that this cluster can reach its URL.",
             RT0011: "The deployment was deleted. Register it again, or resume the invocation on the latest deployment.",
             RT0012: "The deployment sent an invalid response. Check that its URL leads to an SDK and not to another server.",

@@ -132,7 +132,7 @@ export const zhProblems: Messages["problems"] = (code, subjects, values) => {
         "disk-nearly-full": [`${names} 磁盘空间即将用尽`, "请释放磁盘空间"],
         "metadata-at-risk": [
             "一部分元数据服务器不可用：再有一台故障，就无法更改元数据，也无法切换领导者",
-            `重新启动 ${names}，或将其移除，由其他节点接替投票`,
+            `重新启动 ${names}${values.spare ? `，或将其移除，由 ${values.spare} 接替投票` : ""}`,
         ],
         "metadata-quorum-lost": [
             "多数元数据服务器不可用：无法更改元数据，也无法切换领导者",
@@ -144,7 +144,7 @@ export const zhProblems: Messages["problems"] = (code, subjects, values) => {
         ],
         "partitions-at-risk": [
             `${partitions}没有冗余副本：再有一个节点故障，就无法写入`,
-            "重新启动失联的节点，或将其移除，副本会迁移到其他节点",
+            `重新启动失联的节点${values.spare ? "，或将其移除，副本会迁移到其他节点" : ""}`,
         ],
         "partitions-under-replicated": [
             `${partitions}的可用副本少于设定的数量`,

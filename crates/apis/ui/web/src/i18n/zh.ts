@@ -1,5 +1,6 @@
 import type { Messages } from "./en";
 import { zhByKey } from "./by-key";
+import { zhEveryday } from "./everyday";
 import { zhIncidents } from "./incidents";
 import { zhInstances } from "./instances";
 import { zhKafka } from "./kafka";
@@ -45,6 +46,9 @@ export const zh: Messages = {
         pages: {
             overview: "概览",
             invocations: "调用",
+            workflows: "工作流",
+            objects: "对象",
+            limits: "并发限制",
             services: "服务",
             deployments: "部署",
             schedules: "定时",
@@ -88,7 +92,7 @@ export const zh: Messages = {
         label: (state) => `集群：${state}`,
     },
     operate: {
-        tabs: { cluster: "状态", limits: "并发限制", kafka: "Kafka 订阅" },
+        tabs: { cluster: "状态", kafka: "Kafka 订阅" },
         tabsLabel: "集群页面",
         summary: (nodes, partitions) => `在线节点 ${nodes}，在线分区 ${partitions}。`,
         rates: {
@@ -102,7 +106,7 @@ export const zh: Messages = {
         copying: (replicas, bytes) => `正在复制 ${number(replicas)} 个副本（已复制 ${bytes}）。`,
         leftToMove: (replicas, leaders) => `约有 ${number(replicas)} 个副本和 ${number(leaders)} 个领导者等待迁移。`,
         tolerance: (nodes, zones) => {
-            if (nodes === 0) return "当前无法容忍任何节点或可用区故障。";
+            if (nodes === 0) return "如果现在有节点故障，调用可能会停止，直到该节点恢复。";
             if (zones === null) return `当前可容忍 ${number(nodes)} 个节点故障；可用区未知。`;
             if (zones === 0) return `当前可容忍 ${number(nodes)} 个节点故障，但无法容忍可用区故障。`;
             return `当前可容忍 ${number(nodes)} 个节点或 ${number(zones)} 个可用区故障。`;
@@ -252,6 +256,7 @@ export const zh: Messages = {
     plans: zhPlans,
     questions: zhQuestions,
     byKey: zhByKey,
+    everyday: zhEveryday,
     traffic: zhTraffic,
     jobs: zhJobs,
     figures: zhFigures,
@@ -291,7 +296,6 @@ export const zh: Messages = {
         inFlight: "进行中",
         failing: "重试中",
         pausedCount: "已暂停",
-        completedCount: "已结束",
         counting: "统计中…",
         recent: "最新调用",
         viewAll: "查看全部",
@@ -483,7 +487,7 @@ export const zh: Messages = {
         filters: {
             all: "全部",
             active: "进行中",
-            attention: "需要关注",
+            attention: "卡住",
             failing: "重试中",
             paused: "已暂停",
             scheduled: "已计划",
@@ -630,6 +634,7 @@ export const zh: Messages = {
         codes: {
             RT0001: "处理器在中止超时内没有响应，本次尝试已被中止。如果步骤确实需要更长时间，请增大超时时间。",
             RT0003: "消息超过了服务器允许的大小。请将大数据存放在别处，只传递引用。",
+            RT0007: "处理器抛出了非终止错误，因此 Abide 会重试。请排除错误信息所指的原因。",
             RT0010: "无法连接到部署，或连接中断。请检查其进程是否在运行，以及集群能否访问它的 URL。",
             RT0011: "该部署已被删除。请重新注册，或让调用在最新部署上继续。",
             RT0012: "部署返回了无效的响应。请检查它的 URL 是否指向 SDK，而不是其他服务器。",

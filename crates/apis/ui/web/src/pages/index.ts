@@ -5,6 +5,7 @@
  */
 import type { FunctionComponent } from "preact";
 import type { IconName } from "../components/icon";
+import { ByKeyPage, ObjectsPage, WorkflowsPage } from "./by-key/by-key-page";
 import { DeploymentPage } from "./deployment/deployment-page";
 import { DeploymentsPage } from "./deployments/deployments-page";
 import { ClusterPage } from "./cluster/cluster-page";
@@ -17,7 +18,6 @@ import { LimitsPage } from "./limits/limits-page";
 import { OverviewPage } from "./overview/overview-page";
 import { SchedulePage } from "./schedules/schedule-page";
 import { SchedulesPage } from "./schedules/schedules-page";
-import { ByKeyPage } from "./service/by-key-page";
 import { ServicePage } from "./service/service-page";
 import { ServicesPage } from "./services/services-page";
 import { KeysPage } from "./state/keys-page";
@@ -29,7 +29,10 @@ import { SqlPage } from "./sql/sql-page";
 export type PageName =
     | "overview"
     | "invocations"
+    | "workflows"
+    | "objects"
     | "services"
+    | "limits"
     | "deployments"
     | "schedules"
     | "cluster"
@@ -50,6 +53,10 @@ export const pages: Page[] = [
     { path: "overview", name: "overview", component: OverviewPage },
     { path: "invocations", name: "invocations", component: InvocationsPage },
     { path: "invocations/:id", name: "invocations", component: InvocationPage },
+    { path: "workflows", name: "workflows", component: WorkflowsPage },
+    { path: "workflows/:service", name: "workflows", component: WorkflowsPage },
+    { path: "objects", name: "objects", component: ObjectsPage },
+    { path: "objects/:service", name: "objects", component: ObjectsPage },
     { path: "services", name: "services", component: ServicesPage },
     { path: "services/:service", name: "services", component: ServicePage },
     { path: "services/:service/keys", name: "services", component: ByKeyPage },
@@ -64,20 +71,23 @@ export const pages: Page[] = [
     { path: "schedules", name: "schedules", component: SchedulesPage },
     { path: "schedules/:name", name: "schedules", component: SchedulePage },
     { path: "cluster", name: "cluster", component: ClusterPage },
-    { path: "limits", name: "cluster", component: LimitsPage },
+    { path: "limits", name: "limits", component: LimitsPage },
     { path: "kafka", name: "cluster", component: KafkaPage },
     { path: "sql", name: "sql", component: SqlPage },
 ];
 
-/** The links of the navigation, opened by the keys 1 to 7. */
-export const navigation: { name: PageName; icon: IconName }[] = [
-    { name: "overview", icon: "overview" },
-    { name: "invocations", icon: "invocations" },
-    { name: "services", icon: "services" },
-    { name: "deployments", icon: "deployments" },
-    { name: "schedules", icon: "clock" },
-    { name: "cluster", icon: "cluster" },
-    { name: "sql", icon: "sql" },
+/** The links of the navigation, each with the key that opens it. */
+export const navigation: { name: PageName; icon: IconName; key: string }[] = [
+    { name: "overview", icon: "overview", key: "1" },
+    { name: "invocations", icon: "invocations", key: "2" },
+    { name: "workflows", icon: "workflows", key: "w" },
+    { name: "objects", icon: "objects", key: "o" },
+    { name: "services", icon: "services", key: "3" },
+    { name: "deployments", icon: "deployments", key: "4" },
+    { name: "schedules", icon: "clock", key: "5" },
+    { name: "limits", icon: "filter", key: "l" },
+    { name: "cluster", icon: "cluster", key: "6" },
+    { name: "sql", icon: "sql", key: "7" },
 ];
 
 export function findPage(segments: string[]): { page: Page; parameters: Record<string, string> } | null {

@@ -63,7 +63,7 @@ scenario("cancellations are counted apart from failures", async (t) => {
     await go(page, "services/draft/keys");
     await row(page, "ada").waitFor();
     const cells = await row(page, "ada").getByRole("cell").allInnerTexts();
-    assert.deepEqual(cells.slice(1, 5), ["0", "0", "1", "1"]);
+    assert.deepEqual(cells.slice(1, 6), ["–", "0", "0", "1", "1"]);
 });
 
 scenario("a paused queue needs attention until it is resumed", async (t) => {
@@ -87,7 +87,7 @@ scenario("a paused queue needs attention until it is resumed", async (t) => {
     await checkView(page);
     await go(page, "invocations?status=attention");
     await queue.getByText("120 waiting").waitFor();
-    await button(page, "Needs attention 120").waitFor();
+    await button(page, "Stuck 120").waitFor();
     await checkView(page);
     await queue.getByRole("link", { name: pattern }).click();
     await row(page, "thumbnails/make").getByText("Held").waitFor();

@@ -3,6 +3,7 @@
 // People who watch are imitated: the requests of a real page are recorded, then sent again and again without a browser, whose
 // own processor time would count otherwise.
 import { spawn } from "node:child_process";
+import { randomUUID } from "node:crypto";
 import { once } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
@@ -30,6 +31,22 @@ const listed = 12_000;
 /** What people look at, the most popular page more than once. */
 const views = ["overview", "invocations", "overview", "invocations?status=scheduled", "cluster"];
 
+/** The pages whose opening is measured. */
+const opened = [
+    // The first one also pays for the start of the browser and for the end of the filling, so it comes again.
+    "overview",
+    "overview",
+    "services",
+    "invocations",
+    "invocations?status=scheduled",
+    "invocations?service=Bench&handler=echo",
+    "invocations?nested=hide",
+    "invocations?sort=slowest",
+    "invocations?sort=waiting",
+    "workflows/BenchWorkflow",
+    "objects/BenchCounter",
+];
+
 const median = (numbers) => numbers.toSorted((a, b) => a - b)[Math.floor(numbers.length / 2)];
 const note = (what, value) => console.log(`${what}: ${value}`);
 
@@ -42,32 +59,41 @@ async function serveHandlers(cluster) {
     );
 }
 
-/** Stores invocations that start tomorrow, through all nodes at the same time. */
+/** Stores invocations that start tomorrow, through all nodes at the same time. Each type of service gets a third. */
 async function fill(cluster) {
     const start = performance.now();
-    const target = { service: "Bench", handler: "echo", delay: day };
-    // Partitions accept a stream at different rates, so the listed ones have to come after all others.
-    for (const part of [invocations - listed, listed]) {
-        const count = Math.ceil(part / cluster.nodes.length);
-        await Promise.all(
-            cluster.nodes.map(({ ingress }) => ingest(`http://127.0.0.1:${ingress}`, { ...target, count })),
-        );
+    const third = (invocations - listed) / 3;
+    const echo = { service: "Bench", handler: "echo" };
+    const parts = [
+        [third, { service: "BenchWorkflow", handler: "run", keyOf: () => randomUUID() }],
+        [third, { service: "BenchCounter", handler: "add", keyOf: (number) => `key-${number % 50_000}` }],
+        [third, echo],
+        // Partitions accept a stream at different rates, so the listed ones have to come after all others.
+        [listed, echo],
+    ];
+    for (const [part, target] of parts) {
+        const calls = { ...target, delay: day, count: Math.ceil(part / cluster.nodes.length) };
+        await Promise.all(cluster.nodes.map(({ ingress }) => ingest(`http://127.0.0.1:${ingress}`, calls)));
     }
     note("invocations stored", `${invocations} in ${((performance.now() - start) / 1000).toFixed(0)} s`);
 }
 
-/** Opens a page several times. Prints how long it takes until its rows are visible. */
+/** Opens a page several times. Prints how long it takes until its rows are visible, and until they cover all invocations. */
 async function measurePage(browser, origin, view) {
     const times = [];
+    const wholeTimes = [];
     for (let time = 0; time < 7; time++) {
         const page = await browser.newPage();
         const start = performance.now();
         await page.goto(`${origin}/ui/${view}`);
         await page.locator(".tbody .tr:not(.placeholder)").first().waitFor();
         times.push(performance.now() - start);
+        await page.getByText("This view covers only").waitFor({ state: "detached", timeout: 60_000 });
+        wholeTimes.push(performance.now() - start);
         await page.close();
     }
-    note(`${view} opens after`, `${median(times).toFixed(0)} ms (median of ${times.length})`);
+    const [first, whole] = [times, wholeTimes].map((all) => median(all).toFixed(0));
+    note(`${view} opens after`, `${first} ms, and is whole after ${whole} ms (medians of ${times.length})`);
 }
 
 /** Scrolls through 50 pages of the list and types. Prints the longest time in which the page did not react. */
@@ -162,8 +188,7 @@ try {
     const origin = `http://127.0.0.1:${cluster.nodes[0].admin}`;
     await serveHandlers(cluster);
     await fill(cluster);
-    for (const view of ["overview", "invocations", "invocations?status=scheduled"])
-        await measurePage(browser, origin, view);
+    for (const view of opened) await measurePage(browser, origin, view);
     await measureFluency(browser, origin);
     const [{ id }] = await cluster.query("select id from sys_invocation limit 1");
     const pages = await Promise.all([...views, `invocations/${id}`].map((view) => record(browser, origin, view)));

@@ -6,7 +6,7 @@ import { button, cluster, confirm, go, open, row, scenario } from "./site.mjs";
 scenario("an invocation starts from the list, and its page shows input and result at once", async (t) => {
     const page = await open(t, "invocations");
     await button(page, "Start").click();
-    await page.getByLabel("Handler").selectOption("payments/charge");
+    await page.locator(".start").getByLabel("Handler").selectOption("payments/charge");
     await page.getByRole("textbox", { name: "Input" }).fill(`"order-31"`);
     await button(page, "Call handler").click();
     await page.getByRole("region", { name: "Response" }).getByText("receipt").waitFor();

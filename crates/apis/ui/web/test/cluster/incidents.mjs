@@ -26,7 +26,7 @@ scenario("the overview groups an incident by its cause, and one button repairs e
     await checkView(page);
 
     await group("bill").getByRole("link", { name: "billing/bill" }).click();
-    await page.getByRole("button", { name: "Needs attention 30", pressed: true }).waitFor();
+    await page.getByRole("button", { name: "Stuck 30", pressed: true }).waitFor();
     await go(page, "invocations?service=billing");
     for (const name of ["All 32", "Paused 30", "Failed or cancelled 2", "Succeeded 0"])
         await button(page, name).waitFor();

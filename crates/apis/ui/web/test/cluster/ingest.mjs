@@ -59,9 +59,10 @@ function receive(stream, onMessage) {
 
 /**
  * Creates `count` invocations of a handler that start after `delay` milliseconds. `ingress` is the address of a node.
- * Resolves when all are durably accepted.
+ * For an object or a workflow, `keyOf` turns the number of an invocation into its key. Resolves when all are durably
+ * accepted.
  */
-export async function ingest(ingress, { service, handler, count, delay }) {
+export async function ingest(ingress, { service, handler, count, delay, keyOf }) {
     const session = connect(ingress);
     const stream = session.request({
         ":method": "POST",
@@ -76,7 +77,8 @@ export async function ingest(ingress, { service, handler, count, delay }) {
         while (offset < count && window > 0) {
             const records = [];
             for (let size = 0; offset < count && window > 0 && size < batchBytes; offset++) {
-                const record = Buffer.concat([...number(1, offset), ...number(9, delay)]);
+                const key = keyOf ? text(6, keyOf(offset)) : [];
+                const record = Buffer.concat([...number(1, offset), ...key, ...number(9, delay)]);
                 window -= record.length;
                 size += record.length;
                 records.push(frame(bytes(3, record)));

@@ -37,7 +37,9 @@ scenario(
         await fact("Expires")
             .getByText(/^in (23h|1d)/)
             .waitFor();
-        assert.equal(await step(page, "hand over").locator(".index").innerText(), "5");
+        await step(page, "hand over").locator(".select").click();
+        await fact("Position in the journal").getByText("5", { exact: true }).waitFor();
+        await step(page, "hand over").locator(".select").click();
 
         const hasContinued = async () => {
             await status(page, "Succeeded").waitFor();

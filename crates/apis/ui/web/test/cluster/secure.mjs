@@ -57,6 +57,19 @@ scenario("a token that covers one service shows this service on all pages", asyn
     });
 });
 
+scenario("a tenant sees which of its nested calls is stuck", async (t) => {
+    const secure = await Cluster.start(1, { isSecure: true });
+    t.after(() => secure.stop());
+    await secure.admin("POST", "deployments", { uri: shop.uri });
+    const id = await secure.send("inventory/mine/return", undefined, { scope: "acme" });
+    const token = await secure.createToken("tenant", "viewer in acme");
+    const page = await open(t, `invocations/${id}`, { origin: secure.urlOf(secure.nodes[0].admin), token, expected });
+    const calls = page.getByRole("region", { name: "Calls" });
+    await calls.getByRole("row", { name: /refund #1 Retrying the bank does not respond/ }).waitFor();
+    await go(page, "invocations?sort=slowest");
+    await page.getByText("nested calls without the scope are left out").waitFor();
+});
+
 scenario("each list shows a limited token its own part", async (t) => {
     const secure = await Cluster.start(1, { isSecure: true });
     t.after(() => secure.stop());
@@ -82,7 +95,9 @@ scenario("each list shows a limited token its own part", async (t) => {
         "invocations?status=active": "mine/recount",
         "invocations?status=succeeded": "mine/take",
         services: "inventory",
-        "services/inventory/keys": "mine",
+        "invocations?sort=slowest&nested=hide": "mine/take",
+        "invocations?service=inventory&handler=recount": "mine/recount",
+        "objects/inventory": "recount",
         "state/inventory": "mine",
         limits: "mine",
         "streams/inventory": null,
@@ -94,6 +109,9 @@ scenario("each list shows a limited token its own part", async (t) => {
     for (const [name, grant] of Object.entries({ tenant: "viewer in acme", team: "viewer on inventory" })) {
         const token = await secure.createToken(name, grant);
         const page = await open(t, "overview", { origin: secure.urlOf(secure.nodes[0].admin), token, expected });
+        // Of the two calls that have succeeded, one is theirs.
+        await page.getByRole("link", { name: "1 succeeded" }).waitFor();
+        await page.getByRole("link", { name: /^Abide \d/ }).waitFor();
         for (const [path, text] of Object.entries(lists)) {
             await t.test(`${grant}: ${path}`, async () => {
                 await go(page, path);

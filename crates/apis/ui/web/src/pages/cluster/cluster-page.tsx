@@ -41,9 +41,24 @@ function Summary({ stats }: { stats: ClusterStats }) {
         <div class="row wrap status-line">
             <Badge tone={healthTones[health]}>{t.cluster.states[health]}</Badge>
             <span>{t.operate.summary(nodes, partitions)}</span>
-            {stats.tolerance && <span>{t.operate.tolerance(stats.tolerance.nodes, stats.tolerance.zones)}</span>}
+            <Versions members={stats.members} />
+            {stats.tolerance && health !== "critical" && (
+                <span>{t.operate.tolerance(stats.tolerance.nodes, stats.tolerance.zones)}</span>
+            )}
         </div>
     );
+}
+
+/** The version that the nodes run. If they differ, as during an upgrade, each with its nodes. */
+function Versions({ members }: { members: Member[] }) {
+    const versions = [...new Set(members.flatMap(({ version }) => version ?? []))];
+    const withNodes = (version: string) => {
+        const names = members.filter((member) => member.version === version).map(({ name }) => name);
+        return `${version} (${names.join(", ")})`;
+    };
+    if (versions.length === 0) return null;
+    const shown = versions.length === 1 ? versions : versions.map(withNodes);
+    return <span>{messages.value.everyday.version(shown.join(", "))}</span>;
 }
 
 function Content({ live, onChange }: { live: LiveCluster; onChange: () => void }) {

@@ -2,7 +2,7 @@
 import { messages } from "../../i18n";
 import { Link, segments } from "../../lib/router";
 
-const tabs = ["cluster", "limits", "kafka"] as const;
+const tabs = ["cluster", "kafka"] as const;
 
 export function Tabs() {
     const t = messages.value.operate;

@@ -19,7 +19,7 @@ import { type Chain, type Repair, type Link as WaitingLink, offers, wake } from 
 import { messages } from "../../i18n";
 import { download } from "../../lib/download";
 import { dropped } from "../../lib/preferences";
-import { navigate, to } from "../../lib/router";
+import { Link, navigate, to } from "../../lib/router";
 import { AwakeableDialog } from "./awakeable-dialog";
 
 /** The most likely first. The explanation of a wait has the button that ends it. */
@@ -52,7 +52,9 @@ export function Actions({ invocation, chain }: { invocation: Invocation; chain: 
     const offered = order.filter((action) => link && offers(link, action) && !(isWorkflow && action === "restart"));
     const hasFailed = shownStatus(invocation) === "failed";
     const likely = chain?.advice === "resume-on-latest" && chain.links.length === 1 ? chain.advice : offered[0];
-    const first = hasFailed ? undefined : likely;
+    const restart = invocation.restarted_as;
+    const needsRepair = hasFailed && link && !restart;
+    const first = hasFailed || restart ? undefined : likely;
     const items: MenuItem[] = offered
         .filter((action) => action !== first)
         .map((action) => ({
@@ -63,8 +65,13 @@ export function Actions({ invocation, chain }: { invocation: Invocation; chain: 
         }));
     return (
         <div class="row wrap">
-            {hasFailed && <RepairTree invocation={invocation} />}
-            {hasFailed && link?.failure && <Dismiss invocation={invocation} />}
+            {restart && (
+                <Link class="button" to={["invocations", restart]}>
+                    {t.everyday.openRestart}
+                </Link>
+            )}
+            {needsRepair && <RepairTree invocation={invocation} />}
+            {needsRepair && link?.failure && <Dismiss invocation={invocation} />}
             {first && (
                 <Button icon={icons[first]} busy={busy} onClick={() => perform(first)}>
                     {labelOf(first, link)}

@@ -4,7 +4,8 @@ import { Badge, CopyButton, Empty, Note, Time } from "../../components/basics";
 import { DeploymentLink } from "../../components/deployment-name";
 import { Loaded } from "../../components/loaded";
 import { HeldBy } from "../../components/pauses";
-import { StatusBadge, Target } from "../../components/status";
+import { StatusBadge, Target, isRestartedFailure } from "../../components/status";
+import { useIsLimited } from "../../data/cluster";
 import { useDeployments } from "../../data/deployments";
 import {
     type Invocation,
@@ -13,6 +14,7 @@ import {
     isFinal,
     isHeld,
     labelsOf,
+    lengthOf,
     useInvocation,
 } from "../../data/invocations";
 import {
@@ -35,6 +37,7 @@ import { Link } from "../../lib/router";
 import { shorten, useTitle } from "../../lib/text";
 import { SharedCallButton, SharedCallCard } from "../service/shared-call";
 import { Actions } from "./actions";
+import { CallerState, CallsCard } from "./calls";
 import { InputAndResult } from "./input-and-result";
 import { Timeline } from "./timeline";
 import { Why } from "./why";
@@ -52,7 +55,7 @@ export function InvocationPage({ id }: { id: string }) {
     useTitle(target);
     return (
         <Loaded resource={invocation} placeholder={<div class="card loading-block" aria-busy="true" />}>
-            {(data) => (data ? <Details invocation={data} /> : <Missing id={id} wasSeen={seen.current === id} />)}
+            {(data) => (data ? <Details stored={data} /> : <Missing id={id} wasSeen={seen.current === id} />)}
         </Loaded>
     );
 }
@@ -60,6 +63,7 @@ export function InvocationPage({ id }: { id: string }) {
 /** `wasSeen`: the invocation has disappeared while its page was open. */
 function Missing({ id, wasSeen }: { id: string; wasSeen: boolean }) {
     const t = messages.value;
+    const isLimited = useIsLimited();
     const known = dropped.value.find((other) => other.id === id);
     const list = (
         <Link class="button" to={["invocations"]}>
@@ -93,7 +97,7 @@ function Missing({ id, wasSeen }: { id: string; wasSeen: boolean }) {
     }
     const [title, text] = wasSeen
         ? [t.repair.ended, t.repair.endedText]
-        : [t.invocation.unknown, t.invocation.unknownText];
+        : [t.invocation.unknown, isLimited ? t.everyday.unknownOrHidden : t.invocation.unknownText];
     return (
         <section class="card">
             <Empty heading="h1" icon={wasSeen ? "check" : "search"} title={title} text={text}>
@@ -104,9 +108,12 @@ function Missing({ id, wasSeen }: { id: string; wasSeen: boolean }) {
     );
 }
 
-function Details({ invocation }: { invocation: Invocation }) {
-    const journal = useJournal(invocation.id);
-    const chain = useChain(invocation.id);
+function Details({ stored }: { stored: Invocation }) {
+    const journal = useJournal(stored.id);
+    const chain = useChain(stored.id);
+    // The query of the page lacks this column, because older servers do not have it.
+    const restart = chain.data?.links[0]?.restarted_as;
+    const invocation = useMemo(() => ({ ...stored, restarted_as: restart }), [stored, restart]);
     // Both are read again when the journal changed or an attempt failed.
     const version = `${invocation.journal_size} ${invocation.status} ${invocation.retry_count} ${invocation.modified_at}`;
     useEffect(() => {
@@ -145,6 +152,12 @@ function Details({ invocation }: { invocation: Invocation }) {
             {place && <SharedCallCard place={place} />}
             {!hasRecovered(invocation, journal.data) && <FailureNote invocation={invocation} />}
             {!isFinal(invocation) && (chain.error || isWaiting(invocation, chain.data)) && <Why chain={chain} />}
+            <CallsCard
+                invocation={invocation}
+                steps={steps}
+                isPartial={journal.data?.more ?? false}
+                chain={chain.data}
+            />
             {earlier.map(({ at, message }) => (
                 <Note key={at}>
                     <div class="muted small">
@@ -189,9 +202,7 @@ function sentence(invocation: Invocation, chain: Chain | undefined, steps: Step[
     const when = (text: string | null | undefined) => formatRelative(parseTime(text) ?? time, time);
     switch (invocation.status) {
         case "completed": {
-            const duration = formatDuration(
-                (parseTime(invocation.completed_at ?? invocation.modified_at) ?? time) - created,
-            );
+            const duration = formatDuration(lengthOf(invocation, time));
             return invocation.completion_result === "failure" ? t.failed(duration) : t.succeeded(duration);
         }
         case "running":
@@ -239,7 +250,7 @@ function FailureNote({ invocation }: { invocation: Invocation }) {
     const { code, message, stack } = splitFailure(text);
     const explanation = t.codes[invocation.last_failure_error_code ?? ""];
     return (
-        <Note tone={isFinal(invocation) ? "red" : "amber"}>
+        <Note tone={isRestartedFailure(invocation) ? "grey" : isFinal(invocation) ? "red" : "amber"}>
             <div class="muted small">
                 {isFinal(invocation) ? t.failure : t.lastFailure}
                 {code && ` · ${code}`}
@@ -425,9 +436,12 @@ function Caller({ invocation }: { invocation: Invocation }) {
     const { invoked_by_id: id, invoked_by_target: target } = invocation;
     if (id) {
         return (
-            <Link class="link" to={["invocations", id]} title={id}>
-                {target ?? id}
-            </Link>
+            <span class="row wrap">
+                <Link class="link" to={["invocations", id]} title={id}>
+                    {target ?? id}
+                </Link>
+                <CallerState id={id} callee={invocation} />
+            </span>
         );
     }
     return <>{invocation.invoked_by_subscription_id ? t.subscription : (invocation.client ?? t.ingress)}</>;

@@ -29,6 +29,8 @@ export function StepDetails({ owner, step, failing }: { owner: Invocation; step:
         ]);
         if (step.end !== null) facts.push([t.stepDuration, formatDuration(step.end - step.begin)]);
     }
+    // `abide invocations restart --from` takes the index of a command. A signal is its own result.
+    if (step.index >= 0 && step.resultIndex !== step.index) facts.push([messages.value.everyday.position, step.index]);
     if (step.wakeUp !== null) facts.push([t.wakeUp, <Time at={step.wakeUp} />]);
     return (
         <div class="step-details">

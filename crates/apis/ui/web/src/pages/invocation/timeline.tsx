@@ -6,7 +6,7 @@
  */
 import type { ComponentChildren } from "preact";
 import { useCallback, useEffect, useMemo, useRef, useState } from "preact/hooks";
-import { Button, Empty } from "../../components/basics";
+import { Badge, Button, Empty } from "../../components/basics";
 import { Checkbox } from "../../components/fields";
 import { Icon, type IconName } from "../../components/icon";
 import { Loaded } from "../../components/loaded";
@@ -368,9 +368,6 @@ export function iconOf(kind: string): IconName {
     return icons[kind] ?? (/State/.test(kind) ? "state" : "signal");
 }
 
-/** `abide invocations restart --from` takes the index of a command. A signal is its own result. */
-const isCommand = (step: Step) => step.index >= 0 && step.resultIndex !== step.index;
-
 const waits = ["Sleep", "Awakeable", "GetPromise", "AttachInvocation", "GetInvocationOutput"];
 
 interface StepLineProps {
@@ -408,12 +405,12 @@ function StepLine({ row, scale, isSelected, isCritical, isOpen, onSelect, onTogg
                     <span class="toggle" />
                 )}
                 <button type="button" class="select" aria-expanded={isSelected} onClick={onSelect}>
-                    <span class="index muted">{isCommand(step) && step.index}</span>
                     <Icon name={iconOf(step.kind)} size={14} />
                     <span class="truncate">
                         {step.name ? <strong>{step.name}</strong> : <span>{kind}</span>}
                         {step.name && <span class="muted"> {kind}</span>}
                     </span>
+                    {step.failed && <Badge tone="red">{messages.value.everyday.error}</Badge>}
                 </button>
             </div>
             <div class="track">

@@ -18,7 +18,6 @@ import { messages } from "../../i18n";
 import { formatNumber } from "../../lib/format";
 import { isNarrow } from "../../lib/preferences";
 import { Link, prefix } from "../../lib/router";
-import { Tabs } from "../cluster/tabs";
 import { RuleDialog } from "./rule-dialog";
 import "./limits.css";
 
@@ -34,7 +33,6 @@ export function LimitsPage() {
                     <h1>{t.title}</h1>
                     <p class="muted">{t.text}</p>
                 </div>
-                <Tabs />
             </header>
             <Loaded resource={limits} placeholder={<Placeholder />}>
                 {(data) => <Content limits={data} onEdit={setEdited} onChange={limits.reload} />}

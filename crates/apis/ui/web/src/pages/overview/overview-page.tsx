@@ -5,7 +5,7 @@ import { Icon } from "../../components/icon";
 import { Loaded } from "../../components/loaded";
 import { RootCause } from "../../components/reason";
 import { FirstService } from "../../components/register";
-import { countColumns } from "../../components/service-counts";
+import { PartialResults, useCountColumns } from "../../components/service-counts";
 import { invocationColumns } from "../../components/status";
 import { type Column, Table } from "../../components/table";
 import { type ClusterStats, useCluster, useIsLimited } from "../../data/cluster";
@@ -18,16 +18,17 @@ import {
     newestFirst,
     searchInvocations,
 } from "../../data/invocations";
-import { usePauses } from "../../data/pauses";
+import { type Overall, useOverall } from "../../data/figures";
 import { describeProblem } from "../../data/problems";
 import { type Service, useServices } from "../../data/services";
 import { healthOf, healthTones } from "../../frame/cluster-state";
 import { messages } from "../../i18n";
 import { hasCode, isDenied } from "../../lib/api";
-import { formatNumber, parseTime } from "../../lib/format";
+import { parseTime } from "../../lib/format";
 import { useResource } from "../../lib/resource";
-import { Link } from "../../lib/router";
+import { Link, type Query } from "../../lib/router";
 import { IncidentsCard } from "./incidents";
+import { ResultsCard } from "./results";
 import "./overview.css";
 
 export function OverviewPage() {
@@ -44,6 +45,7 @@ export function OverviewPage() {
                 <>
                     <ChangeProgress />
                     <IncidentsCard />
+                    <ResultsCard />
                     <Activity services={services.data} />
                 </>
             )}
@@ -183,7 +185,7 @@ function Activity({ services }: { services: Service[] | undefined }) {
                         <section class="card">
                             <header>
                                 <h2>{t.waiting}</h2>
-                                <ViewAll status="active" />
+                                <ViewAll query={{ status: "active", sort: "waiting" }} />
                             </header>
                             {table(t.waiting, waiting, invocationColumns({ detail: cause }))}
                         </section>
@@ -193,12 +195,15 @@ function Activity({ services }: { services: Service[] | undefined }) {
                             <header>
                                 <h2>{t.services}</h2>
                                 {services && services.length > shownServices && (
-                                    <span class="muted">{formatNumber(services.length)}</span>
+                                    <span class="muted">
+                                        {messages.value.everyday.notable(shownServices, services.length)}
+                                    </span>
                                 )}
                                 {!complete && <span class="muted">{t.counting}</span>}
                                 <ViewAll page="services" />
                             </header>
                             <ServiceTable services={services} counts={counts} />
+                            <PartialResults />
                         </section>
                     )}
                     <section class="card">
@@ -222,9 +227,9 @@ function Activity({ services }: { services: Service[] | undefined }) {
     );
 }
 
-function ViewAll({ page = "invocations", status }: { page?: string; status?: string }) {
+function ViewAll({ page = "invocations", query }: { page?: string; query?: Query }) {
     return (
-        <Link class="link push" to={[page]} query={{ status }}>
+        <Link class="link push" to={[page]} query={query}>
             {messages.value.overview.viewAll}
         </Link>
     );
@@ -232,20 +237,31 @@ function ViewAll({ page = "invocations", status }: { page?: string; status?: str
 
 const shownServices = 12;
 
-/** All services if they are few, otherwise those with the most unfinished invocations, in the same order. */
-function busiest(services: Service[], counts: Count[] | null): Service[] {
+/** All services if they are few. Otherwise those with the most failures, and then the busiest, in the same order. */
+function mostNotable(services: Service[], counts: Count[] | null, day: Overall | null | undefined): Service[] {
     if (services.length <= shownServices) return services;
-    const unfinished = new Map<string, number>();
-    for (const { service, status, count } of counts ?? [])
-        if (status !== "completed") unfinished.set(service, (unfinished.get(service) ?? 0) + count);
-    const countOf = ({ name }: Service) => unfinished.get(name) ?? 0;
-    const chosen = new Set(services.toSorted((a, b) => countOf(b) - countOf(a)).slice(0, shownServices));
+    const failures = new Map<string, number>();
+    const calls = new Map<string, number>();
+    const add = (sums: Map<string, number>, service: string, count: number) =>
+        sums.set(service, (sums.get(service) ?? 0) + count);
+    for (const { service, status, count } of counts ?? []) {
+        if (status === "backing-off" || status === "paused") add(failures, service, count);
+        if (status !== "completed") add(calls, service, count);
+    }
+    for (const { service, failed, succeeded } of day?.services ?? []) {
+        add(failures, service, failed);
+        add(calls, service, succeeded);
+    }
+    const compare = (sums: Map<string, number>, a: Service, b: Service) =>
+        (sums.get(b.name) ?? 0) - (sums.get(a.name) ?? 0);
+    const ranked = services.toSorted((a, b) => compare(failures, a, b) || compare(calls, a, b));
+    const chosen = new Set(ranked.slice(0, shownServices));
     return services.filter((service) => chosen.has(service));
 }
 
 function ServiceTable({ services, counts }: { services: Service[] | undefined; counts: Count[] | null }) {
     const t = messages.value.overview;
-    const pausesOf = usePauses();
+    const { data: day } = useOverall("1d");
     const columns: Column<Service>[] = [
         {
             title: t.service,
@@ -253,13 +269,13 @@ function ServiceTable({ services, counts }: { services: Service[] | undefined; c
             narrow: "minmax(0, 1fr)",
             cell: (service) => <strong>{service.name}</strong>,
         },
-        ...countColumns(counts, pausesOf),
+        ...useCountColumns(counts),
     ];
     return (
         <Table
             label={t.services}
             columns={columns}
-            rows={services && busiest(services, counts)}
+            rows={services && mostNotable(services, counts, day)}
             keyOf={(row) => row.name}
             linkTo={(row) => ({ to: ["services", row.name] })}
         />

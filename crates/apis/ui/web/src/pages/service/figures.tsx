@@ -1,15 +1,24 @@
 /** Results and latency of a service by handler and deployment, with its releases. */
 import { Chips, Note, Time } from "../../components/basics";
+import { Chart, ReleaseMark, seriesClass } from "../../components/chart";
 import { DeploymentName, useDeploymentNames } from "../../components/deployment-name";
 import { Select } from "../../components/fields";
 import { Loaded } from "../../components/loaded";
 import { type Column, Table } from "../../components/table";
-import { type Figures, type Range, type Total, fittingRange, ranges, useFigures } from "../../data/figures";
+import {
+    type Counts,
+    type Figures,
+    type Range,
+    type Total,
+    fittingRange,
+    linesOf,
+    ranges,
+    useFigures,
+} from "../../data/figures";
 import type { Service } from "../../data/services";
 import { messages } from "../../i18n";
 import { formatCount, formatDuration, parseTime } from "../../lib/format";
 import { query, setQuery } from "../../lib/router";
-import { Chart, ReleaseMark, seriesClass } from "./chart";
 import { SentCard } from "./sent";
 import "./figures.css";
 
@@ -57,7 +66,7 @@ function RangeCard({ service, range }: { service: Service; range: Range }) {
                     </div>
                 </header>
                 <Loaded resource={figures} placeholder={<div class="loading-block" aria-busy="true" />}>
-                    {(data) => data && <Content figures={data} />}
+                    {(data) => data && <Content service={service.name} figures={data} />}
                 </Loaded>
             </section>
             {figures.data && <SentCard totals={figures.data.totals} />}
@@ -65,7 +74,7 @@ function RangeCard({ service, range }: { service: Service; range: Range }) {
     );
 }
 
-function Content({ figures }: { figures: Figures }) {
+function Content({ service, figures }: { service: string; figures: Figures }) {
     const t = messages.value.figures;
     const addressOf = useDeploymentNames();
     const nameOf = (id: string | null) => (id === null ? t.noDeployment : addressOf(id));
@@ -75,6 +84,16 @@ function Content({ figures }: { figures: Figures }) {
             {id === null ? t.noDeployment : <DeploymentName id={id} />}
         </span>
     );
+    // One colour for each deployment. All measures but the first are dashed.
+    const seriesOf = (measures: (keyof Counts)[]) =>
+        figures.deployments.flatMap((history, index) =>
+            measures.map((measure, at) => ({
+                look: `${seriesClass(index)} ${at > 0 ? "dashed" : ""}`,
+                name: `${nameOf(history.deployment)} · ${t[measure]}`,
+                lines: linesOf(history, measure, figures.period_ms, Date.parse(figures.to)),
+            })),
+        );
+    const releases = figures.releases.map((release) => ({ ...release, name: nameOf(release.deployment) }));
     const isEmpty = figures.totals.length === 0;
     const per = t.per(formatDuration(figures.period_ms));
     return (
@@ -98,17 +117,17 @@ function Content({ figures }: { figures: Figures }) {
                                     key={measure}
                                     title={t[measure]}
                                     subtitle={per}
-                                    measures={[measure]}
+                                    series={seriesOf([measure])}
                                     format={formatCount}
-                                    {...{ figures, nameOf }}
+                                    {...{ figures, releases }}
                                 />
                             ))}
                             <Chart
                                 title={t.latency}
                                 subtitle={t.percentiles}
-                                measures={["p50_ms", "p99_ms"]}
+                                series={seriesOf(["p50_ms", "p99_ms"])}
                                 format={formatDuration}
-                                {...{ figures, nameOf }}
+                                {...{ figures, releases }}
                             />
                         </div>
                     </>
@@ -131,6 +150,10 @@ function Content({ figures }: { figures: Figures }) {
                     columns={columnsOf(named)}
                     rows={figures.totals}
                     keyOf={({ handler, deployment }) => `${handler} ${deployment}`}
+                    linkTo={({ handler }) => ({
+                        to: ["invocations"],
+                        query: { service, handler, since: figures.from },
+                    })}
                 />
             )}
         </>

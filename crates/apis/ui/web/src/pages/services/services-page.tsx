@@ -3,9 +3,8 @@ import { useState } from "preact/hooks";
 import { Input } from "../../components/fields";
 import { Loaded } from "../../components/loaded";
 import { FirstService } from "../../components/register";
-import { countColumns } from "../../components/service-counts";
+import { PartialResults, useCountColumns } from "../../components/service-counts";
 import { type Column, Table } from "../../components/table";
-import { usePauses } from "../../data/pauses";
 import { type Service, useCounts, useServices } from "../../data/services";
 import { messages } from "../../i18n";
 import { formatNumber } from "../../lib/format";
@@ -18,7 +17,6 @@ export function ServicesPage() {
     const t = messages.value;
     const services = useServices();
     const counts = useCounts();
-    const pausesOf = usePauses();
     const [filter, setFilter] = useState("");
     const columns: Column<Service>[] = [
         {
@@ -34,7 +32,7 @@ export function ServicesPage() {
             align: "end",
             cell: (service) => formatNumber(service.handlers.length),
         },
-        ...countColumns(counts.data?.counts ?? null, pausesOf),
+        ...useCountColumns(counts.data?.counts ?? null),
     ];
     const matching = (rows: Service[]) =>
         rows.length > manyServices
@@ -61,6 +59,7 @@ export function ServicesPage() {
                 keyOf={(row) => row.name}
                 linkTo={(row) => ({ to: ["services", row.name] })}
             />
+            <PartialResults />
         </section>
     );
     return (

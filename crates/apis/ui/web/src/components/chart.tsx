@@ -1,8 +1,9 @@
-/** Measures of a service over time: one colour for each deployment, and a mark below the axis for each release. */
-import { type Counts, type Figures, type Point, linesOf } from "../../data/figures";
-import type { Release } from "../../data/traffic";
-import { messages } from "../../i18n";
-import { formatTime } from "../../lib/format";
+/** Measures over time, with a mark below the axis for each release. */
+import type { Figures, Point } from "../data/figures";
+import type { Release } from "../data/traffic";
+import { messages } from "../i18n";
+import { formatTime } from "../lib/format";
+import "./chart.css";
 
 const width = 600;
 const height = 100;
@@ -13,26 +14,25 @@ const shortLine = 10;
 /** The class that gives the history at an index its colour. */
 export const seriesClass = (index: number) => `series-${index % colours}`;
 
+export interface Series {
+    name: string;
+    /** The classes for its colour and its pattern. */
+    look: string;
+    lines: Point[][];
+}
+
 interface ChartProps {
     title: string;
     subtitle: string;
-    figures: Figures;
-    /** All but the first are dashed. */
-    measures: (keyof Counts)[];
+    figures: Pick<Figures, "from" | "to" | "period_ms">;
+    series: Series[];
     format: (value: number) => string;
-    nameOf: (deployment: string | null) => string;
+    releases?: (Release & { name: string })[];
 }
 
-export function Chart({ title, subtitle, figures, measures, format, nameOf }: ChartProps) {
+export function Chart({ title, subtitle, figures, series, format, releases = [] }: ChartProps) {
     const t = messages.value;
     const [from, to] = [Date.parse(figures.from), Date.parse(figures.to)];
-    const series = figures.deployments.flatMap((history, index) =>
-        measures.map((measure, at) => ({
-            look: `${seriesClass(index)} ${at > 0 ? "dashed" : ""}`,
-            name: `${nameOf(history.deployment)} · ${t.figures[measure]}`,
-            lines: linesOf(history, measure, figures.period_ms),
-        })),
-    );
     const points = series.flatMap(({ name, lines }) => lines.flat().map((point) => ({ name, ...point })));
     const max = points.reduce((max, { value }) => Math.max(max, value), 0);
     const x = (at: number) => ((at - from) / Math.max(to - from, 1)) * width;
@@ -78,11 +78,11 @@ export function Chart({ title, subtitle, figures, measures, format, nameOf }: Ch
                 ))}
             </svg>
             <div class="marks" aria-hidden="true">
-                {figures.releases.map(({ at, kind, deployment }, index) => (
+                {releases.map(({ at, kind, name }, index) => (
                     <span
                         key={index}
                         style={{ left: `${(100 * x(Date.parse(at))) / width}%` }}
-                        title={`${formatTime(Date.parse(at))} ${t.traffic.releases[kind]}: ${nameOf(deployment)}`}
+                        title={`${formatTime(Date.parse(at))} ${t.traffic.releases[kind]}: ${name}`}
                     >
                         <ReleaseMark kind={kind} />
                     </span>
