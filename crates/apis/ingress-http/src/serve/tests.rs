@@ -141,6 +141,7 @@ async fn a_call_over_http_1_returns_the_documented_headers() {
             content-type: application/json
             x-restate-id: inv_1…
             access-control-allow-origin: http://o
+            access-control-expose-headers: x-restate-id, x-restate-error-source, idempotency-expires, retry-after, www-authenticate
             vary: origin, access-control-request-method, access-control-request-headers
             access-control-allow-credentials: true
             connection: close
@@ -191,6 +192,7 @@ async fn a_preflight_request_is_allowed() {
             access-control-allow-methods: POST
             access-control-allow-headers: idempotency-key,content-type
             access-control-allow-origin: http://x.com
+            access-control-expose-headers: x-restate-id, x-restate-error-source, idempotency-expires, retry-after, www-authenticate
             vary: origin, access-control-request-method, access-control-request-headers
             access-control-allow-credentials: true
             connection: close
