@@ -1,4 +1,4 @@
-//! The number of subscriptions in `docs/reference/limits.md`.
+//! The number of subscriptions in `docs/reference/capacity.md`.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Many rules, schedules and other things that users add: the sizes of `docs/reference/limits.md`.
+//! Many rules, schedules and other things that users add: the sizes of `docs/reference/capacity.md`.
 //!
 //! Each test fills one node with 512 MiB and the default partitions, kills it, and uses the things after its restart. It
 //! prints the peaks of memory for that page. Start at [`Trial`].

@@ -1,4 +1,4 @@
-//! Thousands of releases of an application. The long tests print the figures of `docs/reference/limits.md`.
+//! Thousands of releases of an application. The long tests print the figures of `docs/reference/capacity.md`.
 
 use std::time::Duration;
 
