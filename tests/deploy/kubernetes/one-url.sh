@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The case `one_url`: three pods of tests/deploy/orders go through the pipeline of docs/guide/one-url.md under load.
+# The case `one_url`: three pods of tests/deploy/orders go through the pipeline of docs/guide/releases.md under load.
 # The manifest and the commands are read from that page.
 
 # The steps of an order before its wait, by version.
@@ -47,7 +47,7 @@ one_url() {
 
 # Writes the page's manifest for a build, with a volume for the file of effects.
 write_manifest() {
-    sed -n '/^apiVersion: apps/,/^  ports:/p' one-url.md | sed \
+    sed -n '/^apiVersion: apps/,/^  ports:/p' releases.md | sed \
         -e "s/orders:v2/orders:$1/" \
         -e "/terminationGracePeriodSeconds/a\\      volumes: [{name: effects, hostPath: {path: $EFFECTS}}]" \
         -e '/command:/a\          volumeMounts: [{name: effects, mountPath: /effects}]' \
@@ -57,7 +57,7 @@ write_manifest() {
 # Runs the commands for Kubernetes of a section of the page, in the folder of a build.
 follow_section() {
     local section=$1 build=$2 version=$3 commands
-    commands=$(sed -n "/^## $section/,/^## /p" one-url.md | sed -n '/needs: kubernetes/,/^$/s/^\$ //p')
+    commands=$(sed -n "/^## $section/,/^## /p" releases.md | sed -n '/needs: kubernetes/,/^$/s/^\$ //p')
     [[ -n $commands ]] || fail "the section '$section' has no commands"
     write_manifest "$build"
     (cd "builds/$build" && timeout 300 bash -euo pipefail -c "${commands/--expect-version ?/--expect-version $version}")

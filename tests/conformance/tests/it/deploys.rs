@@ -107,7 +107,7 @@ impl Site {
             _ => "typescript",
         };
         site.abide(&format!("init {template}")).await;
-        for page in ["docs/guide/languages.md", "docs/guide/one-url.md"] {
+        for page in ["docs/guide/languages.md", "docs/guide/releases.md"] {
             listings::save(page, site.project.path());
         }
         let handlers = concat!(env!("CARGO_MANIFEST_DIR"), "/services/deploys/.");

@@ -1,4 +1,4 @@
-//! Runs the commands of the guide's two ways to release, with work in flight.
+//! Runs the commands of the manual's two ways to release, with work in flight.
 //!
 //! The pages name hosts such as `orders-v2`. Here, each is a local process of the application in `orders`, and
 //! [`Reader::roll_out`] stands in for `kubectl`. `scripts/test-kubernetes one_url` runs the pipeline on Kubernetes.
@@ -17,7 +17,7 @@ const STOPPED_WITHIN: Duration = Duration::from_secs(120);
 
 #[tokio::test]
 async fn a_reader_deploys_at_one_url_goes_back_and_rescues_invocations() {
-    let mut reader = Reader::start("docs/guide/one-url.md").await;
+    let mut reader = Reader::start("docs/guide/releases.md").await;
     reader.roll_out("orders", "first").await;
     reader.follow("--request-limit", 0, "").await;
     reader.place("before").await;
@@ -61,7 +61,7 @@ async fn a_reader_deploys_at_one_url_goes_back_and_rescues_invocations() {
 
 #[tokio::test]
 async fn a_reader_releases_with_a_url_for_each_version() {
-    let mut reader = Reader::start("docs/guide/releases.md").await;
+    let mut reader = Reader::start("docs/reference/releases.md").await;
     reader.roll_out("orders-v1", "first").await;
     reader.run("abide services register http://orders-v1:9080", "").await;
     reader.place("before").await;
