@@ -217,6 +217,8 @@ fn tokens(expression: &str) -> Result<Vec<Token>, String> {
 /// The functions that the expressions use.
 const FUNCTIONS: [&str; 9] =
     ["histogram_quantile", "max_over_time", "rate", "increase", "predict_linear", "sum", "max", "min", "avg"];
+/// The operators and modifiers that are words.
+const OPERATORS: [&str; 3] = ["or", "unless", "offset"];
 /// Keywords that are followed by labels in parentheses.
 const GROUPINGS: [&str; 3] = ["by", "on", "without"];
 
@@ -253,7 +255,7 @@ pub fn check(expression: &str, page: &Page) -> Vec<String> {
                 let length = tokens[at..].iter().position(|token| *token == Token::Sign(')'));
                 at += length.map_or(tokens.len(), |length| length + 1);
             }
-            Token::Name(name) if FUNCTIONS.contains(&name.as_str()) => {}
+            Token::Name(name) if FUNCTIONS.contains(&name.as_str()) || OPERATORS.contains(&name.as_str()) => {}
             Token::Name(name) => {
                 used += 1;
                 let of_metric = labels_of(name, page, &mut problems);
