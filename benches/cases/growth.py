@@ -11,9 +11,9 @@ from contextlib import contextmanager
 from functools import partial
 from threading import Event
 
-from bench import LOW_RATE, Bench, Round, result_of, wait_for, without_errors
-from cluster import Setup
-from figures import Failure
+from harness.bench import LOW_RATE, Bench, Round, result_of, wait_for, without_errors
+from harness.cluster import Setup
+from harness.figures import Failure
 
 SMALL, LARGE = 3, 9
 NEW_NODES = [f"node{number}" for number in range(SMALL + 1, LARGE + 1)]

@@ -4,9 +4,10 @@ Each latency is also reported as a multiple of the delay, which does not depend 
 five commits, so five is the least possible figure.
 """
 
-from bench import Bench, Round, rate_of
-from cluster import Setup, require
-from loads import in_flight
+from harness.bench import Bench, Round, rate_of
+from harness.cluster import Setup, require
+
+from cases.loads import in_flight
 
 ROUND_TRIP_MS = 70
 SYNC_MS = 20

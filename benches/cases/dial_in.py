@@ -10,12 +10,13 @@ from contextlib import AbstractContextManager, contextmanager, suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from bench import IN_FLIGHT, Bench, Line, Round, service, wait_for
-from cluster import free_ports
-from figures import Failure
-from programs import node_command, typescript_packages
-from usage import resident_mib
-from workflows import is_listening
+from harness.bench import IN_FLIGHT, Bench, Line, Round, service, wait_for
+from harness.cluster import free_ports
+from harness.figures import Failure
+from harness.programs import node_command, typescript_packages
+from harness.usage import resident_mib
+
+from cases.workflows import is_listening
 
 IDLE_TUNNELS = 1000
 # Long enough for Node.js to compile the hot code, and for a registration to reach all nodes.

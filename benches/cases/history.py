@@ -4,7 +4,7 @@ import json
 import time
 from collections.abc import Iterator
 
-from bench import (
+from harness.bench import (
     IN_FLIGHT,
     UNLIMITED,
     Bench,
@@ -13,9 +13,10 @@ from bench import (
     wait_for,
     without_errors,
 )
-from figures import Failure, quotient
-from loads import LOADS
-from usage import Metrics, resident_mib
+from harness.figures import Failure, quotient
+from harness.usage import Metrics, resident_mib
+
+from cases.loads import LOADS
 
 EXPIRED = "abide_partition_expired_invocations_total"
 EXPIRY_ROWS = "abide_partition_expiry_rows_read_total"

@@ -5,10 +5,11 @@ import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from bench import LOW_RATE, WARMUP, Bench, Line, Round, result_of
-from figures import quotient
-from loads import COSTS
-from ursula import ursula_cluster
+from harness.bench import LOW_RATE, WARMUP, Bench, Line, Round, result_of
+from harness.figures import quotient
+from harness.ursula import ursula_cluster
+
+from cases.loads import COSTS
 
 
 def measure_streams(measuring: Round) -> None:

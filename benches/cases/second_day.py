@@ -9,14 +9,15 @@ import time
 from pathlib import Path
 from typing import NamedTuple
 
-from bench import LOW_RATE, UNLIMITED, WARMUP, Bench, Round, wait_for
-from cluster import Setup, require
-from delays import strace_delay
-from figures import quotient
-from history import EXPIRED, EXPIRY_LAG, RETENTION_SECONDS
-from loads import LOADS
-from programs import ROOT, WORK
-from usage import of_threads, reads_by_thread
+from harness.bench import LOW_RATE, UNLIMITED, WARMUP, Bench, Round, wait_for
+from harness.cluster import Setup, require
+from harness.figures import quotient
+from harness.programs import ROOT, WORK
+from harness.usage import of_threads, reads_by_thread
+
+from cases.delays import strace_delay
+from cases.history import EXPIRED, EXPIRY_LAG, RETENTION_SECONDS
+from cases.loads import LOADS
 
 CASE = "second-day"
 ORDERS = LOADS["order-256"].options
@@ -97,7 +98,7 @@ def slow_reads(measuring: Round) -> list[str]:
     library = WORK / "slow_reads.so"
     library.parent.mkdir(exist_ok=True)
     options = ["-shared", "-fPIC", "-O2", f"-DREAD_DELAY_NANOSECONDS={round(READ_MS * 1e6)}"]
-    command: list[str | Path] = [require("cc"), *options, "-o", library, ROOT / "benches/slow_reads.c"]
+    command: list[str | Path] = [require("cc"), *options, "-o", library, ROOT / "benches/harness/slow_reads.c"]
     subprocess.run(command, check=True)
     return ["env", f"LD_PRELOAD={library}"]
 

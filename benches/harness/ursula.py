@@ -9,9 +9,9 @@ from http import HTTPStatus
 from pathlib import Path
 from urllib.error import HTTPError
 
-from bench import service, wait_for
-from cluster import free_ports, opener
-from programs import WORK
+from harness.bench import service, wait_for
+from harness.cluster import free_ports, opener
+from harness.programs import WORK
 
 VERSION = "0.11.5"
 NODES = [1, 2, 3]

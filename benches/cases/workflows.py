@@ -4,12 +4,13 @@ import os
 import socket
 from contextlib import suppress
 
-from bench import Round, result_of, service, wait_for, without_errors
-from cluster import Setup, free_ports
-from figures import Failure
-from loads import Load, in_flight, measure_load, note_speed
-from postgres import postgres
-from programs import dbos_packages, node_command
+from harness.bench import Round, result_of, service, wait_for, without_errors
+from harness.cluster import Setup, free_ports
+from harness.figures import Failure
+from harness.postgres import postgres
+from harness.programs import dbos_packages, node_command
+
+from cases.loads import Load, in_flight, measure_load, note_speed
 
 # The order lets Node.js compile the hot code before single calls are timed.
 LOADS = {"workflow-64": Load("workflow", in_flight(64)), "workflow-1": Load("workflow", in_flight(1))}

@@ -3,7 +3,7 @@
 import time
 from typing import NamedTuple
 
-from bench import (
+from harness.bench import (
     IN_FLIGHT,
     LOW_RATE,
     WARMUP,
@@ -14,8 +14,8 @@ from bench import (
     result_of,
     without_errors,
 )
-from figures import quotient
-from usage import processor_seconds, resident_mib, written_until_quiet
+from harness.figures import quotient
+from harness.usage import processor_seconds, resident_mib, written_until_quiet
 
 
 class Load(NamedTuple):

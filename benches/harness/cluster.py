@@ -16,9 +16,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple
 
-from figures import Failure
-from programs import ROOT
-from usage import Metrics
+from harness.figures import Failure
+from harness.programs import ROOT
+from harness.usage import Metrics
 
 # Otherwise busy servers starve the load generator, which then cannot offer an overload and measures its own delay.
 BELOW_THE_LOAD = ["nice", "-n", "10"]
@@ -75,7 +75,7 @@ class Cluster:
         if setup.round_trip_ms:
             self.ports["RELAY"] = first + 3 * nodes_max
             pairs = [f"{self.ports['RELAY'] + index}:{self.ports['NODE'] + index}" for index in range(nodes_max)]
-            relay = [sys.executable, str(ROOT / "benches/relay.py"), str(setup.round_trip_ms / 2), *pairs]
+            relay = [sys.executable, str(ROOT / "benches/harness/relay.py"), str(setup.round_trip_ms / 2), *pairs]
             self.relay = subprocess.Popen(relay, stdin=subprocess.PIPE, text=True)
         ports = {f"ABIDE_{kind}_BASE_PORT": str(port) for kind, port in self.ports.items()}
         self.environment = {**os.environ, "DO_NOT_TRACK": "1", "ABIDE_BIN": "bin", **ports, **setup.settings}

@@ -16,9 +16,9 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from cluster import BELOW_THE_LOAD, Cluster, Setup, Side, free_ports
-from figures import Failure, Figures, formatted
-from programs import WORK, Programs, node_command, typescript_packages
+from harness.cluster import BELOW_THE_LOAD, Cluster, Setup, Side, free_ports
+from harness.figures import Failure, Figures, formatted
+from harness.programs import WORK, Programs, node_command, typescript_packages
 
 # The result of abide-load.
 Line = dict[str, float]

@@ -7,12 +7,9 @@ takes 450 seconds. Start at `measure_a_day`.
 
 from typing import NamedTuple
 
-from bench import WARMUP, Bench, Round, rate_of
-from cluster import Setup
-from history import COMPLETED, EXPIRY_LAG
-from loads import STATE_OF_1_KB
-from second_day import COMPACTION_THREADS, RUNTIME_THREADS
-from usage import (
+from harness.bench import WARMUP, Bench, Round, rate_of
+from harness.cluster import Setup
+from harness.usage import (
     nanoseconds_by_thread,
     of_threads,
     processor_seconds,
@@ -20,6 +17,10 @@ from usage import (
     resident_mib,
     writes_by_thread,
 )
+
+from cases.history import COMPLETED, EXPIRY_LAG
+from cases.loads import STATE_OF_1_KB
+from cases.second_day import COMPACTION_THREADS, RUNTIME_THREADS
 
 CASE = "a-day-of-history"
 RATE = 1600

@@ -11,9 +11,9 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from bench import wait_for
-from cluster import BELOW_THE_LOAD, free_ports
-from figures import Failure
+from harness.bench import wait_for
+from harness.cluster import BELOW_THE_LOAD, free_ports
+from harness.figures import Failure
 
 SETTINGS = ["listen_addresses=127.0.0.1", "unix_socket_directories=", "synchronous_commit=on", "fsync=on"]
 

@@ -9,10 +9,10 @@ import os
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
-from bench import Bench, Round, wait_for
-from cluster import Setup
-from figures import Failure, quotient
-from usage import Metrics, written_until_quiet
+from harness.bench import Bench, Round, wait_for
+from harness.cluster import Setup
+from harness.figures import Failure, quotient
+from harness.usage import Metrics, written_until_quiet
 
 PAYLOAD_BYTES = 100_000
 READS = 500

@@ -3,10 +3,11 @@
 import json
 import time
 
-from applications import Client, Load, registered, run
-from bench import Bench, Round, wait_for
-from figures import Failure
-from usage import processor_seconds
+from harness.bench import Bench, Round, wait_for
+from harness.figures import Failure
+from harness.usage import processor_seconds
+
+from cases.applications import Client, Load, registered, run
 
 SIZES = (10_000, 100_000)
 # The failed invocations of one tree. Their ids are on different pages of a plan.

@@ -7,7 +7,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parent.parent
+ROOT = Path(__file__).resolve().parents[2]
 WORK = ROOT / ".bench"
 PEER_PACKAGE = ("@restatedev/restate-server", "1.8.1")
 DBOS_PACKAGE = ("@dbos-inc/dbos-sdk", "5.3.0")
@@ -55,12 +55,12 @@ def hono_packages() -> Path:
 
 
 def fastapi_command(application: str, port: int) -> list[str | Path]:
-    """The command that serves an application of this directory with uvicorn."""
+    """The command that serves an application of benches/services with uvicorn."""
     python = WORK / "fastapi/bin/python"
     if not python.exists():
         subprocess.run([sys.executable, "-m", "venv", WORK / "fastapi"], check=True)
     subprocess.run([python, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", *FASTAPI_PACKAGES], check=True)
-    return [python, "-B", "-m", "uvicorn", application, "--app-dir", ROOT / "benches", "--port", str(port), "--log-level", "error"]
+    return [python, "-B", "-m", "uvicorn", application, "--app-dir", ROOT / "benches/services", "--port", str(port), "--log-level", "error"]
 
 
 @functools.cache
@@ -71,10 +71,10 @@ def typescript_packages() -> Path:
 
 
 def node_command(script: str, packages: Path, folder: Path) -> list[str | Path]:
-    """The command that runs a script of this directory with `packages`, as a copy in `folder`."""
+    """The command that runs a script of benches/services with `packages`, as a copy in `folder`."""
     (folder / "node_modules").symlink_to(packages)
     copy = (folder / script).with_suffix(".mjs")
-    copy.write_bytes((ROOT / "benches" / script).read_bytes())
+    copy.write_bytes((ROOT / "benches/services" / script).read_bytes())
     # scripts/bootstrap installs it if that of the system is too old.
     node = typescript_packages() / ".bin/node"
     return [node if node.exists() else "node", copy]

@@ -12,12 +12,13 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager, suppress
 from typing import NamedTuple
 
-from bench import Bench, Round, service, wait_for
-from cluster import free_ports
-from figures import Failure
-from programs import fastapi_command, hono_packages, node_command
-from usage import processor_seconds
-from workflows import is_listening
+from harness.bench import Bench, Round, service, wait_for
+from harness.cluster import free_ports
+from harness.figures import Failure
+from harness.programs import fastapi_command, hono_packages, node_command
+from harness.usage import processor_seconds
+
+from cases.workflows import is_listening
 
 CHATS = 64
 IDLE_SECONDS = 3

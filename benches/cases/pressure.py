@@ -10,10 +10,10 @@ from dataclasses import dataclass
 from http import HTTPStatus
 from urllib.error import HTTPError
 
-from bench import IN_FLIGHT, LOW_RATE, MANY_IN_FLIGHT, UNLIMITED, Bench, Round
-from cluster import Setup
-from figures import Failure
-from usage import peak_mib
+from harness.bench import IN_FLIGHT, LOW_RATE, MANY_IN_FLIGHT, UNLIMITED, Bench, Round
+from harness.cluster import Setup
+from harness.figures import Failure
+from harness.usage import peak_mib
 
 # The workload that creates each kind of backlog.
 BACKLOGS = {"retrying": "flaky", "sleeping": "wake", "delayed": "finish", "queued": "queued", "held": "finish"}

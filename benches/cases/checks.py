@@ -4,11 +4,11 @@ import subprocess
 import time
 from pathlib import Path
 
-from bench import Bench, Round
-from cluster import Setup
-from figures import Failure
-from programs import node_command, typescript_packages
-from usage import resident_mib
+from harness.bench import Bench, Round
+from harness.cluster import Setup
+from harness.figures import Failure
+from harness.programs import node_command, typescript_packages
+from harness.usage import resident_mib
 
 SIZES = (1_000, 10_000)
 # Ten times as many journals may take this many times as long.

@@ -6,12 +6,13 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from bench import IN_FLIGHT, UNLIMITED, WARMUP, Round
-from cluster import Setup, require
-from figures import Failure
-from loads import in_flight
-from programs import WORK
-from usage import processor_seconds, written_until_quiet
+from harness.bench import IN_FLIGHT, UNLIMITED, WARMUP, Round
+from harness.cluster import Setup, require
+from harness.figures import Failure
+from harness.programs import WORK
+from harness.usage import processor_seconds, written_until_quiet
+
+from cases.loads import in_flight
 
 COUNTED_CALLS = 1500
 SYSTEM_CALLS = "raw_syscalls:sys_enter"
