@@ -143,7 +143,7 @@ fn database(memtables: &WriteBufferManager, open_files_max: usize, parallelism: 
     options.set_write_buffer_manager(memtables);
     // With paranoid checks, RocksDB stops the writes of all partitions when a compaction reads a
     // damaged block, so the damaged partition could not be rebuilt. Reads verify checksums anyway,
-    // and `verify` searches for the damage.
+    // and `scrub` searches for the damage.
     options.set_paranoid_checks(false);
     options.set_max_background_jobs(i32::try_from(parallelism.background_jobs).unwrap_or(i32::MAX));
     options.set_max_subcompactions(u32::try_from(parallelism.sub_compactions).unwrap_or(u32::MAX));

@@ -17,7 +17,6 @@ use crate::error::{DamagedCopy, is_unreadable};
 use crate::layout::{ROWS_START, decode_applied};
 use crate::partition::{Load, PartitionStore};
 use crate::shared::{Content, Shared};
-use crate::verify::pause_compactions;
 
 /// The bytes of rows that [`PartitionStore::install_some`] copies at a time.
 const INSTALLED_BYTES: usize = 1 << 20;
@@ -125,7 +124,7 @@ impl PartitionStore {
         drop(current);
         self.shared.health.note_damage(damage);
         // If this fails, a compaction only repeats its error. No rows are added to the replacement.
-        pause_compactions(&self.shared, self.shared.replacement_name(), true);
+        self.shared.pause_compactions(self.shared.replacement_name(), true);
     }
 }
 

@@ -39,11 +39,11 @@ mod rebuild;
 mod reclaim;
 mod salvage;
 mod scrub;
+mod scrubber;
 mod shared;
 mod spill_requests;
 mod stores;
 mod threads;
-mod verify;
 mod write;
 
 pub use aside::ASIDE_FOLDER;

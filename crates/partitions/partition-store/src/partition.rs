@@ -19,9 +19,9 @@ use crate::layout::{OWN_TABLE, ROWS_START};
 use crate::merge;
 use crate::overlay::{Below, Tables};
 use crate::reader::PartitionReader;
+use crate::scrub::Scrub;
 use crate::shared::{Frozen, Shared};
 use crate::stores::{PartitionLock, PartitionStores, open_error};
-use crate::verify::Verifier;
 use crate::write::Write;
 
 /// How often [`PartitionStore::maintain`] checks the time and the files.
@@ -45,7 +45,7 @@ pub struct PartitionStore {
     pub(crate) next_check: Instant,
     pub(crate) next_flush: Instant,
     flush_times: FlushTimes,
-    pub(crate) verifier: Verifier,
+    pub(crate) scrub: Scrub,
     background: BackgroundReader,
     pub(crate) load: Load,
     lock: PartitionLock,
@@ -86,7 +86,7 @@ impl PartitionStore {
         let now = abide_clock::now();
         let flush_times = FlushTimes::new(lock.partition, interval, now);
         let mut store = Self {
-            verifier: Verifier::new(&shared),
+            scrub: Scrub::of(&shared),
             background: BackgroundReader::new(Arc::clone(&shared)),
             shared,
             writer: None,
@@ -324,7 +324,7 @@ impl PartitionStore {
             return Ok(is_behind);
         }
         self.next_check = now + CHECK_INTERVAL;
-        self.verifier.check(&self.shared, self.lock.partition, now);
+        self.scrub.check(&self.shared, now);
         self.check_limits(now, options.flush_after_bytes)?;
         Ok(is_behind)
     }
@@ -514,7 +514,6 @@ impl PartitionStore {
 
 impl Drop for PartitionStore {
     fn drop(&mut self) {
-        self.verifier.stop();
         self.background.close();
         // Wait for the writer before another owner can open the partition.
         if let Err(error) = self.join_writer(true) {

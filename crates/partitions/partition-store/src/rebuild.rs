@@ -27,8 +27,8 @@ use crate::files::{self, is_damaged_file};
 use crate::layout::{APPLIED_KEY, OWN_TABLE, encode_applied};
 use crate::overlay::{Overlay, Tables};
 use crate::partition::{Load, PartitionStore};
+use crate::scrub::Scrub;
 use crate::shared::Content;
-use crate::verify::Verifier;
 
 impl PartitionStore {
     /// Whether a load would replace anything: rows, or damaged files that may contain some.
@@ -146,8 +146,7 @@ impl PartitionStore {
     pub(crate) fn clear(&mut self) -> Result<(), rocksdb::Error> {
         // Wait for a running spill. Its rows are deleted as well, so its result is irrelevant.
         let _ = self.join_writer(true);
-        self.verifier.stop();
-        self.verifier = Verifier::new(&self.shared);
+        self.scrub = Scrub::of(&self.shared);
         {
             let mut current = self.shared.current.lock();
             current.loading = true;

@@ -228,6 +228,23 @@ impl Shared {
         Ok(own.map(|file| path(&file.name)).collect())
     }
 
+    /// Pauses or resumes the automatic compactions of a column family. Returns whether the option was set.
+    ///
+    /// RocksDB repeats a compaction that reads a damaged block forever. New files would pile up meanwhile, until RocksDB
+    /// stalls the writes of all partitions. It does not stall them for a column family whose compactions are disabled.
+    pub fn pause_compactions(&self, family: &str, pauses: bool) -> bool {
+        let value = pauses.to_string();
+        let options = [("disable_auto_compactions", &*value)];
+        let family = self.stores.db().cf_handle(family);
+        family.is_some_and(|family| self.stores.db().set_options_cf(&family, &options).is_ok())
+    }
+
+    /// The number of flushes and compactions that have failed, in all partitions of this node.
+    pub fn background_errors(&self) -> u64 {
+        let counted = self.stores.db().property_int_value("rocksdb.background-errors");
+        counted.ok().flatten().unwrap_or(0)
+    }
+
     /// The paths of the table and blob files that have the rows of the store.
     pub fn files(&self) -> Result<Vec<PathBuf>, rocksdb::Error> {
         self.files_of(self.content_name())

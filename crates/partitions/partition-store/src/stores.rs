@@ -23,7 +23,7 @@ use crate::health::Health;
 use crate::idle::Idle;
 use crate::layout::{APPLIED_KEY, decode_applied};
 use crate::memory::Memory;
-use crate::scrub::Scrubber;
+use crate::scrubber::Scrubber;
 use crate::spill_requests::SpillRequests;
 use crate::threads::{Job, Threads};
 

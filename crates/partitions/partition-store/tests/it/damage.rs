@@ -112,6 +112,27 @@ fn damage_that_nothing_reads_is_found_and_does_not_stop_the_store() {
 }
 
 #[test]
+fn a_failed_compaction_finds_its_damaged_partition_without_waiting_for_the_regular_check() {
+    let dir = tempfile::tempdir().unwrap();
+    let options = StoreOptions { flush_interval: Duration::from_secs(3600), ..StoreOptions::default() };
+    let stores = PartitionStores::open(dir.path(), options).unwrap();
+    let mut intact = stores.partition(P2).unwrap();
+    write(&mut intact, 0..ROWS, 100);
+    let mut store = stores.partition(P1).unwrap();
+    write(&mut store, 0..ROWS, 100);
+    let file = latest(dir.path(), "sst");
+    flip(&file, length(&file) / 3);
+    // So many files on the first level start a compaction, which has to merge them.
+    for _ in 0..16 {
+        write(&mut store, [0, ROWS].into_iter(), 100);
+    }
+    let damage = wait_for_health(&mut store, true).unwrap();
+    assert!(damage.contains(&*file.to_string_lossy()), "{damage}");
+    intact.maintain().unwrap();
+    assert_eq!(intact.health().damage(), None);
+}
+
+#[test]
 fn every_part_of_a_file_is_checked_before_it_enters_a_snapshot() {
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("data");
