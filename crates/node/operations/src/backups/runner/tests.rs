@@ -10,13 +10,15 @@ use abide_metadata::{
     ClusterDocument, Document as _, MetadataOptions, MetadataServer, NodeDescription, PartitionEntry, PartitionTable,
     ProvisionSettings, keys,
 };
+use abide_node_status::backup_schedule::Outcome;
 use abide_node_status::log_filter::LogFilter;
 use abide_processor::SnapshotOptions;
-use abide_snapshots::{BackupManifest, Relation};
-use abide_types::{PartitionId, Role};
+use abide_snapshots::{BackupManifest, ClusterId, Relation};
+use abide_types::{PartitionId, Role, Timestamp};
 use futures::future::BoxFuture;
 
 use super::*;
+use crate::backups::lease::LEASE;
 use crate::backups::tests::Archive;
 
 const RUN: &str = "run";
@@ -76,7 +78,7 @@ impl Node {
     }
 
     async fn set(&self, settings: Option<Settings>) {
-        assert!(self.runner().change_claimed(RUN, |schedule| schedule.settings.clone_from(&settings)).await);
+        assert!(self.lease(RUN).change(|schedule| schedule.settings.clone_from(&settings)).await);
     }
 
     async fn recover_log(&self) {
@@ -91,12 +93,23 @@ impl Node {
         Runner { state: &self.state, metadata: &self.metadata, repository: &self.repository }
     }
 
+    fn lease<'a>(&'a self, id: &'a str) -> Lease<'a> {
+        Lease { metadata: &self.metadata, id }
+    }
+
     fn schedule(&self) -> Schedule {
         Schedule::of(&self.metadata.view()).unwrap()
     }
 
     async fn run(&self, id: &str) -> Outcome {
-        self.runner().work(id, &self.schedule(), &self.settings(), None).boxed().await
+        self.run_with(id, &self.schedule()).await
+    }
+
+    async fn run_with(&self, id: &str, schedule: &Schedule) -> Outcome {
+        let Self { state, repository, .. } = self;
+        let settings = &self.settings();
+        let run = Run { state, repository, lease: self.lease(id), schedule, settings, abandoned: None };
+        run.carry_out().boxed().await
     }
 
     /// Runs `change` while a run checks the backups. The check waits for a manifest that is a named pipe.
@@ -187,7 +200,7 @@ async fn a_run_keeps_and_reports_a_backup_that_it_does_not_know() {
             schedule.finish(now(), &outcome);
             schedule.begin(RUN, &node.archive.url);
         };
-        assert!(node.runner().change_claimed(RUN, finish).await);
+        assert!(node.lease(RUN).change(finish).await);
         assert_eq!(node.schedule().status(now()).unwrap().forked_id, unknown);
         assert_eq!(node.archive.times().await, [1, 2, 4]);
 
@@ -209,7 +222,7 @@ async fn a_run_removes_the_marker_of_an_older_version_only_without_a_fork() {
     for is_forked in [false, true] {
         fs::create_dir_all(&marks).unwrap();
         fs::write(&marker, "").unwrap();
-        node.runner().work(RUN, &schedule, &node.settings(), None).boxed().await;
+        node.run_with(RUN, &schedule).await;
         assert_eq!(marker.exists(), is_forked);
         node.archive.add(&node.cluster, 4 + u64::from(is_forked)).await;
     }
@@ -250,7 +263,7 @@ async fn a_run_fails_if_its_own_backup_is_damaged_or_another_one_is_unreadable()
 async fn only_the_run_with_the_claim_changes_the_schedule() {
     let node = Node::start().await;
     for (id, has_claim) in [("former", false), (RUN, true)] {
-        assert_eq!(node.runner().change_claimed(id, |schedule| schedule.claim = None).await, has_claim);
+        assert_eq!(node.lease(id).change(|schedule| schedule.claim = None).await, has_claim);
         assert_eq!(node.schedule().claim.is_none(), has_claim);
     }
 }
@@ -258,7 +271,7 @@ async fn only_the_run_with_the_claim_changes_the_schedule() {
 #[tokio::test]
 async fn a_run_keeps_the_last_backup_even_if_a_wrong_clock_makes_it_look_old() {
     let node = Node::start().await;
-    assert!(node.runner().change_claimed(RUN, |schedule| schedule.last_id = Archive::id(1)).await);
+    assert!(node.lease(RUN).change(|schedule| schedule.last_id = Archive::id(1)).await);
     assert_eq!(node.run(RUN).await.failure, None);
     assert_eq!(node.archive.times().await, [1]);
 }
@@ -285,8 +298,7 @@ async fn a_run_that_cannot_renew_its_claim_stops_with_its_lease() {
     let node = Node::start().await;
     let _clock = Simulated::begin();
     let begun = abide_clock::now();
-    let runner = node.runner();
-    let mut keeping = runner.keep_claim("former", begun).boxed();
+    let mut keeping = node.lease("former").keep(begun).boxed();
     while futures::poll!(&mut keeping).is_pending() {
         assert!(abide_clock::now() <= begun + LEASE);
         assert!(simulated::advance());
