@@ -2,7 +2,7 @@
 
 use abide_service_protocol::manifest::{self, Manifest, ManifestError};
 use abide_service_protocol::replay::{HEADER, Probe, Recording, Verdict};
-use abide_terminal::root_cause;
+use abide_types::root_cause;
 use reqwest::redirect::Policy;
 use reqwest::{Client, ClientBuilder, RequestBuilder, Response, StatusCode, header};
 

@@ -11,7 +11,8 @@ use std::time::Duration;
 
 use abide_admin_types::error::CODE_HEADER;
 use abide_input::text;
-use abide_terminal::{note, root_cause};
+use abide_terminal::note;
+use abide_types::root_cause;
 use bytes::Bytes;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderValue, WARNING};

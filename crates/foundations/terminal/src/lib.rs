@@ -21,6 +21,6 @@ pub use escape::{escape, inline, one_line};
 pub use format::{count, duration, or_dash, short_duration, since, size, time, until};
 pub use headings::{Heading, with_headings};
 pub use rows::{Row, Rows};
-pub use streams::{note_line, payload, piece, raw, redraw, report, report_unmasked, root_cause, with_notes};
+pub use streams::{note_line, payload, piece, raw, redraw, report, report_unmasked, with_notes};
 pub use style::{Style, TableStyle, TimeFormat, use_style};
 pub use table::{json_line, json_lines, table};

@@ -22,6 +22,15 @@ pub fn error_chain(error: &dyn Error) -> String {
     masked_text(&text).into_owned()
 }
 
+/// The first error of a chain, which tells users more than the errors that it caused.
+pub fn root_cause(error: &dyn Error) -> String {
+    let mut cause = error;
+    while let Some(source) = cause.source() {
+        cause = source;
+    }
+    cause.to_string()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -48,5 +57,6 @@ mod tests {
         let write = Layer("cannot write: disk full", Some(Box::new(disk)));
         let start = Layer("cannot start", Some(Box::new(write)));
         assert_eq!(error_chain(&start), "cannot start: cannot write: disk full");
+        assert_eq!(root_cause(&start), "disk full");
     }
 }

@@ -25,7 +25,7 @@ mod waiting;
 pub use code_version::{CodeVersion, CodeVersionError};
 pub use codec::IdError;
 pub use concurrency_scope::{ConcurrencyScope, LimitKeyError, NameError, check_name, parse_limit_key};
-pub use error_chain::error_chain;
+pub use error_chain::{error_chain, root_cause};
 pub use feature::Feature;
 pub use generated_key::{generated_key, parse_generated_key, with_mark, with_partition};
 pub use ids::{AwakeableId, DeploymentId, InvocationId, LegacyAwakeableId, QueueId, RunTag, SubscriptionId};

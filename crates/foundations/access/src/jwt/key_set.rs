@@ -3,12 +3,10 @@
 //! They are read when a token needs an unknown key, and again after some time, so that removed keys
 //! stop working. If the issuer does not respond, the known ones remain. Start at [`KeySet::find`].
 
-use std::error::Error as _;
 use std::sync::Arc;
 use std::time::Duration;
 
 use abide_clock::{Instant, now};
-use abide_types::credentials::masked_text;
 use abide_types::error_chain;
 use jsonwebtoken::jwk::{Jwk, PublicKeyUse};
 use jsonwebtoken::{Algorithm, DecodingKey};
@@ -139,9 +137,9 @@ impl KeySet {
         match read.and_then(|document| Ok((parse(&document, &self.issuer)?, document))) {
             Ok((keys, document)) => self.replace(keys, document),
             Err(error) => {
-                let cause = error.source().map(ToString::to_string);
-                tracing::warn!(issuer = self.issuer, %error, cause, "cannot read the keys of an issuer");
-                self.known.write().failure = Some(masked_text(&error_chain(&error)).into_owned());
+                let failure = error_chain(&error);
+                tracing::warn!(issuer = self.issuer, error = failure, "cannot read the keys of an issuer");
+                self.known.write().failure = Some(failure);
             }
         }
     }

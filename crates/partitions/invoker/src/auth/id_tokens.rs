@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use abide_renewal::Renewable;
+use abide_types::root_cause;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use http::{HeaderMap, HeaderName, HeaderValue};
@@ -170,20 +171,13 @@ fn parse<T: DeserializeOwned>(json: &str) -> Result<T, String> {
 }
 
 async fn text(request: RequestBuilder) -> Result<String, String> {
-    let response = request.send().await.map_err(|error| cause(&error))?;
+    let response = request.send().await.map_err(|error| root_cause(&error))?;
     let status = response.status();
-    let text = response.text().await.map_err(|error| cause(&error))?;
+    let text = response.text().await.map_err(|error| root_cause(&error))?;
     if status.is_success() {
         Ok(text.trim().to_owned())
     } else {
         Err(format!("Google responded with {status}: {}", text.trim()))
-    }
-}
-
-fn cause(error: &dyn std::error::Error) -> String {
-    match error.source() {
-        Some(source) => cause(source),
-        None => error.to_string(),
     }
 }
 

@@ -3,6 +3,7 @@
 use std::sync::OnceLock;
 
 use abide_schema::FunctionArn;
+use abide_types::error_chain;
 use bytes::Bytes;
 use http::header::{CONTENT_TYPE, RETRY_AFTER};
 use http::{HeaderName, Request, Response, StatusCode};
@@ -113,11 +114,6 @@ fn connect() -> Result<HttpClient, String> {
 }
 
 fn unreachable(error: object_store::client::HttpError) -> LambdaError {
-    let mut text = error.to_string();
-    let mut source = std::error::Error::source(&error);
-    while let Some(cause) = source {
-        text = format!("{text}: {cause}");
-        source = cause.source();
-    }
+    let text = error_chain(&error);
     if error.kind() == HttpErrorKind::Connect { LambdaError::Connect(text) } else { LambdaError::Unreachable(text) }
 }
