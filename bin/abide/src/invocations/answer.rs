@@ -1,5 +1,6 @@
 //! `--shape`: answers the question of a repair for all trees of calls with one shape. Start at [`answer`].
 
+use abide_admin_types::batches::BatchOperation;
 use abide_admin_types::invocations::Succeeded;
 use abide_admin_types::plans::{Answer, ChoiceKind, Question, Reason};
 use abide_terminal::{count, json_lines, note, report};
@@ -174,7 +175,7 @@ async fn send(server: &Server, question: &Question, given: &Given<'_>, cli: &Cli
             "deployment": given.terms.deployment,
             "accept": given.terms.accept,
         });
-        let result = post_batch(server, "answer", &body).await?;
+        let result = post_batch(server, BatchOperation::Answer, &body).await?;
         changed.extend(result.succeeded);
         failed.extend(result.failed);
         progress.add(batch.len(), "")?;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use abide_admin_types::batches::BatchOperation;
 use abide_admin_types::error::ErrorCode;
 use abide_admin_types::invocations::{BatchOperationResult, Succeeded};
 use abide_terminal::{count, inline, json_lines, note, report};
@@ -52,17 +53,21 @@ pub(super) struct Terms<'a> {
 impl Action<'_> {
     /// The name in the path of the admin API.
     pub(super) fn name(self) -> &'static str {
+        self.operation().name()
+    }
+
+    fn operation(self) -> BatchOperation {
         match self {
-            Self::Cancel => "cancel",
-            Self::Kill => "kill",
-            Self::KillAsFailure => "kill-as-failure",
-            Self::Pause => "pause",
-            Self::Resume(_) => "resume",
-            Self::Restart(_) => "restart-as-new",
-            Self::Repair(_) => "repair",
-            Self::ResumeChecked(_) => "resume-checked",
-            Self::Dismiss => "dismiss",
-            Self::Purge => "purge",
+            Self::Cancel => BatchOperation::Cancel,
+            Self::Kill => BatchOperation::Kill,
+            Self::KillAsFailure => BatchOperation::KillAsFailure,
+            Self::Pause => BatchOperation::Pause,
+            Self::Resume(_) => BatchOperation::Resume,
+            Self::Restart(_) => BatchOperation::RestartAsNew,
+            Self::Repair(_) => BatchOperation::Repair,
+            Self::ResumeChecked(_) => BatchOperation::ResumeChecked,
+            Self::Dismiss => BatchOperation::Dismiss,
+            Self::Purge => BatchOperation::Purge,
         }
     }
 
@@ -228,7 +233,7 @@ pub(super) async fn read_plan(
         options.extend([("continue_on", terms.deployment), ("accept", terms.accept)]);
     }
     // Only the plan of a resume says which matches are abandoned.
-    let operation = if matches.abandoned == Abandoned::Only { "resume" } else { action.name() };
+    let operation = if matches.abandoned == Abandoned::Only { BatchOperation::Resume.name() } else { action.name() };
     let mut plan = Summary::read(server, operation, matches, &options, &target_options(&cli.target)).await?;
     plan.random_values = action.random_values().filter(|_| !plan.ids.is_empty());
     Ok(plan)
@@ -269,15 +274,15 @@ pub(super) async fn send_batch(
         }
         _ => {}
     }
-    post_batch(server, action.name(), &body).await
+    post_batch(server, action.operation(), &body).await
 }
 
 pub(super) async fn post_batch(
     server: &Server,
-    operation: &str,
+    operation: BatchOperation,
     body: &Value,
 ) -> Result<BatchOperationResult, Failure> {
-    let path = route(&["internal", "invocations_batch_operations", operation]);
+    let path = route(&["internal", "invocations_batch_operations", operation.name()]);
     let response = server.admin(Method::POST, &path, Some(body)).await;
     decode(response.map_err(|failure| failure.advise(404, "upgrade the server, or use the `abide` of its version"))?)
         .await

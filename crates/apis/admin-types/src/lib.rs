@@ -8,6 +8,7 @@
 
 #![allow(missing_docs, reason = "the comments are published as they are")]
 
+pub mod batches;
 pub mod deployments;
 pub mod error;
 pub mod figures;

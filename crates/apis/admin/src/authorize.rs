@@ -1,5 +1,6 @@
-//! What a request to the admin API does, and whether its sender may do that. Start at [`permission_for`].
+//! Checks that the sender of a request has the [permission](crate::permission) for it. Start at [`authorize`].
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use abide_access::{Action, Denied, Grant, Handler, Sender, Target, Visible};
@@ -8,93 +9,21 @@ use abide_listener::ClientInfo;
 use abide_partition_client::ObjectId;
 use abide_partition_client::api::InvocationInfo;
 use abide_types::InvocationId;
-use axum::extract::{FromRequestParts, Request, State};
+use axum::extract::{FromRequestParts, MatchedPath, Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use http::request::Parts;
-use http::{HeaderValue, Method, header};
+use http::{HeaderValue, header};
 
 use crate::context::Context;
 use crate::error::AdminError;
+use crate::permission::{Permission, Policy, Resource, Subject};
 
-/// Who may use a route.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Permission<'a> {
-    /// Everyone. Load balancers and tools check the node before they have credentials.
-    Open,
-    /// Those who may do this.
-    For(Action, Resource<'a>),
-}
+/// The error for an unknown path names the address of the ingress, and changes nothing.
+const UNKNOWN_ROUTE: Policy = Policy::View(Subject::Cluster);
 
-/// What a route reads or changes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Resource<'a> {
-    /// A service or one of its handlers. All other things belong to [`Target::Cluster`].
-    Known(Target<'a>),
-    /// The state of this service. The scope is in the query or the body, so the route checks limited grants: see
-    /// [`allow_object`].
-    State(&'a str),
-    /// The handlers and settings of this service, which a grant in any scope may read.
-    Definition(&'a str),
-    /// The invocation with this ID.
-    Invocation(&'a str),
-    /// Several things. The route checks each of them, or returns only those that the sender may read: see
-    /// [`Readable`].
-    Each,
-}
-
-/// The permission for a route. `None` for paths that do not exist.
-pub(crate) fn permission_for<'a>(method: &Method, path: &'a str) -> Option<Permission<'a>> {
-    let mut segments = path.split('/').filter(|segment| !segment.is_empty());
-    let mut first = segments.next().unwrap_or_default();
-    if let "v2" | "v3" | "v4" | "v5" = first {
-        first = segments.next().unwrap_or_default();
-    }
-    let rest = [segments.next(), segments.next(), segments.next()];
-    let changes = match (first, rest) {
-        ("health" | "version", _) => return Some(Permission::Open),
-        ("services", [_, Some("state"), _]) => Action::Operate,
-        ("api", [_, Some("deployments"), _]) if segments.next() != Some("moves") => Action::Deploy,
-        ("deployments" | "services" | "subscriptions" | "kafka-clusters", _) => Action::Deploy,
-        ("invocations" | "internal" | "limits" | "schedules" | "vqueues" | "api", _) => Action::Operate,
-        // Queries cannot change anything.
-        ("" | "ui" | "openapi" | "metrics" | "cluster-health" | "query", _) => Action::View,
-        _ => return None,
-    };
-    let action = if method.is_safe() { Action::View } else { changes };
-    Some(Permission::For(action, subject_of(action, first, rest)))
-}
-
-/// What the path `first/rest` refers to.
-fn subject_of<'a>(action: Action, first: &str, rest: [Option<&'a str>; 3]) -> Resource<'a> {
-    let service = |service, handler| Resource::Known(Target::Handler(Handler { service, handler, scope: None }));
-    match (first, rest) {
-        // Static documents.
-        ("" | "ui" | "openapi", _) => Resource::Known(Target::Anything),
-        ("services", [Some(name), None, _]) if action == Action::View => Resource::Definition(name),
-        ("services", [Some(name), Some("handlers"), handler]) => service(name, handler),
-        ("services", [Some(name), Some("state"), _])
-        | ("api", [Some("v1"), Some("state" | "state-entries"), Some(name)]) => Resource::State(name),
-        ("services", [Some(name), ..])
-        | ("internal", [Some("services"), Some(name), _])
-        | ("api", [Some("v1"), Some("services"), Some(name)]) => service(name, None),
-        ("invocations", [Some(id), ..]) => Resource::Invocation(id),
-        ("query", _)
-        | ("internal", [Some("invocations_batch_operations"), ..])
-        | ("api", [Some("v1"), Some("invocations"), None | Some("summary")]) => Resource::Each,
-        ("api", [Some("v1"), Some("invocations"), Some(id)]) => Resource::Invocation(id),
-        ("services" | "deployments" | "invocations" | "schedules", _)
-        | ("subscriptions", [None, ..])
-        | ("api", [Some("v1"), Some("deployments"), Some("needs")])
-        | ("api", [Some("v1"), Some("watch" | "traffic" | "incidents" | "runners" | "plans" | "stream-messages"), _])
-        | ("api", [Some("v1"), Some("figures"), None])
-            if action == Action::View =>
-        {
-            Resource::Each
-        }
-        _ => Resource::Known(Target::Cluster),
-    }
-}
+/// The policy of each route, by its path with parameters and the prefix of its version.
+pub(crate) type Policies = HashMap<String, Policy>;
 
 /// The things that the sender of a request may read.
 pub(crate) struct Readable(pub(crate) Visible);
@@ -128,12 +57,16 @@ pub(crate) fn covered_parts(visible: &Visible) -> Vec<Search> {
 
 /// Rejects requests whose sender lacks the permission, and records changes. Operators with a certificate need no token,
 /// and neither do programs that can open the Unix socket.
-pub(crate) async fn authorize(State(context): State<Arc<Context>>, request: Request, next: Next) -> Response {
+pub(crate) async fn authorize(
+    State((context, policies)): State<(Arc<Context>, Arc<Policies>)>,
+    request: Request,
+    next: Next,
+) -> Response {
     let (mut parts, body) = request.into_parts();
-    let (action, subject) = match permission_for(&parts.method, parts.uri.path()) {
-        Some(Permission::Open) => return next.run(Request::from_parts(parts, body)).await,
-        Some(Permission::For(action, subject)) => (action, subject),
-        None => (Action::View, Resource::Known(Target::Cluster)),
+    let route = parts.extensions.get::<MatchedPath>().map_or("", MatchedPath::as_str);
+    let policy = policies.get(route).copied().unwrap_or(UNKNOWN_ROUTE);
+    let Permission::For(action, subject) = policy.permission(&parts.method, route, parts.uri.path()) else {
+        return next.run(Request::from_parts(parts, body)).await;
     };
     let access = &context.access;
     let is_change = action != Action::View;

@@ -17,6 +17,7 @@ mod error_codes;
 mod first_replays;
 mod needs;
 mod openapi;
+mod permission;
 mod request;
 mod routes;
 mod server;

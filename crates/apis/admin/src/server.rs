@@ -29,6 +29,7 @@ use crate::context::{AdminOptions, Context};
 use crate::engine::ClusterEngine;
 use crate::error::AdminError;
 use crate::error_codes::add_missing_code;
+use crate::permission::{Policy, Subject};
 use crate::routes::table::{ApiVersion, RouteTable};
 use crate::routes::{
     batches, cluster, deployments, figures, incidents, invocation_events, invocations, kafka_clusters, limits,
@@ -110,23 +111,23 @@ impl Admin {
         let context = self.context;
         // Clients show the length of a payload before they read it. A compressed response does not have it.
         let compressed = DefaultPredicate::new().and(NotForContentType::const_new("application/octet-stream"));
-        let web_ui = if context.options.web_ui { web_ui::router() } else { Router::new() };
-        routes(ApiVersion::Current)
-            .router
-            .nest("/v2", routes(ApiVersion::V2).router)
-            .nest("/v3", routes(ApiVersion::Current).router)
-            .nest("/v4", routes(ApiVersion::Current).router)
-            .nest("/v5", routes(ApiVersion::Current).router)
-            .route("/v1", any(version_1))
-            .route("/v1/{*rest}", any(version_1))
-            .merge(web_ui)
+        let web_ui = if context.options.web_ui { web_ui::router() } else { RouteTable::default() };
+        let RouteTable { router, policies, .. } = routes(ApiVersion::Current)
+            .nest("/v2", routes(ApiVersion::V2))
+            .nest("/v3", routes(ApiVersion::Current))
+            .nest("/v4", routes(ApiVersion::Current))
+            .nest("/v5", routes(ApiVersion::Current))
+            .route("/v1", Policy::View(Subject::Cluster), any(version_1))
+            .route("/v1/{*rest}", Policy::View(Subject::Cluster), any(version_1))
+            .merge(web_ui);
+        router
             .fallback(unknown_route)
             .layer(from_fn(request::warn))
             .layer(from_fn_with_state(context.clone(), receive_body))
             .layer(from_fn_with_state(context.clone(), limit_concurrency))
             .layer(from_fn_with_state(context.clone(), reject_other_websites))
             .layer(from_fn_with_state(context.clone(), require_certificate))
-            .layer(from_fn_with_state(context.clone(), authorize::authorize))
+            .layer(from_fn_with_state((context.clone(), Arc::new(policies)), authorize::authorize))
             .layer(map_response(add_missing_code))
             .layer(CompressionLayer::new().compress_when(compressed))
             .with_state(context)

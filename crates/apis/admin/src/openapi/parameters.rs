@@ -1,5 +1,6 @@
 //! The values of parameters that handlers parse themselves, because clients expect particular errors.
 
+use abide_admin_types::batches::BatchOperation;
 use abide_partition_client::api::InvocationStatus;
 use utoipa::openapi::{ObjectBuilder, RefOr, Schema, Type};
 use utoipa::{PartialSchema, ToSchema};
@@ -20,14 +21,8 @@ macro_rules! names {
 }
 
 names! {
-    BatchOperation = [
-        "cancel", "kill", "pause", "resume", "purge", "purge-journal", "restart-as-new", "repair", "dismiss",
-        "resume-checked", "kill-as-failure", "answer",
-    ];
-    PlannedOperation = [
-        "cancel", "kill", "pause", "resume", "purge", "restart-as-new", "repair", "dismiss", "resume-checked",
-        "kill-as-failure",
-    ];
+    BatchOperationName = BatchOperation::ALL.map(BatchOperation::name);
+    PlannedOperationName = BatchOperation::ALL.into_iter().filter(|operation| operation.has_plan()).map(BatchOperation::name);
     DeleteModeName = ["Cancel", "Kill", "Purge", "cancel", "kill", "purge"], default "Cancel";
     PayloadName = ["input", "output"];
     SerdesDirection = ["decode", "encode"];

@@ -5,6 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use abide_access::{Action, Sender};
+use abide_admin_types::batches::BatchOperation;
 use abide_admin_types::invocations::{BatchOperationResult, FailedInvocationOperation, Succeeded};
 use abide_admin_types::plans::ChoiceKind;
 use abide_inspection::mismatch::has_mismatch;
@@ -34,8 +35,9 @@ use super::tree_results::{Results, may_change, restarted, result_of};
 use crate::authorize::allow_invocation;
 use crate::context::Context;
 use crate::error::{AdminError, BATCH_MAX};
-use crate::openapi::parameters::BatchOperation;
+use crate::openapi::parameters::BatchOperationName;
 use crate::openapi::responses::{BadRequest, Conflict, InvalidJson};
+use crate::permission::{Policy, Subject};
 use crate::request::{Json, Warnings};
 
 /// Concurrent operations of one batch.
@@ -46,7 +48,11 @@ const BATCH_CONCURRENCY: usize = 32;
 pub(super) struct Api;
 
 pub(crate) fn router() -> RouteTable {
-    RouteTable::default().route("/internal/invocations_batch_operations/{operation}", post(batch))
+    RouteTable::default().route(
+        "/internal/invocations_batch_operations/{operation}",
+        Policy::Operate(Subject::Each),
+        post(batch),
+    )
 }
 
 struct IdText(InvocationId);
@@ -96,7 +102,7 @@ async fn check(context: &Context, sender: &Sender, id: InvocationId) -> Result<(
 #[utoipa::path(
     post, path = "/internal/invocations_batch_operations/{operation}",
     operation_id = "batch_invocations", tag = "invocation",
-    params(("operation" = inline(BatchOperation), Path, description = "The operation.")),
+    params(("operation" = inline(BatchOperationName), Path, description = "The operation.")),
     request_body = BatchBody,
     responses(
         (status = 200, description = "Successful and failed invocations.", body = BatchOperationResult),
@@ -123,17 +129,20 @@ async fn batch(
         let deployment = in_body(deployment, default)?;
         Ok::<_, AdminError>(Asked { deployment, accepted: accepted.clone() })
     };
-    let result = match name.as_str() {
-        "cancel" => operate(context, sender, ids, Operation::CancelInBulk).await,
-        "kill" => operate(context, sender, ids, Operation::Kill).await,
-        "kill-as-failure" => {
+    let Some(operation) = BatchOperation::named(&name) else {
+        return Ok(StatusCode::NOT_FOUND.into_response());
+    };
+    let result = match operation {
+        BatchOperation::Cancel => operate(context, sender, ids, Operation::CancelInBulk).await,
+        BatchOperation::Kill => operate(context, sender, ids, Operation::Kill).await,
+        BatchOperation::KillAsFailure => {
             require_kills_as_failures(context)?;
             operate(context, sender, ids, Operation::KillAsFailure).await
         }
-        "pause" => operate(context, sender, ids, Operation::Pause).await,
-        "purge" => operate(context, sender, ids, Operation::Purge).await,
-        "purge-journal" => operate(context, sender, ids, Operation::PurgeJournal).await,
-        "dismiss" => {
+        BatchOperation::Pause => operate(context, sender, ids, Operation::Pause).await,
+        BatchOperation::Purge => operate(context, sender, ids, Operation::Purge).await,
+        BatchOperation::PurgeJournal => operate(context, sender, ids, Operation::PurgeJournal).await,
+        BatchOperation::Dismiss => {
             let dismissed = each(vec![ids], |id| async move {
                 check(context, sender, id).await?;
                 dismiss_one(context, sender, id).await?;
@@ -141,7 +150,7 @@ async fn batch(
             });
             dismissed.await
         }
-        "restart-as-new" => {
+        BatchOperation::RestartAsNew => {
             let deployment = in_body(deployment, DeploymentChoice::Latest)?;
             let restarted = each(vec![ids], |id| async move {
                 check(context, sender, id).await?;
@@ -151,27 +160,28 @@ async fn batch(
             });
             restarted.await
         }
-        "resume" | "resume-checked" | "repair" => {
-            let asked = asked(if name == "resume" { DeploymentChoice::Keep } else { DeploymentChoice::Latest })?;
+        BatchOperation::Resume | BatchOperation::ResumeChecked | BatchOperation::Repair => {
+            let keeps_deployment = operation == BatchOperation::Resume;
+            let asked = asked(if keeps_deployment { DeploymentChoice::Keep } else { DeploymentChoice::Latest })?;
             let replays = &PlannedReplays::new(context, sender, &warnings);
-            let result = if name == "repair" {
+            let result = if operation == BatchOperation::Repair {
                 repair(context, sender, ids, &asked, replays).await
             } else {
-                resume(context, sender, &warnings, ids, &asked, (name == "resume-checked").then_some(replays)).await
+                let checks = (operation == BatchOperation::ResumeChecked).then_some(replays);
+                resume(context, sender, &warnings, ids, &asked, checks).await
             };
             if !result.succeeded.is_empty() {
                 replays.warn_of_doubts().await;
             }
             result
         }
-        "answer" => {
+        BatchOperation::Answer => {
             let given = Answer::parse(body.shape.as_deref(), body.answer.as_ref(), asked(DeploymentChoice::Latest)?)?;
             return Ok(Json(answer(&shared, sender, &warnings, ids, given).await).into_response());
         }
-        _ => return Ok(StatusCode::NOT_FOUND.into_response()),
     };
     // Each dismissal has an entry of its own.
-    if name != "dismiss" {
+    if operation != BatchOperation::Dismiss {
         audit_changes(context, sender, &result.succeeded);
     }
     Ok(Json(result).into_response())

@@ -16,6 +16,7 @@ use crate::context::Context;
 use crate::error::AdminError;
 use crate::error_codes::respond;
 use crate::openapi::responses::{BadRequest, InvalidJson, NotImplemented, ServiceUnavailable};
+use crate::permission::{Policy, Subject};
 use crate::request::{Json, Query};
 use abide_admin_ports::ClusterStats;
 use abide_admin_ports::{ClusterEvent, ClusterEventKind, FilterChange, FilterState, Observer};
@@ -31,10 +32,14 @@ pub(super) struct Api;
 #[expect(deprecated, reason = "deprecated routes keep working")]
 pub(crate) fn router() -> RouteTable {
     RouteTable::default()
-        .route("/cluster-health", get(health))
-        .route(STATS, get(stats))
-        .route(EVENTS, get(events))
-        .route(LOG_FILTER, get(log_filter).put(set_log_filter).delete(reset_log_filter))
+        .route("/cluster-health", Policy::View(Subject::Cluster), get(health))
+        .route(STATS, Policy::Operate(Subject::Cluster), get(stats))
+        .route(EVENTS, Policy::Operate(Subject::Cluster), get(events))
+        .route(
+            LOG_FILTER,
+            Policy::Operate(Subject::Cluster),
+            get(log_filter).put(set_log_filter).delete(reset_log_filter),
+        )
 }
 
 #[derive(Serialize, ToSchema)]

@@ -34,6 +34,7 @@ use crate::error::AdminError;
 use crate::openapi::responses::{
     BadRequest, Conflict, InvalidJson, MethodNotAllowed, NotFound, NotImplemented, ServerError,
 };
+use crate::permission::{Policy, Subject};
 use crate::request::{Json, NoParameters, Query, Warnings};
 
 const SETTINGS_STAY: &str = "The address is registered already, so its settings stay. Set `force`, or use PATCH.";
@@ -59,12 +60,17 @@ pub(crate) fn router(version: ApiVersion) -> RouteTable {
     RouteTable::default()
         .route(
             "/deployments",
+            Policy::Deploy(Subject::Listed),
             get(list).post(move |context, warnings, _: Query<NoParameters>, request| {
                 register(context, warnings, version, request)
             }),
         )
-        .route("/deployments/bulk-delete", post(deployment_batches::delete))
-        .route("/deployments/{deployment}", put_one.get(get_one).patch(update).delete(deployment_removal::delete))
+        .route("/deployments/bulk-delete", Policy::Deploy(Subject::Listed), post(deployment_batches::delete))
+        .route(
+            "/deployments/{deployment}",
+            Policy::Deploy(Subject::Listed),
+            put_one.get(get_one).patch(update).delete(deployment_removal::delete),
+        )
 }
 
 /// Where an endpoint is.

@@ -25,6 +25,7 @@ use crate::authorize::{Readable, covered_parts};
 use crate::context::Context;
 use crate::error::AdminError;
 use crate::openapi::responses::{BadRequest, NotFound, ServerError};
+use crate::permission::{Policy, Subject};
 use crate::request::{Json, Query};
 
 const MINUTE_MS: u64 = 60_000;
@@ -37,8 +38,8 @@ pub(super) struct Api;
 
 pub(crate) fn router() -> RouteTable {
     RouteTable::default()
-        .route("/api/v1/services/{service}/figures", get(figures))
-        .route("/api/v1/figures", get(overall))
+        .route("/api/v1/services/{service}/figures", Policy::Operate(Subject::Service), get(figures))
+        .route("/api/v1/figures", Policy::Operate(Subject::Listed), get(overall))
 }
 
 #[derive(Deserialize, IntoParams)]

@@ -27,6 +27,7 @@ use crate::authorize::{Readable, covered_by};
 use crate::context::Context;
 use crate::error::AdminError;
 use crate::openapi::responses::{BadRequest, ServerError};
+use crate::permission::{Policy, Subject};
 use crate::request::{Json, Query};
 
 /// The most incidents in a response.
@@ -37,7 +38,7 @@ const INCIDENTS_MAX: usize = 100;
 pub(super) struct Api;
 
 pub(crate) fn router() -> RouteTable {
-    RouteTable::default().route("/api/v1/incidents", get(incidents))
+    RouteTable::default().route("/api/v1/incidents", Policy::Operate(Subject::Listed), get(incidents))
 }
 
 #[derive(Deserialize, IntoParams)]

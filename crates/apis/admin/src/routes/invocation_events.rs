@@ -22,6 +22,7 @@ use crate::authorize::Readable;
 use crate::context::Context;
 use crate::error::AdminError;
 use crate::openapi::responses::BadRequest;
+use crate::permission::{Policy, Subject};
 use crate::watches::INTERVAL;
 
 /// Maximum number of invocations that one client watches.
@@ -32,7 +33,7 @@ const MAX_IDS: usize = 100;
 pub(super) struct Api;
 
 pub(crate) fn router() -> RouteTable {
-    RouteTable::default().route("/api/v1/watch", get(watch))
+    RouteTable::default().route("/api/v1/watch", Policy::Operate(Subject::Listed), get(watch))
 }
 
 /// Watch invocations

@@ -30,6 +30,7 @@ use crate::openapi::parameters::{DeleteModeName, StatusName};
 use crate::openapi::responses::{
     BadRequest, Conflict, Gone, NotFound, ServerError, ServiceUnavailable, TooEarly, UnprocessableEntity,
 };
+use crate::permission::{Policy, Subject};
 use crate::request::{Json, Query, Warnings};
 
 /// Maximum number of invocations in one list.
@@ -44,16 +45,20 @@ pub(super) struct Api;
 #[expect(deprecated, reason = "deprecated routes keep working")]
 pub(crate) fn router() -> RouteTable {
     RouteTable::default()
-        .route("/invocations", get(list))
-        .route("/invocations/{invocation_id}", get(get_one).delete(delete))
-        .route("/invocations/{invocation_id}/cancel", patch(cancel))
-        .route("/invocations/{invocation_id}/kill", patch(kill))
-        .route("/invocations/{invocation_id}/pause", patch(pause))
-        .route("/invocations/{invocation_id}/resume", patch(resume))
-        .route("/invocations/{invocation_id}/purge", patch(purge))
-        .route("/invocations/{invocation_id}/purge-journal", patch(purge_journal))
-        .route("/invocations/{invocation_id}/dismiss", patch(dismiss))
-        .route("/invocations/{invocation_id}/restart-as-new", patch(restart_as_new))
+        .route("/invocations", Policy::Operate(Subject::Listed), get(list))
+        .route("/invocations/{invocation_id}", Policy::Operate(Subject::Invocation), get(get_one).delete(delete))
+        .route("/invocations/{invocation_id}/cancel", Policy::Operate(Subject::Invocation), patch(cancel))
+        .route("/invocations/{invocation_id}/kill", Policy::Operate(Subject::Invocation), patch(kill))
+        .route("/invocations/{invocation_id}/pause", Policy::Operate(Subject::Invocation), patch(pause))
+        .route("/invocations/{invocation_id}/resume", Policy::Operate(Subject::Invocation), patch(resume))
+        .route("/invocations/{invocation_id}/purge", Policy::Operate(Subject::Invocation), patch(purge))
+        .route("/invocations/{invocation_id}/purge-journal", Policy::Operate(Subject::Invocation), patch(purge_journal))
+        .route("/invocations/{invocation_id}/dismiss", Policy::Operate(Subject::Invocation), patch(dismiss))
+        .route(
+            "/invocations/{invocation_id}/restart-as-new",
+            Policy::Operate(Subject::Invocation),
+            patch(restart_as_new),
+        )
 }
 
 #[derive(Deserialize, IntoParams)]

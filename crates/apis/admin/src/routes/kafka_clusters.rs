@@ -20,6 +20,7 @@ use super::table::RouteTable;
 use crate::context::Context;
 use crate::error::AdminError;
 use crate::openapi::responses::{BadRequest, Conflict, InvalidJson, NotFound, ServerError};
+use crate::permission::{Policy, Subject};
 use crate::request::{Json, Query};
 
 const CONFIGURED_IN_FILE: &str = "This Kafka cluster was configured in the static cluster configuration, \
@@ -30,9 +31,11 @@ const CONFIGURED_IN_FILE: &str = "This Kafka cluster was configured in the stati
 pub(super) struct Api;
 
 pub(crate) fn router() -> RouteTable {
-    RouteTable::default()
-        .route("/kafka-clusters", get(list).post(create))
-        .route("/kafka-clusters/{cluster_name}", get(show).patch(update).delete(delete))
+    RouteTable::default().route("/kafka-clusters", Policy::Deploy(Subject::Cluster), get(list).post(create)).route(
+        "/kafka-clusters/{cluster_name}",
+        Policy::Deploy(Subject::Cluster),
+        get(show).patch(update).delete(delete),
+    )
 }
 
 /// A name is valid if it can be the host of a subscription's `source` URI.

@@ -19,6 +19,7 @@ use crate::document_change::{outgrows_limit, take_turn};
 use crate::engine::StoreError;
 use crate::error::AdminError;
 use crate::openapi::responses::{BadRequest, Conflict, InvalidJson, NotFound, ServerError};
+use crate::permission::{Policy, Subject};
 use crate::request::{Json, Warnings};
 
 #[derive(OpenApi)]
@@ -27,10 +28,10 @@ pub(super) struct Api;
 
 pub(crate) fn router() -> RouteTable {
     RouteTable::default()
-        .route("/limits/rules", put(replace).patch(update))
-        .route("/limits/rules/bulk-delete", post(delete))
-        .route("/vqueues/{vqueue_id}/pause", post(pause))
-        .route("/vqueues/{vqueue_id}/resume", post(resume))
+        .route("/limits/rules", Policy::Operate(Subject::Cluster), put(replace).patch(update))
+        .route("/limits/rules/bulk-delete", Policy::Operate(Subject::Cluster), post(delete))
+        .route("/vqueues/{vqueue_id}/pause", Policy::Operate(Subject::Cluster), post(pause))
+        .route("/vqueues/{vqueue_id}/resume", Policy::Operate(Subject::Cluster), post(resume))
 }
 
 #[derive(Deserialize, ToSchema)]

@@ -27,6 +27,7 @@ use crate::authorize::allow_object;
 use crate::context::Context;
 use crate::error::AdminError;
 use crate::openapi::responses::{BadRequest, InvalidJson, NotFound, ServerError};
+use crate::permission::{Policy, Subject};
 use crate::request::{Json, Query};
 
 #[derive(OpenApi)]
@@ -34,7 +35,9 @@ use crate::request::{Json, Query};
 pub(super) struct Api;
 
 pub(crate) fn router() -> RouteTable {
-    RouteTable::default().route("/services/{service}/state", post(change)).merge(entries::router())
+    RouteTable::default()
+        .route("/services/{service}/state", Policy::Operate(Subject::State), post(change))
+        .merge(entries::router())
 }
 
 #[derive(Deserialize, ToSchema)]

@@ -19,6 +19,7 @@ use super::{
     subscriptions, summary, system, traffic, why,
 };
 use crate::openapi::responses;
+use crate::permission::{Policy, Subject};
 
 #[derive(OpenApi)]
 #[openapi(
@@ -55,7 +56,7 @@ use crate::openapi::responses;
 struct Api;
 
 pub(crate) fn router() -> RouteTable {
-    RouteTable::default().route("/openapi", get(show))
+    RouteTable::default().route("/openapi", Policy::View(Subject::Document), get(show))
 }
 
 /// Get this document

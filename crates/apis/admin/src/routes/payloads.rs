@@ -23,6 +23,7 @@ use crate::context::Context;
 use crate::error::AdminError;
 use crate::openapi::parameters::PayloadName;
 use crate::openapi::responses::{BadRequest, NotFound, ServerError};
+use crate::permission::{Policy, Subject};
 use crate::request::Query;
 
 #[derive(Deserialize, IntoParams)]
@@ -38,8 +39,12 @@ pub(super) struct Api;
 
 pub(crate) fn router() -> RouteTable {
     RouteTable::default()
-        .route("/api/v1/invocations/{invocation_id}/journal/{index}/{payload}", get(journal_payload))
-        .route("/api/v1/state/{service}/{key}", get(state))
+        .route(
+            "/api/v1/invocations/{invocation_id}/journal/{index}/{payload}",
+            Policy::Operate(Subject::Invocation),
+            get(journal_payload),
+        )
+        .route("/api/v1/state/{service}/{key}", Policy::Operate(Subject::State), get(state))
 }
 
 /// Download a payload of a journal entry

@@ -12,6 +12,7 @@ use super::table::RouteTable;
 use crate::context::Context;
 use crate::error::AdminError;
 use crate::openapi::responses::{BadRequest, Conflict, InvalidJson, NotFound, NotImplemented, ServiceUnavailable};
+use crate::permission::{Policy, Subject};
 use crate::request::{Json, Query};
 use abide_admin_ports::{NodeChange, NodeChangeRequest, Operator};
 
@@ -26,10 +27,10 @@ pub(super) struct Api;
 
 pub(crate) fn router() -> RouteTable {
     RouteTable::default()
-        .route(DRAIN, post(drain))
-        .route(ACTIVATE, post(activate))
-        .route(MOVE, post(move_leader))
-        .route(PIN, get(pinned).put(pin).delete(unpin))
+        .route(DRAIN, Policy::Operate(Subject::Cluster), post(drain))
+        .route(ACTIVATE, Policy::Operate(Subject::Cluster), post(activate))
+        .route(MOVE, Policy::Operate(Subject::Cluster), post(move_leader))
+        .route(PIN, Policy::Operate(Subject::Cluster), get(pinned).put(pin).delete(unpin))
 }
 
 #[derive(Deserialize, IntoParams)]

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use abide_access::Sender;
+use abide_admin_types::batches::BatchOperation;
 use abide_admin_types::plans::{Plan, RepeatedStep, Selected};
 use abide_inspection::incidents::incident_of;
 use abide_inspection::plan::{Page, Replayer};
@@ -25,8 +26,9 @@ use super::table::RouteTable;
 use crate::authorize::Readable;
 use crate::context::Context;
 use crate::error::{AdminError, BATCH_MAX};
-use crate::openapi::parameters::PlannedOperation;
+use crate::openapi::parameters::PlannedOperationName;
 use crate::openapi::responses::{BadRequest, ServerError};
+use crate::permission::{Policy, Subject};
 use crate::request::{Json, Queries, Warnings};
 
 #[derive(OpenApi)]
@@ -34,7 +36,7 @@ use crate::request::{Json, Queries, Warnings};
 pub(super) struct Api;
 
 pub(crate) fn router() -> RouteTable {
-    RouteTable::default().route("/api/v1/plans/{operation}", get(plan_operation))
+    RouteTable::default().route("/api/v1/plans/{operation}", Policy::Operate(Subject::Listed), get(plan_operation))
 }
 
 #[derive(Deserialize, IntoParams)]
@@ -55,25 +57,20 @@ struct PlanQuery {
 /// client may restart them.
 #[utoipa::path(
     get, path = "/api/v1/plans/{operation}", operation_id = "plan_operation", tag = "invocation",
-    params(("operation" = inline(PlannedOperation), Path, description = "The operation."), SearchQuery, PlanQuery),
+    params(("operation" = inline(PlannedOperationName), Path, description = "The operation."), SearchQuery, PlanQuery),
     responses((status = 200, description = "One page of the plan.", body = Plan), BadRequest, ServerError),
 )]
 async fn plan_operation(
     State(context): State<Arc<Context>>,
     Readable(visible): Readable,
-    Path(operation): Path<String>,
+    Path(name): Path<String>,
     Extension(sender): Extension<Sender>,
     Extension(warnings): Extension<Warnings>,
     Queries(mut query, options): Queries<SearchQuery, PlanQuery>,
 ) -> Result<Json<Plan>, AdminError> {
-    let usual = match &*operation {
-        // An incident includes those that retry.
-        "resume" | "resume-checked" | "kill-as-failure" if query.incident.is_none() => "paused",
-        "cancel" | "kill" | "kill-as-failure" | "pause" | "resume" | "resume-checked" => "unfinished",
-        "restart-as-new" | "repair" | "dismiss" => "failed",
-        "purge" => "completed",
-        _ => return Err(AdminError::Field { field: "operation", reason: format!("'{operation}' has no plan") }),
-    };
+    let no_plan = || AdminError::Field { field: "operation", reason: format!("'{name}' has no plan") };
+    let operation = BatchOperation::named(&name).ok_or_else(no_plan)?;
+    let usual = operation.usual_status(query.incident.is_some()).ok_or_else(no_plan)?;
     let status = query.status.get_or_insert_with(|| usual.to_owned()).clone();
     let (search, after) = query.search()?;
     let limit = query.limit.unwrap_or(BATCH_MAX).clamp(1, BATCH_MAX);
@@ -90,21 +87,26 @@ async fn plan_operation(
     let is_match = |stored: &Stored| search.matches(stored);
     let replays = PlannedReplays::new(&context, &sender, &warnings);
     let replayer = options.replay.unwrap_or(true).then_some(&replays as &dyn Replayer);
-    let page = match &*operation {
-        "repair" => planner.repairs(found, &is_match, replayer).await?,
-        "dismiss" => {
+    let page = match operation {
+        BatchOperation::Repair => planner.repairs(found, &is_match, replayer).await?,
+        BatchOperation::Dismiss => {
             let open = found.iter().filter(|stored| incident_of(stored).is_some());
             Page { selected: open.map(|stored| (stored.info.id, 0)).collect(), ..Page::default() }
         }
-        "restart-as-new" => planner.restarts(found, &is_match).await?,
-        "resume" | "resume-checked" => planner.resumes(found).await?,
-        "cancel" | "kill" => Page { selected: planner.order(found, &is_match).await?, ..Page::default() },
-        _ => Page { selected: found.iter().map(|stored| (stored.info.id, 0)).collect(), ..Page::default() },
+        BatchOperation::RestartAsNew => planner.restarts(found, &is_match).await?,
+        BatchOperation::Resume | BatchOperation::ResumeChecked => planner.resumes(found).await?,
+        BatchOperation::Cancel | BatchOperation::Kill => {
+            Page { selected: planner.order(found, &is_match).await?, ..Page::default() }
+        }
+        BatchOperation::Pause | BatchOperation::Purge | BatchOperation::KillAsFailure => {
+            Page { selected: found.iter().map(|stored| (stored.info.id, 0)).collect(), ..Page::default() }
+        }
+        BatchOperation::PurgeJournal | BatchOperation::Answer => return Err(no_plan()),
     };
     replays.warn_of_doubts().await;
     let mut plan = Plan { status, matches, scopes, next, ..body(page, &asked) };
-    plan.questions.take_if(|_| operation != "repair");
-    plan.abandoned.take_if(|_| !operation.starts_with("resume"));
+    plan.questions.take_if(|_| operation != BatchOperation::Repair);
+    plan.abandoned.take_if(|_| !matches!(operation, BatchOperation::Resume | BatchOperation::ResumeChecked));
     Ok(Json(plan))
 }
 

@@ -25,6 +25,7 @@ use crate::context::Context;
 use crate::error::AdminError;
 use crate::needs::{AllNeeds, Needs, Survey};
 use crate::openapi::responses::{BadRequest, InvalidJson, ServerError};
+use crate::permission::{Policy, Subject};
 use crate::request::{Json, NoParameters, Query};
 
 #[derive(OpenApi)]
@@ -32,9 +33,11 @@ use crate::request::{Json, NoParameters, Query};
 pub(super) struct Api;
 
 pub(crate) fn router() -> RouteTable {
-    RouteTable::default()
-        .route("/api/v1/deployments/needs", get(list_needs))
-        .route("/api/v1/deployments/prune", get(plan).post(prune))
+    RouteTable::default().route("/api/v1/deployments/needs", Policy::Deploy(Subject::Listed), get(list_needs)).route(
+        "/api/v1/deployments/prune",
+        Policy::Deploy(Subject::Cluster),
+        get(plan).post(prune),
+    )
 }
 
 /// List what needs each deployment

@@ -21,6 +21,7 @@ use crate::context::Context;
 use crate::error::AdminError;
 use crate::error_codes::respond;
 use crate::openapi::responses::{BadRequest, InvalidJson, ServerError};
+use crate::permission::{Policy, Subject};
 use crate::request::Json;
 use abide_admin_ports::{SqlError, SqlFormat};
 
@@ -29,7 +30,7 @@ use abide_admin_ports::{SqlError, SqlFormat};
 pub(super) struct Api;
 
 pub(crate) fn router() -> RouteTable {
-    RouteTable::default().route("/query", post(query))
+    RouteTable::default().route("/query", Policy::View(Subject::Each), post(query))
 }
 
 #[derive(Deserialize, ToSchema)]

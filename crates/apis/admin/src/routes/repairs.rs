@@ -18,6 +18,7 @@ use super::table::RouteTable;
 use crate::context::Context;
 use crate::error::{AdminError, ReleaseError};
 use crate::openapi::responses::{BadRequest, Conflict, NotFound, ServerError};
+use crate::permission::{Policy, Subject};
 
 #[derive(OpenApi)]
 #[openapi(paths(wake, resolve, reject))]
@@ -25,9 +26,17 @@ pub(super) struct Api;
 
 pub(crate) fn router() -> RouteTable {
     RouteTable::default()
-        .route("/api/v1/invocations/{invocation_id}/wake", post(wake))
-        .route("/api/v1/invocations/{invocation_id}/awakeables/{awakeable_id}/resolve", post(resolve))
-        .route("/api/v1/invocations/{invocation_id}/awakeables/{awakeable_id}/reject", post(reject))
+        .route("/api/v1/invocations/{invocation_id}/wake", Policy::Operate(Subject::Invocation), post(wake))
+        .route(
+            "/api/v1/invocations/{invocation_id}/awakeables/{awakeable_id}/resolve",
+            Policy::Operate(Subject::Invocation),
+            post(resolve),
+        )
+        .route(
+            "/api/v1/invocations/{invocation_id}/awakeables/{awakeable_id}/reject",
+            Policy::Operate(Subject::Invocation),
+            post(reject),
+        )
 }
 
 /// End a sleep early

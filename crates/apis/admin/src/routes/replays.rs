@@ -35,6 +35,7 @@ use super::table::RouteTable;
 use crate::context::{Context, REPLAYS_MAX};
 use crate::error::{AdminError, ReleaseError};
 use crate::openapi::responses::{BadRequest, Conflict, Gone, InvalidJson, NotFound, NotImplemented, ServerError};
+use crate::permission::{Policy, Subject};
 use crate::request::{Json, Warnings};
 
 /// The invocations of one request.
@@ -47,9 +48,9 @@ pub(super) struct Api;
 
 pub(crate) fn router() -> RouteTable {
     RouteTable::default()
-        .route("/api/v1/deployments/{deployment}/replays", post(replay))
-        .route("/api/v1/deployments/{deployment}/moves", post(move_to))
-        .route("/api/v1/invocations/{invocation_id}/export", get(export))
+        .route("/api/v1/deployments/{deployment}/replays", Policy::Deploy(Subject::Cluster), post(replay))
+        .route("/api/v1/deployments/{deployment}/moves", Policy::Operate(Subject::Cluster), post(move_to))
+        .route("/api/v1/invocations/{invocation_id}/export", Policy::Operate(Subject::Invocation), get(export))
 }
 
 #[derive(Deserialize, ToSchema)]

@@ -14,6 +14,7 @@ use super::bodies::time_of;
 use super::table::RouteTable;
 use crate::authorize::Readable;
 use crate::context::Context;
+use crate::permission::{Policy, Subject};
 use crate::request::Json;
 
 /// The client of an SDK cannot lend the slot of such a handler, because its slots are streams of HTTP/2.
@@ -25,7 +26,7 @@ const DEADLOCK: &str = "all its streams have handlers that await a call and cann
 pub(super) struct Api;
 
 pub(crate) fn router() -> RouteTable {
-    RouteTable::default().route("/api/v1/runners", get(list))
+    RouteTable::default().route("/api/v1/runners", Policy::Operate(Subject::Listed), get(list))
 }
 
 /// List the runners, which are processes of services that have connected to the cluster

@@ -26,6 +26,7 @@ use crate::authorize::Readable;
 use crate::context::Context;
 use crate::error::{AdminError, ScheduleError};
 use crate::openapi::responses::{BadRequest, Conflict, InvalidJson, NotFound, NotImplemented, ServerError};
+use crate::permission::{Policy, Subject};
 use crate::request::{Json, Query, Warnings};
 
 /// Times of one response.
@@ -44,13 +45,13 @@ pub(super) struct Api;
 
 pub(crate) fn router() -> RouteTable {
     RouteTable::default()
-        .route("/schedules", get(list))
-        .route("/schedules/{name}", get(show).put(write).delete(delete))
-        .route("/schedules/{name}/pause", post(pause))
-        .route("/schedules/{name}/resume", post(resume))
-        .route("/schedules/{name}/trigger", post(trigger))
-        .route("/schedules/{name}/backfill", post(backfill))
-        .route("/schedules/{name}/times", get(times))
+        .route("/schedules", Policy::Operate(Subject::Listed), get(list))
+        .route("/schedules/{name}", Policy::Operate(Subject::Listed), get(show).put(write).delete(delete))
+        .route("/schedules/{name}/pause", Policy::Operate(Subject::Listed), post(pause))
+        .route("/schedules/{name}/resume", Policy::Operate(Subject::Listed), post(resume))
+        .route("/schedules/{name}/trigger", Policy::Operate(Subject::Listed), post(trigger))
+        .route("/schedules/{name}/backfill", Policy::Operate(Subject::Listed), post(backfill))
+        .route("/schedules/{name}/times", Policy::Operate(Subject::Listed), get(times))
 }
 
 fn now() -> Timestamp {

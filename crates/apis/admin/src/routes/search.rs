@@ -27,6 +27,7 @@ use crate::authorize::Readable;
 use crate::context::Context;
 use crate::error::AdminError;
 use crate::openapi::responses::{BadRequest, ServerError};
+use crate::permission::{Policy, Subject};
 use crate::request::Query;
 
 const LIMIT_DEFAULT: usize = 50;
@@ -37,7 +38,7 @@ const LIMIT_MAX: usize = 1000;
 pub(super) struct Api;
 
 pub(crate) fn router() -> RouteTable {
-    RouteTable::default().route("/api/v1/invocations", get(search))
+    RouteTable::default().route("/api/v1/invocations", Policy::Operate(Subject::Each), get(search))
 }
 
 #[derive(Deserialize, IntoParams)]

@@ -24,6 +24,7 @@ use crate::error::AdminError;
 use crate::openapi::parameters::SerdesDirection;
 use crate::openapi::responses::{BadRequest, InternalServerError, InvalidJson, NotFound, NotImplemented, ServerError};
 use crate::openapi::service::service_document;
+use crate::permission::{Policy, Subject};
 use crate::request::Json;
 
 #[derive(OpenApi)]
@@ -32,14 +33,15 @@ pub(super) struct Api;
 
 pub(crate) fn router() -> RouteTable {
     RouteTable::default()
-        .route("/services", get(list))
-        .route("/services/{service}", get(get_one).patch(update))
-        .route("/services/{service}/openapi", get(openapi))
-        .route("/services/{service}/handlers", get(handlers))
-        .route("/services/{service}/handlers/{handler}", get(handler))
+        .route("/services", Policy::Deploy(Subject::Listed), get(list))
+        .route("/services/{service}", Policy::Deploy(Subject::Definition), get(get_one).patch(update))
+        .route("/services/{service}/openapi", Policy::Deploy(Subject::Service), get(openapi))
+        .route("/services/{service}/handlers", Policy::Deploy(Subject::Service), get(handlers))
+        .route("/services/{service}/handlers/{handler}", Policy::Deploy(Subject::Service), get(handler))
         .route(
             // The name of a handler's serializer contains a slash, as in `greet/input`.
             "/internal/services/{service}/serdes/{operation}/{*serde}",
+            Policy::Operate(Subject::Service),
             post(serdes),
         )
 }

@@ -19,6 +19,7 @@ use crate::authorize::Readable;
 use crate::context::Context;
 use crate::error::AdminError;
 use crate::openapi::responses::{BadRequest, NotFound, ServerError};
+use crate::permission::{Policy, Subject};
 use crate::request::Query;
 
 #[derive(OpenApi)]
@@ -26,7 +27,7 @@ use crate::request::Query;
 pub(super) struct Api;
 
 pub(crate) fn router() -> RouteTable {
-    RouteTable::default().route("/api/v1/stream-messages", get(messages))
+    RouteTable::default().route("/api/v1/stream-messages", Policy::Operate(Subject::Listed), get(messages))
 }
 
 #[derive(Deserialize, IntoParams)]

@@ -20,6 +20,7 @@ use crate::authorize::Readable;
 use crate::context::Context;
 use crate::error::AdminError;
 use crate::openapi::responses::{BadRequest, Conflict, InvalidJson, NotFound, ServerError};
+use crate::permission::{Policy, Subject};
 use crate::request::{Json, Query, Warnings};
 
 #[derive(OpenApi)]
@@ -27,9 +28,11 @@ use crate::request::{Json, Query, Warnings};
 pub(super) struct Api;
 
 pub(crate) fn router() -> RouteTable {
-    RouteTable::default()
-        .route("/subscriptions", get(list).post(create))
-        .route("/subscriptions/{subscription}", get(show).delete(delete))
+    RouteTable::default().route("/subscriptions", Policy::Deploy(Subject::Listed), get(list).post(create)).route(
+        "/subscriptions/{subscription}",
+        Policy::Deploy(Subject::Cluster),
+        get(show).delete(delete),
+    )
 }
 
 #[derive(Deserialize, ToSchema)]

@@ -25,6 +25,7 @@ use crate::context::Context;
 use crate::error::AdminError;
 use crate::openapi::parameters::StatusName;
 use crate::openapi::responses::{BadRequest, ServerError};
+use crate::permission::{Policy, Subject};
 use crate::request::Query;
 
 /// Invocations of one page.
@@ -36,7 +37,7 @@ const LIMIT_MAX: usize = 200;
 pub(super) struct Api;
 
 pub(crate) fn router() -> RouteTable {
-    RouteTable::default().route("/api/v1/invocations/summary", get(summary))
+    RouteTable::default().route("/api/v1/invocations/summary", Policy::Operate(Subject::Each), get(summary))
 }
 
 #[derive(Deserialize, IntoParams)]

@@ -14,6 +14,7 @@ use utoipa::{OpenApi, ToSchema};
 
 use super::table::RouteTable;
 use crate::context::Context;
+use crate::permission::{Policy, Subject};
 
 /// Experimental features that tools look for, and whether they are on. A key that was released stays.
 const FEATURES: [(&str, bool); 16] = [
@@ -48,7 +49,10 @@ const CLUSTER_FEATURES: [(&str, Feature); 4] = [
 pub(super) struct Api;
 
 pub(crate) fn router() -> RouteTable {
-    RouteTable::default().route("/version", get(version)).route("/health", get(health)).route("/metrics", get(metrics))
+    RouteTable::default()
+        .route("/version", Policy::Open, get(version))
+        .route("/health", Policy::Open, get(health))
+        .route("/metrics", Policy::View(Subject::Cluster), get(metrics))
 }
 
 #[derive(Serialize, ToSchema)]

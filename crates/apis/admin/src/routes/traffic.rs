@@ -30,6 +30,7 @@ use crate::authorize::Readable;
 use crate::context::Context;
 use crate::error::{AdminError, ReleaseError};
 use crate::openapi::responses::{BadRequest, Conflict, InvalidJson, NotFound, NotImplemented, ServerError};
+use crate::permission::{Policy, Subject};
 use crate::request::{Json, NoParameters, Query, Warnings};
 
 const EVERY_DEFAULT: Duration = Duration::from_secs(600);
@@ -42,9 +43,11 @@ const WARNING_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) struct Api;
 
 pub(crate) fn router() -> RouteTable {
-    RouteTable::default()
-        .route("/api/v1/traffic", get(show))
-        .route("/api/v1/deployments/{deployment}/traffic", put(change))
+    RouteTable::default().route("/api/v1/traffic", Policy::Operate(Subject::Listed), get(show)).route(
+        "/api/v1/deployments/{deployment}/traffic",
+        Policy::Deploy(Subject::Cluster),
+        put(change),
+    )
 }
 
 /// Show the traffic of all deployments

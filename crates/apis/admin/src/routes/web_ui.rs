@@ -2,21 +2,22 @@
 
 use std::sync::Arc;
 
-use axum::Router;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 
+use super::table::RouteTable;
 use crate::context::Context;
+use crate::permission::{Policy, Subject};
 
 /// These paths are not part of the API, and exist without a version prefix only.
-pub(crate) fn router() -> Router<Arc<Context>> {
-    Router::new()
-        .route("/", get(redirect))
-        .route("/ui", get(document))
-        .route("/ui/", get(document))
-        .route("/ui/{*rest}", get(document))
+pub(crate) fn router() -> RouteTable {
+    RouteTable::default()
+        .route("/", Policy::View(Subject::Document), get(redirect))
+        .route("/ui", Policy::View(Subject::Document), get(document))
+        .route("/ui/", Policy::View(Subject::Document), get(document))
+        .route("/ui/{*rest}", Policy::View(Subject::Document), get(document))
 }
 
 /// The target is relative, so that it is right behind a proxy that adds a prefix.

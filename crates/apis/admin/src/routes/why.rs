@@ -27,6 +27,7 @@ use crate::authorize::Readable;
 use crate::context::Context;
 use crate::error::AdminError;
 use crate::openapi::responses::{BadRequest, NotFound, ServerError};
+use crate::permission::{Policy, Subject};
 use crate::request::Json;
 
 #[derive(OpenApi)]
@@ -34,7 +35,11 @@ use crate::request::Json;
 pub(super) struct Api;
 
 pub(crate) fn router() -> RouteTable {
-    RouteTable::default().route("/api/v1/invocations/{invocation_id}/why", get(why))
+    RouteTable::default().route(
+        "/api/v1/invocations/{invocation_id}/why",
+        Policy::Operate(Subject::Invocation),
+        get(why),
+    )
 }
 
 /// Explain what an invocation waits for

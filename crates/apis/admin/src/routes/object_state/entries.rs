@@ -27,6 +27,7 @@ use crate::authorize::allow_object;
 use crate::context::Context;
 use crate::error::AdminError;
 use crate::openapi::responses::{BadRequest, Conflict, NotFound, ServerError};
+use crate::permission::{Policy, Subject};
 use crate::request::{Json, Query};
 use crate::routes::payloads::{ScopeQuery, download};
 use crate::routes::table::RouteTable;
@@ -38,8 +39,8 @@ pub(super) fn router() -> RouteTable {
     // The server has limited the body already: see `is_value`.
     let entry = get(value).put(set).delete(remove).layer(DefaultBodyLimit::disable());
     RouteTable::default()
-        .route("/api/v1/state-entries/{service}/{key}", get(page))
-        .route("/api/v1/state/{service}/{key}/{name}", entry)
+        .route("/api/v1/state-entries/{service}/{key}", Policy::Operate(Subject::State), get(page))
+        .route("/api/v1/state/{service}/{key}/{name}", Policy::Operate(Subject::State), entry)
 }
 
 /// Whether the body of a request is a value, which can be as large as those that handlers write.

@@ -6,7 +6,8 @@ use expect_test::expect_file;
 use http::Method;
 
 use super::*;
-use crate::authorize::{Permission, Resource, permission_for, state_of};
+use crate::authorize::state_of;
+use crate::permission::{Permission, Resource};
 
 const GRANTS: [&str; 8] = [
     "caller",
@@ -37,18 +38,17 @@ async fn tokens(mode: Mode) -> (AccessControl, Vec<Sender>) {
     (access, senders)
 }
 
-/// The table has a line for each route, so that a new route without a permission fails this test.
+/// The table has a line for each route, so that each new or changed permission is reviewed.
 #[tokio::test]
 async fn every_route_has_a_permission_for_each_grant_and_mode() {
-    let routes = crate::server::routes(ApiVersion::Current).paths;
+    let RouteTable { paths: routes, policies, .. } = crate::server::routes(ApiVersion::Current);
     assert!(routes.len() > 30, "{routes:?}");
     let modes = [tokens(Mode::Off).await, tokens(Mode::Watch).await, tokens(Mode::Required).await];
     let mut table = String::new();
     for (path, method) in routes.iter().flat_map(|path| [(path, Method::GET), (path, Method::POST)]) {
         let requested = path.replace("{service}", "Checkout").replace("{handler}", "pay");
-        let Some(permission) = permission_for(&method, &requested) else {
-            panic!("add {path} to crates/apis/admin/src/authorize.rs");
-        };
+        let (route, policy) = policies.iter().find(|(route, _)| route.replace("{*", "{") == *path).unwrap();
+        let permission = policy.permission(&method, route, &requested);
         let mut note = "";
         let (action, target) = match permission {
             Permission::Open => {
@@ -76,6 +76,33 @@ async fn every_route_has_a_permission_for_each_grant_and_mode() {
         table += &format!("{method} {path}: {}{note}\n", required.join(", "));
     }
     expect_file!["access_table.txt"].assert_eq(&table);
+}
+
+/// No handler accepts these methods, so the answer shows only whether the request was authorized.
+#[tokio::test]
+async fn the_server_applies_the_table_under_each_prefix() {
+    let mut tokens = Tokens::default();
+    let secrets = GRANTS.map(|text| tokens.create(text, [text.parse::<Grant>().unwrap()], 0, None).unwrap());
+    let access = AccessControl::new(Mode::Required);
+    access.set_tokens(&tokens);
+    let api = with_ports(Ports { access: Some(access), ..Ports::default() });
+    for line in include_str!("access_table.txt").lines() {
+        let (request, allowed) = line.trim_end_matches(" (only what the grant covers)").split_once(": ").unwrap();
+        let (method, path) = request.split_once(' ').unwrap();
+        let method = if method == "GET" { "TRACE" } else { "LOCK" };
+        let path = path.replace("{service}", "Checkout").replace("{handler}", "pay").replace(['{', '}'], "");
+        for prefix in ["", "/v2", "/v5"] {
+            for (grant, secret) in GRANTS.iter().zip(&secrets) {
+                let authorization = format!("Bearer {secret}");
+                let headers = [("authorization", authorization.as_str())];
+                let (status, ..) = api.raw(method, &format!("{prefix}{path}"), &headers, String::new()).await;
+                let is_listed = allowed.split(", ").any(|listed| listed == *grant || listed == "everyone");
+                // The routes of state check limited grants themselves, because only they know the scope.
+                let is_allowed = is_listed || path.contains("/state") && *grant == "operator on Checkout/pay";
+                assert_eq!(status, if is_allowed { 405 } else { 403 }, "{grant}: {method} {prefix}{path}");
+            }
+        }
+    }
 }
 
 #[tokio::test]
