@@ -25,7 +25,7 @@ use crate::failure::{Failure, confirm};
 use crate::incidents::after_rollback;
 use crate::server::{Server, parameters, route};
 
-/// How often `ramp --wait` repeats why a stage is held. The reason contains counts, which change all the time.
+/// How often `ramp --wait` repeats why a ramp waits. The reason contains counts, which change all the time.
 const HELD_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Runs `abide deployments`.

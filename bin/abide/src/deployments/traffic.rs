@@ -191,7 +191,7 @@ pub(super) fn progress(ramp: &RampStatus) -> String {
         }
     }
     match (&ramp.held, ramp.next_at) {
-        (Some(reason), _) => format!("{text}; held, because {reason}"),
+        (Some(reason), _) => format!("{text}; waits, because {reason}"),
         (None, Some(at)) => format!("{text}; next stage: {}", ahead(at.0)),
         (None, None) => text + "; this is the last stage",
     }

@@ -24,7 +24,7 @@ pub(crate) fn sentence(chain: &Chain, now: Timestamp) -> String {
         text.push(' ');
         text.push_str(&clause(link, now));
         if link.next.is_none() && link.held == Some(true) {
-            text.push_str(", and is held until the attempt from before a move or restart has finished its step");
+            text.push_str(", and does not start until the attempt from before a move or restart has finished its step");
         }
         if let Some(successor) = &link.restarted_as {
             text.push_str(&format!(", and was restarted as {successor}"));

@@ -52,7 +52,7 @@ fn show(upgrade: &UpgradeStatus, json: bool) -> String {
     let lines = [
         Some(first),
         (!waiting.is_empty()).then(|| format!("Waiting for the finalization: {}.", waiting.join(", "))),
-        is_held.then(|| "The next finalization is held until you run `abidectl upgrade finalize`.".to_owned()),
+        is_held.then(|| "The next finalization is postponed until you run `abidectl upgrade finalize`.".to_owned()),
         finalize_at.map(|at| {
             format!(
                 "The upgrade is finalized at {} if all nodes are alive. `abidectl upgrade finalize` does it now.",

@@ -57,8 +57,9 @@ fn check_partition_count(cluster: &ClusterStatus, report: &mut Report) {
             "too-few-partitions",
             vec!["cluster".to_owned()],
             format!("{listed} too few for {nodes} nodes: {effect}"),
-            "use fewer and larger nodes, or create a new cluster with a `default-num-partitions` of eight for each \
-             node; a cluster and its backups keep their number of partitions",
+            "use fewer and larger nodes, or create a new cluster with a higher `default-num-partitions`; a cluster and \
+             its backups keep their number of partitions; docs/operate/deployment.md#choose-the-number-of-partitions has \
+             the rule",
         )
         .with("count", &count);
 }

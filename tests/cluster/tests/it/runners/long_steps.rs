@@ -4,7 +4,7 @@ use http::Method;
 
 use super::*;
 
-pub(super) const HELD: &str = "is held until";
+pub(super) const HELD: &str = "does not start until";
 
 async fn direct(config: &str, transport: &str, use_http_11: bool) -> (Farm, Process) {
     let farm = Farm::start(3, &format!("{config}\n{ONE_ATTEMPT}")).await;

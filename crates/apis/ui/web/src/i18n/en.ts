@@ -751,7 +751,7 @@ export const en = {
             runner: "waits for a runner.",
         },
         rule: (pattern: string) => `waits for the limits of ${pattern}.`,
-        held: " It is held until the attempt from before a move or restart has finished its step.",
+        held: " It does not start until the attempt from before a move or restart has finished its step.",
         cancelling: " Its cancellation waits for the end of the step.",
         lostCallee: "waits in vain, because a recovery has lost the result of ",
         callee: "waits for the result of ",

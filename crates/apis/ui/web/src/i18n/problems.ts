@@ -106,6 +106,10 @@ export const zhProblems: Messages["problems"] = (code, subjects, values) => {
             `${subjects[0]} 无法读取${partitions} 之间的消息，后续消息正在等待${cause}`,
             "请将所有节点升级到最新版本，或将这些分区的领导者转移到运行最新版本的节点；如果消息仍在等待，请保留数据目录并提交缺陷报告。`abidectl status` 会给出完整的命令",
         ],
+        "deletion-refused": [
+            `${subjects[0]} 保留了${partitions} 中原本要删除的数据${cause}`,
+            "请附上该节点的日志提交缺陷报告；数据没有丢失，但请留意磁盘的剩余空间",
+        ],
         "partitions-not-committing": [
             `${partitions}的记录无法提交，请求正在等待（${values.nodes} 的日志服务器未存储记录）`,
             "请检查这些节点的磁盘以及它们与领导者之间的网络",
@@ -238,7 +242,7 @@ export const zhProblems: Messages["problems"] = (code, subjects, values) => {
         "too-few-nodes": ["节点数量少于设定的副本数", "请增加角色包含 worker 和 log-server 的节点，或减少副本数"],
         "too-few-partitions": [
             `分区数（${values.count}）太少，领导者无法均匀分布到各节点`,
-            "请改用数量更少、配置更高的节点，或新建集群并把 `default-num-partitions` 设为节点数的八倍；集群及其备份的分区数无法更改",
+            "请改用数量更少、配置更高的节点，或新建集群并提高 `default-num-partitions`；集群及其备份的分区数无法更改；规则见 docs/operate/deployment.md#choose-the-number-of-partitions",
         ],
         "hot-key": [
             `${values.service} 的键 ${values.key} 每秒有 ${values.count} 次调用，已使${partitions} 饱和`,
