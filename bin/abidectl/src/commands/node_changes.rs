@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use abide_rpc::NodeMembership;
 use abide_rpc::proto::operations::change_node::Change;
 use abide_rpc::proto::operations::{ChangeNode, ChangeNodeReply, GetHoldings, Holdings, NodePlan, Obstacle, Plan};
 use abide_terminal::note;
@@ -134,7 +135,7 @@ async fn follow(asked: &Node, name: &str, limit: Duration) -> Result<Holdings, F
     let mut reported: Option<(String, Instant)> = None;
     loop {
         let held = holdings(asked, name).await?;
-        if held.state != "draining" {
+        if held.membership() != NodeMembership::Draining {
             return Err(Failure::Operation {
                 detail: format!("the drain was cancelled: {}", sentence(&held)),
                 hint: "keep the node running, and check why it was undrained before you drain it again".to_owned(),
@@ -166,7 +167,7 @@ fn is_empty(held: &Holdings) -> bool {
 
 fn sentence(held: &Holdings) -> String {
     let who = format!("{} ({})", node(held.node), held.name);
-    if held.state != "draining" {
+    if held.membership() != NodeMembership::Draining {
         return format!("{who} is {}", held.state);
     }
     if is_empty(held) {

@@ -39,7 +39,7 @@ pub(crate) fn objects(cluster: &ClusterStatus) -> Vec<serde_json::Value> {
 fn row(entry: &NodeEntry) -> Vec<String> {
     let status = entry.status.as_ref();
     let liveness =
-        if entry.state == "active" { entry.liveness.clone() } else { format!("{}, {}", entry.liveness, entry.state) };
+        if entry.is_active() { entry.liveness.clone() } else { format!("{}, {}", entry.liveness, entry.state) };
     vec![
         node(entry.node),
         entry.name.clone(),

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use abide_input::duration;
+use abide_rpc::NodeLiveness;
 use abide_rpc::proto::cluster::{ClusterStatus, Moves, Problem, Tolerance};
 use serde_json::{Value, json};
 
@@ -53,7 +54,7 @@ struct Summary {
 }
 
 fn summary(cluster: &ClusterStatus) -> Summary {
-    let alive = |node: &&abide_rpc::proto::cluster::NodeEntry| node.liveness == "alive";
+    let alive = |node: &&abide_rpc::proto::cluster::NodeEntry| node.liveness() == NodeLiveness::Alive;
     Summary {
         total: cluster.partitions_count as usize,
         active: partitions::active(cluster),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use abide_rpc::proto::cluster::{ClusterStatus, NodeEntry, NodeLoad, PartitionEntry, ReplicaStatus};
-use abide_rpc::{ReplicaRole, ReplicaState};
+use abide_rpc::{NodeLiveness, ReplicaRole, ReplicaState};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -249,7 +249,7 @@ impl ClusterStats {
     /// Describes a cluster.
     pub fn of(cluster: &ClusterStatus) -> Self {
         let has = |severity| cluster.problems.iter().any(|problem| problem.severity == severity);
-        let alive = cluster.nodes.iter().filter(|node| node.liveness == "alive").count();
+        let alive = cluster.nodes.iter().filter(|node| node.liveness() == NodeLiveness::Alive).count();
         let active = cluster
             .partitions
             .iter()

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use abide_input::address::host_and_port;
+use abide_input::address::node_address;
 use serde::{Deserialize, Serialize};
 
 use crate::text::duration;
@@ -27,7 +27,7 @@ pub struct MetadataClientConfig {
 impl MetadataClientConfig {
     /// The valid `addresses`, as `host:port`.
     pub fn hosts_and_ports(&self) -> Vec<String> {
-        let parsed = self.addresses.iter().map(|text| host_and_port(text));
+        let parsed = self.addresses.iter().map(|text| node_address(text));
         parsed.flatten().collect()
     }
 }

@@ -271,7 +271,7 @@ impl Config {
 
     /// The configured `host:port` of the node port for other nodes.
     pub fn advertised_host_port(&self) -> Option<String> {
-        abide_input::address::host_and_port(self.advertised_address.as_ref()?).ok()
+        abide_input::address::node_address(self.advertised_address.as_ref()?).ok()
     }
 
     /// Maximum size of a request body.

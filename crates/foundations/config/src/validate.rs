@@ -87,10 +87,10 @@ impl Config {
 
     fn validate_addresses(&self) -> Result<(), InvalidValue> {
         if let Some(text) = &self.advertised_address {
-            check_parsed("advertised-address", text, address::host_and_port(text))?;
+            check_parsed("advertised-address", text, address::node_address(text))?;
         }
         for text in &self.metadata_client.addresses {
-            check_parsed("metadata-client.addresses", text, address::host_and_port(text))?;
+            check_parsed("metadata-client.addresses", text, address::node_address(text))?;
         }
         for text in &self.ingress.allowed_origins {
             check_parsed("ingress.allowed-origins", text, text.parse::<OriginPattern>())?;

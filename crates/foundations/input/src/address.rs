@@ -76,7 +76,7 @@ pub fn runners_at(text: &str) -> Option<Result<String, AddressError>> {
 }
 
 /// Parses the address of a node port, and returns it as `host:port`.
-pub fn host_and_port(text: &str) -> Result<String, AddressError> {
+pub fn node_address(text: &str) -> Result<String, AddressError> {
     let url = url(text).ok().filter(|url| url.scheme_str() == Some("http") && url.path() == "/");
     let parts = url.as_ref().and_then(|url| url.host().zip(url.port_u16()));
     match parts {
@@ -161,11 +161,11 @@ mod tests {
     #[test]
     fn a_node_needs_a_host_and_a_port() {
         for text in ["node1:5122", "HTTP://Node1:5122/", " node1:5122 "] {
-            assert_eq!(host_and_port(text).as_deref(), Ok("node1:5122"));
+            assert_eq!(node_address(text).as_deref(), Ok("node1:5122"));
         }
-        assert_eq!(host_and_port("[::1]:1").as_deref(), Ok("[::1]:1"));
+        assert_eq!(node_address("[::1]:1").as_deref(), Ok("[::1]:1"));
         for wrong in ["node1", "5122", "node1:0", "node1:5122/path", "https://node1:5122"] {
-            assert!(host_and_port(wrong).is_err(), "{wrong}");
+            assert!(node_address(wrong).is_err(), "{wrong}");
         }
     }
 }

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use abide_clock::Instant;
 use abide_log::fence_quorum;
+use abide_rpc::NodeLiveness;
 use abide_types::{Epoch, Generation, NodeId, NodeIncarnation, PartitionId};
 
 use crate::space::{ReplicaReport, Space};
@@ -139,12 +140,12 @@ pub enum Health {
 }
 
 impl Health {
-    /// The name in command-line output.
-    pub const fn name(self) -> &'static str {
+    /// What the status, the metrics and the log say about a node with this health.
+    pub const fn liveness(self) -> NodeLiveness {
         match self {
-            Self::Stable | Self::Alive => "alive",
-            Self::Suspect => "suspect",
-            Self::Dead | Self::Lost => "dead",
+            Self::Stable | Self::Alive => NodeLiveness::Alive,
+            Self::Suspect => NodeLiveness::Suspect,
+            Self::Dead | Self::Lost => NodeLiveness::Dead,
         }
     }
 

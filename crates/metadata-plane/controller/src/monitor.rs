@@ -169,8 +169,8 @@ impl Monitor {
         let (health, due) = self.detector.assess(now, &self.contacts);
         self.health.send_if_modified(|known| {
             for (node, state) in &health {
-                if known.get(node).map(|known| known.name()) != Some(state.name()) {
-                    tracing::info!(%node, state = state.name(), "node health changed");
+                if known.get(node).map(|known| known.liveness()) != Some(state.liveness()) {
+                    tracing::info!(%node, state = state.liveness().name(), "node health changed");
                 }
                 if *state == Health::Lost && known.get(node) != Some(state) {
                     tracing::warn!(%node, "a node has been dead for the replacement delay");

@@ -23,7 +23,7 @@ pub(crate) const FINGERPRINT_HEADER: &str = "abide-fingerprint";
 pub(crate) const TARGET_HEADER: &str = "abide-target";
 
 /// Removes the scheme and everything after the port from an address.
-pub(crate) fn host_and_port(address: &str) -> &str {
+pub fn host_and_port(address: &str) -> &str {
     let rest = address.strip_prefix("http://").or_else(|| address.strip_prefix("https://")).unwrap_or(address);
     rest.split('/').next().unwrap_or(rest)
 }

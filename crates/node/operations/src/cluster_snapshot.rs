@@ -141,11 +141,7 @@ impl ClusterSnapshot {
 
 /// The name of a state in listings.
 pub(crate) const fn state_name(state: MembershipState) -> &'static str {
-    match state {
-        MembershipState::Active => "active",
-        MembershipState::Draining => "draining",
-        MembershipState::Removed => "removed",
-    }
+    abide_node_status::outline::membership_of(state).name()
 }
 
 /// Whether the node has the roles that a replica requires.

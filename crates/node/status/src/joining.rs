@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use abide_config::Config;
-use abide_metadata::{MetadataOptions, MetadataServer, NodeDescription, ProvisionSettings};
+use abide_metadata::{MetadataOptions, MetadataServer, NodeDescription, ProvisionSettings, host_and_port};
 
 use crate::ports::Port;
 use crate::state::NodeState;
@@ -70,10 +70,4 @@ pub fn has_peers(state: &NodeState) -> bool {
         }
         members => members > 1 || state.config.metadata_client.addresses.len() > 1,
     }
-}
-
-/// The part `host:port` of a URL.
-pub fn host_and_port(url: &str) -> &str {
-    let rest = url.strip_prefix("http://").unwrap_or(url);
-    rest.trim_end_matches('/')
 }

@@ -11,6 +11,7 @@ use abide_controller::{
 use abide_metadata::{PartitionRule, PartitionRules};
 use abide_rpc::proto::cluster::clock_status::Fault;
 use abide_rpc::proto::cluster::{ClusterStatus, Moves, NodeEntry, NodeStatus, PartitionEntry};
+use abide_rpc::{NodeLiveness, NodeMembership, Phase};
 use abide_types::{Epoch, Feature, Generation, NodeId, NodeIncarnation, PartitionId, Role};
 
 use crate::problems::report::{can_hold_replicas, has_role, replica};
@@ -26,7 +27,9 @@ pub(crate) fn of(status: &ClusterStatus, rules: &PartitionRules) -> Moves {
     let crowded = numbers(shortfalls(&cluster).crowded);
     settle(&mut cluster);
     let mut moves = Moves { crowded, without_room: numbers(shortfalls(&cluster).without_room), ..Moves::default() };
-    let is_draining = |id: &NodeId| status.nodes.iter().any(|node| node.node == id.0 && node.state == "draining");
+    let is_draining = |id: &NodeId| {
+        status.nodes.iter().any(|node| node.node == id.0 && node.membership() == NodeMembership::Draining)
+    };
     // The first placement of a partition copies nothing.
     for (partition, before) in before.iter().filter(|(_, placement)| !placement.replicas.is_empty()) {
         let after = &cluster.table[partition];
@@ -109,15 +112,15 @@ fn member(status: &ClusterStatus, node: &NodeEntry) -> ClusterNode {
         generation: Generation(node.generation),
         location: node.location.clone(),
         eligible: can_hold_replicas(node),
-        lacks_roles: node.state == "active" && !can_hold_replicas(node),
-        leaving: own.is_some_and(|own| own.state == "stopping"),
-        health: match node.liveness.as_str() {
+        lacks_roles: node.is_active() && !can_hold_replicas(node),
+        leaving: own.is_some_and(|own| own.phase() == Some(Phase::Stopping)),
+        health: match node.liveness() {
             _ if !has_role(node, Role::LogServer) => Health::Lost,
             // It keeps what it has, and gets nothing for the sake of balance.
-            "alive" if is_unreliable => Health::Alive,
-            "alive" => Health::Stable,
-            "dead" => Health::Dead,
-            _ => Health::Suspect,
+            NodeLiveness::Alive if is_unreliable => Health::Alive,
+            NodeLiveness::Alive => Health::Stable,
+            NodeLiveness::Suspect => Health::Suspect,
+            NodeLiveness::Dead => Health::Dead,
         },
     }
 }

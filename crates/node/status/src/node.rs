@@ -31,6 +31,7 @@ pub fn describe(state: &NodeState) -> NodeStatus {
         metadata_version: member.map_or(0, |member| member.metadata.view().version),
         replicas: member.map(replicas::statuses).unwrap_or_default(),
         former_stores: member.map(replicas::former_stores).unwrap_or_default(),
+        refused_deletions: member.map(replicas::refused_deletions).unwrap_or_default(),
         bytes_set_aside: member.map_or(0, replicas::bytes_set_aside),
         logs: member.map(logs).unwrap_or_default(),
         lost_logs: member.and_then(lost_logs).unwrap_or_default(),

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use abide_controller::Health;
 use abide_metadata::{ClusterDocument, NodeEntry, NodeState as MembershipState, Nodes, PartitionTable, Replication};
-use abide_rpc::CallError;
 use abide_rpc::proto::cluster::{ClusterStatus, NodeEntry as NodeReport, NodeStatus, PartitionEntry};
+use abide_rpc::{CallError, NodeLiveness, NodeMembership};
 use abide_types::{NodeId, Role};
 
 use crate::node_order::NodeOrder;
@@ -23,7 +23,7 @@ pub fn outline(
     mut statuses: NodeStatuses,
 ) -> ClusterStatus {
     let nodes = nodes.members().map(|(id, entry)| {
-        let liveness = health.get(&id).map_or("suspect", |health| health.name());
+        let liveness = health.get(&id).copied().map_or(NodeLiveness::Suspect, Health::liveness);
         node(id, entry, liveness, statuses.remove(&id))
     });
     let mut nodes: Vec<NodeReport> = nodes.collect();
@@ -44,7 +44,21 @@ pub fn outline(
     }
 }
 
-fn node(id: NodeId, entry: &NodeEntry, liveness: &str, status: Option<Result<NodeStatus, CallError>>) -> NodeReport {
+/// What a report says about a node with this state in the metadata.
+pub const fn membership_of(state: MembershipState) -> NodeMembership {
+    match state {
+        MembershipState::Active => NodeMembership::Active,
+        MembershipState::Draining => NodeMembership::Draining,
+        MembershipState::Removed => NodeMembership::Removed,
+    }
+}
+
+fn node(
+    id: NodeId,
+    entry: &NodeEntry,
+    liveness: NodeLiveness,
+    status: Option<Result<NodeStatus, CallError>>,
+) -> NodeReport {
     let (status, unreachable) = match status {
         Some(Ok(status)) => (Some(status), String::new()),
         Some(Err(error)) => (None, error.to_string()),
@@ -59,13 +73,8 @@ fn node(id: NodeId, entry: &NodeEntry, liveness: &str, status: Option<Result<Nod
         admin_address: entry.admin_address.clone().unwrap_or_default(),
         roles: entry.roles.iter().map(Role::to_string).collect(),
         location: entry.location.clone(),
-        state: match entry.state {
-            MembershipState::Active => "active",
-            MembershipState::Draining => "draining",
-            MembershipState::Removed => "removed",
-        }
-        .to_owned(),
-        liveness: liveness.to_owned(),
+        state: membership_of(entry.state).name().to_owned(),
+        liveness: liveness.name().to_owned(),
         status,
         unreachable,
         state_machine: entry.supports.state_machine,

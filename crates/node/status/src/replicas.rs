@@ -9,7 +9,8 @@ use abide_log::LocalLog;
 pub use abide_processor::MAX_SETTLED_LAG_RECORDS;
 use abide_processor::{LogCopies, PartitionRole, PartitionStatus, SnapshotHealth};
 use abide_rpc::proto::cluster::{
-    DiskStatus, FormerStore, HotSpot, LogCopy, ReplicaStatus, SnapshotState, StoreEnd, Throughput, UnreadableMessage,
+    DiskStatus, FormerStore, HotSpot, LogCopy, RefusedDeletion, ReplicaStatus, SnapshotState, StoreEnd, Throughput,
+    UnreadableMessage,
 };
 use abide_rpc::{ReplicaRole, ReplicaState};
 use abide_types::{Lsn, PartitionId};
@@ -52,6 +53,15 @@ pub(crate) fn former_stores(member: &Member) -> Vec<FormerStore> {
         last_recovery: store.last_recovery.0,
     };
     stores.into_iter().map(describe).collect()
+}
+
+pub(crate) fn refused_deletions(member: &Member) -> Vec<RefusedDeletion> {
+    let refused = member.processors.get().map(|processors| processors.refused_deletions()).unwrap_or_default();
+    let describe = |refused: abide_processor::RefusedDeletion| RefusedDeletion {
+        partition: refused.partition.0.into(),
+        cause: refused.cause,
+    };
+    refused.into_iter().map(describe).collect()
 }
 
 pub(crate) fn bytes_set_aside(member: &Member) -> u64 {

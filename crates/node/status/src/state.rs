@@ -18,6 +18,7 @@ use abide_metadata::{Connector, Http2, Joined, Metadata, MetadataServer, Quarant
 use abide_partition_store::PartitionStores;
 use abide_processor::PartitionManager;
 use abide_rpc::Fabric;
+pub use abide_rpc::Phase;
 use abide_tls::Tls;
 use abide_types::{NodeId, NodeIncarnation};
 use tokio::sync::watch;
@@ -27,38 +28,6 @@ use crate::failures::Failures;
 use crate::history::ClusterHistory;
 use crate::log_filter::LogFilter;
 use crate::ports::BoundPort;
-
-/// The phase of a node's life. Phases only move forward.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-#[repr(u8)]
-pub enum Phase {
-    /// The node has not joined, or some of its roles are not running yet.
-    Starting = 0,
-    /// The node serves requests.
-    Alive = 1,
-    /// The node hands over its partitions and stops.
-    Stopping = 2,
-}
-
-impl Phase {
-    /// The name in the health report.
-    pub const fn health_name(self) -> &'static str {
-        match self {
-            Self::Starting => "StartingUp",
-            Self::Alive => "Alive",
-            Self::Stopping => "Stopping",
-        }
-    }
-
-    /// The name in listings.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Starting => "starting-up",
-            Self::Alive => "alive",
-            Self::Stopping => "stopping",
-        }
-    }
-}
 
 /// Why the node has not joined a cluster yet.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -39,6 +39,7 @@ pub use node::former_stores::FormerStore;
 pub use node::manager::{Dependencies, PartitionManager};
 pub use replica::MAX_SETTLED_LAG_RECORDS;
 pub use reporting::describe;
+pub use reporting::refusals::RefusedDeletion;
 pub use reporting::status::{
     HotSpot, LogCopies, LogCopy, PartitionLoad, PartitionRole, PartitionStatus, SnapshotHealth, Throughput,
     UnreadableMessage,

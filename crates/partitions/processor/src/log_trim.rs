@@ -6,7 +6,7 @@
 //!
 //! [`Delay`] keeps records for some time longer in the modes where an unreachable replica may still need them.
 //! [`abandoned_end`] finds records on nodes that have left the replica set. These are trimmed early, so that the nodes
-//! can be removed.
+//! can be removed. [`Copies::check`] tests the result of all these calculations once more, right before a trim.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -67,6 +67,72 @@ pub(crate) fn point(mode: DurabilityMode, snapshot_lsn: Option<Lsn>, own: Lsn, f
         }
         DurabilityMode::SnapshotAndReplicaSet => snapshot_lsn.map(|snapshot_lsn| snapshot_lsn.min(all)),
         DurabilityMode::None => None,
+    }
+}
+
+/// Where the effects of records are stored at the moment of a trim.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Copies<'a> {
+    /// The last record that all retained snapshots contain.
+    pub snapshot_lsn: Option<Lsn>,
+    /// The last record whose effects are on the leader's disk.
+    pub own: Lsn,
+    pub followers: &'a [Follower],
+}
+
+/// The copies that a trim needs. Each variant includes the ones before it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Required {
+    /// A snapshot or the leader's disk. This is enough if an operator forces the trim.
+    AnyCopy,
+    /// A snapshot, or the disks of all replicas.
+    SnapshotOrAllDisks,
+    /// The disks of the reachable replicas, even beside a snapshot.
+    ReachableDisks,
+    /// The disks of all replicas.
+    AllDisks,
+}
+
+impl Required {
+    /// What the periodic trim needs. Records on a departed node are trimmed without a snapshot in each mode.
+    pub fn by(mode: DurabilityMode) -> Self {
+        match mode {
+            DurabilityMode::SnapshotOnly => Self::SnapshotOrAllDisks,
+            DurabilityMode::Balanced => Self::ReachableDisks,
+            DurabilityMode::ReplicaSetOnly | DurabilityMode::SnapshotAndReplicaSet | DurabilityMode::None => {
+                Self::AllDisks
+            }
+        }
+    }
+}
+
+/// Why a trim would delete records that are still needed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Violation {
+    #[error("cannot trim the log up to record {last}: the leader's disk has only the records up to {durable}")]
+    Leader { last: Lsn, durable: Lsn },
+    #[error("cannot trim the log up to record {last}: a follower's disk has only the records up to {durable}")]
+    Follower { last: Lsn, durable: Lsn },
+}
+
+impl Copies<'_> {
+    /// Checks that the records up to `last` may be deleted. This must not use [`point`], whose mistakes it is to find.
+    pub fn check(&self, last: Lsn, required: Required) -> Result<(), Violation> {
+        let has_snapshot = Some(last) <= self.snapshot_lsn;
+        let needs_own = !has_snapshot || matches!(required, Required::ReachableDisks | Required::AllDisks);
+        if needs_own && self.own < last {
+            return Err(Violation::Leader { last, durable: self.own });
+        }
+        let is_needed = |follower: &&Follower| match required {
+            Required::AnyCopy => false,
+            Required::SnapshotOrAllDisks => !has_snapshot,
+            Required::ReachableDisks => !has_snapshot || follower.in_reach,
+            Required::AllDisks => true,
+        };
+        match self.followers.iter().filter(is_needed).find(|follower| follower.durable < last) {
+            Some(follower) => Err(Violation::Follower { last, durable: follower.durable }),
+            None => Ok(()),
+        }
     }
 }
 
@@ -183,6 +249,29 @@ mod tests {
         assert_eq!(of(DurabilityMode::SnapshotAndReplicaSet, Some(80)), Some(10));
         assert_eq!(of(DurabilityMode::SnapshotAndReplicaSet, None), None);
         assert_eq!(of(DurabilityMode::None, Some(80)), None);
+    }
+
+    #[test]
+    fn the_last_check_stops_each_kind_of_trim_at_its_own_limit() {
+        let followers = [follower(70, true), follower(10, false)];
+        for (required, snapshot_lsn, limit) in [
+            (Required::AnyCopy, None, 90),
+            (Required::AnyCopy, Some(95), 95),
+            (Required::SnapshotOrAllDisks, None, 10),
+            (Required::SnapshotOrAllDisks, Some(95), 95),
+            (Required::ReachableDisks, None, 10),
+            (Required::ReachableDisks, Some(50), 50),
+            (Required::ReachableDisks, Some(95), 70),
+            (Required::AllDisks, Some(95), 10),
+        ] {
+            let copies = Copies { snapshot_lsn: snapshot_lsn.map(Lsn), own: Lsn(90), followers: &followers };
+            assert_eq!(copies.check(Lsn(limit), required), Ok(()), "{required:?} {snapshot_lsn:?}");
+            assert!(copies.check(Lsn(limit + 1), required).is_err(), "{required:?} {snapshot_lsn:?}");
+        }
+        let alone = Copies { snapshot_lsn: Some(Lsn(95)), own: Lsn(90), followers: &[] };
+        for required in [Required::ReachableDisks, Required::AllDisks] {
+            assert_eq!(alone.check(Lsn(91), required), Err(Violation::Leader { last: Lsn(91), durable: Lsn(90) }));
+        }
     }
 
     #[test]

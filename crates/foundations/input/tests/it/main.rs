@@ -61,8 +61,8 @@ proptest! {
         if let Ok(url) = address::url(&text) {
             prop_assert_eq!(address::url(&url.to_string()), Ok(url));
         }
-        if let Ok(node) = address::host_and_port(&text) {
-            prop_assert_eq!(address::host_and_port(&node), Ok(node));
+        if let Ok(node) = address::node_address(&text) {
+            prop_assert_eq!(address::node_address(&node), Ok(node));
         }
         prop_assert!(text.contains(text::token(&text)));
     }
@@ -107,7 +107,7 @@ proptest! {
     #[test]
     fn case_and_scheme_do_not_change_an_address(host in "[a-z][a-z0-9.-]{0,20}", port in 1_u16..) {
         let loud = format!("HTTP://{}:{port}/", host.to_uppercase());
-        prop_assert_eq!(address::host_and_port(&loud), Ok(format!("{host}:{port}")));
+        prop_assert_eq!(address::node_address(&loud), Ok(format!("{host}:{port}")));
         prop_assert_eq!(address::url(&loud).unwrap(), address::url(&format!("{host}:{port}")).unwrap());
     }
 

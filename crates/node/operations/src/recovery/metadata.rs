@@ -6,8 +6,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use abide_clock::timeout;
+use abide_metadata::host_and_port;
 use abide_metadata::{Channel, Holdings, LogPosition, MetadataServer, NodeDescription, Quarantine, Relation};
-use abide_node_status::joining::{self, host_and_port};
+use abide_node_status::joining;
 use abide_node_status::node_order::NodeOrder;
 use abide_node_status::state::NodeState;
 use abide_node_status::survival::Quorum;

@@ -60,7 +60,7 @@ async fn find_member(
     heard_at: Option<&str>,
 ) -> Process {
     if let Some(status) = facts.status(node) {
-        return if status.state == Phase::Starting.name() { Process::Starting } else { Process::Reports };
+        return if status.phase() == Some(Phase::Starting) { Process::Starting } else { Process::Reports };
     }
     let mut address = heard_at.unwrap_or(&member.address);
     let mut answer = ask_for(state, &member.name, address).await;

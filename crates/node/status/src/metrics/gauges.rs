@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use abide_rpc::NodeLiveness;
 use abide_rpc::proto::cluster::NodeStatus;
 use abide_rpc::{ReplicaRole, ReplicaState};
 use abide_types::Timestamp;
@@ -55,11 +56,11 @@ fn cluster(member: &Member, status: &NodeStatus) {
     gauge!("restate_num_partitions").set(f64::from(partitions));
     gauge!("restate_num_active_partitions").set(count(status.replicas.len()));
     gauge!("restate_num_active_partition_leaders").set(count(led.count()));
-    let mut nodes = BTreeMap::from([("alive", 0), ("suspect", 0), ("dead", 0)]);
+    let mut nodes = BTreeMap::from(NodeLiveness::ALL.map(|liveness| (liveness.name(), 0)));
     let own = member.joined.node;
     let health = Arc::clone(&member.controller.health().borrow());
     for health in health.values() {
-        *nodes.entry(health.name()).or_default() += 1;
+        *nodes.entry(health.liveness().name()).or_default() += 1;
     }
     for (state, nodes) in nodes {
         gauge!("restate_failure_detector_nodes_total", "state" => state).set(count(nodes));

@@ -10,7 +10,7 @@ use super::report::{Report, Severity, has_role, node_name};
 
 pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
     let workers = cluster.nodes.iter().filter(|node| has_role(node, Role::Worker));
-    let (dead, workers): (Vec<_>, Vec<_>) = workers.partition(|node| node.liveness == "dead");
+    let (dead, workers): (Vec<_>, Vec<_>) = workers.partition(|node| node.is_dead());
     // Kafka takes the partitions of a stopped node away only after the timeout of its session.
     let doubt = dead.first().map(|node| format!(", unless {} has just stopped or is cut off", node_name(node)));
     let doubt = doubt.unwrap_or_default();

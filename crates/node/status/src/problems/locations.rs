@@ -3,11 +3,11 @@
 
 use std::net::IpAddr;
 
+use abide_metadata::host_and_port;
 use abide_rpc::proto::cluster::{ClusterStatus, NodeEntry};
 use abide_types::{NodeId, Role};
 
 use super::report::{Report, Severity, can_hold_replicas, has_role, is_reachable, node_name, node_subject};
-use crate::joining::host_and_port;
 use crate::survival::{Layout, Survival};
 
 /// The number of nodes that a message lists. Longer lists become a count.
@@ -50,7 +50,7 @@ fn check_spread(cluster: &ClusterStatus, layout: &Layout, report: &mut Report) {
 fn check_voters(cluster: &ClusterStatus, layout: &Layout, survival: &Survival, report: &mut Report) {
     let is_only_limit = survival.metadata.tolerance.zones == Some(0)
         && survival.partitions.values().all(|partition| partition.verdict.tolerance.zones > Some(0));
-    let is_calm = cluster.nodes.iter().all(|node| is_reachable(node) && node.state == "active");
+    let is_calm = cluster.nodes.iter().all(|node| is_reachable(node) && node.is_active());
     if !is_only_limit || !is_calm {
         return;
     }
@@ -84,8 +84,7 @@ fn check_voters(cluster: &ClusterStatus, layout: &Layout, survival: &Survival, r
 }
 
 fn check_known(cluster: &ClusterStatus, report: &mut Report) {
-    let stores_data =
-        |node: &&NodeEntry| can_hold_replicas(node) || node.roles.iter().any(|role| role == "metadata-server");
+    let stores_data = |node: &&NodeEntry| can_hold_replicas(node) || has_role(node, Role::MetadataServer);
     let nodes: Vec<&NodeEntry> = cluster.nodes.iter().filter(stores_data).collect();
     let unknown = nodes.iter().copied().filter(|entry| entry.location.is_empty());
     let unknown: Vec<&NodeEntry> = unknown.collect();

@@ -65,7 +65,7 @@ pub(super) fn check(cluster: &ClusterStatus, layout: &Layout, survival: &Surviva
              check the logs of the nodes with the role metadata-server and the network between them",
         );
     } else if !missing.is_empty() && survival.metadata.tolerance.nodes == 0 {
-        let can_vote = |node: &NodeEntry| has_role(node, Role::MetadataServer) && node.state == "active";
+        let can_vote = |node: &NodeEntry| has_role(node, Role::MetadataServer) && node.is_active();
         let spare = spare_node(cluster, |node| can_vote(node) && !weakest.nodes.contains(&NodeId(node.node)));
         let advice = |stopped: &str| match &spare {
             Some(spare) => format!("{}, or remove it so that {spare} can get its vote", start(stopped)),

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use abide_rpc::proto::cluster::{ClusterStatus, NodeEntry, NodeStatus};
+use abide_rpc::{NodeMembership, Phase};
 use abide_types::{PartitionId, Role};
 
 use super::links::{self, Obstacle};
@@ -21,10 +22,10 @@ pub(super) fn check(cluster: &ClusterStatus, survival: &Survival, report: &mut R
     let allows_removal = survival.metadata.serves && placed.all(|partition| partition.has_all_records);
     for node in &cluster.nodes {
         check_reachability(cluster, node, allows_removal, report);
-        let status = node.status.as_ref().filter(|_| node.liveness != "dead");
+        let status = node.status.as_ref().filter(|_| !node.is_dead());
         // Nodes that are not ready because of a partition are covered by the partition's problem.
         if let Some(status) = status
-            && matches!(status.state.as_str(), "starting-up" | "stopping")
+            && matches!(status.phase(), Some(Phase::Starting | Phase::Stopping))
         {
             let reason = status.unready.as_deref().unwrap_or_default();
             report.add(
@@ -35,7 +36,7 @@ pub(super) fn check(cluster: &ClusterStatus, survival: &Survival, report: &mut R
                 "wait",
             );
         }
-        if node.state == "draining" {
+        if node.membership() == NodeMembership::Draining {
             report_drain(cluster, node, status, allows_removal, report);
         }
     }
@@ -52,7 +53,7 @@ fn check_reachability(cluster: &ClusterStatus, node: &NodeEntry, allows_removal:
     if is_reachable(node) {
         return;
     }
-    let is_dead = node.liveness == "dead";
+    let is_dead = node.is_dead();
     let link = links::failure(cluster, cluster.node, node.node);
     let obstacle = link.and_then(Obstacle::of);
     // The failure that has stopped a node says more than its closed port.
@@ -126,9 +127,9 @@ fn bring_back(cluster: &ClusterStatus, node: &NodeEntry, allows_removal: bool) -
         // A new machine can have the address of a lost one.
         let if_lost = if runs { "" } else { "; if its disk is lost, see docs/operate/recovery.md" };
         format!("{}{if_lost}", obstacle.advice(node.node))
-    } else if node.liveness == "dead" && allows_removal {
+    } else if node.is_dead() && allows_removal {
         format!("start it again, or run `abidectl nodes remove N{} --force` if it is lost for good", node.node)
-    } else if node.liveness == "dead" {
+    } else if node.is_dead() {
         "start it again; if its disk is lost, `abidectl recover --dry-run` shows what remains".to_owned()
     } else {
         "start it again".to_owned()
@@ -145,7 +146,7 @@ fn wait_and_remove(cluster: &ClusterStatus, id: u32, status: Option<&NodeStatus>
     // An operator may have taken the votes of all others. The drain would then wait for ever.
     let can_succeed = |other: &&NodeEntry| {
         let is_server = other.status.as_ref().is_some_and(|status| status.metadata_server.is_some());
-        other.state == "active" && is_server
+        other.is_active() && is_server
     };
     match cluster.nodes.iter().find(can_succeed) {
         Some(other) => format!(
@@ -264,7 +265,7 @@ pub(super) fn check_upgrade(cluster: &ClusterStatus, report: &mut Report) {
     };
     let at = upgrade.finalize_at.map(time).unwrap_or_default();
     let (end, advice) = if upgrade.is_held {
-        ("is held".to_owned(), "run `abidectl upgrade finalize` when you no longer need the way back")
+        ("is postponed".to_owned(), "run `abidectl upgrade finalize` when you no longer need the way back")
     } else {
         (
             format!("is finalized at {at}"),

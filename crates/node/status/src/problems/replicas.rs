@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use abide_input::text::shell_word;
 use abide_rpc::ReplicaState;
-use abide_rpc::proto::cluster::{ClusterStatus, NodeEntry, ReplicaStatus, UnreadableMessage};
+use abide_rpc::proto::cluster::{ClusterStatus, NodeEntry, RefusedDeletion, ReplicaStatus, UnreadableMessage};
 
 use super::moves::has_spare_replica;
 use super::report::{Report, Severity, is_reachable, list_partitions, node_name, node_subject, replica, subjects};
@@ -31,6 +31,7 @@ pub(super) fn check(cluster: &ClusterStatus, survival: &Survival, report: &mut R
         }
         report_failed_restores(cluster, node, &failing, report);
         report_unreadable_messages(node, report);
+        report_refused_deletions(node, report);
         if !rebuilding.is_empty() {
             report.add(
                 Severity::Warning,
@@ -144,6 +145,21 @@ fn report_unreadable_messages(node: &NodeEntry, report: &mut Report) {
         .add(Severity::Critical, "messages-unreadable", affected, message, advice)
         .partitions(&partitions)
         .with("cause", cause);
+}
+
+fn report_refused_deletions(node: &NodeEntry, report: &mut Report) {
+    for RefusedDeletion { partition, cause } in node.status.iter().flat_map(|status| &status.refused_deletions) {
+        report
+            .add(
+                Severity::Warning,
+                "deletion-refused",
+                vec![node_subject(node.node), format!("partition {partition}")],
+                format!("{} keeps data of partition {partition} that it was about to delete: {cause}", node_name(node)),
+                "report this as a bug with the node's log; nothing is lost, but watch the free space of the disks",
+            )
+            .partitions(&[*partition])
+            .with("cause", cause);
+    }
 }
 
 fn report_failed_restores(cluster: &ClusterStatus, node: &NodeEntry, failing: &[&ReplicaStatus], report: &mut Report) {

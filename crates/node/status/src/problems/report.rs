@@ -152,7 +152,7 @@ pub(super) fn time(millis: u64) -> String {
 
 /// Whether a node reported its status and is not considered dead.
 pub(super) fn is_reachable(node: &NodeEntry) -> bool {
-    node.status.is_some() && node.liveness != "dead"
+    node.status.is_some() && !node.is_dead()
 }
 
 /// A reachable node that can take the place of a missing one. Without it, a removal repairs nothing.
@@ -163,7 +163,7 @@ pub(super) fn spare_node(cluster: &ClusterStatus, fits: impl Fn(&NodeEntry) -> b
 
 /// Whether a node has the roles for replicas and is not draining.
 pub(crate) fn can_hold_replicas(node: &NodeEntry) -> bool {
-    has_role(node, Role::Worker) && has_role(node, Role::LogServer) && node.state == "active"
+    has_role(node, Role::Worker) && has_role(node, Role::LogServer) && node.is_active()
 }
 
 /// Whether a node had a role at its last start.

@@ -73,9 +73,9 @@ fn report_clock(node: &NodeEntry, clock: &ClockStatus, report: &mut Report) {
         Fault::JumpedWhileStopped if is_ahead => (Severity::Notice, "clock-jumped", jumped(" since the node last ran")),
         Fault::JumpedWhileStopped => (Severity::Warning, "clock-jumped", jumped(" since the node last ran")),
     };
-    let advice = match code {
-        "clock-jumped" => "correct the clock if it is wrong; otherwise wait",
-        _ => "synchronize the clocks of all machines with NTP",
+    let advice = match clock.fault() {
+        Fault::Jumped | Fault::JumpedWhileStopped => "correct the clock if it is wrong; otherwise wait",
+        Fault::Wrong | Fault::Disputed => "synchronize the clocks of all machines with NTP",
     };
     report
         .add(severity, code, vec![node_subject(node.node)], message, advice)

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use abide_log::{LogChain, Segment, StorageId};
 use abide_metadata::{View, keys};
 use abide_rpc::proto::cluster::{ClusterStatus, LogStatus, NodeEntry, NodeStatus, PartitionEntry, ReplicaStatus};
-use abide_rpc::{ReplicaRole, ReplicaState};
+use abide_rpc::{Phase, ReplicaRole, ReplicaState};
 use abide_types::{Epoch, Lsn, NodeId, PartitionId};
 
 use super::layout::{ClosedSegment, Condition, Layout, Liveness, Node, Partition, Quorum, Store};
@@ -51,7 +51,7 @@ impl Layout {
         let nodes = cluster.nodes.iter();
         let reports: Reports<'_> = nodes
             .clone()
-            .filter(|node| node.liveness != "dead")
+            .filter(|node| !node.is_dead())
             .filter_map(|node| Some((NodeId(node.node), node.status.as_ref()?)))
             .collect();
         let mut partitions = BTreeMap::new();
@@ -80,11 +80,11 @@ impl Layout {
 type Reports<'a> = BTreeMap<NodeId, &'a NodeStatus>;
 
 fn node(entry: &NodeEntry) -> Node {
-    let status = entry.status.as_ref().filter(|_| entry.liveness != "dead");
+    let status = entry.status.as_ref().filter(|_| !entry.is_dead());
     Node {
         liveness: match status {
             None => Liveness::Down,
-            Some(status) if status.state == "stopping" => Liveness::Stopping,
+            Some(status) if status.phase() == Some(Phase::Stopping) => Liveness::Stopping,
             Some(_) => Liveness::Up,
         },
         location: entry.location.clone(),

@@ -18,6 +18,7 @@ use abide_supervisor::may_block;
 use abide_types::{Lsn, NodeId, PartitionId, Timestamp, error_chain};
 use tokio::sync::watch;
 
+use super::disposal::{Decision, Fate, dispose};
 use super::doubt::Doubt;
 use super::proof::End;
 use crate::node::chain_store::superseded;
@@ -29,15 +30,6 @@ const ASK_AFTER: (Duration, Duration) = (Duration::from_millis(200), Duration::f
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 /// The pause after a failure of this node's disk.
 const RETRY_AFTER: Duration = Duration::from_secs(30);
-
-/// What happens to a former store in the end.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Fate {
-    /// The partition has returned to this node, and its replica continues with the store.
-    Reuse,
-    Delete,
-    SetAside,
-}
 
 /// Returns when the store is gone, or when a new replica on this node may use it. `history` is what the caller knows.
 /// If the caller cancels this, it must remove the store from the list of former stores.
@@ -79,45 +71,40 @@ impl Custody<'_> {
             tokio::task::yield_now().await;
         }
         let doubt = Doubt::about(stores, partition);
-        let fate = if store.has_content() { self.wait_for_fate(&mut store, &doubt).await? } else { Fate::Delete };
-        if fate == Fate::SetAside {
-            let folder = may_block(|| store.set_aside())?;
-            tracing::warn!(%partition, folder, "set a former store aside, because its history is not proven");
-        }
-        may_block(|| drop(store));
-        if fate != Fate::Reuse {
-            may_block(|| stores.drop_partition(partition))?;
-        }
+        let decision = if store.has_content() {
+            self.wait_for_decision(&mut store, &doubt).await?
+        } else {
+            Decision::local(Fate::Delete)
+        };
+        let history = *self.history.borrow();
+        dispose(self.context, stores, store, history, decision)?;
         may_block(|| doubt.clear())?;
-        if fate == Fate::Delete {
-            tracing::info!(%partition, "deleted its store");
-        }
-        Ok(fate)
+        Ok(decision.fate)
     }
 
     /// Offers the store to other replicas until its fate is decided.
-    async fn wait_for_fate(&self, store: &mut PartitionStore, doubt: &Doubt) -> io::Result<Fate> {
+    async fn wait_for_decision(&self, store: &mut PartitionStore, doubt: &Doubt) -> io::Result<Decision> {
         let end = may_block(|| End::of(store));
         let listed = &self.context.inbox.former_stores;
         listed.insert(self.partition, store.reader(), end.epoch.unwrap_or_default(), self.history.clone());
         let examined = async {
             let mut backoff = Backoff::new(ASK_AFTER.0, ASK_AFTER.1);
             loop {
-                if let Some(fate) = self.examine(&end).await {
-                    return fate;
+                if let Some(decision) = self.examine(&end).await {
+                    return decision;
                 }
                 backoff.wait().await;
             }
         };
-        let fate = tokio::select! {
+        let decision = tokio::select! {
             biased;
             // After the note is written, this branch is disabled and the others continue.
             Err(error) = self.note_missing_proof(doubt) => Err(error),
-            () = self.until_reusable(&end) => Ok(Fate::Reuse),
-            fate = examined => Ok(fate),
+            () = self.until_reusable(&end) => Ok(Decision::local(Fate::Reuse)),
+            decision = examined => Ok(decision),
         };
         listed.remove(self.partition);
-        fate
+        decision
     }
 
     /// Waits until the store has no proof, which it can also lose later, and notes that for the next start.
@@ -155,12 +142,12 @@ impl Custody<'_> {
     }
 
     /// Collects evidence once. Returns `None` if the store has to stay for now, as it does while no leader answers.
-    async fn examine(&self, end: &End) -> Option<Fate> {
+    async fn examine(&self, end: &End) -> Option<Decision> {
         let cached = self.context.chains.subscribe(self.partition).borrow().clone();
         self.compare_with_log(end, &cached).await;
         // The store is in the way of a replica, which may be the one that has to lead.
         if *self.history.borrow() == History::Diverged && self.is_placed_here(&self.context.view()) {
-            return Some(Fate::SetAside);
+            return Some(Decision::local(Fate::SetAside));
         }
         let Answer::Trim(leader) = self.ask(Ask::Trim(TrimLog { dry_run: true, ..TrimLog::default() })).await? else {
             return None;
@@ -175,15 +162,18 @@ impl Custody<'_> {
         let view = self.context.view();
         let history = *self.history.borrow();
         if self.is_placed_here(&view) {
-            return Some(if self.is_reusable(end, history, &view) { Fate::Reuse } else { Fate::SetAside });
+            let fate = if self.is_reusable(end, history, &view) { Fate::Reuse } else { Fate::SetAside };
+            return Some(Decision::local(fate));
         }
         let is_proven = history == History::Prefix;
         let entry = view.partition_table.partitions.get(&self.partition)?;
-        let mut voters = open.nodes().chain(entry.replicas.iter().copied());
+        let voters = open.nodes().chain(entry.replicas.iter().copied());
         // If the store's position says nothing, the voters must have all records before their own segment.
         let last = if is_proven && end.applied > Lsn::ZERO { end.applied } else { open.base().previous() };
-        let is_redundant = voters.all(|voter| has_on_disk(&leader.disks, voter, last));
-        is_redundant.then_some(if is_proven { Fate::Delete } else { Fate::SetAside })
+        let on_all_voters = voters.map(|voter| on_disk(&leader.disks, voter)).min().flatten();
+        let is_redundant = on_all_voters >= Some(last);
+        let fate = if is_proven { Fate::Delete } else { Fate::SetAside };
+        is_redundant.then_some(Decision { fate, on_all_voters })
     }
 
     async fn compare_with_log(&self, end: &End, chain: &LogChain) {
@@ -219,8 +209,9 @@ impl Custody<'_> {
     }
 }
 
-/// Whether `voter` has recently reported that the effects of the record `last` are on its disk. An old report does not
-/// count, because the disk of a silent node may be lost.
-fn has_on_disk(disks: &[ReplicaDisk], voter: NodeId, last: Lsn) -> bool {
-    disks.iter().any(|disk| disk.node == voter.0 && disk.in_reach && disk.durable >= last.0)
+/// The last record whose effects `voter` has recently reported to be on its disk. An old report does not count, because
+/// the disk of a silent node may be lost.
+fn on_disk(disks: &[ReplicaDisk], voter: NodeId) -> Option<Lsn> {
+    let disk = disks.iter().find(|disk| disk.node == voter.0 && disk.in_reach)?;
+    Some(Lsn(disk.durable))
 }

@@ -6,10 +6,12 @@
 //! operator. Start at [`keep`].
 
 mod custody;
+mod disposal;
 mod doubt;
 mod proof;
 
-pub(crate) use custody::{Fate, keep};
+pub(crate) use custody::keep;
+pub(crate) use disposal::Fate;
 pub(crate) use doubt::Doubt;
 
 #[cfg(test)]

@@ -24,6 +24,7 @@ use prost::Message as _;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
+use super::disposal::{Decision, dispose};
 use super::{Doubt, Fate, keep};
 use crate::node::former_stores::{FormerStore, FormerStores, History};
 use crate::test_node::{Disk, OWN, PARTITION, TestNode, chain, invert_byte, nodes, pass, recovered, write};
@@ -407,4 +408,33 @@ async fn a_learner_begins_without_a_store_that_has_no_position_once_the_partitio
         moved.answers().log = log;
         assert!(moved.until_set_aside(&table).await.exists());
     }
+}
+
+#[tokio::test]
+async fn a_deletion_that_breaks_its_rule_keeps_the_store_and_is_reported_until_a_later_one_passes() {
+    let node = TestNode::new();
+    let disk = Disk::new();
+    let mut store = disk.store();
+    write(&mut store, LAST, "own");
+    store.spill().unwrap();
+    drop(store);
+    let delete = |history, on_all_voters| {
+        let decision = Decision { fate: Fate::Delete, on_all_voters };
+        dispose(&node.context, &disk.stores, disk.store(), history, decision)
+    };
+    for (history, on_all_voters, cause) in [
+        (History::Unknown, Some(LAST), "its history is not proven"),
+        (History::Diverged, Some(LAST), "its history is not proven"),
+        (History::Prefix, Some(LAST.previous()), "not all voters have its last record 5 on their disks"),
+        (History::Prefix, None, "not all voters have its last record 5 on their disks"),
+    ] {
+        assert!(delete(history, on_all_voters).is_err());
+        assert_eq!(disk.store().applied(), LAST);
+        let [refused] = &node.context.refusals.list()[..] else { panic!("one refusal") };
+        assert_eq!(refused.cause, format!("cannot delete the former store: {cause}"));
+    }
+
+    delete(History::Prefix, Some(LAST)).unwrap();
+    assert!(!disk.stores.contains(PARTITION));
+    assert_eq!(node.context.refusals.list(), []);
 }

@@ -28,6 +28,7 @@ use crate::node::rule_cache::RuleCache;
 use crate::node::slot_queue::SlotQueue;
 use crate::node::value_memory::ValueMemory;
 use crate::reporting::metrics::Metrics;
+use crate::reporting::refusals::Refusals;
 use crate::reporting::status::Statuses;
 use crate::snapshots::SnapshotRepository;
 
@@ -123,6 +124,7 @@ pub(crate) struct Context {
     pub(crate) metrics: Metrics,
     pub(crate) figures: Arc<Figures>,
     pub(crate) statuses: Statuses,
+    pub(crate) refusals: Refusals,
     pub(crate) catch_ups: CatchUps,
     pub(crate) value_memory: ValueMemory,
 }

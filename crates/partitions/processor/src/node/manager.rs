@@ -31,6 +31,7 @@ use crate::node::rule_cache::RuleCache;
 use crate::node::value_memory::ValueMemory;
 use crate::replica::{self, Replica};
 use crate::reporting::metrics::Metrics;
+use crate::reporting::refusals::{Refusals, RefusedDeletion};
 use crate::reporting::status::{PartitionRole, PartitionStatus, Statuses};
 use crate::snapshots::{SnapshotRecords, SnapshotRepository};
 
@@ -117,6 +118,7 @@ impl PartitionManager {
                 metrics: Metrics::new(dependencies.partitions),
                 figures: figures.clone(),
                 statuses: Statuses::new(dependencies.partitions),
+                refusals: Refusals::default(),
             });
             let placement = Placement {
                 context: shared.clone(),
@@ -176,6 +178,11 @@ impl PartitionManager {
     /// The stores that this node keeps of partitions that have moved to other nodes.
     pub fn former_stores(&self) -> Vec<FormerStore> {
         self.context.as_ref().map(|context| context.inbox.former_stores.list()).unwrap_or_default()
+    }
+
+    /// The deletions that this node has refused, because they failed their last check.
+    pub fn refused_deletions(&self) -> Vec<RefusedDeletion> {
+        self.context.as_ref().map(|context| context.refusals.list()).unwrap_or_default()
     }
 
     /// The number of partitions that this node leads.

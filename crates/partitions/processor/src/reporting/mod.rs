@@ -3,4 +3,5 @@
 
 pub mod describe;
 pub(crate) mod metrics;
+pub(crate) mod refusals;
 pub(crate) mod status;

@@ -87,6 +87,7 @@ impl TestNode {
             metrics: Metrics::new(1),
             figures: Arc::default(),
             statuses: Statuses::new(1),
+            refusals: Default::default(),
         });
         Self { context, log, chains, views, is_disk_full, network, peers: Vec::new(), _staging: staging, _clock: clock }
     }

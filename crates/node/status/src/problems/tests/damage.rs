@@ -42,3 +42,14 @@ fn an_unreadable_message_names_the_leaders_of_both_ends() {
     assert!(problem.message.starts_with("N1 (n1) cannot read a message from partition 1 to partition 0"));
     assert!(problem.advice.contains("`abidectl partitions move 0,1 --to NODE`"), "{problem:?}");
 }
+
+#[test]
+fn a_refused_deletion_is_a_warning_with_its_cause() {
+    let mut cluster = healthy();
+    let cause = "cannot delete the former store: its history is not proven";
+    let refused = abide_rpc::proto::cluster::RefusedDeletion { partition: 1, cause: cause.to_owned() };
+    status(&mut cluster, 2).refused_deletions.push(refused);
+    assert_eq!(found(&cluster), ["warning deletion-refused: N2, partition 1"]);
+    let message = &all(&cluster)[0].message;
+    assert_eq!(*message, format!("N2 (n2) keeps data of partition 1 that it was about to delete: {cause}"));
+}

@@ -146,8 +146,8 @@ impl<'a> Maintenance<'a> {
     /// Checks that the log was not trimmed too far, and that a backup does not wait without a reason.
     pub(crate) fn check_invariants(&self, partition: &Partition<'_>) {
         let durable = partition.store.durable_applied();
-        let options = &partition.context.snapshots.options;
-        self.trimming.check_invariants(self.snapshot_lsn(), durable, options);
+        self.trimming.check_invariants(self.snapshot_lsn(), durable);
+        assert_eq!(partition.context.refusals.list(), [], "each deletion on this node has passed its last check");
         assert!(
             !(self.backup.is_awaited() && partition.proposals.is_applied()),
             "a hold is reported when all records are applied"

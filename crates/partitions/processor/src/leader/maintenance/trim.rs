@@ -15,8 +15,8 @@ use abide_types::{Lsn, NodeId, error_chain};
 use super::background::{BackgroundTasks, Outcome};
 use crate::leader::partition::Partition;
 use crate::leader::proposals::Callback;
-use crate::log_trim::{self, Bounds, Delay, DurabilityMode, Follower, abandoned_end};
-use crate::snapshots::SnapshotOptions;
+use crate::log_trim::{self, Bounds, Copies, Delay, DurabilityMode, Follower, Required, abandoned_end};
+use crate::reporting::refusals::Deletion;
 use crate::store_writes;
 
 /// A follower counts as unreachable if this many reports of its progress are missing, even if its node is connected.
@@ -34,8 +34,15 @@ pub(super) struct Trimming {
     first: Lsn,
     /// The first record when this leader began.
     inherited: Lsn,
-    /// The last periodic trim: the new first record, and the followers at that time.
-    last_periodic: Option<(Lsn, Vec<Follower>)>,
+}
+
+/// A trim that the rules have chosen, and what its last check needs.
+#[derive(Clone, Copy)]
+struct Cut<'a> {
+    /// The last record to delete.
+    last: Lsn,
+    required: Required,
+    copies: Copies<'a>,
 }
 
 impl Trimming {
@@ -47,7 +54,6 @@ impl Trimming {
             delay: Delay::default(),
             first,
             inherited: first,
-            last_periodic: None,
         }
     }
 
@@ -81,8 +87,9 @@ impl Trimming {
             store_writes::flush(partition.store)?;
         }
         let followers = self.followers(now, partition);
-        let before = self.first;
         let own = partition.store.durable_applied();
+        let copies = Copies { snapshot_lsn, own, followers: &followers };
+        let up_to = |last| Cut { last, required: Required::by(mode), copies };
         let point = log_trim::point(mode, snapshot_lsn, own, &followers)
             .map(|point| self.delay.pass(mode, options.trim_delay, now, point));
         let everywhere = log_trim::point(DurabilityMode::ReplicaSetOnly, None, own, &followers);
@@ -93,20 +100,17 @@ impl Trimming {
             // A closed segment that ends at `end` has a replica on a node that has left the partition. The removal of
             // that node waits for the segment, so trim at least up to `end`, whatever snapshots exist. This is repeated
             // while the chain has the segment, in case shortening the chain has failed.
-            let first = point.map_or(end, |point| end.max(point.next()));
-            self.first = first.min(sequencer.committed()).max(self.first);
-            self.trim(partition, sequencer, tasks);
+            let last = end.previous().max(point.unwrap_or_default());
+            self.advance(up_to(last), 1, partition, sequencer);
+            self.publish(partition, sequencer, tasks);
         } else if let Some(point) = point {
             let is_large = options.trim_bytes_min <= self.bytes_until(point, partition);
             let records_min = if is_large { 1 } else { options.trim_records_min };
             // Log servers learn the trim point with the next record, which can take long in a quiet partition. A large
             // trim is worth a no-op.
-            if self.trim_to(point, records_min, partition, sequencer, tasks) && is_large {
+            if self.trim(up_to(point), records_min, partition, sequencer, tasks) && is_large {
                 tell_log_servers(partition);
             }
-        }
-        if before < self.first {
-            self.last_periodic = Some((self.first, followers));
         }
         Ok(())
     }
@@ -118,25 +122,13 @@ impl Trimming {
         local.map_or(0, |local| local.stored_bytes(partition.id, records))
     }
 
-    /// Checks that the effects of the records which this leader has trimmed are stored elsewhere.
-    pub(super) fn check_invariants(&self, snapshot_lsn: Option<Lsn>, durable: Lsn, options: &SnapshotOptions) {
+    /// Checks that the effects of the records which this leader has trimmed are still stored elsewhere.
+    pub(super) fn check_invariants(&self, snapshot_lsn: Option<Lsn>, durable: Lsn) {
         let first = self.first;
         assert!(
             first == self.inherited || first <= durable.max(snapshot_lsn.unwrap_or_default()).next(),
             "the records before {first} are on this disk ({durable}) or in all snapshots ({snapshot_lsn:?})"
         );
-        let Some((first, followers)) = &self.last_periodic else {
-            return;
-        };
-        let is_waited_for = |follower: &&Follower| match options.durability {
-            DurabilityMode::SnapshotOnly => false,
-            // A delayed trim point is from a time when the follower may have been unreachable.
-            DurabilityMode::Balanced => follower.in_reach && options.trim_delay.is_zero(),
-            _ => true,
-        };
-        for follower in followers.iter().filter(is_waited_for) {
-            assert!(*first <= follower.durable.next(), "{follower:?} had the records before {first} on its disk");
-        }
     }
 
     /// Trims what is in all snapshots and on the disk of every reachable replica.
@@ -156,8 +148,9 @@ impl Trimming {
         let followers = self.followers(abide_clock::now(), partition);
         let own = partition.store.durable_applied();
         let point = log_trim::point(DurabilityMode::Balanced, snapshot_lsn, own, &followers);
-        if let Some(point) = point
-            && self.trim_to(point, 1, partition, sequencer, tasks)
+        let copies = Copies { snapshot_lsn, own, followers: &followers };
+        if let Some(last) = point
+            && self.trim(Cut { last, required: Required::ReachableDisks, copies }, 1, partition, sequencer, tasks)
         {
             tell_log_servers(partition);
         }
@@ -193,9 +186,16 @@ impl Trimming {
             {
                 return Answer::Refused(error_chain(&error));
             }
-            if self.trim_to(last, 1, partition, sequencer, tasks) {
+            let required = if request.force { Required::AnyCopy } else { Required::SnapshotOrAllDisks };
+            let copies = Copies { snapshot_lsn, own: partition.store.durable_applied(), followers: &followers };
+            if self.trim(Cut { last, required, copies }, 1, partition, sequencer, tasks) {
                 tracing::warn!(partition = %partition.id, first = %self.first, force = request.force, "an operator trimmed the log");
                 tell_log_servers(partition);
+            }
+            if self.first <= last {
+                return Answer::Refused(
+                    "the trim has failed its last check; `abidectl status` has the cause".to_owned(),
+                );
             }
             done = true;
         }
@@ -260,27 +260,40 @@ impl Trimming {
         disks.collect()
     }
 
-    /// Trims up to the record `last`, if that deletes at least `records_min` records. Returns whether it did.
-    fn trim_to(
+    /// Trims the log, if that deletes at least `records_min` records. Returns whether it did.
+    fn trim(
         &mut self,
-        last: Lsn,
+        cut: Cut<'_>,
         records_min: u64,
         partition: &Partition<'_>,
         sequencer: &mut Sequencer,
         tasks: &mut BackgroundTasks,
     ) -> bool {
-        let first = last.next().min(sequencer.committed());
+        let has_advanced = self.advance(cut, records_min, partition, sequencer);
+        if has_advanced {
+            self.publish(partition, sequencer, tasks);
+        }
+        has_advanced
+    }
+
+    /// Raises `self.first` by at least `records_min`, and returns whether it did. No other code raises it, so each trim
+    /// passes this check of its rule.
+    fn advance(&mut self, cut: Cut<'_>, records_min: u64, partition: &Partition<'_>, sequencer: &Sequencer) -> bool {
+        let first = cut.last.next().min(sequencer.committed());
         if self.first.until(first) < records_min.max(1) {
             return false;
         }
+        let checked = cut.copies.check(first.previous(), cut.required);
+        if !partition.context.refusals.allow(partition.id, Deletion::Trim, checked) {
+            return false;
+        }
         self.first = first;
-        self.trim(partition, sequencer, tasks);
         true
     }
 
-    /// Trims all records before `self.first`. The sequencer tells the log servers, and a background task shortens the
+    /// Deletes all records before `self.first`. The sequencer tells the log servers, and a background task shortens the
     /// chain.
-    fn trim(&self, partition: &Partition<'_>, sequencer: &mut Sequencer, tasks: &mut BackgroundTasks) {
+    fn publish(&self, partition: &Partition<'_>, sequencer: &mut Sequencer, tasks: &mut BackgroundTasks) {
         let context = partition.context.clone();
         let epoch = partition.epoch;
         let partition = partition.id;

@@ -227,6 +227,7 @@ impl World {
             now: times,
             metrics: Metrics::new(1),
             statuses: Statuses::new(2),
+            refusals: Default::default(),
         });
         let mut world = Self {
             disk: SlowDisk::of(&store),

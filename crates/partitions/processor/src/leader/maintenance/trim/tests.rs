@@ -17,6 +17,7 @@ use tokio::sync::oneshot;
 
 use super::*;
 use crate::leader::maintenance::Maintenance;
+use crate::snapshots::SnapshotOptions;
 use crate::test_node::{Disk, PARTITION, STORAGE, TestNode, chain, nodes, pass, segment};
 
 const EPOCH: Epoch = Epoch(2);
@@ -92,6 +93,11 @@ impl Leading {
 
     /// The last record that the log servers delete when they receive the next one.
     fn deleted(&mut self) -> Lsn {
+        assert_eq!(self.node.context.refusals.list(), [], "the rules choose only trims that pass the last check");
+        self.told_to_delete()
+    }
+
+    fn told_to_delete(&mut self) -> Lsn {
         self.sequencer.append(Bytes::new());
         let mut appends = Vec::new();
         self.sequencer.poll_send(&mut appends);
@@ -117,6 +123,26 @@ async fn without_snapshots_a_record_stays_until_all_replicas_have_flushed_it() {
     assert_eq!(leading.run(), Lsn(30), "the follower has lost its store");
     leading.report(2, Lsn(100));
     assert_eq!(leading.run(), Lsn(80));
+}
+
+#[tokio::test]
+async fn a_trim_that_breaks_its_rule_deletes_nothing_and_is_reported_until_a_later_one_passes() {
+    let mut leading = Leading::new(DurabilityMode::ReplicaSetOnly).await;
+    leading.node.set_chain(chain(&[(1, &[1, 2]), (20, &[1, 2])]));
+    leading.report(2, Lsn(30));
+    let partition = Partition::new(&leading.node.context, EPOCH, &mut leading.store);
+    let followers = leading.trimming.followers(abide_clock::now(), &partition);
+    let copies = Copies { snapshot_lsn: None, own: Lsn(80), followers: &followers };
+    let wrong = Cut { last: Lsn(31), required: Required::AllDisks, copies };
+    assert!(!leading.trimming.trim(wrong, 1, &partition, &mut leading.sequencer, &mut leading.tasks));
+    drop(partition);
+    assert_eq!(leading.told_to_delete(), Lsn::ZERO);
+    assert_eq!(leading.start_of_chain().await, Lsn::FIRST);
+    let [refused] = &leading.node.context.refusals.list()[..] else { panic!("one refusal") };
+    assert_eq!(refused.partition, PARTITION);
+    assert_eq!(refused.cause, "cannot trim the log up to record 31: a follower's disk has only the records up to 30");
+
+    assert_eq!(leading.run(), Lsn(30));
 }
 
 #[tokio::test]

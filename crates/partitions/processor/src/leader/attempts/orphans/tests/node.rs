@@ -318,6 +318,7 @@ fn with_handlers(context: &Context, handlers: Handlers) -> Context {
         rule_cache: RuleCache::default(),
         metrics: Metrics::new(2),
         statuses: Statuses::new(2),
+        refusals: Default::default(),
         catch_ups: CatchUps::new(1, &context.options),
         value_memory: ValueMemory::new(&context.options),
     }
