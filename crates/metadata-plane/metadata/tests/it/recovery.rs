@@ -191,7 +191,9 @@ async fn a_replaced_server_rejoins_when_any_recovered_one_reaches_it() {
     let survivor = three.joined[2];
     returned.server.learn_address(survivor.node, survivor.generation, &survivor_address);
     let former = three.joined[0];
-    recovered[0].server.learn_address(former.node, former.generation, &returned.address);
+    // With the same generation, the next reply of the other recovered server would bring the old address back.
+    let generation = abide_types::Generation(former.generation.0 + 1);
+    recovered[0].server.learn_address(former.node, generation, &returned.address);
     let mut failure = returned.server.failure();
     let failed = soon("the failure", failure.wait_for(Option::is_some)).await.unwrap().clone();
     assert!(matches!(failed, Some(ServerFailure::Superseded(_))), "{failed:?}");
