@@ -19,8 +19,10 @@ use crate::context::Context;
 use crate::error::AdminError;
 use crate::permission::{Permission, Policy, Resource, Subject};
 
-/// The error for an unknown path names the address of the ingress, and changes nothing.
-const UNKNOWN_ROUTE: Policy = Policy::View(Subject::Cluster);
+/// Each token that may read something gets the error for an unknown path. A refusal would advise a wider grant for a typing mistake.
+const UNKNOWN_PATH: Policy = Policy::View(Subject::Document);
+/// A route that was added to the router without a policy needs the widest grant.
+const UNDECLARED_ROUTE: Policy = Policy::Operate(Subject::Cluster);
 
 /// The policy of each route, by its path with parameters and the prefix of its version.
 pub(crate) type Policies = HashMap<String, Policy>;
@@ -63,8 +65,10 @@ pub(crate) async fn authorize(
     next: Next,
 ) -> Response {
     let (mut parts, body) = request.into_parts();
-    let route = parts.extensions.get::<MatchedPath>().map_or("", MatchedPath::as_str);
-    let policy = policies.get(route).copied().unwrap_or(UNKNOWN_ROUTE);
+    let (route, policy) = match parts.extensions.get::<MatchedPath>().map(MatchedPath::as_str) {
+        Some(route) => (route, policies.get(route).copied().unwrap_or(UNDECLARED_ROUTE)),
+        None => ("", UNKNOWN_PATH),
+    };
     let Permission::For(action, subject) = policy.permission(&parts.method, route, parts.uri.path()) else {
         return next.run(Request::from_parts(parts, body)).await;
     };

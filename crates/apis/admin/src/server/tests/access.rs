@@ -106,6 +106,23 @@ async fn the_server_applies_the_table_under_each_prefix() {
 }
 
 #[tokio::test]
+async fn each_reader_learns_that_a_path_does_not_exist() {
+    let mut tokens = Tokens::default();
+    let secrets = GRANTS.map(|text| tokens.create(text, [text.parse::<Grant>().unwrap()], 0, None).unwrap());
+    let access = AccessControl::new(Mode::Required);
+    access.set_tokens(&tokens);
+    let api = with_ports(Ports { access: Some(access), ..Ports::default() });
+    for (method, path) in [("GET", "/services/Checkout/"), ("POST", "/deployments/"), ("GET", "/v2/servces")] {
+        assert_eq!(api.raw(method, path, &[], String::new()).await.0, 401, "{path}");
+        for (grant, secret) in GRANTS.iter().zip(&secrets).filter(|(grant, _)| !grant.starts_with("caller")) {
+            let authorization = format!("Bearer {secret}");
+            let (status, ..) = api.raw(method, path, &[("authorization", &authorization)], String::new()).await;
+            assert_eq!(status, 404, "{grant}: {method} {path}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn requests_need_a_token_with_a_suitable_grant() {
     let mut tokens = Tokens::default();
     let alice = tokens.create("alice", [Role::Viewer], 0, None).unwrap();
