@@ -53,18 +53,14 @@ pub(super) fn dispose(
     decision: Decision,
 ) -> Result<(), Box<dyn Error + Send + Sync>> {
     let partition = store.partition();
-    match decision.fate {
-        Fate::Reuse => {}
-        Fate::Delete => {
-            let checked = check_deletion(&store, history, decision);
-            if !context.refusals.allow(partition, Deletion::FormerStore, checked) {
-                checked?;
-            }
-        }
-        Fate::SetAside => {
-            let folder = may_block(|| store.set_aside())?;
-            tracing::warn!(%partition, folder, "set a former store aside, because its history is not proven");
-        }
+    // The other fates keep the data, and end an earlier refusal.
+    let checked = if decision.fate == Fate::Delete { check_deletion(&store, history, decision) } else { Ok(()) };
+    if !context.refusals.allow(partition, Deletion::FormerStore, checked) {
+        checked?;
+    }
+    if decision.fate == Fate::SetAside {
+        let folder = may_block(|| store.set_aside())?;
+        tracing::warn!(%partition, folder, "set a former store aside, because its history is not proven");
     }
     may_block(|| drop(store));
     if decision.fate != Fate::Reuse {

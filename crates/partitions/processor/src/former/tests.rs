@@ -434,6 +434,10 @@ async fn a_deletion_that_breaks_its_rule_keeps_the_store_and_is_reported_until_a
         assert_eq!(refused.cause, format!("cannot delete the former store: {cause}"));
     }
 
+    dispose(&node.context, &disk.stores, disk.store(), History::Unknown, Decision::local(Fate::Reuse)).unwrap();
+    assert_eq!(node.context.refusals.list(), [], "a replica uses the store again");
+    assert!(delete(History::Unknown, None).is_err());
+
     delete(History::Prefix, Some(LAST)).unwrap();
     assert!(!disk.stores.contains(PARTITION));
     assert_eq!(node.context.refusals.list(), []);
