@@ -174,7 +174,7 @@ impl OperationError {
             Self::Pinned { partition, .. } => {
                 format!("run `abidectl partitions leadership unpin {partition}` first")
             }
-            Self::TrimBeyond { .. } => "run `abidectl logs find-tail` to see where each log ends".into(),
+            Self::TrimBeyond { .. } => "run `abidectl logs tail` to see where each log ends".into(),
             Self::TrimUnsafe { .. } => "wait until the replicas have flushed, run `abidectl snapshots create` if \
                 `worker.snapshots.destination` is set, or use `--force` to trim records whose effects are only on \
                 the leader's disk"
