@@ -56,10 +56,10 @@ struct Call {
 }
 
 /// Three small steps in a saturated cluster. The size is that after compression.
-const BATCHED: Call = Call { name: "three steps", cpu: 0.47e-3, records: 0.39, record_bytes: 600 };
+const BATCHED: Call = Call { name: "three steps", cpu: 0.24e-3, records: 0.36, record_bytes: 600 };
 /// The same call if it shares no record with others.
-const ALONE: Call = Call { name: "the same, unbatched", cpu: 3.5e-3, records: 5.0, record_bytes: 270 };
-const LARGE: Call = Call { name: "results of 100 kB", cpu: 8.7e-3, records: 3.0, record_bytes: 100_000 };
+const ALONE: Call = Call { name: "the same, unbatched", cpu: 1.8e-3, records: 5.0, record_bytes: 270 };
+const LARGE: Call = Call { name: "results of 100 kB", cpu: 7.1e-3, records: 3.0, record_bytes: 100_000 };
 /// Each with the records in flight. More of them share a sync, as they do when the writer is busy.
 const CASES: [(Call, usize); 5] = [(BATCHED, 8), (BATCHED, 64), (BATCHED, 512), (ALONE, 512), (LARGE, 64)];
 
