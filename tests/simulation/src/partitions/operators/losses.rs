@@ -72,6 +72,9 @@ fn lose_records(cluster: &mut ControlPlane, parts: &Parts, returning: Returning)
             cluster.kill(host);
             cluster.start(host);
         }
+        // Until their replicas run, the two nodes write no segment, and cannot say which records they have.
+        let has_replicas = |host: HostId| applied(parts, &parts.engines[host]).iter().all(|last| last.0 > 0);
+        cluster.wait("a node did not start", RECOVERY_MAX, |_| has_replicas(damaged) && has_replicas(absent))?;
         scatter(cluster, parts)?;
     }
     if returning == Returning::Trimmed {
