@@ -99,7 +99,7 @@ mod tests {
     fn former_names_still_work() {
         for line in [
             "abidectl partitions of k1",
-            "abidectl logs tail 0,2",
+            "abidectl logs find-tail 0,2",
             "abidectl metadata-server list-servers",
             "abidectl logs trim 0 -t 5",
             "abidectl nodes drain N3 --wait-timeout 5",
