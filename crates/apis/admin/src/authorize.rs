@@ -19,7 +19,8 @@ use crate::context::Context;
 use crate::error::AdminError;
 use crate::permission::{Permission, Policy, Resource, Subject};
 
-/// Each token that may read something gets the error for an unknown path. A refusal would advise a wider grant for a typing mistake.
+/// The policy of a path that does not exist. Each token that may read something gets the error for an unknown path,
+/// because a refusal would advise a wider grant for a typing mistake.
 const UNKNOWN_PATH: Policy = Policy::View(Subject::Document);
 /// A route that was added to the router without a policy needs the widest grant.
 const UNDECLARED_ROUTE: Policy = Policy::Operate(Subject::Cluster);

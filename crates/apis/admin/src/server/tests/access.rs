@@ -2,11 +2,13 @@
 
 use abide_access::{Grant, Mode, Role, Sender, Target, Tokens};
 use abide_audit::AuditLog;
+use axum::middleware::from_fn_with_state;
+use axum::routing::post;
 use expect_test::expect_file;
 use http::Method;
 
 use super::*;
-use crate::authorize::state_of;
+use crate::authorize::{authorize, state_of};
 use crate::permission::{Permission, Resource};
 
 const GRANTS: [&str; 8] = [
@@ -36,6 +38,16 @@ async fn tokens(mode: Mode) -> (AccessControl, Vec<Sender>) {
         senders.push(access.identify(request, None, None).await);
     }
     (access, senders)
+}
+
+/// A server that requires tokens, and the secret of a token for each grant.
+fn api_with_tokens() -> (Api, [String; GRANTS.len()]) {
+    let mut tokens = Tokens::default();
+    let secrets = GRANTS.map(|text| tokens.create(text, [text.parse::<Grant>().unwrap()], 0, None).unwrap());
+    let access = AccessControl::new(Mode::Required);
+    access.set_tokens(&tokens);
+    let api = with_ports(Ports { access: Some(access), ..Ports::default() });
+    (api, secrets)
 }
 
 /// The table has a line for each route, so that each new or changed permission is reviewed.
@@ -81,11 +93,7 @@ async fn every_route_has_a_permission_for_each_grant_and_mode() {
 /// No handler accepts these methods, so the answer shows only whether the request was authorized.
 #[tokio::test]
 async fn the_server_applies_the_table_under_each_prefix() {
-    let mut tokens = Tokens::default();
-    let secrets = GRANTS.map(|text| tokens.create(text, [text.parse::<Grant>().unwrap()], 0, None).unwrap());
-    let access = AccessControl::new(Mode::Required);
-    access.set_tokens(&tokens);
-    let api = with_ports(Ports { access: Some(access), ..Ports::default() });
+    let (api, secrets) = api_with_tokens();
     for line in include_str!("access_table.txt").lines() {
         let (request, allowed) = line.trim_end_matches(" (only what the grant covers)").split_once(": ").unwrap();
         let (method, path) = request.split_once(' ').unwrap();
@@ -107,11 +115,7 @@ async fn the_server_applies_the_table_under_each_prefix() {
 
 #[tokio::test]
 async fn each_reader_learns_that_a_path_does_not_exist() {
-    let mut tokens = Tokens::default();
-    let secrets = GRANTS.map(|text| tokens.create(text, [text.parse::<Grant>().unwrap()], 0, None).unwrap());
-    let access = AccessControl::new(Mode::Required);
-    access.set_tokens(&tokens);
-    let api = with_ports(Ports { access: Some(access), ..Ports::default() });
+    let (api, secrets) = api_with_tokens();
     for (method, path) in [("GET", "/services/Checkout/"), ("POST", "/deployments/"), ("GET", "/v2/servces")] {
         assert_eq!(api.raw(method, path, &[], String::new()).await.0, 401, "{path}");
         for (grant, secret) in GRANTS.iter().zip(&secrets).filter(|(grant, _)| !grant.starts_with("caller")) {
@@ -120,6 +124,22 @@ async fn each_reader_learns_that_a_path_does_not_exist() {
             assert_eq!(status, 404, "{grant}: {method} {path}");
         }
     }
+}
+
+#[tokio::test]
+async fn a_route_without_a_policy_changes_something_only_for_operators_of_the_cluster() {
+    let (mut api, secrets) = api_with_tokens();
+    let without_policies = from_fn_with_state((api.context.clone(), Arc::default()), authorize);
+    api.router = Router::new().route("/undeclared", post(async || ())).layer(without_policies);
+    let mut allowed = Vec::new();
+    for (grant, secret) in GRANTS.iter().zip(&secrets) {
+        let authorization = format!("Bearer {secret}");
+        let (status, ..) = api.raw("POST", "/undeclared", &[("authorization", &authorization)], String::new()).await;
+        if status == 200 {
+            allowed.push(*grant);
+        }
+    }
+    assert_eq!(allowed, ["operator", "admin"]);
 }
 
 #[tokio::test]
