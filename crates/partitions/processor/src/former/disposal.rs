@@ -53,7 +53,7 @@ pub(super) fn dispose(
     decision: Decision,
 ) -> Result<(), Box<dyn Error + Send + Sync>> {
     let partition = store.partition();
-    // The other fates keep the data, and end an earlier refusal.
+    // A store that is reused or set aside keeps its data. It needs no check, and an earlier refusal to delete it ends.
     let checked = if decision.fate == Fate::Delete { check_deletion(&store, history, decision) } else { Ok(()) };
     if !context.refusals.allow(partition, Deletion::FormerStore, checked) {
         checked?;
