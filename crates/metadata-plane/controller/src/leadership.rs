@@ -4,8 +4,10 @@
 //! without a leader goes to the replica that can lead soonest, and among equals to the least loaded one. Finally, some
 //! leaders may move for balance. Start at [`LeaderSelection::settle`].
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use abide_clock::Instant;
 use abide_types::{NodeId, NodeIncarnation, PartitionId};
 
 use crate::cluster::{Cluster, Health, Unfit};
@@ -203,8 +205,15 @@ impl<'a> LeaderSelection<'a> {
         let takers = loads.clone().filter(|(load, node)| *load < share && self.has_room(*node));
         let (least, _) = takers.min()?;
         let mut busiest: Vec<(usize, NodeId)> = loads.filter(|(load, _)| least + 2 <= *load).collect();
-        busiest.sort_unstable_by(|left, right| right.cmp(left));
+        // Of two equally busy nodes, one may have just received its leaders. They should not move again.
+        busiest.sort_by_cached_key(|&(load, node)| (Reverse(load), self.oldest_move(node, touched), Reverse(node)));
         busiest.into_iter().find_map(|(load, node)| self.relief(node, share.min(load - 1), touched))
+    }
+
+    /// When `node` received the leader that it would give away first. `None` if no such move is known.
+    fn oldest_move(&self, node: NodeId, touched: &BTreeSet<PartitionId>) -> Option<Instant> {
+        let (_, partition) = *self.moves(node, touched).first()?;
+        self.cluster.moved_at.get(&partition).copied()
     }
 
     /// Finds the shortest chain of moves from `from` to a node that leads fewer than `load_max` partitions, by

@@ -226,6 +226,28 @@ fn the_share_of_a_node_that_is_not_stable_moves_once() {
 }
 
 #[test]
+fn leaders_move_once_when_two_nodes_return_one_after_the_other() {
+    for [first, second] in [[1, 2], [1, 3], [2, 1], [2, 3], [3, 1], [3, 2]] {
+        let mut test = TestCluster::of(4, 3, &[""]);
+        test.health(first, Health::Dead);
+        test.health(second, Health::Dead);
+        test.converge();
+        test.health(first, Health::Stable);
+        test.health(second, Health::Alive);
+        test.converge();
+        assert_eq!(test.led()[&id(first)], 2);
+        let table = test.cluster.table.iter();
+        let moved = table.filter(|(_, placement)| placement.leader.unwrap().node == id(first));
+        test.cluster.moved_at = moved.map(|(partition, _)| (*partition, abide_clock::now())).collect();
+
+        test.health(second, Health::Stable);
+        test.converge();
+        let led = test.led();
+        assert_eq!([led[&id(first)], led[&id(second)]], [2, 1], "N{first} has returned before N{second}");
+    }
+}
+
+#[test]
 fn a_node_gets_no_more_leaders_while_it_takes_others_over() {
     let mut test = TestCluster::of(24, 3, &[""]);
     test.health(1, Health::Dead);
