@@ -99,7 +99,7 @@ impl ControlPlane {
         let grpc = Grpc::new(links.clone());
         let streams = Streams::new(links.clone());
         let checks = Checks::default();
-        let addresses: Vec<String> = (1..=nodes).map(|node| format!("n{node}:5122")).collect();
+        let addresses: Vec<String> = (0..nodes).map(first_address).collect();
         let disks: Vec<MetadataDisk> = (0..nodes).map(|host| MetadataDisk::new(seed, host)).collect();
         let program = |host: HostId| Program {
             host,
@@ -173,6 +173,11 @@ impl ControlPlane {
     /// The address of a node.
     pub fn address(&self, host: HostId) -> &str {
         &self.nodes[host].address
+    }
+
+    /// Whether a node has another address than at the beginning.
+    pub fn has_moved(&self, host: HostId) -> bool {
+        self.address(host) != first_address(host)
     }
 
     /// Gives a stopped node another address. No configuration of another node changes.
@@ -771,4 +776,8 @@ impl ControlPlane {
         }
         text
     }
+}
+
+fn first_address(host: HostId) -> String {
+    format!("n{}:5122", host + 1)
 }

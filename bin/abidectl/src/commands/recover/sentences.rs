@@ -90,7 +90,7 @@ fn before_return(plan: &RecoveryPlan) -> String {
     let survivor = survivor.map_or("a running metadata server", |server| &server.address);
     format!(
         "Before such a node starts, list {survivor} in its `metadata-client.addresses`, and upgrade it if it has 0.6.0 \
-         or earlier. Otherwise it can form a second cluster."
+         or earlier. Start it while that server runs. Otherwise it can form a second cluster."
     )
 }
 

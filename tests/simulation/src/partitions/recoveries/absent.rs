@@ -75,6 +75,12 @@ impl Absent {
         }
         self.start_in_any_order(cluster)?;
         cluster.run_for(REACHED_AFTER)?;
+        if let Some(survivor) = stopped.filter(|survivor| !is_informed && cluster.has_moved(*survivor)) {
+            // The returning nodes know no running server of the recovered cluster, and may not know the survivor's address.
+            // They have no proof of the recovery until the survivor answers at the address that they list.
+            cluster.start(survivor);
+            cluster.run_for(REACHED_AFTER)?;
+        }
         let is_apart = |host: &HostId| cluster.view(*host).is_some() && !is_current(cluster, *host);
         if let Some(host) = (0..cluster.count()).find(is_apart) {
             return Err(Violation(format!("host {host} is a member of the former cluster: {}", cluster.describe())));
