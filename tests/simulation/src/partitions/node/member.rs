@@ -27,6 +27,8 @@ use crate::process::Process;
 
 /// Pause before a node that cannot open its log starts again.
 const RESTART_AFTER: Duration = Duration::from_millis(100);
+/// The time between two checks of the free space, as in a real node.
+const SPACE_INTERVAL: Duration = Duration::from_secs(3);
 /// A node with an earlier version of the state machine announces no features.
 const FEATURES_SINCE: u32 = 9;
 
@@ -141,6 +143,7 @@ impl Composition {
             biased;
             _ = ports => {}
             () = stopped => {}
+            () = watch_space(member.log_server.as_deref()) => {}
         }
     }
 
@@ -160,6 +163,17 @@ impl Composition {
             contact: |_, _| Box::pin(async { Ok(()) }),
             log_transport: WeakTransport::of,
             attempts: Box::new(move |invoker| attempts.watch(Invoker::clone(&invoker), lag)),
+        }
+    }
+}
+
+/// Tells an idle log server that its disk has become full, or has space again. A real node has a thread for that, which the
+/// simulation does not run. Never returns.
+async fn watch_space(log_server: Option<&LogServer>) {
+    loop {
+        sleep(SPACE_INTERVAL).await;
+        if let Some(server) = log_server {
+            server.room_for_deletions();
         }
     }
 }
