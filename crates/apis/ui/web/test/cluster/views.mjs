@@ -117,10 +117,14 @@ scenario("reloading always gives a whole page while a balancer mixes versions", 
     const older = await Cluster.start(1, { programs });
     t.after(() => older.stop());
     const origin = await balance(t, [...cluster.nodes, ...older.nodes]);
-    // The older node rejects queries for newer columns, and the page works without them.
-    const page = await open(t, "services", { origin, expected: /400/ });
+    // The older node rejects queries for newer columns and lacks newer routes, and the page works without them.
+    const page = await open(t, "services", { origin, expected: /40[04]/ });
+    const missing = [];
+    page.on("response", (response) => response.status() === 404 && missing.push(response.url()));
     for (let time = 0; time < 50; time++) {
         await page.reload({ waitUntil: "commit" });
         await page.getByRole("heading", { name: "Services" }).waitFor();
     }
+    const missingFiles = missing.filter((url) => !url.includes("/api/v1/"));
+    assert.deepEqual(missingFiles, []);
 });
