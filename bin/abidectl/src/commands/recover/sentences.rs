@@ -86,11 +86,12 @@ pub(super) fn result(recovered: &Recovered) -> Vec<String> {
 
 /// What a missing node needs to find out that its metadata was replaced. It does not look for a survivor that has moved.
 fn before_return(plan: &RecoveryPlan) -> String {
-    let survivor = plan.metadata.as_ref().and_then(abide_recovery::best_server);
-    let survivor = survivor.map_or("a running metadata server", |server| &server.address);
+    let server = plan.metadata.as_ref().and_then(best_server);
+    let address = server.map_or("the address of a metadata server", |server| &server.address);
+    let name = server.map_or("that server", |server| &server.name);
     format!(
-        "Before such a node starts, list {survivor} in its `metadata-client.addresses`, and upgrade it if it has 0.6.0 \
-         or earlier. Start it while that server runs. Otherwise it can form a second cluster."
+        "A node that returns with its disk can form a second cluster. To prevent that, list {address} in its \
+         `metadata-client.addresses`, upgrade it if it has 0.6.0 or earlier, and start it while {name} runs."
     )
 }
 

@@ -73,7 +73,13 @@ async fn return_as_majority(are_removed: bool) {
     disks.start_nodes(&new);
     disks.entry = new[0];
     observe::listening(&disks.cluster.node_address(disks.entry)).await;
-    disks.recover(&[]).await;
+    let recovered = disks.recover(&[]).await;
+    let is_advised = |node: usize| {
+        let lists = format!("list {} ", disks.cluster.node_address(node));
+        let waits = format!("start it while node{} runs", node + 1);
+        recovered.stdout.lines().any(|line| line.contains(&lists) && line.contains(&waits))
+    };
+    assert!([2, new[0], new[1]].into_iter().any(is_advised), "{recovered:?}");
     disks.call(5).await;
     eventually("the cluster survives another failure", async || {
         let nodes = disks.cluster.tool(3, "nodes list --json").await.json();
