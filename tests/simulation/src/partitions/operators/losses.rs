@@ -64,7 +64,14 @@ fn lose_records(cluster: &mut ControlPlane, parts: &Parts, returning: Returning)
     let [survivor, damaged, absent] = [0, 1, 2].map(|distance| (first + distance) % 3);
     tracing::info!(survivor, damaged, absent, "lose the last records");
     coverage::count_fault();
+    let isolated = cluster.node(survivor);
     cluster.set_isolated(survivor, true);
+    // Nodes that were frozen before are slow to elect. Until then, the partitions of the survivor write nothing to lose.
+    wait_for(cluster, "the survivor still leads", RECOVERY_MAX, |view| {
+        let mut entries = view.partition_table.partitions.iter();
+        let (partition, _) = entries.find(|(_, entry)| entry.leader.map(|leader| leader.node) == isolated)?;
+        Some(format!("partition {partition} has no new leader"))
+    })?;
     scatter(cluster, parts)?;
     if cluster.random().chance(0.5) {
         // The survivor also misses the end of a segment.
