@@ -56,7 +56,7 @@ impl Outage<'_> {
         self.parts.clients.set_traffic(Traffic::Slow);
         wait_for_replication(self.cluster, 0)?;
         wait_until_trimmed(self.cluster, self.parts)?;
-        let watch = Watch::new(self.parts, self.cluster.checks().clone(), self.shape.quorum());
+        let watch = Watch::new(self.parts, self.cluster.checks().clone(), self.shape);
         self.cluster.begin(watch.run());
         Ok(())
     }

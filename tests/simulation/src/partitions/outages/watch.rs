@@ -1,6 +1,6 @@
 //! Reads the disks of all nodes, running or not, during an outage. Start at [`Watch::run`].
 //!
-//! - The write quorum never falls.
+//! - No failure lowers the write quorum.
 //! - A node deletes a moved store only when all voters have its records' effects on their disks.
 //! - The effects of a trimmed record are on as many disks as the write quorum says, or in a snapshot.
 //! - A log server has the records that its leader counts as stored there.
@@ -11,12 +11,13 @@ use std::time::Duration;
 use abide_clock::{now, sleep};
 use abide_log::LocalLog as _;
 use abide_metadata::{PartitionEntry, View};
-use abide_types::{Lsn, NodeId, PartitionId};
+use abide_types::{Lsn, NodeId, PartitionId, Role};
 
 use crate::control::checks::Checks;
 use crate::partitions::durability::Durability;
 use crate::partitions::node::engine::Engine;
 use crate::partitions::parts::Parts;
+use crate::partitions::shape::Shape;
 
 const INTERVAL: Duration = Duration::from_millis(100);
 
@@ -24,7 +25,10 @@ pub(super) struct Watch {
     engines: Vec<Engine>,
     durability: Durability,
     checks: Checks,
-    quorum: usize,
+    /// Whether the write quorum is a majority of the replicas, instead of a configured number.
+    is_majority: bool,
+    /// The lowest write quorum that each partition may have.
+    quorums: BTreeMap<PartitionId, usize>,
     /// The stores on nodes that their partitions have left.
     moved: BTreeMap<(PartitionId, NodeId), MovedStore>,
 }
@@ -40,9 +44,15 @@ struct MovedStore {
 type Disks = BTreeMap<NodeId, Lsn>;
 
 impl Watch {
-    pub(super) fn new(parts: &Parts, checks: Checks, quorum: usize) -> Self {
-        let engines = parts.engines.clone();
-        Self { engines, durability: parts.durability.clone(), checks, quorum, moved: BTreeMap::new() }
+    pub(super) fn new(parts: &Parts, checks: Checks, shape: &Shape) -> Self {
+        Self {
+            engines: parts.engines.clone(),
+            durability: parts.durability.clone(),
+            checks,
+            is_majority: shape.write_quorum.is_none(),
+            quorums: parts.settings().partition_ids().map(|partition| (partition, shape.quorum())).collect(),
+            moved: BTreeMap::new(),
+        }
     }
 
     /// Checks the rules again and again.
@@ -59,14 +69,28 @@ impl Watch {
     }
 
     fn check(&mut self, view: &View, partition: PartitionId, entry: &PartitionEntry) -> Result<(), String> {
-        if usize::from(entry.write_quorum) < self.quorum {
-            return Err(format!("the write quorum has fallen from {} to {}", self.quorum, entry.write_quorum));
+        self.follow_roles(view, partition, entry);
+        let quorum = self.quorums[&partition];
+        if usize::from(entry.write_quorum) < quorum {
+            return Err(format!("the write quorum has fallen from {quorum} to {}", entry.write_quorum));
         }
         let read = |(node, _)| Some((node, self.engine(view, node)?.on_disk(partition)));
         let disks: Disks = view.nodes.members().filter_map(read).collect();
         self.check_deletions(partition, entry, &disks)?;
         self.check_trimmed(partition, &disks)?;
         self.overestimate(view, partition, entry).map_or(Ok(()), Err)
+    }
+
+    /// An operator who takes the roles from a node without a vote has made the cluster smaller, and its majority too.
+    fn follow_roles(&mut self, view: &View, partition: PartitionId, entry: &PartitionEntry) {
+        if !self.is_majority {
+            return;
+        }
+        let members = view.nodes.members();
+        let homes =
+            members.filter(|(node, member)| member.roles.contains(&Role::Worker) || entry.replicas.contains(node));
+        let majority = homes.count() / 2 + 1;
+        self.quorums.entry(partition).and_modify(|quorum| *quorum = majority.min(*quorum));
     }
 
     fn check_deletions(&mut self, partition: PartitionId, entry: &PartitionEntry, disks: &Disks) -> Result<(), String> {
@@ -90,8 +114,9 @@ impl Watch {
     fn check_trimmed(&self, partition: PartitionId, disks: &Disks) -> Result<(), String> {
         let trimmed = self.durability.trimmed(partition);
         let copies = disks.values().filter(|applied| **applied >= trimmed).count();
-        if copies < self.quorum && self.durability.in_snapshot(partition) < trimmed {
-            return Err(format!("the trimmed record {trimmed} is on {copies} of {} disks: {disks:?}", self.quorum));
+        let quorum = self.quorums[&partition];
+        if copies < quorum && self.durability.in_snapshot(partition) < trimmed {
+            return Err(format!("the trimmed record {trimmed} is on {copies} of {quorum} disks: {disks:?}"));
         }
         Ok(())
     }
