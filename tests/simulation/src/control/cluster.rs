@@ -56,7 +56,9 @@ pub struct ControlPlane {
     links: Links,
     checks: Checks,
     nodes: Vec<Program>,
-    /// The number of them that belong to the cluster. The others can be added.
+    /// The addresses that the configuration of each node listed at its last start.
+    listed_at_start: Vec<Vec<String>>,
+    /// The number of nodes that belong to the cluster. The others can be added.
     count: usize,
     /// Commands of operators that were not waited for.
     commands: Vec<JoinHandle<()>>,
@@ -126,6 +128,7 @@ impl ControlPlane {
         Self {
             random: Random::new(seed, "scenario"),
             nodes: (0..nodes).map(program).collect(),
+            listed_at_start: vec![Vec::new(); nodes],
             count: nodes,
             hosts: Hosts::new(seed, nodes + 1),
             outside: nodes,
@@ -196,6 +199,11 @@ impl ControlPlane {
         self.nodes.iter().all(|node| node.listed.contains(&self.nodes[host].address))
     }
 
+    /// Whether the configuration of `host` listed the present address of `other` at its last start.
+    pub fn was_listed_at_start(&self, host: HostId, other: HostId) -> bool {
+        self.listed_at_start[host].contains(&self.nodes[other].address)
+    }
+
     /// Sets the `region.zone` of a node, from its next start on.
     pub fn set_location(&mut self, host: HostId, location: &str) {
         location.clone_into(&mut self.nodes[host].location);
@@ -243,6 +251,7 @@ impl ControlPlane {
         if !self.hosts.is_started(host) {
             tracing::info!(host, "start");
             self.links.set_on(host, true);
+            self.listed_at_start[host].clone_from(&self.nodes[host].listed);
             self.hosts.start(host, self.nodes[host].clone().run());
         }
     }

@@ -1,12 +1,14 @@
 //! Examines the partition stores and logs of all nodes. Start at [`Replicas::watch`].
 //!
 //! - After the same record, replicas contain the same rows.
-//! - At most one node reports that it leads an epoch, and no replica reports that it has stopped.
+//! - At most one node reports that it leads an epoch, and no replica reports that it has stopped. The exception is
+//!   a replica that has lost its data, while the scenario [expects that](Replicas::expect_recovery).
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hasher as _};
 use std::ops::ControlFlow;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use abide_clock::{now, sleep, time_of_day};
@@ -41,11 +43,17 @@ const END: &[u8] = &[u8::MAX; 64];
 pub(super) struct Replicas {
     settings: Arc<Settings>,
     engines: Vec<Engine>,
+    expects_recovery: Arc<AtomicBool>,
 }
 
 impl Replicas {
     pub(super) fn new(settings: Arc<Settings>, engines: Vec<Engine>) -> Self {
-        Self { settings, engines }
+        Self { settings, engines, expects_recovery: Arc::default() }
+    }
+
+    /// Sets whether a replica may stop with the advice to run `abidectl recover`.
+    pub(super) fn expect_recovery(&self, is_expected: bool) {
+        self.expects_recovery.store(is_expected, Ordering::Relaxed);
     }
 
     /// Checks the rules again and again.
@@ -180,6 +188,9 @@ impl Replicas {
             for (partition, status) in engine.statuses() {
                 if status.role == PartitionRole::Stopped {
                     let reason = status.stopped.unwrap_or_default();
+                    if reason.contains("`abidectl recover`") && self.expects_recovery.load(Ordering::Relaxed) {
+                        continue;
+                    }
                     return Err(format!("partition {partition} has stopped: {reason}"));
                 }
                 if status.role == PartitionRole::Leader

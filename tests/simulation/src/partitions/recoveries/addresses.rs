@@ -7,11 +7,11 @@ use crate::control::hosts::HostId;
 use crate::coverage;
 use crate::situation::Situation;
 
-/// Gives some of `hosts` new addresses, or each other's. Those that run are restarted.
+/// Gives some of `hosts` new addresses, or each other's. Those that run are restarted. Returns the moved hosts.
 ///
 /// The configurations keep the former addresses as long as they list the metadata server `contact`. Otherwise no node
 /// could find the cluster, so the operator updates them and restarts all nodes.
-pub(super) fn move_some(cluster: &mut ControlPlane, hosts: Vec<HostId>, contact: HostId) {
+pub(super) fn move_some(cluster: &mut ControlPlane, hosts: Vec<HostId>, contact: HostId) -> Vec<HostId> {
     coverage::count_fault();
     let count = 1 + cluster.random().index(hosts.len());
     let moved = cluster.random().sample(hosts, count);
@@ -26,7 +26,16 @@ pub(super) fn move_some(cluster: &mut ControlPlane, hosts: Vec<HostId>, contact:
         cluster.list_all_addresses();
         running.iter().for_each(|host| cluster.kill(*host));
     }
+    if moved.contains(&contact) {
+        // A process reads its configuration only at its start.
+        for &host in &running {
+            if cluster.is_started(host) && !cluster.was_listed_at_start(host, contact) {
+                cluster.kill(host);
+            }
+        }
+    }
     running.iter().for_each(|host| cluster.start(*host));
+    moved
 }
 
 /// Follows the advice of each node that may be a copy: adds the addresses that it names to its list, and restarts it.

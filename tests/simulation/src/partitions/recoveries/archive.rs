@@ -39,10 +39,16 @@ impl Archive {
         backups
     }
 
-    /// Deletes the markers of interrupted backups and deletions.
-    pub(super) fn delete_markers(&self) {
-        for marker in fs::read_dir(self.folder.join("backup-marks")).into_iter().flatten().flatten() {
-            fs::remove_file(marker.path()).expect("the directory belongs to this run");
+    /// The markers of the backups and deletions that run or were interrupted.
+    pub(super) fn markers(&self) -> Vec<PathBuf> {
+        let files = fs::read_dir(self.folder.join("backup-marks")).into_iter().flatten().flatten();
+        files.map(|file| file.path()).collect()
+    }
+
+    /// Deletes those of `markers` that still exist.
+    pub(super) fn delete_markers(&self, markers: &[PathBuf]) {
+        for marker in self.markers().iter().filter(|marker| markers.contains(marker)) {
+            fs::remove_file(marker).expect("the directory belongs to this run");
         }
     }
 

@@ -43,6 +43,8 @@ pub(super) struct Notes {
     names_destination: bool,
     /// The number of further nodes for which the current run has asked.
     pub(super) lacking_nodes: usize,
+    /// The nodes that were restarted with their disks at new addresses, while the command was interrupted.
+    pub(super) restarted: BTreeSet<String>,
     /// The backups that were at the destination whenever it was listed.
     listed: BTreeSet<Backup>,
     /// The backups that were there when a plan for partitions was confirmed.
@@ -104,8 +106,9 @@ impl Terminal {
             notes.accepts_unproven = true;
             return false;
         }
-        // The plan says to make the backups readable first.
-        if !backups.problems.is_empty() && changes(plan).any(|change| !change.is_lossless) {
+        // The plan says to make the backups readable first, and to start the missing nodes that have their disks.
+        let misses_disks = plan.missing.iter().any(|node| notes.restarted.contains(&node.name));
+        if (misses_disks || !backups.problems.is_empty()) && changes(plan).any(|change| !change.is_lossless) {
             return false;
         }
         notes.rejected_offers.extend(changes(plan).filter(|change| change.offered.is_some()).map(id));

@@ -1,6 +1,7 @@
 //! Causes a loss under load, and follows the advice of the cluster. Start at [`run`].
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use abide_clock::{Instant, now};
@@ -66,6 +67,7 @@ pub fn run(seed: u64) -> Result<(), Violation> {
             absent: Absent { hosts: BTreeSet::new(), spares },
             remains: BTreeMap::new(),
             has_latest_metadata: true,
+            unknown_markers: Vec::new(),
         };
         loss.run()
     })
@@ -87,6 +89,9 @@ struct Loss<'a> {
     remains: BTreeMap<PartitionId, Remains>,
     /// Whether a voter of the metadata has the latest one of the copies that were put back.
     has_latest_metadata: bool,
+    /// The markers of the backups that were interrupted when the copies were put back. The copies do not know those
+    /// runs, so only an operator deletes them.
+    unknown_markers: Vec<PathBuf>,
 }
 
 /// How the operator has ended the outage.
@@ -99,6 +104,7 @@ impl Loss<'_> {
     fn run(mut self) -> Result<(), Violation> {
         let load = self.cluster.begin(self.orders.clone().run());
         self.prepare()?;
+        self.parts.replicas.expect_recovery(true);
         let before = match self.day.cause {
             Cause::OldCopies => self.put_copies_back()?,
             Cause::LostDisks | Cause::Absence => self.lose_nodes()?,
@@ -118,10 +124,12 @@ impl Loss<'_> {
                 (kept, Vec::new())
             }
         };
+        self.parts.replicas.expect_recovery(false);
         wait_for_replication(self.cluster, self.keeper)?;
         self.cluster.run_for(Duration::from_secs(1))?;
         load.abort();
         if !kept.backups.is_empty() {
+            self.archive.delete_markers(&self.unknown_markers);
             schedule::expect_kept(self.cluster, &self.archive, self.keeper, &kept.backups)?;
         }
         wait_until_idle(self.cluster, self.parts)?;
@@ -169,6 +177,7 @@ impl Loss<'_> {
         self.cluster.run_for(self.cluster.random().millis(0..4000))?;
         let before = self.orders.take_acknowledged();
         self.remains = copies.put_back(self.cluster, self.parts)?;
+        self.unknown_markers = self.archive.markers();
         if self.day.moves_before {
             self.move_nodes();
         }
@@ -239,9 +248,9 @@ impl Loss<'_> {
         (0..self.cluster.count()).filter(|host| !self.absent.hosts.contains(host)).collect()
     }
 
-    fn move_nodes(&mut self) {
+    fn move_nodes(&mut self) -> Vec<HostId> {
         let hosts = self.present();
-        addresses::move_some(self.cluster, hosts, self.keeper);
+        addresses::move_some(self.cluster, hosts, self.keeper)
     }
 
     fn turn_off(&mut self, host: HostId) {
@@ -266,6 +275,7 @@ impl Loss<'_> {
             return Ok(());
         }
         self.lost.insert(host);
+        self.terminal.notes().restarted.remove(&node_name(host));
         lose_machine(self.cluster, self.parts, host)?;
         // Each step of the command waits for seconds if a machine is silent.
         if self.cluster.random().chance(0.9) {
@@ -318,7 +328,9 @@ impl Loss<'_> {
             if !command.is_finished() && move_at.take_if(|at| now() >= *at).is_some() {
                 command.abort();
                 coverage::reach(Situation::MovedDuring);
-                self.move_nodes();
+                let mut moved = self.move_nodes();
+                moved.retain(|host| self.cluster.is_started(*host) && !self.lost.contains(host));
+                self.terminal.notes().restarted = moved.into_iter().map(node_name).collect();
                 self.cluster.run_for(Duration::from_secs(1))?;
                 continue;
             }
@@ -398,7 +410,7 @@ impl Loss<'_> {
         replace_all_machines(self.cluster, self.parts)?;
         self.orders.forget_begun();
         // The restored cluster cannot know that the former one has stopped, and would ask for this.
-        self.archive.delete_markers();
+        self.archive.delete_markers(&self.archive.markers());
         self.cluster.list_all_addresses();
         restore(self.cluster, self.parts, self.keeper, backup.id.clone())
     }
