@@ -142,6 +142,8 @@ features! {
     UntimedWorkflows = Version(12),
     /// A workflow remembers the schedule that has started it, so that another schedule does not take its result.
     OwnedRuns = Version(12),
+    /// A waiter names the record that has created it, so that the result of a call that a recovery has lost is dropped.
+    TracedWaiters = Version(12),
     /// Metadata servers store their values with bincode.
     MetadataBincode = Announced("metadata-format-2"),
     /// The write-ahead logs of log servers have salted checksums.

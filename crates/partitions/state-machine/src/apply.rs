@@ -183,6 +183,10 @@ impl StateMachine {
         let store = &mut Counting { store, reads };
         let mut transaction = self.begin(store, reads, lsn, &batch).map_err(failed)?;
         let is_bounded = transaction.has(Feature::BoundedRecords);
+        // In the lineage, an announcement counts for its whole record, and thus also for the commands before it.
+        if batch.commands.iter().any(|command| matches!(command.kind, Some(Kind::AnnounceLeader(_)))) {
+            transaction.term.announced_at = transaction.at;
+        }
         let mut replies = Vec::with_capacity(batch.commands.len());
         for command in batch.commands {
             if let Some(Kind::AnnounceLeader(announce)) = &command.kind

@@ -43,9 +43,16 @@ impl Lineage {
 
     /// The announcement of the leader that wrote the applied record `lsn`. `None` if the lineage begins later.
     pub fn author_of(&self, lsn: Lsn) -> Option<Announcement> {
+        self.announcements().rfind(|announcement| announcement.lsn <= lsn)
+    }
+
+    pub(crate) fn last(&self) -> Option<Announcement> {
+        self.announcements().next_back()
+    }
+
+    fn announcements(&self) -> impl DoubleEndedIterator<Item = Announcement> {
         let decode = |mut bytes: &[u8]| Announcement { lsn: Lsn(bytes.get_u64()), at: Timestamp(bytes.get_u64()) };
-        let mut announcements = self.0.chunks_exact(ANNOUNCEMENT_BYTES).map(decode);
-        announcements.rfind(|announcement| announcement.lsn <= lsn)
+        self.0.chunks_exact(ANNOUNCEMENT_BYTES).map(decode)
     }
 
     fn with(&self, announcement: Announcement) -> Self {

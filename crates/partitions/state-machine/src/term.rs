@@ -1,9 +1,10 @@
 //! What the current leader has announced: the version of the behaviour, and the number of its term.
 
-use abide_types::{Epoch, Feature, Lsn, ServiceKeys};
+use abide_types::{Epoch, Feature, Lsn, ServiceKeys, Timestamp};
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 
 use crate::keys::{self, Table};
+use crate::lineage::Lineage;
 use crate::proto::{AnnounceLeader, KeeperLeases};
 use crate::store::{Store, StoreError};
 
@@ -29,6 +30,8 @@ pub(crate) struct Term {
     pub(crate) keeper_leases: Option<KeeperLeases>,
     /// Whether each plain service has few or many partition keys in this cluster.
     pub(crate) service_keys: ServiceKeys,
+    /// The time of the last record with an announcement. It is stored in the [`Lineage`], and not in the row of the term.
+    pub(crate) announced_at: Timestamp,
 }
 
 impl Term {
@@ -37,11 +40,13 @@ impl Term {
         let Some(row) = store.get(&keys::table_start(Table::Term))? else {
             return Ok(Self::default());
         };
-        Self::from_bytes(&row).ok_or_else(|| StoreError {
+        let term = Self::from_bytes(&row).ok_or_else(|| StoreError {
             what: "decode the term",
             place: format!("{row:x?}"),
             source: None,
-        })
+        })?;
+        let last = Lineage::read(store)?.last();
+        Ok(Self { announced_at: last.map(|last| last.at).unwrap_or_default(), ..term })
     }
 
     /// Returns the term that begins with an announcement. Returns `None` before version 3, which stores no terms.
@@ -64,6 +69,7 @@ impl Term {
             } else {
                 self.service_keys
             },
+            announced_at: self.announced_at,
         })
     }
 
@@ -106,6 +112,7 @@ impl Term {
                 [1] => ServiceKeys::Many,
                 _ => return None,
             },
+            announced_at: Timestamp::default(),
         })
     }
 }

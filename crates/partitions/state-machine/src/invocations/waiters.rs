@@ -5,12 +5,13 @@
 
 use std::ops::ControlFlow;
 
-use abide_types::{Feature, InvocationId};
+use abide_types::{Feature, InvocationId, Lsn};
 use bytes::Bytes;
 use prost::Message as _;
 
 use crate::apply::Transaction;
 use crate::keys::{self, Table};
+use crate::lineage::Lineage;
 use crate::proto::{self, Invocation, Status};
 use crate::store::{StoreError, decode_row};
 use crate::values::outcomes::{HasOutcome as _, StoredOutcome};
@@ -19,6 +20,41 @@ use crate::values::outcomes::{HasOutcome as _, StoredOutcome};
 const SINKS_MAX: usize = 16;
 
 impl Transaction<'_> {
+    /// Returns the address at which `invocation` receives the result for `completion_id`.
+    pub(crate) fn sink(
+        &self,
+        id: &InvocationId,
+        invocation: &Invocation,
+        completion_id: u32,
+        kind: proto::SinkKind,
+    ) -> proto::Sink {
+        let mut sink = proto::Sink {
+            invocation: Bytes::from(id),
+            completion_id,
+            kind: kind as i32,
+            incarnation: invocation.incarnation,
+            ..Default::default()
+        };
+        if self.has(Feature::TracedWaiters) {
+            sink.lsn = self.lsn.0;
+            sink.announced_at = self.term.announced_at.0;
+        }
+        sink
+    }
+
+    /// Whether a recovery has discarded the record that created `sink`. That is proven if a later leader has written the
+    /// record at its position.
+    ///
+    /// The handler then runs the step again, and can make another call under the same completion id. For example, it has
+    /// lost a call of `reserve`, and now calls `refund`. The result of `reserve` must not complete that call.
+    pub(crate) fn is_lost(&self, sink: &proto::Sink) -> Result<bool, StoreError> {
+        if sink.announced_at == 0 || sink.announced_at == self.term.announced_at.0 {
+            return Ok(false);
+        }
+        let author = Lineage::read(self.store)?.author_of(Lsn(sink.lsn));
+        Ok(author.is_some_and(|author| author.at.0 > sink.announced_at))
+    }
+
     /// Sends the outcome to the partition of the waiting invocation.
     pub(crate) fn respond(&mut self, sink: proto::Sink, outcome: Option<StoredOutcome>) -> Result<(), StoreError> {
         self.respond_with(sink, outcome, false)

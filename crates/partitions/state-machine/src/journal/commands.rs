@@ -20,7 +20,7 @@ use crate::invocations::cancellation::calls_compensation;
 use crate::invocations::code_version::next_pin;
 use crate::journal::reads::StoredEntry;
 use crate::keys::{self, TimerKey, TimerKind};
-use crate::proto::{self, Interruption, Invocation, Sink, SinkKind, Status, attempt_effect};
+use crate::proto::{self, Interruption, Invocation, SinkKind, Status, attempt_effect};
 use crate::state::rows::StateValue;
 use crate::store::StoreError;
 use crate::term::Term;
@@ -270,14 +270,14 @@ impl Transaction<'_> {
         self.notify(id, invocation, Notification::call_invocation_id(request.invocation_id_completion, &callee_id))?;
         if let Some(call) = callee.stream {
             let sink = match request.reply {
-                Reply::Under(completion) => Some(sink(id, invocation, completion, SinkKind::Call)),
+                Reply::Under(completion) => Some(self.sink(id, invocation, completion, SinkKind::Call)),
                 Reply::None { .. } => None,
             };
             return self.call_stream((id, invocation), *call, request.parameter, sink);
         }
         let (execute_at, sink, trace) = match request.reply {
             Reply::Under(completion) => {
-                let sink = sink(id, invocation, completion, SinkKind::Call);
+                let sink = self.sink(id, invocation, completion, SinkKind::Call);
                 (0, Some(sink), self.trace_of_call(invocation))
             }
             Reply::None { at } => (at.0, None, self.trace_of_send(invocation, &callee_id)),
@@ -369,7 +369,7 @@ impl Transaction<'_> {
             &target,
             proto::message::Kind::Attach(proto::Attach {
                 id: Bytes::from(target),
-                sink: Some(sink(id, invocation, completion, kind)),
+                sink: Some(self.sink(id, invocation, completion, kind)),
             }),
         );
     }
@@ -428,10 +428,6 @@ impl From<OneWayCall> for Request {
             reply: Reply::None { at: call.invoke_at },
         }
     }
-}
-
-pub(crate) fn sink(id: &InvocationId, invocation: &Invocation, completion_id: u32, kind: SinkKind) -> Sink {
-    Sink { invocation: Bytes::from(id), completion_id, kind: kind as i32, incarnation: invocation.incarnation }
 }
 
 /// The concurrency scope of a callee. The invoker has validated both parts.

@@ -222,7 +222,10 @@ impl Transaction<'_> {
         let Some(mut invocation) = self.load(&id)? else {
             return Ok(());
         };
-        if invocation.incarnation != sink.incarnation || invocation.status() == Status::Completed {
+        if invocation.incarnation != sink.incarnation
+            || invocation.status() == Status::Completed
+            || self.is_lost(&sink)?
+        {
             return Ok(());
         }
         invocation.has_interrupted_callee |= response.is_interrupted && self.has(Feature::Compensations);

@@ -9,7 +9,6 @@ use prost::Message as _;
 
 use crate::apply::Transaction;
 use crate::convert::{outcome_from_stored, outcome_to_stored};
-use crate::journal::commands::sink;
 use crate::keys;
 use crate::proto::{Invocation, Promise, Sink, SinkKind};
 use crate::state::access::OpenObject;
@@ -34,7 +33,7 @@ impl Transaction<'_> {
             let notification = Notification::promise(completion, outcome_from_stored(outcome.inline));
             return self.notify_shared(id, invocation, notification, outcome.shared);
         }
-        let waiter = sink(id, invocation, completion, SinkKind::Promise);
+        let waiter = self.sink(id, invocation, completion, SinkKind::Promise);
         if self.has(Feature::Terms) {
             self.add_waiter(&workflow, name, &waiter)?;
             if is_new {

@@ -58,9 +58,9 @@ impl Transaction<'_> {
                 change.owner = Some(StreamOwner { invocation, token });
                 let end = Sink {
                     invocation: change.id.clone(),
-                    completion_id: 0,
                     kind: SinkKind::Stream as i32,
                     incarnation: token,
+                    ..Sink::default()
                 };
                 self.add_sink(caller_id, caller, end);
             }

@@ -126,6 +126,11 @@ impl World {
         self.apply(partition, Kind::AnnounceLeader(announce));
     }
 
+    /// Restarts the replica of a partition, which keeps only its store.
+    pub fn reopen(&mut self, partition: PartitionId) {
+        self.machines[usize::from(partition.0)] = StateMachine::new(partition, self.partitions);
+    }
+
     /// Recovers the log of a partition without its last `lost` records.
     pub fn recover(&mut self, partition: PartitionId, lost: usize) {
         let index = usize::from(partition.0);
@@ -157,6 +162,11 @@ impl World {
     /// Applies one command as a separate record and appends its actions to the transcript. Repeats it as the leader
     /// does.
     pub fn apply(&mut self, partition: PartitionId, kind: Kind) -> Reply {
+        self.apply_record(partition, vec![kind])
+    }
+
+    /// Like [`Self::apply`], for several commands in one record. Returns the reply to the first.
+    pub fn apply_record(&mut self, partition: PartitionId, kinds: Vec<Kind>) -> Reply {
         let index = usize::from(partition.0);
         let lsn = Lsn(self.next_lsn[index]);
         self.next_lsn[index] += 1;
@@ -165,7 +175,7 @@ impl World {
             expiry: self.expiry,
             latest: self.latest,
             is_traced: false,
-            commands: vec![state::Command { kind: Some(kind) }],
+            commands: kinds.into_iter().map(|kind| state::Command { kind: Some(kind) }).collect(),
         };
         // Encode and decode the batch, as the log does.
         let payload = Bytes::from(batch.encode_to_vec());

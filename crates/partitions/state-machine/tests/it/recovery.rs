@@ -4,7 +4,7 @@ use crate::harness::World;
 use crate::harness::effect::*;
 use abide_state_machine::keys::Table;
 use abide_state_machine::proto::{self as state, Operation, command::Kind};
-use abide_state_machine::{OperateOutcome, Reply};
+use abide_state_machine::{OperateOutcome, Reply, VERSION};
 use abide_types::InvocationId;
 use bytes::Bytes;
 
@@ -88,4 +88,105 @@ fn a_message_is_accepted_although_a_recovery_reused_its_lsn() {
     world.deliver(1);
     assert_eq!(world.rows(Table::Invocation), known + 1);
     assert_eq!(world.rows(Table::Outbox), 0);
+}
+
+/// Lets a handler call an object in another partition. Returns the caller and the callee.
+fn call_object(world: &mut World) -> (InvocationId, InvocationId) {
+    let caller = world.invoke("Svc", None, "go");
+    world.effects(&caller, vec![call("Obj", Some("k"), "reserve", 1)]);
+    world.deliver(1);
+    let callee = world.id("inv2");
+    assert_ne!(world.partition(&caller), world.partition(&callee));
+    (caller, callee)
+}
+
+fn results(world: &World, caller: &InvocationId) -> usize {
+    world.journal(caller).iter().filter(|entry| **entry == "CallCompletion").count()
+}
+
+#[test]
+fn the_result_of_a_lost_call_completes_no_other_call() {
+    for (version, expected) in [(11, 1), (12, 0)] {
+        let mut world = World::at_version(64, version);
+        let (caller, callee) = call_object(&mut world);
+        world.now += 1000;
+        // The call and its acknowledgement.
+        world.recover(world.partition(&caller), 2);
+        world.effects(&caller, vec![call("Obj", Some("other"), "refund", 1)]);
+        world.effects(&callee, vec![output("reserved"), end()]);
+        world.deliver(1);
+        assert_eq!(results(&world, &caller), expected, "version {version}");
+    }
+}
+
+#[test]
+fn a_lost_call_that_is_repeated_joins_its_callee_and_gets_one_result() {
+    let mut world = World::new(64);
+    let (caller, callee) = call_object(&mut world);
+    world.now += 1000;
+    world.recover(world.partition(&caller), 2);
+    world.effects(&caller, vec![call("Obj", Some("k"), "reserve", 1)]);
+    world.deliver(1);
+    assert_eq!(world.rows(Table::Invocation), 2);
+    world.effects(&callee, vec![output("reserved"), end()]);
+    world.deliver(1);
+    assert_eq!(results(&world, &caller), 1);
+}
+
+#[test]
+fn a_kept_call_gets_its_result_after_any_number_of_leaders_with_any_clocks() {
+    for (leaders, step) in [(1, 1000), (1, -1), (3, 1000), (300, 1000)] {
+        let mut world = World::new(64);
+        let (caller, callee) = call_object(&mut world);
+        // Only the acknowledgement is lost.
+        world.now = world.now.checked_add_signed(step).unwrap();
+        world.recover(world.partition(&caller), 1);
+        for _ in 1..leaders {
+            world.now = world.now.checked_add_signed(step).unwrap();
+            world.announce(world.partition(&caller), VERSION);
+        }
+        world.effects(&callee, vec![output("reserved"), end()]);
+        world.deliver(1);
+        assert_eq!(results(&world, &caller), 1, "{leaders} leaders, {step} ms apart");
+    }
+}
+
+#[test]
+fn a_call_before_an_announcement_in_the_same_record_gets_its_result() {
+    let mut world = World::new(64);
+    let caller = world.invoke("Svc", None, "go");
+    let partition = world.partition(&caller);
+    let effects = state::AttemptEffects {
+        id: Bytes::from(caller),
+        incarnation: world.incarnation(&caller),
+        start: world.start(&caller),
+        effects: vec![call("Obj", Some("k"), "reserve", 1)],
+        ..Default::default()
+    };
+    let repeated = state::AnnounceLeader { epoch: 64, state_machine_version: VERSION, ..Default::default() };
+    world.now += 1000;
+    world.apply_record(partition, vec![Kind::AttemptEffects(effects), Kind::AnnounceLeader(repeated)]);
+    world.deliver(1);
+    world.now += 1000;
+    world.announce(partition, VERSION);
+    world.effects(&world.id("inv2"), vec![output("reserved"), end()]);
+    world.deliver(1);
+    assert_eq!(results(&world, &caller), 1);
+}
+
+#[test]
+fn a_replica_that_has_restarted_writes_the_same_waiter() {
+    let waiters = [false, true].map(|restarts| {
+        let mut world = World::new(64);
+        let caller = world.invoke("Svc", None, "go");
+        if restarts {
+            world.reopen(world.partition(&caller));
+        }
+        world.now += 1000;
+        world.effects(&caller, vec![call("Obj", Some("k"), "reserve", 1)]);
+        world.deliver(1);
+        world.invocation(&world.id("inv2")).unwrap().sinks.remove(0)
+    });
+    assert_eq!(waiters[0].announced_at, 1000);
+    assert_eq!(waiters[0], waiters[1]);
 }
