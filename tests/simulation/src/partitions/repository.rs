@@ -101,7 +101,10 @@ impl Repository {
     /// Copies the snapshots of all partitions.
     pub(super) fn copy(&self) -> TempDir {
         let copy = tempfile::tempdir_in(&self.directory).expect("the directory belongs to this run");
-        copy_folder(&self.root(), copy.path()).expect("the directory belongs to this run");
+        // The first snapshot creates the folder.
+        if self.root().exists() {
+            copy_folder(&self.root(), copy.path()).expect("the directory belongs to this run");
+        }
         copy
     }
 

@@ -38,6 +38,14 @@ pub(super) fn move_some(cluster: &mut ControlPlane, hosts: Vec<HostId>, contact:
     moved
 }
 
+/// Lists all addresses in each configuration, and restarts the nodes that run.
+pub(super) fn list_all(cluster: &mut ControlPlane) {
+    cluster.list_all_addresses();
+    let running: Vec<HostId> = (0..cluster.count()).filter(|host| cluster.is_started(*host)).collect();
+    running.iter().for_each(|host| cluster.kill(*host));
+    running.iter().for_each(|host| cluster.start(*host));
+}
+
 /// Follows the advice of each node that may be a copy: adds the addresses that it names to its list, and restarts it.
 pub(super) fn list_former(cluster: &mut ControlPlane) {
     for host in 0..cluster.count() {

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use abide_clock::{Instant, now};
 use abide_recovery::{Advice, Operator, Progress, Recovered, Stop, changes};
 use abide_rpc::proto::recovery::recovery_client::RecoveryClient;
 use abide_rpc::proto::recovery::{
@@ -45,6 +46,8 @@ pub(super) struct Notes {
     pub(super) lacking_nodes: usize,
     /// The nodes that were restarted with their disks at new addresses, while the command was interrupted.
     pub(super) restarted: BTreeSet<String>,
+    /// Since when the plans miss one of those nodes.
+    pub(super) misses_since: Option<Instant>,
     /// The backups that were at the destination whenever it was listed.
     listed: BTreeSet<Backup>,
     /// The backups that were there when a plan for partitions was confirmed.
@@ -106,9 +109,14 @@ impl Terminal {
             notes.accepts_unproven = true;
             return false;
         }
-        // The plan says to make the backups readable first, and to start the missing nodes that have their disks.
-        let misses_disks = plan.missing.iter().any(|node| notes.restarted.contains(&node.name));
-        if (misses_disks || !backups.problems.is_empty()) && changes(plan).any(|change| !change.is_lossless) {
+        // The plan says to start the missing nodes that have their disks.
+        if plan.missing.iter().any(|node| notes.restarted.contains(&node.name)) {
+            notes.misses_since.get_or_insert_with(now);
+            return false;
+        }
+        notes.misses_since = None;
+        // The plan says to make the backups readable first.
+        if !backups.problems.is_empty() && changes(plan).any(|change| !change.is_lossless) {
             return false;
         }
         notes.rejected_offers.extend(changes(plan).filter(|change| change.offered.is_some()).map(id));

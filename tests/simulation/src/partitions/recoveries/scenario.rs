@@ -36,6 +36,8 @@ use crate::situation::Situation;
 use crate::world::Violation;
 
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);
+/// If the plans miss a restarted node for this long, no node knows its address.
+const MISSED_MAX: Duration = Duration::from_secs(5);
 
 /// Runs one seed.
 ///
@@ -171,6 +173,8 @@ impl Loss<'_> {
         self.keeper = *copies.order.iter().rfind(|host| servers.contains(host)).expect("a node has the metadata");
         let latest = copies.order.last().and_then(|host| self.cluster.node(*host));
         self.has_latest_metadata = latest.is_some_and(|node| self.cluster.voter_ids().contains(&node));
+        let is_keeper_voter =
+            self.cluster.node(self.keeper).is_some_and(|node| self.cluster.voter_ids().contains(&node));
         if self.day.backups == Backups::Late {
             schedule::set(self.cluster, &self.archive, self.keeper)?;
         }
@@ -178,6 +182,12 @@ impl Loss<'_> {
         let before = self.orders.take_acknowledged();
         self.remains = copies.put_back(self.cluster, self.parts)?;
         self.unknown_markers = self.archive.markers();
+        if has_one_voter && is_keeper_voter {
+            // The voter serves, so the other servers move their older copies aside. No plan uses those.
+            for host in servers.into_iter().filter(|host| *host != self.keeper) {
+                self.remains.values_mut().for_each(|remains| remains.lose(host));
+            }
+        }
         if self.day.moves_before {
             self.move_nodes();
         }
@@ -343,6 +353,9 @@ impl Loss<'_> {
                 Ok(recovered) => return Ok(Remedy::Recovery(Box::new(recovered))),
                 Err(Stop::Request(_) | Stop::Skipped(_) | Stop::NotConfirmed) => {}
                 Err(stop) => return Err(Violation(format!("the recovery ends with {stop:?}"))),
+            }
+            if self.terminal.notes().misses_since.take_if(|since| *since + MISSED_MAX <= now()).is_some() {
+                addresses::list_all(self.cluster);
             }
             if let Some(backup) = self.terminal.notes().recommended.clone().filter(|_| self.day.restores) {
                 return Ok(Remedy::Restore(backup));
