@@ -19,7 +19,8 @@ use abide_partition_client::scan::{ScanError, ScanRequest};
 use abide_schema::Schema;
 use abide_state_machine::OutboxPosition;
 use abide_state_machine::keys::{self, Table};
-use abide_state_machine::proto::{Invocation, Status};
+use abide_state_machine::lineage::Lineage;
+use abide_state_machine::proto::{Invocation, Sink, Status};
 use abide_types::{DeploymentId, InvocationId, PartitionId};
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -156,46 +157,88 @@ pub(crate) async fn prospect(
     Ok(if is_sending || is_answering { Prospect::InTransit } else { Prospect::Lost })
 }
 
-/// Whether `callee` exists, and will send its result to `caller`.
+/// Whether `callee` exists, and will send a result that `caller` accepts.
 async fn has_waiter(client: &PartitionClient, callee: InvocationId, caller: InvocationId) -> Result<bool, ScanError> {
-    let partition = client.partition_of(&callee);
-    let request = ScanRequest { value_bytes_max: Some(0), ..page_of(vec![only_key(keys::invocation(&callee))]) };
-    let Some(row) = client.scan(partition, request).await?.rows.pop() else {
-        return Ok(false);
-    };
-    let row = Invocation::decode(row.value)
-        .map_err(|error| ScanError::Unreadable { partition, reason: error.to_string() })?;
-    if row.sinks.iter().any(|sink| sink.invocation[..] == caller.to_bytes()) {
-        return Ok(true);
+    let mut sinks = waiters(client, callee).await?;
+    sinks.retain(|sink| sink.invocation[..] == caller.to_bytes());
+    // The waiters of earlier versions name no record, and the nodes of some of those have no lineage.
+    if sinks.iter().all(|sink| sink.lsn == 0) {
+        return Ok(!sinks.is_empty());
     }
-    let further = keys::rows_of(Table::Sink, &callee);
-    let end = keys::prefix_end(&further);
-    Ok(row.has_more_sinks && any_row_names(client, partition, further..end, caller).await?)
+    let request = page_of(vec![only_key(keys::table_start(Table::Lineage))]);
+    let row = client.scan(client.partition_of(&caller), request).await?.rows.pop();
+    let lineage = row.map(|row| Lineage::from(row.value)).unwrap_or_default();
+    Ok(sinks.iter().any(|sink| !lineage.has_lost(sink)))
 }
 
+/// All that wait for the result of `callee`. Empty if it does not exist.
+async fn waiters(client: &PartitionClient, callee: InvocationId) -> Result<Vec<Sink>, ScanError> {
+    let partition = client.partition_of(&callee);
+    let unreadable = |error: prost::DecodeError| ScanError::Unreadable { partition, reason: error.to_string() };
+    let request = ScanRequest { value_bytes_max: Some(0), ..page_of(vec![only_key(keys::invocation(&callee))]) };
+    let Some(row) = client.scan(partition, request).await?.rows.pop() else {
+        return Ok(Vec::new());
+    };
+    let row = Invocation::decode(row.value).map_err(unreadable)?;
+    let mut sinks = row.sinks;
+    if row.has_more_sinks {
+        let further = keys::rows_of(Table::Sink, &callee);
+        let end = keys::prefix_end(&further);
+        client
+            .for_each_row(partition, page_of(vec![further..end]), |row| {
+                sinks.push(Sink::decode(row.value).map_err(unreadable)?);
+                Ok(ControlFlow::Continue(()))
+            })
+            .await?;
+    }
+    Ok(sinks)
+}
+
+/// Whether a message from one partition to another contains the bytes of `id`. Calls, attachments and responses all
+/// have the id of the caller.
 async fn names_in_outbox(
     client: &PartitionClient,
     from: PartitionId,
     to: PartitionId,
     id: InvocationId,
 ) -> Result<bool, ScanError> {
-    any_row_names(client, from, keys::outbox(to, OutboxPosition::default())..keys::outbox_end(to), id).await
-}
-
-/// Whether a row contains the bytes of `id`. Calls, attachments, responses and waiters all have the id of the caller.
-async fn any_row_names(
-    client: &PartitionClient,
-    partition: PartitionId,
-    range: std::ops::Range<Bytes>,
-    id: InvocationId,
-) -> Result<bool, ScanError> {
+    let messages = keys::outbox(to, OutboxPosition::default())..keys::outbox_end(to);
     let id = id.to_bytes();
     let mut is_found = false;
     client
-        .for_each_row(partition, page_of(vec![range]), |row| {
+        .for_each_row(from, page_of(vec![messages]), |row| {
             is_found = row.value.windows(id.len()).any(|bytes| bytes == id);
             Ok(if is_found { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
         })
         .await?;
     Ok(is_found)
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use abide_fake_partitions::FakePartitions;
+    use abide_types::{Lsn, PartitionKey};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn the_waiter_of_a_lost_record_answers_no_call() {
+        let partitions = FakePartitions::new(2);
+        let client = partitions.client();
+        let caller = InvocationId::new(PartitionKey(0), [1; 16]);
+        let callee = InvocationId::new(PartitionKey(u64::MAX), [2; 16]);
+        // Leaders have announced themselves in the records 10 and 50, at the times 1000 and 2000.
+        let lineage = [10_u64, 1000, 50, 2000].map(u64::to_be_bytes).concat();
+        partitions.insert_row(client.partition_of(&caller), keys::table_start(Table::Lineage), lineage.into());
+        let there = client.partition_of(&callee);
+        let sink = |announced_at| Sink { invocation: Bytes::from(caller), lsn: 50, announced_at, ..Sink::default() };
+
+        let row = Invocation { sinks: vec![sink(1000)], has_more_sinks: true, ..Invocation::default() };
+        partitions.insert_row(there, keys::invocation(&callee), row.encode_to_vec().into());
+        assert!(!has_waiter(&client, callee, caller).await.unwrap());
+
+        partitions.insert_row(there, keys::sink(&callee, Lsn(7), 0), sink(2000).encode_to_vec().into());
+        assert!(has_waiter(&client, callee, caller).await.unwrap());
+    }
 }

@@ -11,6 +11,7 @@ use abide_types::{Epoch, Lsn, Timestamp};
 use bytes::{Buf as _, BufMut as _, Bytes};
 
 use crate::keys::{self, Table};
+use crate::proto::Sink;
 use crate::store::{Store, StoreError};
 use crate::term::Term;
 
@@ -46,6 +47,13 @@ impl Lineage {
         self.announcements().rfind(|announcement| announcement.lsn <= lsn)
     }
 
+    /// Whether a recovery has discarded the record that created `sink`, a waiter of this partition. That is proven if
+    /// another leader has written the record at its position.
+    pub fn has_lost(&self, sink: &Sink) -> bool {
+        let author = self.author_of(Lsn(sink.lsn));
+        author.is_some_and(|author| author.at.0 != sink.announced_at)
+    }
+
     pub(crate) fn last(&self) -> Option<Announcement> {
         self.announcements().next_back()
     }
@@ -64,12 +72,19 @@ impl Lineage {
     }
 }
 
+impl From<Bytes> for Lineage {
+    /// Takes the value of the row, as a scan returns it.
+    fn from(row: Bytes) -> Self {
+        Self(row)
+    }
+}
+
 /// The epoch of the leader that wrote the last record of a store. Zero before version 3.
 ///
 /// # Errors
 /// The row cannot be read.
 pub fn last_epoch(store: &dyn Store) -> Result<Epoch, StoreError> {
-    Ok(Epoch(Term::read(store)?.epoch))
+    Ok(Epoch(Term::read_row(store)?.epoch))
 }
 
 /// Adds the announcement in the record `lsn`.
@@ -96,6 +111,17 @@ mod tests {
             assert_eq!(abandoned.author_of(Lsn(49)), kept.author_of(Lsn(49)));
             assert_ne!(abandoned.author_of(Lsn(50)), kept.author_of(Lsn(50)));
         }
+    }
+
+    #[test]
+    fn a_waiter_is_lost_only_if_another_leader_has_written_its_position() {
+        let history = lineage([(10, 5000), (50, 2000)]);
+        let is_lost = |lsn, announced_at| history.has_lost(&Sink { lsn, announced_at, ..Sink::default() });
+        assert!(is_lost(50, 5000));
+        assert!(!is_lost(49, 5000));
+        assert!(!is_lost(50, 2000));
+        assert!(!is_lost(9, 1000), "the lineage begins later");
+        assert!(!is_lost(0, 0), "an earlier version has created it");
     }
 
     #[test]

@@ -37,16 +37,21 @@ pub(crate) struct Term {
 impl Term {
     /// Reads the last announcement.
     pub(crate) fn read(store: &dyn Store) -> Result<Self, StoreError> {
+        let last = Lineage::read(store)?.last();
+        let announced_at = last.map(|last| last.at).unwrap_or_default();
+        Ok(Self { announced_at, ..Self::read_row(store)? })
+    }
+
+    /// Like [`Self::read`], without the time of the announcement.
+    pub(crate) fn read_row(store: &dyn Store) -> Result<Self, StoreError> {
         let Some(row) = store.get(&keys::table_start(Table::Term))? else {
             return Ok(Self::default());
         };
-        let term = Self::from_bytes(&row).ok_or_else(|| StoreError {
+        Self::from_bytes(&row).ok_or_else(|| StoreError {
             what: "decode the term",
             place: format!("{row:x?}"),
             source: None,
-        })?;
-        let last = Lineage::read(store)?.last();
-        Ok(Self { announced_at: last.map(|last| last.at).unwrap_or_default(), ..term })
+        })
     }
 
     /// Returns the term that begins with an announcement. Returns `None` before version 3, which stores no terms.

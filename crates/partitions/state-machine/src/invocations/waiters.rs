@@ -5,7 +5,7 @@
 
 use std::ops::ControlFlow;
 
-use abide_types::{Feature, InvocationId, Lsn};
+use abide_types::{Feature, InvocationId};
 use bytes::Bytes;
 use prost::Message as _;
 
@@ -42,17 +42,15 @@ impl Transaction<'_> {
         sink
     }
 
-    /// Whether a recovery has discarded the record that created `sink`. That is proven if a later leader has written the
-    /// record at its position.
+    /// Whether a recovery has discarded the record that created `sink`.
     ///
     /// The handler then runs the step again, and can make another call under the same completion id. For example, it has
     /// lost a call of `reserve`, and now calls `refund`. The result of `reserve` must not complete that call.
     pub(crate) fn is_lost(&self, sink: &proto::Sink) -> Result<bool, StoreError> {
-        if sink.announced_at == 0 || sink.announced_at == self.term.announced_at.0 {
+        if !self.has(Feature::TracedWaiters) || sink.announced_at == self.term.announced_at.0 {
             return Ok(false);
         }
-        let author = Lineage::read(self.store)?.author_of(Lsn(sink.lsn));
-        Ok(author.is_some_and(|author| author.at.0 > sink.announced_at))
+        Ok(Lineage::read(self.store)?.has_lost(sink))
     }
 
     /// Sends the outcome to the partition of the waiting invocation.

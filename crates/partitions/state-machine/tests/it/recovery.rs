@@ -106,16 +106,16 @@ fn results(world: &World, caller: &InvocationId) -> usize {
 
 #[test]
 fn the_result_of_a_lost_call_completes_no_other_call() {
-    for (version, expected) in [(11, 1), (12, 0)] {
+    for (version, step, expected) in [(11, 1000, 1), (12, 1000, 0), (12, -500, 0)] {
         let mut world = World::at_version(64, version);
         let (caller, callee) = call_object(&mut world);
-        world.now += 1000;
+        world.now = world.now.checked_add_signed(step).unwrap();
         // The call and its acknowledgement.
         world.recover(world.partition(&caller), 2);
         world.effects(&caller, vec![call("Obj", Some("other"), "refund", 1)]);
         world.effects(&callee, vec![output("reserved"), end()]);
         world.deliver(1);
-        assert_eq!(results(&world, &caller), expected, "version {version}");
+        assert_eq!(results(&world, &caller), expected, "version {version}, {step} ms later");
     }
 }
 
