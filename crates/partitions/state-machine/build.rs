@@ -47,5 +47,9 @@ fn main() -> io::Result<()> {
         ".abide.state.ChangeSchedule.change",
         r#"#[allow(clippy::large_enum_variant, reason = "the whole command is boxed")]"#,
     );
+    config.enum_attribute(
+        ".abide.state.Message.kind",
+        r#"#[allow(clippy::large_enum_variant, reason = "a box would cost each call an allocation")]"#,
+    );
     config.compile_fds(files)
 }
