@@ -2,11 +2,15 @@
 
 use abide_clock::now;
 use abide_rpc::proto::cluster::Problem;
+use abide_rpc::proto::operations::GetHoldings;
 use abide_rpc::proto::operations::change_node::Change;
+use abide_rpc::proto::operations::operations_client::OperationsClient;
 use abide_rpc::proto::recovery::PlanOptions;
 
 use super::commands::{command, return_to_defaults};
 use super::operator::{NOTICED_AFTER, Operator};
+use crate::control::hosts::HostId;
+use crate::control::node::node_name;
 use crate::control::scenario::RECOVERY_MAX;
 use crate::coverage;
 use crate::partitions::operators::machines::{forced_removal, lose_machine};
@@ -103,6 +107,7 @@ fn run(operator: &mut Operator<'_>, step: &Advised) -> Result<Answer, Violation>
     let is_needed = match step {
         Advised::Command(advised) => return command(operator, advised),
         Advised::Drain(node) => {
+            start_awaited_nodes(operator, via, node)?;
             return wait_for_drain(operator.cluster, via, node).map(|()| Answer::Accepted);
         }
         Advised::Recover => {
@@ -115,6 +120,21 @@ fn run(operator: &mut Operator<'_>, step: &Advised) -> Result<Answer, Violation>
         Ok(false) => Answer::Refused("there is nothing to recover".to_owned()),
         Err(error) => Answer::Unknown(error.message().to_owned()),
     })
+}
+
+/// Starts the stopped nodes that `nodes drain --wait` names as the reason for its wait.
+fn start_awaited_nodes(operator: &mut Operator<'_>, via: HostId, drained: &str) -> Result<(), Violation> {
+    let request = GetHoldings { node: drained.to_owned() };
+    let held = operator.cluster.ctl(via).call(|to| async { OperationsClient::new(to).node_holdings(request).await });
+    let held = operator.cluster.ask(held)?.unwrap_or_default();
+    let view = operator.cluster.checks().newest_view();
+    for host in 0..operator.cluster.count() {
+        let member = view.nodes.by_name(&node_name(host));
+        if member.is_some_and(|(node, _)| held.waits.iter().any(|obstacle| obstacle.node == node.0)) {
+            operator.cluster.start(host);
+        }
+    }
+    Ok(())
 }
 
 /// Loses machines one after the other, each as soon as status is healthy. The operator removes the
