@@ -248,7 +248,7 @@ impl StateMachine {
     ) -> Result<Transaction<'a>, StoreError> {
         let (term, indexed) = match self.term {
             Some(known) => known,
-            None => (Term::read(store)?, Indexed::read(store)?),
+            None => (lineage::read_term(store)?, Indexed::read(store)?),
         };
         Ok(Transaction {
             partition: self.partition,

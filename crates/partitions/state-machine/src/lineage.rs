@@ -54,10 +54,6 @@ impl Lineage {
         author.is_some_and(|author| author.at.0 != sink.announced_at)
     }
 
-    pub(crate) fn last(&self) -> Option<Announcement> {
-        self.announcements().next_back()
-    }
-
     fn announcements(&self) -> impl DoubleEndedIterator<Item = Announcement> {
         let decode = |mut bytes: &[u8]| Announcement { lsn: Lsn(bytes.get_u64()), at: Timestamp(bytes.get_u64()) };
         self.0.chunks_exact(ANNOUNCEMENT_BYTES).map(decode)
@@ -84,7 +80,14 @@ impl From<Bytes> for Lineage {
 /// # Errors
 /// The row cannot be read.
 pub fn last_epoch(store: &dyn Store) -> Result<Epoch, StoreError> {
-    Ok(Epoch(Term::read_row(store)?.epoch))
+    Ok(Epoch(Term::read(store)?.epoch))
+}
+
+/// Reads the term of a store, with the time of its last announcement.
+pub(crate) fn read_term(store: &dyn Store) -> Result<Term, StoreError> {
+    let last = Lineage::read(store)?.announcements().next_back();
+    let announced_at = last.map(|last| last.at).unwrap_or_default();
+    Ok(Term { announced_at, ..Term::read(store)? })
 }
 
 /// Adds the announcement in the record `lsn`.

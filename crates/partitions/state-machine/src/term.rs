@@ -4,7 +4,6 @@ use abide_types::{Epoch, Feature, Lsn, ServiceKeys, Timestamp};
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 
 use crate::keys::{self, Table};
-use crate::lineage::Lineage;
 use crate::proto::{AnnounceLeader, KeeperLeases};
 use crate::store::{Store, StoreError};
 
@@ -30,20 +29,13 @@ pub(crate) struct Term {
     pub(crate) keeper_leases: Option<KeeperLeases>,
     /// Whether each plain service has few or many partition keys in this cluster.
     pub(crate) service_keys: ServiceKeys,
-    /// The time of the last record with an announcement. It is stored in the [`Lineage`], and not in the row of the term.
+    /// The time of the last record with an announcement. It is stored in the lineage, and not in the row of the term.
     pub(crate) announced_at: Timestamp,
 }
 
 impl Term {
-    /// Reads the last announcement.
+    /// Reads the last announcement, without its time.
     pub(crate) fn read(store: &dyn Store) -> Result<Self, StoreError> {
-        let last = Lineage::read(store)?.last();
-        let announced_at = last.map(|last| last.at).unwrap_or_default();
-        Ok(Self { announced_at, ..Self::read_row(store)? })
-    }
-
-    /// Like [`Self::read`], without the time of the announcement.
-    pub(crate) fn read_row(store: &dyn Store) -> Result<Self, StoreError> {
         let Some(row) = store.get(&keys::table_start(Table::Term))? else {
             return Ok(Self::default());
         };
