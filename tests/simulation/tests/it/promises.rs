@@ -76,7 +76,8 @@ fn a_backup_during_a_failover_has_each_call_between_handlers_once() {
 
 #[test]
 fn directories_that_are_put_back_use_no_later_snapshot() {
-    let symptoms = ["differs on", "list ", "the stream of a handler has"];
+    // A replica that has loaded such a snapshot has other rows, or is ahead of its log.
+    let symptoms = ["differs on", "list ", "the stream of a handler has", "cannot continue with record"];
     check(Flaw::SnapshotOfAnyHistory, &symptoms, |seed| run_steps(seed, 3, &[Step::PutBack]));
 }
 
