@@ -17,4 +17,4 @@ resources:
 images:
   - name: abide
     newName: abide
-    newTag: 0.8.0-dev
+    newTag: 0.9.0-dev

@@ -6,7 +6,7 @@
 name: abide-cluster
 
 x-node: &node
-  image: abide:${ABIDE_VERSION:-0.8.0-dev}
+  image: abide:${ABIDE_VERSION:-0.9.0-dev}
   read_only: true
   tmpfs:
     - /tmp

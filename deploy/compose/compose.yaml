@@ -6,7 +6,7 @@ name: abide
 
 services:
   node1:
-    image: abide:${ABIDE_VERSION:-0.8.0-dev}
+    image: abide:${ABIDE_VERSION:-0.9.0-dev}
     build:
       context: ../..
       dockerfile: deploy/docker/Dockerfile

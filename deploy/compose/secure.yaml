@@ -24,7 +24,7 @@ x-environment: &environment
 services:
   # Creates the authority once, and renews the certificates of the nodes at each start.
   certificates:
-    image: abide:${ABIDE_VERSION:-0.8.0-dev}
+    image: abide:${ABIDE_VERSION:-0.9.0-dev}
     # node1 builds it.
     pull_policy: never
     entrypoint: [/usr/local/bin/abidectl]

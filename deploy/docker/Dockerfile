@@ -1,7 +1,7 @@
 # syntax=docker/dockerfile:1
 # Image with abide-server, abidectl and abide.
 #
-#   docker build --file deploy/docker/Dockerfile --tag abide:0.8.0-dev .
+#   docker build --file deploy/docker/Dockerfile --tag abide:0.9.0-dev .
 #
 # To use compiled programs, add `--build-context build=DIR`. DIR contains the folders out/usr/local/bin with the programs and
 # out/abide-data. `scripts/release image` does that with the faster programs of `scripts/optimize`.

@@ -6,7 +6,7 @@ from datetime import timedelta
 import pytest
 import restate
 
-IMAGE = os.environ.get("ABIDE_IMAGE", "abide:0.8.0-dev")
+IMAGE = os.environ.get("ABIDE_IMAGE", "abide:0.9.0-dev")
 
 counter = restate.VirtualObject("counter")
 attempts = 0

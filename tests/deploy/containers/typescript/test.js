@@ -8,7 +8,7 @@ import * as clients from "@restatedev/restate-sdk-clients";
 import { RestateTestEnvironment } from "@restatedev/restate-sdk-testcontainers";
 import { GenericContainer } from "testcontainers";
 
-const image = process.env.ABIDE_IMAGE ?? "abide:0.8.0-dev";
+const image = process.env.ABIDE_IMAGE ?? "abide:0.9.0-dev";
 
 let attempts = 0;
 

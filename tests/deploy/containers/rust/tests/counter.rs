@@ -17,7 +17,7 @@ impl Counter {
 
 #[tokio::test]
 async fn calls_a_service() {
-    let image = std::env::var("ABIDE_IMAGE").unwrap_or_else(|_| "abide:0.8.0-dev".to_owned());
+    let image = std::env::var("ABIDE_IMAGE").unwrap_or_else(|_| "abide:0.9.0-dev".to_owned());
     let (name, tag) = image.rsplit_once(':').expect("the image has a tag");
     let environment = TestEnvironment::new()
         .with_container(name.to_owned(), tag.to_owned())
