@@ -21,7 +21,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use self::proposer::PARTITIONS;
 use crate::harness::MapStore;
 
-const RELEASED: [u32; 8] = [2, 5, 6, 7, 8, 9, 10, 11];
+const RELEASED: [u32; 9] = [2, 5, 6, 7, 8, 9, 10, 11, 12];
 const COMPRESSION_LEVEL: i32 = 12;
 
 /// The logs of several clusters, each in the order of its partitions.

@@ -11,6 +11,7 @@ use prost::Message as _;
 
 use super::effects::attempt;
 use super::proposer::Proposer;
+use crate::harness::target;
 
 /// Returns `None` if the partition has no row for the command.
 type Propose = fn(&Proposer) -> Option<Kind>;
@@ -41,6 +42,7 @@ const COMMANDS: &[(Propose, u32, usize)] = &[
     (continue_failed, 9, 8),
     (dismiss, 10, 4),
     (kill_as_failure, 11, 4),
+    (deliver_lost_result, 12, 4),
 ];
 
 pub fn random(leader: &Proposer) -> Option<Kind> {
@@ -192,6 +194,18 @@ fn deliver(leader: &Proposer) -> Option<Kind> {
             ),
         }))
     })
+}
+
+/// A result for a waiter that a recovery has lost: another leader has written the record at its position.
+fn deliver_lost_result(leader: &Proposer) -> Option<Kind> {
+    let Kind::Delivery(mut delivery) = deliver(leader)? else {
+        return None;
+    };
+    let state::message::Kind::Response(response) = delivery.message.as_mut()?.kind.as_mut()? else {
+        return None;
+    };
+    response.sink.as_mut().filter(|sink| sink.lsn > 0)?.announced_at += 1;
+    Some(Kind::Delivery(delivery))
 }
 
 fn acknowledge(leader: &Proposer) -> Option<Kind> {
@@ -401,7 +415,8 @@ fn step_schedule(leader: &Proposer) -> Option<Kind> {
     let (_, row) = leader.pick(leader.rows(leader.partition, Table::Schedule))?;
     let schedule = state::Schedule::decode(row.clone()).unwrap();
     let run = |nominal: u64| {
-        let target = leader.target();
+        let is_contested = leader.since(12) && leader.one_in(2);
+        let target = if is_contested { target("Wf", Some("nightly"), "run") } else { leader.target() };
         let key = nominal.to_string();
         state::ScheduledRun {
             id: target.invocation_id(Some(&key), 0).into(),

@@ -104,6 +104,10 @@ impl Proposer {
     }
 
     pub fn retention(&self) -> u64 {
+        // A workflow with a retention of a minute or more expires without a timer.
+        if self.since(12) && self.one_in(4) {
+            return 90_000;
+        }
         self.one_of([0, 100, 100, 1500])
     }
 
