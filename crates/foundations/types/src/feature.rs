@@ -144,6 +144,8 @@ features! {
     OwnedRuns = Version(12),
     /// A waiter names the record that has created it, so that the result of a call that a recovery has lost is dropped.
     TracedWaiters = Version(12),
+    /// The ids of a new invocation's awakeables contain a secret, so that clients cannot compute them.
+    SecretAwakeables = Version(13),
     /// Metadata servers store their values with bincode.
     MetadataBincode = Announced("metadata-format-2"),
     /// The write-ahead logs of log servers have salted checksums.

@@ -77,10 +77,7 @@ impl InvocationId {
     /// The binary format followed by the tag of a run, if that has one. Used as `StartMessage.id`, from which SDKs
     /// build the IDs of awakeables.
     pub fn with_run(&self, run: RunTag) -> Bytes {
-        match run {
-            RunTag::NONE => self.into(),
-            RunTag(tag) => [&self.to_bytes()[..], &tag.to_be_bytes()].concat().into(),
-        }
+        [&self.to_bytes()[..], &run.to_bytes()[..]].concat().into()
     }
 
     /// Parses the binary format; `None` if the length is not [`Self::LENGTH`].
@@ -177,17 +174,49 @@ ulid_id! {
     SubscriptionId, "sub"
 }
 
-/// Distinguishes successive invocations with the same ID, which a workflow key or an idempotency key gets when it is
-/// used again.
+/// Ties the ID of an awakeable to one run. Successive runs have the same invocation ID if a workflow key or an
+/// idempotency key is used again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub struct RunTag(pub u32);
-
-impl RunTag {
-    /// For invocations with a random ID, and for those from before version 7 of the state machine.
-    pub const NONE: Self = Self(0);
+pub enum RunTag {
+    /// The tag of a run from before version 13 of the state machine. Clients can compute it.
+    Number(u32),
+    /// Bytes that clients can learn only from the ID of one of the run's awakeables.
+    Secret([u8; RunTag::SECRET_LENGTH]),
 }
 
-/// Identifies an awakeable: a signal of one invocation that any client can complete.
+impl RunTag {
+    /// For runs from before version 7 of the state machine, and for those with a random ID from before version 13.
+    pub const NONE: Self = Self::Number(0);
+
+    /// Size of a secret. With it, the ID of an awakeable has at most 64 characters, and all SDKs write the same ID,
+    /// because its base64 needs no padding.
+    pub const SECRET_LENGTH: usize = 14;
+
+    /// The bytes that follow the invocation in the ID of an awakeable.
+    pub fn to_bytes(self) -> Vec<u8> {
+        match self {
+            Self::NONE => Vec::new(),
+            Self::Number(number) => number.to_be_bytes().into(),
+            Self::Secret(secret) => secret.into(),
+        }
+    }
+
+    /// Parses the result of [`Self::to_bytes`].
+    pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
+        match *bytes {
+            [] => Some(Self::NONE),
+            [a, b, c, d] => NonZeroU32::new(u32::from_be_bytes([a, b, c, d])).map(|number| Self::Number(number.get())),
+            _ => bytes.try_into().ok().map(Self::Secret),
+        }
+    }
+
+    /// Whether only version 13 of the state machine and later ones know the tag.
+    pub const fn is_secret(self) -> bool {
+        matches!(self, Self::Secret(_))
+    }
+}
+
+/// Identifies an awakeable: a signal of one invocation that any client with this ID can complete.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct AwakeableId {
     /// The invocation that waits for it.
@@ -245,10 +274,7 @@ fn indexed(body: &str) -> Option<AwakeableId> {
     let (invocation, run) = owner.split_at_checked(InvocationId::LENGTH)?;
     Some(AwakeableId {
         invocation: InvocationId::from_bytes(invocation)?,
-        run: match run {
-            [] => RunTag::NONE,
-            tag => RunTag(NonZeroU32::new(u32::from_be_bytes(tag.try_into().ok()?))?.get()),
-        },
+        run: RunTag::from_bytes(run)?,
         signal: u32::from_be_bytes(*signal),
     })
 }
@@ -343,6 +369,21 @@ mod tests {
     }
 
     #[test]
+    fn the_secret_of_an_awakeable_stands_between_the_invocation_and_the_signal() {
+        let old: AwakeableId = "sign_1eaRiTPqek8UpHpn3cj0Z_A1CVeEonXbOAAAAEQ".parse().unwrap();
+        let id = AwakeableId { run: RunTag::Secret(*b"fourteen bytes"), ..old };
+        assert_eq!(id.to_string(), "sign_1eaRiTPqek8UpHpn3cj0Z_A1CVeEonXbOZm91cnRlZW4gYnl0ZXMAAAAR");
+        assert_eq!(id.invocation.with_run(id.run)[InvocationId::LENGTH..], *b"fourteen bytes");
+    }
+
+    #[test]
+    fn a_part_of_a_secret_is_not_a_tag() {
+        let lengths = (0..32).filter(|length| RunTag::from_bytes(&vec![1; *length]).is_some());
+        assert_eq!(lengths.collect::<Vec<_>>(), [0, 4, RunTag::SECRET_LENGTH]);
+        assert_eq!(RunTag::from_bytes(&[0; 4]), None);
+    }
+
+    #[test]
     fn errors_of_invalid_ids_name_the_cause() {
         let parse = |text: &str| text.parse::<InvocationId>().unwrap_err();
         assert_eq!(parse("invalid"), IdError::BadFormat);
@@ -357,11 +398,11 @@ mod tests {
 
     proptest! {
         #[test]
-        fn ids_survive_formatting_and_parsing(key: u64, uuid: u128, signal: u32) {
+        fn ids_survive_formatting_and_parsing(key: u64, uuid: u128, signal: u32, secret: [u8; 14]) {
             let id = InvocationId::new(PartitionKey(key), uuid.to_be_bytes());
             prop_assert_eq!(id.to_string().parse::<InvocationId>().unwrap(), id);
             prop_assert_eq!(InvocationId::from_bytes(&id.to_bytes()).unwrap(), id);
-            for run in [RunTag::NONE, RunTag(!signal)] {
+            for run in [RunTag::NONE, RunTag::Number(!signal), RunTag::Secret(secret)] {
                 let awakeable = AwakeableId { invocation: id, run, signal };
                 prop_assert_eq!(awakeable.to_string().parse::<AwakeableId>().unwrap(), awakeable);
             }

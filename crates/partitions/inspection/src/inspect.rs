@@ -11,9 +11,9 @@ use abide_partition_client::{PartitionClient, Stored};
 use abide_service_protocol::awaiting::IsFailure;
 use abide_service_protocol::replay::Recording;
 use abide_service_protocol::{Await, ErrorCode, NotificationId, ProtocolVersion, RawEntry};
-use abide_state_machine::awakeable_owner;
 use abide_state_machine::keys::{self, TimerKey, TimerKind};
 use abide_state_machine::proto::{self as state, Status, command::Kind};
+use abide_state_machine::{awakeable_owner, run_tag};
 use abide_types::{AwakeableId, InvocationId, RunTag, Timestamp};
 
 use crate::outline::{OpenStep, Outline};
@@ -136,7 +136,7 @@ impl Inspected {
 
     /// The tag that distinguishes this invocation from earlier and later ones with the same id.
     pub fn run(&self) -> RunTag {
-        RunTag(self.stored.row.run)
+        run_tag(&self.stored.row)
     }
 
     /// Whether the invocation's journal has a cancellation.

@@ -14,7 +14,7 @@ use abide_clock::{Instant, random, sleep, time_of_day};
 use abide_pacing::Backoff;
 use abide_rpc::Fabric;
 use abide_rpc::proto::partition::{SnapshotReply, SnapshotRequest, snapshot_reply};
-use abide_service_protocol::{Failure, RawEntry};
+use abide_service_protocol::{Failure, NotificationId, RawEntry};
 use abide_state_machine::proto::{self as state, command::Kind};
 use abide_types::{
     AwakeableId, HandlerKind, InvocationId, PartitionId, QueueId, ServiceKeys, ServiceKind, Timestamp, partition_of,
@@ -274,14 +274,20 @@ impl PartitionClient {
     }
 
     /// Delivers the result of an awakeable to the run that created it. Returns when it is
-    /// durably accepted. An unknown or completed invocation ignores it.
+    /// durably accepted. An unknown or completed invocation ignores it, and so does a run with another tag.
     pub async fn complete_awakeable(&self, id: AwakeableId, outcome: Outcome) -> Result<(), RouteError> {
+        // The lower indexes include the cancellation, which needs no secret.
+        if NotificationId::Signal(id.signal).awakeable().is_none() {
+            return Ok(());
+        }
+        let (run, secret) = abide_state_machine::tag_to_stored(id.run);
         let partition = self.partition_of(&id.invocation);
         let command = Kind::Signal(state::Signal {
             id: Bytes::from(id.invocation),
             signal: Some(state::signal::Signal::Index(id.signal)),
             outcome: Some(abide_state_machine::outcome_to_stored(outcome)),
-            run: id.run.0,
+            run,
+            secret,
             is_inherited: false,
             bulk_sender: Bytes::new(),
             // Stays the same when the request is retried, so that the state machine ignores

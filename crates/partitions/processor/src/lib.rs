@@ -21,6 +21,7 @@ mod read_ahead;
 mod readers;
 mod replica;
 mod reporting;
+mod secret_key;
 mod snapshots;
 mod store_writes;
 #[cfg(test)]

@@ -2,7 +2,7 @@
 //! enum are read as its default.
 
 use abide_service_protocol::{Failure, NotificationResult, Outcome};
-use abide_types::{ConcurrencyScope, HandlerKind, InvocationTarget, ServiceKind};
+use abide_types::{ConcurrencyScope, HandlerKind, InvocationTarget, RunTag, ServiceKind};
 use bytes::Bytes;
 
 use crate::proto;
@@ -149,4 +149,17 @@ impl From<Failure> for proto::Failure {
             stacktrace: failure.stacktrace,
         }
     }
+}
+
+/// Splits a run tag into the fields `run` and `secret` of a stored message.
+pub fn tag_to_stored(tag: RunTag) -> (u32, Bytes) {
+    match tag {
+        RunTag::Number(run) => (run, Bytes::new()),
+        RunTag::Secret(secret) => (0, Bytes::copy_from_slice(&secret)),
+    }
+}
+
+/// Reads a run tag from the fields `run` and `secret` of a stored message.
+pub(crate) fn tag_from_stored(run: u32, secret: &[u8]) -> RunTag {
+    secret.try_into().map_or(RunTag::Number(run), RunTag::Secret)
 }

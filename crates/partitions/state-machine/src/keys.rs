@@ -11,6 +11,7 @@ use abide_types::{InvocationId, Lsn, PartitionId, PartitionKey, QueueId, RunTag,
 use bytes::{BufMut, Bytes};
 use std::borrow::Cow;
 
+use crate::convert::tag_to_stored;
 use crate::invocations::lane::LaneId;
 use crate::messages::position::OutboxPosition;
 use crate::proto;
@@ -49,8 +50,8 @@ pub enum Table {
     Producer = 12,
     /// `queue(24)` → empty: the paused queues.
     Queue = 13,
-    /// Empty key → version(4) term(8) epoch(8): what the leader announced. Since version 3. The keeper's leases(8) can
-    /// follow, and then a 1 if plain services have many partition keys.
+    /// Empty key → version(4) term(8) epoch(8): what the leader announced. Since version 3. The secret key(16) can
+    /// follow, then the keeper's leases(8), and then a 1 if plain services have many partition keys.
     Term = 14,
     /// `key service name lsn(8) index(4)` → `Sink` that waits for the promise. Since version 3.
     PromiseWaiter = 15,
@@ -105,7 +106,7 @@ pub enum Table {
     /// deleted but its parts remain. The value is then the key at which their deletion continues.
     StreamExpiry = 34,
     /// `owner(24) run(4) id(24)` → empty: the restarts that use the ids of awakeables of an earlier run. Since version
-    /// 8.
+    /// 8. For an owner with a secret, the key is `owner(24) 0(4) secret(14) id(24)`.
     Restart = 35,
     /// `id(24) hash(16) index(4)` → 1 for a failure, otherwise 0: the notifications of a long journal, by the hash of
     /// their ids. Since version 8.
@@ -372,8 +373,10 @@ pub(crate) fn state_value(state: &[u8]) -> Bytes {
 
 /// Prefix of the rows in [`Table::Restart`] for the awakeables of one run.
 pub(crate) fn restarts_of(owner: &InvocationId, run: RunTag) -> Bytes {
-    let mut key = with_id(Table::Restart, owner, 4);
-    key.put_u32(run.0);
+    let mut key = with_id(Table::Restart, owner, 4 + RunTag::SECRET_LENGTH);
+    let (number, secret) = tag_to_stored(run);
+    key.put_u32(number);
+    key.put_slice(&secret);
     key.into()
 }
 

@@ -59,13 +59,13 @@ pub use action::{
     Action, Finished, Invoked, OperateOutcome, Queue, Reply, RestartOutcome, ScheduleOutcome, Trouble, TroubleKind,
 };
 pub use apply::{Applied, ApplyError, Expired, JOURNAL_ROWS_MAX, StateMachine, Upkeep};
-pub use convert::{outcome_from_stored, outcome_to_stored};
+pub use convert::{outcome_from_stored, outcome_to_stored, tag_to_stored};
 pub use deletion::dry_run::{Deletion, DuePage, DuePages, due_pages};
 pub use deletion::expiry::read_page;
 pub use deletion::retention::journal_expires_at;
 pub use deletion::tallies::{CAUSES_MAX, decode_tally};
 pub use invariants::{CheckError, check_invariants};
-pub use invocations::awakeables::awakeable_owner;
+pub use invocations::awakeables::{awakeable_owner, run_tag};
 pub use invocations::backlog::read_lanes;
 pub use invocations::events::EVENTS_MAX;
 pub use invocations::lane::LaneId;
@@ -88,7 +88,7 @@ pub use state::mutations::{StateVersion, entry_version, state_version};
 pub use state::objects::{has_expired_state, last_state_use};
 pub use state::rows::{StateValue, VisitState, read_state, visit_state};
 pub use store::{Contradiction, Lookup, Store, StoreError};
-pub use term::VERSION;
+pub use term::{SecretKey, VERSION};
 pub use values::outcomes::{HasOutcome, MESSAGE_BYTES_KEPT, StoredOutcome};
 pub use values::pieces::{LEAF_BYTES_MAX, ValueReader};
 pub use values::sharing::{Sharer, Unshared};

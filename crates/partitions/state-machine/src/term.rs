@@ -9,7 +9,10 @@ use crate::store::{Store, StoreError};
 
 /// The version of the behaviour that this build implements. An announcement of a higher version
 /// stops the partition. The leader announces a version when all nodes support it.
-pub const VERSION: u32 = 12;
+pub const VERSION: u32 = 13;
+
+/// The random key from which the secrets in the ids of awakeables are derived. Each announcement has a new one.
+pub type SecretKey = [u8; 16];
 
 /// Each term adds 2^20 to the incarnations. They therefore keep increasing if a recovery of the log discards fewer than
 /// 2^20 records and reuses their LSNs.
@@ -29,6 +32,8 @@ pub(crate) struct Term {
     pub(crate) keeper_leases: Option<KeeperLeases>,
     /// Whether each plain service has few or many partition keys in this cluster.
     pub(crate) service_keys: ServiceKeys,
+    /// The last key that was announced. `None` before version 13.
+    pub(crate) secret_key: Option<SecretKey>,
     /// The time of the last record with an announcement. It is stored in the lineage, and not in the row of the term.
     pub(crate) announced_at: Timestamp,
 }
@@ -66,6 +71,10 @@ impl Term {
             } else {
                 self.service_keys
             },
+            secret_key: SecretKey::try_from(&announce.secret_key[..])
+                .ok()
+                .filter(|_| Feature::SecretAwakeables.is_in(version))
+                .or(self.secret_key),
             announced_at: self.announced_at,
         })
     }
@@ -80,10 +89,13 @@ impl Term {
     }
 
     pub(crate) fn to_bytes(self) -> Bytes {
-        let mut row = BytesMut::with_capacity(29);
+        let mut row = BytesMut::with_capacity(45);
         row.put_u32(self.version);
         row.put_u64(self.number);
         row.put_u64(self.epoch);
+        if let Some(key) = self.secret_key {
+            row.put_slice(&key);
+        }
         if let Some(leases) = self.keeper_leases {
             row.put_u32(leases.start_ms);
             row.put_u32(leases.keeper_ms);
@@ -99,6 +111,8 @@ impl Term {
             version: row.try_get_u32().ok()?,
             number: row.try_get_u64().ok()?,
             epoch: row.try_get_u64().ok()?,
+            // The fields after the key are together shorter than a key.
+            secret_key: row.try_get_u128().ok().map(u128::to_be_bytes),
             keeper_leases: if row.len() <= 1 {
                 None
             } else {
@@ -161,6 +175,26 @@ mod tests {
             let next = next.expect("version 7 has terms");
             assert_eq!(next.service_keys, ServiceKeys::Many);
             assert_eq!(Term::from_bytes(&next.to_bytes()), Some(next));
+        }
+    }
+
+    #[test]
+    fn the_last_key_is_stored_from_version_13() {
+        let with_key = |term: Term, state_machine_version, key: SecretKey| {
+            let secret_key = Bytes::copy_from_slice(&key);
+            let term = term.after(&AnnounceLeader { state_machine_version, secret_key, ..Default::default() });
+            term.expect("the version has terms")
+        };
+        assert_eq!(with_key(Term::default(), 12, [1; 16]).secret_key, None);
+        let first = with_key(Term::default(), 13, [1; 16]);
+        assert_eq!(announce(first, 2, 13).and_then(|next| next.secret_key), Some([1; 16]));
+        let next = with_key(first, 13, [2; 16]);
+        assert_eq!(next.secret_key, Some([2; 16]));
+        for keeper_leases in [None, Some(KeeperLeases::default())] {
+            for service_keys in [ServiceKeys::Few, ServiceKeys::Many] {
+                let term = Term { keeper_leases, service_keys, ..next };
+                assert_eq!(Term::from_bytes(&term.to_bytes()), Some(term));
+            }
         }
     }
 

@@ -113,7 +113,7 @@ async fn complete(
     // The grant covers only the invocation of the path. A restart has the awakeables of its original.
     if awakeable != own && awakeable != inspected.awakeable(awakeable.signal) {
         return Err(if awakeable.invocation == id {
-            invalid(format!("it belongs to an earlier run of {id}"))
+            invalid(format!("it belongs to an earlier run of {id}, or its secret is wrong"))
         } else {
             foreign()
         });

@@ -9,9 +9,9 @@ use serde_json::Value;
 use super::recording::Recording;
 use crate::{MessageType, ProtocolVersion, RawEntry};
 
-/// Format 2 adds `run`, and format 3 `awakeable_owner`. An export has the lowest possible format, so that older
-/// programs read it.
-const FORMAT: u32 = 3;
+/// Format 2 adds `run`, format 3 `awakeable_owner`, and format 4 `secret`. An export has the lowest possible format, so
+/// that older programs read it.
+const FORMAT: u32 = 4;
 
 /// Why a file is not an export.
 #[derive(Debug, thiserror::Error)]
@@ -31,8 +31,12 @@ pub enum ExportError {
 struct Export {
     format: u32,
     id: String,
+    /// The first four bytes of the run tag.
     #[serde(skip_serializing_if = "Option::is_none")]
     run: Option<u32>,
+    /// The other bytes of a secret run tag, in Base64.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    secret: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     awakeable_owner: Option<String>,
     service: String,
@@ -65,6 +69,14 @@ impl Export {
     fn to_json(&self) -> String {
         serde_json::to_string(self).expect("strings, numbers and lists")
     }
+
+    fn run_tag(&self) -> Option<RunTag> {
+        let mut tag: Vec<u8> = self.run.into_iter().flat_map(u32::to_be_bytes).collect();
+        if let Some(secret) = &self.secret {
+            tag.extend(STANDARD.decode(secret).ok()?);
+        }
+        RunTag::from_bytes(&tag)
+    }
 }
 
 impl Recording {
@@ -80,15 +92,19 @@ impl Recording {
             code: entry.ty,
             payload: STANDARD.encode(&entry.payload),
         });
-        let run = (self.run != RunTag::NONE).then_some(self.run.0);
+        let tag = self.run.to_bytes();
+        let run = tag.first_chunk().copied().map(u32::from_be_bytes);
+        let secret = self.run.is_secret().then(|| STANDARD.encode(&tag[size_of::<u32>()..]));
         let awakeable_owner = Some(self.awakeable_owner).filter(|owner| *owner != self.id);
         let mut export = Export {
             format: match (run, awakeable_owner) {
+                _ if secret.is_some() => FORMAT,
                 (None, None) => 1,
                 (Some(_), None) => 2,
-                (_, Some(_)) => FORMAT,
+                (_, Some(_)) => 3,
             },
             run,
+            secret,
             awakeable_owner: awakeable_owner.map(|owner| owner.to_string()),
             id: self.id.to_string(),
             service: self.service.clone(),
@@ -138,7 +154,7 @@ impl Recording {
             protocol: ProtocolVersion::from_number(export.protocol).ok_or(ExportError::Damaged("protocol"))?,
             random_seed: export.random_seed.parse().map_err(|_| ExportError::Damaged("seed"))?,
             journal: journal.filter(has_input).ok_or(ExportError::Damaged("journal"))?,
-            run: export.run.map_or(RunTag::NONE, RunTag),
+            run: export.run_tag().ok_or(ExportError::Damaged("run"))?,
             service: export.service,
             key: export.key,
             handler: export.handler,

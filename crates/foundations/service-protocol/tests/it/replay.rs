@@ -15,7 +15,7 @@ fn recording() -> Recording {
     Recording {
         id: InvocationId::new(PartitionKey(1), [2; 16]),
         awakeable_owner: InvocationId::new(PartitionKey(1), [2; 16]),
-        run: RunTag(7),
+        run: RunTag::Number(7),
         service: "Order".to_owned(),
         key: Some("A-1042".to_owned()),
         handler: "run".to_owned(),
@@ -86,6 +86,15 @@ fn the_export_of_a_restart_keeps_the_ids_of_its_awakeables() {
     assert!(recording().to_export().starts_with(r#"{"format":2,"#));
     assert!(restart.to_export().starts_with(r#"{"format":3,"#));
     assert_eq!(Recording::from_export(&restart.to_export()).unwrap(), restart);
+}
+
+#[test]
+fn an_export_keeps_the_secret_of_its_awakeables() {
+    for secret in [*b"fourteen bytes", [0; RunTag::SECRET_LENGTH]] {
+        let recording = Recording { run: RunTag::Secret(secret), ..recording() };
+        assert!(recording.to_export().starts_with(r#"{"format":4,"#));
+        assert_eq!(Recording::from_export(&recording.to_export()).unwrap(), recording);
+    }
 }
 
 #[test]

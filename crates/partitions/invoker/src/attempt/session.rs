@@ -273,6 +273,7 @@ impl Session {
             .map_err(|error| AttemptError::coded(error.code(), error.to_string()))
             .and_then(|command| {
                 self.check_permission(ty)?;
+                self.check_awakeable(&command)?;
                 Ok((self.callee(&command)?, wakes_up_at(&command)))
             })
             .map_err(|error| error.related_to(related(entry.command_name())))?;
@@ -309,6 +310,18 @@ impl Session {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Partitions change to version 13 one after the other. One that is behind would drop the answer to an awakeable
+    /// with a secret, so the attempt fails and a later one sends the answer.
+    fn check_awakeable(&self, command: &Command) -> Result<(), AttemptError> {
+        let has_secret = matches!(command, Command::CompleteAwakeable { id, .. } if id.run.is_secret());
+        if has_secret && !Feature::SecretAwakeables.is_in(self.limits.state_machine) {
+            let message = "cannot complete an awakeable whose id has a secret: \
+                           the attempt began before the upgrade was finalized";
+            return Err(AttemptError::coded(ErrorCode::Rt0017, message.to_owned()));
+        }
+        Ok(())
     }
 
     fn callee(&self, command: &Command) -> Result<Option<ResolvedTarget>, AttemptError> {

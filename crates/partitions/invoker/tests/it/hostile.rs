@@ -7,6 +7,7 @@ use std::time::Duration;
 use crate::support::*;
 use abide_schema::HttpVersion;
 use abide_service_protocol::{MessageType, proto};
+use abide_types::{AwakeableId, InvocationId, PartitionKey, RunTag};
 use bytes::{Bytes, BytesMut};
 use expect_test::{Expect, expect};
 use http::Response;
@@ -14,7 +15,13 @@ use prost::Message;
 
 /// Checks the effects of an endpoint that sends `bytes` and then ends its response.
 async fn check(service: &str, handler: &str, version: u32, bytes: Bytes, expected: Expect) {
-    let uri = endpoint(move |mut stream| {
+    let uri = endpoint_that_sends(bytes).await;
+    let mut leader = Leader::new(&uri, "BIDI_STREAM", version);
+    expected.assert_eq(&leader.run(service, handler).await);
+}
+
+async fn endpoint_that_sends(bytes: Bytes) -> String {
+    endpoint(move |mut stream| {
         let bytes = bytes.clone();
         async move {
             stream.replay().await;
@@ -23,9 +30,7 @@ async fn check(service: &str, handler: &str, version: u32, bytes: Bytes, expecte
             stream.end();
         }
     })
-    .await;
-    let mut leader = Leader::new(&uri, "BIDI_STREAM", version);
-    expected.assert_eq(&leader.run(service, handler).await);
+    .await
 }
 
 fn raw(ty: u16, length: u32, payload: &[u8]) -> Bytes {
@@ -268,6 +273,27 @@ async fn messages_with_missing_fields_are_rejected() {
         "#]],
     )
     .await;
+}
+
+#[tokio::test]
+async fn the_answer_to_an_awakeable_with_a_secret_waits_for_version_13() {
+    let invocation = InvocationId::new(PartitionKey(1), [2; 16]);
+    let id = AwakeableId { invocation, run: RunTag::Secret([3; RunTag::SECRET_LENGTH]), signal: 17 };
+    let answer = proto::CompleteAwakeableCommand {
+        awakeable_id: id.to_string(),
+        result: Some(proto::complete_awakeable_command::Result::Value(proto::Value::default())),
+        ..Default::default()
+    };
+    let bytes = join([message(MessageType::CompleteAwakeable, &answer), output("1"), end()]);
+    let uri = endpoint_that_sends(bytes).await;
+    for (state_machine, expected) in [(12, "failed RT0017"), (13, "pinned v6\nCompleteAwakeable")] {
+        let mut leader = Leader::new(&uri, "BIDI_STREAM", 6);
+        let mut attempt = leader.attempt("Plain", "h");
+        attempt.state_machine = state_machine;
+        let _handle = leader.start(attempt).await;
+        let transcript = leader.transcript().await;
+        assert!(transcript.starts_with(expected), "{transcript}");
+    }
 }
 
 #[tokio::test]

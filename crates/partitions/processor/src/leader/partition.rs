@@ -10,6 +10,7 @@ use super::deadlines::Deadlines;
 use super::proposals::{Callback, Proposals};
 use super::rows::read_invocation;
 use crate::node::context::Context;
+use crate::secret_key::new_secret_key;
 
 /// A partition that this node leads for one epoch.
 pub(crate) struct Partition<'a> {
@@ -50,6 +51,7 @@ impl<'a> Partition<'a> {
             state_machine_version: self.version,
             keeper_leases,
             has_many_service_keys: self.service_keys == ServiceKeys::Many,
+            secret_key: new_secret_key(),
         };
         self.proposals.propose(Kind::AnnounceLeader(announcement), Callback::None);
     }

@@ -17,6 +17,7 @@ use abide_types::{Epoch, Lsn, PartitionId, ServiceKeys, error_chain};
 use super::evidence::{Effects, Requirement};
 use super::restore;
 use crate::node::context::Context;
+use crate::secret_key::new_secret_key;
 
 /// The limit on the bytes of the losses that a reply lists, so that it fits into a message. A salvage that is not a dry
 /// run also logs all losses on its node.
@@ -116,6 +117,7 @@ fn last_announcement(context: &Context, partition: PartitionId, applied: Lsn) ->
         epoch: epoch.0,
         state_machine_version: view.state_machine_in_force().min(VERSION),
         has_many_service_keys: view.service_keys() == ServiceKeys::Many,
+        secret_key: new_secret_key(),
         ..AnnounceLeader::default()
     })
 }

@@ -19,7 +19,7 @@ use abide_types::{AwakeableId, Feature, InvocationId, RunTag};
 use bytes::Bytes;
 
 use crate::apply::Transaction;
-use crate::convert::signal_result;
+use crate::convert::{signal_result, tag_from_stored, tag_to_stored};
 use crate::deletion::retention::journal_expires_at;
 use crate::invocations::repeats::remember_request;
 use crate::journal::reads::StoredEntry;
@@ -30,12 +30,17 @@ use crate::store::StoreError;
 /// Returns the invocation id and the run tag that appear in the ids of an invocation's awakeables. They are its own,
 /// unless it is a restart that has copied steps.
 pub fn awakeable_owner(id: &InvocationId, invocation: &Invocation) -> (InvocationId, RunTag) {
-    inherited_owner(invocation).unwrap_or((*id, RunTag(invocation.run)))
+    inherited_owner(invocation).unwrap_or((*id, run_tag(invocation)))
+}
+
+/// Returns the invocation's own run tag, also if it is a restart that uses the awakeables of another run.
+pub fn run_tag(invocation: &Invocation) -> RunTag {
+    tag_from_stored(invocation.run, &invocation.secret)
 }
 
 fn inherited_owner(invocation: &Invocation) -> Option<(InvocationId, RunTag)> {
     let owner = invocation.awakeable_owner.as_ref()?;
-    Some((InvocationId::from_bytes(&owner.id)?, RunTag(owner.run)))
+    Some((InvocationId::from_bytes(&owner.id)?, tag_from_stored(owner.run, &owner.secret)))
 }
 
 /// Returns the invocation's key in [`keys::Table::Restart`], or `None` if it does not use the awakeables of another
@@ -45,23 +50,30 @@ pub(crate) fn restart_key(id: &InvocationId, invocation: &Invocation) -> Option<
 }
 
 impl Transaction<'_> {
-    /// Passes an answer to the run that the id of the awakeable names, and to the restarts of that run.
+    /// Passes an answer to the run that the id of the awakeable names, and to the restarts of that run. An id with
+    /// another tag has no effect, and the sender cannot tell that.
     pub(crate) fn answer_awakeable(
         &mut self,
         id: &InvocationId,
         name: NotificationId,
         signal: proto::Signal,
     ) -> Result<(), StoreError> {
+        let run = if self.has(Feature::SecretAwakeables) {
+            tag_from_stored(signal.run, &signal.secret)
+        } else {
+            RunTag::Number(signal.run)
+        };
         let answer = Notification::signal(name, signal_result(signal.outcome));
-        if let Some(owner) = self.load(id)?.filter(|row| row.run == signal.run) {
+        if let Some(owner) = self.load(id)?.filter(|row| run_tag(row) == run) {
             if owner.status() != Status::Completed {
                 return self.store_answer(id, owner, answer, signal.request_id);
             }
             self.store_answer(id, owner, answer.clone(), signal.request_id.clone())?;
         }
-        let prefix = keys::restarts_of(id, RunTag(signal.run));
+        let prefix = keys::restarts_of(id, run);
         let mut restarts = Vec::new();
         self.store.scan(&prefix, &keys::prefix_end(&prefix), &mut |key, _| {
+            // The prefix for an id without a tag also covers the keys with a secret. Their rest is longer than an id.
             restarts.extend(InvocationId::from_bytes(&key[prefix.len()..]));
             ControlFlow::Continue(())
         })?;
@@ -106,7 +118,9 @@ impl Transaction<'_> {
         invocation: &mut Invocation,
         (owner, run): (InvocationId, RunTag),
     ) {
-        invocation.awakeable_owner = Some(Box::new(proto::AwakeableOwner { id: Bytes::from(owner), run: run.0 }));
+        let (number, secret) = tag_to_stored(run);
+        let stored = proto::AwakeableOwner { id: Bytes::from(owner), run: number, secret };
+        invocation.awakeable_owner = Some(Box::new(stored));
         self.store.put(keys::restart(&owner, run, id), Bytes::new());
     }
 

@@ -103,7 +103,10 @@ impl Transaction<'_> {
         }
         self.index_creation(&new_id);
         match owner {
-            Some(_) if is_run(&old) => new.run = old.run,
+            Some(_) if is_run(&old) => {
+                new.run = old.run;
+                new.secret = old.secret.clone();
+            }
             Some(owner) => self.inherit_awakeables(&new_id, &mut new, owner),
             None => {}
         }

@@ -8,14 +8,15 @@ use abide_service_protocol::{
     RawEntry, SignalId, SignalResult,
 };
 use abide_types::{
-    Feature, HandlerKind, InvocationId, InvocationTarget, RunTag, ServiceKeys, ServiceKind, Timestamp, parse_limit_key,
+    AwakeableId, Feature, HandlerKind, InvocationId, InvocationTarget, RunTag, ServiceKeys, ServiceKind, Timestamp,
+    parse_limit_key,
 };
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::action::Action;
 use crate::apply::Transaction;
-use crate::convert::outcome_to_stored;
+use crate::convert::{outcome_to_stored, tag_to_stored};
 use crate::invocations::cancellation::calls_compensation;
 use crate::invocations::code_version::next_pin;
 use crate::journal::reads::StoredEntry;
@@ -223,6 +224,7 @@ impl Transaction<'_> {
                 self.send_attach(id, invocation, &target, completion, SinkKind::Output);
                 Ok(())
             }
+            Command::CompleteAwakeable { id: awakeable, .. } if !self.accepts_id(&awakeable) => Ok(()),
             Command::CompleteAwakeable { id: awakeable, outcome } => {
                 self.send_signal(
                     (id, invocation),
@@ -233,6 +235,17 @@ impl Transaction<'_> {
                 );
                 Ok(())
             }
+        }
+    }
+
+    /// Whether a handler's answer to this id is sent. Handlers pass on the ids that their clients give them.
+    fn accepts_id(&self, awakeable: &AwakeableId) -> bool {
+        if self.has(Feature::SecretAwakeables) {
+            // The lower indexes include the cancellation, which needs no secret.
+            NotificationId::Signal(awakeable.signal).awakeable().is_some()
+        } else {
+            // The programs of these versions cannot decode a secret.
+            !awakeable.run.is_secret()
         }
     }
 
@@ -342,13 +355,15 @@ impl Transaction<'_> {
             NotificationResult::Failure(failure) => Some(outcome_to_stored(Outcome::Failure(failure))),
             _ => None,
         };
+        let (run, secret) = tag_to_stored(run);
         self.send(
             target,
             proto::message::Kind::Signal(proto::Signal {
                 id: Bytes::from(target),
                 signal: Some(signal),
                 outcome,
-                run: run.0,
+                run,
+                secret,
                 is_inherited,
                 bulk_sender,
                 ..Default::default()

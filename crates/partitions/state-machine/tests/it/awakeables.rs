@@ -1,10 +1,11 @@
-//! A restart receives the answers to the awakeables of the steps that it has copied.
+//! Only an id with the secret answers an awakeable, and a restart receives the answers for the steps that it has
+//! copied.
 
 use abide_service_protocol::{MessageType, Notification, NotificationResult};
 use abide_state_machine::keys::Table;
 use abide_state_machine::proto::{self as state, Operation, command::Kind};
-use abide_state_machine::{RestartOutcome, awakeable_owner};
-use abide_types::{AwakeableId, InvocationId};
+use abide_state_machine::{RestartOutcome, VERSION, awakeable_owner, tag_to_stored};
+use abide_types::{AwakeableId, InvocationId, PartitionId, RunTag};
 use bytes::Bytes;
 
 use crate::harness::World;
@@ -19,11 +20,13 @@ fn awakeable(world: &World, id: &InvocationId) -> AwakeableId {
 /// Sends a request twice, as after a failover.
 fn answer(world: &mut World, awakeable: AwakeableId, text: &'static str) {
     let outcome = Some(state::outcome::Outcome::Success(Bytes::from(text)));
+    let (run, secret) = tag_to_stored(awakeable.run);
     let signal = Kind::Signal(state::Signal {
         id: awakeable.invocation.into(),
         signal: Some(state::signal::Signal::Index(awakeable.signal)),
         outcome: Some(state::Outcome { outcome }),
-        run: awakeable.run.0,
+        run,
+        secret,
         request_id: Bytes::from(text),
         ..Default::default()
     });
@@ -67,6 +70,116 @@ fn restart(world: &mut World, id: &InvocationId, number: u8, from: u32) -> Invoc
     let new = world.id_beside(id, number);
     assert_eq!(world.restart(id, &new, from, false), RestartOutcome::Done);
     new
+}
+
+/// Answers as a handler does.
+fn answer_in_handler(world: &mut World, awakeable: AwakeableId, text: &'static str) {
+    let sender = world.invoke("Svc", None, "approve");
+    world.effects(&sender, vec![resolve(awakeable, text)]);
+    world.deliver(1);
+}
+
+/// Ids of the same awakeable without a tag, with a number, and with one wrong bit in each byte of the secret.
+fn guesses(real: AwakeableId) -> Vec<AwakeableId> {
+    let RunTag::Secret(secret) = real.run else {
+        panic!("{real} has no secret");
+    };
+    let nearly = (0..secret.len()).map(|at| {
+        let mut wrong = secret;
+        wrong[at] ^= 1;
+        RunTag::Secret(wrong)
+    });
+    let tags = [RunTag::NONE, RunTag::Number(1), RunTag::Secret([0; RunTag::SECRET_LENGTH])];
+    tags.into_iter().chain(nearly).map(|run| AwakeableId { run, ..real }).collect()
+}
+
+#[test]
+fn only_the_id_with_the_secret_answers_a_new_invocation() {
+    for send in [answer, answer_in_handler] {
+        for (service, key, handler) in [("Svc", None, "go"), ("Obj", Some("k"), "add"), ("Wf", Some("k"), "run")] {
+            let mut world = World::new(4);
+            let id = world.invoke(service, key, handler);
+            let real = awakeable(&world, &id);
+            for guess in guesses(real) {
+                send(&mut world, guess, "guessed");
+            }
+            send(&mut world, real, "yes");
+            assert_eq!(answers(&world, &id), ["yes"], "{service}");
+        }
+    }
+}
+
+#[test]
+fn only_the_id_with_the_secret_answers_a_restart() {
+    let mut world = World::new(1);
+    let id = world.invoke("Order", None, "place");
+    play(&mut world, &id, "rfo");
+    let real = awakeable(&world, &id);
+    let new = restart(&mut world, &id, 1, 2);
+    let of_restart = AwakeableId { invocation: new, run: RunTag::NONE, ..real };
+    for guess in guesses(real).into_iter().chain([of_restart]) {
+        answer(&mut world, guess, "guessed");
+    }
+    answer(&mut world, real, "yes");
+    assert_eq!(answers(&world, &id), ["yes"]);
+    assert_eq!(answers(&world, &new), ["yes"]);
+}
+
+#[test]
+fn a_secret_depends_on_the_key_and_outlives_it() {
+    let [(mut world, id), (other, same_id)] = [1, 2].map(|key: u8| {
+        let mut world = World::new(1);
+        let secret_key = Bytes::from(vec![key; 16]);
+        let announce = state::AnnounceLeader { epoch: 1, secret_key, ..Default::default() };
+        world.apply(PartitionId(0), Kind::AnnounceLeader(announce));
+        world.reopen(PartitionId(0));
+        let id = world.invoke("Wf", Some("k"), "run");
+        (world, id)
+    });
+    assert_eq!((id, world.incarnation(&id)), (same_id, other.incarnation(&id)));
+    let real = awakeable(&world, &id);
+    assert_ne!(real, awakeable(&other, &id));
+
+    world.announce(PartitionId(0), VERSION);
+    answer(&mut world, real, "yes");
+    assert_eq!(answers(&world, &id), ["yes"]);
+}
+
+#[test]
+fn ids_from_before_the_upgrade_stay_valid() {
+    let mut world = World::at_version(1, 12);
+    let plain = world.invoke("Svc", None, "go");
+    let workflow = world.invoke("Wf", Some("k"), "run");
+    let failed = world.invoke("Order", None, "place");
+    play(&mut world, &failed, "rfo");
+    let asked = [plain, workflow, failed].map(|id| awakeable(&world, &id));
+    assert!(asked.iter().all(|id| !id.run.is_secret()));
+
+    world.announce(PartitionId(0), VERSION);
+    let restarted = restart(&mut world, &failed, 1, 2);
+    for (id, asked) in [plain, workflow, restarted].iter().zip(asked) {
+        assert_eq!(awakeable(&world, id), asked);
+        answer(&mut world, asked, "yes");
+        assert_eq!(answers(&world, id), ["yes"]);
+    }
+}
+
+#[test]
+fn version_12_treats_a_secret_like_the_programs_that_do_not_know_it() {
+    let mut world = World::at_version(1, 12);
+    let id = world.invoke("Svc", None, "go");
+    let with_secret = AwakeableId { run: RunTag::Secret([1; RunTag::SECRET_LENGTH]), ..awakeable(&world, &id) };
+    answer_in_handler(&mut world, with_secret, "an id that cannot be decoded");
+    answer(&mut world, with_secret, "an unknown field");
+    assert_eq!(answers(&world, &id), ["an unknown field"]);
+}
+
+#[test]
+fn a_handler_that_passes_on_an_id_cannot_be_made_to_cancel() {
+    let mut world = World::new(1);
+    let id = world.invoke("Svc", None, "go");
+    answer_in_handler(&mut world, AwakeableId { invocation: id, run: RunTag::NONE, signal: 1 }, "");
+    assert_eq!(world.journal(&id), ["Input"]);
 }
 
 #[test]

@@ -4,6 +4,7 @@ use crate::harness::effect::*;
 use crate::harness::{World, count_costs, take_costs};
 use abide_state_machine::VERSION;
 use abide_state_machine::keys::Table;
+use prost::Message as _;
 
 const MANY: u32 = 400;
 
@@ -29,6 +30,18 @@ fn the_history_costs_an_invocation_three_shared_rows() {
         // while it is unfinished. The first records of a partition look for the heads of its queues, with five reads.
         let now = operations(VERSION, service, key);
         assert_eq!(now, (reads + 3 + 3 + 5, writes + 5), "{service}");
+    }
+}
+
+#[test]
+fn the_secret_costs_a_row_17_bytes_and_replaces_the_6_of_a_number() {
+    for (service, key, handler, added) in [("Svc", None, "go", 17), ("Wf", Some("k"), "run", 11)] {
+        let [before, after] = [12, 13].map(|version| {
+            let mut world = World::at_version(1, version);
+            let id = world.invoke(service, key, handler);
+            world.invocation(&id).unwrap().encoded_len()
+        });
+        assert_eq!(after - before, added, "{service}");
     }
 }
 

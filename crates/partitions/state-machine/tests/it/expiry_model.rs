@@ -294,6 +294,7 @@ impl Model {
             signal: Some(state::signal::Signal::Index(17)),
             outcome: Some(state::Outcome { outcome: Some(value) }),
             run: self.world.invocation(&id).map_or(0, |row| row.run),
+            secret: self.world.invocation(&id).map(|row| row.secret).unwrap_or_default(),
             request_id: Bytes::copy_from_slice(&self.count.to_be_bytes()),
             ..Default::default()
         };

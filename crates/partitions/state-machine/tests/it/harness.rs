@@ -121,8 +121,12 @@ impl World {
     /// The next leader of a partition announces itself.
     pub fn announce(&mut self, partition: PartitionId, version: u32) {
         self.epoch += 1;
-        let announce =
-            state::AnnounceLeader { epoch: self.epoch, state_machine_version: version, ..Default::default() };
+        let announce = state::AnnounceLeader {
+            epoch: self.epoch,
+            state_machine_version: version,
+            secret_key: Bytes::copy_from_slice(&u128::from(self.epoch).to_be_bytes()),
+            ..Default::default()
+        };
         self.apply(partition, Kind::AnnounceLeader(announce));
     }
 

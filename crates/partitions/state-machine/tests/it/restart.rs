@@ -180,6 +180,7 @@ fn a_workflow_continues_once_under_its_id_without_its_old_timers() {
     assert_eq!(world.state("Wf", "w").len(), 1);
     let new = world.invocation(&id).unwrap();
     assert_eq!((new.random_seed, new.run, new.event_count), (old.random_seed, old.run, 1));
+    assert_eq!(new.secret, old.secret);
 
     world.effects(&id, vec![failure(), end()]);
     expect(&mut world, &id, &restart, RestartOutcome::Done);

@@ -12,6 +12,7 @@ fn signal(world: &mut World, id: &InvocationId, index: u32, request: &'static [u
         id: Bytes::copy_from_slice(&id.to_bytes()),
         signal: Some(state::signal::Signal::Index(index)),
         outcome: None,
+        secret: world.invocation(id).expect("it exists").secret,
         request_id: Bytes::from_static(request),
         ..Default::default()
     };

@@ -9,6 +9,7 @@ mod incidents;
 mod once;
 mod repairs;
 mod schedules;
+mod secrets;
 mod shops;
 mod waits;
 

@@ -2,7 +2,7 @@
 
 use abide_service_protocol::{Failure, MessageType, Notification, Outcome, proto as wire};
 use abide_state_machine::proto::{self as state, attempt_effect};
-use abide_types::InvocationId;
+use abide_types::{AwakeableId, InvocationId};
 use bytes::Bytes;
 use prost::Message as _;
 
@@ -157,6 +157,15 @@ pub fn cancel(id: &InvocationId) -> state::AttemptEffect {
         ..Default::default()
     };
     command(MessageType::SendSignal, &message)
+}
+
+pub fn resolve(awakeable: AwakeableId, text: &'static str) -> state::AttemptEffect {
+    let message = wire::CompleteAwakeableCommand {
+        awakeable_id: awakeable.to_string(),
+        result: Some(wire::complete_awakeable_command::Result::Value(wire::Value { content: Bytes::from(text) })),
+        ..Default::default()
+    };
+    command(MessageType::CompleteAwakeable, &message)
 }
 
 pub fn ran(completion: u32, text: &str) -> state::AttemptEffect {
