@@ -204,7 +204,7 @@ const TOOLS: [Tool; 20] = [
     },
     Tool {
         name: "retain_invocations",
-        description: "Keeps the results and journals of a service's new invocations longer, until it is registered again.",
+        description: "Keeps the results and journals of a service's new invocations longer.",
         command: &["services", "retain"],
         effect: Effect::Change,
         parameters: &[

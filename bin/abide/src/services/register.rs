@@ -67,12 +67,6 @@ pub(super) async fn register(server: &Server, options: &Register, json: bool) ->
             "the deployment is on standby; if you want to release it, run `abide deployments check {id}`, \
              and then `promote` or `ramp`"
         );
-    } else if !is_known {
-        let was_private = services.iter().filter(|service| former(service).is_some_and(|earlier| !earlier.public));
-        // The server warns of those that have become public.
-        for ServiceMetadata { name, .. } in was_private.filter(|service| !service.public) {
-            note!("{name} stays private");
-        }
     }
     Ok(if json { json_lines([registered.json]) } else { overview(services) })
 }
@@ -80,9 +74,7 @@ pub(super) async fn register(server: &Server, options: &Register, json: bool) ->
 /// The request without the settings. It omits unused fields, because servers of an earlier version warn about them.
 fn request_body(options: &Register) -> Result<Value, Failure> {
     let mut body = json!({ "uri": options.url, "force": options.force });
-    for (field, is_set) in
-        [("standby", options.standby), ("keep_private", options.force), (KEEP_OMITTED, options.force)]
-    {
+    for (field, is_set) in [("standby", options.standby), (KEEP_OMITTED, options.force)] {
         if is_set {
             body[field] = true.into();
         }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use abide_admin_types::services::{ServiceMetadata, ServiceType};
 use abide_input::duration;
-use abide_terminal::{json_lines, note, report};
+use abide_terminal::{json_lines, report};
 use reqwest::Method;
 
 use super::listing::get_of;
@@ -35,10 +35,6 @@ pub(super) async fn retain(server: &Server, names: &[String], wanted: Duration, 
         failed += usize::from(!report_shortfalls(&changed.body, wanted));
         output += &if json { json_lines([changed.json]) } else { summary(&changed.body) };
     }
-    note!(
-        "hint: the next registration resets these settings; to keep them, also set them in the options of the service \
-         in its code"
-    );
     if failed > 0 {
         return Err(Failure::Partial { done: output, what: "services", failed, total: services.len() });
     }

@@ -16,6 +16,7 @@ use crate::payload::{InputRules, OutputRule};
 use crate::requests::{RequestSettings, Streaming};
 use crate::settings::Overrides;
 use crate::streams::StreamSettings;
+use crate::tunables::Declared;
 
 /// The lowest and the highest service protocol version that the engine supports.
 pub(crate) const PROTOCOL_MIN: u32 = 5;
@@ -143,6 +144,8 @@ pub struct ServiceDefinition {
     pub metadata: BTreeMap<String, String>,
     /// The settings of the service, which override the defaults of the server.
     pub overrides: Overrides,
+    /// What the code has declared. `public` and `overrides` also contain the changes of operators.
+    pub declared: Declared,
     /// The limits for the state of its objects.
     pub state_limits: StateLimits,
     /// The settings for its streams.

@@ -7,6 +7,7 @@ mod definitions;
 mod deployment;
 mod error;
 mod inline;
+mod legacy;
 mod shared;
 #[cfg(test)]
 mod tests;

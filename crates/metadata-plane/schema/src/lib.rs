@@ -33,6 +33,7 @@ mod side_effects;
 mod streams;
 mod subscriptions;
 mod traffic;
+mod tunables;
 
 pub use abide_input::Rate;
 pub use deployment::{Deployment, Handler, HttpVersion, ProtocolType, ServiceDefinition, ServiceRevision};
@@ -68,3 +69,4 @@ pub use side_effects::{caveats, side_effects};
 pub use streams::StreamSettings;
 pub use subscriptions::{KafkaClusterError, SubscriptionError};
 pub use traffic::{Release, ReleaseKind};
+pub use tunables::Declared;

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
-use crate::deployment::Deployment;
+use crate::deployment::{Deployment, ServiceRevision};
 use crate::resolved::ServiceView;
 use crate::settings::Defaults;
 
@@ -20,6 +20,20 @@ pub(crate) struct Offers {
 impl Offers {
     pub(crate) fn of(deployment: Deployment) -> Arc<Self> {
         Arc::new(Self { deployment, views: OnceLock::new() })
+    }
+
+    /// Changes a service, if the deployment has it. Returns whether the result differs.
+    pub(crate) fn change(offers: &mut Arc<Self>, service: &str, change: impl FnOnce(&mut ServiceRevision)) -> bool {
+        let Some(former) = offers.deployment.services.get(service) else { return false };
+        let mut revision = former.clone();
+        change(&mut revision);
+        if revision == *former {
+            return false;
+        }
+        let mut deployment = offers.deployment.clone();
+        deployment.services.insert(service.to_owned(), revision);
+        *offers = Self::of(deployment);
+        true
     }
 
     /// Resolves a service, if the deployment has it. Each call must pass the same `defaults`.

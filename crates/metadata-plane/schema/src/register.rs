@@ -19,6 +19,7 @@ use crate::requests::RequestSettings;
 use crate::schema::Schema;
 use crate::settings::{OnMaxAttempts, Overrides, RetryOverrides};
 use crate::streams::StreamSettings;
+use crate::tunables::Declared;
 
 /// An endpoint as discovered, with the options of the operator.
 #[derive(Debug, Clone, PartialEq)]
@@ -343,45 +344,36 @@ pub fn update_deployment(
     Ok(schema.with_discovered(updated, traffic))
 }
 
-/// Changes the latest revision of a service. The limits for state and the settings of streams carry over to later
-/// revisions. The other changes apply only until the service is registered again.
+/// Changes the settings of a service. They carry over to its other revisions, unless the code of those declares another
+/// value than that of the current one.
 pub fn update_service(schema: &Schema, name: &str, changes: &ServiceChanges) -> Result<Schema, UpdateServiceError> {
-    let not_found = || UpdateServiceError::NotFound(name.to_owned());
-    let mut deployment = schema.latest_deployment_of(name).ok_or_else(not_found)?.clone();
-    let service = deployment.services.get_mut(name).ok_or_else(not_found)?.definition_mut();
-    if changes.workflow_completion_retention.is_some() && service.kind != ServiceKind::Workflow {
-        return Err(UpdateServiceError::NotAWorkflow(service.kind));
+    let current = schema.current_revision(name).ok_or_else(|| UpdateServiceError::NotFound(name.to_owned()))?;
+    if changes.workflow_completion_retention.is_some() && current.kind != ServiceKind::Workflow {
+        return Err(UpdateServiceError::NotAWorkflow(current.kind));
     }
     if (changes.state_retention.is_some() || changes.state_size_limit.is_some())
-        && service.kind != ServiceKind::VirtualObject
+        && current.kind != ServiceKind::VirtualObject
     {
         return Err(UpdateServiceError::NotAnObject(name.to_owned()));
     }
-    let limits = &mut service.state_limits;
+    let mut limits = current.state_limits;
     if let Some(retention) = changes.state_retention {
         let since = limits.expiry.map_or(changes.at, |expiry| expiry.since);
         limits.expiry = retention.map(|after| StateExpiry { after, since });
     }
     limits.size_max = changes.state_size_limit.unwrap_or(limits.size_max);
-    service.streams = StreamSettings {
-        enabled: changes.streams.unwrap_or(service.streams.enabled),
-        retention: changes.stream_retention.unwrap_or(service.streams.retention),
-        size_max: changes.stream_size_limit.unwrap_or(service.streams.size_max),
+    let streams = StreamSettings {
+        enabled: changes.streams.unwrap_or(current.streams.enabled),
+        retention: changes.stream_retention.unwrap_or(current.streams.retention),
+        size_max: changes.stream_size_limit.unwrap_or(current.streams.size_max),
     };
-    service.public = changes.public.unwrap_or(service.public);
-    let settings = &mut service.overrides;
-    settings.idempotency_retention = changes.idempotency_retention.or(settings.idempotency_retention);
-    settings.journal_retention = changes.journal_retention.or(settings.journal_retention);
-    settings.inactivity_timeout = changes.inactivity_timeout.or(settings.inactivity_timeout);
-    settings.abort_timeout = changes.abort_timeout.or(settings.abort_timeout);
-    if let Some(retention) = changes.workflow_completion_retention {
-        settings.workflow_completion_retention = Some(retention);
-        // The SDK sets this retention on the workflow's run handler, where it would override the service's new value.
-        for handler in service.handlers.values_mut() {
-            Arc::make_mut(handler).overrides.workflow_completion_retention = None;
+    Ok(schema.with_settings(name, |id, revision| {
+        revision.follow(current, changes);
+        if schema.is_current(id, name) {
+            revision.definition_mut().state_limits = limits;
+            revision.definition_mut().streams = streams;
         }
-    }
-    Ok(schema.with_settings(deployment))
+    }))
 }
 
 /// The code version in the metadata of a discovered service. Fails if it is invalid or misplaced.
@@ -412,13 +404,17 @@ fn revisions(
     manifest: &Manifest,
     breaking: bool,
 ) -> Result<BTreeMap<String, ServiceRevision>, RegisterError> {
+    let sources = schema.sources_of_settings();
     let mut services = BTreeMap::new();
     for service in &manifest.services {
         let latest = schema.service(&service.name).ok();
         if latest.is_some_and(|latest| latest.kind != service.kind) && !breaking {
             return Err(RegisterError::KindChanged(service.name.clone()));
         }
-        let revision = ServiceRevision::new(schema.next_revision(&service.name), Arc::new(definition(service)?));
+        let mut revision = ServiceRevision::new(schema.next_revision(&service.name), Arc::new(definition(service)?));
+        if let Some(source) = sources.get(service.name.as_str()) {
+            revision.inherit(source);
+        }
         services.insert(service.name.clone(), revision);
     }
     Ok(services)
@@ -430,17 +426,20 @@ fn definition(service: &ServiceManifest) -> Result<ServiceDefinition, RegisterEr
     for manifest in &service.handlers {
         handlers.insert(manifest.name.clone(), Arc::new(handler(&service.name, manifest)?));
     }
-    Ok(ServiceDefinition {
+    let mut definition = ServiceDefinition {
         name: service.name.clone(),
         kind: service.kind,
         public: !service.settings.ingress_private.unwrap_or(false),
         documentation: service.documentation.clone(),
         metadata: service.metadata.clone(),
         overrides: overrides(&service.settings),
+        declared: Declared::default(),
         state_limits: StateLimits::default(),
         streams: StreamSettings::default(),
         handlers,
-    })
+    };
+    definition.declared.settings = definition.tunables();
+    Ok(definition)
 }
 
 fn handler(service: &str, manifest: &HandlerManifest) -> Result<Handler, RegisterError> {

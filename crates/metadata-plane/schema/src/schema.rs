@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use abide_input::address::runners_at;
 use abide_types::{CodeVersion, DeploymentId, InvocationTarget};
 
-use crate::deployment::{Deployment, ServiceDefinition};
+use crate::deployment::{Deployment, ServiceDefinition, ServiceRevision};
 use crate::evidence::Side;
 use crate::kafka::Kafka;
 use crate::object_state::StateLimits;
@@ -104,12 +104,14 @@ impl Schema {
 
     /// Returns this schema with other deployments and traffic. Every change of a current deployment goes through here.
     ///
-    /// Services keep their settings for state and streams. Private services stay private, except at `discovered`, whose
-    /// endpoint has just declared their visibility. Ends the ramp of each service whose current revision changes,
-    /// because its comparison no longer holds.
+    /// Services keep what operators have set. Private services stay private, except at `discovered`, whose code may
+    /// have just changed their visibility. Ends the ramp of each service whose current revision changes, because its
+    /// comparison no longer holds.
     fn changed(&self, mut deployments: Deployments, traffic: Traffic, discovered: Option<DeploymentId>) -> Self {
         self.copy_settings_to(&mut deployments);
-        let next = self.indexed(deployments, traffic).keep_private(self, discovered);
+        let next = self.indexed(deployments, traffic);
+        let next = next.change_current(self, |_, old, new| new.inherit(old));
+        let next = next.keep_private(self, discovered);
         let current =
             |schema: &Self, name: &str| schema.latest.get(name).map(|service| (service.deployment, service.revision));
         let mut traffic = next.traffic().clone();
@@ -149,7 +151,7 @@ impl Schema {
     }
 
     /// The current revision of each service, or else its first one on standby.
-    fn sources_of_settings(&self) -> BTreeMap<&str, &ServiceDefinition> {
+    pub(crate) fn sources_of_settings(&self) -> BTreeMap<&str, &ServiceDefinition> {
         let current = self.services().map(|service| (service.deployment, &service.name));
         let on_standby = self.traffic.standby.iter().map(|(id, name)| (*id, name));
         let mut sources = BTreeMap::new();
@@ -161,18 +163,25 @@ impl Schema {
 
     /// Makes the services private that were private in `before`, unless their current deployment is `except`.
     #[must_use]
-    pub fn keep_private(mut self, before: &Self, except: Option<DeploymentId>) -> Self {
-        let mut is_changed = false;
-        for old in before.services().filter(|service| !service.public) {
-            if let Some(new) =
-                self.latest.get(&old.name).filter(|service| service.public && Some(service.deployment) != except)
-                && let Some(mut deployment) = self.deployment(new.deployment).cloned()
-                && let Some(service) = deployment.services.get_mut(&old.name)
-            {
-                service.definition_mut().public = false;
-                self.deployments.insert(deployment.id, Offers::of(deployment));
-                is_changed = true;
+    pub fn keep_private(self, before: &Self, except: Option<DeploymentId>) -> Self {
+        self.change_current(before, |id, old, new| {
+            if !old.public && new.public && Some(id) != except {
+                new.definition_mut().public = false;
             }
+        })
+    }
+
+    /// Calls `change` for each service with its current deployment, its revision in `before`, and its current revision.
+    fn change_current(
+        mut self,
+        before: &Self,
+        change: impl Fn(DeploymentId, &ServiceRevision, &mut ServiceRevision),
+    ) -> Self {
+        let mut is_changed = false;
+        for (name, view) in &self.latest {
+            let Some(old) = before.current_revision(name) else { continue };
+            let offers = self.deployments.get_mut(&view.deployment).expect("the index has only known deployments");
+            is_changed |= Offers::change(offers, name, |new| change(view.deployment, old, new));
         }
         if !is_changed {
             return self;
@@ -376,15 +385,24 @@ impl Schema {
         self.deployment(view.deployment)
     }
 
+    /// The revision of a service that its current deployment offers.
+    pub(crate) fn current_revision(&self, service: &str) -> Option<&ServiceRevision> {
+        self.latest_deployment_of(service)?.services.get(service)
+    }
+
     /// All deployments, ordered by id.
     pub fn deployments(&self) -> impl DoubleEndedIterator<Item = &Deployment> {
         self.deployments.values().map(|offers| &offers.deployment)
     }
 
-    /// Returns this schema with a deployment in which only settings have changed.
+    /// Returns this schema with `change` applied to each revision of a service. It must change only settings.
     #[must_use]
-    pub(crate) fn with_settings(&self, deployment: Deployment) -> Self {
-        self.indexed(self.deployments_with(deployment), self.traffic().clone())
+    pub(crate) fn with_settings(&self, service: &str, change: impl Fn(DeploymentId, &mut ServiceRevision)) -> Self {
+        let mut deployments = self.deployments.clone();
+        for (id, offers) in &mut deployments {
+            Offers::change(offers, service, |revision| change(*id, revision));
+        }
+        self.indexed(deployments, self.traffic().clone())
     }
 
     /// Returns this schema with a deployment added or replaced, and with `traffic` instead of its own.
@@ -393,7 +411,7 @@ impl Schema {
         self.changed(self.deployments_with(deployment), traffic, None)
     }
 
-    /// Like [`Self::with_traffic`], but the deployment decides which of its services are public.
+    /// Like [`Self::with_traffic`], but the code of the deployment can make a private service public.
     #[must_use]
     pub(crate) fn with_discovered(&self, deployment: Deployment, traffic: Traffic) -> Self {
         let id = deployment.id;

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use abide_input::duration;
-use abide_types::HandlerKind;
+use abide_types::{DeploymentId, HandlerKind};
 
 use crate::register::ServiceChanges;
 use crate::resolved::ServiceView;
@@ -14,9 +14,6 @@ use crate::schema::Schema;
 use crate::streams::StreamSettings;
 
 /// One line for each service whose settings are affected by a change of deployments.
-///
-/// The schema does not record whether the code or an operator has set a timeout or a retention, so every difference is
-/// reported.
 pub fn side_effects(before: &Schema, after: &Schema) -> Vec<String> {
     let mut lines = Vec::new();
     for old in before.services() {
@@ -54,14 +51,12 @@ pub fn caveats(schema: &Schema, name: &str, changes: &ServiceChanges) -> Vec<Str
     }
     let timeout = changes.inactivity_timeout.or(changes.abort_timeout);
     if timeout.is_some() {
-        lines.push("The timeout applies only to new attempts at the current deployment.".to_owned());
+        lines.push("The timeout applies only to new attempts.".to_owned());
     }
-    if let Some((candidate, _)) = schema.candidate_of(name).filter(|_| retention.or(timeout).is_some()) {
-        lines.push(format!(
-            "The candidate {candidate} has its own timeouts and retentions. Repeat this after its ramp."
-        ));
+    if let Some(candidate) = unreached_candidate(schema, name, changes) {
+        lines.push(format!("The code of the candidate {candidate} sets other values. Repeat this after its ramp."));
     }
-    let service = schema.latest_deployment_of(name).and_then(|deployment| deployment.services.get(name));
+    let service = schema.current_revision(name);
     for handler in service.into_iter().flat_map(|service| service.handlers.values()) {
         let own = &handler.overrides;
         for (setting, is_overridden) in [
@@ -77,6 +72,15 @@ pub fn caveats(schema: &Schema, name: &str, changes: &ServiceChanges) -> Vec<Str
         }
     }
     lines
+}
+
+/// The candidate of a service, if `changes` have not taken effect there.
+fn unreached_candidate(schema: &Schema, name: &str, changes: &ServiceChanges) -> Option<DeploymentId> {
+    let (candidate, _) = schema.candidate_of(name)?;
+    let revision = schema.deployment(candidate)?.services.get(name)?;
+    let mut as_current = revision.clone();
+    as_current.follow(revision, changes);
+    (as_current != *revision).then_some(candidate)
 }
 
 /// A journal expires with the result of its invocation at the latest, and another setting can apply to that.

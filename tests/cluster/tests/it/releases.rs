@@ -6,6 +6,7 @@ mod dropped_handlers;
 mod ramps;
 mod registration;
 mod rollbacks;
+mod settings;
 
 use std::collections::BTreeSet;
 use std::time::Duration;

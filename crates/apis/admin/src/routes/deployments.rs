@@ -156,7 +156,7 @@ struct RegisterBody {
     /// Give the deployment no invocations until it is promoted or ramped.
     #[serde(default)]
     standby: bool,
-    /// Keep services private that are private now. Otherwise the endpoint decides.
+    /// Keep a private service private even if its code changes from private to public.
     #[serde(default)]
     keep_private: bool,
     /// Keep the headers, the role, the authentication and the labels of a replaced deployment, unless this request has

@@ -245,7 +245,7 @@ impl From<UpdateBody> for ServiceChanges {
 
 /// Change settings of a service
 ///
-/// The changes apply until the service is registered again. The settings of its state and streams remain even then.
+/// A value stays across releases, until it is changed here or the code of the service changes its own value.
 #[utoipa::path(
     patch, path = "/services/{service}", operation_id = "modify_service", tag = "service",
     params(("service" = String, Path, description = "Name of the service.", example = "Greeter")),

@@ -218,6 +218,7 @@ fn registry() -> Schema {
         documentation: None,
         metadata: BTreeMap::new(),
         overrides: Overrides::default(),
+        declared: abide_schema::Declared::default(),
         state_limits: StateLimits::default(),
         streams: abide_schema::StreamSettings::default(),
         handlers: BTreeMap::new(),

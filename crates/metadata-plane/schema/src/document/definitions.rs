@@ -9,12 +9,14 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use super::error::DocumentError;
+use super::legacy::estimate_declared;
 use crate::deployment::{Handler, ServiceDefinition};
 use crate::json_schema::JsonSchema;
 use crate::object_state::{StateExpiry, StateLimits};
 use crate::payload::{ContentTypeRule, InputRule, InputRules, OutputRule};
 use crate::settings::{OnMaxAttempts, Overrides, RetryOverrides};
 use crate::streams::StreamSettings;
+use crate::tunables::{Declared, Tunables};
 
 /// `H` is a whole handler, or a reference to one.
 #[derive(Serialize, Deserialize)]
@@ -31,6 +33,10 @@ pub(super) struct ServiceDoc<H> {
     metadata: BTreeMap<String, String>,
     #[serde(flatten)]
     overrides: OverridesDoc,
+    // Older versions drop this field when they rewrite the document. It is then estimated from the fields above, which
+    // have the values in effect.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    declared: Option<DeclaredDoc>,
     // Older versions drop these fields when they rewrite the document. State is then unlimited.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     state_expiry: Option<StateExpiryDoc>,
@@ -41,6 +47,24 @@ pub(super) struct ServiceDoc<H> {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     streams: Option<StreamsDoc>,
     handlers: Vec<H>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct DeclaredDoc {
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    estimate: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    private: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    idempotency_retention_ms: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    workflow_completion_retention_ms: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    journal_retention_ms: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    inactivity_timeout_ms: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    abort_timeout_ms: Option<u64>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -165,6 +189,7 @@ impl<H> ServiceDoc<H> {
             documentation: service.documentation.clone(),
             metadata: service.metadata.clone(),
             overrides: (&service.overrides).into(),
+            declared: (service.declared != estimate_declared(service)).then(|| service.declared.into()),
             state_expiry: service.state_limits.expiry.map(|expiry| StateExpiryDoc {
                 after_ms: u64::try_from(expiry.after.as_millis()).unwrap_or(u64::MAX),
                 since_ms: expiry.since.0,
@@ -184,7 +209,7 @@ impl<H> ServiceDoc<H> {
         read_handler: impl FnMut(H) -> Result<Arc<Handler>, DocumentError>,
     ) -> Result<ServiceDefinition, DocumentError> {
         let handlers = self.handlers.into_iter().map(read_handler);
-        Ok(ServiceDefinition {
+        let mut service = ServiceDefinition {
             name: self.name,
             kind: match self.kind {
                 ServiceKindDoc::Service => ServiceKind::Service,
@@ -195,6 +220,7 @@ impl<H> ServiceDoc<H> {
             documentation: self.documentation,
             metadata: self.metadata,
             overrides: self.overrides.into(),
+            declared: Declared::default(),
             state_limits: StateLimits {
                 expiry: self.state_expiry.map(|doc| StateExpiry {
                     after: Duration::from_millis(doc.after_ms),
@@ -210,7 +236,9 @@ impl<H> ServiceDoc<H> {
             handlers: handlers
                 .map(|handler| handler.map(|handler| (handler.name.clone(), handler)))
                 .collect::<Result<_, _>>()?,
-        })
+        };
+        service.declared = self.declared.map_or_else(|| estimate_declared(&service), Declared::from);
+        Ok(service)
     }
 }
 
@@ -296,6 +324,34 @@ impl TryFrom<InputRuleDoc> for InputRule {
 
 fn millis(duration: Option<Duration>) -> Option<u64> {
     duration.map(|duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX))
+}
+
+impl From<Declared> for DeclaredDoc {
+    fn from(Declared { settings, is_estimate }: Declared) -> Self {
+        Self {
+            estimate: is_estimate,
+            private: settings.private,
+            idempotency_retention_ms: millis(settings.idempotency_retention),
+            workflow_completion_retention_ms: millis(settings.workflow_completion_retention),
+            journal_retention_ms: millis(settings.journal_retention),
+            inactivity_timeout_ms: millis(settings.inactivity_timeout),
+            abort_timeout_ms: millis(settings.abort_timeout),
+        }
+    }
+}
+
+impl From<DeclaredDoc> for Declared {
+    fn from(doc: DeclaredDoc) -> Self {
+        let settings = Tunables {
+            private: doc.private,
+            idempotency_retention: doc.idempotency_retention_ms.map(Duration::from_millis),
+            workflow_completion_retention: doc.workflow_completion_retention_ms.map(Duration::from_millis),
+            journal_retention: doc.journal_retention_ms.map(Duration::from_millis),
+            inactivity_timeout: doc.inactivity_timeout_ms.map(Duration::from_millis),
+            abort_timeout: doc.abort_timeout_ms.map(Duration::from_millis),
+        };
+        Self { settings, is_estimate: doc.estimate }
+    }
 }
 
 impl From<&Overrides> for OverridesDoc {

@@ -37,7 +37,7 @@ fn counts(schema: &Schema) -> [usize; 3] {
 #[test]
 fn the_shared_format_is_pinned() {
     let json = String::from_utf8(releases(1).with_shared_definitions().to_json()).unwrap();
-    expect![[r#"{"format":5,"handlers":[{"name":"new","kind":"plain","input":["empty",{"content-type":"*/*"}],"output":{"set_if_empty":false,"schema":{"const":1}}},{"name":"same","kind":"plain","input":["empty",{"content-type":"*/*"}],"output":{"set_if_empty":false}}],"services":[{"name":"a","kind":"service","public":true,"handlers":[0,1]},{"name":"b","kind":"service","public":true,"handlers":[1]}],"deployments":[{"id":"dp_101SZwviYzes2mjOamuMJWw","uri":"connect://v1","protocol_type":"bidi-stream","http_version":"2","created_at_ms":1,"min_protocol_version":5,"max_protocol_version":7,"sdk_version":"sdk/1","services":[[0,1],[1,1]]}]}"#]].assert_eq(&json);
+    expect![[r#"{"format":5,"handlers":[{"name":"new","kind":"plain","input":["empty",{"content-type":"*/*"}],"output":{"set_if_empty":false,"schema":{"const":1}}},{"name":"same","kind":"plain","input":["empty",{"content-type":"*/*"}],"output":{"set_if_empty":false}}],"services":[{"name":"a","kind":"service","public":true,"declared":{},"handlers":[0,1]},{"name":"b","kind":"service","public":true,"declared":{},"handlers":[1]}],"deployments":[{"id":"dp_101SZwviYzes2mjOamuMJWw","uri":"connect://v1","protocol_type":"bidi-stream","http_version":"2","created_at_ms":1,"min_protocol_version":5,"max_protocol_version":7,"sdk_version":"sdk/1","services":[[0,1],[1,1]]}]}"#]].assert_eq(&json);
 }
 
 #[test]
@@ -68,10 +68,10 @@ fn both_layouts_share_definitions_in_memory() {
 #[test]
 fn a_change_of_a_service_spares_the_revisions_with_the_same_definition() {
     let schema = stored(&releases(2).with_shared_definitions());
-    let private = ServiceChanges { public: Some(false), ..ServiceChanges::default() };
-    let changed = stored(&update_service(&schema, "b", &private).unwrap());
-    assert!(!changed.resolve("b", "same").unwrap().public);
-    assert!(changed.resolve_at(DeploymentId(1), "b", "same").unwrap().public);
+    let streams = ServiceChanges { streams: Some(true), ..ServiceChanges::default() };
+    let changed = stored(&update_service(&schema, "b", &streams).unwrap());
+    assert!(changed.service("b").unwrap().streams.enabled);
+    assert!(!changed.service_at(DeploymentId(1), "b").unwrap().streams.enabled);
 }
 
 #[test]

@@ -192,7 +192,7 @@ fn handlers_are_resolved_at_the_latest_or_pinned_deployment() {
 }
 
 #[test]
-fn changes_by_operators_apply_until_the_next_registration() {
+fn changes_by_operators_apply_at_once_and_outlast_a_registration() {
     let services = || {
         json!([object("a", "VIRTUAL_OBJECT"), {"name": "w", "ty": "WORKFLOW", "handlers": [
             {"name": "run", "ty": "WORKFLOW", "workflowCompletionRetention": 1000}]}])
@@ -210,7 +210,7 @@ fn changes_by_operators_apply_until_the_next_registration() {
     assert_eq!(handler.revision, 1);
     let force = RegisterOptions { force: true, ..options(2) };
     let (again, _) = register(&changed, endpoint("http://x/", services()), &force).unwrap();
-    assert!(again.resolve("a", "go").unwrap().public);
+    assert!(!again.resolve("a", "go").unwrap().public);
 
     let longer =
         ServiceChanges { workflow_completion_retention: Some(Duration::from_secs(60)), ..ServiceChanges::default() };
@@ -344,7 +344,7 @@ fn the_stored_format_is_pinned() {
         {"name": "run", "ty": "WORKFLOW", "workflowCompletionRetention": 1000, "output": {}}]}]);
     let (schema, _) = register(&Schema::default(), endpoint("http://x/", services), &options(1)).unwrap();
     let json = String::from_utf8(schema.to_json()).unwrap();
-    expect![[r#"{"format":1,"deployments":[{"id":"dp_101SZwviYzes2mjOamuMJWw","uri":"http://x/","protocol_type":"bidi-stream","http_version":"2","created_at_ms":1,"min_protocol_version":5,"max_protocol_version":7,"sdk_version":"sdk/1","services":[{"name":"a","kind":"workflow","revision":1,"public":true,"retry_max_attempts":3,"handlers":[{"name":"run","kind":"workflow","workflow_completion_retention_ms":1000,"input":["empty",{"content-type":"*/*"}],"output":{"set_if_empty":false}}]}]}]}"#]].assert_eq(&json);
+    expect![[r#"{"format":1,"deployments":[{"id":"dp_101SZwviYzes2mjOamuMJWw","uri":"http://x/","protocol_type":"bidi-stream","http_version":"2","created_at_ms":1,"min_protocol_version":5,"max_protocol_version":7,"sdk_version":"sdk/1","services":[{"name":"a","kind":"workflow","revision":1,"public":true,"retry_max_attempts":3,"declared":{"workflow_completion_retention_ms":1000},"handlers":[{"name":"run","kind":"workflow","workflow_completion_retention_ms":1000,"input":["empty",{"content-type":"*/*"}],"output":{"set_if_empty":false}}]}]}]}"#]].assert_eq(&json);
 }
 
 #[test]

@@ -322,7 +322,7 @@ fn no_sequence_of_releases_revives_a_setting_or_drops_one_silently() {
                 _ => schema.without_deployment(id),
             };
             let Some(next) = next else { continue };
-            check_settings(&schema, &next, action < 2 && next.is_current(id, "S"), &place);
+            check_settings(&schema, &next, &place);
             streams = streams.filter(|_| next.deployments().any(|deployment| deployment.services.contains_key("S")));
             if let Ok(service) = next.service("S") {
                 assert_eq!(service.streams, streams.unwrap_or_default(), "{place}");
@@ -348,7 +348,7 @@ fn random_settings(random: &mut SmallRng, at: Timestamp) -> ServiceChanges {
 }
 
 /// Checks what a change of deployments has done to the settings of `S`.
-fn check_settings(before: &Schema, after: &Schema, is_discovered: bool, place: &str) {
+fn check_settings(before: &Schema, after: &Schema, place: &str) {
     let said = side_effects(before, after).into_iter().find(|line| line.starts_with("S: ")).unwrap_or_default();
     let old = before.service("S").ok();
     let new = after.service("S").ok();
@@ -359,7 +359,8 @@ fn check_settings(before: &Schema, after: &Schema, is_discovered: bool, place: &
     assert_eq!(said.contains("no deployment"), old.is_some() && new.is_none(), "{place}: {said}");
     let Some((old, new)) = old.zip(new) else { return };
     assert!(old.kind != new.kind || old.state_limits == new.state_limits, "{place}");
-    assert!(old.public || !new.public || is_discovered, "{place}");
+    assert_eq!(old.public, new.public, "{place}");
+    assert_eq!(old.settings, new.settings, "{place}");
     for (setting, differs) in [
         ("public", old.public != new.public),
         ("state_size_limit", old.state_limits.size_max != new.state_limits.size_max),

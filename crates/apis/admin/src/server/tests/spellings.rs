@@ -72,8 +72,11 @@ async fn what_has_no_effect_causes_a_warning() {
 #[tokio::test]
 async fn changes_of_deployments_warn_of_their_side_effects() {
     let api = api();
+    let without_options = api.services.lock().unwrap().clone();
+    api.services.lock().unwrap()[0]["ingressPrivate"] = json!(true);
+    api.services.lock().unwrap()[0]["abortTimeout"] = json!(3_600_000);
     let first = api.register(json!({"uri": "http://first/"})).await;
-    json_of(&api, "PATCH", "/services/greeter", json!({"public": false, "abort_timeout": "1h"})).await;
+    *api.services.lock().unwrap() = without_options;
     let traffic = format!("/api/v1/deployments/{first}/traffic");
     let mut all = warnings(&api, "POST", "/deployments", json!({"uri": "http://second/"})).await;
     for body in [json!({"steps": [5, 100]}), json!({"percent": 100}), json!({"percent": 100})] {
@@ -87,6 +90,19 @@ async fn changes_of_deployments_warn_of_their_side_effects() {
         299 - "the traffic has not changed: new invocations go to the same deployments as before"
         299 - "greeter: it stays private; abort_timeout changes from 1h to 10m""#]]
     .assert_eq(&all.join("\n"));
+}
+
+#[tokio::test]
+async fn a_release_keeps_the_settings_of_an_operator_without_a_warning() {
+    let api = api();
+    api.register(json!({"uri": "http://first/"})).await;
+    json_of(&api, "PATCH", "/services/greeter", json!({"public": false, "abort_timeout": "1h"})).await;
+    let all = warnings(&api, "POST", "/deployments", json!({"uri": "http://second/"})).await;
+    assert!(all.is_empty(), "{all:?}");
+    let service = json_of(&api, "GET", "/services/greeter", Value::Null).await;
+    assert_eq!(service["revision"], 2);
+    assert_eq!(service["public"], false);
+    assert_eq!(service["abort_timeout"], "1h");
 }
 
 #[tokio::test]

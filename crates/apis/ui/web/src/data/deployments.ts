@@ -76,7 +76,7 @@ export async function register(uri: string, { dryRun, force, http1, standby }: R
         body: {
             ...addressOf(uri),
             dry_run: dryRun,
-            ...(force && { force, keep_private: true, keep_omitted: true }),
+            ...(force && { force, keep_omitted: true }),
             ...(standby && { standby }),
             ...(http1 && canUseHttp1(uri) && { use_http_11: true }),
         },

@@ -353,7 +353,7 @@ export const en = {
         answer: "Response",
         waiting: "Waiting for the result. You can leave this page: the invocation continues.",
         settings: "Settings",
-        settingsHint: "Changes apply until the service is registered again. The limits for state remain.",
+        settingsHint: "A change stays across releases, until the code changes its own value.",
         settingNames: {
             idempotency_retention: "Idempotency retention",
             journal_retention: "Journal retention",

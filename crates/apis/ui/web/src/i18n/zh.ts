@@ -343,7 +343,7 @@ export const zh: Messages = {
         answer: "响应",
         waiting: "正在等待结果。您可以离开此页面，调用会继续运行。",
         settings: "设置",
-        settingsHint: "更改在服务重新注册之前有效；状态的限制在重新注册后依然有效。",
+        settingsHint: "更改在发布新版本后依然有效，直到代码修改了自己的值。",
         settingNames: {
             idempotency_retention: "幂等结果保留期",
             journal_retention: "执行记录保留期",

@@ -248,7 +248,7 @@ scenario("registering shows what it changes first", async (t) => {
     await page.getByText("New invocations start here.").waitFor();
 });
 
-scenario("a known URL says what happens to its traffic, and keeps private services private", async (t) => {
+scenario("a known URL says what happens to its traffic", async (t) => {
     const [older, newer] = await Promise.all([1, 2].map(() => serve(t, [billing("good")])));
     for (const { uri } of [older, newer]) await cluster.admin("POST", "deployments", { uri });
     const page = await open(t, `deployments?register=${older.uri}/`);
@@ -260,7 +260,7 @@ scenario("a known URL says what happens to its traffic, and keeps private servic
     await page.getByText("The traffic stays unchanged").waitFor();
     const stored = page.waitForRequest((request) => request.postData()?.includes(`"dry_run":false`));
     await button(page, "Register").click();
-    const { force, keep_private: keepPrivate, standby } = (await stored).postDataJSON();
-    assert.deepEqual([force, keepPrivate, standby], [true, true, true]);
+    const { force, keep_omitted: keepOmitted, standby } = (await stored).postDataJSON();
+    assert.deepEqual([force, keepOmitted, standby], [true, true, true]);
     await page.locator("h1", { hasText: older.uri }).waitFor();
 });
