@@ -1,4 +1,5 @@
 import { createServer, type Http2Session } from "node:http2";
+import { isIP } from "node:net";
 import * as restate from "@restatedev/restate-sdk";
 
 /** Serves handlers like `restate.serve`, but lets their running steps finish after SIGTERM. */
@@ -14,5 +15,7 @@ export function serve(options: restate.EndpointOptions): void {
     // This sends GOAWAY, which asks Abide to continue each handler on another process.
     for (const session of sessions) session.close();
   });
-  server.listen(Number(process.env.PORT ?? 9080));
+  // Other machines can connect only if HOST is an IP address such as 0.0.0.0. Some shells set it to the machine's name.
+  const host = process.env.HOST ?? "";
+  server.listen(Number(process.env.PORT ?? 9080), isIP(host) ? host : "127.0.0.1");
 }

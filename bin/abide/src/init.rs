@@ -97,6 +97,7 @@ const JAVA: Template = Template {
         source!("java", "pom.xml"),
         source!("java", "src/main/java/greeter/Greeter.java"),
         source!("java", "src/main/java/greeter/Application.java"),
+        source!("java", "src/main/java/greeter/HandlerServer.java"),
         source!("java", "src/main/java/greeter/Version.java"),
         source!("java", "src/main/java/dotenv/EnvFile.java"),
         source!("java", "src/main/resources/application.properties"),

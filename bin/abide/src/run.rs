@@ -8,7 +8,7 @@ mod ports;
 mod registration;
 
 use std::io::{self, IsTerminal as _};
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -24,6 +24,8 @@ use crate::local::signals::Signals;
 use crate::local::sockets;
 use crate::server::Server;
 
+/// The environment variable that tells a service on which IP address to listen.
+const HOST_VARIABLE: &str = "HOST";
 /// The default of `--drain-timeout`.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// Nodes that have received a change of the registry start no more attempts at the instance.
@@ -34,8 +36,14 @@ pub(crate) async fn run(options: &Run, target: &Target, server: &Server) -> Resu
     if let Some(name) = &options.connect {
         return connect::run(name, options, target).await;
     }
+    let ip = match options.ip {
+        Some(ip) => ip,
+        None => own_address(target).await.map_err(Failure::cannot("find the IP address of this machine"))?,
+    };
     let mut signals = Signals::new()?;
     let mut command = command(&options.command);
+    let inherited = std::env::var(HOST_VARIABLE).unwrap_or_default();
+    command.env(HOST_VARIABLE, host(&inherited, ip).to_string());
     if io::stdin().is_terminal() {
         command.stdin(Stdio::null());
     }
@@ -44,7 +52,7 @@ pub(crate) async fn run(options: &Run, target: &Target, server: &Server) -> Resu
     let process = service.id();
     let mut registration = None;
     let serving = async {
-        let found = registration.insert(find(options, target, process).await?);
+        let found = registration.insert(find(options, ip, process).await?);
         match keep_registered(server, found).await {}
     };
     let ended: Result<Option<Signal>, Failure> = tokio::select! {
@@ -70,12 +78,24 @@ pub(crate) async fn run(options: &Run, target: &Target, server: &Server) -> Resu
     service.exited().await
 }
 
+/// The address on which a service must listen so that nodes reach it at `ip`. An IP address that the user has set
+/// takes precedence, but a name does not, because some shells set the variable to the machine's name.
+fn host(inherited: &str, ip: IpAddr) -> IpAddr {
+    // `ip` can belong to a router.
+    let needed = if ip.is_loopback() { ip } else { all_addresses(ip) };
+    inherited.parse().unwrap_or(needed)
+}
+
+/// The unspecified address in the family of `ip`.
+fn all_addresses(ip: IpAddr) -> IpAddr {
+    match ip {
+        IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
+        IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
+    }
+}
+
 /// Waits until the service listens, and returns how others find it.
-async fn find(options: &Run, target: &Target, process: u32) -> Result<Registration, Failure> {
-    let ip = match options.ip {
-        Some(ip) => ip,
-        None => own_address(target).await.map_err(Failure::cannot("find the IP address of this machine"))?,
-    };
+async fn find(options: &Run, ip: IpAddr, process: u32) -> Result<Registration, Failure> {
     let service = match &options.service {
         Some(name) => name.clone(),
         None => folder_name()?,
@@ -104,12 +124,8 @@ async fn own_address(target: &Target) -> io::Result<IpAddr> {
     let port = url.port_or_known_default().unwrap_or(80);
     let mut addresses = tokio::net::lookup_host((host, port)).await?;
     let server = addresses.next().ok_or(io::ErrorKind::NotFound)?;
-    let any: IpAddr = match server.ip() {
-        IpAddr::V4(_) => [0; 4].into(),
-        IpAddr::V6(_) => [0; 16].into(),
-    };
     // Sends nothing, but selects the interface.
-    let socket = UdpSocket::bind((any, 0)).await?;
+    let socket = UdpSocket::bind((all_addresses(server.ip()), 0)).await?;
     socket.connect(server).await?;
     Ok(socket.local_addr()?.ip())
 }
@@ -137,8 +153,10 @@ async fn until_listening(ip: IpAddr, port: u16, is_chosen: bool) -> Result<(), F
         }
         return Err(Failure::Usage {
             message: format!("the service listens at port {port} of localhost, but not of {ip}"),
-            hint: "let it listen on all addresses (0.0.0.0), or set `--ip` if nodes find it at another address"
-                .to_owned(),
+            hint: format!(
+                "let it listen on the address in the variable {HOST_VARIABLE}, or set `--ip` if nodes find it at \
+                 another address"
+            ),
         });
     }
     Ok(())
@@ -153,4 +171,25 @@ async fn drain(port: u16, timeout: Duration) {
         }
     };
     let _ = tokio::time::timeout(timeout, drained).await;
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_service_listens_beyond_loopback_only_for_nodes_on_other_machines() {
+        for (inherited, ip, expected) in [
+            ("", "127.0.0.1", "127.0.0.1"),
+            ("", "::1", "::1"),
+            ("", "10.0.0.7", "0.0.0.0"),
+            ("", "fd00::7", "::"),
+            ("laptop.example", "127.0.0.1", "127.0.0.1"),
+            ("laptop.example", "10.0.0.7", "0.0.0.0"),
+            ("10.0.0.7", "10.0.0.7", "10.0.0.7"),
+        ] {
+            assert_eq!(host(inherited, ip.parse().unwrap()).to_string(), expected, "'{inherited}' and {ip}");
+        }
+    }
 }

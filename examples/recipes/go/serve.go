@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"net"
 	"net/http"
 	"os"
 	"os/signal"
@@ -18,7 +19,7 @@ func serve(endpoint *server.Restate) error {
 	if err != nil {
 		return err
 	}
-	address := "127.0.0.1:" + cmp.Or(os.Getenv("PORT"), "9080")
+	address := net.JoinHostPort(host(), cmp.Or(os.Getenv("PORT"), "9080"))
 	web := &http.Server{Addr: address, Handler: handler, Protocols: new(http.Protocols)}
 	web.Protocols.SetUnencryptedHTTP2(true)
 	// Proxies such as nginx forward requests over HTTP/1.1.
@@ -36,4 +37,13 @@ func serve(endpoint *server.Restate) error {
 		// This sends GOAWAY, which asks Abide to continue each handler on another process.
 		return web.Shutdown(context.Background())
 	}
+}
+
+// host returns the IP address in the variable HOST, such as 0.0.0.0, or else one that only this machine can reach.
+// It ignores names, because some shells set HOST to the machine's name.
+func host() string {
+	if ip := net.ParseIP(os.Getenv("HOST")); ip != nil {
+		return ip.String()
+	}
+	return "127.0.0.1"
 }

@@ -22,8 +22,8 @@ use restate_sdk::prelude::*;
 /// Serves the sample services.
 #[derive(Parser)]
 struct Arguments {
-    /// Address to listen on.
-    #[arg(long, default_value = "127.0.0.1:9080")]
+    /// Address to listen on. An IP address in the variable HOST replaces that of the default.
+    #[arg(long, default_value_t = SocketAddr::new(serve::host(), 9080))]
     listen: SocketAddr,
     /// File to which each executed step appends a line.
     #[arg(long)]

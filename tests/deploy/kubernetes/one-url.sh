@@ -51,7 +51,7 @@ write_manifest() {
         -e "s/orders:v2/orders:$1/" \
         -e "/terminationGracePeriodSeconds/a\\      volumes: [{name: effects, hostPath: {path: $EFFECTS}}]" \
         -e '/command:/a\          volumeMounts: [{name: effects, mountPath: /effects}]' \
-        -e '/command:/a\          env: [{name: EFFECTS, value: /effects}]' >"builds/$1/orders.yaml"
+        -e '/ env:$/a\            - {name: EFFECTS, value: /effects}' >"builds/$1/orders.yaml"
 }
 
 # Runs the commands for Kubernetes of a section of the page, in the folder of a build.

@@ -20,7 +20,7 @@ such as ABIDE_DEFAULT_JOURNAL_RETENTION set its options.
 Examples:
   abide dev
   abide dev --nodes 3 -- npm start
-  abide dev --path /restate -- npx next dev
+  abide dev --path /restate -- npx next dev -H 127.0.0.1
   abide dev 9080 http://localhost:9081 --data ./abide-data";
 
 pub(super) const TEST: &str = "\

@@ -45,7 +45,7 @@ pub(crate) fn listed_services(default_path: &str) -> Result<Vec<Source>, Failure
 fn parse_list(content: &str, default_path: &str) -> Result<Vec<Source>, Failure> {
     let invalid = |error: &str| Failure::Usage {
         message: format!("invalid {FILE}: {}", error.trim_end()),
-        hint: r#"write a line such as: services = ["npm start", { command = "npx next dev", path = "/restate" }]"#
+        hint: r#"write a line such as: services = ["npm start", { command = "node app.js", path = "/restate" }]"#
             .to_owned(),
     };
     let file: File = text::parse_toml(content).map_err(|error| invalid(&error))?;

@@ -14,6 +14,8 @@
   <properties>
     <java.version>17</java.version>
     <restate.version>2.4.1</restate.version>
+    <!-- The version on which sdk-http-vertx depends. -->
+    <vertx.version>4.5.22</vertx.version>
   </properties>
 
   <dependencies>
@@ -21,6 +23,22 @@
       <groupId>dev.restate</groupId>
       <artifactId>sdk-spring-boot-starter</artifactId>
       <version>${restate.version}</version>
+    </dependency>
+    <!-- HandlerServer uses these parts of the starter. -->
+    <dependency>
+      <groupId>dev.restate</groupId>
+      <artifactId>sdk-http-vertx</artifactId>
+      <version>${restate.version}</version>
+    </dependency>
+    <dependency>
+      <groupId>dev.restate</groupId>
+      <artifactId>sdk-request-identity</artifactId>
+      <version>${restate.version}</version>
+    </dependency>
+    <dependency>
+      <groupId>io.vertx</groupId>
+      <artifactId>vertx-core</artifactId>
+      <version>${vertx.version}</version>
     </dependency>
     <dependency>
       <groupId>org.junit.jupiter</groupId>

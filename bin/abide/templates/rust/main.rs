@@ -27,6 +27,6 @@ async fn main() -> std::io::Result<()> {
     }
     let port = std::env::var("PORT").map_or(9080, |port| port.parse().expect("PORT is a number"));
     let endpoint = Endpoint::builder().bind(Greeter).build();
-    let address = SocketAddr::from(([127, 0, 0, 1], port));
+    let address = SocketAddr::new(serve::host(), port);
     serve::serve(endpoint, address).await
 }

@@ -3,7 +3,7 @@
 //! The SDK's `HttpServer` handles only Ctrl-C, and waits for at most ten seconds.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use hyper::server::conn::http2;
@@ -13,6 +13,13 @@ use restate_sdk::endpoint::Endpoint;
 use restate_sdk::hyper::HyperEndpoint;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::signal::unix::{SignalKind, signal};
+
+/// The IP address in the variable HOST, such as 0.0.0.0, or else one that only this machine can reach.
+pub(crate) fn host() -> IpAddr {
+    let host = std::env::var("HOST").unwrap_or_default();
+    // Some shells set HOST to the machine's name.
+    host.parse().unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST))
+}
 
 /// Returns after SIGTERM, when all requests have ended.
 pub(crate) async fn serve(endpoint: Endpoint, address: SocketAddr) -> io::Result<()> {

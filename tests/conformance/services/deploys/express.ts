@@ -6,5 +6,5 @@ const handle = restate.createEndpointHandler({ services: [order], bidirectional:
 
 const app = express();
 app.use("/restate", (request, response) => handle(request, response));
-const server = app.listen(Number(process.env.PORT));
+const server = app.listen(Number(process.env.PORT), "127.0.0.1");
 process.on("SIGTERM", () => server.close(() => process.exit()));

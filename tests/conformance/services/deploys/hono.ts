@@ -7,5 +7,5 @@ const handle = restate.createEndpointHandler({ services: [order], bidirectional:
 
 const app = new Hono();
 app.all("/restate/*", (context) => handle(context.req.raw));
-const server = serve({ fetch: app.fetch, port: Number(process.env.PORT) });
+const server = serve({ fetch: app.fetch, port: Number(process.env.PORT), hostname: "127.0.0.1" });
 process.on("SIGTERM", () => server.close(() => process.exit()));

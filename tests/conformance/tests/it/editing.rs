@@ -244,6 +244,35 @@ async fn go_and_java_read_the_usual_forms_of_variables_before_any_code() {
     }
 }
 
+/// On Linux, a program that listens on all addresses also answers at 127.0.0.2.
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn each_template_listens_on_loopback_unless_host_is_an_ip_address() {
+    for (language, start) in [
+        ("typescript", "npm start"),
+        ("python", "sh start.sh"),
+        ("go", "go run ."),
+        ("java", "mvn --quiet spring-boot:run"),
+        ("rust", "cargo run"),
+    ] {
+        let project = tempfile::tempdir().unwrap();
+        let project = project.path();
+        prints(project, &["init", language]);
+        let service = format!("echo $PORT >port; {start}");
+        let wait = "echo tests-$((1 + 1)); exec sleep 600";
+        for (index, host) in [None, Some("laptop.invalid"), Some("0.0.0.0")].into_iter().enumerate() {
+            let mut test = abide(project, &["test", "--service", &service, "--", "sh", "-c", wait]);
+            test.env_remove("HOST").envs(host.map(|host| ("HOST", host)));
+            let test = Process::start("abide test", &mut test, &project.join(format!("{index}.log"))).unwrap();
+            printed(&test, "tests-2", 1).await;
+            let port: u16 = fs::read_to_string(project.join("port")).unwrap().trim().parse().unwrap();
+            let is_open = TcpStream::connect(("127.0.0.2", port)).is_ok();
+            assert_eq!(is_open, host == Some("0.0.0.0"), "{language} with {host:?}");
+            stop(test).await;
+        }
+    }
+}
+
 #[tokio::test]
 async fn in_python_a_port_is_not_shared_and_no_worker_survives_a_kill() {
     let project = tempfile::tempdir().unwrap();

@@ -38,6 +38,6 @@ async fn effect(name: String, step: String) -> HandlerResult<bool> {
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let options = ServiceOptions::new().metadata("abide.version", env::var("VERSION")?);
     let endpoint = Endpoint::builder().bind(Order.into_service_definition().options(options)).build();
-    let address = SocketAddr::from(([127, 0, 0, 1], env::var("PORT")?.parse()?));
+    let address = SocketAddr::new(serve::host(), env::var("PORT")?.parse()?);
     Ok(serve::serve(endpoint, address).await?)
 }

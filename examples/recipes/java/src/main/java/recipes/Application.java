@@ -1,37 +1,23 @@
 package recipes;
 
-import dev.restate.sdk.springboot.EnableRestate;
-import java.io.IOException;
-import java.io.UncheckedIOException;
-import java.net.ServerSocket;
+import dev.restate.sdk.springboot.RestateClientAutoConfiguration;
 import java.util.Map;
 import org.springframework.boot.SpringApplication;
 import org.springframework.boot.autoconfigure.SpringBootApplication;
-import org.springframework.context.ConfigurableApplicationContext;
+import org.springframework.context.annotation.Import;
 
 /**
- * Serves all recipes. The starter cuts running steps on SIGTERM, so deploy with {@code abide run
+ * Serves all recipes. The server cuts running steps on SIGTERM, so deploy with {@code abide run
  * --connect NAME -- java -jar target/app.jar}, which lets them finish first.
  */
 @SpringBootApplication
-@EnableRestate
+@Import(RestateClientAutoConfiguration.class)
 public class Application {
   /** Starts Spring. */
   public static void main(String[] arguments) {
     var application = new SpringApplication(Application.class);
     // If you add a web server, it takes a free port until you set one, because 8080 is Abide's.
     application.setDefaultProperties(Map.of("server.port", 0));
-    application.addInitializers(Application::requireFreePort);
     application.run(arguments);
-  }
-
-  /** The starter only logs that its port is taken, and leaves a process that serves nothing. */
-  private static void requireFreePort(ConfigurableApplicationContext context) {
-    int port = context.getEnvironment().getRequiredProperty("restate.sdk.http.port", Integer.class);
-    try {
-      new ServerSocket(port).close();
-    } catch (IOException error) {
-      throw new UncheckedIOException("cannot listen at port " + port, error);
-    }
   }
 }
