@@ -49,6 +49,9 @@ USAGE
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 state=$root/.cluster
+# Other users cannot read the files of the cluster. A build is not among them.
+build_umask=$(umask)
+umask o-rwx
 start_seconds_max=${ABIDE_START_SECONDS:-60}
 stop_seconds_max=20
 
@@ -106,9 +109,10 @@ check_profile() {
 }
 
 # Prints the folder of the programs.
-build_checkout() {
+build_checkout() (
+    umask "$build_umask"
     if [[ ${ABIDE_PROFILE:-} == release ]]; then "$root/scripts/build" --release; else "$root/scripts/build"; fi
-}
+)
 
 # Prints the folder of installed programs: beside this script, as in a release archive, or on the PATH.
 released_binaries() {
@@ -449,6 +453,7 @@ start_nodes() {
         fi
     done
     mkdir -p "$state"/{config,logs,pids,data}
+    chmod o-rwx "$state"
     # The nodes that are left out belong to the cluster until `shrink` has passed.
     save_shape $((nodes > was_nodes ? nodes : was_nodes))
     # The bash of macOS treats an empty array as an unset variable.

@@ -16,6 +16,8 @@ use abide_node::{LoadConfig, LogFilter, NodeError};
 use abide_supervisor::output::{self, Stream};
 use abide_types::error_chain;
 use clap::Parser as _;
+use rustix::fs::Mode;
+use rustix::process::umask;
 
 use crate::arguments::Arguments;
 
@@ -29,6 +31,7 @@ const FAILED: u8 = 1;
 const MISUSED: u8 = 2;
 
 fn main() -> ExitCode {
+    hide_new_files_from_others();
     let arguments = Arguments::try_parse().unwrap_or_else(|error| abide_terminal::exit_with(&error));
     let (mut config, warnings) = match arguments.config() {
         Ok(loaded) => loaded,
@@ -78,6 +81,14 @@ fn main() -> ExitCode {
     };
     output::flush();
     code
+}
+
+/// Denies other users each file and folder that this process creates, including those of libraries such as RocksDB.
+/// The inherited mask still decides about the group, through which nodes can share a folder of backups.
+fn hide_new_files_from_others() {
+    // The mask can be read only by replacing it.
+    let inherited = umask(Mode::RWXO);
+    umask(inherited | Mode::RWXO);
 }
 
 fn run(config: Config, load: LoadConfig, log_filter: LogFilter) -> Result<(), Box<dyn Error>> {

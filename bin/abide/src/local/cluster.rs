@@ -1,8 +1,9 @@
 //! The processes of the server. Start at [`Cluster::start`].
 
-use std::fs::File;
+use std::fs::{DirBuilder, File, Permissions};
 use std::io::IsTerminal as _;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
@@ -19,10 +20,16 @@ use crate::failure::Failure;
 use crate::server::Server;
 
 const PROGRAM: &str = "abide-server";
+/// Other users cannot read the folder of the data. A umask would also apply to the files of the user's services.
+const FOLDER_MODE: u32 = 0o770;
+/// Other users cannot read a log, even in a folder that the user has created.
+const LOG_MODE: u32 = 0o660;
 /// The folder with the programs of Abide. `cluster.sh` uses the same variable.
 const PROGRAMS_VARIABLE: &str = "ABIDE_BIN";
 /// The option with which the nodes divide the machine.
 const SHARE_VARIABLE: &str = "ABIDE_NODES_PER_MACHINE";
+/// The option with the addresses that need no token.
+const TRUST_VARIABLE: &str = "ABIDE_TRUSTED_NETWORKS";
 /// Pause between two looks at whether the server accepts requests.
 const INTERVAL: Duration = Duration::from_millis(20);
 /// The server is killed if it does not stop within this time.
@@ -66,12 +73,14 @@ impl Cluster {
     pub(crate) fn start(options: &Layout) -> Result<Self, Failure> {
         let (folder, temporary) = match &options.data {
             Some(folder) => {
-                fs::create_dir_all(folder).map_err(cannot("create the folder", folder))?;
+                let created = DirBuilder::new().recursive(true).mode(FOLDER_MODE).create(folder);
+                created.map_err(cannot("create the folder", folder))?;
                 (folder.clone(), None)
             }
             None => {
-                let folder =
-                    TempDir::with_prefix("abide-dev-").map_err(cannot("create a folder in", &env::temp_dir()))?;
+                let permissions = Permissions::from_mode(FOLDER_MODE);
+                let created = tempfile::Builder::new().prefix("abide-dev-").permissions(permissions).tempdir();
+                let folder = created.map_err(cannot("create a folder in", &env::temp_dir()))?;
                 (folder.path().to_owned(), Some(folder))
             }
         };
@@ -144,7 +153,7 @@ impl Cluster {
 impl ServerProcess {
     fn start(options: &Layout, folder: &Path, index: u16) -> Result<Self, Failure> {
         let log = folder.join(name(PROGRAM, index) + ".log");
-        let output = File::options().create(true).append(true).open(&log);
+        let output = File::options().create(true).append(true).mode(LOG_MODE).open(&log);
         let output = output.map_err(cannot("write", &log))?;
         let errors = output.try_clone().map_err(cannot("write", &log))?;
         let child = command(options, folder, index)
@@ -195,6 +204,10 @@ fn command(options: &Layout, folder: &Path, index: u16) -> Command {
     let mut command = Command::new(program());
     let defaults = options.defaults.iter().copied();
     command.envs(defaults.filter(|(name, _)| env::var_os(name).is_none()));
+    // The programs of this machine then connect from that address.
+    if !options.bind_ip.is_loopback() && !options.bind_ip.is_unspecified() && env::var_os(TRUST_VARIABLE).is_none() {
+        command.env(TRUST_VARIABLE, options.bind_ip.to_string());
+    }
     if options.nodes > 1 {
         let ip = Some(options.bind_ip).filter(|ip| !ip.is_unspecified());
         let ip = ip.unwrap_or(Ipv4Addr::LOCALHOST.into());

@@ -4,7 +4,7 @@
 
 use std::fs;
 use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::Path;
 use std::time::Duration;
 
@@ -55,7 +55,7 @@ fn init_with_nodes(cluster: &str, nodes: &[String], keeps: bool, folder: &Path) 
 
 /// Copies the certificates, and all keys but that of the authority.
 fn copy_for_nodes(nodes: &[String], from: &Path, to: &Path) -> Result<(), Failure> {
-    fs::create_dir_all(to).map_err(cannot_write(to))?;
+    create_folder(to)?;
     let holders = nodes.iter().map(String::as_str).chain(["operator"]);
     let names = holders.flat_map(|holder| [format!("{holder}.pem"), format!("{holder}.key")]);
     for name in names.chain(["ca.pem".to_owned()]) {
@@ -71,7 +71,7 @@ fn read(folder: &Path, name: &str) -> Result<String, Failure> {
 }
 
 fn init(cluster: &str, folder: &Path) -> Result<String, Failure> {
-    fs::create_dir_all(folder).map_err(cannot_write(folder))?;
+    create_folder(folder)?;
     let path = folder.join("ca.key");
     if path.exists() {
         return Err(Failure::File { action: "replace", path, source: io::ErrorKind::AlreadyExists.into() });
@@ -161,6 +161,11 @@ fn create(
     write(&folder.join(format!("{name}.pem")), &certificate.pem())
 }
 
+/// Creates a folder for keys, unless it exists. Other users cannot read it.
+fn create_folder(path: &Path) -> Result<(), Failure> {
+    fs::DirBuilder::new().recursive(true).mode(0o770).create(path).map_err(cannot_write(path))
+}
+
 /// Replaces a file. Only its owner can read it.
 fn write(path: &Path, text: &str) -> Result<(), Failure> {
     let temporary = path.with_added_extension("tmp");
@@ -198,6 +203,7 @@ mod tests {
         let folder = std::env::temp_dir().join(format!("abidectl-access-{}", std::process::id()));
         init("prod", &folder).unwrap();
         assert!(init("prod", &folder).is_err(), "the authority is kept");
+        assert_eq!(fs::metadata(&folder).unwrap().permissions().mode() & 0o007, 0);
         let hosts = ["node1.example.com".to_owned(), "10.0.0.1".to_owned()];
         for _ in 0..2 {
             issue("node1", false, &hosts, 30, &folder).unwrap();

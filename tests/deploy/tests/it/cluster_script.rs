@@ -66,6 +66,18 @@ async fn options_have_any_order_and_a_pid_file_has_only_the_pid() {
 }
 
 #[tokio::test]
+async fn other_users_cannot_read_the_files_of_a_cluster() {
+    run(&[
+        ("(umask 000 && ./cluster.sh start 1 --secure && ./cluster.sh services)", 0, "node1 ... serving ..."),
+        ("./cluster.sh stop", 0, ""),
+        ("! find .cluster -perm -o=r | grep .", 0, ""),
+        ("chmod o+rx .cluster && ./cluster.sh start", 0, ""),
+        ("! find .cluster -prune -perm -o=x | grep .", 0, ""),
+    ])
+    .await;
+}
+
+#[tokio::test]
 async fn all_ports_are_remembered() {
     let forgetful = "env -u ABIDE_INGRESS_BASE_PORT -u ABIDE_ADMIN_BASE_PORT -u ABIDE_NODE_BASE_PORT \
         -u ABIDE_SERVICES_PORT ./cluster.sh";

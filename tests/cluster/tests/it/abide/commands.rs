@@ -99,3 +99,27 @@ async fn a_test_keeps_waiting_for_a_service_behind_another_port() {
     test.wait_for_line("the tests", |line| line.contains("tests have run").then_some(())).await;
     assert!(test.wait_for_exit(WITHIN).await);
 }
+
+#[test]
+fn other_users_cannot_read_the_data_of_a_test_but_its_commands_keep_their_umask() {
+    let folder = tempfile::tempdir().unwrap();
+    let report = "umask; ls -ld tmp/abide-dev-* tmp/abide-dev-*/*.log | cut -c 1-10";
+    let mut test = Command::new("sh");
+    test.args(["-c", r#"umask 000 && exec "$0" test -- sh -c "$1""#]).arg(beside_the_test("abide")).arg(report);
+    test.current_dir(folder.path()).stdin(Stdio::null());
+    fs::create_dir(folder.path().join("tmp")).unwrap();
+    test.env("TMPDIR", folder.path().join("tmp")).env("XDG_STATE_HOME", folder.path().join("state"));
+    let output = test.output().unwrap();
+    assert_eq!(String::from_utf8_lossy(&output.stdout), "0000\ndrwxrwx---\n-rw-rw----\n", "{output:?}");
+}
+
+#[test]
+fn a_registered_service_learns_on_which_address_to_listen() {
+    let folder = tempfile::tempdir().unwrap();
+    let port = free_ports(1).to_string();
+    let mut run = abide(folder.path(), &["run", "--service", "shop", "--ip", "127.0.0.1", "--port", &port]);
+    // The service never listens, so nothing is registered.
+    run.args(["--", "sh", "-c", "echo $HOST"]).env("HOST", "laptop.invalid");
+    let output = run.output().unwrap();
+    assert_eq!(String::from_utf8_lossy(&output.stdout), "127.0.0.1\n", "{output:?}");
+}
