@@ -7,6 +7,7 @@
 
 mod backup_key;
 mod cipher;
+mod credential_headers;
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -17,6 +18,7 @@ use memchr::memmem;
 pub use backup_key::BackupKey;
 use cipher::PREFIX;
 pub use cipher::{HeaderCipher, KEY_BYTES, generate_key};
+use credential_headers::CREDENTIAL_HEADERS;
 
 /// Headers are at the start of an input. The rest is not searched for encrypted values.
 const SEARCHED_BYTES_MAX: usize = 64 << 10;
@@ -28,6 +30,7 @@ const SHOWN_CHARS: usize = 8;
 /// The headers with secret values. Every part that stores headers of clients or handlers encrypts them.
 #[derive(Debug, Clone, Default)]
 pub struct SecretHeaders {
+    /// In addition to [`CREDENTIAL_HEADERS`].
     names: Arc<[String]>,
     cipher: Arc<HeaderCipher>,
 }
@@ -38,7 +41,7 @@ pub struct SecretHeaders {
 pub struct ForeignHeaders;
 
 impl SecretHeaders {
-    /// Headers with these names, in any case.
+    /// The usual headers of credentials and those with these names, in any case.
     pub fn new(names: &[String], cipher: Arc<HeaderCipher>) -> Self {
         let names = names.iter().map(|name| name.to_ascii_lowercase());
         Self { names: names.collect(), cipher }
@@ -50,7 +53,8 @@ impl SecretHeaders {
     }
 
     fn contains(&self, name: &str) -> bool {
-        let mut names = self.names.iter();
+        let configured = self.names.iter().map(String::as_str);
+        let mut names = CREDENTIAL_HEADERS.iter().copied().chain(configured);
         names.any(|secret| secret.eq_ignore_ascii_case(name))
     }
 

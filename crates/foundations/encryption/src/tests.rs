@@ -57,6 +57,43 @@ fn handlers_receive_what_the_journal_hides() {
 }
 
 #[test]
+fn credentials_are_secret_whatever_is_configured() {
+    let secret = SecretHeaders::new(&["X-Shop-Pin".to_owned()], Arc::new(cipher()));
+    let is_encrypted = |name: &str| {
+        let mut headers = owned(&[(name, "value")]);
+        secret.encrypt(&mut headers);
+        headers[0].1 != "value"
+    };
+    for name in ["authorization", "cookie", "X-API-Key", "cf-access-jwt-assertion", "x-vault-token", "x-shop-pin"] {
+        assert!(is_encrypted(name), "{name}");
+    }
+    for name in ["idempotency-key", "x-api-key-id", "x-next-page-token", "stripe-signature", "x-hub-signature-256"] {
+        assert!(!is_encrypted(name), "{name}");
+    }
+}
+
+/// This is what lets a node with a shorter list, such as one of an earlier release, run the invocation.
+#[test]
+fn a_header_is_decrypted_although_it_is_not_listed() {
+    let cipher = Arc::new(cipher());
+    let sent = [("x-shop-pin", "1234")];
+    let mut headers = owned(&sent);
+    SecretHeaders::new(&["x-shop-pin".to_owned()], Arc::clone(&cipher)).encrypt(&mut headers);
+    assert_ne!(headers, owned(&sent));
+    let mut journal = [RawEntry::input(headers, "7".into())];
+    SecretHeaders::new(&[], cipher).decrypt(&mut journal).unwrap();
+    assert_eq!(journal, [input(&sent)]);
+}
+
+#[test]
+fn the_manual_lists_the_headers_of_credentials() {
+    let page = include_str!("../../../../docs/reference/secret-headers.md");
+    let rows = page.lines().filter(|line| line.starts_with('|'));
+    let listed: Vec<&str> = rows.flat_map(|row| row.split('`').skip(1).step_by(2)).collect();
+    assert_eq!(listed, CREDENTIAL_HEADERS);
+}
+
+#[test]
 fn a_replay_contains_the_same_calls() {
     let secret = secret_headers(cipher());
     let call = send(&[("x", "1"), ("Authorization", "Bearer x"), ("cookie", "")]);
