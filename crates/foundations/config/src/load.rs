@@ -7,7 +7,7 @@ use std::path::Path;
 
 use abide_input::shape::{self, Shape};
 use abide_input::text::{decode, line_of, parse_toml};
-use abide_types::credentials::{masked_address, masked_text};
+use abide_types::credentials::{is_secret_name, masked_address, masked_text};
 use config::{ConfigError as SourceError, File, FileFormat};
 use toml::Table;
 
@@ -18,9 +18,6 @@ use crate::root::Config;
 use crate::secrets::{without_source_line, without_value};
 use crate::variables::{self, Variables};
 use crate::{registry_file, spelling};
-
-/// Kafka properties and headers whose name contains one of these words are not shown.
-const SECRET_WORDS: [&str; 8] = ["auth", "cookie", "jaas", "key", "password", "secret", "token", "username"];
 
 impl Config {
     /// Merges the defaults, the file at `path` and the variables in `environment` that start with
@@ -123,16 +120,12 @@ impl Config {
     /// secrets are never serialized.
     #[must_use]
     pub fn without_secrets(&self) -> Self {
-        let is_shown = |name: &str| {
-            let name = name.to_ascii_lowercase();
-            !SECRET_WORDS.iter().any(|word| name.contains(word))
-        };
         let mut shown = self.clone();
         for cluster in &mut shown.ingress.kafka_clusters {
-            cluster.properties.retain(|name, _| is_shown(name));
+            cluster.properties.retain(|name, _| !is_secret_name(name));
         }
         let headers = &mut shown.worker.invoker.additional_request_headers;
-        headers.retain(|name, _| is_shown(name));
+        headers.retain(|name, _| !is_secret_name(name));
         // The names of tokens for collectors, such as `x-honeycomb-team`, contain no telling word.
         shown.tracing_headers.clear();
         shown.mask_urls();

@@ -1,4 +1,5 @@
-//! Masks the parts of a URL that can be credentials: the user with the password, and the query.
+//! Masks the parts of a URL that can be credentials: the user with the password, and the query. [`is_secret_name`]
+//! decides which settings, headers of the configuration and Kafka properties are masked as a whole.
 //!
 //! The log, the errors of all programs and the shown configuration pass [`masked_text`]. An address without a scheme
 //! cannot be recognized within a text, so code that quotes such a value calls [`masked_address`]. Both also accept
@@ -13,6 +14,53 @@ const SCHEME_END: &str = "://";
 const PUNCTUATION: [char; 11] = ['\'', '"', '`', ')', ']', '}', '>', ',', ';', ':', '.'];
 /// The schemes of object stores. Their URLs have no ports, so a colon always begins a password.
 const STORES: [&str; 3] = ["s3", "gs", "az"];
+/// A name that contains one of these words has a secret value. The URL in `http-proxy` can contain a password.
+const SECRET_WORDS: &[&str] = &[
+    "auth",
+    "cookie",
+    "credential",
+    "header",
+    "http-proxy",
+    "jaas",
+    "jwt",
+    "key",
+    "oidc",
+    "passphrase",
+    "password",
+    "private",
+    "secret",
+    "token",
+    "username",
+];
+/// The properties of librdkafka that contain one of the [`SECRET_WORDS`], but have no secret value.
+const PUBLIC_NAMES: &[&str] = &[
+    "enable.sasl.oauthbearer.unsecure.jwt",
+    "sasl.kerberos.keytab",
+    "sasl.oauthbearer.assertion.algorithm",
+    "sasl.oauthbearer.assertion.claim.aud",
+    "sasl.oauthbearer.assertion.claim.exp.seconds",
+    "sasl.oauthbearer.assertion.claim.iss",
+    "sasl.oauthbearer.assertion.claim.jti.include",
+    "sasl.oauthbearer.assertion.claim.nbf.seconds",
+    "sasl.oauthbearer.assertion.claim.sub",
+    "sasl.oauthbearer.assertion.file",
+    "sasl.oauthbearer.assertion.jwt.template.file",
+    "sasl.oauthbearer.client.credentials.client.id",
+    "sasl.oauthbearer.client.id",
+    "sasl.oauthbearer.grant.type",
+    "sasl.oauthbearer.metadata.authentication.type",
+    "sasl.oauthbearer.method",
+    "sasl.oauthbearer.scope",
+    "sasl.oauthbearer.sub.claim.name",
+    "sasl.oauthbearer.token.endpoint.url",
+];
+
+/// Whether the value of a setting, a configured header or a property of a Kafka client must not be shown.
+pub fn is_secret_name(name: &str) -> bool {
+    let name = name.to_ascii_lowercase();
+    let has_secret_word = SECRET_WORDS.iter().any(|word| name.contains(word));
+    has_secret_word && !PUBLIC_NAMES.contains(&name.as_str())
+}
 
 /// A text in which each URL has a form such as `https://***@host/path?***`. JSON stays valid.
 pub fn masked_text(text: &str) -> Cow<'_, str> {
@@ -141,6 +189,62 @@ mod tests {
     use proptest::proptest;
 
     use super::*;
+
+    #[test]
+    fn the_secrets_of_kafka_clients_headers_and_settings_are_recognized() {
+        for name in [
+            // librdkafka
+            "sasl.username",
+            "sasl.password",
+            "sasl.oauthbearer.config",
+            "sasl.oauthbearer.extensions",
+            "sasl.oauthbearer.client.secret",
+            "sasl.oauthbearer.client.credentials.client.secret",
+            "sasl.oauthbearer.assertion.private.key.file",
+            "sasl.oauthbearer.assertion.private.key.passphrase",
+            "sasl.oauthbearer.assertion.private.key.pem",
+            "ssl.key.location",
+            "ssl.key.password",
+            "ssl.key.pem",
+            "ssl.keystore.location",
+            "ssl.keystore.password",
+            "ssl_key",
+            // The Java client and the clients of schema registries
+            "sasl.jaas.config",
+            "ssl.keystore.key",
+            "ssl.truststore.password",
+            "basic.auth.user.info",
+            "bearer.auth.token",
+            // Headers and settings
+            "Authorization",
+            "Cookie",
+            "X-ApiKey",
+            "x-amzn-oidc-data",
+            "cf-access-jwt-assertion",
+            "worker.invoker.http-proxy",
+            "worker.invoker.additional-request-headers.x-team",
+        ] {
+            assert!(is_secret_name(name), "{name}");
+        }
+    }
+
+    #[test]
+    fn names_that_help_to_find_a_mistake_are_not_secret() {
+        for name in [
+            "bootstrap.servers",
+            "group.id",
+            "security.protocol",
+            "sasl.mechanism",
+            "sasl.oauthbearer.method",
+            "sasl.oauthbearer.client.id",
+            "sasl.oauthbearer.token.endpoint.url",
+            "ssl.ca.location",
+            "ssl.certificate.pem",
+            "worker.invoker.no-proxy",
+        ] {
+            assert!(!is_secret_name(name), "{name}");
+        }
+    }
 
     #[test]
     fn users_passwords_and_queries_are_masked() {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+pub use abide_types::credentials::is_secret_name as is_secret_property;
 use abide_types::credentials::{MASK, masked_address, masked_text};
 use abide_types::{SubscriptionId, Timestamp};
 
@@ -11,30 +12,12 @@ use crate::oauth::{self, MECHANISMS, OauthError};
 const PROTOCOL: &str = "security.protocol";
 /// Client properties that load a library or run a command.
 const RUNS_CODE: [&str; 3] = ["plugin.library.paths", "ssl.engine.location", "sasl.kerberos.kinit.cmd"];
-/// Properties that contain credentials, in addition to all whose name contains one of
-/// [`HIDDEN_WORDS`].
-const HIDDEN: [&str; 7] = [
-    "sasl.oauthbearer.extensions",
-    "sasl.username",
-    "sasl.jaas.config",
-    "sasl.oauthbearer.config",
-    "ssl.key.pem",
-    "ssl.key.location",
-    "ssl.keystore.location",
-];
-const HIDDEN_WORDS: [&str; 4] = ["password", "passphrase", "secret", "private.key"];
 
 /// The client properties that name the brokers. One of them is required.
 pub const BROKERS: [&str; 2] = ["bootstrap.servers", "metadata.broker.list"];
 
 /// Properties of a Kafka client, by name.
 pub type KafkaProperties = BTreeMap<String, String>;
-
-/// Whether the value of a property must not be shown.
-pub fn is_secret_property(name: &str) -> bool {
-    let name = name.to_ascii_lowercase();
-    HIDDEN_WORDS.iter().any(|word| name.contains(word)) || HIDDEN.contains(&name.as_str())
-}
 
 /// The value of a property as it may be shown: without secrets, and without the credentials of URLs.
 pub fn masked_property(name: &str, value: &str) -> String {

@@ -8,12 +8,9 @@ use abide_node_status::{cluster, logs};
 use abide_query::Cluster;
 use abide_rpc::proto::cluster::{AuditEntry, ClusterStatus, LogEntry};
 use abide_types::Timestamp;
+use abide_types::credentials::is_secret_name;
 use async_trait::async_trait;
 use serde_json::Value;
-
-/// Configuration keys that contain one of these words hold secrets. The proxy's URL may contain a password.
-const SECRET_WORDS: [&str; 8] =
-    ["password", "secret", "token", "credential", "header", "jaas", "private", "http-proxy"];
 
 /// Maximum number of entries that a query reads from each node and kind.
 const AUDIT_ENTRIES_MAX: u32 = 1000;
@@ -77,13 +74,8 @@ fn flatten(name: String, value: &Value, settings: &mut Vec<(String, String)>) {
                 flatten(name, value, settings);
             }
         }
-        _ if is_secret(&name) => settings.push((name, "[hidden]".to_owned())),
+        _ if is_secret_name(&name) => settings.push((name, "[hidden]".to_owned())),
         Value::String(text) => settings.push((name, text.clone())),
         value => settings.push((name, value.to_string())),
     }
-}
-
-fn is_secret(name: &str) -> bool {
-    let name = name.to_ascii_lowercase();
-    SECRET_WORDS.iter().any(|word| name.contains(word))
 }
