@@ -21,6 +21,7 @@ services:
       TZ: ${TZ:-UTC}
     ports:
       - "${INGRESS_PORT_OVERRIDE:-8080}:8080"
+      # The host needs no token for these two ports, so publish them only on 127.0.0.1.
       - "127.0.0.1:${ADMIN_PORT_OVERRIDE:-9070}:9070"
       - "127.0.0.1:${NODE_PORT_OVERRIDE:-5122}:5122"
     volumes:

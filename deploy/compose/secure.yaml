@@ -18,6 +18,8 @@ x-environment: &environment
   ABIDE_TLS__MODE: required
   ABIDE_TLS__AUTHORITY_FILE: /certificates/ca.pem
   ABIDE_ACCESS__MODE: required
+  # Unlike in cluster.yaml, the host needs a token too.
+  ABIDE_TRUSTED_NETWORKS: "[]"
   # For `abidectl` in the container.
   ABIDECTL_CERTIFICATES: /certificates
 

@@ -39,7 +39,9 @@ COPY --from=build --chown=1000:1000 /out/abide-data/ /abide-data/
 # An empty folder. A volume that is mounted there gets its owner.
 COPY --from=build --chown=1000:1000 /out/abide-data/ /certificates/
 # The log of a container is not a terminal. Test harnesses of the SDKs configure the server with `RESTATE_` variables.
+# ABIDE_CONTAINER changes the defaults of `bind-ip` and `trusted-networks`. Their own variables would override the user's file.
 ENV ABIDE_BASE_DIR=/abide-data \
+    ABIDE_CONTAINER=true \
     ABIDE_LOG_DISABLE_ANSI_CODES=true \
     ABIDE_RESTATE_VARIABLES=true
 # Kubernetes needs a numeric user to check `runAsNonRoot`.

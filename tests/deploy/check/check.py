@@ -28,6 +28,8 @@ ROOT = HERE.parents[2]
 CHART = ROOT / "helm/abide"
 # The oldest and newest supported versions. Chart.yaml contains the oldest, too.
 KUBERNETES = ("1.27", "1.37")
+# At the other ports of a node, the host of its container needs no token.
+INGRESS_PORT = 8080
 
 counts = {"passed": 0, "failed": 0}
 
@@ -66,7 +68,7 @@ def check(name, function, *arguments):
 def dockerfile(path):
     run([tool("hadolint"), "--failure-threshold", "style", path])
     last = path.read_text().split("\nFROM ")[-1]
-    for wanted in ("USER 1000:1000", "HEALTHCHECK", 'VOLUME ["/abide-data"]', "EXPOSE 8080 9070"):
+    for wanted in ("USER 1000:1000", "HEALTHCHECK", 'VOLUME ["/abide-data"]', "EXPOSE 8080 9070", "ABIDE_CONTAINER=true"):
         if wanted not in last:
             raise Invalid(f"the last stage of {path.name} lacks {wanted}")
 
@@ -94,6 +96,9 @@ def compose(path):
         limits = service.get("deploy", {}).get("resources", {}).get("limits", {})
         if not {"cpus", "memory"} <= set(limits):
             raise Invalid(f"{path.name}: service {name} lacks limits for cpus and memory")
+        for port in service.get("ports", []):
+            if port["target"] != INGRESS_PORT and port.get("host_ip") != "127.0.0.1":
+                raise Invalid(f"{path.name}: service {name} publishes the port {port['target']} beyond 127.0.0.1")
         for volume in service.get("volumes", []):
             source = volume["source"]
             if volume["type"] == "bind" and not pathlib.Path(source).is_file():
@@ -145,10 +150,10 @@ def kubernetes(objects, server):
                 raise Invalid(f"{where}, Kubernetes {version}: {path}: {error.message}") from error
             except kubernetes_validate.utils.SchemaNotFoundError as error:
                 raise Invalid(f"{where}: {error.message}") from error
-    manifests.check(objects)
     for item in objects:
         if item["kind"] == "ConfigMap":
             configuration(item["data"]["abide.toml"], server)
+    manifests.check(objects)
 
 
 def configuration(text, server, variables=None):

@@ -72,6 +72,19 @@ async fn a_link_to_a_stream_has_the_port_of_nginx() {
     }
 }
 
+/// nginx connects from 127.0.0.1 here, which the nodes trust.
+#[tokio::test]
+async fn a_client_of_nginx_cannot_register_an_instance() {
+    let cluster = Cluster::start(3, Options::small()).await;
+    let front = Nginx::start(&nginx_program(), &cluster).await;
+    let api = Api::default();
+    let instance = json!({"serviceId": "payments", "instanceId": "a", "ip": "127.0.0.1", "port": 9080});
+    let register_at = async |url: &str| api.post(&format!("{url}/api/v1/registry/instances"), &instance).await;
+
+    register_at(&front.url).await.expect_status(401);
+    register_at(&cluster.ingress(0)).await.expect_success();
+}
+
 /// What the comments in nodes.conf and docs/operate/deployment.md say about a frozen node.
 #[tokio::test]
 async fn a_frozen_node_holds_the_call_that_reaches_it_and_gets_no_further_ones() {
