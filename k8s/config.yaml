@@ -23,6 +23,7 @@ data:
     log-filter = "warn,abide=info"
     log-format = "json"
 
-    # Addresses of the headless service, which include nodes that are not ready.
+    # Addresses of the headless service, which include nodes that are not ready. A new cluster needs an answer from each
+    # pod's own name. The name of the service admits the Job, and pods that are added while the others run.
     [metadata-client]
-    addresses = ["abide-0.abide-cluster:5122", "abide-1.abide-cluster:5122", "abide-2.abide-cluster:5122"]
+    addresses = ["abide-0.abide-cluster:5122", "abide-1.abide-cluster:5122", "abide-2.abide-cluster:5122", "abide-cluster:5122"]

@@ -47,9 +47,11 @@ spec:
   selector:
     matchLabels:
       app.kubernetes.io/name: abide
+    matchExpressions:
+      - {key: app.kubernetes.io/component, operator: NotIn, values: [provision]}
 ---
-# Allows access to the ingress from anywhere. The admin API and the node port have no authentication, so only
-# pods of this namespace and monitoring can access them. Egress is not restricted, because services can run anywhere.
+# Allows access to the ingress from anywhere, to the admin API from this namespace, and to the node port also from
+# monitoring. Egress is not restricted, because services can run anywhere.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

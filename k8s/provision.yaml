@@ -1,4 +1,5 @@
 # Creates the cluster through pod 0. Does nothing if the cluster exists.
+# Pod 0 refuses it until the name of the headless service resolves to it. Its container restarts with the same address.
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -13,7 +14,9 @@ spec:
   template:
     metadata:
       labels:
-        app.kubernetes.io/name: abide-provision
+        # The headless service selects the first label. The second one tells this pod from the nodes.
+        app.kubernetes.io/name: abide
+        app.kubernetes.io/component: provision
     spec:
       restartPolicy: OnFailure
       automountServiceAccountToken: false

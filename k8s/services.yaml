@@ -1,4 +1,4 @@
-# For clients and operators. Selects ready pods.
+# For clients and operators. Selects ready pods. The Job gets no traffic, because it has no ports with these names.
 apiVersion: v1
 kind: Service
 metadata:
@@ -21,7 +21,8 @@ spec:
       port: 5122
       targetPort: node
 ---
-# For traffic between nodes. Nodes must find each other before they are ready.
+# For traffic between nodes. Nodes must find each other before they are ready. Without TLS, the node port admits only the pods
+# of this service, so it also selects the Job.
 apiVersion: v1
 kind: Service
 metadata:
@@ -36,4 +37,5 @@ spec:
   ports:
     - name: node
       port: 5122
-      targetPort: node
+      # A number, because the Endpoints of a service omit a pod that lacks the named port.
+      targetPort: 5122

@@ -47,6 +47,8 @@ spec:
           labelSelector:
             matchLabels:
               app.kubernetes.io/name: abide
+            matchExpressions:
+              - {key: app.kubernetes.io/component, operator: NotIn, values: [provision]}
         # Run each node on its own machine.
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
@@ -54,6 +56,8 @@ spec:
           labelSelector:
             matchLabels:
               app.kubernetes.io/name: abide
+            matchExpressions:
+              - {key: app.kubernetes.io/component, operator: NotIn, values: [provision]}
       containers:
         - name: abide
           image: abide

@@ -35,7 +35,8 @@ advertisedAddress: $(POD_NAME).$(SERVICE_NAME).$(POD_NAMESPACE).svc:5122
 # that templates/config.yaml already contains, use the values below or `env`.
 config: ""
 
-# Additional environment variables, such as ABIDE_WORKER__TRIM_DELAY_INTERVAL. They override the file.
+# Additional environment variables, such as ABIDE_WORKER__TRIM_DELAY_INTERVAL. They override the file. Set
+# ABIDE_TRUSTED_NETWORKS here rather than in `config`, because pods of an earlier version reject a file with an unknown key.
 env: []
 envFrom: []
 
@@ -126,7 +127,8 @@ tls:
     # Issuer or ClusterIssuer
     kind: Issuer
 
-# Whether clients need a token: `off`, `watch` or `required`. docs/operate/security.md explains how to create tokens.
+# With `off` and `watch`, other pods need a token for more than calls, health and metrics. With `required`, calls and
+# `kubectl port-forward` need one too. docs/operate/security.md explains how to create tokens.
 access:
   mode: "off"
 

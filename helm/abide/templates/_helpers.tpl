@@ -27,9 +27,14 @@
 {{- include "abide.fullname" . }}-cluster
 {{- end }}
 
-{{- define "abide.selector" -}}
+{{/* The labels that the nodes share with the Job. */}}
+{{- define "abide.releaseSelector" -}}
 app.kubernetes.io/name: {{ include "abide.name" . }}
 app.kubernetes.io/instance: {{ .Release.Name }}
+{{- end }}
+
+{{- define "abide.selector" -}}
+{{ include "abide.releaseSelector" . }}
 app.kubernetes.io/component: node
 {{- end }}
 
@@ -69,13 +74,16 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end }}
 {{- end }}
 
-{{/* Node ports of all nodes, through the headless service. */}}
+{{/*
+Node ports of all nodes, through the headless service. A new cluster needs an answer from each pod's own name. The name of the
+service admits the Job, and pods that are added while the others run.
+*/}}
 {{- define "abide.addresses" -}}
 {{- $addresses := list }}
 {{- range $i := until (int .Values.replicaCount) }}
 {{- $addresses = append $addresses (printf "%s-%d.%s:5122" (include "abide.fullname" $) $i (include "abide.headless" $)) }}
 {{- end }}
-{{- $addresses | toJson }}
+{{- append $addresses (printf "%s:5122" (include "abide.headless" .)) | toJson }}
 {{- end }}
 
 {{/* The name in the certificates of nodes. */}}

@@ -7,8 +7,7 @@ spec:
   template:
     metadata:
       labels:
-        app.kubernetes.io/name: {{ include "abide.name" . }}
-        app.kubernetes.io/instance: {{ .Release.Name }}
+        {{- include "abide.releaseSelector" . | nindent 8 }}
         app.kubernetes.io/component: provision
     spec:
       restartPolicy: OnFailure
@@ -67,14 +66,14 @@ spec:
 {{- $spec := include "abide.provisionSpec" . }}
 # Creates the cluster through pod 0, if all pods say that they have no data. It is not a hook, because `helm install --wait`
 # runs those after the pods are ready. A Job cannot change, so its name follows its content.
+# Pod 0 refuses it until the name of the headless service resolves to it. Its container restarts with the same address.
 apiVersion: batch/v1
 kind: Job
 metadata:
   name: {{ include "abide.fullname" . | trunc 46 | trimSuffix "-" }}-provision-{{ sha256sum $spec | trunc 6 }}
   labels:
     {{- include "abide.commonLabels" . | nindent 4 }}
-    app.kubernetes.io/name: {{ include "abide.name" . }}
-    app.kubernetes.io/instance: {{ .Release.Name }}
+    {{- include "abide.releaseSelector" . | nindent 4 }}
     app.kubernetes.io/component: provision
 {{ $spec }}
 {{- end }}

@@ -23,8 +23,12 @@ spec:
       interval: {{ .Values.serviceMonitor.interval }}
       # Otherwise the label `service` of the operator replaces that of Abide, which names the service of a handler.
       honorLabels: true
-      # The alerts in deploy/prometheus/rules.yml expect this job.
       relabelings:
+        # The service also selects the Job.
+        - sourceLabels: [__meta_kubernetes_pod_label_app_kubernetes_io_component]
+          regex: node
+          action: keep
+        # The alerts in deploy/prometheus/rules.yml expect this job.
         - targetLabel: job
           replacement: abide
       {{- if include "abide.requiresTls" . }}

@@ -51,7 +51,8 @@ spec:
       appProtocol: {{ if include "abide.requiresTls" $ }}https{{ else }}http{{ end }}
 {{- end }}
 ---
-# For traffic between nodes. Nodes must find each other before they are ready.
+# For traffic between nodes. Nodes must find each other before they are ready. Without TLS, the node port admits only the pods
+# of this service, so it also selects the Job.
 apiVersion: v1
 kind: Service
 metadata:
@@ -63,8 +64,9 @@ spec:
   clusterIP: None
   publishNotReadyAddresses: true
   selector:
-    {{- include "abide.selector" . | nindent 4 }}
+    {{- include "abide.releaseSelector" . | nindent 4 }}
   ports:
     - name: node
       port: 5122
-      targetPort: node
+      # A number, because the Endpoints of a service omit a pod that lacks the named port.
+      targetPort: 5122

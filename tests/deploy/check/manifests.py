@@ -2,6 +2,8 @@
 
 import copy
 import json
+import tomllib
+from typing import Any
 
 from invalid import Invalid
 
@@ -30,7 +32,8 @@ def check(objects):
         if item["kind"] == "StatefulSet":
             _stateful_set(where, item, objects)
         elif item["kind"] == "Service":
-            ports = _ports_of(_selected(where, spec["selector"], pods))
+            selected = _selected(where, spec["selector"], pods)
+            ports = _ports_of(selected) | _ports_of(selected, "containerPort")
             for port in spec["ports"]:
                 _known(where, "targetPort", port["targetPort"], ports)
                 if spec.get("type", "ClusterIP") != "ClusterIP" and port["targetPort"] not in ("ingress", "dial-in"):
@@ -50,6 +53,40 @@ def check(objects):
                     _known(where, "port", backend["port"]["name"], {port["name"] for port in service["spec"]["ports"]})
         elif item["kind"] == "ServiceMonitor":
             _service_monitor(where, spec, objects)
+    for item, _ in pods:
+        if item["kind"] == "StatefulSet":
+            _admission(item, objects)
+
+
+def _admission(nodes: dict[str, Any], objects: list[dict[str, Any]]) -> None:
+    """Checks that the nodes admit new pods and the Job, and that nothing else takes the Job for a node."""
+    name = nodes["metadata"]["name"]
+    headless = nodes["spec"]["serviceName"]
+    options = tomllib.loads(_named(f"StatefulSet {name}", "ConfigMap", name, objects)["data"]["abide.toml"])
+    if f"{headless}:5122" not in options["metadata-client"]["addresses"]:
+        raise Invalid(f"ConfigMap {name}: metadata-client.addresses lacks {headless}:5122, so new pods are refused")
+    for job in objects:
+        if job["kind"] == "Job":
+            _job(job, nodes, objects)
+
+
+def _job(job: dict[str, Any], nodes: dict[str, Any], objects: list[dict[str, Any]]) -> None:
+    where = f"Job {job['metadata']['name']}"
+    template = job["spec"]["template"]
+    labels = template["metadata"]["labels"]
+    reaching = []
+    for item in objects:
+        if item["kind"] == "Service" and _matches(item["spec"]["selector"], labels):
+            targets = [port["targetPort"] for port in item["spec"]["ports"]]
+            if any(isinstance(target, int) or target in _ports_of([template]) for target in targets):
+                reaching.append(item["metadata"]["name"])
+    if reaching != [nodes["spec"]["serviceName"]]:
+        raise Invalid(f"{where}: is an endpoint of {reaching} instead of only the headless service")
+    budgets = [item["spec"]["selector"] for item in objects if item["kind"] == "PodDisruptionBudget"]
+    spreads = [spread["labelSelector"] for spread in nodes["spec"]["template"]["spec"].get("topologySpreadConstraints", [])]
+    for selector in budgets + spreads:
+        if _selects(selector, labels) or not _selects(selector, nodes["spec"]["template"]["metadata"]["labels"]):
+            raise Invalid(f"{where}: the disruption budget and the topology spread must count the nodes, but not this pod")
 
 
 def _stateful_set(where, item, objects):
@@ -130,6 +167,14 @@ def _matches(selector, labels):
     return all(labels.get(key) == value for key, value in selector.items())
 
 
+def _selects(selector: dict[str, Any], labels: dict[str, str]) -> bool:
+    """Evaluates a label selector with the operators `In` and `NotIn`."""
+    return _matches(selector["matchLabels"], labels) and all(
+        (labels.get(term["key"]) in term["values"]) == (term["operator"] == "In")
+        for term in selector.get("matchExpressions", [])
+    )
+
+
 def _selected(where, selector, pods):
     found = [template for _, template in pods if _matches(selector, template["metadata"]["labels"])]
     if not found:
@@ -137,14 +182,14 @@ def _selected(where, selector, pods):
     return found
 
 
-def _ports_of(templates):
+def _ports_of(templates, field="name"):
     containers = [container for template in templates for container in template["spec"]["containers"]]
-    return {port["name"] for container in containers for port in container.get("ports", [])}
+    return {port[field] for container in containers for port in container.get("ports", [])}
 
 
 def _known(where, what, name, names):
     if name not in names:
-        raise Invalid(f"{where}: unknown {what} {name}: use one of {sorted(names)}")
+        raise Invalid(f"{where}: unknown {what} {name}: use one of {sorted(names, key=str)}")
 
 
 def _named(where, kind, name, objects):
@@ -191,7 +236,7 @@ def _pod_specs(item):
 
 def _strip(value):
     if isinstance(value, dict):
-        for key in ("labels", "matchLabels", "checksum/config"):
+        for key in ("labels", "matchLabels", "matchExpressions", "checksum/config"):
             value.pop(key, None)
         if "app.kubernetes.io/name" in value.get("selector", {}):
             value.pop("selector")

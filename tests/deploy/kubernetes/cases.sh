@@ -5,6 +5,8 @@ set -euo pipefail
 source steps.sh
 # shellcheck source=tests/deploy/kubernetes/one-url.sh
 source one-url.sh
+# shellcheck source=tests/deploy/kubernetes/access.sh
+source access.sh
 
 chart() {
     install_chart --wait
@@ -57,7 +59,7 @@ long_steps() {
     settles_with 4
     register
     RENDER_ADDRESS=$host PORT=9081 bin/node typescript/render.js http2 v1 >render.log 2>&1 &
-    eventually post 9070 /deployments --data "{\"uri\": \"http://$host:9081\"}"
+    register_port 9081
     send_jobs &
     local sender=$! first_pod job repeated
     eventually grep "^start job12 " render.log
@@ -137,72 +139,87 @@ stuck_pod() {
     stop_load
 }
 
-upgrades() {
-    local release
-    for release in released/*; do
-        step "from ${release#*/}"
-        set_zone a
-        helm install abide "$release" --values small.yaml --set "image.tag=${release#*/}" >/dev/null
-        eventually has_pods 3
-        start_load
-        upgrade_chart --set image.tag=current --wait
-        settles_with 3
-        eventually is_located abide-0 eu.a
-        # A pod of 0.3.0 or earlier can close its port before it has left the Service. Any other failure counts.
-        sed -i '/curl: (7) /d' failed-calls
-        stop_load
-        helm uninstall abide --wait >/dev/null
-        kubectl delete pvc --all >/dev/null
-    done
-}
-
-rollback() {
-    return_to 80deabb 0.4.0
-    helm uninstall abide --wait >/dev/null
-    kubectl delete pvc --all >/dev/null
-    return_to 461b511 0.6.0
-}
-
-# Upgrades a release, rolls the upgrade back, and then repeats and finalizes it.
-return_to() {
-    local commit=$1 version=$2
-    helm install abide "released/$commit" --values small.yaml --set "image.tag=$commit" >/dev/null
+# Upgrades the last release, rolls the upgrade back, and then repeats and finalizes it.
+upgrade() {
+    local version
+    helm install abide released/helm/abide --values small.yaml --set image.tag=released >/dev/null
     settles_with 3
+    version=$(ctl --version)
     start_load
     step "from $version"
-    upgrade_chart --set image.tag=current --wait
+    upgrade_chart --set image.tag=current
+    # Pod 0 is replaced last.
+    accepts_config abide-0 "$version"
     settles_with 3
     eventually prints upgrade-not-finalized ctl status
     check_load
+    refuses_foreign_pod
     step "back"
     helm rollback abide --wait --timeout 4m >/dev/null
     settles_with 3
-    prints "$version" ctl --version || fail "the pods do not run $version"
+    [[ $(ctl --version) == "$version" ]] || fail "the pods do not run $version"
     check_load
     step "forward, and through the finalization"
-    upgrade_chart --set image.tag=current --wait
+    upgrade_chart --set image.tag=current --wait --wait-for-jobs
     settles_with 3
     eventually ctl upgrade finalize --yes
     eventually prints '"state":"finalized"' ctl upgrade status --json
+    step "the upgraded cluster grows"
+    upgrade_chart --set replicaCount=4 --wait
+    settles_with 4
     stop_load
+}
+
+# Checks that the server of a pod, which still runs this version, could restart with the current ConfigMap.
+accepts_config() {
+    local pod=$1 version=$2
+    kubectl get configmap abide --output jsonpath='{.data.abide\.toml}' |
+        kubectl exec --stdin "$pod" -- abide-server --config-file /dev/stdin --dump-config >/dev/null
+    [[ $(ctl_pod=$pod ctl --version) == "$version" ]] || fail "$pod was replaced before the check of its configuration"
+}
+
+# Applies the manifests of a folder with a tag of the image, and waits for their Job. A Job cannot change, and would be gone
+# after an hour.
+apply_manifests() {
+    local folder=$1 tag=$2
+    mkdir -p overlay
+    sed "s|\.\./k8s|../$folder|; s|newTag: current|newTag: $tag|" manifests.yaml >overlay/kustomization.yaml
+    kubectl delete job abide-provision --ignore-not-found >/dev/null
+    kubectl apply --kustomize overlay >/dev/null
+    kubectl wait job/abide-provision --for condition=Complete --timeout 4m >/dev/null
+    settles_with 3
 }
 
 manifests() {
     set_zone a
-    mkdir -p overlay
-    cp manifests.yaml overlay/kustomization.yaml
-    kubectl apply --kustomize overlay >/dev/null
-    settles_with 3
+    apply_manifests k8s current
     start_load
     eventually is_located abide-0 eu.a
+    refuses_foreign_pod
     step "they are applied again, with their Job"
-    kubectl wait job/abide-provision --for condition=Complete --timeout 4m >/dev/null
-    kubectl delete job abide-provision >/dev/null
-    kubectl apply --kustomize overlay >/dev/null
-    kubectl wait job/abide-provision --for condition=Complete --timeout 4m >/dev/null
+    apply_manifests k8s current
+    [[ $(kubectl get poddisruptionbudget abide --output jsonpath='{.status.expectedPods}') == 3 ]] || fail "the budget counts the Job"
+    step "they grow"
+    kubectl scale statefulset abide --replicas 4 >/dev/null
+    settles_with 4
     step "they shrink"
     kubectl scale statefulset abide --replicas 2 >/dev/null
     eventually prints "2 of 2 nodes alive" ctl status
+    stop_load
+}
+
+manifests_upgrade() {
+    local version
+    apply_manifests released/k8s released
+    version=$(ctl --version)
+    start_load
+    step "from $version"
+    apply_manifests k8s current
+    eventually prints upgrade-not-finalized ctl status
+    refuses_foreign_pod
+    step "back"
+    apply_manifests released/k8s released
+    [[ $(ctl --version) == "$version" ]] || fail "the pods do not run $version"
     stop_load
 }
 
@@ -257,10 +274,10 @@ secure() {
     kubectl create secret generic backup-key --from-literal "key=$(openssl rand -hex 32)" >/dev/null
     install_chart --values secure.yaml --wait
     settles_with 3
-    scheme=https credentials=(--cacert certificates/ca.pem)
+    scheme=https tls_options=(--cacert certificates/ca.pem)
     rm -f service-ip
     eventually prints 401 request 9070 /services
-    credentials+=(--header "authorization: Bearer $(ctl access token create admin --grant admin)")
+    token=$(create_token admin)
     start_load
     step "a pod loses its volume"
     lose_volume abide-1
@@ -294,13 +311,14 @@ secure() {
 }
 
 bin/abide-example --listen "$host:9080" >example.log 2>&1 &
-(($# > 0)) || set -- chart long_steps one_url zones stuck_pod two_volumes three_volumes upgrades rollback manifests secure
+(($# > 0)) || set -- chart access long_steps one_url zones stuck_pod two_volumes three_volumes upgrade manifests manifests_upgrade secure
 for name in "$@"; do
     step "=== $name"
     kubectl create namespace "${name/_/-}" >/dev/null
     kubectl config set-context --current --namespace "${name/_/-}" >/dev/null
     # In a subshell, so that its variables end with it.
     ("$name")
+    kubectl delete pod foreign --ignore-not-found --grace-period 1 >/dev/null
     kubectl delete statefulset abide --ignore-not-found --cascade=foreground >/dev/null
     kubectl label node kube topology.kubernetes.io/region- topology.kubernetes.io/zone- >/dev/null 2>&1
 done

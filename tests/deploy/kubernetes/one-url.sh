@@ -12,11 +12,14 @@ one_url() {
     local address sender number
     address=$(<service-ip)
     export PATH=$PWD/bin:$PATH EFFECTS=$PWD/effects ABIDE_ADMIN_URL=http://$address:9070 ABIDE_INGRESS_URL=http://$address:8080
+    ABIDE_TOKEN=$(create_token admin)
+    export ABIDE_TOKEN
+    pipeline_token=$(create_token developer)
     touch effects
     write_manifest first
     kubectl apply --filename builds/first/orders.yaml
     kubectl rollout status deployment/orders --timeout 4m
-    eventually abide services register http://orders:9080
+    ABIDE_TOKEN=$pipeline_token eventually abide services register http://orders:9080
     for number in {1..6}; do
         place "approval$number" 1 '"needsApproval": true'
         place "nap$number" 1 "\"sleepSeconds\": $((number * 25))"
@@ -60,7 +63,7 @@ follow_section() {
     commands=$(sed -n "/^## $section/,/^## /p" releases.md | sed -n '/needs: kubernetes/,/^$/s/^\$ //p')
     [[ -n $commands ]] || fail "the section '$section' has no commands"
     write_manifest "$build"
-    (cd "builds/$build" && timeout 300 bash -euo pipefail -c "${commands/--expect-version ?/--expect-version $version}")
+    (cd "builds/$build" && ABIDE_TOKEN=$pipeline_token timeout 300 bash -euo pipefail -c "${commands/--expect-version ?/--expect-version $version}")
 }
 
 # Follows a section, and leaves an order of the registered version waiting for all later deploys.

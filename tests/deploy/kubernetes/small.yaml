@@ -1,4 +1,4 @@
-# Values with which seven nodes fit on one small machine. The charts of all releases accept them.
+# Values with which seven nodes fit on one small machine. The chart of the last release accepts them too.
 cluster:
   partitions: 6
 resources:

@@ -6,7 +6,9 @@ host=10.244.0.1
 # The load spreads over this many objects, so that it reaches all partitions.
 counters=32
 scheme=http
-credentials=()
+tls_options=()
+# Requests carry it unless it is empty.
+token=
 
 fail() {
     echo "FAILED: $*" >&2
@@ -51,15 +53,25 @@ upgrade_chart() { helm upgrade abide abide --reuse-values --timeout 4m "$@" >/de
 # Sends a request through the Service: PORT, PATH, and options of curl.
 request() {
     [[ -s service-ip ]] || kubectl get service abide --output jsonpath='{.spec.clusterIP}' >service-ip
-    curl --silent --show-error --fail-with-body --max-time 10 "${credentials[@]}" \
+    curl --silent --show-error --fail-with-body --max-time 10 "${tls_options[@]}" ${token:+--oauth2-bearer "$token"} \
         --resolve "abide:$1:$(<service-ip)" "$scheme://abide:$1$2" "${@:3}"
 }
 
 post() { request "$@" --header 'content-type: application/json'; }
 
+# Prints a new token with a grant. The machine of the test is not trusted, like any other.
+create_token() { ctl access token create "test-$RANDOM" --grant "$1"; }
+
+# Registers the service on a port of the machine.
+register_port() {
+    local token
+    token=$(create_token developer)
+    eventually post 9070 /deployments --data "{\"uri\": \"http://$host:$1\", \"force\": true}"
+}
+
 register() {
     rm -f service-ip
-    eventually post 9070 /deployments --data "{\"uri\": \"http://$host:9080\", \"force\": true}"
+    register_port 9080
     eventually post 8080 /Greeter/greet --data '"Ada"'
 }
 
