@@ -35,6 +35,7 @@ fn service(name: &str, kind: ServiceKind, public: bool, handlers: &[(&str, Handl
         overrides: Overrides::default(),
         state_limits: StateLimits::default(),
         streams: abide_schema::StreamSettings::default(),
+        declared: abide_schema::Declared::default(),
         handlers: handlers.iter().map(|(name, kind)| handler(name, *kind)).collect(),
     };
     (name.to_owned(), ServiceRevision::new(1, Arc::new(service)))

@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 
-pub use abide_types::credentials::is_secret_name as is_secret_property;
-use abide_types::credentials::{MASK, masked_address, masked_text};
+use abide_types::credentials::{MASK, is_secret_name, masked_address, masked_text};
 use abide_types::{SubscriptionId, Timestamp};
 
 use crate::oauth::{self, MECHANISMS, OauthError};
@@ -21,7 +20,7 @@ pub type KafkaProperties = BTreeMap<String, String>;
 
 /// The value of a property as it may be shown: without secrets, and without the credentials of URLs.
 pub fn masked_property(name: &str, value: &str) -> String {
-    if is_secret_property(name) {
+    if is_secret_name(name) {
         MASK.to_owned()
     } else if BROKERS.contains(&name) {
         masked_address(value)

@@ -43,7 +43,7 @@ pub use function::{FunctionArn, FunctionArnError};
 pub use id_token::IdToken;
 pub use json_schema::JsonSchema;
 pub use judgement::Judgement;
-pub use kafka::{BROKERS, KafkaCluster, KafkaProperties, Subscription, is_secret_property, masked_property};
+pub use kafka::{BROKERS, KafkaCluster, KafkaProperties, Subscription, masked_property};
 pub use limits::{
     Limits, Pattern, PatternError, PauseMark, Precondition, PreconditionFailed, Rule, RuleBook, RuleBookError,
     RuleChange, RuleIntent, SubjectKind,

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use abide_service_protocol::manifest;
+use abide_types::credentials::is_secret_name;
 use abide_types::{DeploymentId, Timestamp};
 use expect_test::expect;
 
 use super::*;
-use crate::{Defaults, Discovered, HttpVersion, RegisterOptions, is_secret_property, register};
+use crate::{Defaults, Discovered, HttpVersion, RegisterOptions, register};
 
 fn with_a_service(defaults: Defaults) -> Schema {
     let body = r#"{"protocolMode":"BIDI_STREAM","minProtocolVersion":5,"maxProtocolVersion":7,
@@ -146,10 +147,10 @@ fn removing_a_cluster_in_use_requires_force() {
 #[test]
 fn secret_properties_are_recognized() {
     for secret in ["sasl.password", "PASSWORD", "x.secret", "sasl.username", "ssl.key.pem"] {
-        assert!(is_secret_property(secret), "{secret}");
+        assert!(is_secret_name(secret), "{secret}");
     }
     for plain in ["sasl.mechanism", "ssl.ca.pem", "client.id", "ssl.certificate.pem"] {
-        assert!(!is_secret_property(plain), "{plain}");
+        assert!(!is_secret_name(plain), "{plain}");
     }
 }
 
@@ -216,7 +217,7 @@ fn keys_and_passphrases_are_secret() {
         "sasl.oauthbearer.assertion.private.key.passphrase",
         "sasl.oauthbearer.extensions",
     ] {
-        assert!(crate::is_secret_property(name), "{name}");
+        assert!(is_secret_name(name), "{name}");
     }
-    assert!(!crate::is_secret_property("bootstrap.servers"));
+    assert!(!is_secret_name("bootstrap.servers"));
 }
