@@ -4,11 +4,12 @@
 //! variables, which override the configuration file.
 
 use std::error::Error;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use abide_config::{Config, LogFormat, Warning, adopt_restate_variables, host_name};
+use abide_config::{Config, LogFormat, RESTATE_FILE_VARIABLE, Warning, adopt_restate_variables, host_name};
+use abide_input::network::CONTAINER_HOST;
 use abide_input::{duration, number};
 use abide_types::{ReplicationSpec, Role};
 use clap::{ArgAction, Parser, ValueEnum};
@@ -23,6 +24,10 @@ pub(crate) struct Arguments {
     /// Accept `RESTATE_` environment variables, which test harnesses set for containers
     #[arg(long, env = RESTATE_VARIABLE, hide_env_values = true)]
     restate_variables: bool,
+    /// Use the defaults for a container, as the image does: bind all addresses, and trust the container's host if there
+    /// is no configuration file and no advertised address
+    #[arg(long, env = CONTAINER_VARIABLE, hide_env_values = true)]
+    container: bool,
     /// Print the effective configuration and exit
     #[arg(long)]
     pub(crate) dump_config: bool,
@@ -45,7 +50,8 @@ pub(crate) struct Arguments {
     /// Store data in this directory [default: abide-data]
     #[arg(long, value_name = "DIRECTORY")]
     base_dir: Option<PathBuf>,
-    /// Bind all ports to this IP address [default: ::]
+    /// Bind all ports to this IP address [default: 127.0.0.1, or all addresses if the advertised address or a metadata
+    /// address names another host]
     #[arg(long, value_name = "IP")]
     bind_ip: Option<IpAddr>,
     /// Set the node port [default: 5122]
@@ -54,7 +60,7 @@ pub(crate) struct Arguments {
     /// Bind the node port to this address; overrides `--bind-ip` and `--bind-port`
     #[arg(long, value_name = "IP:PORT")]
     bind_address: Option<SocketAddr>,
-    /// Set the address of the node port for other nodes [default: host name and node port]
+    /// Set the address of the node port for other nodes [default: the bound address, or the host name]
     #[arg(long, value_name = "HOST:PORT")]
     advertised_address: Option<String>,
     /// Create a cluster if none exists; enable it on one node at most [default: true]
@@ -97,9 +103,13 @@ const CONFIG_VARIABLE: &str = "ABIDE_CONFIG";
 /// The environment variable that enables variables for the Restate server.
 const RESTATE_VARIABLE: &str = "ABIDE_RESTATE_VARIABLES";
 
+/// The environment variable that selects the defaults for a container.
+const CONTAINER_VARIABLE: &str = "ABIDE_CONTAINER";
+
 /// Environment variables that start like options of the configuration, but are not.
-const OTHER_VARIABLES: [&str; 7] = [
+const OTHER_VARIABLES: [&str; 8] = [
     CONFIG_VARIABLE,
+    CONTAINER_VARIABLE,
     RESTATE_VARIABLE,
     "ABIDE_ADMIN_URL",
     "ABIDE_BIN",
@@ -128,6 +138,9 @@ impl Arguments {
         let (mut config, mut warnings) = Config::load_without_default_name(machine, file, environment)?;
         warnings.extend(warning);
         self.apply(&mut config);
+        if self.container {
+            self.apply_container_defaults(&mut config);
+        }
         if let Some(home) = std::env::home_dir() {
             config.expand_home(&home);
         }
@@ -152,7 +165,7 @@ impl Arguments {
         set(&mut config.roles, self.roles.as_ref());
         set(&mut config.location, self.location.as_ref());
         set(&mut config.base_dir, self.base_dir.as_ref());
-        set(&mut config.bind_ip, self.bind_ip.as_ref());
+        config.bind_ip = self.bind_ip.or(config.bind_ip);
         set(&mut config.bind_port, self.bind_port.as_ref());
         if self.bind_address.is_some() {
             config.bind_address = self.bind_address;
@@ -174,6 +187,16 @@ impl Arguments {
         }
         config.log_disable_ansi_codes |= self.log_disable_ansi_codes;
         set(&mut config.shutdown_timeout, self.shutdown_timeout.as_ref());
+    }
+
+    /// Variables in the image would override the user's file, so these are defaults instead.
+    fn apply_container_defaults(&self, config: &mut Config) {
+        config.bind_ip.get_or_insert(Ipv6Addr::UNSPECIFIED.into());
+        // The test harnesses of the SDKs register their services through a published port, and cannot set variables.
+        let has_file = self.config_file.is_some() || std::env::var_os(RESTATE_FILE_VARIABLE).is_some();
+        if !has_file && config.advertised_address.is_none() {
+            config.trusted_networks.get_or_insert_with(|| vec![CONTAINER_HOST.to_owned()]);
+        }
     }
 }
 
@@ -197,7 +220,6 @@ mod tests {
         for (option, default) in [
             ("--cluster-name", config.cluster_name),
             ("--base-dir", config.base_dir.display().to_string()),
-            ("--bind-ip", config.bind_ip.to_string()),
             ("--bind-port", config.bind_port.to_string()),
             ("--auto-provision", config.auto_provision.to_string()),
             ("--default-num-partitions", config.default_num_partitions.to_string()),
@@ -249,6 +271,23 @@ mod tests {
         };
         assert_eq!(name_with(&[]), "3f2a9c1e77b0");
         assert_eq!(name_with(&["--node-name", &host_name()]), host_name());
+    }
+
+    #[test]
+    fn a_container_binds_all_addresses_and_trusts_its_host_only_without_a_configuration() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("node.toml");
+        std::fs::write(&file, "bind-ip = \"127.0.0.1\"\n").unwrap();
+        for (options, bound, is_trusted) in [
+            (&[][..], "127.0.0.1", false),
+            (&["--container"], "::", true),
+            (&["--container", "--advertised-address=node1:5122"], "::", false),
+            (&["--container", "--config-file", file.to_str().unwrap()], "127.0.0.1", false),
+        ] {
+            let (config, _) = Arguments::parse_from([&["abide-server"], options].concat()).config().unwrap();
+            assert_eq!(config.admin_bind().ip().to_string(), bound, "{options:?}");
+            assert_eq!(config.trusted_networks, is_trusted.then(|| vec![CONTAINER_HOST.to_owned()]), "{options:?}");
+        }
     }
 
     #[test]

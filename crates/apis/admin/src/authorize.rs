@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use abide_access::{Action, Denied, Grant, Handler, Sender, Target, Visible};
+use abide_access::{Action, Denied, Grant, Handler, PortKind, Sender, Target, Visible};
 use abide_inspection::search::Search;
 use abide_listener::ClientInfo;
 use abide_partition_client::ObjectId;
@@ -58,8 +58,7 @@ pub(crate) fn covered_parts(visible: &Visible) -> Vec<Search> {
     parts.map(covered_by).collect()
 }
 
-/// Rejects requests whose sender lacks the permission, and records changes. Operators with a certificate need no token,
-/// and neither do programs that can open the Unix socket.
+/// Rejects requests whose sender lacks the permission, and records changes.
 pub(crate) async fn authorize(
     State((context, policies)): State<(Arc<Context>, Arc<Policies>)>,
     request: Request,
@@ -74,15 +73,10 @@ pub(crate) async fn authorize(
         return next.run(Request::from_parts(parts, body)).await;
     };
     let access = &context.access;
-    let is_change = action != Action::View;
-    if !access.is_on() && !is_change {
-        parts.extensions.insert(Sender::unchecked());
-        return next.run(Request::from_parts(parts, body)).await;
-    }
     let client = parts.extensions.get::<ClientInfo>();
     let address = client.and_then(|client| client.address);
     let trusted_as = client.and_then(ClientInfo::trusted_as);
-    let sender = access.identify(&parts, address, trusted_as).await;
+    let sender = access.identify(&parts, PortKind::Control, address, trusted_as).await;
     let allowed = match subject {
         Resource::Known(target) => access.allow(&sender, action, &target),
         Resource::State(service) if sender.is_limited(action) && sender.has_grant_for(service) => Ok(()),
@@ -105,7 +99,7 @@ pub(crate) async fn authorize(
     }
     parts.extensions.insert(sender.clone());
     let response = next.run(Request::from_parts(parts, body)).await;
-    if is_change {
+    if !action.is_read() {
         access.record_change(&sender, response.status());
     }
     response

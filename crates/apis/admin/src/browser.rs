@@ -4,43 +4,21 @@
 //! body. And a website can let its own name resolve to the address of a node (DNS rebinding): its scripts then have the
 //! same origin as the admin API. Programs other than browsers are not restricted. Start at [`check`].
 
-use http::{HeaderMap, HeaderName, HeaderValue, Method, Uri, header};
+use abide_access::browser::{FORWARDED_HOST, SEC_FETCH_SITE, authority, is_browser, text, unknown_host};
+use http::{HeaderMap, HeaderValue, Method, Uri, header};
 
 use crate::error::AdminError;
-
-const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
-/// Set by proxies. Scripts of other websites cannot set it without permission.
-const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
-
-/// Domains that cannot be registered. Kubernetes uses `svc` and `cluster.local`.
-const INTERNAL_DOMAINS: &[&str] = &["localhost", "local", "internal", "svc", "home.arpa"];
 
 /// Rejects requests that another website makes a browser send. `hosts` are the public names of the admin API.
 pub(crate) fn check(method: &Method, uri: &Uri, headers: &HeaderMap, hosts: &[String]) -> Result<(), AdminError> {
     if !is_browser(headers) {
         return Ok(());
     }
-    let named = text(headers, &header::HOST).or(uri.authority().map(|authority| authority.as_str()));
-    if let Some(host) = named.map(without_port)
-        && !is_internal(host)
-        && !hosts.iter().any(|known| known.eq_ignore_ascii_case(host))
-    {
+    if let Some(host) = unknown_host(uri, headers, hosts) {
         return Err(AdminError::UnknownHost(host.to_owned()));
     }
     // Links from other websites still work.
-    if method.is_safe() || is_same_site(headers, named) { Ok(()) } else { Err(AdminError::CrossSite) }
-}
-
-fn text<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a str> {
-    headers.get(name)?.to_str().ok()
-}
-
-/// Browsers send the first header only to `https` and to this machine, and the second one not with every request.
-fn is_browser(headers: &HeaderMap) -> bool {
-    let agent = headers.get(header::USER_AGENT);
-    headers.contains_key(SEC_FETCH_SITE)
-        || headers.contains_key(header::ORIGIN)
-        || agent.is_some_and(|agent| agent.as_bytes().starts_with(b"Mozilla/"))
+    if method.is_safe() || is_same_site(headers, authority(uri, headers)) { Ok(()) } else { Err(AdminError::CrossSite) }
 }
 
 fn is_same_site(headers: &HeaderMap, host: Option<&str>) -> bool {
@@ -54,27 +32,6 @@ fn is_same_site(headers: &HeaderMap, host: Option<&str>) -> bool {
             origin.is_some() && (origin == host || origin == forwarded)
         }),
     }
-}
-
-fn without_port(authority: &str) -> &str {
-    match authority.rsplit_once(':') {
-        Some((host, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => host,
-        _ => authority,
-    }
-}
-
-/// Whether a host cannot belong to another website: an IP address, a name without a domain, or an internal domain.
-fn is_internal(host: &str) -> bool {
-    let host = host.trim_end_matches('.').to_ascii_lowercase();
-    let is_address = host.starts_with('[') || host.parse::<std::net::Ipv4Addr>().is_ok();
-    let has_domain = host.contains('.');
-    let mut domains = INTERNAL_DOMAINS.iter();
-    is_address
-        || !has_domain
-        || domains.any(|domain| {
-            let rest = host.strip_suffix(domain);
-            rest.is_some_and(|rest| rest.ends_with('.'))
-        })
 }
 
 #[cfg(test)]

@@ -8,6 +8,8 @@ use http::Method;
 pub(crate) enum Policy {
     /// No credentials. Load balancers and tools check the node before they have any.
     Open,
+    /// The health or the metrics of the cluster. They need a token only where all requests do.
+    Monitor,
     /// No method changes anything.
     View(Subject),
     Deploy(Subject),
@@ -66,6 +68,7 @@ impl Policy {
     pub(crate) fn permission<'a>(self, method: &Method, route: &str, path: &'a str) -> Permission<'a> {
         let (change, subject) = match self {
             Self::Open => return Permission::Open,
+            Self::Monitor => return Permission::For(Action::Monitor, Resource::Known(Target::Cluster)),
             Self::View(subject) => (Action::View, subject),
             Self::Deploy(subject) => (Action::Deploy, subject),
             Self::Operate(subject) => (Action::Operate, subject),

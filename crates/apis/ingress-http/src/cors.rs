@@ -1,7 +1,6 @@
-//! Allows scripts of other websites to call the ingress. See `docs/reference/ingress-http.md`,
-//! "Cross-origin requests". The layer of `tower-http` would miss the refusals of the listener, which no service sees.
+//! Lets a page read the responses of the ingress, after [`crate::websites`] has allowed its request. The layer of
+//! `tower-http` would miss the refusals of the listener, which no service sees.
 
-use abide_input::origin::OriginPattern;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, header};
 use http_body_util::Full;
@@ -16,12 +15,9 @@ const EXPOSED: HeaderValue = HeaderValue::from_static(
     "x-restate-id, x-restate-error-source, idempotency-expires, retry-after, www-authenticate",
 );
 
-/// The website whose script sent the request, unless it is not `allowed`.
-pub(crate) fn origin(request: &HeaderMap, allowed: &[OriginPattern]) -> Option<HeaderValue> {
-    let origin = request.get(header::ORIGIN)?;
-    let matches = |pattern: &OriginPattern| origin.to_str().is_ok_and(|origin| pattern.matches(origin));
-    let is_allowed = allowed.is_empty() || allowed.iter().any(matches);
-    is_allowed.then(|| origin.clone())
+/// The website whose script sent the request.
+pub(crate) fn origin(request: &HeaderMap) -> Option<HeaderValue> {
+    request.get(header::ORIGIN).cloned()
 }
 
 /// The response to a preflight request. Allows every method and header.

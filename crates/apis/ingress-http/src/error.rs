@@ -131,8 +131,14 @@ pub(crate) enum IngressError {
     UnknownInstance,
     #[error("this path is for WebSockets only")]
     NotWebSocket,
-    #[error("scripts of this website cannot use the ingress")]
-    ForbiddenOrigin,
+    #[error(
+        "pages of '{0}' cannot use the ingress: serve the page from localhost, or add its origin to `ingress.allowed-origins`"
+    )]
+    ForbiddenOrigin(String),
+    #[error("a page that hides its origin cannot use the ingress: send the request with CORS, or allow its referrer")]
+    HiddenOrigin,
+    #[error("unknown host '{0}': to use it in a browser, add it to `admin.allowed-hosts`")]
+    UnknownHost(String),
     #[error("this node belongs to a second cluster: use another node, and see `abidectl status`")]
     SecondCluster,
     #[error(transparent)]
@@ -194,7 +200,10 @@ impl IngressError {
             }
             Self::Stream(error) => error.status(),
             Self::MethodNotAllowed => StatusCode::METHOD_NOT_ALLOWED,
-            Self::Denied(Denied::MissingGrant { .. }) | Self::ForbiddenOrigin => StatusCode::FORBIDDEN,
+            Self::Denied(Denied::MissingGrant { .. })
+            | Self::ForbiddenOrigin(_)
+            | Self::HiddenOrigin
+            | Self::UnknownHost(_) => StatusCode::FORBIDDEN,
             Self::Denied(_) => StatusCode::UNAUTHORIZED,
             Self::BodyStalled => StatusCode::REQUEST_TIMEOUT,
             Self::BodyTooLong => StatusCode::PAYLOAD_TOO_LARGE,

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-use abide_access::{Action, Denied, Handler, Sender, Target};
+use abide_access::{Action, Denied, Handler, PortKind, Sender, Target};
 use abide_listener::{BodyMemory, ByteBudget, ClientInfo, Parties, RequestBody, read_body};
 use abide_partition_client::api::{AttachOutcome, Finished, HeldMemory, NewInvocation, Outcome, RouteError};
 use abide_partition_client::instance_directory::InstanceDirectory;
@@ -112,8 +112,7 @@ impl IngressService {
     /// Handles one request and returns its response.
     pub(crate) async fn respond(&self, request: Request<RequestBody>, client: &ClientInfo) -> Response {
         let (mut parts, body) = request.into_parts();
-        let allowed = &self.options.allowed_origins;
-        let origin = cors::origin(&parts.headers, allowed);
+        let origin = cors::origin(&parts.headers);
         if announced_length(&parts).is_some_and(|length| length > self.options.request_bytes_max as u64) {
             let response = response::content_length_exceeded();
             return if origin.is_some() { cors::allow(origin, response) } else { response };
@@ -139,6 +138,13 @@ impl IngressService {
         cors::allow(origin, response)
     }
 
+    /// The response to a request that a page of another website has caused. The page cannot read it.
+    pub(crate) fn refuse_page(&self, error: &IngressError) -> Response {
+        tracing::debug!(%error, "request of a web page rejected");
+        self.metrics.unknown.record(RequestOutcome::of_error(error), Instant::now());
+        cors::allow(None, response::error(error))
+    }
+
     /// Rejects a request that arrives too early after others, or at a node that must not serve any.
     fn check_arrival(&self, parts: &Parts, client: &ClientInfo) -> Result<(), IngressError> {
         if !is_health_check(parts.uri.path()) {
@@ -152,31 +158,28 @@ impl IngressService {
         }
     }
 
-    /// Finds out who sends a request.
-    pub(crate) async fn sender(&self, request: &Parts, client: &ClientInfo) -> Sender {
+    /// Finds out who sends a request, as far as the decision about `action` depends on that.
+    pub(crate) async fn sender(&self, request: &Parts, client: &ClientInfo, action: Action) -> Sender {
         let access = &self.options.access;
-        if !access.is_on() {
+        if access.needs_no_check(action, &request.headers) {
             return Sender::unchecked();
         }
         let trusted_as = client.trusted_as();
-        Box::pin(access.identify(request, client.address, trusted_as)).await
+        Box::pin(access.identify(request, PortKind::Ingress, client.address, trusted_as)).await
     }
 
     /// Checks whether the sender may use any service, and removes its token: handlers must not be able to use it.
     async fn authorize(&self, parts: &mut Parts, client: &ClientInfo) -> Result<Sender, Denied> {
-        let sender = self.sender(parts, client).await;
-        let access = &self.options.access;
+        let (action, target) = match parts.uri.path() {
+            path if path::trimmed(path) == path::CLUSTER_STATS => (Action::Monitor, Target::Cluster),
+            path => (registry::action(path), Target::Anything),
+        };
+        let sender = self.sender(parts, client, action).await;
         // Load balancers check the health of a node before they have credentials.
-        if !access.is_on() || is_health_check(parts.uri.path()) {
-            return Ok(sender);
+        if !is_health_check(parts.uri.path()) {
+            self.options.access.allow(&sender, action, &target)?;
+            sender.remove_token(&mut parts.headers);
         }
-        match parts.uri.path() {
-            path if path::trimmed(path) == path::CLUSTER_STATS => {
-                access.allow(&sender, Action::View, &Target::Cluster)?;
-            }
-            path => access.allow(&sender, registry::action(path), &Target::Anything)?,
-        }
-        sender.remove_token(&mut parts.headers);
         Ok(sender)
     }
 
@@ -421,11 +424,6 @@ impl IngressService {
         let registry =
             Registry { partitions: &self.partitions, instances: &self.instances, access: &self.options.access, sender };
         if let registry::Route::Subscription { service } = route {
-            let allowed = &self.options.allowed_origins;
-            // Browsers enforce the rules for other websites only for ordinary requests.
-            if parts.headers.contains_key(header::ORIGIN) && cors::origin(&parts.headers, allowed).is_none() {
-                return Err(IngressError::ForbiddenOrigin);
-            }
             return registry.subscribe(parts, service);
         }
         let (body, _memory) = self.read_other(parts, body).await?;

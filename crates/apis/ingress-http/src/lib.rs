@@ -33,8 +33,10 @@ mod status;
 mod subscribe;
 mod trace;
 mod utilization;
+mod websites;
 
 pub use options::IngressOptions;
 pub use rate::{RateLimiter, RateOptions};
 pub use serve::Ingress;
 pub use status::{NodeStatus, Refreshed, Stats};
+pub use websites::Websites;

@@ -11,6 +11,7 @@ use abide_listener::Limits;
 use abide_telemetry::Tracer;
 
 use crate::rate::{RateLimiter, RateOptions};
+use crate::websites::Websites;
 
 /// Limits and tracing of the ingress.
 #[derive(Clone)]
@@ -34,8 +35,8 @@ pub struct IngressOptions {
     pub turn_width: NonZeroUsize,
     /// Returns the part of the node's slots for attempts that is in use, from 0 to 1.
     pub used_slots: Arc<dyn Fn() -> f64 + Send + Sync>,
-    /// Websites whose scripts can use the ingress. Empty means all.
-    pub allowed_origins: Vec<abide_input::origin::OriginPattern>,
+    /// The pages that may use the ingress.
+    pub websites: Websites,
     /// Decides whether a request needs a token.
     pub access: Arc<AccessControl>,
     /// Headers whose values are encrypted in journals.
@@ -63,7 +64,7 @@ impl Default for IngressOptions {
             stream_ttl_max: None,
             turn_width: NonZeroUsize::MIN,
             used_slots: Arc::new(|| 0.0),
-            allowed_origins: Vec::new(),
+            websites: Websites::default(),
             access: Arc::new(AccessControl::new(Mode::Off)),
             secret_headers: SecretHeaders::default(),
             connections: Limits::default(),

@@ -112,7 +112,7 @@ impl Requests {
     async fn ingest(&self, request: Request<RequestBody>, client: &ClientInfo) -> Response<tonic::body::Body> {
         let Ingress { service, ingestion } = &*self.ingress;
         let (parts, body) = request.into_parts();
-        let sender = service.sender(&parts, client).await;
+        let sender = service.sender(&parts, client, Action::Call).await;
         // The handlers are in the records.
         let access = &service.options.access;
         if let Err(denied) = access.allow(&sender, Action::Call, &Target::Anything) {
@@ -130,6 +130,9 @@ impl Handler for Requests {
     type Body = Either<Full<Bytes>, tonic::body::Body>;
 
     async fn respond(&self, mut request: Request<RequestBody>, client: &ClientInfo) -> Response<Self::Body> {
+        if let Err(foreign) = self.ingress.service.options.websites.check(&request, client.address) {
+            return self.ingress.service.refuse_page(&foreign).map(Either::Left);
+        }
         if Ingestion::is_for(&request) {
             let response = Box::pin(self.ingest(request, client)).await;
             return response.map(Either::Right);
@@ -154,8 +157,8 @@ impl Handler for Requests {
         if is_health_check(request.uri().path()) {
             return None;
         }
-        let allowed = &self.ingress.service.options.allowed_origins;
-        let origin = cors::origin(request.headers(), allowed);
+        let is_allowed = self.ingress.service.options.websites.check(request, None).is_ok();
+        let origin = cors::origin(request.headers()).filter(|_| is_allowed);
         let refusal = response::error(&IngressError::TooManyConnections);
         Some(cors::allow(origin, refusal).map(Either::Left))
     }

@@ -7,27 +7,28 @@ use std::sync::Arc;
 
 use abide_audit::{AuditLog, Kind};
 use http::request::Parts;
-use http::{HeaderMap, Method, StatusCode};
+use http::{HeaderMap, Method, StatusCode, header};
 use metrics::Counter;
 use parking_lot::RwLock;
 
 use crate::denied::Denied;
-use crate::identity::{Identity, Owner, Requested, Sender, now};
+use crate::identity::{Identity, Owner, Requested, Sender, Standing, now};
 use crate::issuers::{Issuers, TrustedIssuer};
 use crate::jwt::IssuerOutage;
 use crate::role::Action;
 use crate::target::Target;
 use crate::tokens::{Hash, Tokens, credentials_in, hash, is_token, parse_hash};
+use crate::trust::{PortKind, TrustedPeers, Untrusted};
 use crate::visible::Visible;
 
 /// Whether requests need a token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mode {
-    /// No request needs one.
+    /// [`TrustedPeers`] need none. Others need one for more than calls and monitoring.
     Off,
-    /// Requests without one are allowed, and counted.
+    /// Like [`Self::Off`], but also counts the requests that [`Self::Required`] would reject.
     Watch,
-    /// Requests without one are rejected.
+    /// Requests without one are rejected, whatever their address is.
     Required,
 }
 
@@ -44,6 +45,7 @@ pub trait RefreshTokens: Send + Sync {
 /// The tokens of the cluster, as this node knows them.
 pub struct AccessControl {
     mode: Mode,
+    trusted: Arc<TrustedPeers>,
     known: RwLock<Arc<HashMap<Hash, Arc<Owner>>>>,
     refresh: Option<Arc<dyn RefreshTokens>>,
     issuers: Issuers,
@@ -56,12 +58,19 @@ impl AccessControl {
     pub fn new(mode: Mode) -> Self {
         Self {
             mode,
+            trusted: Arc::default(),
             known: RwLock::default(),
             refresh: None,
             issuers: Issuers::default(),
             refused: metrics::counter!("abide_access_refused_total"),
             audit: AuditLog::default(),
         }
+    }
+
+    /// Trusts more peers than this machine.
+    #[must_use]
+    pub fn with_trusted(self, trusted: Arc<TrustedPeers>) -> Self {
+        Self { trusted, ..self }
     }
 
     /// Records changes and refusals.
@@ -83,9 +92,9 @@ impl AccessControl {
         Self { issuers, ..self }
     }
 
-    /// Whether requests are checked.
-    pub fn is_on(&self) -> bool {
-        self.mode != Mode::Off
+    /// Whether [`Sender::unchecked`] can stand for the sender of a request, because nothing depends on who that is.
+    pub fn needs_no_check(&self, action: Action, headers: &HeaderMap) -> bool {
+        self.mode == Mode::Off && action == Action::Call && !headers.contains_key(header::AUTHORIZATION)
     }
 
     /// Replaces all tokens.
@@ -111,18 +120,23 @@ impl AccessControl {
         self.issuers.outages()
     }
 
-    /// Finds out who sends a request. `trusted_as` says why a client needs no token, if it does not.
+    /// Finds out who sends a request. `trusted_as` says why a client needs no token in any mode, if it does not.
     pub async fn identify(
         &self,
         request: &Parts,
+        port: PortKind,
         client: Option<SocketAddr>,
         trusted_as: Option<&'static str>,
     ) -> Sender {
+        let checked = self.trusted.check(client, &request.headers, port);
+        // The permissions of a socket say nothing about the clients of a proxy that has opened it.
+        let trusted_as = trusted_as.filter(|_| checked != Err(Untrusted::Proxy(None)));
         Sender {
             identity: match trusted_as {
                 Some(reason) => Identity::Trusted(reason),
                 None => self.identify_at(&request.headers, now()).await,
             },
+            standing: checked.map_or_else(Standing::Untrusted, |()| Standing::Trusted),
             request: Some(Requested { client, method: request.method.clone(), uri: request.uri.clone() }),
         }
     }
@@ -145,7 +159,8 @@ impl AccessControl {
             _ => self.identify_at(headers, now()).await,
         };
         let uri = format!("/{name}").parse().unwrap_or_default();
-        let sender = Sender { identity, request: Some(Requested { client, method: Method::CONNECT, uri }) };
+        let request = Some(Requested { client, method: Method::CONNECT, uri });
+        let sender = Sender { identity, standing: Standing::Unchecked, request };
         if let Err(denied) = sender.may_serve(name) {
             self.refused.increment(1);
             self.audit.record(Kind::Refusal, sender.event(format!("refused: {denied}")));
@@ -175,7 +190,7 @@ impl AccessControl {
         let find = || self.known.read().get(token).cloned();
         let found = find();
         match &self.refresh {
-            Some(refresh) if found.is_none() && self.is_on() => {
+            Some(refresh) if found.is_none() => {
                 refresh.refresh().await;
                 find()
             }
@@ -188,31 +203,36 @@ impl AccessControl {
     /// # Errors
     /// The request must be rejected.
     pub fn allow(&self, sender: &Sender, action: Action, target: &Target<'_>) -> Result<(), Denied> {
-        if self.mode == Mode::Off {
+        let needs_no_token = self.needs_no_token(sender, action);
+        if needs_no_token && self.mode == Mode::Off {
             return Ok(());
         }
-        let Err(denied) = sender.identity.allows(action, target) else {
-            return Ok(());
+        let denied = match (sender.identity.allows(action, target), sender.standing) {
+            (Ok(()), _) => return Ok(()),
+            (Err(Denied::NoToken), Standing::Untrusted(peer)) if !needs_no_token && self.mode != Mode::Required => {
+                Denied::Untrusted { peer, role: action.least_role() }
+            }
+            (Err(denied), _) => denied,
         };
         self.refused.increment(1);
-        let is_refused = self.mode == Mode::Required;
-        let outcome = if is_refused { "refused" } else { "allowed" };
+        let outcome = if needs_no_token { "allowed" } else { "refused" };
         let event = sender.event(format!("{outcome}: {denied}"));
         self.audit.record(Kind::Refusal, event);
-        if is_refused { Err(denied) } else { Ok(()) }
+        if needs_no_token { Ok(()) } else { Err(denied) }
     }
 
     /// Whether [`Self::allow`] would succeed. Records no refusal.
     pub fn would_allow(&self, sender: &Sender, action: Action, target: &Target<'_>) -> bool {
-        self.mode != Mode::Required || sender.identity.allows(action, target).is_ok()
+        self.needs_no_token(sender, action) || sender.identity.allows(action, target).is_ok()
     }
 
     /// What a sender may read in lists and queries.
     pub fn visible_to(&self, sender: &Sender) -> Visible {
-        match self.mode {
-            Mode::Required => Visible::to(sender),
-            Mode::Off | Mode::Watch => Visible::everything(),
-        }
+        if self.needs_no_token(sender, Action::View) { Visible::everything() } else { Visible::to(sender) }
+    }
+
+    fn needs_no_token(&self, sender: &Sender, action: Action) -> bool {
+        self.mode != Mode::Required && sender.standing.allows(action)
     }
 
     /// Records what a person has decided in a request, such as the dismissal of a failure.
@@ -240,7 +260,7 @@ mod tests {
     use crate::role::Role;
 
     async fn sender(access: &AccessControl, headers: &HeaderMap, now: u64) -> Sender {
-        Sender { identity: access.identify_at(headers, now).await, request: None }
+        Sender { identity: access.identify_at(headers, now).await, standing: Standing::Trusted, request: None }
     }
 
     const ACTIONS: [Action; 4] = [Action::Call, Action::View, Action::Deploy, Action::Operate];
@@ -276,6 +296,46 @@ mod tests {
         let expected = "caller: Call\nviewer: View\ndeveloper: View Deploy\noperator: View Operate\n\
             admin: Call View Deploy Operate\nrunner: \n";
         assert_eq!(table, expected);
+    }
+
+    #[tokio::test]
+    async fn a_token_adds_to_what_its_peer_may_unless_tokens_are_required() {
+        let mut tokens = Tokens::default();
+        let developer = tokens.create("ci", [Role::Developer], 0, None).unwrap();
+        let actions = [Action::Call, Action::Monitor, Action::View, Action::Deploy, Action::Operate];
+        for (peer, token, usually, if_required) in [
+            ("127.0.0.1:1", "", "Call Monitor View Deploy Operate", ""),
+            ("127.0.0.1:1", "abide_revoked", "Call Monitor View Deploy Operate", ""),
+            ("127.0.0.1:1", &developer, "Call Monitor View Deploy Operate", "Monitor View Deploy"),
+            ("10.0.0.7:1", "", "Call Monitor", ""),
+            ("10.0.0.7:1", "abide_revoked", "Call Monitor", ""),
+            ("10.0.0.7:1", &developer, "Call Monitor View Deploy", "Monitor View Deploy"),
+        ] {
+            for (mode, expected) in [(Mode::Off, usually), (Mode::Watch, usually), (Mode::Required, if_required)] {
+                let access = AccessControl::new(mode);
+                access.set_tokens(&tokens);
+                let (mut request, ()) = http::Request::new(()).into_parts();
+                request.headers = headers(&format!("Bearer {token}"));
+                let sender = access.identify(&request, PortKind::Control, peer.parse().ok(), None).await;
+                let allowed = actions.iter().filter(|action| access.allow(&sender, **action, &Target::Cluster).is_ok());
+                let allowed: Vec<_> = allowed.map(|action| format!("{action:?}")).collect();
+                assert_eq!(allowed.join(" "), expected, "{peer} {token} {mode:?}");
+                assert_eq!(access.visible_to(&sender).is_limited(), !expected.contains("View"));
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn a_proxy_does_not_pass_on_the_permissions_of_a_socket() {
+        let direct = http::Request::new(()).into_parts().0;
+        let forwarded = http::Request::builder().header("forwarded", "for=10.0.0.7").body(()).unwrap().into_parts().0;
+        for mode in [Mode::Off, Mode::Watch, Mode::Required] {
+            let access = AccessControl::new(mode);
+            for (request, is_allowed) in [(&direct, true), (&forwarded, false)] {
+                let sender = access.identify(request, PortKind::Control, None, Some("socket")).await;
+                assert_eq!(access.allow(&sender, Action::View, &Target::Cluster).is_ok(), is_allowed, "{mode:?}");
+            }
+        }
     }
 
     #[tokio::test]

@@ -1,6 +1,8 @@
 //! Why a request is not allowed.
 
 use crate::jwt::InvalidJwt;
+use crate::role::Role;
+use crate::trust::Untrusted;
 
 /// Why a request is not allowed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -8,6 +10,18 @@ pub enum Denied {
     /// The request has no token.
     #[error("a token is required: send it in the header 'authorization: Bearer …'")]
     NoToken,
+    /// The request has no token, and comes from a peer that needs one for this action.
+    #[error(
+        "{peer}: send a token in the header 'authorization: Bearer …', which `abidectl access token create NAME --grant \
+         {role}` creates on a node{}",
+        if matches!(peer, Untrusted::Address(_)) { "; or add the address to `trusted-networks`" } else { "" }
+    )]
+    Untrusted {
+        /// Where the request comes from.
+        peer: Untrusted,
+        /// The smallest role that would be sufficient.
+        role: Role,
+    },
     /// The token was revoked or never existed.
     #[error("the token is not valid")]
     InvalidToken,

@@ -15,6 +15,7 @@ use crate::grant::Grant;
 use crate::role::Action;
 use crate::target::{Handler, Target};
 use crate::tokens::{Token, credentials_in, is_token};
+use crate::trust::Untrusted;
 
 /// Maximum number of characters of a path in the audit log.
 const PATH_CHARS_MAX: usize = 300;
@@ -26,8 +27,24 @@ const CLIENT_BYTES_MAX: usize = 255;
 #[derive(Debug, Clone)]
 pub struct Sender {
     pub(crate) identity: Identity,
-    /// `None` if requests are not checked.
+    pub(crate) standing: Standing,
+    /// `None` if the request is not checked.
     pub(crate) request: Option<Requested>,
+}
+
+/// What the place from which a request comes counts for, unless tokens are required.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Standing {
+    Trusted,
+    Untrusted(Untrusted),
+    /// Not examined, because each peer may do what the request asks for.
+    Unchecked,
+}
+
+impl Standing {
+    pub(crate) const fn allows(self, action: Action) -> bool {
+        matches!(self, Self::Trusted) || matches!(action, Action::Call | Action::Monitor)
+    }
 }
 
 /// What the audit log shows of a request.
@@ -82,9 +99,9 @@ pub(crate) fn now() -> u64 {
 }
 
 impl Sender {
-    /// The sender of a request that needs no check.
+    /// A sender without a token, at an address that is not trusted.
     pub const fn unchecked() -> Self {
-        Self { identity: Identity::Unknown(Denied::NoToken), request: None }
+        Self { identity: Identity::Unknown(Denied::NoToken), standing: Standing::Unchecked, request: None }
     }
 
     /// The name of the token, or the subject of an identity provider. `None` without a valid token.

@@ -8,6 +8,8 @@ use std::str::FromStr;
 pub enum Action {
     /// Call a handler, or read the result of a call.
     Call,
+    /// Read the metrics and the health of the cluster.
+    Monitor,
     /// Read the state of the cluster, invocations and payloads.
     View,
     /// Change deployments, services and subscriptions.
@@ -19,11 +21,16 @@ pub enum Action {
 }
 
 impl Action {
+    /// Whether it only reads.
+    pub const fn is_read(self) -> bool {
+        matches!(self, Self::Monitor | Self::View)
+    }
+
     /// The role that allows little else.
     pub(crate) const fn least_role(self) -> Role {
         match self {
             Self::Call => Role::Caller,
-            Self::View => Role::Viewer,
+            Self::Monitor | Self::View => Role::Viewer,
             Self::Deploy => Role::Developer,
             Self::Operate => Role::Operator,
             Self::Serve => Role::Runner,
@@ -56,9 +63,9 @@ impl Role {
     pub const fn allows(self, action: Action) -> bool {
         match self {
             Self::Caller => matches!(action, Action::Call),
-            Self::Viewer => matches!(action, Action::View),
-            Self::Developer => matches!(action, Action::View | Action::Deploy),
-            Self::Operator => matches!(action, Action::View | Action::Operate),
+            Self::Viewer => matches!(action, Action::Monitor | Action::View),
+            Self::Developer => matches!(action, Action::Monitor | Action::View | Action::Deploy),
+            Self::Operator => matches!(action, Action::Monitor | Action::View | Action::Operate),
             Self::Admin => true,
             Self::Runner => matches!(action, Action::Serve),
         }

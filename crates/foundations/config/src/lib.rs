@@ -44,7 +44,7 @@ pub use machine::Machine;
 pub use metadata::{MetadataClientConfig, MetadataServerConfig};
 pub use networking::NetworkingConfig;
 pub use problems::{ConfigError, Warning};
-pub use restate::adopt_restate_variables;
+pub use restate::{RESTATE_FILE_VARIABLE, adopt_restate_variables};
 pub use root::{Config, LogFormat};
 pub use sizing::{Budgets, FileShares, Sizing};
 pub use snapshots::{DurabilityMode, ObjectStoreRetryPolicy, SnapshotsConfig};

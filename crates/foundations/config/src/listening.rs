@@ -77,11 +77,12 @@ pub struct IngressConfig {
     /// more are rejected with status 400. Use the same value on all nodes. [default: no limit]
     #[serde(with = "duration_option", skip_serializing_if = "Option::is_none")]
     pub max_stream_ttl: Option<Duration>,
-    /// Headers whose values are encrypted in journals and schedules, so that queries, snapshots and
-    /// backups do not reveal them. Handlers receive the values.
+    /// Further headers whose values are encrypted in journals and schedules, so that queries, snapshots and
+    /// backups do not reveal them. Handlers receive the values. The usual headers of credentials, such as
+    /// `authorization`, `cookie` and `x-api-key`, are always encrypted.
     pub secret_headers: Vec<String>,
-    /// Websites whose scripts can use the ingress, such as `https://shop.example.com` or
-    /// `https://*.example.com`. [default: all]
+    /// Further websites whose pages can use the ingress, such as `https://shop.example.com`, `https://*.example.com` or
+    /// `*`. Pages of localhost, of the ingress's own host and of the web UI always can. [default: none]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub allowed_origins: Vec<String>,
     /// Maximum time for requests in progress to finish when the node stops.
@@ -112,7 +113,7 @@ impl Default for IngressConfig {
             partitions_per_turn: None,
             http2_max_concurrent_streams: None,
             max_stream_ttl: None,
-            secret_headers: ["authorization", "cookie", "proxy-authorization"].map(str::to_owned).to_vec(),
+            secret_headers: Vec::new(),
             allowed_origins: Vec::new(),
             drain_timeout: Duration::from_secs(5),
             rate_limit: RateLimitConfig::default(),
@@ -197,7 +198,8 @@ pub struct AdminConfig {
     pub require_client_certificate: bool,
     /// Further host names under which browsers can use the admin API and the web UI, such as that of a proxy. IP
     /// addresses, internal names such as `localhost`, and the advertised addresses always work. Other names are
-    /// rejected, because a website could point its own name at this node (DNS rebinding).
+    /// rejected, because a website could point its own name at this node (DNS rebinding). The names also apply to
+    /// browsers that reach the ingress on this machine without a proxy.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub allowed_hosts: Vec<String>,
     /// Headers that distinguish deployments with the same URL. A deployment does not replace

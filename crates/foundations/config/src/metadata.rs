@@ -13,7 +13,8 @@ use crate::text::duration;
 pub struct MetadataClientConfig {
     /// Addresses of nodes to contact at startup, as `host:port` or `http://host:port`. More
     /// addresses let the node start while some of the others are down. A metadata server need not
-    /// list itself.
+    /// list itself. Without TLS, this node accepts a new node only if one of these addresses resolves to it. A reload
+    /// applies that to new entries.
     pub addresses: Vec<String>,
     /// Maximum time to open a connection to a metadata server.
     #[serde(with = "duration")]

@@ -13,7 +13,7 @@ use crate::variables::{PREFIX, sets_list};
 
 const RESTATE_PREFIX: &str = "RESTATE_";
 /// The variable with the path of a configuration file.
-const FILE_VARIABLE: &str = "RESTATE_CONFIG";
+pub const RESTATE_FILE_VARIABLE: &str = "RESTATE_CONFIG";
 /// Options of `worker.invoker` that Restate also accepts without this section. Its own test suites use them.
 const TOP_LEVEL_INVOKER_OPTIONS: [&str; 5] = [
     "ADDITIONAL_REQUEST_HEADERS",
@@ -60,7 +60,7 @@ pub fn adopt_restate_variables(
 
 /// Replaces the variable with the path of a file by the options in the file. Other variables have priority over them.
 fn add_file(variables: &mut Vec<(String, String)>) {
-    let path = variables.iter().position(|(name, _)| name == FILE_VARIABLE);
+    let path = variables.iter().position(|(name, _)| name == RESTATE_FILE_VARIABLE);
     let Some(path) = path else { return };
     let text = fs::read_to_string(&variables[path].1);
     let Some(file) = text.ok().and_then(|text| text.parse::<Table>().ok()) else {

@@ -1,11 +1,13 @@
 //! The root of the configuration tree: options of the node itself.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::num::{NonZeroU32, NonZeroUsize};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use abide_input::address::{host_of, is_loopback};
+use abide_input::network::Network;
 use abide_types::{ReplicationSpec, Role};
 use serde::{Deserialize, Serialize};
 
@@ -15,7 +17,7 @@ use crate::listening::{AdminConfig, DialInConfig, IngressConfig, ListenMode, Met
 use crate::metadata::{MetadataClientConfig, MetadataServerConfig};
 use crate::networking::NetworkingConfig;
 use crate::storage::LogServerConfig;
-use crate::text::{ByteCount, duration, duration_option, ip, replication, roles};
+use crate::text::{ByteCount, duration, duration_option, ip_option, replication, roles};
 use crate::tls::{AccessConfig, TlsConfig};
 use crate::worker::WorkerConfig;
 
@@ -73,9 +75,16 @@ pub struct Config {
     /// Where the ingress and the admin API listen. Sockets are in the data directory of the node
     /// (`ingress.sock`, `admin.sock`). The node port is always a TCP port.
     pub listen_mode: ListenMode,
-    /// IP address to bind all ports to. Sections can override it.
-    #[serde(with = "ip")]
-    pub bind_ip: IpAddr,
+    /// IP address to bind all ports to. Sections can override it. `::` means all addresses. [default: `::` in the image,
+    /// or if `advertised-address` or `metadata-client.addresses` names another host than localhost; otherwise 127.0.0.1]
+    #[serde(with = "ip_option", skip_serializing_if = "Option::is_none")]
+    pub bind_ip: Option<IpAddr>,
+    /// Addresses and networks that may control this node without a credential, as its own machine may, such as
+    /// `10.0.0.7` or `10.0.0.0/24`. The entry `container-host` means the host of this container, and does not apply to
+    /// the ingress. A reload applies changes. [default: `container-host` in the image without a configuration file and
+    /// an `advertised-address`; otherwise none]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub trusted_networks: Option<Vec<String>>,
     /// Node port, for traffic between nodes, `abidectl`, health checks and metrics. 0 selects a
     /// free port.
     pub bind_port: u16,
@@ -192,7 +201,8 @@ impl Default for Config {
             initialization_timeout: Duration::from_secs(5 * 60),
             shutdown_timeout: Duration::from_secs(60),
             listen_mode: ListenMode::default(),
-            bind_ip: Ipv6Addr::UNSPECIFIED.into(),
+            bind_ip: None,
+            trusted_networks: None,
             bind_port: 5122,
             bind_address: None,
             advertised_address: None,
@@ -237,25 +247,45 @@ impl Config {
         self.base_dir.join(&self.node_name)
     }
 
+    /// The IP address of the ports that set none themselves.
+    pub fn default_bind_ip(&self) -> IpAddr {
+        if let Some(ip) = self.bind_ip {
+            return ip;
+        }
+        let advertised = self.advertised_host_port();
+        let listed = self.metadata_client.hosts_and_ports();
+        if advertised.iter().chain(&listed).any(|address| !is_loopback(host_of(address))) {
+            return Ipv6Addr::UNSPECIFIED.into();
+        }
+        let advertised_ip = advertised.and_then(|address| host_of(&address).parse().ok());
+        advertised_ip.unwrap_or(Ipv4Addr::LOCALHOST.into())
+    }
+
+    /// The valid entries of `trusted-networks`.
+    pub fn trusted(&self) -> Vec<Network> {
+        self.trusted_networks.iter().flatten().filter_map(|text| text.parse().ok()).collect()
+    }
+
     /// The address that the node port binds to.
     pub fn node_bind(&self) -> SocketAddr {
-        self.bind_address.unwrap_or_else(|| SocketAddr::new(self.bind_ip, self.bind_port))
+        self.bind_address.unwrap_or_else(|| SocketAddr::new(self.default_bind_ip(), self.bind_port))
     }
 
     /// The address that the ingress binds to.
     pub fn ingress_bind(&self) -> SocketAddr {
-        let ip = self.ingress.bind_ip.unwrap_or(self.bind_ip);
+        let ip = self.ingress.bind_ip.unwrap_or_else(|| self.default_bind_ip());
         self.ingress.bind_address.unwrap_or_else(|| SocketAddr::new(ip, self.ingress.bind_port))
     }
 
     /// The address that the port for runners binds to. `None` if the node accepts none.
     pub fn dial_in_bind(&self) -> Option<SocketAddr> {
-        Some(SocketAddr::new(self.dial_in.bind_ip.unwrap_or(self.bind_ip), self.dial_in.bind_port?))
+        let ip = self.dial_in.bind_ip.unwrap_or_else(|| self.default_bind_ip());
+        Some(SocketAddr::new(ip, self.dial_in.bind_port?))
     }
 
     /// The address that the admin API binds to.
     pub fn admin_bind(&self) -> SocketAddr {
-        let ip = self.admin.bind_ip.unwrap_or(self.bind_ip);
+        let ip = self.admin.bind_ip.unwrap_or_else(|| self.default_bind_ip());
         self.admin.bind_address.unwrap_or_else(|| SocketAddr::new(ip, self.admin.bind_port))
     }
 

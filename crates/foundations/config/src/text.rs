@@ -76,38 +76,23 @@ pub(crate) mod replication {
     }
 }
 
-/// For `#[serde(with)]` on an IP address. The error of the standard library omits the value.
-pub(crate) mod ip {
-    use std::net::IpAddr;
-
-    use super::{Deserialize, Deserializer, Serializer, de};
-
-    pub fn serialize<S: Serializer>(ip: &IpAddr, to: S) -> Result<S::Ok, S::Error> {
-        to.collect_str(ip)
-    }
-
-    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<IpAddr, D::Error> {
-        let text = String::deserialize(from)?;
-        let error = |_| format!("invalid IP address '{text}': use a format such as 0.0.0.0 or ::");
-        text.parse().map_err(error).map_err(de::Error::custom)
-    }
-}
-
 /// For `#[serde(with)]` on an optional IP address.
 pub(crate) mod ip_option {
     use std::net::IpAddr;
 
-    use super::{Deserializer, Serializer};
+    use super::{Deserialize, Deserializer, Serializer, de};
 
     pub fn serialize<S: Serializer>(ip: &Option<IpAddr>, to: S) -> Result<S::Ok, S::Error> {
         match ip {
-            Some(ip) => super::ip::serialize(ip, to),
+            Some(ip) => to.collect_str(ip),
             None => to.serialize_none(),
         }
     }
 
     pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Option<IpAddr>, D::Error> {
-        super::ip::deserialize(from).map(Some)
+        let text = String::deserialize(from)?;
+        let error = |_| format!("invalid IP address '{text}': use a format such as 0.0.0.0 or ::");
+        text.parse().map(Some).map_err(error).map_err(de::Error::custom)
     }
 }
 

@@ -22,13 +22,12 @@ pub enum TlsMode {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum AccessMode {
-    /// No request needs a token.
+    /// This machine and `trusted-networks` need no token. Other peers need one for more than calls, health and metrics.
     #[default]
     Off,
-    /// Requests without a suitable token are allowed. The metric `abide_access_refused_total` counts
-    /// them.
+    /// Like `off`, but the metric `abide_access_refused_total` also counts the requests that `required` would reject.
     Watch,
-    /// Requests without a suitable token are rejected.
+    /// Requests without a suitable token are rejected, from any address.
     Required,
 }
 

@@ -4,6 +4,7 @@ use std::fmt::Display;
 use std::num::NonZeroU32;
 use std::time::Duration;
 
+use abide_input::network::Network;
 use abide_input::origin::OriginPattern;
 use abide_input::{address, duration};
 use abide_types::credentials::{has_user, masked_address, masked_text};
@@ -91,6 +92,9 @@ impl Config {
         }
         for text in &self.metadata_client.addresses {
             check_parsed("metadata-client.addresses", text, address::node_address(text))?;
+        }
+        for text in self.trusted_networks.iter().flatten() {
+            check_parsed("trusted-networks", text, text.parse::<Network>())?;
         }
         for text in &self.ingress.allowed_origins {
             check_parsed("ingress.allowed-origins", text, text.parse::<OriginPattern>())?;

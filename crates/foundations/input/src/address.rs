@@ -1,5 +1,6 @@
 //! Addresses, such as `http://localhost:9080`, `localhost:9080` and `9080`.
 
+use std::net::IpAddr;
 use std::path::{self, Path, PathBuf};
 
 use abide_types::credentials::has_user;
@@ -84,6 +85,20 @@ pub fn node_address(text: &str) -> Result<String, AddressError> {
         Some((host, port @ 1..)) if text.to_ascii_lowercase().contains(host) => Ok(format!("{host}:{port}")),
         _ => Err(AddressError("use the format host:port, such as 10.0.0.1:5122".to_owned())),
     }
+}
+
+/// The host of an authority such as `node1:5122`, `[::1]:5122` or `node1`. An IPv6 address loses its brackets.
+pub fn host_of(authority: &str) -> &str {
+    let host = match authority.rsplit_once(':') {
+        Some((host, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => host,
+        _ => authority,
+    };
+    host.trim_start_matches('[').trim_end_matches(']')
+}
+
+/// Whether a host means this machine on each machine.
+pub fn is_loopback(host: &str) -> bool {
+    host.eq_ignore_ascii_case("localhost") || host.parse::<IpAddr>().is_ok_and(|ip| ip.to_canonical().is_loopback())
 }
 
 /// Parses the location of an object store. A folder becomes a `file://` URL with its absolute path.

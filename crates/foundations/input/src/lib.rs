@@ -8,6 +8,7 @@ pub mod cron;
 mod decimal;
 pub mod duration;
 pub mod names;
+pub mod network;
 pub mod number;
 pub mod origin;
 mod rate;

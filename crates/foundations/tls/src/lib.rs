@@ -17,6 +17,6 @@ pub use certificates::{CertificateError, CertificateFiles, CertificateProblem, C
 pub use channel::{connect_channel, connect_channel_as_client};
 pub use expiry::{Lifetime, Lifetimes};
 pub use identity::{PeerIdentity, Role, name_of, own_name_of};
-pub use resolver::open;
+pub use resolver::{current_ips, open};
 pub use stream::Stream;
 pub use tls::{Accepted, Tls, TlsMode, is_tls_error};

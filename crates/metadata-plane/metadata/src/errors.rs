@@ -224,6 +224,9 @@ pub enum ProvisionError {
     /// cluster.
     #[error("not all nodes in `metadata-client.addresses` have answered: {0}")]
     Waiting(String),
+    /// No cluster was created, because the node at a configured address does not trust this one. It may have a cluster.
+    #[error("a node in `metadata-client.addresses` refuses this one: {0}")]
+    Refused(String),
     /// Outcome unknown: the server did not respond, or the new cluster did not start in time.
     /// Retrying is safe and never creates a second cluster.
     #[error("the cluster may not have been provisioned: {detail}")]

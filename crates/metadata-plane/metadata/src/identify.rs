@@ -17,18 +17,38 @@ pub(crate) struct Answer {
     pub(crate) reply: pb::IdentifyReply,
 }
 
+/// The extension of a request at [`InquiryOnly::PATH`] whose sender is not trusted. The server tells its identity, and
+/// ignores what the request claims.
+#[derive(Debug, Clone, Copy)]
+pub struct InquiryOnly;
+
+impl InquiryOnly {
+    /// The only method that such a sender may call.
+    pub const PATH: &str = "/abide.metadata.Metadata/Identify";
+}
+
+/// Why a server has not told its identity. The texts contain its address.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum IdentifyError {
+    /// It runs, but does not trust the caller.
+    #[error("{0}")]
+    Refused(String),
+    #[error("{0}")]
+    Failed(String),
+}
+
 /// Asks the server at `address` for its identity. A `fingerprint` of 0 is not sent, so that servers of any cluster
-/// answer. A node without a metadata server then yields an empty reply. Errors contain the address.
+/// answer. A node without a metadata server then yields an empty reply.
 pub(crate) async fn identify_at(
     channels: &Channels,
     address: &str,
     fingerprint: u64,
     message: pb::IdentifyRequest,
     timeout: Duration,
-) -> Result<pb::IdentifyReply, String> {
+) -> Result<pb::IdentifyReply, IdentifyError> {
     let target = host_and_port(address);
     let asked = async {
-        let mut client = channels.metadata(target).await?;
+        let mut client = channels.metadata(target).await.map_err(IdentifyError::Failed)?;
         client.identify(request(message, fingerprint, timeout)).await.map(tonic::Response::into_inner).or_else(
             |status| {
                 // A node without a metadata server.
@@ -36,13 +56,17 @@ pub(crate) async fn identify_at(
                     return Ok(pb::IdentifyReply::default());
                 }
                 channels.forget_if_broken(target, &status);
-                Err(format!("{address}: {}", status.message()))
+                let detail = format!("{address}: {}", status.message());
+                Err(match status.code() {
+                    tonic::Code::Unauthenticated => IdentifyError::Refused(detail),
+                    _ => IdentifyError::Failed(detail),
+                })
             },
         )
     };
     abide_clock::timeout(timeout, asked)
         .await
-        .unwrap_or_else(|_| Err(format!("{address} did not respond within {timeout:?}")))
+        .unwrap_or_else(|_| Err(IdentifyError::Failed(format!("{address} did not respond within {timeout:?}"))))
 }
 
 /// Asks all `addresses` at once, whichever cluster they belong to. Returns the answers that arrive within `timeout`.

@@ -38,6 +38,7 @@ pub use errors::{
     CommitError, DocumentError, JoinError, MetadataError, ProvisionError, RecoveryError, RemoveError, ServerFailure,
     StartError,
 };
+pub use identify::InquiryOnly;
 pub use metadata_server::MetadataServer;
 pub use options::{MetadataOptions, NodeDescription, ProvisionSettings};
 pub use server::{Conflicts, Directories, Holdings, LogPosition, Quarantine, Relation, ServerState, ServerStatus};

@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use tonic::service::Routes;
 
 use crate::client::{Joined, Metadata, join_until_stopped};
-use crate::documents::Nodes;
+use crate::documents::{ClusterDocument, Nodes};
 use crate::errors::{CommitError, JoinError, ProvisionError, RecoveryError, ServerFailure, StartError};
 use crate::options::{MetadataOptions, NodeDescription, ProvisionSettings};
 use crate::server::{
@@ -179,6 +179,20 @@ impl MetadataServer {
     /// The nodes of the cluster, as far as this server has applied their changes. Needs no majority.
     pub fn nodes(&self) -> Arc<Nodes> {
         self.core.nodes()
+    }
+
+    /// The `host:port` of each member. Also has those of which other servers have told this one, because a new server
+    /// must accept the leader before it receives the documents.
+    pub fn member_addresses(&self) -> Vec<String> {
+        let mut addresses: Vec<String> = self.core.addresses.all().into_iter().map(|(_, _, address)| address).collect();
+        addresses.extend(self.nodes().members().map(|(_, entry)| entry.address.clone()));
+        addresses
+    }
+
+    /// The `host:port` of each server that a recovery has replaced. If such a server still runs, it must be able to ask
+    /// for the proof that ends its cluster: see [`crate::InquiryOnly`].
+    pub fn replaced_addresses(&self) -> Vec<String> {
+        self.core.document::<ClusterDocument>().map(|cluster| cluster.former_addresses).unwrap_or_default()
     }
 
     /// The current and the former fingerprints of this server's cluster. Empty if it belongs to none.

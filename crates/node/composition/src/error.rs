@@ -3,6 +3,7 @@
 //! [`NodeError`] is a failure; [`ExitReason`] is a stop that an operator asked for. Parts that fail while the node runs
 //! report it through a [`FatalSender`].
 
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -62,6 +63,19 @@ pub enum NodeError {
     /// The proxy for requests to services is not usable.
     #[error("invalid `worker.invoker.http-proxy` or `worker.invoker.no-proxy`")]
     Proxy(#[from] abide_invoker::ProxyError),
+    /// The other members could not reach this node.
+    #[error(
+        "cannot start on {bound}, because the member '{member}' is on another machine ({address}); set \
+         `advertised-address` to the address of this node for the others, and remove a loopback `bind-ip`"
+    )]
+    OnLoopback {
+        /// The address of the node port.
+        bound: SocketAddr,
+        /// The name of a member.
+        member: String,
+        /// Its address.
+        address: String,
+    },
     /// The cluster rejected this node.
     #[error("cannot join the cluster")]
     Join(#[from] JoinError),

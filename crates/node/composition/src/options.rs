@@ -10,16 +10,18 @@ use abide_access::{AccessControl, ClaimGrants, Grant, TrustedIssuer};
 use abide_admin::AdminOptions;
 use abide_config::{AccessMode, Config, IssuerConfig, KafkaClusterConfig, Sizing};
 use abide_encryption::SecretHeaders;
-use abide_ingress_http::{IngressOptions, RateOptions};
+use abide_ingress_http::{IngressOptions, RateOptions, Websites};
 use abide_ingress_kafka::KafkaOptions;
 use abide_invoker::{Identity, IdentityError, InvokerOptions, Proxy, ProxyError};
 use abide_listener::Limits;
 use abide_log::SequencerLimits;
 use abide_log_server::{LogServerOptions, Platform};
+use abide_metadata::Metadata;
 use abide_node_member::Options as MemberOptions;
 use abide_node_status::files;
 use abide_node_status::machine::sizing;
 use abide_node_status::ports::{BoundPort, Port};
+use abide_node_status::state::NodeState;
 use abide_partition_store::{Parallelism, StoreOptions};
 use abide_processor::{DurabilityMode, ProcessorOptions, SchedulerLimits, SnapshotOptions};
 use abide_query::QueryOptions;
@@ -210,15 +212,22 @@ pub(crate) fn ingress(config: &Config) -> IngressOptions {
         // A low limit on connections, or on files, says nothing about memory.
         waiting_streams_max: Sizing::of(sizing(config).machine).files.clients.max(sizing(config).files.clients),
         turn_width: NonZeroUsize::new(sizing(config).turn_width).unwrap_or(NonZeroUsize::MIN),
-        allowed_origins: ingress
-            .allowed_origins
-            .iter()
-            .map(|text| text.parse().expect("the configuration is valid"))
-            .collect(),
         connections: Limits { connections: files::budget(config).ingress.clone(), ..Limits::default() },
         drain: ingress.drain_timeout,
         stream_ttl_max: ingress.max_stream_ttl,
         ..IngressOptions::default()
+    }
+}
+
+pub(crate) fn websites(state: &NodeState, metadata: Metadata) -> Websites {
+    let NodeState { config, ports, .. } = state;
+    let allowed = config.ingress.allowed_origins.iter();
+    let web_uis = move || metadata.view().nodes.members().filter_map(|(_, node)| node.admin_address.clone()).collect();
+    Websites {
+        allowed: allowed.map(|text| text.parse().expect("the configuration is valid")).collect(),
+        hosts: hosts(&config.admin.allowed_hosts, ports),
+        web_uis: Arc::new(web_uis),
+        port: ports.iter().find(|bound| bound.port == Port::Ingress).map(|bound| bound.address.port()),
     }
 }
 

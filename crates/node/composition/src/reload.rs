@@ -1,12 +1,13 @@
 //! Reads the configuration again when the node receives SIGHUP. Start at [`Reloader::reload`].
 //!
-//! A running node can change only its log filter and the rate limits of its ingress. Other parts have copied their
-//! options at the start, so the node only names those that have changed.
+//! A running node can change only its log filter, the rate limits of its ingress, and the peers that it trusts. Other
+//! parts have copied their options at the start, so the node only names those that have changed.
 
 use abide_config::Config;
 use abide_supervisor::output::Stream;
 use tracing::Level;
 
+use crate::listen::trust;
 use crate::options;
 use crate::start::running::Running;
 
@@ -55,6 +56,9 @@ impl Reloader {
             self.current.ingress.rate_limit = loaded.ingress.rate_limit.clone();
             running.rate.set(options::rate(&loaded));
         }
+        self.current.trusted_networks.clone_from(&loaded.trusted_networks);
+        self.current.metadata_client.addresses.clone_from(&loaded.metadata_client.addresses);
+        trust::configure(&running.state.admission, &loaded);
         let changed = before.differences(&self.current).join(", ");
         tracing::info!(changed, "configuration reloaded");
         let options = self.current.differences(&loaded).join(", ");

@@ -8,6 +8,7 @@ mod clients;
 mod databases;
 mod duplicate;
 mod join;
+mod loopback;
 pub(crate) mod running;
 mod tls;
 
@@ -20,10 +21,9 @@ use abide_ingress_http::RateLimiter;
 use abide_node_member::{Engine, Parts};
 use abide_node_operations::backups;
 use abide_node_operations::kubernetes::{StatefulSet, departed};
-use abide_node_status::exposure;
 use abide_node_status::log_filter::LogFilter;
 use abide_node_status::metrics::{leader_changes, recorder};
-use abide_node_status::ports::{BoundPort, ReservedPort};
+use abide_node_status::ports::ReservedPort;
 use abide_node_status::state::{NodeState, Phase};
 use abide_processor::SnapshotRepository;
 use abide_rpc::Fabric;
@@ -40,7 +40,7 @@ use crate::error::{FatalSender, NodeError};
 use crate::listen::listeners::Listeners;
 use crate::listen::metrics_port;
 use crate::listen::node_port::NodePort;
-use crate::listen::routes;
+use crate::listen::{routes, trust};
 use crate::options;
 
 /// Returns when the node serves requests.
@@ -64,14 +64,15 @@ pub(crate) async fn start(
     duplicate::refuse(&config, tls.clone()).await?;
     let listeners = Listeners::bind(&config)?;
     let ports = listeners.bound_ports(&config);
-    warn_if_open(&config, &ports);
     let audit = AuditLog::open(config.node_dir().join("audit")).map_err(NodeError::Audit)?;
     let state = NodeState::new(config, tls, ports, log_filter, audit, commit);
     if let Some(key) = backup_key {
         state.backup_key.get_or_init(|| key);
     }
     let state = Arc::new(state);
+    trust::configure(&state.admission, &state.config);
     let storage = databases::open(&state, Arc::clone(&snapshots), &fatal).await?;
+    loopback::refuse(&state).await?;
     tls::follow(&state, &background);
     let running = Running {
         state: Arc::clone(&state),
@@ -134,19 +135,11 @@ fn node_port(
 ) -> NodePort {
     let state = &running.state;
     NodePort {
-        router: Arc::new(routes::router(state, metrics, snapshots, fatal)),
-        open_router: Arc::new(routes::open_router(state, metrics)),
+        router: routes::router(state, metrics, snapshots, fatal),
         tls: state.tls.clone(),
         state: Some(Arc::clone(state)),
         fabric,
         stop: running.node_port.clone(),
-    }
-}
-
-/// Warns if other machines can control the cluster without credentials.
-fn warn_if_open(config: &Config, ports: &[BoundPort]) {
-    for address in exposure::open_addresses(config, ports) {
-        tracing::warn!(address, "anyone who can reach this port can control the cluster; see docs/operate/security.md");
     }
 }
 

@@ -4,11 +4,11 @@
 //! [`survival`] says which failures the cluster survives, and `problems` explains what is wrong. [`health`],
 //! [`metrics`] and [`observer`] serve the results.
 
+pub mod admission;
 pub mod backup_schedule;
 pub mod cluster;
 mod credentials;
 pub mod document_refresh;
-pub mod exposure;
 pub mod failures;
 pub mod files;
 pub mod health;

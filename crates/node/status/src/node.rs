@@ -1,6 +1,7 @@
 //! The status of this node, as `cluster.proto` describes it.
 
 use abide_clock::agreement::{self, ClockFault};
+use abide_config::AccessMode;
 use abide_ingress_kafka::Share;
 use abide_metadata::{MetadataServer, Relation, ServerState};
 use abide_rpc::proto::cluster::clock_status::Fault;
@@ -10,7 +11,7 @@ use abide_rpc::proto::cluster::{
 };
 use abide_types::{NodeId, PartitionId};
 
-use super::{exposure, ready, replicas};
+use super::{ready, replicas};
 use crate::files;
 use crate::state::{Member, NodeState};
 
@@ -39,7 +40,8 @@ pub fn describe(state: &NodeState) -> NodeStatus {
         disk: member.and_then(|member| replicas::disk(state, member)),
         unready: Some(ready::unready_reason(state).unwrap_or_default()),
         panics: Some(panics()),
-        open_addresses: exposure::open_addresses(&state.config, &state.ports),
+        container_host: container_host(state),
+        refused_nodes: state.admission.refused_nodes(),
         clock: agreement::fault().map(clock),
         outages: member.map(outages).unwrap_or_default(),
         credentials: crate::credentials::of_node(state),
@@ -53,6 +55,14 @@ pub fn describe(state: &NodeState) -> NodeStatus {
         dial_in_address: dial_in.map(|bound| bound.advertised.clone()).unwrap_or_default(),
         dial_in_key: runners.and_then(|runners| runners.holder().public_key()).unwrap_or_default().to_owned(),
     }
+}
+
+/// With required tokens, which need TLS, no address is trusted.
+fn container_host(state: &NodeState) -> Vec<String> {
+    if state.config.access.mode == AccessMode::Required {
+        return Vec::new();
+    }
+    state.admission.trusted.container_host().iter().map(ToString::to_string).collect()
 }
 
 fn lost_logs(member: &Member) -> Option<Vec<u32>> {

@@ -24,6 +24,7 @@ use abide_types::{NodeId, NodeIncarnation};
 use tokio::sync::watch;
 use tonic::Status;
 
+use crate::admission::{Admission, REMEDIES};
 use crate::failures::Failures;
 use crate::history::ClusterHistory;
 use crate::log_filter::LogFilter;
@@ -125,6 +126,8 @@ pub struct NodeState {
     pub connector: Arc<dyn Connector>,
     /// The ports that it listens on.
     pub ports: Vec<BoundPort>,
+    /// Who may use them without a credential.
+    pub admission: Admission,
     /// Set if the node has the role `metadata-server`.
     pub server: OnceLock<MetadataServer>,
     /// Set when the node has joined its cluster.
@@ -209,6 +212,7 @@ impl NodeState {
             tls,
             started: abide_clock::now(),
             ports,
+            admission: Admission::default(),
             server: OnceLock::new(),
             member: OnceLock::new(),
             former_self: OnceLock::new(),
@@ -248,7 +252,10 @@ impl NodeState {
     /// The errors that keep the node from joining, as far as it has seen any. Meaningless once it has joined.
     pub fn errors_of_join(&self) -> Option<String> {
         // A defect of its own certificate explains the errors of all servers.
-        self.certificate_defect().or_else(|| self.join_errors.borrow().clone())
+        let errors = self.certificate_defect().or_else(|| self.join_errors.borrow().clone());
+        let refused = self.admission.refused_nodes();
+        let refusal = (!refused.is_empty()).then(|| format!("this node refuses {}: {REMEDIES}", refused.join(", ")));
+        [errors, refusal].into_iter().flatten().reduce(|errors, refusal| format!("{errors}; {refusal}"))
     }
 
     /// Why other nodes reject the certificate in use, if the node cannot connect to them without TLS.

@@ -11,7 +11,9 @@ const REQUESTS: &str = include_str!("../../requests/ingress.txt");
 async fn responses_are_those_that_clients_expect() {
     let services = Services::start(Language::Ingress).await;
     let config = "networking.message-size-limit = \"1 MiB\"";
-    let options = Options::small().with_config(config);
+    // The other server lets every website call.
+    let ingress = "allowed-origins = ['*', 'null']".to_owned();
+    let options = Options { ingress, ..Options::small().with_config(config) };
     let mut cluster = Cluster::start(1, options).await;
     cluster.register(&services.uri()).await;
 

@@ -58,7 +58,7 @@ impl Answer {
         warnings: &Warnings,
         ids: Vec<InvocationId>,
     ) -> Results {
-        let may_change = |info: &InvocationInfo| may_change(sender, info);
+        let may_change = |info: &InvocationInfo| may_change(context, sender, info);
         let replays = PlannedReplays::new(context, sender, warnings);
         let planner = planner_for(context, &may_change, self.asked.clone());
         let answered = planner.answer(ids.clone(), &self.shape, self.decision, &replays).await;

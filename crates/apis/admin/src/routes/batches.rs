@@ -287,7 +287,7 @@ async fn repair(
     replays: &PlannedReplays<'_>,
 ) -> BatchOperationResult {
     let (allowed, mut results) = permitted(context, sender, ids).await;
-    let may_change = |info: &InvocationInfo| may_change(sender, info);
+    let may_change = |info: &InvocationInfo| may_change(context, sender, info);
     let planner = planner_for(context, &may_change, asked.clone());
     let repaired = planner.repair(allowed.clone(), replays).await;
     for (id, repaired) in allowed.into_iter().zip(repaired) {

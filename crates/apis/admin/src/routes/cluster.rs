@@ -32,8 +32,8 @@ pub(super) struct Api;
 #[expect(deprecated, reason = "deprecated routes keep working")]
 pub(crate) fn router() -> RouteTable {
     RouteTable::default()
-        .route("/cluster-health", Policy::View(Subject::Cluster), get(health))
-        .route(STATS, Policy::Operate(Subject::Cluster), get(stats))
+        .route("/cluster-health", Policy::Monitor, get(health))
+        .route(STATS, Policy::Monitor, get(stats))
         .route(EVENTS, Policy::Operate(Subject::Cluster), get(events))
         .route(
             LOG_FILTER,

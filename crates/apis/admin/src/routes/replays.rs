@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use abide_access::{Action, Sender};
+use abide_access::Sender;
 use abide_admin_types::replays::{MoveObstacle, ReplayResult, ReplayResults, VerdictName};
 use abide_inspection::inspect::{Detail, Inspected, inspect};
 use abide_inspection::plan::{ReadRecording, Replayer, UnreadRecording};
@@ -32,6 +32,7 @@ use utoipa::{OpenApi, ToSchema};
 use super::bodies::id_in_path;
 use super::invocations::parse_id;
 use super::table::RouteTable;
+use super::tree_results::may_change;
 use crate::context::{Context, REPLAYS_MAX};
 use crate::error::{AdminError, ReleaseError};
 use crate::openapi::responses::{BadRequest, Conflict, Gone, InvalidJson, NotFound, NotImplemented, ServerError};
@@ -245,7 +246,7 @@ impl<'a> PlannedReplays<'a> {
         if !deployment.sdk_version.as_deref().is_some_and(is_tested) {
             return None;
         }
-        if context.access.is_on() && !self.sender.may_in(Action::Operate, &info.target, info.tenant.as_deref()) {
+        if !may_change(context, self.sender, info) {
             return unknown("a replay calls the service, so it needs the right to restart");
         }
         let _permit = context.replays.running.acquire().await;

@@ -14,7 +14,7 @@ use utoipa::{OpenApi, ToSchema};
 
 use super::table::RouteTable;
 use crate::context::Context;
-use crate::permission::{Policy, Subject};
+use crate::permission::Policy;
 
 /// Experimental features that tools look for, and whether they are on. A key that was released stays.
 const FEATURES: [(&str, bool); 16] = [
@@ -52,7 +52,7 @@ pub(crate) fn router() -> RouteTable {
     RouteTable::default()
         .route("/version", Policy::Open, get(version))
         .route("/health", Policy::Open, get(health))
-        .route("/metrics", Policy::View(Subject::Cluster), get(metrics))
+        .route("/metrics", Policy::Monitor, get(metrics))
 }
 
 #[derive(Serialize, ToSchema)]

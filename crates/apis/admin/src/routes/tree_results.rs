@@ -1,6 +1,6 @@
 //! What the batch operations on trees of calls have in common: the rights that they need, and their results.
 
-use abide_access::{Action, Sender};
+use abide_access::{Action, Handler, Sender, Target};
 use abide_admin_types::invocations::Succeeded;
 use abide_inspection::plan::Repaired;
 use abide_partition_client::api::InvocationInfo;
@@ -14,8 +14,9 @@ use crate::error::AdminError;
 /// The result for each invocation of a batch. `None` means that it was spared.
 pub(super) type Results = Vec<(InvocationId, Result<Option<Succeeded>, AdminError>)>;
 
-pub(super) fn may_change(sender: &Sender, info: &InvocationInfo) -> bool {
-    !sender.is_limited(Action::Operate) || sender.may_in(Action::Operate, &info.target, info.tenant.as_deref())
+pub(super) fn may_change(context: &Context, sender: &Sender, info: &InvocationInfo) -> bool {
+    let handler = Handler::of_invocation(&info.target, info.tenant.as_deref());
+    context.access.would_allow(sender, Action::Operate, &Target::Handler(handler))
 }
 
 pub(super) fn restarted(old: InvocationId, new: InvocationId) -> Succeeded {

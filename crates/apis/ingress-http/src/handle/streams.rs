@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use abide_access::{Handler, Target};
+use abide_access::{Action, Handler, Target};
 use abide_listener::{BodyError, ClientInfo, RequestBody, read_body};
 use abide_partition_client::api::HeldMemory;
 use abide_partition_client::streams::{APPEND_BYTES_MAX, StreamLimits, StreamPath, StreamStatus, limits_of};
@@ -62,7 +62,7 @@ impl IngressService {
             }
         };
         series.record(outcome, start);
-        let mut response = cors::allow(cors::origin(&parts.headers, &self.options.allowed_origins), response);
+        let mut response = cors::allow(cors::origin(&parts.headers), response);
         abide_streams::protect(response.headers_mut());
         response
     }
@@ -79,7 +79,7 @@ impl IngressService {
         let id = path.id();
         let request = StreamRequest::parse(parts, &path)?;
         if self.streams.check_link(&id, &request)?.is_none() {
-            let sender = self.sender(parts, client).await;
+            let sender = self.sender(parts, client, Action::Call).await;
             self.grants(&sender).allow(&Target::Handler(Handler {
                 service: &path.service,
                 handler: None,

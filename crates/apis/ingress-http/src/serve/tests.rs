@@ -132,7 +132,7 @@ fn check(response: &str, expected: Expect) {
 async fn a_call_over_http_1_returns_the_documented_headers() {
     let running = start(&FakePartitions::new(4), IngressOptions::default()).await;
     let response = running
-        .exchange("POST /counter/k/add HTTP/1.1\nhost: x\norigin: http://o\ncontent-type: application/json\ncontent-length: 5\nconnection: close\n\n\"Bob\"")
+        .exchange("POST /counter/k/add HTTP/1.1\nhost: x\norigin: http://x\ncontent-type: application/json\ncontent-length: 5\nconnection: close\n\n\"Bob\"")
         .await;
     check(
         &response,
@@ -140,7 +140,7 @@ async fn a_call_over_http_1_returns_the_documented_headers() {
             HTTP/1.1 200 OK
             content-type: application/json
             x-restate-id: inv_1…
-            access-control-allow-origin: http://o
+            access-control-allow-origin: http://x
             access-control-expose-headers: x-restate-id, x-restate-error-source, idempotency-expires, retry-after, www-authenticate
             vary: origin, access-control-request-method, access-control-request-headers
             access-control-allow-credentials: true
@@ -179,9 +179,14 @@ async fn a_service_that_another_node_has_just_registered_is_found() {
     assert!(response.starts_with("HTTP/1.1 202 "), "{response}");
 }
 
+fn allowing(website: &str) -> IngressOptions {
+    let websites = crate::Websites { allowed: vec![website.parse().unwrap()], ..crate::Websites::default() };
+    IngressOptions { websites, ..IngressOptions::default() }
+}
+
 #[tokio::test]
 async fn a_preflight_request_is_allowed() {
-    let running = start(&FakePartitions::new(4), IngressOptions::default()).await;
+    let running = start(&FakePartitions::new(4), allowing("http://x.com")).await;
     let response = running
         .exchange("OPTIONS /greeter/greet HTTP/1.1\nhost: x\nOrigin: http://x.com\nAccess-Control-Request-Method: POST\nAccess-Control-Request-Headers: idempotency-key,content-type\nconnection: close\n\n")
         .await;
@@ -203,10 +208,8 @@ async fn a_preflight_request_is_allowed() {
 }
 
 #[tokio::test]
-async fn only_allowed_websites_can_read_responses() {
-    let options =
-        IngressOptions { allowed_origins: vec!["Shop.example/".parse().unwrap()], ..IngressOptions::default() };
-    let running = start(&FakePartitions::new(4), options).await;
+async fn only_allowed_websites_can_send_requests_and_read_responses() {
+    let running = start(&FakePartitions::new(4), allowing("Shop.example/")).await;
     for (origin, is_allowed) in [("https://shop.example", true), ("https://evil.example", false)] {
         for method in ["GET", "OPTIONS"] {
             let request =
@@ -214,6 +217,7 @@ async fn only_allowed_websites_can_read_responses() {
             let response = running.exchange(&request).await;
             let header = format!("access-control-allow-origin: {origin}");
             assert_eq!(response.contains(&header), is_allowed, "{response}");
+            assert!(response.starts_with(if is_allowed { "HTTP/1.1 200" } else { "HTTP/1.1 403" }), "{response}");
         }
     }
 }

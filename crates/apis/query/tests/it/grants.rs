@@ -14,7 +14,7 @@ async fn sql_for(grant: &str) -> Sql {
     access.set_tokens(&tokens);
     let request = http::Request::builder().header("authorization", format!("Bearer {secret}"));
     let (request, ()) = request.body(()).unwrap().into_parts();
-    let sender = access.identify(&request, None, None).await;
+    let sender = access.identify(&request, abide_access::PortKind::Control, None, None).await;
     let mut sql = sql();
     sql.visible = access.visible_to(&sender);
     sql

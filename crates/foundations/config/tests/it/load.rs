@@ -73,6 +73,37 @@ fn a_formatted_configuration_contains_no_secrets() {
 }
 
 #[test]
+fn the_ports_are_on_loopback_unless_an_address_names_another_host() {
+    for (file, ip) in [
+        ("", "127.0.0.1"),
+        ("advertised-address = 'localhost:5122'", "127.0.0.1"),
+        ("advertised-address = '[::1]:5122'", "::1"),
+        ("metadata-client.addresses = ['http://127.0.0.1:5123', 'LOCALHOST:5124']", "127.0.0.1"),
+        ("advertised-address = 'node1:5122'", "::"),
+        ("metadata-client.addresses = ['localhost:5122', '10.0.0.2:5122']", "::"),
+        ("bind-ip = '10.0.0.1'", "10.0.0.1"),
+        ("bind-ip = '127.0.0.1'\nadvertised-address = 'node1:5122'", "127.0.0.1"),
+    ] {
+        let config = load(file, &[]).unwrap();
+        for bound in [config.node_bind(), config.ingress_bind(), config.admin_bind()] {
+            assert_eq!(bound.ip().to_string(), ip, "{file}");
+        }
+    }
+}
+
+#[test]
+fn trusted_networks_are_a_list_of_networks() {
+    for value in ["10.0.0.7, 10.1.0.0/16", r#"["10.0.0.7", "10.1.0.0/16"]"#] {
+        let config = load("", &[("ABIDE_TRUSTED_NETWORKS", value)]).unwrap();
+        assert_eq!(config.trusted(), ["10.0.0.7".parse().unwrap(), "10.1.0.0/16".parse().unwrap()]);
+    }
+    assert_eq!(load("trusted-networks = '10.0.0.7'", &[]).unwrap().trusted().len(), 1);
+    assert_eq!(load("", &[("ABIDE_TRUSTED_NETWORKS", "[]")]).unwrap().trusted_networks, Some(Vec::new()));
+    let error = load("trusted-networks = ['ci.example.com']", &[]).unwrap_err().to_string();
+    assert!(error.contains("`trusted-networks`: use an IP address"), "{error}");
+}
+
+#[test]
 fn a_formatted_configuration_is_accepted() {
     let (mut config, _) = Config::load(None, []).unwrap();
     config.max_journal_retention = Some(Duration::from_secs(7));

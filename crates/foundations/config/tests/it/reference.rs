@@ -42,7 +42,9 @@ $ abide-server --config-file deploy/config/abide.toml --dump-config
 
 On SIGHUP, a node reads its configuration again. Use `kill -HUP PID` or `systemctl reload abide`.
 
-- `log-filter` and the options in `[ingress.rate-limit]` take effect at once.
+- `log-filter`, `trusted-networks` and the options in `[ingress.rate-limit]` take effect at once.
+- The node accepts the nodes that are now in `metadata-client.addresses`. It contacts them itself only as members, or
+  after its next start.
 - A warning in the log names the other options that have changed. These need a restart.
 - If the file is invalid, the node logs the error and changes nothing.
 

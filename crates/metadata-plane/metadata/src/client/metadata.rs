@@ -73,7 +73,7 @@ impl Metadata {
                     return Ok(Self::remote(Arc::new(route)));
                 }
                 Ok(_) => provisioned = false,
-                Err(error) => detail = error,
+                Err(error) => detail = error.to_string(),
             }
         }
         if provisioned { Err(MetadataError::Unavailable { detail }) } else { Err(MetadataError::NotProvisioned) }

@@ -18,7 +18,7 @@ use super::marks::MARK_INTERVAL;
 use super::pedigree::{Pedigree, Relation};
 use super::progress::Progress;
 use crate::errors::ServerFailure;
-use crate::identify::{Answer, identify_at};
+use crate::identify::{Answer, IdentifyError, identify_at};
 use crate::succession::has_replaced;
 use crate::transport::host_and_port;
 
@@ -173,7 +173,7 @@ pub(crate) async fn identify(
     core: &Core,
     address: &str,
     from: Option<pb::ServerAddress>,
-) -> Result<pb::IdentifyReply, String> {
+) -> Result<pb::IdentifyReply, IdentifyError> {
     let fingerprint = if from.is_some() { core.fingerprint() } else { 0 };
     let message = pb::IdentifyRequest {
         marks: from.is_some().then(|| core.marks(Memory::Unchecked)),

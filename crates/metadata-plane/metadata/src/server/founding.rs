@@ -14,6 +14,7 @@ use abide_rpc::proto::metadata as pb;
 use super::announce::identify;
 use super::core::Core;
 use crate::errors::ProvisionError;
+use crate::identify::IdentifyError;
 
 /// Whether a configured address that does not answer prevents the creation of a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -74,20 +75,25 @@ impl Core {
     }
 
     /// Asks all other known addresses for their identity, and returns the replies. Fails if one of the servers belongs
-    /// to a cluster, or if one does not answer and `silence` is [`Silence::Blocks`].
+    /// to a cluster, if one refuses this server, or if one does not answer and `silence` is [`Silence::Blocks`].
     async fn ask_all_addresses(&self, silence: Silence) -> Result<Vec<pb::IdentifyReply>, ProvisionError> {
         let asked = self.other_addresses().into_iter();
         let asked = asked.map(|address| async move { identify(self, &address, None).await });
         let mut replies = Vec::new();
         let mut errors = Vec::new();
+        let mut refusal = None;
         for result in futures::future::join_all(asked).await {
             match result {
                 Ok(pb::IdentifyReply { fingerprint, .. }) if fingerprint != 0 => {
                     return Err(ProvisionError::AlreadyProvisioned { fingerprint });
                 }
                 Ok(reply) => replies.push(reply),
-                Err(error) => errors.push(error),
+                Err(IdentifyError::Refused(detail)) => refusal = Some(detail),
+                Err(IdentifyError::Failed(detail)) => errors.push(detail),
             }
+        }
+        if let Some(detail) = refusal {
+            return Err(ProvisionError::Refused(detail));
         }
         if silence == Silence::Blocks && !errors.is_empty() {
             return Err(ProvisionError::Waiting(errors.join("; ")));

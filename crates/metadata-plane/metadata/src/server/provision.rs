@@ -42,7 +42,7 @@ impl Core {
         let mut silence = Silence::Blocks;
         loop {
             let provisioned = self.create(settings, Vec::new(), silence).await;
-            let is_waiting = matches!(provisioned, Err(ProvisionError::Waiting(_)));
+            let is_waiting = matches!(provisioned, Err(ProvisionError::Waiting(_) | ProvisionError::Refused(_)));
             let obstacle = provisioned.as_ref().err().filter(|_| is_waiting);
             *self.provisioning_obstacle.lock() = obstacle.map(ToString::to_string);
             match provisioned {
@@ -72,7 +72,12 @@ impl Core {
                          start all nodes in `metadata-client.addresses`, or remove their addresses"
                     );
                 }
-                Err(ProvisionError::Waiting(_)) => {}
+                Err(ProvisionError::Refused(detail)) if log_at <= abide_clock::now() => {
+                    log_at = abide_clock::now() + LOG_INTERVAL;
+                    tracing::warn!(detail, "waiting for the cluster");
+                    self.options.join_errors.send_replace(Some(detail));
+                }
+                Err(ProvisionError::Waiting(_) | ProvisionError::Refused(_)) => {}
             }
             abide_clock::sleep(self.options.retry_pause_max).await;
             if *self.stopping().borrow() {

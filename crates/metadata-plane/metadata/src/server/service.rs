@@ -27,6 +27,7 @@ use super::storage::check_image;
 use super::types::{RaftTypes, Snapshot, SnapshotMeta, Vote};
 use crate::documents::keys;
 use crate::errors::{ProvisionError, ServerFailure};
+use crate::identify::InquiryOnly;
 use crate::options::ProvisionSettings;
 use crate::transport::{Fingerprint, check_fingerprint, check_target};
 use crate::view::Change;
@@ -241,8 +242,11 @@ async fn receive_snapshot(
 
 #[tonic::async_trait]
 impl pb::metadata_server::Metadata for Service {
-    async fn identify(&self, request: Request<pb::IdentifyRequest>) -> Result<Response<pb::IdentifyReply>, Status> {
+    async fn identify(&self, mut request: Request<pb::IdentifyRequest>) -> Result<Response<pb::IdentifyReply>, Status> {
         self.check(&request, Fingerprint::Optional)?;
+        if request.extensions().get::<InquiryOnly>().is_some() {
+            *request.get_mut() = pb::IdentifyRequest::default();
+        }
         let core = &self.core;
         let mut marks = None;
         if let Some(from) = &request.get_ref().from {
@@ -315,7 +319,7 @@ impl pb::metadata_server::Metadata for Service {
                     Ok(fingerprint) => Outcome::Provisioned(fingerprint),
                     Err(ProvisionError::AlreadyProvisioned { fingerprint }) => Outcome::AlreadyProvisioned(fingerprint),
                     Err(ProvisionError::Invalid(detail)) => Outcome::Invalid(detail),
-                    Err(ProvisionError::Waiting(detail)) => Outcome::Waiting(detail),
+                    Err(ProvisionError::Waiting(detail) | ProvisionError::Refused(detail)) => Outcome::Waiting(detail),
                     Err(error) => return Err(Status::unavailable(error.to_string())),
                 }
             }

@@ -165,14 +165,17 @@ fn scheme(config: &Config, port: Port) -> &'static str {
     }
 }
 
-/// The host of `advertised-address`; else the bound IP address, unless it is a wildcard; else the host name.
+/// The host of `advertised-address`; else the configured IP address, unless it is a wildcard; else a name of this machine.
 fn advertised_host(config: &Config, node: &TcpListener) -> String {
     if let Some(advertised) = config.advertised_host_port()
         && let Some((host, _)) = advertised.rsplit_once(':')
     {
         return host.to_owned();
     }
+    let is_configured = config.bind_ip.is_some() || config.bind_address.is_some();
     match node.local_addr() {
+        // Backups and snapshots record this name as that of the machine.
+        Ok(address) if address.ip().is_loopback() && !is_configured => "localhost".to_owned(),
         Ok(address) if !address.ip().is_unspecified() => host_of(address),
         _ => abide_config::host_name(),
     }
@@ -193,7 +196,7 @@ mod tests {
     fn config() -> Config {
         let mut config = Config {
             listen_mode: ListenMode::Tcp,
-            bind_ip: "127.0.0.1".parse().unwrap(),
+            bind_ip: "127.0.0.1".parse().ok(),
             bind_port: 0,
             ..Config::default()
         };
@@ -208,6 +211,15 @@ mod tests {
         let listeners = Listeners::bind(&config).unwrap();
         for bound in listeners.bound_ports(&config) {
             assert_eq!(bound.advertised, format!("http://{}", bound.address));
+        }
+    }
+
+    #[tokio::test]
+    async fn without_a_configured_address_all_ports_are_on_localhost() {
+        let config = Config { bind_ip: None, ..config() };
+        for bound in Listeners::bind(&config).unwrap().bound_ports(&config) {
+            assert_eq!(bound.address.ip().to_string(), "127.0.0.1");
+            assert_eq!(bound.advertised, format!("http://localhost:{}", bound.address.port()));
         }
     }
 

@@ -23,8 +23,7 @@ pub(crate) async fn serve(listener: TcpListener, metrics: MetricsText, tls: Opti
     // This port never gets a fabric, so connections of other nodes are closed.
     let (_, fabric) = watch::channel(None);
     let router = Router::new().route("/metrics", route(&metrics)).fallback(node_port::not_found);
-    let router = Arc::new(router);
-    let port = NodePort { state: None, open_router: Arc::clone(&router), router, tls, fabric, stop };
+    let port = NodePort { state: None, router, tls, fabric, stop };
     port.serve(listener).await;
 }
 

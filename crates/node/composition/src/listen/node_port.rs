@@ -1,23 +1,32 @@
 //! Serves the node port: connections of other nodes, gRPC, health checks and metrics share it.
 //!
-//! Start at [`NodePort::serve`]. The first bytes of a connection tell the protocols apart.
+//! Start at [`NodePort::serve`]. The first bytes of a connection tell the protocols apart. Each peer gets health checks
+//! and metrics, and [`super::gate`] decides who gets the rest.
 
 use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use abide_listener::{Closing, Connection, ConnectionLimit, HttpServer, Limits, Slot};
+use abide_listener::{
+    ClientInfo, Closing, Connection, ConnectionLimit, Handler, HttpServer, Limits, RequestBody, Slot,
+};
+use abide_metadata::InquiryOnly;
 use abide_node_status::files;
 use abide_node_status::state::NodeState;
 use abide_rpc::{Fabric, Sniffed, sniff};
-use abide_tls::{Role, Stream, Tls};
+use abide_tls::{Stream, Tls};
 use axum::Router;
 use axum::body::Body;
+use axum::response::IntoResponse as _;
+use http::{Request, Response, StatusCode, Version};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
+
+use super::gate::{self, Admitted, Refusal};
 
 /// How long a connection of another node waits for this node to join. Shorter than the handshake timeout of its peer.
 const JOIN_TIMEOUT: Duration = Duration::from_millis(800);
@@ -30,12 +39,13 @@ const FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(10);
 /// Connections to a port that serves only metrics.
 const SCRAPERS_MAX: usize = 16;
 
+/// The paths that need no credential.
+const OPEN_PATHS: [&str; 4] = ["/health", "/health/live", "/health/ready", "/metrics"];
+
 /// The services behind the node port.
 pub(crate) struct NodePort {
     /// gRPC, `/health` and `/metrics`.
-    pub(crate) router: Arc<Router>,
-    /// The part of it for clients without a certificate, if certificates are required.
-    pub(crate) open_router: Arc<Router>,
+    pub(crate) router: Router,
     pub(crate) tls: Option<Arc<Tls>>,
     /// Knows the names of the nodes. `None` if the port is not for nodes.
     pub(crate) state: Option<Arc<NodeState>>,
@@ -73,23 +83,22 @@ impl NodePort {
         .await;
     }
 
-    async fn connection(&self, http: &HttpServer, connection: Connection<TcpStream>, slot: &Arc<Slot>) {
+    async fn connection(self: &Arc<Self>, http: &HttpServer, connection: Connection<TcpStream>, slot: &Arc<Slot>) {
         let served = async {
             let stream = connection.secure(self.tls.as_deref()).await?;
-            let role = slot.client().role();
-            let is_open = !self.tls.as_ref().is_some_and(|tls| tls.is_required());
             match sniff(stream, FIRST_BYTES_TIMEOUT).await? {
-                Sniffed::Fabric(stream) if is_open || role == Some(Role::Node) => {
+                Sniffed::Fabric(stream) => {
                     self.peer(stream, slot).await;
                     Ok(())
                 }
-                Sniffed::Tunnels(stream, fingerprint) if is_open || role == Some(Role::Node) => {
+                Sniffed::Tunnels(stream, fingerprint) => {
                     self.tunnels(stream, fingerprint, slot).await;
                     Ok(())
                 }
-                Sniffed::Fabric(_) | Sniffed::Tunnels(..) => Err("the client has no certificate of a node".into()),
-                Sniffed::Http(stream) if is_open || role.is_some() => http.serve(stream, slot, &self.router).await,
-                Sniffed::Http(stream) => http.serve(stream, slot, &self.open_router).await,
+                Sniffed::Http(stream) => {
+                    let requests = Requests { port: Arc::clone(self), is_admitted: AtomicBool::new(false) };
+                    http.serve(stream, slot, &Arc::new(requests)).await
+                }
             }
         };
         if let Err(error) = served.await {
@@ -100,6 +109,9 @@ impl NodePort {
 
     /// Lets another node of this cluster use the tunnels of this one.
     async fn tunnels(&self, stream: Stream<Connection<TcpStream>>, fingerprint: u64, slot: &Slot) {
+        if !self.admits_node(slot).await {
+            return;
+        }
         let member = self.state.as_ref().and_then(|state| state.member.get());
         let member = member.filter(|member| member.joined.fingerprint == fingerprint);
         if let Some(router) = member.and_then(|member| member.invoker.get()?.runners()) {
@@ -115,6 +127,10 @@ impl NodePort {
         let Some(fabric) = joined.ok().and_then(|joined| joined.ok()?.clone()) else {
             return;
         };
+        // Only now does a node without a metadata server know the members.
+        if !self.admits_node(slot).await {
+            return;
+        }
         let may_be = |node| {
             let member = self.state.as_ref().and_then(|state| state.member.get());
             let view = member.map(|member| member.metadata.view());
@@ -127,33 +143,80 @@ impl NodePort {
             served.await;
         }
     }
+
+    async fn admits_node(&self, slot: &Slot) -> bool {
+        let Some(state) = &self.state else {
+            return false;
+        };
+        let admitted = gate::admit_node(state, slot.client()).await;
+        admitted.inspect_err(|refusal| tracing::debug!(%refusal, "refused a connection of a node")).is_ok()
+    }
 }
 
-/// The response to clients that need a certificate.
-pub(crate) async fn unauthenticated(request: http::Request<Body>) -> Result<http::Response<Body>, Infallible> {
-    const REASON: &str = "a client certificate is required; `abidectl access ca issue NAME` creates one";
-    Ok(if is_grpc(&request) {
-        tonic::Status::unauthenticated(REASON).into_http()
-    } else {
-        let mut response = http::Response::new(Body::from(format!("{REASON}\n")));
-        *response.status_mut() = http::StatusCode::UNAUTHORIZED;
-        response
-    })
+/// The HTTP requests of one connection.
+struct Requests {
+    port: Arc<NodePort>,
+    /// Saves the lookup of names for later requests.
+    is_admitted: AtomicBool,
 }
 
-fn is_grpc(request: &http::Request<Body>) -> bool {
+impl Requests {
+    async fn admit(&self, request: &mut Request<()>, client: &ClientInfo) -> Result<(), Refusal> {
+        let Some(state) = &self.port.state else {
+            return Ok(());
+        };
+        // A proxy can send requests of its own and those of its clients on one connection.
+        if !self.is_admitted.load(Ordering::Relaxed) || abide_access::browser::is_proxied(request.headers()) {
+            match gate::admit_request(state, client, request).await? {
+                Admitted::Fully => self.is_admitted.store(true, Ordering::Relaxed),
+                Admitted::ToInquire => {
+                    request.extensions_mut().insert(InquiryOnly);
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Handler for Requests {
+    type Body = Body;
+
+    async fn respond(&self, request: Request<RequestBody>, client: &ClientInfo) -> Response<Body> {
+        if OPEN_PATHS.contains(&request.uri().path()) {
+            return self.port.router.respond(request, client).await;
+        }
+        let (parts, body) = request.into_parts();
+        let mut head = Request::from_parts(parts, ());
+        match self.admit(&mut head, client).await {
+            Ok(()) if is_grpc(&head) => self.port.router.respond(head.map(|()| body), client).await,
+            // The services would also take the `POST` of a web page for gRPC.
+            Ok(()) => unknown_path(),
+            Err(refusal) if is_grpc(&head) => tonic::Status::unauthenticated(refusal.to_string()).into_http(),
+            Err(refusal) => (StatusCode::UNAUTHORIZED, format!("{refusal}\n")).into_response(),
+        }
+    }
+
+    fn refusal(&self, request: &Request<RequestBody>) -> Option<Response<Body>> {
+        self.port.router.refusal(request)
+    }
+}
+
+/// Browsers speak HTTP/2 only with TLS, and send this type only with the permission of the server.
+fn is_grpc<B>(request: &Request<B>) -> bool {
     let content_type = request.headers().get(http::header::CONTENT_TYPE);
-    content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"))
+    request.version() == Version::HTTP_2
+        && content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"))
 }
 
 /// The response for unknown paths: `unimplemented` for gRPC, 404 for HTTP.
-pub(crate) async fn not_found(request: http::Request<Body>) -> Result<http::Response<Body>, Infallible> {
-    let response = if is_grpc(&request) {
+pub(crate) async fn not_found(request: Request<Body>) -> Result<Response<Body>, Infallible> {
+    Ok(if is_grpc(&request) {
         tonic::Status::unimplemented("this node does not have this service").into_http()
     } else {
-        let mut response = http::Response::new(Body::from("not found\n"));
-        *response.status_mut() = http::StatusCode::NOT_FOUND;
-        response
-    };
-    Ok(response)
+        unknown_path()
+    })
+}
+
+fn unknown_path() -> Response<Body> {
+    (StatusCode::NOT_FOUND, "not found\n").into_response()
 }

@@ -25,11 +25,6 @@ pub(crate) fn router(
     grpc::router(state, snapshots, Arc::new(restart)).merge(http(state, metrics)).fallback(node_port::not_found)
 }
 
-/// What the node port serves to clients without a certificate, if certificates are required: health checks and metrics.
-pub(crate) fn open_router(state: &Arc<NodeState>, metrics: &MetricsText) -> Router {
-    http(state, metrics).fallback(node_port::unauthenticated)
-}
-
 fn http(state: &Arc<NodeState>, metrics: &MetricsText) -> Router {
     let health = {
         let state = Arc::clone(state);

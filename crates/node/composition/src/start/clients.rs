@@ -60,7 +60,8 @@ impl ClientServers<'_> {
             Arc::new(AdminObserver::new(Arc::clone(&self.running.state), Arc::clone(&self.engine.schema_refresh)));
         let memory = self.running.state.config.ingress.memory_limit;
         let audit = self.running.state.audit.clone();
-        let access = access.with_audit(audit);
+        let trusted = Arc::clone(&self.running.state.admission.trusted);
+        let access = access.with_audit(audit).with_trusted(trusted);
         let stop = self.running.clients.clone();
         let (access, follow) = access::follow(&self.member.metadata, access, stop);
         self.spawn("access", follow);
@@ -103,6 +104,7 @@ impl ClientServers<'_> {
             tracer: self.running.tracer.clone(),
             secret_headers: limits.secret_headers,
             access: limits.access,
+            websites: options::websites(&self.running.state, self.member.metadata.clone()),
             ..options::ingress(&self.running.state.config)
         };
         if let Some(server) = self.running.state.server.get().cloned() {

@@ -75,9 +75,11 @@ pub(crate) async fn survey(state: &NodeState) -> MetadataSurvey {
             Ok(Directory::Empty(server) | Directory::Metadata(server)) => server,
             Err(unreachable) => MetadataHolding { address, unreachable, ..MetadataHolding::default() },
         };
-        // A server may be known by several addresses.
-        let is_same = |found: &MetadataHolding| id(found) == id(&server) && found.fingerprint == server.fingerprint;
-        if id(&server).is_none() || !servers.iter().any(is_same) {
+        // A server may be known by several addresses. One that has not answered has no name.
+        let is_same = |found: &MetadataHolding| {
+            found.name == server.name && id(found) == id(&server) && found.fingerprint == server.fingerprint
+        };
+        if server.name.is_empty() || !servers.iter().any(is_same) {
             servers.push(server);
         }
     }

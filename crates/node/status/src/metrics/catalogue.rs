@@ -109,7 +109,7 @@ pub const FAMILIES: &[Family] = &[
     counter("restate_ingress_http_connection_created_total", &["status"], "Accepted client connections.").when(INGRESS),
     counter("restate_ingress_http_connection_dropped_total", &["status"], "Closed client connections: success, or incomplete if the connection broke.").when(INGRESS),
     gauge("abide_ingress_requests_in_progress", &[], "Requests in progress.").when(INGRESS),
-    counter("abide_access_refused_total", &[], "Requests to the ingress and the admin API without a suitable token. With `access.mode = \"watch\"`, they are allowed."),
+    counter("abide_access_refused_total", &[], "Requests to the ingress and the admin API that need a token and lack a suitable one. With `access.mode = \"watch\"`, also those that only `required` would refuse."),
     counter("abide_ingestion_records_total", &[], "Records accepted durably over gRPC.").when(INGRESS),
     counter("abide_ingestion_repetitions_total", &[], "Records received again over gRPC and ignored.").when(INGRESS),
     counter("restate_invocation_client_requests_total", &["partition_id", "status"], "Requests from this node to partition leaders by result: success, not-leader, no-leader, overloaded, stopped. All except success are retried."),

@@ -4,7 +4,7 @@ use abide_rpc::proto::cluster::{ClusterStatus, Problem};
 
 use super::report::Report;
 use super::{
-    backups, consumer_groups, credentials, disks, documents, expiry, exposure, links, locations, log_copies, metadata,
+    admission, backups, consumer_groups, credentials, disks, documents, expiry, links, locations, log_copies, metadata,
     moves, nodes, outages, partitions, replicas, snapshots, spread, surroundings,
 };
 use crate::survival::{Layout, Survival};
@@ -35,7 +35,7 @@ pub(crate) fn problems(cluster: &ClusterStatus, layout: &Layout, survival: &Surv
     backups::check(cluster, &mut report);
     nodes::check_versions(cluster, &mut report);
     nodes::check_upgrade(cluster, &mut report);
-    exposure::check(cluster, &mut report);
+    admission::check(cluster, &mut report);
     spread::check(cluster, &mut report);
     report.into_problems()
 }

@@ -3,13 +3,13 @@
 //! `abidectl status`, `GET /api/v1/cluster/stats` and `abide_cluster_problems` all use [`find::problems`], so that they
 //! never disagree. Each problem is reported once and lists everything that it affects.
 
+mod admission;
 mod backups;
 mod consumer_groups;
 mod credentials;
 mod disks;
 mod documents;
 mod expiry;
-mod exposure;
 pub(crate) mod find;
 mod links;
 mod locations;

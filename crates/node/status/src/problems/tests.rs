@@ -369,14 +369,17 @@ fn the_reason_of_a_failure_is_reported_before_and_after_the_restart() {
 }
 
 #[test]
-fn nodes_that_anyone_can_control_are_reported_once() {
+fn refused_nodes_and_a_trusted_host_are_reported_once() {
     let mut cluster = healthy();
     for id in [1, 3] {
-        status(&mut cluster, id).open_addresses = vec!["0.0.0.0:5122".to_owned()];
+        status(&mut cluster, id).refused_nodes = vec!["10.0.0.9".to_owned()];
     }
-    assert_eq!(found(&cluster), ["notice ports-unprotected: N1, N3"]);
+    assert_eq!(found(&cluster), ["notice node-refused: N1, N3"]);
     let message = &find::all(&cluster)[0].message;
-    assert_eq!(message, "anyone who can reach N1 (n1), N3 (n3) can control the cluster");
+    assert_eq!(message, "nodes at 10.0.0.9 are refused by N1 (n1), N3 (n3), because no member has such an address");
+    let mut cluster = healthy();
+    status(&mut cluster, 2).container_host = vec!["172.17.0.1".to_owned()];
+    assert_eq!(found(&cluster), ["notice container-host-trusted: N2"]);
 }
 
 fn messages(cluster: &ClusterStatus) -> Vec<String> {

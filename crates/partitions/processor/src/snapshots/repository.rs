@@ -190,7 +190,15 @@ pub fn addresses(view: &View) -> Vec<String> {
     let former = view.cluster.as_ref().map_or(&[][..], |cluster| &cluster.former_addresses);
     let nodes = view.nodes.with_role(Role::MetadataServer).map(|(_, node)| node);
     let present = nodes.filter(|node| node.directory != 0 || !former.contains(&node.address));
-    present.map(|node| node.address.clone()).collect()
+    present.map(|node| with_machine(&node.address)).collect()
+}
+
+/// A node without configured addresses runs at `localhost`, and so would its copy on another machine.
+fn with_machine(address: &str) -> String {
+    match address.strip_prefix("localhost:") {
+        Some(port) => format!("{}:{port}", abide_config::host_name()),
+        None => address.to_owned(),
+    }
 }
 
 /// The name of this cluster in repositories.

@@ -154,10 +154,10 @@ async fn saved_queries_are_accepted() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_page_of_another_origin_can_read_each_answer() {
-    let options = Options { ingress: "request-size-limit = 2000".to_owned(), ..Options::small() };
-    let cluster = Cluster::start(1, options).await;
-    cluster.register(&serve(Endpoint::builder().bind(Mirror).build(), "127.0.0.1").await).await;
     let origin = "https://shop.example";
+    let ingress = format!("request-size-limit = 2000\nallowed-origins = ['{origin}']");
+    let cluster = Cluster::start(1, Options { ingress, ..Options::small() }).await;
+    cluster.register(&serve(Endpoint::builder().bind(Mirror).build(), "127.0.0.1").await).await;
     for (target, length, status) in [("bytes", 1, 200), ("bytes", 3000, 413), ("unknown", 1, 404)] {
         let url = format!("{}/Mirror/a/{target}", cluster.ingress(0));
         let headers = [("origin", origin), ("idempotency-key", "one"), ("content-type", "application/octet-stream")];

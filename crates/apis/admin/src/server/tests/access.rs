@@ -1,6 +1,6 @@
 //! Tokens and grants.
 
-use abide_access::{Grant, Mode, Role, Sender, Target, Tokens};
+use abide_access::{Grant, Mode, PortKind, Role, Sender, Target, Tokens};
 use abide_audit::AuditLog;
 use axum::middleware::from_fn_with_state;
 use axum::routing::post;
@@ -35,7 +35,7 @@ async fn tokens(mode: Mode) -> (AccessControl, Vec<Sender>) {
     access.set_tokens(&tokens);
     let mut senders = Vec::new();
     for request in &requests {
-        senders.push(access.identify(request, None, None).await);
+        senders.push(access.identify(request, PortKind::Control, None, None).await);
     }
     (access, senders)
 }

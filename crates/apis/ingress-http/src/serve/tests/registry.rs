@@ -157,8 +157,7 @@ async fn a_long_snapshot_arrives_as_one_message() {
 
 #[tokio::test]
 async fn other_websites_and_ordinary_requests_cannot_subscribe() {
-    let options = IngressOptions { allowed_origins: vec!["http://o".parse().unwrap()], ..IngressOptions::default() };
-    let running = start(&FakePartitions::new(4), options).await;
+    let running = start(&FakePartitions::new(4), allowing("http://o")).await;
     let refused = subscribe(&running, "origin: http://evil").await;
     let Err(Error::Http(response)) = refused else {
         panic!("{refused:?}");

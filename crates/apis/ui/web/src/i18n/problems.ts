@@ -306,9 +306,13 @@ export const zhProblems: Messages["problems"] = (code, subjects, values) => {
             `${partitions}的副本无法迁出：副本位置已冻结、有节点没有响应，或没有其他节点可以接收`,
             "请先启动没有响应的节点；再运行 `abidectl partitions placement show`，然后解除冻结或启动更多节点",
         ],
-        "ports-unprotected": [
-            `任何能够访问 ${names} 的人都可以控制整个集群`,
-            '请启用 TLS 和访问令牌，参见 docs/operate/security.md；如果其他机器无需访问，请设置 `bind-ip = "127.0.0.1"`',
+        "node-refused": [
+            `${names} 拒绝了位于 ${values.addresses} 的节点，因为没有成员使用该地址`,
+            "请在每个成员上把新增或迁移的节点加入 `metadata-client.addresses`，或把位于 NAT 之后的节点的来源地址加入 `trusted-networks`，然后用 SIGHUP 重新加载配置",
+        ],
+        "container-host-trusted": [
+            `容器的宿主机（${values.addresses}）无需令牌即可控制 ${names}`,
+            "请只在 127.0.0.1 上发布管理 API 和节点端口；或设置 `trusted-networks = []` 并使用令牌",
         ],
         "versions-mixed": ["节点运行的版本不一致", "请完成升级"],
     };

@@ -77,8 +77,8 @@ function Health() {
     const counts = countsOf(data);
     const text = t.wellText(counts.nodes, counts.partitions);
     // The other notices disappear without an action of the operator.
-    const unprotected = data.problems.find((problem) => problem.code === "ports-unprotected");
-    const warning = unprotected && describeProblem(unprotected, data.members).title;
+    const trusted = data.problems.find((problem) => problem.code === "container-host-trusted");
+    const warning = trusted && describeProblem(trusted, data.members).title;
     return <Sentence health="well" title={t.well} text={warning ? `${text} ${warning}` : text} />;
 }
 

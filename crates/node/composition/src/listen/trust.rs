@@ -1,0 +1,39 @@
+//! Tells the ports whom they trust without a credential. Start at [`configure`].
+
+use std::net::IpAddr;
+
+use abide_config::Config;
+use abide_input::network::Network;
+use abide_node_status::admission::Admission;
+
+/// Applies `trusted-networks` and `metadata-client.addresses`, at the start and at each reload.
+pub(crate) fn configure(admission: &Admission, config: &Config) {
+    let networks = config.trusted();
+    let container_host = if networks.contains(&Network::ContainerHost) { container_host() } else { Vec::new() };
+    admission.trusted.set(networks, container_host);
+    admission.set_listed(config.metadata_client.hosts_and_ports());
+}
+
+/// The addresses from which connections to a published port arrive: the gateway with Docker, and the container's own
+/// address with rootless Podman.
+#[cfg(target_os = "linux")]
+fn container_host() -> Vec<IpAddr> {
+    /// Docker Desktop forwards them from the gateway of its virtual machine.
+    const DOCKER_DESKTOP: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(192, 168, 65, 1));
+    let mut addresses = Vec::new();
+    for interface in netdev::interfaces().filter(|interface| !interface.is_loopback()) {
+        if let Some(gateway) = &interface.gateway {
+            addresses.extend(gateway.ipv4.iter().copied().map(IpAddr::from));
+            addresses.extend(gateway.ipv6.iter().copied().map(IpAddr::from));
+        }
+        addresses.extend(interface.ip_addrs());
+    }
+    addresses.push(DOCKER_DESKTOP);
+    addresses
+}
+
+/// Containers run Linux.
+#[cfg(not(target_os = "linux"))]
+fn container_host() -> Vec<IpAddr> {
+    Vec::new()
+}
