@@ -46,7 +46,8 @@ pub struct Options {
     pub locations: Vec<String>,
     /// Do not provision the cluster. The test does that with `abidectl`.
     pub unprovisioned: bool,
-    /// Runs each node in its own network namespace. If `None`, all nodes use the loopback interface.
+    /// Runs each node in its own network namespace, where it trusts the test. If `None`, all nodes use the loopback
+    /// interface.
     pub network: Option<Arc<Network>>,
     /// Additional environment variables of single nodes.
     pub environment: BTreeMap<usize, Vec<(String, String)>>,
@@ -87,6 +88,9 @@ impl Options {
         if let Some(timeout) = self.failure_timeout {
             let millis = timeout.as_millis();
             lines += &format!("networking.failure-timeout = \"{millis}ms\"\n");
+        }
+        if let Some(network) = &self.network {
+            lines += &format!("trusted-networks = [\"{}\"]\n", network.host());
         }
         lines + &self.config
     }
@@ -351,6 +355,12 @@ impl Cluster {
         let node = &mut self.nodes[index];
         let process = Process::start(&node.name, &mut command, &log).expect("start the server");
         node.process = Some(process);
+    }
+
+    /// Lets a running node read its configuration again, which then lists all nodes that were prepared.
+    pub fn reload(&self, index: usize) {
+        self.write_config(index);
+        self.signal(index, "HUP");
     }
 
     fn write_config(&self, index: usize) -> PathBuf {

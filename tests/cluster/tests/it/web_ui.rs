@@ -43,6 +43,11 @@ fn all_pages_show_a_sample_in_a_browser() {
 }
 
 #[test]
+fn other_websites_run_no_handler_in_a_browser() {
+    run_scenarios("test/cluster/websites.mjs");
+}
+
+#[test]
 fn a_chat_survives_a_reload_and_kills_in_a_browser() {
     run_scenarios("test/cluster/chat.mjs");
 }

@@ -9,9 +9,9 @@ import { chromium } from "playwright-core";
 
 const axe = readFileSync(createRequire(import.meta.url).resolve("axe-core/axe.min.js"), "utf8");
 
-export function launch() {
+export function launch(options = {}) {
     const find = fileURLToPath(new URL("../../../../../scripts/find-browser", import.meta.url));
-    return chromium.launch({ executablePath: execFileSync(find, { encoding: "utf8" }).trim() });
+    return chromium.launch({ executablePath: execFileSync(find, { encoding: "utf8" }).trim(), ...options });
 }
 
 /** What every page has once its first data is there. */

@@ -2,8 +2,9 @@
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
+import { createReadStream } from "node:fs";
 import http from "node:http";
-import { fileURLToPath, pathToFileURL } from "node:url";
+import { fileURLToPath } from "node:url";
 import { deadline, eventually } from "./cluster.mjs";
 import { startNginx } from "./nginx.mjs";
 import { browser, button, checkInert, cluster, open, row, scenario, status } from "./site.mjs";
@@ -46,11 +47,21 @@ function run(t, file, variables) {
 
 const configure = (settings) => eventually("the settings", () => cluster.admin("PATCH", "services/Agent", settings));
 
+async function serveChatPage(t, port) {
+    const server = http.createServer((_, response) => {
+        response.writeHead(200, { "content-type": "text/html" });
+        createReadStream(`${root}examples/recipes/chat.html`).pipe(response);
+    });
+    await once(server.listen(port, "127.0.0.1"), "listening");
+    t.after(() => server.close().closeAllConnections());
+}
+
 /** Starts the recipe in a language. `visit` opens the page of a chat. */
 async function startChat(t, language, variables) {
     const [port, webPort, isPython] = [nextPort++, nextPort++, language === "python"];
     const service = run(t, isPython ? "serve.py" : "serve.ts", { PORT: port, ...variables });
     const web = isPython ? null : run(t, "web.ts", { CHAT_PORT: webPort });
+    if (isPython) await serveChatPage(t, webPort);
     // The languages have different handlers.
     const deployment = { uri: cluster.urlOf(port), force: true };
     await eventually("the registration", () => cluster.admin("POST", "deployments", deployment));
@@ -59,8 +70,8 @@ async function startChat(t, language, variables) {
     const visit = async (key, tenant = "acme") => {
         const page = await (await browser.newContext()).newPage();
         page.setDefaultTimeout(deadline);
-        const file = pathToFileURL(`${root}examples/recipes/chat.html`);
-        await page.goto(web ? `${cluster.urlOf(webPort)}/${tenant}/${key}` : `${file}?key=${key}&ingress=${nginx}`);
+        const path = web ? `${tenant}/${key}` : `chat.html?key=${key}&ingress=${nginx}`;
+        await page.goto(`${cluster.urlOf(webPort)}/${path}`);
         return page;
     };
     return { service, web, visit };
