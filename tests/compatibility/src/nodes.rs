@@ -41,7 +41,7 @@ impl Nodes {
     /// Creates a new cluster.
     pub(crate) async fn create(programs: Programs) -> Nodes {
         let mut nodes = Nodes::prepare(programs, Era::Before, false).await;
-        nodes.start().await;
+        nodes.form().await;
         for (partition, node) in [(0, "node1"), (1, "node2")] {
             let place = format!("partitions placement set {partition} --replicas {node} --freeze recording");
             nodes.programs.operate(&nodes.cluster, &place).await;
@@ -100,9 +100,16 @@ impl Nodes {
         Nodes { cluster, programs, services }
     }
 
-    /// Starts both nodes and waits until all partitions serve.
+    /// Starts both nodes on recorded data, and waits until all partitions serve. Their addresses are new, so they have
+    /// to move together. Alone, the first node would take itself for a copy.
     pub(crate) async fn start(&mut self) {
-        // The first node replaces its stored address before the second one can read it.
+        self.cluster.start_node(0);
+        self.cluster.start_node(1);
+        self.wait_until_active().await;
+    }
+
+    /// Lets the first node form a cluster, adds the second one, and waits until all partitions serve.
+    async fn form(&mut self) {
         self.cluster.start_node(0);
         self.wait_for("nodes list", "liveness", "alive", 1).await;
         self.cluster.start_node(1);

@@ -18,6 +18,7 @@ use tokio::net::{TcpListener, TcpStream};
 /// The stored address of the services. Nodes reach it through [`Services::proxy`], so no stored port has to be free.
 pub(crate) const URI: &str = "http://services.invalid";
 const SLEEP: Duration = Duration::from_secs(3600);
+const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// When the handlers run. Each step returns this.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -52,6 +53,10 @@ pub(crate) enum Wait {
     CallOf(Box<Job>),
     /// Sleeps, and returns its code version.
     CodeVersion,
+    /// Like `RefusedStep`, but runs a further step before it fails.
+    RefundedStep,
+    /// The result of a callee with this job, for a second at most.
+    TimedCallOf(Box<Job>),
 }
 
 /// The input of `Work/run`.
@@ -210,6 +215,19 @@ impl Work {
             Wait::CodeVersion => {
                 ctx.sleep(SLEEP).await?;
                 ctx.headers().get("x-abide-version").cloned().unwrap_or_default()
+            }
+            Wait::RefundedStep => {
+                let body = self.0.step(&name, "refused");
+                let outcome = ctx.run(move || body).name("refused").await;
+                step!(ctx, self.0, &name, "refund");
+                outcome?
+            }
+            Wait::TimedCallOf(job) => {
+                let call = ctx.service_client::<WorkClient>().run(Json(*job)).call();
+                restate_sdk::select! {
+                    result = call => result?,
+                    _ = ctx.sleep(CALL_TIMEOUT) => "timeout".to_owned(),
+                }
             }
         };
         let last = step!(ctx, self.0, &name, "last");

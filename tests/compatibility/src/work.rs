@@ -94,7 +94,60 @@ impl<'a> Work<'a> {
             work.inheriting_pause().await;
             work.request_settings().await;
         }
+        if nodes.has_route("/api/v1/figures").await {
+            work.expiring_workflow().await;
+            work.contested_workflow().await;
+        }
         work.script
+    }
+
+    /// A completed workflow that expires without a timer and without a read, together with its state and its promises.
+    async fn expiring_workflow(&mut self) {
+        let retain =
+            |time| Request::new("admin PATCH /services/Order").body(json!({ "workflow_completion_retention": time }));
+        self.now(retain("1d")).await;
+        for promise in ["paid", "shipped"] {
+            self.now(Request::new("ingress POST /Order/expiring/resolve").body(promise)).await;
+        }
+        let id = self.send("expiring", Request::new("ingress POST /Order/expiring/run/send"), "completed").await;
+        self.now(retain("36500d")).await;
+        let tables = [
+            (format!("sys_invocation where id = '{id}'"), 1),
+            ("state where service_key = 'expiring'".to_owned(), 1),
+            ("sys_promise where service_key = 'expiring'".to_owned(), 2),
+        ];
+        for (table, rows) in tables {
+            let count = format!("select count(*) as found from {table}");
+            self.now(Request::rows(&count, json!([{ "found": rows }]))).await;
+            self.later(Request::rows(&count, json!([{ "found": 0 }])));
+        }
+    }
+
+    /// A workflow that belongs to the schedule that has started it. Two other schedules have the same key and time.
+    async fn contested_workflow(&mut self) {
+        // Its times are in 2011 and 2110.
+        let definition = json!({
+            "service": "Lottery", "key": "nightly", "handler": "run", "interval": "36500d", "offset": "15000d",
+        });
+        for name in ["owner", "rival", "latecomer"] {
+            self.now(Request::new(format!("admin PUT /schedules/{name}")).body(&definition)).await;
+        }
+        let year = json!({ "from": "2011-01-01T00:00:00Z", "until": "2012-01-01T00:00:00Z" });
+        let backfill = |name| Request::new(format!("admin POST /schedules/{name}/backfill")).body(&year);
+        let has_run =
+            |name, run| Request::new(format!("admin GET /schedules/{name}")).until(json!({ "history": [run] }));
+        let taken = json!({ "status": "skipped", "reason": "taken" });
+
+        self.now(backfill("owner")).await;
+        let owner = self.now(has_run("owner", json!({ "status": "running" }))).await;
+        let id = text(&owner["history"][0]["invocation_id"]);
+        self.now(has_status(&id, "suspended")).await;
+        self.now(backfill("rival")).await;
+        self.repeat(has_run("rival", taken.clone())).await;
+        self.later(backfill("latecomer"));
+        self.later(has_run("latecomer", taken));
+        self.later(Request::new("ingress POST /Work/signal").body(&id));
+        self.later(has_run("owner", json!({ "status": "succeeded" })));
     }
 
     /// An invocation that keeps its code version, although its service has a later one.
