@@ -32,7 +32,7 @@ jobs:
     steps:
       - uses: actions/checkout@v6
         with:
-          # The suite `upgrade` builds the released commits.
+          # Some suites build released commits.
           fetch-depth: 0
       - run: sudo install --directory --owner "$USER" /var/cache/abide
       - uses: actions/cache/restore@v5

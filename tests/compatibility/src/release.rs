@@ -20,15 +20,11 @@ pub struct Release {
 }
 
 impl Release {
-    /// The commit of 0.3.0.
-    pub const V0_3: &str = "09ad67a";
-    /// The commit of 0.4.0.
-    pub const V0_4: &str = "80deabb";
-    /// The commit of 0.5.0.
-    pub const V0_5: &str = "2b9730d";
-    /// The commit of 0.6.0.
+    /// The commit of the last release, which must work together with this checkout.
+    pub const LAST: &str = include_str!("../last-release").trim_ascii_end();
+    /// The commit of 0.6.0, whose server writes data for the suite `old-data`.
     pub const V0_6: &str = "461b511";
-    /// The commit of 0.7.0.
+    /// The commit of 0.7.0, whose server writes data for the suite `old-data`.
     pub const V0_7: &str = "9a2c92f";
 
     /// The server of a released commit. Panics if it is missing.
@@ -60,7 +56,7 @@ impl Release {
         let folder = target.join("released").join(&self.commit);
         let programs = Programs { server: folder.join(SERVER), folder };
         let server = programs.path(SERVER);
-        assert!(server.exists(), "{} is missing; run `scripts/released-programs` first", server.display());
+        assert!(server.exists(), "{} is missing; run `scripts/released-programs {}`", server.display(), self.commit);
         programs
     }
 }
@@ -90,12 +86,12 @@ impl Programs {
         Programs { server, folder }
     }
 
-    /// The tools of this checkout, with the server of a released commit.
-    pub fn with_server_of(commit: &str) -> Programs {
-        Programs { server: Release::server(commit), ..Programs::current() }
+    /// The tools of this checkout, with the server of the last release.
+    pub fn with_released_server() -> Programs {
+        Programs { server: Release::server(Release::LAST), ..Programs::current() }
     }
 
-    /// The path of a program. Early releases do not have all programs.
+    /// The path of a program.
     pub fn path(&self, program: &str) -> PathBuf {
         if program == SERVER { self.server.clone() } else { self.folder.join(program) }
     }

@@ -4,6 +4,7 @@ use std::fs;
 use std::process::Command;
 
 use abide_test_cluster::observe;
+use abide_types::Feature;
 use serde_json::json;
 
 use super::{BACKUP, KILLED, SCRIPT, STOPPED};
@@ -19,6 +20,8 @@ pub enum Source {
     Logs,
     /// In the partition stores of nodes that were stopped.
     Stores,
+    /// In the same stores, after the upgrade is finalized.
+    FinalizedStores,
     /// In snapshots. The partition stores are lost, and the logs are trimmed.
     Snapshots,
     /// In a backup, which is restored to a new cluster.
@@ -32,6 +35,10 @@ pub async fn finish(release: &Release, source: Source) {
     let mut script = unpack(&nodes, release, source);
     match source {
         Source::Logs | Source::Stores => nodes.start().await,
+        Source::FinalizedStores => {
+            nodes.start().await;
+            finalize(&nodes).await;
+        }
         Source::Snapshots => {
             for node in 0..nodes.cluster.len() {
                 let stores = nodes.cluster.data(node).join("partitions");
@@ -53,7 +60,7 @@ pub async fn finish(release: &Release, source: Source) {
 fn unpack(nodes: &Nodes, release: &Release, source: Source) -> Script {
     let archive = release.file(match source {
         Source::Logs => KILLED,
-        Source::Stores | Source::Snapshots => STOPPED,
+        Source::Stores | Source::FinalizedStores | Source::Snapshots => STOPPED,
         Source::Backup => BACKUP,
     });
     let root = nodes.cluster.folder();
@@ -65,6 +72,12 @@ fn unpack(nodes: &Nodes, release: &Release, source: Source) -> Script {
     assert!(status.expect("run tar").success(), "cannot read {}", archive.display());
     let script = fs::read(root.join(SCRIPT)).expect("read the script");
     serde_json::from_slice(&script).expect("a valid script")
+}
+
+async fn finalize(nodes: &Nodes) {
+    observe::succeeds(&nodes.cluster, 0, "upgrade finalize --yes").await;
+    let newest_version = Feature::ALL.iter().filter_map(|feature| feature.version()).max();
+    observe::rows(&nodes.cluster, "config get", |rows| rows[0]["state_machine"] == json!(newest_version)).await;
 }
 
 async fn restore(nodes: &mut Nodes) {

@@ -69,9 +69,9 @@ pub async fn missing_in_a_cluster() -> Vec<String> {
     released.missing_in(&tour::run(Programs::current(), &released).await.list)
 }
 
-/// The lines of the tour with a command that fails, if the current tools use the server of a released commit.
-pub async fn commands_that_fail_at(commit: &str) -> Vec<FailedCommand> {
-    tour::run(Programs::with_server_of(commit), &List::default()).await.failed_commands
+/// The lines of the tour with a command that fails, if the current tools use the server of the last release.
+pub async fn commands_that_fail_at_the_last_release() -> Vec<FailedCommand> {
+    tour::run(Programs::with_released_server(), &List::default()).await.failed_commands
 }
 
 /// The error of the current server for the complete configuration of a release, if it rejects that.

@@ -147,7 +147,7 @@ impl Tour<'_> {
                     self.variables.insert(name.to_owned(), text(value).to_owned());
                 }
             }
-            // An early release lacks this feature. If the current programs lack it, the comparison fails.
+            // The release lacks this feature. If the current programs lack it, the comparison fails.
             Err(error) => {
                 println!("{line}: {error}");
                 if words[0].starts_with("abide") {
@@ -164,9 +164,6 @@ impl Tour<'_> {
 
     async fn command(&self, words: &[&str]) -> Result<(String, Vec<Value>), String> {
         let Nodes { cluster, programs, .. } = self.nodes;
-        if !programs.path(words[0]).exists() {
-            return Err("the program does not exist".to_owned());
-        }
         let arguments = [&words[1..], &["--json", "--yes"]].concat();
         let output = programs.run(Some(cluster), words[0], &arguments).await;
         if !output.status.success() {

@@ -1,4 +1,4 @@
-//! Code versions beside the programs of release 0.6.0, which does not know them.
+//! Code versions in the data of release 0.6.0, which does not know them.
 
 use abide_test_cluster::observe::{self, eventually, require};
 use abide_test_cluster::versions::{self, clear, deploy, result_under};
@@ -8,7 +8,7 @@ use http::Method;
 use serde_json::{Value, json};
 
 const NODES: usize = 3;
-/// Enough orders to reach old and new leaders.
+/// Enough orders to reach several partitions.
 const ORDERS: usize = 4;
 
 /// Sends an order with a header that claims version 9. Before the finalization, that is a header like any other.
@@ -46,12 +46,10 @@ async fn after_an_upgrade_from_release_0_6_versions_begin_with_the_finalization(
     for node in 0..NODES {
         cluster.terminate(node).await;
         cluster.set_program(node, Programs::current().path("abide-server"));
-        cluster.start_node(node);
-        cluster.wait_until_node_serves(node).await;
-        observe::all_nodes_lead(&cluster).await;
-        add_paused_orders(&cluster, &mut orders).await;
-        compare_replicas(&cluster, Options::FEW_PARTITIONS).await;
     }
+    cluster.start_nodes().await;
+    add_paused_orders(&cluster, &mut orders).await;
+    compare_replicas(&cluster, Options::FEW_PARTITIONS).await;
     let registered = deploy(&cluster, &services.uri(), 3).await.to_string();
     assert!(registered.contains("abidectl upgrade finalize"), "{registered}");
 
@@ -71,9 +69,4 @@ async fn after_an_upgrade_from_release_0_6_versions_begin_with_the_finalization(
     cluster.ask(0, Method::POST, &format!("/api/v1/invocations/{delayed}/wake"), &Value::Null).await.expect_success();
     assert_eq!(cluster.attach(0, &delayed).await.expect_success(), result_under("3"));
     compare_replicas(&cluster, Options::FEW_PARTITIONS).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn an_orphan_at_a_runner_of_release_0_6_keeps_its_version() {
-    versions::check_orphan_at_runner(&Release::server(Release::V0_6).with_file_name("abide")).await;
 }

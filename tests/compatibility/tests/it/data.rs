@@ -20,6 +20,11 @@ async fn work_in_the_stores_of_stopped_nodes_is_finished() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn work_in_the_stores_is_finished_after_the_finalization() {
+    finish_all(Source::FinalizedStores).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn work_in_snapshots_is_finished() {
     finish_all(Source::Snapshots).await;
 }

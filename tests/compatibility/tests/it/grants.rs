@@ -10,13 +10,13 @@ const RELEASED: usize = 0;
 const CURRENT: usize = 1;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_tenant_reads_its_nested_call_from_a_leader_of_release_0_6() {
+async fn a_tenant_reads_its_nested_call_from_a_leader_of_the_last_release() {
     let mut cluster = Cluster::prepare(2, Options::small());
     let roles = ("ABIDE_ROLES".to_owned(), r#"["http-ingress", "admin"]"#.to_owned());
-    cluster.set_program(RELEASED, Release::server(Release::V0_6));
+    cluster.set_program(RELEASED, Release::server(Release::LAST));
     cluster.start_node(RELEASED);
     cluster.wait_until_node_serves(RELEASED).await;
-    observe::rows(&cluster, "config get", |rows| rows[0]["state_machine"] == 10).await;
+    observe::rows(&cluster, "upgrade status", |rows| rows[0]["state"] == "finalized").await;
     Draws::register(&cluster).await;
     let token = cluster.tool(RELEASED, &["access", "token", "create", "acme", "--grant", "admin in acme"]).await;
     assert!(token.is_success(), "{token:?}");

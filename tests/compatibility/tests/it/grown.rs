@@ -17,7 +17,7 @@ async fn a_directory_that_release_0_6_has_filled_starts_within_its_memory() {
     let current = Programs::current().path("abide-server");
     let mut cluster = Cluster::prepare(1, Options::small().with_config(format!("memory-limit = \"{MEMORY_MIB}MiB\"")));
     let mut application = Application::start().await;
-    restart(&mut cluster, released.clone()).await;
+    restart(&mut cluster, released).await;
     for _ in 0..500 {
         application.release(&cluster, 0, KEPT).await;
     }
@@ -25,10 +25,6 @@ async fn a_directory_that_release_0_6_has_filled_starts_within_its_memory() {
 
     restart(&mut cluster, current.clone()).await;
     observe::until("the old entries have left the disk", async || table_bytes(&cluster) < grown / 10).await;
-    release_more(&cluster, &mut application).await;
-
-    // The way back is open until the finalization, and the trimmed log rescues the released server too.
-    restart(&mut cluster, released).await;
     release_more(&cluster, &mut application).await;
 
     restart(&mut cluster, current).await;

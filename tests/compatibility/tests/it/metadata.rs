@@ -1,4 +1,4 @@
-//! Released metadata servers work together with current ones. Release 0.5.0 has an alpha version of openraft.
+//! The metadata servers of the last release work together with current ones.
 
 use std::path::{Path, PathBuf};
 
@@ -13,59 +13,22 @@ const SERVERS: &str = "metadata-server list";
 const ENTRIES_KEPT: u64 = 1000;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_current_server_follows_and_replaces_servers_of_release_0_5() {
-    let released = Release::server(Release::V0_5);
+async fn a_current_server_follows_and_replaces_servers_of_the_last_release() {
+    let released = Release::server(Release::LAST);
     mix(create(&released).await, &released, &current_server()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_server_of_release_0_5_follows_and_replaces_current_servers() {
-    let released = Release::server(Release::V0_5);
+async fn a_server_of_the_last_release_follows_and_replaces_current_servers() {
+    let released = Release::server(Release::LAST);
     mix(create(&released).await, &current_server(), &released).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn release_0_5_reads_a_cluster_that_was_recovered_before_the_finalization() {
-    recover_and_return(&Release::server(Release::V0_5)).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_current_server_follows_and_replaces_servers_of_release_0_6() {
-    let released = Release::server(Release::V0_6);
-    mix(create(&released).await, &released, &current_server()).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_server_of_release_0_6_follows_and_replaces_current_servers() {
-    let released = Release::server(Release::V0_6);
-    mix(create(&released).await, &current_server(), &released).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn release_0_6_reads_a_cluster_that_was_recovered_before_the_finalization() {
-    recover_and_return(&Release::server(Release::V0_6)).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_current_server_follows_and_replaces_servers_of_release_0_7() {
-    let released = Release::server(Release::V0_7);
-    mix(create(&released).await, &released, &current_server()).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_server_of_release_0_7_follows_and_replaces_current_servers() {
-    let released = Release::server(Release::V0_7);
-    mix(create(&released).await, &current_server(), &released).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn release_0_7_reads_a_cluster_that_was_recovered_before_the_finalization() {
-    recover_and_return(&Release::server(Release::V0_7)).await;
-}
-
-async fn recover_and_return(released: &Path) {
+async fn the_last_release_reads_a_cluster_that_was_recovered_before_the_finalization() {
+    let released = Release::server(Release::LAST);
     let mut cluster = Cluster::prepare(NODES, Options::small());
-    restart_all(&mut cluster, released).await;
+    restart_all(&mut cluster, &released).await;
     drill::register(&cluster).await;
     assert_eq!(drill::add(&cluster, 0, "counter", 1).await, 1);
     wait_until_equal(&cluster).await;
@@ -82,7 +45,7 @@ async fn recover_and_return(released: &Path) {
     assert!(recovered.is_success(), "{recovered:?}");
     assert_eq!(drill::add(&cluster, 2, "counter", 2).await, 2);
     observe::healthy(&cluster).await;
-    restart_all(&mut cluster, released).await;
+    restart_all(&mut cluster, &released).await;
     assert_eq!(drill::add(&cluster, 0, "counter", 3).await, 3);
 }
 

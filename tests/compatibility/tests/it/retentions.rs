@@ -16,6 +16,8 @@ use tokio::time::sleep_until;
 /// That of the workflow `Ticket`.
 const RETENTION: Duration = Duration::from_secs(60);
 const CLIENTS: usize = 4;
+/// Enough workflows to reach each partition.
+const OLD_TICKETS: u64 = 30;
 /// The clients use only this node, which is never stopped while they run.
 const INGRESS: usize = 0;
 
@@ -31,10 +33,10 @@ async fn workflows_expire_on_time_while_a_node_is_killed() {
     drill.finish().await;
 }
 
-/// The workflows of 0.7.0 have timers and no row lists. The first of them expire before the finalization.
+/// The first workflows expire before the finalization.
 #[tokio::test(flavor = "multi_thread")]
-async fn workflows_of_release_0_7_expire_on_time_during_an_upgrade() {
-    let mut drill = Drill::start(&Release::server(Release::V0_7)).await;
+async fn workflows_expire_on_time_during_an_upgrade_from_the_last_release() {
+    let mut drill = Drill::start(&Release::server(Release::LAST)).await;
     drill.upgrade(INGRESS).await;
     drill.begin_clients();
     let begun = Instant::now();
@@ -42,6 +44,25 @@ async fn workflows_of_release_0_7_expire_on_time_during_an_upgrade() {
         sleep_until((begun + after).into()).await;
         drill.upgrade(node).await;
     }
+    observe::succeeds(&drill.cluster, 0, "upgrade finalize --yes").await;
+    drill.finish().await;
+}
+
+/// The workflows of 0.7.0 have timers and no row lists. So do those that complete before the finalization.
+#[tokio::test(flavor = "multi_thread")]
+async fn workflows_of_release_0_7_expire_on_time_after_an_upgrade() {
+    let mut drill = Drill::start(&Release::server(Release::V0_7)).await;
+    let client = drill.client(CLIENTS);
+    let mut tickets = Vec::new();
+    for count in 0..OLD_TICKETS {
+        tickets.push(client.issue(format!("old-{count}"), count).await);
+    }
+    drill.upgrade_all().await;
+    for ticket in tickets {
+        assert_eq!(client.call(&ticket.key, "read", &Value::Null).await, ticket.text, "the state of {}", ticket.key);
+    }
+    drill.begin_clients();
+    tokio::time::sleep(RETENTION * 5 / 4).await;
     observe::succeeds(&drill.cluster, 0, "upgrade finalize --yes").await;
     drill.finish().await;
 }
@@ -69,11 +90,24 @@ impl Drill {
         self.cluster.wait_until_node_serves(node).await;
     }
 
+    /// Stops all nodes before the first one is upgraded.
+    async fn upgrade_all(&mut self) {
+        for node in 0..self.cluster.len() {
+            self.cluster.kill(node);
+            self.cluster.set_program(node, Programs::current().path("abide-server"));
+        }
+        self.cluster.start_nodes().await;
+    }
+
     fn begin_clients(&mut self) {
         for number in 0..CLIENTS {
-            let client = Client { api: Api::new(RETENTION), ingress: self.cluster.ingress(INGRESS), number };
+            let client = self.client(number);
             self.clients.spawn(client.run(3 * RETENTION));
         }
+    }
+
+    fn client(&self, number: usize) -> Client {
+        Client { api: Api::new(RETENTION), ingress: self.cluster.ingress(INGRESS), number }
     }
 
     /// Waits for the clients, and then until each replica has deleted all their rows.

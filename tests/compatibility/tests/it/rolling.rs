@@ -21,38 +21,12 @@ async fn a_rolling_restart_fails_no_request() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_rolling_upgrade_from_release_0_6_fails_no_request() {
-    roll_with_a_downgrade(Release::V0_6).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_rolling_upgrade_from_release_0_7_fails_no_request() {
-    roll_with_a_downgrade(Release::V0_7).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_rolling_upgrade_from_any_other_release_fails_no_request() {
-    for release in Release::all().iter().filter(|release| ![Release::V0_6, Release::V0_7].contains(&&*release.commit)) {
-        roll_with_a_downgrade(&release.commit).await;
-    }
-}
-
-async fn roll_with_a_downgrade(commit: &str) {
-    let old = Release::server(commit);
+async fn a_rolling_upgrade_from_the_last_release_fails_no_request() {
+    let old = Release::server(Release::LAST);
     let new = Programs::current().path("abide-server");
     // A downgrade must be possible halfway. The last restart reads what the upgraded cluster has written.
     let steps = [(0, &*new), (1, &new), (1, &old), (1, &new), (2, &new), (0, &new)];
     roll(&old, &steps).await;
-}
-
-/// Stops a node gracefully. Releases up to 0.4.0 close their port with a packet filter, which new kernels refuse without
-/// privileges. They can then reset a new connection, so the clients of such a node may repeat their requests.
-async fn stop(cluster: &mut Cluster, users: &Clients, node: usize, is_released: bool) {
-    if is_released {
-        users.expect_down(node);
-    }
-    cluster.terminate(node).await;
-    users.expect_up(node);
 }
 
 /// Starts a cluster under load, restarts one node after the other with the given server, and audits the responses.
@@ -60,29 +34,16 @@ async fn stop(cluster: &mut Cluster, users: &Clients, node: usize, is_released: 
 async fn roll(first: &Path, steps: &[(usize, &Path)]) {
     let (mut cluster, users) = start(first, &[]).await;
     let mut draws = Draws::default();
-    let routes = cluster.ask(0, Method::GET, "/openapi", &Value::Null).await.text();
-    let has_streams = routes.contains("/api/v1/stream-messages");
-    let mut servers = [first; NODES];
-    let mut streamed = 0;
-    for &(node, server) in steps {
+    for (streamed, &(node, server)) in (0..).zip(steps) {
         draws.add(&cluster).await;
         users.take_longest_wait();
-        stop(&mut cluster, &users, node, servers[node] != Programs::current().path("abide-server")).await;
+        cluster.terminate(node).await;
         users.wait_for_progress("with a node stopped").await;
         cluster.set_program(node, server.to_owned());
         cluster.start_node(node);
         cluster.wait_until_node_serves(node).await;
         users.wait_for_progress("with the node restarted").await;
-        servers[node] = server;
-        let current = Programs::current().path("abide-server");
-        if servers.iter().all(|server| *server == current) {
-            append_to_stream(&cluster, node, streamed).await;
-            streamed += 1;
-        } else if server == current && !has_streams {
-            let refused = cluster.ask(node, Method::PATCH, "/services/Dice", &json!({"streams": true})).await;
-            refused.expect_status(501);
-            cluster.api().get(&stream_url(&cluster, node)).await.expect_status(503);
-        }
+        append_to_stream(&cluster, node, streamed).await;
         println!(
             "{} runs {}: the slowest request took {:?}, {} failed so far",
             cluster.name(node),
@@ -92,7 +53,6 @@ async fn roll(first: &Path, steps: &[(usize, &Path)]) {
         );
         users.pause_during(compare_replicas(&cluster, Options::FEW_PARTITIONS)).await;
     }
-    assert!(streamed > 1, "a stream must survive a restart");
     draws.finish(&cluster).await;
     users.stop_and_audit().await;
     cluster.assert_running();
@@ -139,32 +99,12 @@ async fn start(server: &Path, environment: &[(String, String)]) -> (Cluster, Cli
     (cluster, users)
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn an_upgrade_from_release_0_4_can_be_undone_until_it_is_finalized() {
-    undo_and_finalize(Release::V0_4, 8).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn an_upgrade_from_release_0_5_can_be_undone_until_it_is_finalized() {
-    undo_and_finalize(Release::V0_5, 9).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn an_upgrade_from_release_0_6_can_be_undone_until_it_is_finalized() {
-    undo_and_finalize(Release::V0_6, 10).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn an_upgrade_from_release_0_7_can_be_undone_until_it_is_finalized() {
-    undo_and_finalize(Release::V0_7, 11).await;
-}
-
 async fn start_with_snapshots(server: &Path, folder: &Path) -> (Cluster, Clients) {
     let destination = format!("file://{}/snapshots", folder.display());
     start(server, &[("ABIDE_WORKER__SNAPSHOTS__DESTINATION".to_owned(), destination)]).await
 }
 
-/// Returns to a release, which must read the snapshots, the deployment and the backup of the current version.
+/// Returns to the last release, which must read the snapshots, the deployment and the backup of the current version.
 async fn undo(cluster: &mut Cluster, users: &Clients, old: &Path, folder: &Path) {
     let backups = format!("file://{}/backups", folder.display());
     Draws::register(cluster).await;
@@ -178,13 +118,14 @@ async fn undo(cluster: &mut Cluster, users: &Clients, old: &Path, folder: &Path)
     cluster.operator(&["backup", "verify", "--at", &backups]).await;
 }
 
-/// Upgrades a cluster from a release with this version of the state machine, returns to it, and upgrades it for good.
-async fn undo_and_finalize(commit: &str, state_machine: u32) {
-    let old = Release::server(commit);
+#[tokio::test(flavor = "multi_thread")]
+async fn an_upgrade_from_the_last_release_can_be_undone_until_it_is_finalized() {
+    let old = Release::server(Release::LAST);
     let new = Programs::current().path("abide-server");
     let folder = tempfile::tempdir().expect("a temporary folder");
     let (mut cluster, users) = start_with_snapshots(&old, folder.path()).await;
     let waits = |rows: &[Value]| rows[0]["state"] == "waiting";
+    let released = cluster.operator("config get").await.remove(0);
 
     switch(&mut cluster, &users, &new).await;
     let first = observe::rows(&cluster, "upgrade status", waits).await;
@@ -196,10 +137,8 @@ async fn undo_and_finalize(commit: &str, state_machine: u32) {
     let second = observe::rows(&cluster, "upgrade status", waits).await;
     assert!(first[0]["finalize_at"].as_u64() < second[0]["finalize_at"].as_u64(), "{first:?} {second:?}");
     let formats = cluster.operator("config get").await.remove(0);
-    assert_eq!(formats["state_machine"], state_machine);
-    let has_all_features = commit == Release::V0_7;
-    assert_eq!(has_newest_feature(&formats["features"]), has_all_features, "{formats}");
-    assert_eq!(has_newest_feature(&second[0]["waiting"]), !has_all_features, "{second:?}");
+    assert_eq!(formats["state_machine"], released["state_machine"]);
+    assert_eq!(formats["features"], released["features"]);
     assert_eq!(cluster.operator("upgrade hold").await[0]["finalize_at"], Value::Null);
     cluster.terminate(2).await;
     let refused = cluster.tool(0, "upgrade finalize --yes").await;
@@ -229,9 +168,9 @@ async fn undo_and_finalize(commit: &str, state_machine: u32) {
     cluster.assert_running();
 }
 
-/// Whether a list of names has a feature that releases before 0.7.0 lack.
+/// Whether a list of names has the last feature that the nodes of this checkout announce.
 fn has_newest_feature(names: &Value) -> bool {
-    names.as_array().expect("a list of names").contains(&json!(Feature::SharedDefinitions.name()))
+    names.as_array().expect("a list of names").contains(&json!(Feature::names().last()))
 }
 
 /// The services and their revisions, by deployment.
@@ -252,7 +191,7 @@ async fn switch(cluster: &mut Cluster, users: &Clients, server: &Path) {
     for node in 0..NODES {
         cluster.set_program(node, server.to_owned());
         if node + 1 < NODES {
-            stop(cluster, users, node, server == Programs::current().path("abide-server")).await;
+            cluster.terminate(node).await;
             cluster.start_node(node);
             cluster.wait_until_node_serves(node).await;
         } else {
@@ -269,11 +208,9 @@ async fn switch(cluster: &mut Cluster, users: &Clients, server: &Path) {
     users.pause_during(compare_replicas(cluster, Options::FEW_PARTITIONS)).await;
 }
 
-/// Release 0.3.0 lets a new replica vote at once, and later versions make it a learner. A move can begin under the
-/// first rule and end under the second.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_move_continues_across_a_rolling_upgrade() {
-    let old = Release::server(Release::V0_3);
+    let old = Release::server(Release::LAST);
     let (mut cluster, users) = start(&old, &[]).await;
     large_values::write(&cluster).await;
     // The successor copies too slowly to finish before the upgrade does.
@@ -294,8 +231,6 @@ async fn a_move_continues_across_a_rolling_upgrade() {
         cluster.wait_until_node_serves(node).await;
         users.wait_for_progress("with the node upgraded").await;
     }
-    let has_learners = |rows: &[Value]| json!(rows).to_string().contains("learners");
-    observe::rows(&cluster, "config get", has_learners).await;
     assert!(is_moving(&cluster.operator(PLACEMENT).await));
 
     cluster.terminate(successor).await;

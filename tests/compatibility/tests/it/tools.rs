@@ -1,53 +1,27 @@
-//! The current `abide` and `abidectl` work with the servers of the last two releases, as they must during an upgrade.
+//! The tools and the servers of this checkout and of the last release work together, as they must during an upgrade.
 
-use abide_test_cluster::{Cluster, Options};
+use abide_test_cluster::{Cluster, Options, versions};
 use abide_test_compatibility::{Draws, Programs, Release, interface};
 use http::Method;
 use serde_json::{Value, json};
 
-/// The commands of the tour that need a feature of 0.7.0.
-const NEW_IN_0_7: [&str; 7] = [
-    "abide services register http://services.invalid --request-limit 1h",
-    "abide services register http://services.invalid --force --code-version Work=2",
-    "abide services versions",
-    "abide deployments prune --dry-run",
-    "abide deployments prune",
-    "abide invocations list --status held",
-    "abide invocations kill {stuck} --as-failure",
-];
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_tools_work_with_servers_of_release_0_6() {
-    check_tour(Release::V0_6, &NEW_IN_0_7).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_tools_work_with_servers_of_release_0_7() {
-    check_tour(Release::V0_7, &[]).await;
-}
+/// The commands of the tour that need a feature which the last release lacks.
+const TOO_NEW: [&str; 0] = [];
 
 /// Only the commands that need a newer server may fail, and they must say so.
-async fn check_tour(commit: &str, too_new: &[&str]) {
-    let failed = interface::commands_that_fail_at(commit).await;
+#[tokio::test(flavor = "multi_thread")]
+async fn the_tools_work_with_servers_of_the_last_release() {
+    let failed = interface::commands_that_fail_at_the_last_release().await;
     let lines: Vec<&str> = failed.iter().map(|command| command.line.as_str()).collect();
-    assert_eq!(lines, too_new, "{failed:#?}");
+    assert_eq!(lines, TOO_NEW, "{failed:#?}");
     for command in &failed {
         assert!(command.error.contains("upgrade"), "{command:#?}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_forced_registration_keeps_headers_and_labels_at_release_0_6() {
-    check_forced_registration(Release::V0_6).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_forced_registration_keeps_headers_and_labels_at_release_0_7() {
-    check_forced_registration(Release::V0_7).await;
-}
-
-async fn check_forced_registration(commit: &str) {
-    let programs = Programs::with_server_of(commit);
+async fn a_forced_registration_keeps_headers_and_labels_at_the_last_release() {
+    let programs = Programs::with_released_server();
     let mut cluster = Cluster::prepare(1, Options::small());
     cluster.set_program(0, programs.path("abide-server"));
     cluster.start_nodes().await;
@@ -80,4 +54,9 @@ async fn check_forced_registration(commit: &str) {
     let other = register(&format!("{uri}other")).await;
     assert_ne!(other["id"], replaced["id"]);
     assert_eq!(other.get("additional_headers"), None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_orphan_at_a_runner_of_the_last_release_keeps_its_version() {
+    versions::check_orphan_at_runner(&Release::server(Release::LAST).with_file_name("abide")).await;
 }

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { existsSync } from "node:fs";
+import { existsSync, readFileSync } from "node:fs";
 import { createServer, request as send } from "node:http";
 import { join } from "node:path";
 import { Cluster, built } from "./cluster.mjs";
@@ -111,13 +111,14 @@ scenario("links open the same view on other nodes and behind a balancer", async 
 });
 
 scenario("reloading always gives a whole page while a balancer mixes versions", async (t) => {
-    // The UI of a release, whose document differs. It needs no data of the cluster.
-    const programs = join(built, "../released/d2c59c9");
-    assert.ok(existsSync(programs), `${programs} is missing; run scripts/released-programs d2c59c9`);
+    // The UI of the last release. It needs no data of the cluster.
+    const lastRelease = new URL("../../../../../../tests/compatibility/last-release", import.meta.url);
+    const programs = join(built, "../released", readFileSync(lastRelease, "utf8").trim());
+    assert.ok(existsSync(programs), `${programs} is missing; run scripts/released-programs`);
     const older = await Cluster.start(1, { programs });
     t.after(() => older.stop());
     const origin = await balance(t, [...cluster.nodes, ...older.nodes]);
-    // The older node rejects queries for newer columns and lacks newer routes, and the page works without them.
+    // The older node can lack newer columns and routes, and the page works without them.
     const page = await open(t, "services", { origin, expected: /40[04]/ });
     const missing = [];
     page.on("response", (response) => response.status() === 404 && missing.push(response.url()));
