@@ -15,7 +15,7 @@ use crate::random::Random;
 /// The earlier versions of the state machine.
 const OLD_VERSIONS: [u32; 8] = [2, 3, 4, 5, 6, 7, 8, 9];
 /// Each replaces the drawn version for every ninth seed. A longer list would change the version of most seeds.
-const LAST_OLD_VERSIONS: [u32; 2] = [10, 11];
+const LAST_OLD_VERSIONS: [u32; 3] = [10, 11, 12];
 
 /// The size of a cluster and the options of its nodes and services.
 #[derive(Debug, Clone)]
