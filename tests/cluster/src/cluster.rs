@@ -154,6 +154,10 @@ impl Cluster {
     pub async fn add_stopped_ingress(&mut self) -> usize {
         let index = self.prepare_node();
         self.set_environment(index, vec![("ABIDE_ROLES".to_owned(), r#"["http-ingress"]"#.to_owned())]);
+        // Members accept a node on another machine only if they list it.
+        if self.options.network.is_some() {
+            (0..index).for_each(|member| self.reload(member));
+        }
         self.start_node(index);
         self.wait_until_node_serves(index).await;
         self.terminate(index).await;
