@@ -24,6 +24,8 @@ use crate::usage::{cpu_seconds, memory_mib};
 const NODES: usize = 3;
 /// This node requires TLS and tokens. The others also accept clients without them, so that attacks reach more code.
 const PROTECTED: usize = 2;
+/// The addresses from which attacks come. The nodes trust them, or they would refuse many attacks without decoding them.
+const ATTACKERS: &str = r#"["127.0.0.0/24"]"#;
 /// Attacks that are in progress at most. Slow ones last for [`Settings::patience`].
 const IN_PROGRESS_MAX: usize = 64;
 /// Pause of an ordinary client between two calls.
@@ -83,6 +85,7 @@ impl Trial {
             let mut variables = certificates.variables(cluster.name(node), tls);
             let own = [
                 ("ABIDE_ACCESS__MODE", access),
+                ("ABIDE_TRUSTED_NETWORKS", ATTACKERS),
                 ("ABIDE_ADMIN__QUERY_ENGINE__MEMORY_SIZE", "64 MiB"),
                 ("ABIDE_ADMIN__QUERY_ENGINE__QUERY_PARALLELISM", "1"),
                 ("ABIDE_ADMIN__QUERY_ENGINE__TIMEOUT", "5s"),
