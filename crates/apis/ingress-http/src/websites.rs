@@ -11,7 +11,7 @@ use abide_access::Action;
 use abide_access::browser::{FORWARDED_HOST, SEC_FETCH_SITE, authority, is_browser, is_proxied, text, unknown_host};
 use abide_input::address::{host_of, is_loopback};
 use abide_input::origin::OriginPattern;
-use http::{HeaderMap, HeaderName, Request, Uri, header};
+use http::{HeaderMap, HeaderName, Method, Request, Uri, header};
 
 use crate::error::IngressError;
 use crate::registry;
@@ -20,6 +20,8 @@ const SEC_FETCH_MODE: HeaderName = HeaderName::from_static("sec-fetch-mode");
 const SEC_FETCH_DEST: HeaderName = HeaderName::from_static("sec-fetch-dest");
 /// Marks a request with which a browser loads a link ahead, before any click.
 const SEC_PURPOSE: HeaderName = HeaderName::from_static("sec-purpose");
+/// The origin that a browser sends for a file or a sandbox.
+const HIDDEN_ORIGIN: &str = "null";
 
 /// The pages that may use the ingress, besides those of localhost and of the host that a request names.
 #[derive(Clone)]
@@ -56,12 +58,17 @@ impl Websites {
         if !is_browser(request.headers()) {
             return Ok(());
         }
-        match initiator(request.headers()) {
-            Initiator::Page(origin) if self.allowed.iter().any(|allowed| allowed.matches(&origin)) => Ok(()),
+        match initiator(request.method(), request.headers()) {
+            Initiator::Page(origin) if self.is_listed(&origin) => Ok(()),
             Initiator::Page(origin) if !self.is_own(&origin, request) => Err(IngressError::ForbiddenOrigin(origin)),
+            Initiator::UnknownPage if self.is_listed(HIDDEN_ORIGIN) => Ok(()),
             Initiator::UnknownPage => Err(IngressError::HiddenOrigin),
             Initiator::Page(_) | Initiator::UserOrOwnPage => self.check_host(request, peer),
         }
+    }
+
+    fn is_listed(&self, origin: &str) -> bool {
+        self.allowed.iter().any(|allowed| allowed.matches(origin))
     }
 
     /// Whether a page belongs to the machine of the browser, to the host that the request names, or to a web UI.
@@ -89,7 +96,7 @@ impl Websites {
             return Ok(());
         };
         let named = authority(request.uri(), request.headers()).unwrap_or(host);
-        let is_listed = |scheme| self.allowed.iter().any(|allowed| allowed.matches(&format!("{scheme}://{named}")));
+        let is_listed = |scheme| self.is_listed(&format!("{scheme}://{named}"));
         // Such a page can set the headers of a proxy itself. But a proxy on this machine has another port.
         let has_own_port = self.port.is_some_and(|port| named.ends_with(&format!(":{port}")));
         let is_direct = has_own_port || !is_proxied(request.headers());
@@ -104,7 +111,7 @@ impl Websites {
 }
 
 /// Browsers name the origin of a page in each request that is not a `GET`, and in each whose response a script may read.
-fn initiator(headers: &HeaderMap) -> Initiator {
+fn initiator(method: &Method, headers: &HeaderMap) -> Initiator {
     if let Some(origin) = headers.get(header::ORIGIN) {
         return Initiator::Page(String::from_utf8_lossy(origin.as_bytes()).into_owned());
     }
@@ -113,6 +120,8 @@ fn initiator(headers: &HeaderMap) -> Initiator {
     let is_from_user_or_own_page = match text(headers, &SEC_FETCH_SITE) {
         Some("same-origin" | "none") => true,
         Some(_) => is_link(headers),
+        // A browser would have named the origin. It also sends no mode without a site, as the `fetch` of Node.js does.
+        None if !method.is_safe() || headers.contains_key(SEC_FETCH_MODE) => true,
         // Without TLS, a browser says less. Programs such as PowerShell only call themselves Mozilla.
         None => {
             let is_from_page =
@@ -214,11 +223,27 @@ mod tests {
     fn a_browser_without_tls_is_told_from_a_program() {
         let of = |headers: &[&str]| outcome(REMOTE, &[&["host: 10.0.0.1:8080", BROWSER], headers].concat());
         assert_eq!(of(&[]), "allowed", "PowerShell");
+        assert_eq!(of(&["accept: */*", "accept-language: *", "sec-fetch-mode: cors"]), "allowed", "Node.js");
         assert_eq!(of(&["accept: text/html,*/*", "referer: http://mail.example/"]), "allowed");
         assert_eq!(of(&["accept: */*", "referer: http://10.0.0.1:3000/"]), "allowed");
         assert_eq!(of(&["accept: image/avif"]), "other website");
         assert_eq!(of(&["accept: */*", "referer: http://other.example/"]), "other website");
         assert_eq!(of(&["accept: */*", "accept-language: en"]), "other website");
+    }
+
+    #[test]
+    fn a_post_without_an_origin_comes_from_a_program() {
+        let request =
+            Request::post("/Greeter/greet").header("user-agent", "Mozilla/5.0").header("accept-language", "en");
+        assert!(Websites::default().check(&request.body(()).unwrap(), REMOTE.parse().ok()).is_ok());
+    }
+
+    #[test]
+    fn the_wildcard_allows_a_page_that_hides_its_origin() {
+        let image = Request::get("/Mail/opened").header("sec-fetch-site", "cross-site").body(()).unwrap();
+        let websites = Websites { allowed: vec!["*".parse().unwrap()], ..Websites::default() };
+        assert!(websites.check(&image, REMOTE.parse().ok()).is_ok());
+        assert!(Websites::default().check(&image, REMOTE.parse().ok()).is_err());
     }
 
     #[test]

@@ -40,6 +40,9 @@ impl FromStr for OriginPattern {
 impl OriginPattern {
     /// Whether it allows the value of a header `origin`.
     pub fn matches(&self, origin: &str) -> bool {
+        if self.scheme.is_none() && self.host == "*" {
+            return true;
+        }
         let (scheme, host) = split(origin);
         let has_scheme = match &self.scheme {
             Some(wanted) => scheme == Some(wanted),
@@ -74,7 +77,9 @@ mod tests {
             ("https://*.example.com", "https://example.com", false),
             ("https://*.example.com", "https://badexample.com", false),
             ("*", "http://localhost:3000", true),
-            ("*", "null", false),
+            ("*", "null", true),
+            ("*", "chrome-extension://abc", true),
+            ("https://*", "null", false),
             ("null", "null", true),
             ("null", "http://null", false),
         ];

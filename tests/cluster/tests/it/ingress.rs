@@ -12,7 +12,7 @@ async fn responses_are_those_that_clients_expect() {
     let services = Services::start(Language::Ingress).await;
     let config = "networking.message-size-limit = \"1 MiB\"";
     // The other server lets every website call.
-    let ingress = "allowed-origins = ['*', 'null']".to_owned();
+    let ingress = "allowed-origins = ['*']".to_owned();
     let options = Options { ingress, ..Options::small().with_config(config) };
     let mut cluster = Cluster::start(1, options).await;
     cluster.register(&services.uri()).await;
