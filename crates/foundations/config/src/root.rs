@@ -76,7 +76,8 @@ pub struct Config {
     /// (`ingress.sock`, `admin.sock`). The node port is always a TCP port.
     pub listen_mode: ListenMode,
     /// IP address to bind all ports to. Sections can override it. `::` means all addresses. [default: `::` in the image,
-    /// or if `advertised-address` or `metadata-client.addresses` names another host than localhost; otherwise 127.0.0.1]
+    /// or if `advertised-address` or `metadata-client.addresses` names another host than localhost, and for a port whose own
+    /// `advertised-address` does; otherwise 127.0.0.1]
     #[serde(with = "ip_option", skip_serializing_if = "Option::is_none")]
     pub bind_ip: Option<IpAddr>,
     /// Addresses and networks that may control this node without a credential, as its own machine may, such as
@@ -261,6 +262,13 @@ impl Config {
         advertised_ip.unwrap_or(Ipv4Addr::LOCALHOST.into())
     }
 
+    /// The IP address of a port that sets none itself, but has an advertised address of its own.
+    fn bind_ip_for(&self, advertised: Option<&str>) -> IpAddr {
+        let url = advertised.and_then(|text| abide_input::address::url(text).ok());
+        let is_remote = url.is_some_and(|url| url.host().is_some_and(|host| !is_loopback(host_of(host))));
+        if is_remote && self.bind_ip.is_none() { Ipv6Addr::UNSPECIFIED.into() } else { self.default_bind_ip() }
+    }
+
     /// The valid entries of `trusted-networks`.
     pub fn trusted(&self) -> Vec<Network> {
         self.trusted_networks.iter().flatten().filter_map(|text| text.parse().ok()).collect()
@@ -273,19 +281,19 @@ impl Config {
 
     /// The address that the ingress binds to.
     pub fn ingress_bind(&self) -> SocketAddr {
-        let ip = self.ingress.bind_ip.unwrap_or_else(|| self.default_bind_ip());
+        let ip = self.ingress.bind_ip.unwrap_or_else(|| self.bind_ip_for(self.ingress.advertised_address.as_deref()));
         self.ingress.bind_address.unwrap_or_else(|| SocketAddr::new(ip, self.ingress.bind_port))
     }
 
     /// The address that the port for runners binds to. `None` if the node accepts none.
     pub fn dial_in_bind(&self) -> Option<SocketAddr> {
-        let ip = self.dial_in.bind_ip.unwrap_or_else(|| self.default_bind_ip());
+        let ip = self.dial_in.bind_ip.unwrap_or_else(|| self.bind_ip_for(self.dial_in.advertised_address.as_deref()));
         Some(SocketAddr::new(ip, self.dial_in.bind_port?))
     }
 
     /// The address that the admin API binds to.
     pub fn admin_bind(&self) -> SocketAddr {
-        let ip = self.admin.bind_ip.unwrap_or_else(|| self.default_bind_ip());
+        let ip = self.admin.bind_ip.unwrap_or_else(|| self.bind_ip_for(self.admin.advertised_address.as_deref()));
         self.admin.bind_address.unwrap_or_else(|| SocketAddr::new(ip, self.admin.bind_port))
     }
 

@@ -92,6 +92,17 @@ fn the_ports_are_on_loopback_unless_an_address_names_another_host() {
 }
 
 #[test]
+fn a_port_that_advertises_another_host_listens_for_other_machines() {
+    let file =
+        "ingress.advertised-address = 'https://calls.example.com'\nadmin.advertised-address = 'http://[::1]:9070'";
+    let config = load(file, &[]).unwrap();
+    let bound = [config.ingress_bind(), config.admin_bind(), config.node_bind()];
+    assert_eq!(bound.map(|address| address.ip().to_string()), ["::", "127.0.0.1", "127.0.0.1"]);
+    let config = load(&format!("bind-ip = '127.0.0.1'\n{file}"), &[]).unwrap();
+    assert!(config.ingress_bind().ip().is_loopback());
+}
+
+#[test]
 fn trusted_networks_are_a_list_of_networks() {
     for value in ["10.0.0.7, 10.1.0.0/16", r#"["10.0.0.7", "10.1.0.0/16"]"#] {
         let config = load("", &[("ABIDE_TRUSTED_NETWORKS", value)]).unwrap();
