@@ -28,8 +28,6 @@ const LOG_MODE: u32 = 0o660;
 const PROGRAMS_VARIABLE: &str = "ABIDE_BIN";
 /// The option with which the nodes divide the machine.
 const SHARE_VARIABLE: &str = "ABIDE_NODES_PER_MACHINE";
-/// The option with the addresses that need no token.
-const TRUST_VARIABLE: &str = "ABIDE_TRUSTED_NETWORKS";
 /// Pause between two looks at whether the server accepts requests.
 const INTERVAL: Duration = Duration::from_millis(20);
 /// The server is killed if it does not stop within this time.
@@ -204,10 +202,6 @@ fn command(options: &Layout, folder: &Path, index: u16) -> Command {
     let mut command = Command::new(program());
     let defaults = options.defaults.iter().copied();
     command.envs(defaults.filter(|(name, _)| env::var_os(name).is_none()));
-    // The programs of this machine then connect from that address.
-    if !options.bind_ip.is_loopback() && !options.bind_ip.is_unspecified() && env::var_os(TRUST_VARIABLE).is_none() {
-        command.env(TRUST_VARIABLE, options.bind_ip.to_string());
-    }
     if options.nodes > 1 {
         let ip = Some(options.bind_ip).filter(|ip| !ip.is_unspecified());
         let ip = ip.unwrap_or(Ipv4Addr::LOCALHOST.into());

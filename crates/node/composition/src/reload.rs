@@ -57,8 +57,11 @@ impl Reloader {
             running.rate.set(options::rate(&loaded));
         }
         self.current.trusted_networks.clone_from(&loaded.trusted_networks);
-        self.current.metadata_client.addresses.clone_from(&loaded.metadata_client.addresses);
-        trust::configure(&running.state.admission, &loaded);
+        // A node on loopback has to bind its ports again before it can admit another machine.
+        if self.current.default_bind_ip() == loaded.default_bind_ip() {
+            self.current.metadata_client.addresses.clone_from(&loaded.metadata_client.addresses);
+        }
+        trust::configure(&running.state, &loaded);
         let changed = before.differences(&self.current).join(", ");
         tracing::info!(changed, "configuration reloaded");
         let options = self.current.differences(&loaded).join(", ");

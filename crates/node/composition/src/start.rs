@@ -70,7 +70,7 @@ pub(crate) async fn start(
         state.backup_key.get_or_init(|| key);
     }
     let state = Arc::new(state);
-    trust::configure(&state.admission, &state.config);
+    trust::configure(&state, &state.config);
     let storage = databases::open(&state, Arc::clone(&snapshots), &fatal).await?;
     loopback::refuse(&state).await?;
     tls::follow(&state, &background);

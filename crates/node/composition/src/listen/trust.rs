@@ -4,14 +4,17 @@ use std::net::IpAddr;
 
 use abide_config::Config;
 use abide_input::network::Network;
-use abide_node_status::admission::Admission;
+use abide_node_status::state::NodeState;
 
 /// Applies `trusted-networks` and `metadata-client.addresses`, at the start and at each reload.
-pub(crate) fn configure(admission: &Admission, config: &Config) {
-    let networks = config.trusted();
+pub(crate) fn configure(state: &NodeState, config: &Config) {
+    let mut networks = config.trusted();
+    // A port that is bound to one address sees the programs of its own machine at that address.
+    let bound = state.ports.iter().map(|port| port.address.ip()).filter(|ip| !ip.is_unspecified() && !ip.is_loopback());
+    networks.extend(bound.map(|ip| Network::Addresses(ip.into())));
     let container_host = if networks.contains(&Network::ContainerHost) { container_host() } else { Vec::new() };
-    admission.trusted.set(networks, container_host);
-    admission.set_listed(config.metadata_client.hosts_and_ports());
+    state.admission.trusted.set(networks, container_host);
+    state.admission.set_listed(config.metadata_client.hosts_and_ports());
 }
 
 /// The addresses from which connections to a published port arrive: the gateway with Docker, and the container's own

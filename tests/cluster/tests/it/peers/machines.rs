@@ -82,9 +82,10 @@ async fn three_nodes_serve_through_a_kill_while_a_neighbour_is_refused_at_each_p
     load.clients.expect_up(victim);
     load.wait_for_progress("with all nodes").await;
     check_refused(&neighbour, &load.cluster, victim).await;
-    // The address of a member counts only at the node port.
+    // The address of a member counts only at the node port, and at the ports that are bound to it.
     let member = Machine(&network, 0);
     assert_eq!(member.status("GET", &format!("{}/deployments", load.cluster.admin(1))).await, "401");
+    assert_eq!(member.status("GET", &format!("{}/deployments", load.cluster.admin(0))).await, "200");
     assert!(member.abidectl(&format!("--address {} nodes list", load.cluster.node_address(1))).await.is_success());
     assert_eq!(load.cluster.operator("access token list").await.len(), 0);
     load.finish().await;
