@@ -175,7 +175,7 @@ fn variable(key: &str) -> String {
 
 /// The type of an option, for users.
 fn value_of(types: &BTreeMap<String, Type>, kind: &str) -> String {
-    if let Some(inner) = kind.strip_prefix("Vec<") {
+    if let Some(inner) = kind.trim_start_matches("Option<").strip_prefix("Vec<") {
         let inner = inner.trim_end_matches('>');
         return match inner {
             "String" => "list of strings".to_owned(),
