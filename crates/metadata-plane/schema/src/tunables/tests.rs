@@ -36,13 +36,15 @@ fn unset() -> Tunables {
     Tunables::default()
 }
 
-/// The workflow `W`, whose code declares `settings`. Each version has a new handler that declares itself public.
+/// The workflow `W`, whose code declares `settings`. Each version has a new handler.
 fn code(id: DeploymentId, settings: Tunables) -> Discovered {
     let millis = |time: Option<Duration>| time.map(|time| time.as_secs() * 1000);
     let retention = millis(settings.workflow_completion_retention);
     let mut handlers = vec![json!({"name": "run", "ty": "WORKFLOW", "workflowCompletionRetention": retention})];
+    // A private service cannot have a handler that declares itself public.
+    let is_private = (!settings.private).then_some(false);
     for number in 1..=id.0 {
-        handlers.push(json!({"name": format!("since{number}"), "ty": "SHARED", "ingressPrivate": false}));
+        handlers.push(json!({"name": format!("since{number}"), "ty": "SHARED", "ingressPrivate": is_private}));
     }
     let service = json!({
         "name": "W",
