@@ -80,14 +80,14 @@ mod tests {
         advised(&root.join("crates"), &mut found);
         assert!(found.len() > 30, "{found:?}");
         found.retain(|line| {
-            let mut is_store = false;
+            let mut example = "1";
             let fill = |word: String| {
-                let filled = match (word.contains('{'), is_store) {
-                    (true, true) => "/folder".to_owned(),
-                    (true, false) => "1".to_owned(),
-                    (false, _) => word,
+                let filled = if word.contains('{') { example.to_owned() } else { word };
+                example = match &*filled {
+                    "--to" | "--at" | "--from" if line.contains(" backup ") => "/folder",
+                    "--grant" => "viewer",
+                    _ => "1",
                 };
-                is_store = line.contains(" backup ") && ["--to", "--at", "--from"].contains(&&*filled);
                 filled
             };
             command().try_get_matches_from(words(line).into_iter().map(fill)).is_err()
