@@ -75,7 +75,8 @@ pub struct Config {
     /// Where the ingress and the admin API listen. Sockets are in the data directory of the node
     /// (`ingress.sock`, `admin.sock`). The node port is always a TCP port.
     pub listen_mode: ListenMode,
-    /// IP address to bind all ports to. Sections can override it. `::` means all addresses. [default: `::` in the image,
+    /// IP address to bind all ports to. Sections can override it. `::` means all addresses, and
+    /// 127.0.0.1 includes `::1`. [default: `::` in the image,
     /// or if `advertised-address` or `metadata-client.addresses` names another host than localhost, and for a port whose own
     /// `advertised-address` does; otherwise 127.0.0.1]
     #[serde(with = "ip_option", skip_serializing_if = "Option::is_none")]

@@ -33,5 +33,5 @@ pub use request_body::{BodyError, read_body};
 pub use response_body::{InProgress, ResponseBody};
 pub use room::{Parties, Room, Share};
 pub use serve::serve;
-pub use socket::Listen;
+pub use socket::{Listen, TcpPort};
 pub use unread_body::RequestBody;

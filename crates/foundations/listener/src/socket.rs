@@ -58,6 +58,34 @@ impl Listen for TcpListener {
     }
 }
 
+/// A TCP port on one or two addresses. No single socket has both loopback addresses, and only those.
+#[derive(Debug)]
+pub struct TcpPort {
+    /// The listener on the configured address.
+    pub main: TcpListener,
+    /// One with the same port on another address.
+    pub twin: Option<TcpListener>,
+}
+
+impl Listen for TcpPort {
+    type Stream = TcpStream;
+
+    async fn accept(&self) -> io::Result<(TcpStream, Option<SocketAddr>)> {
+        let Some(twin) = &self.twin else {
+            return Listen::accept(&self.main).await;
+        };
+        tokio::select! {
+            accepted = Listen::accept(&self.main) => accepted,
+            accepted = Listen::accept(twin) => accepted,
+        }
+    }
+
+    fn refuse_new_connections(&self) -> io::Result<()> {
+        self.main.refuse_new_connections()?;
+        self.twin.as_ref().map_or(Ok(()), Listen::refuse_new_connections)
+    }
+}
+
 impl Listen for UnixListener {
     type Stream = UnixStream;
 

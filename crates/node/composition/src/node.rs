@@ -1,7 +1,7 @@
 //! Runs one node from start to stop.
 
 use std::mem;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use abide_config::Config;
@@ -10,7 +10,7 @@ use abide_node_operations::kubernetes::stopping::wait_until_dispensable;
 use abide_node_operations::kubernetes::{StatefulSet, location};
 use abide_node_status::log_filter::LogFilter;
 use abide_node_status::peer_calls;
-use abide_node_status::state::Phase;
+use abide_node_status::state::{NodeState, Phase};
 use abide_supervisor::output::Stream;
 use abide_types::error_chain;
 use tokio::sync::mpsc;
@@ -79,9 +79,10 @@ impl Node {
         commit: &'static str,
     ) -> Result<ExitReason, NodeError> {
         let (fatal, failures) = FatalSender::new();
-        let mut events = Events { signals, failures, reloader, is_reload_due: false };
+        let starting = OnceLock::new();
+        let mut events = Events { signals, failures, reloader, starting: &starting, is_reload_due: false };
         let running = tokio::select! {
-            running = start(Arc::clone(&config), log_filter, commit, fatal) => running?,
+            running = start(Arc::clone(&config), log_filter, commit, fatal, &starting) => running?,
             // The node does not lead any partition yet, so there is nothing to hand over.
             signal = events.stop_signal(None) => return Ok(ExitReason::Signal(signal?)),
         };
@@ -106,15 +107,16 @@ impl Node {
 }
 
 /// Everything that can stop the node.
-struct Events {
+struct Events<'a> {
     signals: Signals,
     failures: mpsc::Receiver<NodeError>,
     reloader: Reloader,
-    /// A reload that is requested during the start waits for its end.
+    starting: &'a OnceLock<Weak<NodeState>>,
+    /// A reload that is requested during the start is completed at its end.
     is_reload_due: bool,
 }
 
-impl Events {
+impl Events<'_> {
     /// Waits for a signal to stop and returns its name. Fails when a part of the node fails.
     async fn stop_signal(&mut self, running: Option<&Running>) -> Result<&'static str, NodeError> {
         loop {
@@ -130,10 +132,19 @@ impl Events {
                 failure = abide_supervisor::failed() => return Err(exit_soon(failure.into())),
                 action = self.signals.next() => match action {
                     SignalAction::DumpConfig => Stream::Stderr.print(self.reloader.current().to_toml()),
-                    SignalAction::Reload => self.is_reload_due = true,
+                    SignalAction::Reload => self.on_reload(running),
                     SignalAction::Stop(signal) => return Ok(signal),
                 },
             }
+        }
+    }
+
+    fn on_reload(&mut self, running: Option<&Running>) {
+        self.is_reload_due = true;
+        if running.is_none()
+            && let Some(state) = self.starting.get().and_then(Weak::upgrade)
+        {
+            self.reloader.reload_peers(&state);
         }
     }
 }

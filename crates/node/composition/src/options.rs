@@ -219,13 +219,16 @@ pub(crate) fn ingress(config: &Config) -> IngressOptions {
     }
 }
 
-pub(crate) fn websites(state: &NodeState, metadata: Metadata) -> Websites {
+pub(crate) fn websites(state: &NodeState, metadata: Metadata, own_addresses: &[std::net::IpAddr]) -> Websites {
     let NodeState { config, ports, .. } = state;
     let allowed = config.ingress.allowed_origins.iter();
     let web_uis = move || metadata.view().nodes.members().filter_map(|(_, node)| node.admin_address.clone()).collect();
+    let mut hosts = hosts(&config.admin.allowed_hosts, ports);
+    // The web UI calls the advertised address of the ingress, also if it was opened by an IP address.
+    hosts.extend(own_addresses.iter().map(ToString::to_string));
     Websites {
         allowed: allowed.map(|text| text.parse().expect("the configuration is valid")).collect(),
-        hosts: hosts(&config.admin.allowed_hosts, ports),
+        hosts,
         web_uis: Arc::new(web_uis),
         port: ports.iter().find(|bound| bound.port == Port::Ingress).map(|bound| bound.address.port()),
     }

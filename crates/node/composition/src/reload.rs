@@ -4,6 +4,7 @@
 //! parts have copied their options at the start, so the node only names those that have changed.
 
 use abide_config::Config;
+use abide_node_status::state::NodeState;
 use abide_supervisor::output::Stream;
 use tracing::Level;
 
@@ -28,6 +29,17 @@ impl Reloader {
 
     pub(crate) fn current(&self) -> &Config {
         &self.current
+    }
+
+    /// Applies the trusted peers to a node that has not joined yet, because its start may wait for one of them.
+    pub(crate) fn reload_peers(&self, state: &NodeState) {
+        match (self.load)() {
+            Ok(loaded) => {
+                trust::configure(state, &loaded);
+                tracing::info!("trusted peers reloaded; other options follow when the node has started");
+            }
+            Err(error) => tracing::error!("cannot reload the configuration, so nothing has changed: {error}"),
+        }
     }
 
     /// Applies what can change, and logs the result. An invalid configuration changes nothing.

@@ -12,7 +12,7 @@ mod loopback;
 pub(crate) mod running;
 mod tls;
 
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 
 use abide_admin_ports::MetricsText;
 use abide_audit::AuditLog;
@@ -43,12 +43,13 @@ use crate::listen::node_port::NodePort;
 use crate::listen::{routes, trust};
 use crate::options;
 
-/// Returns when the node serves requests.
+/// Returns when the node serves requests. `starting` gets its state before it waits for its cluster.
 pub(crate) async fn start(
     config: Arc<Config>,
     log_filter: LogFilter,
     commit: &'static str,
     fatal: FatalSender,
+    starting: &OnceLock<Weak<NodeState>>,
 ) -> Result<Running, NodeError> {
     abide_supervisor::count_panics();
     abide_supervisor::start_watchdog().map_err(NodeError::Watchdog)?;
@@ -71,6 +72,7 @@ pub(crate) async fn start(
     }
     let state = Arc::new(state);
     trust::configure(&state, &state.config);
+    starting.get_or_init(|| Arc::downgrade(&state));
     let storage = databases::open(&state, Arc::clone(&snapshots), &fatal).await?;
     loopback::refuse(&state).await?;
     tls::follow(&state, &background);

@@ -3,7 +3,8 @@
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
-use tokio::net::{TcpListener, TcpSocket};
+use abide_listener::TcpPort;
+use tokio::net::TcpSocket;
 
 /// The purpose of a port.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -95,6 +96,8 @@ pub struct ReservedPort {
     port: Port,
     address: SocketAddr,
     socket: TcpSocket,
+    /// The same port on `::1`.
+    twin: Option<TcpSocket>,
 }
 
 impl ReservedPort {
@@ -104,17 +107,21 @@ impl ReservedPort {
     }
 
     /// Begins to accept connections. Fails if another program has begun to listen on the port in the meantime.
-    pub fn listen(self) -> Result<TcpListener, BindError> {
-        self.socket.listen(BACKLOG).map_err(|source| BindError { port: self.port, address: self.address, source })
+    pub fn listen(self) -> Result<TcpPort, BindError> {
+        let Self { port, address, socket, twin } = self;
+        let main = socket.listen(BACKLOG).map_err(|source| BindError { port, address, source })?;
+        Ok(TcpPort { main, twin: twin.and_then(|twin| twin.listen(BACKLOG).ok()) })
     }
 }
 
 /// Listens on `address`.
-pub fn bind(port: Port, address: SocketAddr) -> Result<TcpListener, BindError> {
+pub fn bind(port: Port, address: SocketAddr) -> Result<TcpPort, BindError> {
     reserve(port, address)?.listen()
 }
 
 /// Binds `address` without listening. On a machine without IPv6, `::` means all IPv4 addresses.
+///
+/// 127.0.0.1 includes `::1` if that is available, because some clients try only the first address of `localhost`.
 pub fn reserve(port: Port, address: SocketAddr) -> Result<ReservedPort, BindError> {
     let bound = bound_socket(port, address).or_else(|error| {
         let no_ipv6 = matches!(error.kind(), io::ErrorKind::AddrNotAvailable | io::ErrorKind::Unsupported)
@@ -126,7 +133,12 @@ pub fn reserve(port: Port, address: SocketAddr) -> Result<ReservedPort, BindErro
             Err(error)
         }
     });
-    bound.map_err(|source| BindError { port, address, source })
+    let mut reserved = bound.map_err(|source| BindError { port, address, source })?;
+    if address.ip() == Ipv4Addr::LOCALHOST {
+        let twin = SocketAddr::new(Ipv6Addr::LOCALHOST.into(), reserved.address.port());
+        reserved.twin = bound_socket(port, twin).ok().map(|twin| twin.socket);
+    }
+    Ok(reserved)
 }
 
 /// `EAFNOSUPPORT` on Linux.
@@ -141,7 +153,7 @@ fn bound_socket(port: Port, address: SocketAddr) -> io::Result<ReservedPort> {
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;
     let address = socket.local_addr()?;
-    Ok(ReservedPort { port, address, socket })
+    Ok(ReservedPort { port, address, socket, twin: None })
 }
 
 #[cfg(test)]
@@ -152,7 +164,7 @@ mod tests {
     #[tokio::test]
     async fn a_taken_port_is_reported_with_its_configuration_keys() {
         let first = bind(Port::Ingress, "127.0.0.1:0".parse().unwrap()).unwrap();
-        let address = first.local_addr().unwrap();
+        let address = first.main.local_addr().unwrap();
         let error = bind(Port::Admin, address).unwrap_err();
         let expected = format!(
             "cannot bind the admin port to {address}: another program uses this port; change `bind-address`, or `bind-ip` and `bind-port`, under [admin]"

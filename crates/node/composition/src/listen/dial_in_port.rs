@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use abide_access::AccessControl;
 use abide_dial_in::Holder;
-use abide_listener::{Closing, Connection, ConnectionLimit, Limits};
+use abide_listener::{Closing, Connection, ConnectionLimit, Limits, TcpPort};
 use abide_tls::{Stream, Tls};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -29,7 +29,7 @@ pub(crate) struct DialInPort {
 
 impl DialInPort {
     /// Accepts tunnels until `stop`. Then closes the port, so that runners reach other nodes, and drains the tunnels.
-    pub(crate) async fn serve(self, listener: TcpListener, stop: CancellationToken) {
+    pub(crate) async fn serve(self, listener: TcpPort, stop: CancellationToken) {
         let limits =
             Limits { connections: ConnectionLimit::new(HANDSHAKES_MAX), replace_busy: true, ..Limits::default() };
         let port = Arc::new(self);

@@ -10,10 +10,11 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use abide_config::{Config, ListenMode, TlsMode};
+use abide_listener::TcpPort;
 use abide_node_status::ports::{self, BindError, BoundPort, Port, ReservedPort};
 use abide_types::Role;
 use abide_types::credentials::{MASK, masked_address};
-use tokio::net::{TcpListener, UnixListener};
+use tokio::net::UnixListener;
 
 /// A Unix socket that cannot be created.
 #[derive(Debug, thiserror::Error)]
@@ -36,17 +37,17 @@ pub(crate) enum ListenError {
 
 /// The bound ports and sockets.
 pub(crate) struct Listeners {
-    pub(crate) node: TcpListener,
+    pub(crate) node: TcpPort,
     pub(crate) ingress: ClientListeners<ReservedPort>,
     pub(crate) admin: ClientListeners,
     /// `None` unless a separate port for metrics is configured.
-    pub(crate) metrics: Option<TcpListener>,
+    pub(crate) metrics: Option<TcpPort>,
     /// `None` unless a port for runners is configured. Like that of the ingress, it opens when the node serves.
     pub(crate) dial_in: Option<ReservedPort>,
 }
 
 /// The listeners of the ingress or of the admin API. Both are `None` if the node lacks the role.
-pub(crate) struct ClientListeners<P = TcpListener> {
+pub(crate) struct ClientListeners<P = TcpPort> {
     pub(crate) port: Option<P>,
     pub(crate) socket: Option<UnixListener>,
 }
@@ -125,7 +126,7 @@ impl Listeners {
     pub(crate) fn bound_ports(&self, config: &Config) -> Vec<BoundPort> {
         let host = advertised_host(config, &self.node);
         let advertised_node = config.advertised_host_port();
-        let local = |listener: Option<&TcpListener>| listener?.local_addr().ok();
+        let local = |listener: Option<&TcpPort>| listener?.main.local_addr().ok();
         // The configuration decides whether runners need TLS, so a scheme in their address does not count.
         let for_runners =
             config.dial_in.advertised_address.as_deref().and_then(|address| abide_input::address::url(address).ok());
@@ -166,14 +167,14 @@ fn scheme(config: &Config, port: Port) -> &'static str {
 }
 
 /// The host of `advertised-address`; else the configured IP address, unless it is a wildcard; else a name of this machine.
-fn advertised_host(config: &Config, node: &TcpListener) -> String {
+fn advertised_host(config: &Config, node: &TcpPort) -> String {
     if let Some(advertised) = config.advertised_host_port()
         && let Some((host, _)) = advertised.rsplit_once(':')
     {
         return host.to_owned();
     }
     let is_configured = config.bind_ip.is_some() || config.bind_address.is_some();
-    match node.local_addr() {
+    match node.main.local_addr() {
         // Backups and snapshots record this name as that of the machine.
         Ok(address) if address.ip().is_loopback() && !is_configured => "localhost".to_owned(),
         Ok(address) if !address.ip().is_unspecified() => host_of(address),

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use abide_admin_ports::MetricsText;
+use abide_listener::TcpPort;
 use abide_tls::Tls;
 use axum::Router;
 use axum::routing::{MethodRouter, get};
-use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -19,7 +19,7 @@ pub(crate) fn route(metrics: &MetricsText) -> MethodRouter {
 }
 
 /// Serves `/metrics` until `stop` is cancelled.
-pub(crate) async fn serve(listener: TcpListener, metrics: MetricsText, tls: Option<Arc<Tls>>, stop: CancellationToken) {
+pub(crate) async fn serve(listener: TcpPort, metrics: MetricsText, tls: Option<Arc<Tls>>, stop: CancellationToken) {
     // This port never gets a fabric, so connections of other nodes are closed.
     let (_, fabric) = watch::channel(None);
     let router = Router::new().route("/metrics", route(&metrics)).fallback(node_port::not_found);
@@ -30,6 +30,7 @@ pub(crate) async fn serve(listener: TcpListener, metrics: MetricsText, tls: Opti
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
+    use abide_node_status::ports::{self, Port};
     use std::net::SocketAddr;
 
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -49,8 +50,8 @@ mod tests {
 
     #[tokio::test]
     async fn only_metrics_are_served() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap();
+        let listener = ports::bind(Port::Metrics, "127.0.0.1:0".parse().unwrap()).unwrap();
+        let address = listener.main.local_addr().unwrap();
         let stop = CancellationToken::new();
         let metrics: MetricsText = Arc::new(|| "up 1\n".to_owned());
         let served = tokio::spawn(serve(listener, metrics, None, stop.clone()));

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use abide_listener::{
-    ClientInfo, Closing, Connection, ConnectionLimit, Handler, HttpServer, Limits, RequestBody, Slot,
+    ClientInfo, Closing, Connection, ConnectionLimit, Handler, HttpServer, Limits, RequestBody, Slot, TcpPort,
 };
 use abide_metadata::InquiryOnly;
 use abide_node_status::files;
@@ -21,7 +21,7 @@ use axum::Router;
 use axum::body::Body;
 use axum::response::IntoResponse as _;
 use http::{Request, Response, StatusCode, Version};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -57,7 +57,7 @@ pub(crate) struct NodePort {
 
 impl NodePort {
     /// Serves connections until [`NodePort::stop`] is cancelled.
-    pub(crate) async fn serve(self, listener: TcpListener) {
+    pub(crate) async fn serve(self, listener: TcpPort) {
         let stop = self.stop.clone();
         let limits = Limits {
             connections: match &self.state {

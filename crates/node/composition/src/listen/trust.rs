@@ -17,19 +17,29 @@ pub(crate) fn configure(state: &NodeState, config: &Config) {
     state.admission.set_listed(config.metadata_client.hosts_and_ports());
 }
 
+/// The addresses of this machine's interfaces, without loopback.
+#[cfg(target_os = "linux")]
+pub(crate) fn own_addresses() -> Vec<IpAddr> {
+    let interfaces = netdev::interfaces().filter(|interface| !interface.is_loopback());
+    interfaces.flat_map(|interface| interface.ip_addrs()).collect()
+}
+
+/// Other systems serve a developer, who uses localhost.
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn own_addresses() -> Vec<IpAddr> {
+    Vec::new()
+}
+
 /// The addresses from which connections to a published port arrive: the gateway with Docker, and the container's own
 /// address with rootless Podman.
 #[cfg(target_os = "linux")]
 fn container_host() -> Vec<IpAddr> {
     /// Docker Desktop forwards them from the gateway of its virtual machine.
     const DOCKER_DESKTOP: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(192, 168, 65, 1));
-    let mut addresses = Vec::new();
-    for interface in netdev::interfaces().filter(|interface| !interface.is_loopback()) {
-        if let Some(gateway) = &interface.gateway {
-            addresses.extend(gateway.ipv4.iter().copied().map(IpAddr::from));
-            addresses.extend(gateway.ipv6.iter().copied().map(IpAddr::from));
-        }
-        addresses.extend(interface.ip_addrs());
+    let mut addresses = own_addresses();
+    for gateway in netdev::interfaces().filter_map(|interface| interface.gateway) {
+        addresses.extend(gateway.ipv4.into_iter().map(IpAddr::from));
+        addresses.extend(gateway.ipv6.into_iter().map(IpAddr::from));
     }
     addresses.push(DOCKER_DESKTOP);
     addresses

@@ -8,7 +8,7 @@ use abide_admin_ports::Sql;
 use abide_encryption::SecretHeaders;
 use abide_ingress_http::{Ingress, IngressOptions};
 use abide_ingress_kafka::KafkaIngress;
-use abide_listener::ByteBudget;
+use abide_listener::{ByteBudget, TcpPort};
 use abide_node_member::Engine;
 use abide_node_operations::services::admin_operator::AdminOperator;
 use abide_node_status::observer::AdminObserver;
@@ -16,12 +16,12 @@ use abide_node_status::ports::Port;
 use abide_node_status::state::Member;
 use abide_query::{QueryEngine, Sources};
 use abide_types::Role;
-use tokio::net::TcpListener;
 
 use super::running::Running;
 use crate::background::{access, other_clusters};
 use crate::listen::dial_in_port::DialInPort;
 use crate::listen::listeners::ClientListeners;
+use crate::listen::trust;
 use crate::options;
 use crate::query::cluster_source::ClusterSource;
 use crate::query::engine::SqlService;
@@ -51,7 +51,7 @@ impl ClientServers<'_> {
         access: AccessControl,
         ingress: ClientListeners,
         admin: ClientListeners,
-        dial_in: Option<TcpListener>,
+        dial_in: Option<TcpPort>,
     ) {
         // The node port answers SQL queries too, with or without an admin API.
         let sql = self.member.sql.get_or_init(|| self.sql());
@@ -104,7 +104,7 @@ impl ClientServers<'_> {
             tracer: self.running.tracer.clone(),
             secret_headers: limits.secret_headers,
             access: limits.access,
-            websites: options::websites(&self.running.state, self.member.metadata.clone()),
+            websites: options::websites(&self.running.state, self.member.metadata.clone(), &trust::own_addresses()),
             ..options::ingress(&self.running.state.config)
         };
         if let Some(server) = self.running.state.server.get().cloned() {

@@ -118,6 +118,30 @@ async fn a_new_node_waits_until_the_running_members_list_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_waits_for_its_cluster_reloads_whom_it_trusts() {
+    let network = network(2);
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("node.toml");
+    let config = "bind-ip = '::'\nauto-provision = false\n";
+    std::fs::write(&file, config).unwrap();
+    let node = Machine(&network, 0).start_server(folder.path(), "--config-file node.toml");
+    let provision = format!("--address {}:5122 provision --yes", network.address(0));
+    let operator = Machine(&network, 1);
+    eventually("a refusal", async || {
+        let refused = operator.abidectl(&provision).await;
+        require(refused.stderr.contains("does not trust"), refused)
+    })
+    .await;
+    std::fs::write(&file, format!("{config}trusted-networks = ['{}']", network.address(1))).unwrap();
+    node.signal("HUP");
+    eventually("a cluster", async || {
+        let provisioned = operator.abidectl(&provision).await;
+        require(provisioned.is_success(), provisioned)
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn lost_nodes_that_were_removed_and_are_not_listed_still_give_way() {
     let network = network(3);
     let mut cluster = Cluster::start(3, Options { network: Some(Arc::clone(&network)), ..Options::small() }).await;
@@ -149,7 +173,9 @@ async fn a_node_without_a_configuration_serves_only_its_own_machine() {
     let _node = laptop.start_server(folder.path(), "");
     laptop.wait_until_healthy(1).await;
     for (port, path) in [(8080, "restate/health"), (9070, "deployments"), (5122, "metrics")] {
-        assert_eq!(laptop.status("GET", &format!("localhost:{port}/{path}")).await, "200");
+        for host in ["localhost", "127.0.0.1", "[::1]"] {
+            assert_eq!(laptop.status("GET", &format!("{host}:{port}/{path}")).await, "200", "{host}");
+        }
         assert_eq!(Machine(&network, 1).status("GET", &format!("{}:{port}/{path}", network.address(0))).await, "000");
     }
 }
