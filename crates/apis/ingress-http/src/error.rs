@@ -132,12 +132,19 @@ pub(crate) enum IngressError {
     #[error("this path is for WebSockets only")]
     NotWebSocket,
     #[error(
-        "pages of '{0}' cannot use the ingress: serve the page from localhost, or add its origin to `ingress.allowed-origins`"
+        "pages of '{0}' cannot use the ingress: serve the page from localhost, or add its origin to `ingress.allowed-origins` \
+         and restart the node"
     )]
     ForbiddenOrigin(String),
-    #[error("a page that hides its origin cannot use the ingress: send the request with CORS, or allow its referrer")]
+    #[error(
+        "a page that hides its origin cannot use the ingress: send the request with CORS, or add 'null' to \
+         `ingress.allowed-origins` and restart the node"
+    )]
     HiddenOrigin,
-    #[error("unknown host '{0}': to use it in a browser, add it to `admin.allowed-hosts`")]
+    #[error(
+        "unknown host '{0}': let your proxy send the header 'X-Forwarded-For', or without a proxy, add the host to \
+         `admin.allowed-hosts`"
+    )]
     UnknownHost(String),
     #[error("this node belongs to a second cluster: use another node, and see `abidectl status`")]
     SecondCluster,

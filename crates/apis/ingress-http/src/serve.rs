@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use abide_access::{Action, Target};
 use abide_ingress_grpc::{Ingestion, IngestionOptions};
-use abide_listener::{ByteBudget, ClientInfo, Closing, GrpcBody, Handler, HttpServer, Listen, RequestBody, Slot};
+use abide_listener::{
+    ByteBudget, ClientInfo, Closing, GrpcBody, Handler, HttpServer, Listen, RequestBody, Slot, TcpPort,
+};
 use abide_partition_client::PartitionClient;
 use abide_schema::Schema;
 use abide_tls::Tls;
@@ -12,7 +14,6 @@ use futures::future::BoxFuture;
 use http::{Method, Request, Response};
 use http_body_util::{Either, Full};
 use hyper::body::Bytes;
-use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -79,7 +80,7 @@ impl Ingress {
     /// development build does not optimize. This function keeps the path of a call in this crate.
     pub fn serve_port(
         self: Arc<Self>,
-        port: TcpListener,
+        port: TcpPort,
         tls: Option<Arc<Tls>>,
         shutdown: CancellationToken,
     ) -> BoxFuture<'static, ()> {
@@ -130,7 +131,10 @@ impl Handler for Requests {
     type Body = Either<Full<Bytes>, tonic::body::Body>;
 
     async fn respond(&self, mut request: Request<RequestBody>, client: &ClientInfo) -> Response<Self::Body> {
-        if let Err(foreign) = self.ingress.service.options.websites.check(&request, client.address) {
+        // Monitors send the headers of a browser, and a health check runs nothing.
+        if let Err(foreign) = self.ingress.service.options.websites.check(&request, client.address)
+            && (cors::origin(request.headers()).is_some() || !is_health_check(request.uri().path()))
+        {
             return self.ingress.service.refuse_page(&foreign).map(Either::Left);
         }
         if Ingestion::is_for(&request) {

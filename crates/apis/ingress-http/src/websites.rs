@@ -28,7 +28,7 @@ const HIDDEN_ORIGIN: &str = "null";
 pub struct Websites {
     /// Those that an operator has allowed.
     pub allowed: Vec<OriginPattern>,
-    /// The public names of this node.
+    /// The public names and the IP addresses of this node.
     pub hosts: Vec<String>,
     /// Returns the URLs of the admin APIs of all nodes, which serve the web UI.
     pub web_uis: Arc<dyn Fn() -> Vec<String> + Send + Sync>,

@@ -361,6 +361,9 @@ mod tests {
         assert_eq!(denied, "the token 'alice' needs the grant 'developer'");
         let password = STANDARD.encode(format!("any:{viewer}"));
         assert_eq!(decide(&format!("Basic {password}"), Action::View, 9).await, Ok(()));
+        for mistyped in [viewer.clone(), format!("Token {viewer}")] {
+            assert_eq!(decide(&mistyped, Action::View, 9).await, Ok(()));
+        }
         let revoked = format!("bearer {revoked}");
         assert_eq!(decide(&revoked, Action::View, 0).await, Err(Denied::InvalidToken));
         // Meant for a handler.

@@ -13,7 +13,8 @@ pub enum Denied {
     /// The request has no token, and comes from a peer that needs one for this action.
     #[error(
         "{peer}: send a token in the header 'authorization: Bearer …', which \
-         `abidectl access token create NAME --grant {role}` creates on a node{}",
+         `abidectl access token create NAME --grant {role}` creates on a node{}{}",
+        if *role == Role::Viewer { " (for changes, grant `developer` or `operator`)" } else { "" },
         if matches!(peer, Untrusted::Address(_)) { "; or add the address to `trusted-networks`" } else { "" }
     )]
     Untrusted {

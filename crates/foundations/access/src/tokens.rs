@@ -128,8 +128,9 @@ pub(crate) fn parse_hash(digits: &str) -> Option<Hash> {
 /// can be meant for a handler.
 pub(crate) fn credentials_in(headers: &HeaderMap) -> Option<Cow<'_, str>> {
     let value = headers.get(header::AUTHORIZATION)?.to_str().ok()?;
-    let (scheme, credentials) = value.split_once(' ')?;
-    if scheme.eq_ignore_ascii_case("bearer") {
+    let (scheme, credentials) = value.split_once(' ').unwrap_or(("", value));
+    // With a forgotten or wrong scheme, the token would otherwise reach a handler.
+    if scheme.eq_ignore_ascii_case("bearer") || is_token(abide_input::text::token(credentials)) {
         Some(Cow::Borrowed(abide_input::text::token(credentials)))
     } else if scheme.eq_ignore_ascii_case("basic") {
         let decoded = STANDARD.decode(credentials.trim()).ok()?;

@@ -7,7 +7,9 @@ use abide_input::network::Network;
 use http::{HeaderMap, HeaderName, header};
 use parking_lot::RwLock;
 
-const X_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
+/// The headers in which a proxy names its client.
+static CLIENT_HEADERS: [HeaderName; 3] =
+    [header::FORWARDED, HeaderName::from_static("x-forwarded-for"), HeaderName::from_static("x-real-ip")];
 
 /// The port at which a request arrives.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -96,7 +98,7 @@ fn is_this_machine(ip: IpAddr) -> bool {
 
 /// Whether a proxy says that it sends the request for another client.
 pub(crate) fn is_forwarded(headers: &HeaderMap) -> bool {
-    headers.contains_key(header::FORWARDED) || headers.contains_key(X_FORWARDED_FOR)
+    CLIENT_HEADERS.iter().any(|name| headers.contains_key(name))
 }
 
 #[cfg(test)]
@@ -133,7 +135,7 @@ mod tests {
 
     #[test]
     fn a_forwarded_request_is_never_trusted() {
-        for name in [header::FORWARDED, X_FORWARDED_FOR] {
+        for name in ["forwarded", "x-forwarded-for", "x-real-ip"].map(HeaderName::from_static) {
             let headers = HeaderMap::from_iter([(name, "127.0.0.1".parse().unwrap())]);
             for peer in [None, from("127.0.0.1"), from("10.1.2.3")] {
                 let expected = Untrusted::Proxy(peer.map(|peer| peer.ip()));

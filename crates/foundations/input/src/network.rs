@@ -31,7 +31,12 @@ impl FromStr for Network {
             return Ok(Self::ContainerHost);
         }
         if let Ok(address) = text.parse::<IpAddr>() {
-            return Ok(Self::Addresses(address.to_canonical().into()));
+            // It would match no peer, although people write it for all of them.
+            return if address.is_unspecified() {
+                Err(NetworkError)
+            } else {
+                Ok(Self::Addresses(address.to_canonical().into()))
+            };
         }
         text.parse().map(Self::Addresses).map_err(|_| NetworkError)
     }
@@ -53,7 +58,7 @@ mod tests {
             assert_eq!(text.parse(), Ok(Network::Addresses(network.parse().unwrap())), "{text}");
         }
         assert_eq!("container-host".parse(), Ok(Network::ContainerHost));
-        for wrong in ["", "*", "10.0.0.*", "10.0.0.0/33", "10.0.0.7:9070", "ci.example.com"] {
+        for wrong in ["", "*", "0.0.0.0", "10.0.0.*", "10.0.0.0/33", "10.0.0.7:9070", "ci.example.com"] {
             assert_eq!(wrong.parse::<Network>(), Err(NetworkError), "{wrong}");
         }
     }

@@ -223,6 +223,16 @@ async fn only_allowed_websites_can_send_requests_and_read_responses() {
 }
 
 #[tokio::test]
+async fn a_monitor_with_the_headers_of_a_browser_gets_only_the_health() {
+    let running = start(&FakePartitions::new(4), IngressOptions::default()).await;
+    let headers = "host: x\nuser-agent: Mozilla/5.0\naccept-language: en\nconnection: close";
+    for (path, status) in [("/restate/health", "200"), ("/counter/k/get", "403")] {
+        let response = running.exchange(&format!("GET {path} HTTP/1.1\n{headers}\n\n")).await;
+        assert!(response.starts_with(&format!("HTTP/1.1 {status}")), "{response}");
+    }
+}
+
+#[tokio::test]
 async fn large_bodies_are_rejected_with_and_without_content_length() {
     let options = IngressOptions { request_bytes_max: 4, ..IngressOptions::default() };
     let running = start(&FakePartitions::new(4), options).await;
