@@ -24,8 +24,8 @@ pub(crate) struct Arguments {
     /// Accept `RESTATE_` environment variables, which test harnesses set for containers
     #[arg(long, env = RESTATE_VARIABLE, hide_env_values = true)]
     restate_variables: bool,
-    /// Use the defaults for a container, as the image does: bind all addresses, and trust the container's host if there
-    /// is no configuration file and no advertised address
+    /// Use the defaults for a container, as the image does: bind all addresses, and trust the container's host unless
+    /// a configuration file or an advertised address is given
     #[arg(long, env = CONTAINER_VARIABLE, hide_env_values = true)]
     container: bool,
     /// Print the effective configuration and exit

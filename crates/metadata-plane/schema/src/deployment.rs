@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use abide_types::{CodeVersion, DeploymentId, HandlerKind, ServiceKind, Timestamp};
 
+use crate::declared::Declared;
 use crate::function::FunctionArn;
 use crate::id_token::IdToken;
 use crate::object_state::StateLimits;
@@ -16,7 +17,6 @@ use crate::payload::{InputRules, OutputRule};
 use crate::requests::{RequestSettings, Streaming};
 use crate::settings::Overrides;
 use crate::streams::StreamSettings;
-use crate::tunables::Declared;
 
 /// The lowest and the highest service protocol version that the engine supports.
 pub(crate) const PROTOCOL_MIN: u32 = 5;

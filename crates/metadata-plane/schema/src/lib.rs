@@ -5,6 +5,7 @@
 //! change is a pure function that returns a new schema. Requests use [`ResolvedHandler`], which has
 //! the defaults of the server applied. Start at [`Schema::resolve`].
 
+mod declared;
 mod deployment;
 mod document;
 mod evidence;
@@ -36,6 +37,7 @@ mod traffic;
 mod tunables;
 
 pub use abide_input::Rate;
+pub use declared::Declared;
 pub use deployment::{Deployment, Handler, HttpVersion, ProtocolType, ServiceDefinition, ServiceRevision};
 pub use document::DocumentError;
 pub use evidence::{Comparison, Evidence, RampCounts, Side};
@@ -69,4 +71,3 @@ pub use side_effects::{caveats, side_effects};
 pub use streams::StreamSettings;
 pub use subscriptions::{KafkaClusterError, SubscriptionError};
 pub use traffic::{Release, ReleaseKind};
-pub use tunables::Declared;

@@ -10,6 +10,7 @@ use abide_service_protocol::manifest::{self, HandlerManifest, Manifest, ServiceM
 use abide_types::{CodeVersion, CodeVersionError, DeploymentId, HandlerKind, ServiceKind, Timestamp};
 use serde_json::Value;
 
+use crate::declared::Declared;
 use crate::deployment::{Deployment, Handler, HttpVersion, ProtocolType, ServiceDefinition, ServiceRevision};
 use crate::id_token::IdToken;
 use crate::json_schema::JsonSchema;
@@ -19,7 +20,6 @@ use crate::requests::RequestSettings;
 use crate::schema::Schema;
 use crate::settings::{OnMaxAttempts, Overrides, RetryOverrides};
 use crate::streams::StreamSettings;
-use crate::tunables::Declared;
 
 /// An endpoint as discovered, with the options of the operator.
 #[derive(Debug, Clone, PartialEq)]

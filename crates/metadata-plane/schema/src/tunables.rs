@@ -8,31 +8,12 @@
 mod tests;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use abide_types::ServiceKind;
 
+use crate::declared::{Declared, Tunables};
 use crate::deployment::{ServiceDefinition, ServiceRevision};
 use crate::register::ServiceChanges;
-
-/// The settings that the code of a revision has declared.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Declared {
-    pub(crate) settings: Tunables,
-    /// Whether each value can also be that of an operator, in which case the code may have declared none.
-    pub(crate) is_estimate: bool,
-}
-
-/// A value for each setting. The default is what code without any options declares.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) struct Tunables {
-    pub(crate) private: bool,
-    pub(crate) idempotency_retention: Option<Duration>,
-    pub(crate) workflow_completion_retention: Option<Duration>,
-    pub(crate) journal_retention: Option<Duration>,
-    pub(crate) inactivity_timeout: Option<Duration>,
-    pub(crate) abort_timeout: Option<Duration>,
-}
 
 /// Selects one setting.
 type Field<T> = fn(&Tunables) -> T;

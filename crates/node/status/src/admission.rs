@@ -1,23 +1,13 @@
-//! Decides which peers may use the node port without a certificate. Start at [`Admission::check`].
-//!
-//! Those are this machine, `trusted-networks`, the members, and the nodes in `metadata-client.addresses`. The names of
-//! the last two are resolved when a peer arrives, because a pod gets another address at each start.
+//! The peers that this node trusts, and the nodes that it has refused. Start at [`Admission`].
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, SocketAddr};
+use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use abide_access::{PortKind, TrustedPeers, Untrusted};
+use abide_access::TrustedPeers;
 use abide_clock::Instant;
-use abide_metadata::MetadataServer;
-use futures::StreamExt as _;
-use futures::stream::FuturesUnordered;
-use http::HeaderMap;
 use parking_lot::Mutex;
-
-use crate::joining::description;
-use crate::state::NodeState;
 
 /// A name server needs a moment to learn the address of a new node, so shorter series of refusals are not reported.
 const REPORTED_AFTER: Duration = Duration::from_secs(3);
@@ -58,24 +48,13 @@ impl Admission {
         *self.listed.lock() = addresses;
     }
 
-    /// Checks whether a peer may do everything at the node port.
-    ///
-    /// # Errors
-    /// It needs a certificate.
-    pub async fn check(
-        &self,
-        state: &NodeState,
-        peer: Option<SocketAddr>,
-        headers: &HeaderMap,
-    ) -> Result<(), Untrusted> {
-        match self.trusted.check(peer, headers, PortKind::Control) {
-            Err(Untrusted::Address(ip)) if self.is_node(state, ip).await => {}
-            checked => checked?,
-        }
-        if let Some(peer) = peer {
-            self.refused.lock().remove(&peer.ip().to_canonical());
-        }
-        Ok(())
+    pub(crate) fn listed(&self) -> Vec<String> {
+        self.listed.lock().clone()
+    }
+
+    /// Ends the series of refusals of an address.
+    pub(crate) fn note_admitted(&self, ip: IpAddr) {
+        self.refused.lock().remove(&ip);
     }
 
     /// Records that a peer was refused which has spoken like a node.
@@ -100,42 +79,8 @@ impl Admission {
         let lasting = refused.iter().filter(|(_, refusals)| refusals.is_reported() && !refusals.is_over());
         lasting.map(|(ip, _)| ip.to_string()).collect()
     }
-
-    async fn is_node(&self, state: &NodeState, ip: IpAddr) -> bool {
-        let mut addresses = addresses_of_members(state);
-        addresses.extend(self.listed.lock().iter().cloned());
-        is_among(ip, &addresses).await
-    }
-}
-
-/// Whether a peer has the address of a metadata server that a recovery has replaced.
-pub async fn is_replaced_server(state: &NodeState, ip: IpAddr) -> bool {
-    let addresses = state.server.get().map(MetadataServer::replaced_addresses).unwrap_or_default();
-    is_among(ip, &BTreeSet::from_iter(addresses)).await
 }
 
 /// How to let a refused node in.
 pub(crate) const REMEDIES: &str = "on each member, add a new or moved node to `metadata-client.addresses`, or the address from \
     which a node behind NAT connects to `trusted-networks`, and reload the configuration with SIGHUP";
-
-async fn is_among(ip: IpAddr, addresses: &BTreeSet<String>) -> bool {
-    let mut lookups: FuturesUnordered<_> = addresses.iter().map(|address| abide_tls::current_ips(address)).collect();
-    while let Some(ips) = lookups.next().await {
-        if ips.contains(&ip) {
-            return true;
-        }
-    }
-    false
-}
-
-/// The `host:port` of each member, as far as this node knows before or after it has joined.
-fn addresses_of_members(state: &NodeState) -> BTreeSet<String> {
-    let mut addresses = BTreeSet::from([description(state).address]);
-    if let Some(server) = state.server.get() {
-        addresses.extend(server.member_addresses());
-    }
-    if let Some(member) = state.member.get() {
-        addresses.extend(member.metadata.view().nodes.members().map(|(_, entry)| entry.address.clone()));
-    }
-    addresses
-}

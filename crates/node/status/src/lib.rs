@@ -25,6 +25,7 @@ pub mod node_order;
 pub mod observer;
 pub mod outline;
 pub mod peer_calls;
+pub mod peers;
 pub mod ports;
 pub mod problem_log;
 mod problems;

@@ -10,13 +10,13 @@ use serde_json::value::RawValue;
 
 use super::error::DocumentError;
 use super::legacy::estimate_declared;
+use crate::declared::{Declared, Tunables};
 use crate::deployment::{Handler, ServiceDefinition};
 use crate::json_schema::JsonSchema;
 use crate::object_state::{StateExpiry, StateLimits};
 use crate::payload::{ContentTypeRule, InputRule, InputRules, OutputRule};
 use crate::settings::{OnMaxAttempts, Overrides, RetryOverrides};
 use crate::streams::StreamSettings;
-use crate::tunables::{Declared, Tunables};
 
 /// `H` is a whole handler, or a reference to one.
 #[derive(Serialize, Deserialize)]

@@ -1,7 +1,7 @@
 //! Completes the definitions that were written by Abide 0.8.0 or earlier.
 
+use crate::declared::{Declared, Tunables};
 use crate::deployment::ServiceDefinition;
-use crate::tunables::{Declared, Tunables};
 
 /// What the code of a service has probably declared. These versions store only the values that are in effect.
 pub(super) fn estimate_declared(service: &ServiceDefinition) -> Declared {

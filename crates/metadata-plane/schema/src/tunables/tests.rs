@@ -1,5 +1,7 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+use std::time::Duration;
+
 use abide_types::{DeploymentId, Timestamp};
 use serde_json::{Value, json};
 

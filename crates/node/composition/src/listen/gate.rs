@@ -1,10 +1,10 @@
 //! Decides who may do everything at the node port: a client with a certificate, or, unless TLS is required, one at an
-//! address that the node [admits](abide_node_status::admission).
+//! address that the node [admits](peers).
 
 use abide_access::Untrusted;
 use abide_listener::ClientInfo;
 use abide_metadata::InquiryOnly;
-use abide_node_status::admission::is_replaced_server;
+use abide_node_status::peers::{self, is_replaced_server};
 use abide_node_status::state::NodeState;
 use abide_tls::Role;
 use http::{HeaderMap, Request};
@@ -38,7 +38,7 @@ pub(super) async fn admit_node(state: &NodeState, client: &ClientInfo) -> Result
         return Ok(());
     }
     require_no_certificate(state)?;
-    let checked = state.admission.check(state, client.address, &HeaderMap::new()).await;
+    let checked = peers::check(state, client.address, &HeaderMap::new()).await;
     checked.map_err(|peer| refuse_node(state, peer))
 }
 
@@ -53,7 +53,7 @@ pub(super) async fn admit_request(
     }
     require_no_certificate(state)?;
     let path = request.uri().path();
-    match state.admission.check(state, client.address, request.headers()).await {
+    match peers::check(state, client.address, request.headers()).await {
         Ok(()) => Ok(Admitted::Fully),
         Err(Untrusted::Address(ip)) if path == InquiryOnly::PATH && is_replaced_server(state, ip).await => {
             Ok(Admitted::ToInquire)
