@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use abide_rpc::proto::metadata as pb;
+use abide_types::Pedigree;
 
 use crate::options::MetadataOptions;
 use crate::transport::{Channels, host_and_port, request};
@@ -15,6 +16,18 @@ pub(crate) struct Answer {
     /// Whether the address is in the configuration of the caller.
     pub(crate) is_listed: bool,
     pub(crate) reply: pb::IdentifyReply,
+}
+
+impl Answer {
+    pub(crate) fn pedigree(&self) -> Pedigree<u64> {
+        pedigree(self.reply.fingerprint, &self.reply.former, self.reply.origin.as_ref())
+    }
+}
+
+/// The past of a cluster, from the fields of a message.
+pub(crate) fn pedigree(fingerprint: u64, former: &[u64], origin: Option<&pb::Origin>) -> Pedigree<u64> {
+    let sources = origin.into_iter().flat_map(|origin| origin.ancestors.iter().chain([&origin.fingerprint]));
+    Pedigree { fingerprint, former: former.to_vec(), sources: sources.copied().collect() }
 }
 
 /// The extension of a request at [`InquiryOnly::PATH`] whose sender is not trusted. The server tells its identity, and

@@ -41,7 +41,7 @@ pub use errors::{
 pub use identify::InquiryOnly;
 pub use metadata_server::MetadataServer;
 pub use options::{MetadataOptions, NodeDescription, ProvisionSettings};
-pub use server::{Conflicts, Directories, Holdings, LogPosition, Quarantine, Relation, ServerState, ServerStatus};
+pub use server::{Conflicts, Directories, Holdings, LogPosition, Quarantine, ServerState, ServerStatus};
 pub use transport::host_and_port;
 pub use txn::Txn;
 pub use upgrade::{Formats, Upgrade};

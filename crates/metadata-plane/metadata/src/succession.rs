@@ -11,9 +11,9 @@
 use std::collections::BTreeMap;
 
 use abide_rpc::proto::metadata as pb;
-use abide_types::NodeId;
+use abide_types::{NodeId, Relation};
 
-use crate::identify::Answer;
+use crate::identify::{Answer, pedigree};
 
 /// What a node knows about its own cluster.
 #[derive(Debug)]
@@ -29,8 +29,7 @@ impl Standpoint {
     /// The recovered cluster that has replaced this one, if `answers` prove that. They must come from all known and all
     /// listed addresses, so that the survivor is among them if it still runs in this cluster.
     pub(crate) fn successor(&self, answers: &[Answer]) -> Option<pb::RecoveredCluster> {
-        let mut claims = answers.iter().filter(|answer| has_replaced(&answer.reply.former, self.fingerprint));
-        let claim = claims.find(|claim| self.is_proven(claim, answers))?;
+        let claim = self.claims(answers).find(|claim| self.is_proven(claim, answers))?;
         // A recovered cluster lists the replaced servers until they are removed. A new server must not join those.
         let addresses = claim.reply.servers.iter().map(|server| &server.address);
         let new = addresses.filter(|address| !self.servers.values().any(|known| known == *address));
@@ -41,6 +40,12 @@ impl Standpoint {
             addresses: answering.map(|answer| &answer.address).chain(new).cloned().collect(),
             ..pb::RecoveredCluster::default()
         })
+    }
+
+    /// The answers of clusters that were recovered from this one.
+    pub(crate) fn claims<'a>(&self, answers: &'a [Answer]) -> impl Iterator<Item = &'a Answer> {
+        let own = pedigree(self.fingerprint, &[], None);
+        answers.iter().filter(move |answer| own.relation_of(&answer.pedigree()) == Relation::RecoveredFromThis)
     }
 
     fn is_proven(&self, claim: &Answer, answers: &[Answer]) -> bool {

@@ -3,13 +3,13 @@
 use abide_clock::agreement::{self, ClockFault};
 use abide_config::AccessMode;
 use abide_ingress_kafka::Share;
-use abide_metadata::{MetadataServer, Relation, ServerState};
+use abide_metadata::{MetadataServer, ServerState};
 use abide_rpc::proto::cluster::clock_status::Fault;
 use abide_rpc::proto::cluster::{
     ClockStatus, FileStatus, LogStatus, MetadataServerStatus, NodeStatus, Outage, PanicStatus, RelatedServer,
-    TopicShare, VoterSet, outage, related_server,
+    TopicShare, VoterSet, outage,
 };
-use abide_types::{NodeId, PartitionId};
+use abide_types::{NodeId, PartitionId, Relation};
 
 use super::{ready, replicas};
 use crate::files;
@@ -136,6 +136,7 @@ fn metadata_server(server: &MetadataServer) -> MetadataServerStatus {
     // Reads the log of the server, which is needed only during a change.
     let changing = status.changing.then(|| server.holdings().ok()).flatten();
     let sets = changing.map_or_else(|| vec![status.voters.clone()], |holdings| holdings.voter_sets);
+    let related = conflicts.foreign.iter().filter(|(_, relation)| **relation != Relation::Unrelated);
     MetadataServerStatus {
         state: metadata_server_state(status.state).to_owned(),
         term: status.term,
@@ -148,20 +149,10 @@ fn metadata_server(server: &MetadataServer) -> MetadataServerStatus {
         learners: ids(&status.learners),
         diverged_from: ids(&conflicts.diverged_from),
         foreign_addresses: conflicts.foreign.keys().cloned().collect(),
-        related: conflicts.foreign.into_iter().filter_map(related_server).collect(),
+        related: related
+            .map(|(address, relation)| RelatedServer { address: address.clone(), relation: *relation as u32 })
+            .collect(),
     }
-}
-
-fn related_server((address, relation): (String, Relation)) -> Option<RelatedServer> {
-    let relation = match relation {
-        Relation::Unrelated => return None,
-        Relation::RecoveredFromThis => related_server::Relation::RecoveredFromThis,
-        Relation::SourceOfRecovery => related_server::Relation::SourceOfRecovery,
-        Relation::RecoveredAlike => related_server::Relation::RecoveredAlike,
-        Relation::RestoredFromThis => related_server::Relation::RestoredFromThis,
-        Relation::SourceOfRestore => related_server::Relation::SourceOfRestore,
-    };
-    Some(RelatedServer { address, relation: relation.into() })
 }
 
 const fn metadata_server_state(state: ServerState) -> &'static str {

@@ -1,7 +1,7 @@
 //! Decides whether this node is ready to serve requests.
 
-use abide_metadata::{Relation, ServerState};
-use abide_types::Role;
+use abide_metadata::ServerState;
+use abide_types::{Relation, Role};
 
 use crate::state::{Member, NodeState, Phase};
 

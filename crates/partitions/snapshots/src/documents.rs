@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use abide_types::Timestamp;
+use abide_types::{Pedigree, Timestamp};
 use ring::digest::{SHA256, digest};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -169,6 +169,14 @@ pub struct BackupManifest {
 }
 
 impl BackupManifest {
+    /// The past of the cluster that was backed up.
+    pub fn pedigree(&self) -> Pedigree<&String> {
+        let origin = self.restored_from.iter();
+        let sources = origin.flat_map(|origin| origin.ancestors.iter().chain([&origin.cluster.fingerprint]));
+        let former = self.former_fingerprints.iter().collect();
+        Pedigree { fingerprint: &self.cluster.fingerprint, former, sources: sources.collect() }
+    }
+
     /// Whether the schedule of `cluster`, whose logs have had so many `recoveries`, may delete this backup. A backup
     /// from before a recovery can have records that exist nowhere else. A recovery of the metadata changes `cluster`.
     pub fn belongs_to_schedule(&self, cluster: &ClusterId, recoveries: usize) -> bool {

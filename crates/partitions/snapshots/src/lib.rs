@@ -26,8 +26,8 @@ mod settings;
 mod uploader;
 
 pub use backup::{
-    Author, Backups, Census, Check, Fork, History, KnownBackups, ListedBackup, MADE_WITHIN, Marker, OwnBackups,
-    Relation, Retention, Rivals,
+    Author, Backups, Census, Check, Fork, ForkCause, History, KnownBackups, ListedBackup, MADE_WITHIN, Marker,
+    OwnBackups, Retention, Rivals,
 };
 pub use destination::Destination;
 pub use documents::{

@@ -10,16 +10,14 @@ use std::time::Duration;
 use abide_pacing::Backoff;
 use abide_rpc::proto::metadata as pb;
 use abide_rpc::proto::metadata::marks::Memory;
-use abide_types::{Generation, NodeId};
+use abide_types::{Generation, NodeId, Relation};
 
 use super::core::Core;
 use super::foreign::ForeignServer;
 use super::marks::MARK_INTERVAL;
-use super::pedigree::{Pedigree, Relation};
 use super::progress::Progress;
 use crate::errors::ServerFailure;
-use crate::identify::{Answer, IdentifyError, identify_at};
-use crate::succession::has_replaced;
+use crate::identify::{Answer, IdentifyError, identify_at, pedigree};
 use crate::transport::host_and_port;
 
 /// The time limit for one round of announcements. A server that has not answered by then is asked again in the next
@@ -71,16 +69,15 @@ impl Core {
     pub(super) fn inquiry(&self, address: &str) -> pb::IdentifyRequest {
         let nodes = self.nodes();
         let member = nodes.members().find(|(_, entry)| entry.address == address);
-        let Pedigree { fingerprint, former, origin } = self.pedigree();
         let caller = self.description.address.clone();
         pb::IdentifyRequest {
             member: self.identity().node,
             expected: member.map(|(_, entry)| pb::ExpectedMember {
                 name: entry.name.clone(),
-                fingerprint,
+                fingerprint: self.fingerprint(),
                 caller,
-                former,
-                origin,
+                former: self.former_fingerprints(),
+                origin: self.origin(),
             }),
             ..pb::IdentifyRequest::default()
         }
@@ -90,22 +87,22 @@ impl Core {
     /// but the fingerprints differ, the caller is recorded as a foreign server.
     pub(super) fn note_expectation(&self, caller: u32, expected: &pb::ExpectedMember) {
         if expected.name == self.description.name {
-            self.note_server(host_and_port(&expected.caller), &Pedigree::of_caller(expected), caller);
+            let theirs = pedigree(expected.fingerprint, &expected.former, expected.origin.as_ref());
+            let relation = self.pedigree().relation_of(&theirs);
+            let server = ForeignServer { fingerprint: expected.fingerprint, node: caller, relation };
+            self.note_server(host_and_port(&expected.caller), server);
         }
     }
 
     /// Records the server at `address` as foreign if it belongs to another cluster, and otherwise forgets it. If one of
     /// the clusters may replace the other, [`super::superseded`] decides that instead.
-    fn note_server(&self, address: &str, theirs: &Pedigree, node: u32) {
-        let own = self.pedigree();
-        if has_replaced(&own.former, theirs.fingerprint) || has_replaced(&theirs.former, own.fingerprint) {
-            return;
+    fn note_server(&self, address: &str, server: ForeignServer) {
+        let both_have_clusters = self.fingerprint() != 0 && server.fingerprint != 0;
+        match server.relation {
+            Relation::RecoveredFromThis | Relation::SourceOfRecovery => {}
+            relation if relation == Relation::Same || !both_have_clusters => self.foreign.lock().remove(address),
+            _ => self.foreign.lock().insert(address, server, abide_clock::now()),
         }
-        if own.fingerprint == 0 || [0, own.fingerprint].contains(&theirs.fingerprint) {
-            return self.foreign.lock().remove(address);
-        }
-        let server = ForeignServer { fingerprint: theirs.fingerprint, node, relation: own.relation_of(theirs) };
-        self.foreign.lock().insert(address, server, abide_clock::now());
     }
 }
 
@@ -146,17 +143,18 @@ async fn look_for_other_cluster(core: &Core, address: String) {
     let reply = identify_at(&core.channels, &address, 0, message, timeout).await;
     let answer = Answer { is_listed: core.options.lists(&address), address, reply: reply.unwrap_or_default() };
     check_removal(core, &answer.reply);
-    let theirs = Pedigree::of_reply(&answer.reply);
+    let relation = core.pedigree().relation_of(&answer.pedigree());
     // Another cluster may have taken over the former address of a member, for example that of a pod. This is harmless,
     // unless the address is configured or the server there has the member's name.
     if answer.is_listed || member_name.is_some_and(|name| name == answer.reply.name) {
-        core.note_server(&answer.address, &theirs, answer.reply.node);
+        let server = ForeignServer { fingerprint: answer.reply.fingerprint, node: answer.reply.node, relation };
+        core.note_server(&answer.address, server);
     }
-    match core.pedigree().relation_of(&theirs) {
+    match relation {
         Relation::RecoveredFromThis => core.suspicion.notify_one(),
         Relation::RestoredFromThis if !*core.registered.borrow() => core.suspicion.notify_one(),
         Relation::SourceOfRecovery => core.present_recovery(&answer).await,
-        Relation::RecoveredAlike | Relation::RestoredFromThis | Relation::SourceOfRestore | Relation::Unrelated => {}
+        _ => {}
     }
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use abide_clock::Instant;
 use abide_rpc::proto::metadata as pb;
-use abide_types::NodeId;
+use abide_types::{NodeId, Relation};
 use openraft::ServerState as RaftServerState;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::TransferLeaderRequest;
@@ -19,7 +19,6 @@ use tokio::task::JoinSet;
 use super::addresses::AddressBook;
 use super::clearance::Clearance;
 use super::foreign::ForeignServers;
-use super::pedigree::Relation;
 use super::progress::Progress;
 use super::stalls::Stalls;
 use super::status::{Conflicts, ServerState, ServerStatus};

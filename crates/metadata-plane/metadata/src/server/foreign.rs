@@ -10,8 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use abide_clock::Instant;
-
-use super::pedigree::Relation;
+use abide_types::Relation;
 
 /// How long a foreign server is remembered. Servers contact each other once a second, so a server that is silent for
 /// this long has stopped.

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use abide_rpc::proto::metadata as pb;
-use abide_types::PartitionId;
+use abide_types::{PartitionId, Pedigree};
 use serde::Deserialize;
 
 use super::core::Core;
-use super::pedigree::Pedigree;
 use crate::documents::{ClusterDocument, keys};
+use crate::identify::pedigree;
 use crate::json;
 
 /// The part of a document [`keys::origin`] that names the cluster of the backup.
@@ -26,8 +26,8 @@ struct BackedUpCluster {
 }
 
 impl Core {
-    pub(super) fn pedigree(&self) -> Pedigree {
-        Pedigree { fingerprint: self.fingerprint(), former: self.former_fingerprints(), origin: self.origin() }
+    pub(super) fn pedigree(&self) -> Pedigree<u64> {
+        pedigree(self.fingerprint(), &self.former_fingerprints(), self.origin().as_ref())
     }
 
     /// The fingerprints that this cluster had before its recoveries. The identity has only those that this server has
@@ -46,7 +46,7 @@ impl Core {
         survivors.map(|found| pb::Survivor { former: found.former, node: found.node, address: found.address }).collect()
     }
 
-    fn origin(&self) -> Option<pb::Origin> {
+    pub(super) fn origin(&self) -> Option<pb::Origin> {
         let key = keys::origin(PartitionId(0));
         let stored = self.shared.read(|state| state.documents.get(&key).cloned())?;
         let partition: RestoredPartition = serde_json::from_slice(&stored.value).ok()?;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use abide_pacing::Backoff;
 use abide_rpc::proto::metadata as pb;
+use abide_types::Relation;
 
 use super::clearance::{Clearance, Quarantine};
 use super::core::Core;
@@ -118,7 +119,8 @@ impl Core {
             restored_at_ms <= last_run_ms || peers.iter().any(|peer| has_run(&peer.reply))
         };
         let is_replacement = |answer: &&Answer| {
-            let origin = answer.reply.origin.as_ref().filter(|origin| pedigree.is_source_of(origin));
+            let is_restored = pedigree.relation_of(&answer.pedigree()) == Relation::RestoredFromThis;
+            let origin = answer.reply.origin.as_ref().filter(|_| is_restored);
             let is_member = |member: &NodeEntry| member.address == answer.address && member.name == answer.reply.name;
             members.iter().any(is_member) && origin.is_some_and(|origin| !has_run_since(origin.restored_at_ms))
         };

@@ -21,7 +21,6 @@ use super::codec::{
     Malformed, entry_from, log_id_to, optional_log_id_from, stored_membership_from, vote_from, vote_to,
 };
 use super::core::{Core, Raft};
-use super::pedigree::Pedigree;
 use super::status::status_to;
 use super::storage::check_image;
 use super::types::{RaftTypes, Snapshot, SnapshotMeta, Vote};
@@ -272,7 +271,8 @@ impl pb::metadata_server::Metadata for Service {
         // therefore guarantees that the caller sees the flag, the fingerprint, or both.
         let is_founding = core.is_founding.load(Ordering::SeqCst);
         let identity = core.identity();
-        let Pedigree { former, origin, .. } = core.pedigree();
+        let former = core.former_fingerprints();
+        let origin = core.origin();
         let last_run_ms = core.progress.borrow().last_run_ms();
         Ok(Response::new(pb::IdentifyReply {
             founder: if is_founding { identity.directory } else { 0 },

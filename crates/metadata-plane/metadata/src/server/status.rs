@@ -3,9 +3,7 @@
 use std::collections::BTreeMap;
 
 use abide_rpc::proto::metadata as pb;
-use abide_types::NodeId;
-
-use super::pedigree::Relation;
+use abide_types::{NodeId, Relation};
 
 /// The raft state of a server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

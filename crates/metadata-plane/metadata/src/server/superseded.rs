@@ -18,13 +18,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use abide_rpc::proto::metadata as pb;
-use abide_types::NodeId;
+use abide_types::{NodeId, Relation};
 
 use super::addresses::AddressBook;
 use super::core::Core;
 use super::foreign::{ADDRESSES_MAX, ForeignServer};
 use super::marks::MARK_INTERVAL;
-use super::pedigree::Relation;
 use super::storage::Database;
 use crate::disk::Disk;
 use crate::documents::ClusterDocument;
@@ -64,7 +63,7 @@ impl Core {
         if let Some(successor) = own.successor(answers) {
             return self.give_way(successor).await;
         }
-        for claim in answers.iter().filter(|answer| has_replaced(&answer.reply.former, own.fingerprint)) {
+        for claim in own.claims(answers) {
             self.note_other_side(claim, Relation::RecoveredFromThis);
         }
     }
@@ -143,7 +142,9 @@ pub(super) async fn call_former_addresses(core: Arc<Core>) {
         let message = |_: &str| pb::IdentifyRequest::default();
         // Most calls fail, because the lost machines are gone.
         let answers = ask_all(&core.channels, &core.options, former, message, MARK_INTERVAL).await;
-        let replaced = answers.iter().filter(|answer| core.former_fingerprints().contains(&answer.reply.fingerprint));
+        let own = core.pedigree();
+        let replaced =
+            answers.iter().filter(|answer| own.relation_of(&answer.pedigree()) == Relation::SourceOfRecovery);
         let calls: Vec<_> = replaced.map(|answer| core.present_recovery(answer)).collect();
         futures::future::join_all(calls).await;
         abide_clock::sleep(MARK_INTERVAL).await;

@@ -11,7 +11,7 @@ use abide_node_status::backup_schedule::Schedule;
 use abide_processor::{RestoreSource, SnapshotRepository};
 use abide_rpc::proto::recovery::{BackupsSurvey, FoundBackup};
 use abide_snapshots::{
-    BackedUpPartition, BackupManifest, Backups, Depth, ListedBackup, Relation, RepositoryError, Rivals,
+    BackedUpPartition, BackupManifest, Backups, Depth, ForkCause, ListedBackup, RepositoryError, Rivals,
 };
 use abide_types::{PartitionId, error_chain};
 use futures::future::join_all;
@@ -125,7 +125,7 @@ impl Listing<'_> {
         let is_of_copy = |manifest: &&BackupManifest| {
             let has_split = last_listed.is_some_and(|last| rivals.diverge(last, manifest));
             let is_elsewhere =
-                matches!(known.fork(manifest), Some(Relation::Copy | Relation::Original | Relation::Replaced));
+                matches!(known.fork(manifest), Some(ForkCause::Copy | ForkCause::Original | ForkCause::Replaced));
             is_elsewhere || (has_split && !known.is_own(manifest))
         };
         let (copies, candidates): (Vec<_>, Vec<_>) = related.iter().copied().partition(is_of_copy);

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use abide_clock::timeout;
 use abide_metadata::host_and_port;
-use abide_metadata::{Channel, Holdings, LogPosition, MetadataServer, NodeDescription, Quarantine, Relation};
+use abide_metadata::{Channel, Holdings, LogPosition, MetadataServer, NodeDescription, Quarantine};
 use abide_node_status::joining;
 use abide_node_status::node_order::NodeOrder;
 use abide_node_status::state::NodeState;
@@ -17,7 +17,7 @@ use abide_rpc::proto::recovery::{
     DocumentVersion, LogPosition as Position, MetadataHolding, MetadataSurvey, SurveyLogs, SurveyMetadata, VoterSet,
     WaitingNode,
 };
-use abide_types::{NodeId, Role};
+use abide_types::{NodeId, Relation, Role};
 use tonic::Status;
 
 /// Time that a server has to answer.

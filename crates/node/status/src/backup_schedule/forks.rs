@@ -2,7 +2,7 @@
 
 use abide_input::text::shell_word;
 use abide_rpc::proto::cluster::Problem;
-use abide_snapshots::{Fork, Relation};
+use abide_snapshots::{Fork, ForkCause};
 use serde::{Deserialize, Serialize};
 
 /// The code of the problem.
@@ -39,21 +39,21 @@ impl Forks {
 
     /// Adds to the problem which cluster is the copy, as far as the latest backup shows it.
     pub(crate) fn explain(&self, problem: &mut Problem, url: &str) {
-        let Some(Fork { relation, address, .. }) = self.latest() else {
+        let Some(Fork { cause, address, .. }) = self.latest() else {
             return;
         };
         let other = address.as_ref().map_or_else(|| "another cluster".to_owned(), |at| format!("the cluster at {at}"));
-        let cause = match relation {
-            Relation::Copy => format!("{other} is a copy of this one"),
-            Relation::Original => format!("this cluster is a copy of {other}, or was recovered from it"),
-            Relation::Replaced => "nodes that a recovery has replaced have run without this cluster".to_owned(),
-            Relation::Recovered => format!("{other} was recovered from a copy of this one"),
-            Relation::Restored => format!("{other} was restored from a backup of this one"),
-            Relation::Unknown => "a copy of this cluster has run, or its data directories were put back".to_owned(),
+        let explanation = match cause {
+            ForkCause::Copy => format!("{other} is a copy of this one"),
+            ForkCause::Original => format!("this cluster is a copy of {other}, or was recovered from it"),
+            ForkCause::Replaced => "nodes that a recovery has replaced have run without this cluster".to_owned(),
+            ForkCause::Recovered => format!("{other} was recovered from a copy of this one"),
+            ForkCause::Restored => format!("{other} was restored from a backup of this one"),
+            ForkCause::Unknown => "a copy of this cluster has run, or its data directories were put back".to_owned(),
         };
-        problem.message = format!("{}: {cause}", problem.message);
-        problem.values.insert("cause".to_owned(), cause);
-        if *relation == Relation::Original {
+        problem.message = format!("{}: {explanation}", problem.message);
+        problem.values.insert("cause".to_owned(), explanation);
+        if *cause == ForkCause::Original {
             let url = shell_word(url);
             problem.advice = format!(
                 "if the original serves your clients, run `abidectl backup schedule --off` here, and keep its backups; \

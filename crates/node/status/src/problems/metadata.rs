@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use abide_rpc::proto::cluster::related_server::Relation;
 use abide_rpc::proto::cluster::{ClusterStatus, NodeEntry};
-use abide_types::{NodeId, Role};
+use abide_types::{NodeId, Relation, Role};
 
 use super::links::Missing;
 use super::report::{Report, Severity, has_role, name_of, node_name, node_subject, spare_node};
@@ -97,7 +96,8 @@ pub(super) fn check_conflicts(cluster: &ClusterStatus, report: &mut Report) {
         for address in &server.foreign_addresses {
             foreign.entry(address).or_insert(Relation::Unrelated);
         }
-        foreign.extend(server.related.iter().map(|related| (&related.address, related.relation())));
+        foreign
+            .extend(server.related.iter().map(|related| (&related.address, Relation::from_number(related.relation))));
         let is_member = |id: &&u32| cluster.nodes.iter().any(|node| node.node == **id);
         for witness in server.diverged_from.iter().filter(is_member) {
             report.add(
@@ -126,7 +126,7 @@ pub(super) fn check_conflicts(cluster: &ClusterStatus, report: &mut Report) {
 fn report_other_cluster(relation: Relation, addresses: Vec<String>, report: &mut Report) {
     const REJOIN: &str = "move their data away, and start them with the new cluster in `metadata-client.addresses`";
     let (name, other, advice) = match relation {
-        Relation::Unrelated => (
+        Relation::Unrelated | Relation::Same => (
             "",
             "another cluster",
             "stop the cluster that was created by mistake and move its data away, or correct `metadata-client.addresses`"

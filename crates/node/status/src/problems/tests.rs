@@ -435,7 +435,7 @@ fn each_kind_of_another_cluster_is_reported_once_and_says_which_is_the_original(
         server.foreign_addresses = vec!["copy:5122".to_owned(), "n9:5122".to_owned()];
     }
     // The second node runs an older version, which knows no relations.
-    let relation = abide_rpc::proto::cluster::related_server::Relation::RecoveredFromThis.into();
+    let relation = abide_types::Relation::RecoveredFromThis as u32;
     let copy = abide_rpc::proto::cluster::RelatedServer { address: "copy:5122".to_owned(), relation };
     status(&mut cluster, 1).metadata_server.as_mut().unwrap().related = vec![copy];
     let mut shown = messages(&cluster);

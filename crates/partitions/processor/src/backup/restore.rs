@@ -7,7 +7,7 @@ use abide_encryption::BackupKey;
 use abide_metadata::{ClusterDocument, Document as _, Upgrade, Versioned, keys};
 use abide_rpc::proto::snapshots::{Backup, Document, PlanRestoreReply, RestoredFrom};
 use abide_snapshots::{BackedUpDocument, BackupManifest};
-use abide_types::{PartitionId, error_chain};
+use abide_types::{PartitionId, Pedigree, error_chain};
 use bytes::Bytes;
 
 use super::create::BackupError;
@@ -24,7 +24,9 @@ pub fn plan_restore(
 ) -> Result<PlanRestoreReply, BackupError> {
     let mut reply = PlanRestoreReply { backup: Some(summary(&manifest)), ..PlanRestoreReply::default() };
     let invalid = |key: &str, reason: String| BackupError::Document { key: key.to_owned(), reason };
-    let ancestors = ancestors(&manifest);
+    // The nodes of all earlier clusters can still boot beside the restored one.
+    let Pedigree { former, sources, .. } = manifest.pedigree();
+    let ancestors: BTreeSet<String> = former.into_iter().chain(sources).cloned().collect();
     for document in manifest.documents {
         let key = document.key;
         let value = Bytes::from(document.value);
@@ -66,13 +68,6 @@ pub fn plan_restore(
         reply.documents.push(Document { key, value: value.into() });
     }
     Ok(reply)
-}
-
-/// The fingerprints of all clusters before the one of the backup. Their nodes can still boot beside the restored cluster.
-fn ancestors(manifest: &BackupManifest) -> BTreeSet<String> {
-    let restored = manifest.restored_from.iter();
-    let restored = restored.flat_map(|origin| origin.ancestors.iter().chain([&origin.cluster.fingerprint]));
-    restored.chain(&manifest.former_fingerprints).cloned().collect()
 }
 
 /// The manifest as `abidectl` shows it.

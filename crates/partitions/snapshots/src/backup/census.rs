@@ -6,7 +6,7 @@ use futures::{StreamExt as _, stream};
 use serde::{Deserialize, Serialize};
 
 use super::backups::Backups;
-use super::known::{KnownBackups, Relation};
+use super::known::{ForkCause, KnownBackups};
 use crate::destination::READS_MAX;
 use crate::documents::time_of;
 use crate::error::RepositoryError;
@@ -29,8 +29,9 @@ pub struct Census {
 pub struct Fork {
     /// The ID of the backup.
     pub id: String,
-    /// How its cluster relates to this one.
-    pub relation: Relation,
+    /// Why its history has split.
+    #[serde(rename = "relation")]
+    pub cause: ForkCause,
     /// The address of one of its nodes, if it is known.
     pub address: Option<String>,
 }
@@ -58,14 +59,14 @@ impl Census {
                 }
                 continue;
             };
-            let Some(relation) = known.fork(&manifest) else {
+            let Some(cause) = known.fork(&manifest) else {
                 continue;
             };
             if manifest.scheduled && manifest.cluster == *known.cluster() {
                 unknown.push(time_of(&backup.id));
             }
             let address = manifest.ancestry.and_then(|mut ancestry| ancestry.addresses.pop_first());
-            census.forks.push(Fork { id: backup.id, relation, address });
+            census.forks.push(Fork { id: backup.id, cause, address });
         }
         census.unknown_since = unknown.into_iter().min();
         Ok(census)

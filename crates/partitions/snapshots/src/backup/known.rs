@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use abide_types::{Pedigree, Relation};
 use serde::{Deserialize, Serialize};
 
 use super::listed::ListedBackup;
@@ -28,10 +29,10 @@ pub struct KnownBackups {
     pub(super) replaced_at: BTreeMap<String, u64>,
 }
 
-/// How the cluster that has created a backup relates to this one.
+/// What the status of backups stores and says about the cluster that has created a backup of another history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Relation {
+pub enum ForkCause {
     /// It has the same fingerprint, and has moved away from addresses of this cluster.
     Copy,
     /// It runs at addresses that this cluster has left, or this cluster was recovered from it at other addresses.
@@ -79,24 +80,27 @@ impl KnownBackups {
     }
 
     /// Returns `Some` if a backup belongs to a history that has split from that of the cluster.
-    pub fn fork(&self, manifest: &BackupManifest) -> Option<Relation> {
-        let own = &self.author.cluster.fingerprint;
-        let other = &manifest.cluster.fingerprint;
+    pub fn fork(&self, manifest: &BackupManifest) -> Option<ForkCause> {
         if self.is_own(manifest) {
-            None
-        } else if other == own {
-            // An older version does not list the backups of operators.
-            let unlisted = manifest.scheduled.then_some(Relation::Unknown);
-            manifest.ancestry.as_ref().map(|ancestry| self.compare_addresses(ancestry)).or(unlisted)
-        } else if let Some(replaced_at) = self.replaced_at.get(other) {
+            return None;
+        }
+        let former = self.replaced_at.keys().collect();
+        let own = Pedigree { fingerprint: &self.author.cluster.fingerprint, former, sources: Vec::new() };
+        match own.relation_of(&manifest.pedigree()) {
+            Relation::Same => match &manifest.ancestry {
+                Some(ancestry) => Some(self.compare_addresses(ancestry)),
+                // An older version does not list the backups of operators.
+                None => manifest.scheduled.then_some(ForkCause::Unknown),
+            },
             // The survivor of a recovery can have missed earlier backups.
-            let relation = if self.is_elsewhere(manifest) { Relation::Original } else { Relation::Replaced };
-            (manifest.created_at > *replaced_at).then_some(relation)
-        } else if manifest.former_fingerprints.contains(own) {
-            Some(Relation::Recovered)
-        } else {
-            let origin = manifest.restored_from.as_ref();
-            origin.filter(|origin| origin.cluster.fingerprint == *own).map(|_| Relation::Restored)
+            Relation::SourceOfRecovery if manifest.created_at <= self.replaced_at[&manifest.cluster.fingerprint] => {
+                None
+            }
+            Relation::SourceOfRecovery if self.is_elsewhere(manifest) => Some(ForkCause::Original),
+            Relation::SourceOfRecovery => Some(ForkCause::Replaced),
+            Relation::RecoveredFromThis => Some(ForkCause::Recovered),
+            Relation::RestoredFromThis => Some(ForkCause::Restored),
+            Relation::RecoveredAlike | Relation::SourceOfRestore | Relation::Unrelated => None,
         }
     }
 
@@ -107,14 +111,14 @@ impl KnownBackups {
         theirs.is_some_and(|theirs| !theirs.is_empty() && !own.is_empty() && theirs.is_disjoint(own))
     }
 
-    fn compare_addresses(&self, other: &Ancestry) -> Relation {
+    fn compare_addresses(&self, other: &Ancestry) -> ForkCause {
         let is_elsewhere = self.author.addresses.is_disjoint(&other.addresses);
         let has_left_ours = !self.author.addresses.is_disjoint(&other.former_addresses);
         let has_our_former = !self.former_addresses.is_disjoint(&other.addresses);
         match (has_left_ours, has_our_former) {
-            (true, false) if is_elsewhere => Relation::Copy,
-            (false, true) if is_elsewhere => Relation::Original,
-            _ => Relation::Unknown,
+            (true, false) if is_elsewhere => ForkCause::Copy,
+            (false, true) if is_elsewhere => ForkCause::Original,
+            _ => ForkCause::Unknown,
         }
     }
 

@@ -28,7 +28,7 @@ pub use backups::Backups;
 pub use census::{Census, Fork};
 pub use check::Check;
 pub use history::{History, Retention};
-pub use known::{Author, KnownBackups, Relation};
+pub use known::{Author, ForkCause, KnownBackups};
 pub use listed::ListedBackup;
 pub use markers::{MADE_WITHIN, Marker};
 pub use own::OwnBackups;

@@ -4,6 +4,8 @@
 
 use std::collections::BTreeMap;
 
+use abide_types::Relation;
+
 use super::listed::ListedBackup;
 use crate::documents::BackupManifest;
 
@@ -46,22 +48,18 @@ impl<'a> Rivals<'a> {
 
     /// Whether the manifests show that neither backup belongs to the history of the other.
     pub fn diverge(&self, one: &BackupManifest, other: &BackupManifest) -> bool {
-        if one.id == other.id {
-            false
-        } else if one.cluster.fingerprint == other.cluster.fingerprint {
-            match (&one.ancestry, &other.ancestry) {
+        match one.pedigree().relation_of(&other.pedigree()) {
+            _ if one.id == other.id => false,
+            Relation::Same => match (&one.ancestry, &other.ancestry) {
                 (Some(first), Some(second)) => !first.contains(&other.id) && !second.contains(&one.id),
                 (Some(ancestry), None) => other.scheduled && ancestry.forks.contains(&other.id),
                 (None, Some(ancestry)) => one.scheduled && ancestry.forks.contains(&one.id),
                 (None, None) => false,
-            }
-        } else if one.former_fingerprints.contains(&other.cluster.fingerprint) {
-            self.has_outlived(other, one)
-        } else if other.former_fingerprints.contains(&one.cluster.fingerprint) {
-            self.has_outlived(one, other)
-        } else {
-            // Two recoveries of one cluster.
-            one.former_fingerprints.iter().any(|former| other.former_fingerprints.contains(former))
+            },
+            Relation::SourceOfRecovery => self.has_outlived(other, one),
+            Relation::RecoveredFromThis => self.has_outlived(one, other),
+            Relation::RecoveredAlike => true,
+            Relation::RestoredFromThis | Relation::SourceOfRestore | Relation::Unrelated => false,
         }
     }
 

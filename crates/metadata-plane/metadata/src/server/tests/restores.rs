@@ -1,10 +1,11 @@
 //! A restored cluster and the nodes of the cluster whose backup it has.
 
 use abide_clock::sleep;
+use abide_types::Relation;
 
 use super::calls::Caller;
 use super::machine::{Machine, SETTLE_TIME, simulate, three, until};
-use crate::{JoinError, Quarantine, Relation};
+use crate::{JoinError, Quarantine};
 
 /// Restores a backup of the cluster with `fingerprint` on an empty machine that takes the place of `former`.
 async fn restore_in_place_of(former: &Machine, name: &'static str, fingerprint: u64) -> Machine {

@@ -4,12 +4,12 @@ use std::path::Path;
 
 use abide_clock::sleep;
 use abide_rpc::proto::metadata as pb;
-use abide_types::NodeId;
+use abide_types::{NodeId, Relation};
 
 use super::calls::Caller;
 use super::machine::{Machine, SETTLE_TIME, simulate, survivor, three, until};
 use super::store::DIRECTORY;
-use crate::{Disk as _, Relation, ServerFailure};
+use crate::{Disk as _, ServerFailure};
 
 #[test]
 fn a_superseded_server_ignores_its_own_order_and_keeps_each_old_store() {

@@ -13,7 +13,7 @@ use abide_metadata::{
 use abide_node_status::backup_schedule::Outcome;
 use abide_node_status::log_filter::LogFilter;
 use abide_processor::SnapshotOptions;
-use abide_snapshots::{BackupManifest, ClusterId, Relation};
+use abide_snapshots::{BackupManifest, ClusterId, ForkCause};
 use abide_types::{PartitionId, Role, Timestamp};
 use futures::future::BoxFuture;
 
@@ -246,7 +246,7 @@ async fn the_leader_notes_a_recovery_without_a_run_and_then_knows_the_backups_of
     let known = list::known(&node.metadata.view(), &node.archive.url).unwrap();
     assert_eq!(known.fork(&missed), None);
     let later = BackupManifest { created_at: now().0 + 1, ..missed };
-    assert_eq!(known.fork(&later), Some(Relation::Replaced));
+    assert_eq!(known.fork(&later), Some(ForkCause::Replaced));
 }
 
 #[tokio::test]

@@ -1,6 +1,8 @@
 //! Copies of a cluster that write backups to one destination.
 
-use abide_snapshots::{Author, BackupManifest, Census, ClusterId, History, OwnBackups, Relation, Retention, Rivals};
+use abide_snapshots::{
+    Author, BackupManifest, Census, ClusterId, ForkCause, History, OwnBackups, RestoredFrom, Retention, Rivals,
+};
 
 use super::{HOUR, World};
 use crate::faulty_store::Damage;
@@ -47,8 +49,8 @@ impl<'a> Side<'a> {
         Census::take(&self.world.backups, &ids, &self.own.at("", self.author.clone())).await.unwrap()
     }
 
-    async fn forks(&self) -> Vec<(String, Relation)> {
-        self.census().await.forks.into_iter().map(|fork| (fork.id, fork.relation)).collect()
+    async fn forks(&self) -> Vec<(String, ForkCause)> {
+        self.census().await.forks.into_iter().map(|fork| (fork.id, fork.cause)).collect()
     }
 
     /// Records the backup of an hour, and uploads everything but its manifest.
@@ -102,8 +104,8 @@ async fn neither_side_of_a_fork_deletes_a_backup_that_the_other_counts() {
     assert_eq!(world.restorable().await, (vec![2, 3, 5, 6], 0));
     original.run(&[7, 8]).await;
     assert_eq!(world.restorable().await, (vec![2, 5, 6, 7, 8], 0));
-    assert_eq!(original.forks().await, [(id(5), Relation::Copy), (id(6), Relation::Copy)]);
-    assert_eq!(copy.forks().await, [(id(7), Relation::Original), (id(8), Relation::Original)]);
+    assert_eq!(original.forks().await, [(id(5), ForkCause::Copy), (id(6), ForkCause::Copy)]);
+    assert_eq!(copy.forks().await, [(id(7), ForkCause::Original), (id(8), ForkCause::Original)]);
     assert_eq!(rivals(&world, 8).await, [5, 6]);
     assert_eq!(rivals(&world, 5).await, [7, 8]);
     assert_eq!(rivals(&world, 2).await, [0; 0]);
@@ -139,7 +141,7 @@ async fn a_recovered_cluster_is_not_the_copy_of_its_own_lost_nodes() {
     let mut recovered = lost.recovered(3);
     recovered.author.addresses.clone_from(&lost.author.addresses);
     lost.run(&[4]).await;
-    assert_eq!(recovered.forks().await, [(id(4), Relation::Replaced)]);
+    assert_eq!(recovered.forks().await, [(id(4), ForkCause::Replaced)]);
 }
 
 #[tokio::test]
@@ -167,7 +169,7 @@ async fn a_forgotten_backup_stays_after_its_manifest_is_repaired() {
     world.bucket.lock().objects.insert(path, intact);
     put_back.run(&[6]).await;
     assert_eq!(world.restorable().await, (vec![3, 5, 6], 0));
-    assert_eq!(put_back.forks().await, [(id(3), Relation::Unknown)]);
+    assert_eq!(put_back.forks().await, [(id(3), ForkCause::Unknown)]);
     assert_eq!(put_back.census().await.unknown_since, Some(3 * HOUR));
 }
 
@@ -191,7 +193,7 @@ async fn a_short_list_in_the_manifest_tells_an_old_fork_from_an_old_backup() {
 
     assert_eq!(latest.ancestry.unwrap().backups.len(), 100);
     assert!(!original.own.at("", original.author.clone()).lists(&id(6)));
-    assert_eq!(original.forks().await, [(id(4), Relation::Copy)]);
+    assert_eq!(original.forks().await, [(id(4), ForkCause::Copy)]);
     assert_eq!(rivals(&world, 300).await, [4]);
 }
 
@@ -225,11 +227,24 @@ async fn a_recovery_forks_the_history_only_if_the_former_cluster_continues() {
     original.run(&[5]).await;
     assert_eq!(rivals(&world, 6).await, [5]);
     assert_eq!(rivals(&world, 5).await, [6]);
-    assert_eq!(recovered.forks().await, [(id(5), Relation::Original)]);
-    assert_eq!(original.forks().await, [(id(6), Relation::Recovered)]);
+    assert_eq!(recovered.forks().await, [(id(5), ForkCause::Original)]);
+    assert_eq!(original.forks().await, [(id(6), ForkCause::Recovered)]);
 
     original.recovered(7).run(&[8]).await;
     assert!(rivals(&world, 8).await.contains(&6));
+}
+
+#[tokio::test]
+async fn a_restored_cluster_remains_a_fork_after_a_recovery_of_the_original() {
+    let world = World::new(0);
+    let original = Side::original(&world).await;
+    let mut restored = original.copy();
+    restored.author.cluster = ClusterId::new("test", 99);
+    let origin = RestoredFrom { backup: id(2), cluster: world.cluster.clone(), ancestors: [].into() };
+    let manifest = BackupManifest { restored_from: Some(origin), ..restored.prepare(3).await };
+    world.backups.finish(&manifest).await.unwrap();
+    assert_eq!(original.forks().await, [(id(3), ForkCause::Restored)]);
+    assert_eq!(original.recovered(4).forks().await, [(id(3), ForkCause::Restored)]);
 }
 
 #[tokio::test]
@@ -243,7 +258,7 @@ async fn a_copy_with_a_newer_version_adopts_only_the_backups_from_before_the_for
     copy.own.adopt("", 2 * HOUR, []);
     copy.run(&[4, 5, 6]).await;
     assert_eq!(world.restorable().await, (vec![1, 2, 3, 5, 6], 0));
-    assert_eq!(copy.forks().await, [(id(3), Relation::Unknown)]);
+    assert_eq!(copy.forks().await, [(id(3), ForkCause::Unknown)]);
     add_unlisted(&world, 7).await;
     assert_eq!(rivals(&world, 7).await, [3, 6]);
 
