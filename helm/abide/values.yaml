@@ -22,7 +22,7 @@ cluster:
   partitions: 24
   replication: 0
 
-# Creates the cluster with a Job, unless it exists. Disable it to run `abidectl backup restore` instead.
+# Creates the cluster with a Job, unless it exists. Disable it to restore a backup instead.
 provision:
   enabled: true
 

@@ -43,6 +43,12 @@ pub(crate) struct Provision {
     /// Backup to restore [default: the latest]
     #[arg(long, value_name = "BACKUP", requires = "from_backup")]
     pub(crate) backup: Option<String>,
+    /// Call no service and join no consumer group of the backup until `abidectl backup resume`
+    #[arg(long, requires = "from_backup")]
+    pub(crate) paused: bool,
+    /// Call the services and join the consumer groups of the backup at once; stop the old cluster first
+    #[arg(long, requires = "from_backup", conflicts_with = "paused")]
+    pub(crate) resume: bool,
 }
 
 #[derive(Debug, Subcommand)]

@@ -16,7 +16,7 @@ Examples:
 pub(super) const PROVISION_EXAMPLES: &str = "\
 Examples:
   abidectl provision --replication 2 --num-partitions 24
-  abidectl provision --from-backup s3://bucket/prefix";
+  abidectl provision --from-backup s3://bucket/prefix --paused";
 
 pub(super) const NODES_EXAMPLES: &str = "\
 Examples:
@@ -48,7 +48,8 @@ Examples:
 pub(super) const BACKUP_EXAMPLES: &str = "\
 Examples:
   abidectl backup create --to s3://bucket/prefix
-  abidectl backup restore --from s3://bucket/prefix";
+  abidectl backup restore --from s3://bucket/prefix --paused
+  abidectl backup resume";
 
 pub(super) const LOGS_EXAMPLES: &str = "\
 Examples:

@@ -58,7 +58,7 @@ pub(crate) enum Backup {
         #[arg(long, value_name = "URL", value_parser = address::store)]
         at: String,
     },
-    /// Create a cluster from a backup
+    /// Create a cluster from a backup, with either `--paused` or `--resume`
     Restore {
         /// Id of the backup [default: the latest, unless the history of the backups has forked]
         #[arg(value_name = "BACKUP")]
@@ -74,15 +74,22 @@ pub(crate) enum Backup {
         /// `2027-01-31 09:00`
         #[arg(long, value_name = "TIME", conflicts_with = "id", value_parser = |text: &str| time::on_this_machine(text, Direction::Past))]
         before: Option<jiff::Timestamp>,
-        /// Call no service until `abidectl backup resume`
+        /// Call no service and join no consumer group until `abidectl backup resume`
         #[arg(long)]
         paused: bool,
+        /// Call the services and join the consumer groups of the backup at once; stop the old cluster first
+        #[arg(long, conflicts_with = "paused")]
+        resume: bool,
         /// Create the cluster without reading the backup first; damage then shows in `abidectl status`
         #[arg(long)]
         no_verify: bool,
     },
     /// Let a cluster that was restored with `--paused` call services
-    Resume,
+    Resume {
+        /// List the services and consumer groups that the cluster would contact, and leave it paused
+        #[arg(long)]
+        dry_run: bool,
+    },
     /// Delete a backup, except for files that other backups need
     Delete {
         /// Id of the backup

@@ -196,17 +196,18 @@ async fn backup(node: &Node, command: &cli::Backup, cli: &Cli) -> Result<String,
     match command {
         B::Create { to } => backup::create(node, to, cli.json).await,
         B::Schedule(wanted) => backup_schedule::run(node, wanted, cli.json).await,
-        B::Resume => restore::resume(node, cli.json).await,
+        B::Resume { dry_run: true } => restore::show_contacts(node, cli.json).await,
+        B::Resume { dry_run: false } => restore::resume(node, cli.yes, cli.json).await,
         B::List { at } => backup::list(node, at, cli.json).await,
         B::Verify { id, at } => backup::verify(node, at, id.as_deref(), cli.json).await,
         B::Delete { id, at } => backup::delete(node, at, id, cli).await,
-        B::Restore { id, from, replication, before, paused, no_verify } => {
+        B::Restore { id, from, replication, before, paused, resume, no_verify } => {
             let restored = restore::Restored {
                 url: from,
                 id: id.as_deref(),
                 replication: *replication,
                 before: *before,
-                is_paused: *paused,
+                is_paused: restore::Choice { paused: *paused, resume: *resume }.is_paused(cli.yes)?,
                 verifies: !no_verify,
             };
             restore::restore(node, &restored, cli.yes, cli.json).await

@@ -6,7 +6,7 @@ use serde_json::json;
 use crate::cli;
 use crate::client::Node;
 use crate::commands::replication;
-use crate::commands::restore::{Restored, restore};
+use crate::commands::restore::{Choice, Restored, restore};
 use crate::confirm::{Answer, confirm};
 use crate::failure::Failure;
 use crate::output::json_lines;
@@ -23,7 +23,7 @@ pub(crate) async fn provision(
             id: settings.backup.as_deref(),
             replication: settings.replication,
             before: None,
-            is_paused: false,
+            is_paused: Choice { paused: settings.paused, resume: settings.resume }.is_paused(yes)?,
             verifies: true,
         };
         return restore(node, &restored, yes, json).await;
@@ -87,6 +87,8 @@ mod tests {
             if_needed: false,
             from_backup: None,
             backup: None,
+            paused: false,
+            resume: false,
         };
         expect![[r#"
             The node at http://n1:5122 will create a cluster:

@@ -1,5 +1,7 @@
 //! `abidectl backup restore` and `resume`: create a cluster from a backup.
 
+mod choice;
+mod contacts;
 mod lineage;
 
 use abide_input::text::shell_word;
@@ -8,10 +10,12 @@ use abide_rpc::proto::operations::Replication;
 use abide_rpc::proto::snapshots::{
     Backup, ListBackupsReply, ListBackupsRequest, PlanRestoreReply, PlanRestoreRequest, ResumeRequest,
 };
-use abide_terminal::note;
+use abide_terminal::{can_ask, note};
 use abide_types::ReplicationSpec;
 use serde_json::json;
 
+pub(crate) use self::choice::Choice;
+pub(crate) use self::contacts::show_contacts;
 use self::lineage::Lineage;
 use crate::client::Node;
 use crate::commands::{backup, replication};
@@ -47,7 +51,7 @@ impl Restored<'_> {
     fn options(&self) -> String {
         let replication =
             self.replication.map(|replication| format!(" --replication {}", shell_word(&replication.to_string())));
-        replication.unwrap_or_default() + if self.is_paused { " --paused" } else { "" }
+        replication.unwrap_or_default() + if self.is_paused { " --paused" } else { " --resume" }
     }
 }
 
@@ -65,15 +69,20 @@ pub(crate) async fn restore(node: &Node, from: &Restored<'_>, yes: bool, json: b
         },
         replication::to_wire,
     );
-    let steps = vec![
+    let mut steps = vec![
         format!("The node at {} will create a cluster:", node.address()),
         format!("  backup:      {} of cluster {}, created at {}", backup.id, backup.cluster, time(backup.created_at)),
         format!("  partitions:  {} (cannot be changed later)", backup.partitions),
         format!("  replication: {}", replication::in_words(replication::from_wire(replication))),
         format!("  tokens and secret headers: {secrets}"),
         "Everything that the old cluster has accepted since then is missing in the new one.".to_owned(),
-        if from.is_paused { STAGING } else { STOP_FIRST }.to_owned(),
     ];
+    if from.is_paused {
+        steps.push(STAGING.to_owned());
+    } else {
+        steps.extend(plan.contacts.iter().flat_map(contacts::lines));
+        steps.push(STOP_FIRST.to_owned());
+    }
     confirm(&steps, &Answer::Yes, yes)?;
     let document =
         |document: abide_rpc::proto::snapshots::Document| FirstDocument { key: document.key, value: document.value };
@@ -246,8 +255,11 @@ fn secrets(plan: &PlanRestoreReply) -> &'static str {
     }
 }
 
-/// Ends the pause of a restored cluster.
-pub(crate) async fn resume(node: &Node, json: bool) -> Result<String, Failure> {
+/// Ends the pause of a restored cluster. The command itself is the decision, so only a terminal asks again.
+pub(crate) async fn resume(node: &Node, yes: bool, json: bool) -> Result<String, Failure> {
+    if let Some(contacts) = contacts::after_pause(node).await? {
+        confirm(&contacts::lines(&contacts), &Answer::Yes, yes || !can_ask())?;
+    }
     let reply = node.snapshots().resume(ResumeRequest {}).await;
     let was_paused = node.reply(reply)?.was_paused;
     // The cluster has resumed, even if its status is unavailable.
@@ -258,6 +270,6 @@ pub(crate) async fn resume(node: &Node, json: bool) -> Result<String, Failure> {
     Ok(match (json, was_paused) {
         (true, _) => json_lines([json!({ "was_paused": was_paused })]),
         (false, true) => "resumed the cluster\n".to_owned(),
-        (false, false) => "the cluster is not paused\n".to_owned(),
+        (false, false) => contacts::NOT_PAUSED.to_owned(),
     })
 }

@@ -32,6 +32,20 @@ pub fn confirm(plan: &[String], answer: &Answer, yes: bool) -> bool {
     is_confirmed
 }
 
+/// Whether a person can answer questions, because stdin is a terminal.
+pub fn can_ask() -> bool {
+    io::stdin().is_terminal()
+}
+
+/// Asks an open question, and returns the typed line. `None` at the end of the input.
+pub fn prompt(question: &str) -> Option<String> {
+    // Errors on stderr cannot be reported anywhere.
+    let _ = write!(io::stderr().lock(), "{} ", escape(question));
+    let mut typed = String::new();
+    let bytes = io::stdin().read_line(&mut typed).ok()?;
+    (bytes > 0).then(|| typed.trim().to_owned())
+}
+
 fn ask(plan: &[String], answer: &Answer, yes: bool, input: &mut dyn BufRead, output: &mut dyn Write) -> bool {
     // Errors on stderr cannot be reported anywhere.
     for line in plan {

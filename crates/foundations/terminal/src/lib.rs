@@ -16,7 +16,7 @@ mod style;
 mod table;
 
 pub use arguments::{arguments, exit_with, query};
-pub use confirm::{Answer, confirm};
+pub use confirm::{Answer, can_ask, confirm, prompt};
 pub use escape::{escape, inline, one_line};
 pub use format::{count, duration, or_dash, short_duration, since, size, time, until};
 pub use headings::{Heading, with_headings};

@@ -70,7 +70,12 @@ async fn three_nodes_serve_checked_calls_while_copies_boot_and_stop_beside_them(
     let mut load = UnderLoad::of(production).await;
     let mut restored = Cluster::prepare(1, Options { unprovisioned: true, ..Options::small() });
     restored.start_node(0);
-    observe::succeeds(&restored, 0, &["backup", "restore", "--from", &backups, "--replication", "1", "--yes"]).await;
+    observe::succeeds(
+        &restored,
+        0,
+        &["backup", "restore", "--from", &backups, "--replication", "1", "--resume", "--yes"],
+    )
+    .await;
     for round in 0..3 {
         start_all(&mut whole);
         for node in 0..3 {
@@ -111,7 +116,12 @@ async fn old_nodes_wait_beside_a_restored_cluster_and_join_it_without_their_data
     cluster.wipe(0);
     cluster.set_environment(0, vec![("ABIDE_AUTO_PROVISION".into(), "false".into())]);
     cluster.start_node(0);
-    observe::succeeds(&cluster, 0, &["backup", "restore", "--from", &backups, "--replication", "1", "--yes"]).await;
+    observe::succeeds(
+        &cluster,
+        0,
+        &["backup", "restore", "--from", &backups, "--replication", "1", "--resume", "--yes"],
+    )
+    .await;
     cluster.wait_until_node_serves(0).await;
     assert_eq!(add(&cluster, 0, "a", 2).await, 2);
 

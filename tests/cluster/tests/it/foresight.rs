@@ -43,7 +43,7 @@ async fn a_restore_onto_too_few_nodes_says_what_to_do() {
     old.operator(&["backup", "create", "--to", &url]).await;
     let mut new = Cluster::start(1, Options { unprovisioned: true, ..Options::small() }).await;
     observe::listening(&new.node_address(0)).await;
-    let restored = new.tool(0, &["backup", "restore", "--yes", "--from", &url]).await;
+    let restored = new.tool(0, &["backup", "restore", "--resume", "--yes", "--from", &url]).await;
     let (_, rest) = restored.stderr.split_once("no partition serves until 2 nodes have joined").unwrap();
     let advice = rest.split('`').nth(1).unwrap().strip_prefix("abidectl ").unwrap();
     observe::succeeds(&new, 0, &format!("{advice} --yes")).await;

@@ -59,7 +59,7 @@ async fn keys_of_clients_and_generated_keys_find_their_invocations_after_a_resto
     old.kill(0);
     let unprovisioned = Options { unprovisioned: true, ..options() };
     let mut new = Cluster::start(1, unprovisioned).await;
-    let restore = ["--yes", "backup", "restore", "--from", &to];
+    let restore = ["--yes", "backup", "restore", "--resume", "--from", &to];
     observe::rows(&new, &restore, |_| true).await;
     new.wait_until_serving().await;
     for (key, ticket) in tickets {

@@ -285,7 +285,7 @@ async fn a_backup_under_load_restores_to_a_consistent_cluster() {
     let options = Options { config, partitions: Some(6), unprovisioned: true, ..Options::small() };
     let mut new = Cluster::start(3, options).await;
     // The node may not listen yet.
-    let restore = ["--yes", "backup", "restore", "--from", &to];
+    let restore = ["--yes", "backup", "restore", "--resume", "--from", &to];
     let formed = observe::rows(&new, &restore, |_| true).await;
     assert_ne!(formed[0]["fingerprint"], created[0]["fingerprint"]);
     new.wait_until_serving().await;

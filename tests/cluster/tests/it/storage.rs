@@ -97,7 +97,7 @@ async fn a_chat_is_logged_once_and_keeps_its_bytes_through_kills_and_a_restore()
     drop(cluster);
     let options = Options { unprovisioned: true, ..Options::small().with_partitions(1) };
     let mut restored = Cluster::start(3, options).await;
-    let restore = ["--yes", "backup", "restore", "--from", &url];
+    let restore = ["--yes", "backup", "restore", "--resume", "--from", &url];
     observe::rows(&restored, &restore, |_| true).await;
     restored.wait_until_serving().await;
     assert!(check(&restored, &history).await == journals);

@@ -84,7 +84,7 @@ async fn restore(nodes: &mut Nodes) {
     nodes.cluster.start_node(0);
     let address = nodes.cluster.node_address(0);
     observe::listening(&address).await;
-    let restore = format!("backup restore --from file://{}/backups", nodes.cluster.folder().display());
+    let restore = format!("backup restore --resume --from file://{}/backups", nodes.cluster.folder().display());
     nodes.programs.operate(&nodes.cluster, &restore).await;
     nodes.wait_until_active().await;
 }

@@ -13,7 +13,7 @@ use tonic::Status;
 /// The services with changes.
 const SERVICES: [&str; 3] = ["abide.operations.Operations", "abide.recovery.Recovery", "abide.snapshots.Snapshots"];
 /// Their methods that only read.
-const READS: [&str; 14] = [
+const READS: [&str; 15] = [
     "Config",
     "List",
     "ListBackups",
@@ -24,6 +24,7 @@ const READS: [&str; 14] = [
     "PlanReassignment",
     "PlanRecovery",
     "PlanRestore",
+    "PlanResume",
     "Rules",
     "SurveyBackups",
     "SurveySnapshots",

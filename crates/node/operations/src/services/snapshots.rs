@@ -14,10 +14,10 @@ use abide_processor::{RestoreSource, SnapshotRepository};
 use abide_rpc::proto::partition::TakeSnapshot;
 use abide_rpc::proto::snapshots::snapshots_server::Snapshots;
 use abide_rpc::proto::snapshots::{
-    Backup, BackupProgress, CreateBackupRequest, CreateSnapshots, DeleteBackupRequest, Document, ListBackupsReply,
-    ListBackupsRequest, ListSnapshots, ListSnapshotsReply, PlanRestoreReply, PlanRestoreRequest, ResumeReply,
-    ResumeRequest, SalvageReply, SalvageRequest, SetBackupScheduleReply, SetBackupScheduleRequest, SnapshotOutcome,
-    VerifyBackupRequest, backup_progress::Step, snapshot_outcome::Outcome,
+    Backup, BackupProgress, Contacts, CreateBackupRequest, CreateSnapshots, DeleteBackupRequest, Document,
+    ListBackupsReply, ListBackupsRequest, ListSnapshots, ListSnapshotsReply, PlanRestoreReply, PlanRestoreRequest,
+    PlanResumeReply, ResumeReply, ResumeRequest, SalvageReply, SalvageRequest, SetBackupScheduleReply,
+    SetBackupScheduleRequest, SnapshotOutcome, VerifyBackupRequest, backup_progress::Step, snapshot_outcome::Outcome,
 };
 use abide_snapshots::{BackupManifest, Backups, Destination, ListedBackup, RepositoryError, Rivals, new_id};
 use abide_types::{PartitionId, Timestamp, error_chain};
@@ -209,7 +209,19 @@ impl Snapshots for SnapshotsService {
         let plan = backup::plan_restore(&url, manifest, key.as_ref());
         let mut plan = plan.map_err(|error| Status::data_loss(error_chain(&error)))?;
         plan.documents.extend(paused.then(|| Document { key: keys::PAUSED.to_owned(), value: "{}".into() }));
+        let schema = plan.documents.iter().find(|document| document.key == keys::SCHEMA);
+        plan.contacts = Some(contacts(schema.map(|schema| &schema.value[..]))?);
         Ok(Response::new(plan))
+    }
+
+    async fn plan_resume(&self, _: Request<ResumeRequest>) -> Result<Response<PlanResumeReply>, Status> {
+        let metadata = &self.state.joined()?.metadata;
+        let mut reply = PlanResumeReply::default();
+        if commit::read(metadata, keys::PAUSED).await?.is_some() {
+            let schema = commit::read(metadata, keys::SCHEMA).await?;
+            reply.contacts = Some(contacts(schema.as_ref().map(|schema| &schema.value[..]))?);
+        }
+        Ok(Response::new(reply))
     }
 
     async fn resume(&self, _: Request<ResumeRequest>) -> Result<Response<ResumeReply>, Status> {
@@ -319,6 +331,10 @@ impl SnapshotsService {
             origin.is_some_and(|origin| origin.snapshot.id == found.snapshot.id)
         })
     }
+}
+
+fn contacts(schema: Option<&[u8]>) -> Result<Contacts, Status> {
+    backup::contacts(schema).map_err(|error| Status::data_loss(error_chain(&error)))
 }
 
 /// Updates the status of backups after a command, whose result does not depend on it.

@@ -1,11 +1,13 @@
 //! Backups of whole clusters, which any node can create and restore.
 
+mod contacts;
 mod create;
 mod restore;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests;
 
+pub use contacts::contacts;
 pub use create::{BackupError, Order, Progress, back_up, notify, recoveries};
 pub use restore::{plan_restore, summary};
 

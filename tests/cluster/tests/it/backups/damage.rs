@@ -108,7 +108,7 @@ async fn a_restore_names_the_damaged_file_and_an_intact_backup() {
     assert_eq!(add(&new).await, 2);
 
     let hasty = empty_cluster().await;
-    let unverified = [&restore[..], &["--no-verify"]].concat();
+    let unverified = [&restore[..], &["--no-verify", "--resume"]].concat();
     hasty.operator(&unverified).await;
     let failed = status(&hasty, |text| text.contains("[restore-failed]") && text.contains(name)).await;
     let (_, verified) = follow_advice(&hasty, &failed).await;

@@ -35,7 +35,7 @@ async fn next_second() -> String {
 
 /// Returns the refusal of a restore without an ID.
 async fn refusal(new: &Cluster, url: &str, options: &[&str]) -> String {
-    let refused = new.tool(0, &[&["backup", "restore", "--from", url, "--yes"], options].concat()).await;
+    let refused = new.tool(0, &[&["backup", "restore", "--from", url, "--resume", "--yes"], options].concat()).await;
     assert!(refused.code == Some(1) && refused.stderr.contains("the history has forked"), "{refused:?}");
     refused.stderr
 }
@@ -86,7 +86,7 @@ async fn both_sides_report_a_fork_until_the_operator_follows_the_advice() {
     until("the shared backups are deleted", async || ids(&original, &url, false).await.len() == 2).await;
     assert_eq!(ids(&original, &url, true).await, [""; 0]);
     original.kill(0);
-    new.operator(&["backup", "restore", "--from", &url, "--yes"]).await;
+    new.operator(&["backup", "restore", "--from", &url, "--resume", "--yes"]).await;
     new.wait_until_serving().await;
     assert_eq!(add(&new).await, 3);
 }
@@ -109,7 +109,8 @@ async fn a_restore_needs_an_id_from_the_first_backup_after_a_copy() {
     assert!(refused.contains(&last) && refused.contains(&of_original), "{refused}");
     let refused = refusal(&new, &url, &["--before", &between]).await;
     assert!(refused.contains(&of_copy) && refused.contains(&of_original), "{refused}");
-    let restored = new.operator(&["backup", "restore", "--from", &url, "--before", &before_fork, "--yes"]).await;
+    let restored =
+        new.operator(&["backup", "restore", "--from", &url, "--before", &before_fork, "--resume", "--yes"]).await;
     assert_eq!(restored[0]["backup"], shared);
 }
 

@@ -40,7 +40,7 @@ async fn an_omitted_keep_stays_and_a_lower_one_reports_what_it_deletes() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restore_does_not_take_the_backup_of_a_test_in_silence() {
     let (_place, url) = place();
-    let restore = ["backup", "restore", "--from", &url, "--yes"];
+    let restore = ["backup", "restore", "--from", &url, "--resume", "--yes"];
     let mut live = counting_cluster(String::new()).await;
     back_up(&live, &url).await;
     let mut test = empty_cluster().await;
@@ -67,7 +67,7 @@ async fn a_recovery_does_not_wait_for_a_restored_backup_that_was_deleted() {
     let (place, url) = place();
     back_up(&counting_cluster(String::new()).await, &url).await;
     let mut cluster = empty_cluster().await;
-    cluster.operator(&["backup", "restore", "--from", &url, "--yes"]).await;
+    cluster.operator(&["backup", "restore", "--from", &url, "--resume", "--yes"]).await;
     cluster.wait_until_serving().await;
     add(&cluster).await;
     drop(place);
@@ -97,4 +97,30 @@ async fn a_restore_names_the_way_out_of_an_empty_cluster_and_returns_when_the_ne
         new.api().get(&format!("{}/deployments", new.admin(0))).await.expect_success();
         new.operator("backup resume").await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_needs_a_choice_and_names_the_services_before_it_calls_them() {
+    let (_place, url) = place();
+    let old = counting_cluster(String::new()).await;
+    back_up(&old, &url).await;
+    let deployments = old.api().get(&format!("{}/deployments", old.admin(0))).await.expect_success();
+    let address = deployments["deployments"][0]["uri"].as_str().unwrap();
+    let names_service = |text: &str| text.contains(address) && text.contains("DrillCounter");
+
+    let new = empty_cluster().await;
+    let restore = ["backup", "restore", "--from", &url, "--yes"];
+    for command in [&restore[..], &["provision", "--from-backup", &url, "--yes"]] {
+        let refused = new.tool(0, &command.to_vec()).await;
+        assert!(refused.code == Some(2) && refused.stderr.contains("`--paused` or `--resume`"), "{refused:?}");
+    }
+    let declined = new.operator_types(0, &["backup", "restore", "--from", &url, "--resume"], "no").await;
+    assert!(!declined.is_success() && names_service(&declined.stderr), "{declined:?}");
+    status(&new, |text| text.contains("has not joined")).await;
+
+    new.operator(&[&restore[..], &["--paused"]].concat()).await;
+    let planned = new.tool(0, "backup resume --dry-run").await;
+    assert!(names_service(&planned.stdout), "{planned:?}");
+    let resumed = new.tool(0, "backup resume --yes").await;
+    assert!(resumed.stdout.contains("resumed the cluster") && names_service(&resumed.stderr), "{resumed:?}");
 }

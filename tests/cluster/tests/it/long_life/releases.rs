@@ -106,7 +106,7 @@ async fn thousands_of_deployments_survive_restarts_a_recovery_and_a_restore() {
     drop(cluster);
 
     let mut restored = Cluster::start(3, Options { unprovisioned: true, ..options() }).await;
-    observe::succeeds(&restored, 0, &["backup", "restore", "--from", &backups, "--yes"]).await;
+    observe::succeeds(&restored, 0, &["backup", "restore", "--from", &backups, "--resume", "--yes"]).await;
     restored.wait_until_serving().await;
     observe::healthy(&restored).await;
     application.release(&restored, 0, KEEP_ALL).await;

@@ -155,7 +155,7 @@ async fn a_backup_has_the_streams_and_exposes_the_offsets_that_it_lacks() {
     let lost = world.append(PATH, 2).await;
 
     world.cluster = Cluster::start(1, Options { unprovisioned: true, ..Options::small() }).await;
-    observe::rows(&world.cluster, &["--yes", "backup", "restore", "--from", &to], |_| true).await;
+    observe::rows(&world.cluster, &["--yes", "backup", "restore", "--resume", "--from", &to], |_| true).await;
     world.cluster.wait_until_serving().await;
     world.until_messages(0, PATH, 2).await;
     world.append(PATH, 3).await.expect_status(204);

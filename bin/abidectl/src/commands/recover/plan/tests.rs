@@ -95,7 +95,7 @@ fn an_empty_partition_beside_a_backup_leads_to_a_restore() {
           It loses the backup schedule, and without `backup-key-file` all tokens and secret headers.
           Stop all nodes, and move their data directories away, also of nodes that return later.
           Start them with `auto-provision = false`, and a new destination if they take snapshots. Run:
-            abidectl backup restore 01B --from s3://vault/shop"#]],
+            abidectl backup restore 01B --from s3://vault/shop --resume"#]],
     );
 }
 

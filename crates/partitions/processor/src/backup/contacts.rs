@@ -1,0 +1,41 @@
+//! Lists the services and consumer groups that a restored cluster will contact. Start at [`contacts`].
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use abide_metadata::keys;
+use abide_rpc::proto::snapshots::{ContactedEndpoint, ContactedGroup, Contacts};
+use abide_schema::{Defaults, Schema, Subscription};
+use abide_types::credentials::masked_address;
+use abide_types::error_chain;
+
+use super::create::BackupError;
+
+/// What a cluster with this schema document contacts. A cluster without deployments may have no such document.
+///
+/// Includes the deployments without traffic, because invocations can be pinned to them.
+///
+/// # Errors
+/// The document is invalid.
+pub fn contacts(document: Option<&[u8]>) -> Result<Contacts, BackupError> {
+    let Some(document) = document else {
+        return Ok(Contacts::default());
+    };
+    let schema = Schema::from_json(document, Defaults::default())
+        .map_err(|error| BackupError::Document { key: keys::SCHEMA.to_owned(), reason: error_chain(&error) })?;
+    let mut services: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+    for deployment in schema.deployments() {
+        services.entry(masked_address(&deployment.uri)).or_default().extend(deployment.services.keys().cloned());
+    }
+    let endpoints = services
+        .into_iter()
+        .map(|(address, services)| ContactedEndpoint { address, services: Vec::from_iter(services) });
+    let groups = schema.subscriptions().map(|subscription| group_of(&schema, subscription));
+    Ok(Contacts { endpoints: endpoints.collect(), groups: groups.collect() })
+}
+
+fn group_of(schema: &Schema, subscription: &Subscription) -> ContactedGroup {
+    // The schema lacks the Kafka clusters of the configuration file.
+    let mut properties = schema.consumer_properties(subscription).unwrap_or_else(|| subscription.options.clone());
+    let group = properties.remove("group.id").unwrap_or_else(|| subscription.id.to_string());
+    ContactedGroup { group, source: subscription.source() }
+}
