@@ -60,7 +60,7 @@ pub(crate) enum Backup {
     },
     /// Create a cluster from a backup, with either `--paused` or `--resume`
     Restore {
-        /// Id of the backup [default: the latest, unless the history of the backups has forked]
+        /// Id of the backup [default: the latest, unless the backups have several histories]
         #[arg(value_name = "BACKUP")]
         id: Option<String>,
         /// Location of the backups

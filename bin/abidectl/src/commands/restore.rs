@@ -16,7 +16,6 @@ use serde_json::json;
 
 pub(crate) use self::choice::Choice;
 pub(crate) use self::contacts::show_contacts;
-use self::lineage::Lineage;
 use crate::client::Node;
 use crate::commands::{backup, replication};
 use crate::confirm::{Answer, confirm};
@@ -176,9 +175,9 @@ async fn latest(node: &Node, from: &Restored<'_>) -> Result<String, Failure> {
     }
     // A backup with an unreadable manifest has no cluster. It is still chosen, so that its damage is reported.
     if let Some(readable) = backups.iter().rfind(|backup| !backup.fingerprint.is_empty()) {
-        let Lineage { forks, strangers } = Lineage::of(readable, &all, &rivals);
-        if !forks.is_empty() {
-            return Err(forked(from, [readable].into_iter().chain(forks)));
+        let alternatives = lineage::alternatives(readable, &all, &rivals);
+        if !alternatives.is_empty() {
+            return Err(forked(from, [readable].into_iter().chain(alternatives)));
         }
         if let Some(earlier) = lineage::before_move(readable, backups) {
             note!(
@@ -186,9 +185,6 @@ async fn latest(node: &Node, from: &Restored<'_>) -> Result<String, Failure> {
                  created it, restore that one instead",
                 described(earlier)
             );
-        }
-        for other in strangers {
-            note!("warning: another cluster has backups here as well; its latest is {}", described(other));
         }
         if let Some(origin) = &readable.restored_from {
             note!(
@@ -207,7 +203,8 @@ fn forked<'a>(from: &Restored<'_>, candidates: impl Iterator<Item = &'a Backup>)
     Failure::Operation {
         detail: format!(
             "cannot choose the latest backup: the history has forked, for example because of a test restore or a \
-             copy of the cluster. Each of these backups lacks changes that another has:\n  {}",
+             copy of the cluster, or another cluster has used this destination. Each of these backups lacks changes \
+             that another has:\n  {}",
             candidates.join("\n  ")
         ),
         hint: format!(

@@ -3,61 +3,39 @@
 //! A cluster that was restored for a test can write backups next to those of the live cluster. Its backups are then the
 //! latest, but lack what the live cluster has done since. Each backup therefore records from which backup its cluster
 //! was restored. The *history* of a backup consists of the earlier backups of its cluster, of the backup that the
-//! cluster was restored from, and of the history of that one. The history has *forked* if a related cluster has backups
-//! outside of it.
+//! cluster was restored from, and of the history of that one. A backup outside of that history can be the one that the
+//! operator wants, also if its cluster is unrelated.
 //!
 //! Copies of data directories also fork the history. The node finds those in the manifests, and names them as *rivals*.
-//! Start at [`Lineage::of`].
+//! Start at [`alternatives`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use abide_rpc::proto::snapshots::Backup;
 
-/// How the other backups at a destination relate to the latest one.
-#[derive(Debug, Default)]
-pub(super) struct Lineage<'a> {
-    /// The last backup of each cluster whose history has forked from that of the latest backup.
-    pub(super) forks: Vec<&'a Backup>,
-    /// The last backup of each cluster that has no known relation to it.
-    pub(super) strangers: Vec<&'a Backup>,
-}
-
-impl<'a> Lineage<'a> {
-    /// Compares `latest` with `backups`, which are sorted by their time and can include later ones. `rivals` are the
-    /// IDs that the node has named. Backups without a readable manifest are ignored.
-    pub(super) fn of(latest: &Backup, backups: &'a [Backup], rivals: &[String]) -> Self {
-        let ancestors = ancestors_of(latest, backups);
-        let is_itself = |fingerprint: &str| {
-            fingerprint == latest.fingerprint || latest.former_fingerprints.iter().any(|former| former == fingerprint)
-        };
-        // A later backup matters only if it shows that a cluster has continued after it was restored elsewhere.
-        let matters = |backup: &&Backup| {
-            backup.created_at <= latest.created_at || ancestors.contains_key(backup.fingerprint.as_str())
-        };
-        let readable = backups.iter().filter(|backup| !backup.fingerprint.is_empty()).filter(matters);
-        let last: BTreeMap<_, _> = readable.map(|backup| (&*backup.fingerprint, backup)).collect();
-        let mut lineage = Self { forks: last_rivals(latest, backups, rivals), strangers: Vec::new() };
-        for (fingerprint, other) in last {
-            if is_itself(fingerprint) || lineage.forks.iter().any(|fork| fork.fingerprint == fingerprint) {
-                continue;
-            }
-            // Ids begin with their time, and remain comparable when the restored backup has been deleted.
-            let is_fork = match ancestors.get(fingerprint) {
-                Some(restored) if *other.id <= **restored => continue,
-                Some(_) => true,
-                None => {
-                    let is_shared = |fingerprint: &&str| is_itself(fingerprint) || ancestors.contains_key(fingerprint);
-                    // A recovery of the metadata gives the cluster that was backed up a new fingerprint.
-                    let may_be_recovered = other.cluster == latest.cluster
-                        && other.restored_from.is_none()
-                        && latest.restored_from.as_ref().is_some_and(|origin| origin.backup < other.id);
-                    may_be_recovered || ancestors_of(other, backups).keys().any(is_shared)
-                }
-            };
-            if is_fork { lineage.forks.push(other) } else { lineage.strangers.push(other) }
+/// The last backup of each cluster that has backups outside of the history of `latest`.
+///
+/// `backups` are sorted by their time, and can include later ones. `rivals` are the IDs that the node has named. Backups
+/// without a readable manifest are ignored.
+pub(super) fn alternatives<'a>(latest: &Backup, backups: &'a [Backup], rivals: &[String]) -> Vec<&'a Backup> {
+    let ancestors = ancestors_of(latest, backups);
+    // A later backup matters only if it shows that a cluster has continued after it was restored elsewhere.
+    let matters = |backup: &&Backup| {
+        backup.created_at <= latest.created_at || ancestors.contains_key(backup.fingerprint.as_str())
+    };
+    let readable = backups.iter().filter(|backup| !backup.fingerprint.is_empty()).filter(matters);
+    let last: BTreeMap<_, _> = readable.map(|backup| (&*backup.fingerprint, backup)).collect();
+    let mut found = last_rivals(latest, backups, rivals);
+    for (fingerprint, other) in last {
+        let is_itself = fingerprint == latest.fingerprint || latest.former_fingerprints.contains(&other.fingerprint);
+        // Ids begin with their time, and remain comparable when the restored backup has been deleted.
+        let is_restored = ancestors.get(fingerprint).is_some_and(|restored| *other.id <= **restored);
+        let is_found = found.iter().any(|rival| rival.fingerprint == fingerprint);
+        if !(is_itself || is_restored || is_found) {
+            found.push(other);
         }
-        lineage
     }
+    found
 }
 
 /// The last backup of the same cluster from before all its nodes had other addresses than at `latest`. The cluster has
@@ -123,10 +101,8 @@ mod tests {
         let backups: Vec<_> = words().map(parse).collect();
         let rivals: Vec<_> = words().filter(|word| word.ends_with('!')).map(|word| word[..1].to_owned()).collect();
         let count = text.split(' ').take_while(|word| *word != "|").count();
-        let found = Lineage::of(&backups[count - 1], &backups, &rivals);
-        let forks = found.forks.iter().map(|backup| format!("fork {}", backup.id));
-        let strangers = found.strangers.iter().map(|backup| format!("stranger {}", backup.id));
-        forks.chain(strangers).collect::<Vec<_>>().join(", ")
+        let found = alternatives(&backups[count - 1], &backups, &rivals);
+        found.iter().map(|backup| format!("fork {}", backup.id)).collect::<Vec<_>>().join(", ")
     }
 
     #[test]
@@ -165,8 +141,9 @@ mod tests {
     }
 
     #[test]
-    fn clusters_without_a_relation_are_not_forks() {
-        assert_eq!(lineage("1a 2b"), "stranger 1");
-        assert_eq!(lineage("1x 2a 3b<2a"), "stranger 1");
+    fn the_backup_of_an_unrelated_cluster_is_an_alternative_too() {
+        assert_eq!(lineage("1a 2b"), "fork 1");
+        assert_eq!(lineage("1x 2a 3b<2a"), "fork 1");
+        assert_eq!(lineage("1a | 2b"), "");
     }
 }

@@ -63,6 +63,21 @@ async fn a_restore_does_not_take_the_backup_of_a_test_in_silence() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_restore_does_not_choose_between_two_clusters_at_one_destination() {
+    let (_place, url) = place();
+    let wanted = back_up(&counting_cluster(String::new()).await, &url).await;
+    let other = back_up(&counting_cluster(String::new()).await, &url).await;
+
+    let new = empty_cluster().await;
+    let restore = ["backup", "restore", "--from", &url, "--resume", "--yes"];
+    let refused = new.tool(0, &restore).await;
+    assert_eq!(refused.code, Some(1), "{refused:?}");
+    assert!(refused.stderr.contains(&wanted) && refused.stderr.contains(&other), "{refused:?}");
+    let chosen = new.tool(0, &[&restore[..], &[&wanted]].concat()).await;
+    assert_eq!(chosen.code, Some(0), "{chosen:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_recovery_does_not_wait_for_a_restored_backup_that_was_deleted() {
     let (place, url) = place();
     back_up(&counting_cluster(String::new()).await, &url).await;
