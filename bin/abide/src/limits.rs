@@ -40,9 +40,6 @@ pub(crate) async fn run(server: &Server, options: &Limits, cli: &Cli) -> Result<
             }
             let paused = change(server, &rule).await?;
             let stored = Rule::of(&paused);
-            if stored.disabled {
-                note!("warning: the pause has no effect while the rule for {} is disabled", named(subject));
-            }
             if stored.paused && until.is_some() {
                 note!("warning: an earlier pause has no end, and lasts until you run `{}`", resume_command(subject));
             }

@@ -5,6 +5,7 @@ use std::str::FromStr;
 
 use abide_input::names::closest;
 use abide_input::number::has_point_of_thousands;
+use abide_input::text::shell_word;
 use abide_input::time::Direction;
 use abide_schema::{Limits, Pattern, Precondition, Rate, Rule, RuleBook, RuleChange, RuleIntent, Schema};
 use abide_types::Timestamp;
@@ -139,6 +140,11 @@ impl RuleRequest {
         [self.mismatch(schema), rate, until].into_iter().flatten()
     }
 
+    /// Whether the request begins a pause.
+    fn pauses(&self) -> bool {
+        self.paused == Some(true) || self.closed_until().flatten().is_some()
+    }
+
     /// Whether the request ends a pause.
     pub(super) fn resumes(&self) -> bool {
         self.paused == Some(false)
@@ -154,7 +160,7 @@ impl RuleRequest {
         if names_limit {
             return RuleIntent::SetLimits;
         }
-        if self.paused == Some(true) || self.closed_until().flatten().is_some() {
+        if self.pauses() {
             return RuleIntent::Pause;
         }
         let ends_pause = self.resumes() || self.closed_until.is_some();
@@ -239,12 +245,21 @@ impl RuleRequest {
             // It would have no effect.
             return Err(AdminError::Field { field: "limits", reason: "a burst needs a rate".to_owned() });
         }
+        let was_disabled = kept.is_some_and(|rule| rule.disabled);
+        if was_disabled && self.disabled.is_none() && self.pauses() {
+            let reason = format!(
+                "the rule is disabled, so the pause would have no effect; enable the rule in the same request, or first \
+                 run `abide limits delete {}`",
+                shell_word(self.pattern.as_str())
+            );
+            return Err(AdminError::Field { field: "paused", reason });
+        }
         let description = self.description.clone();
         Ok(RuleChange {
             pattern: self.pattern.clone(),
             limits,
             description: description.unwrap_or_else(|| kept.and_then(|rule| rule.description.clone())),
-            disabled: self.disabled.unwrap_or_else(|| kept.is_some_and(|rule| rule.disabled)),
+            disabled: self.disabled.unwrap_or(was_disabled),
             precondition: match self.precondition {
                 PreconditionBody::None => Precondition::None,
                 PreconditionBody::Matches { version } => Precondition::Matches(version),

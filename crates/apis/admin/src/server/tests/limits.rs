@@ -73,6 +73,21 @@ async fn a_pause_keeps_the_other_settings_of_a_rule() {
 }
 
 #[tokio::test]
+async fn a_pause_that_would_have_no_effect_is_refused() {
+    let api = api();
+    let change = async |rule: Value| api.ask("PATCH", "/limits/rules", json!([rule])).await;
+    assert_eq!(change(json!({"pattern": "a", "concurrency": 1, "disabled": true})).await.0, 200);
+    for pause in [json!({"pattern": "a", "paused": true}), json!({"pattern": "a", "closed_until": "2h"})] {
+        let (status, body) = change(pause).await;
+        assert_eq!(status, 400);
+        assert!(body.contains("`abide limits delete a`"), "{body}");
+    }
+    let (status, body) = change(json!({"pattern": "a", "paused": true, "disabled": false})).await;
+    assert_eq!(status, 200);
+    assert!(body.contains(r#""paused":true"#) && body.contains(r#""disabled":false"#), "{body}");
+}
+
+#[tokio::test]
 async fn queues_are_paused_by_their_ids() {
     let api = api();
     let queue = "/vqueues/vq_19LKqWyghGdN5ELMgVUQDTEPY6v7ex4Ta3";
