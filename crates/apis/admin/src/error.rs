@@ -303,6 +303,7 @@ impl AdminError {
             Self::SubscriptionScheme { .. }
             | Self::Subscription(
                 SubscriptionError::ClusterNotFound { .. }
+                | SubscriptionError::GroupNotChosen(_)
                 | SubscriptionError::HandlerNotFound(_)
                 | SubscriptionError::NotPublic(_)
                 | SubscriptionError::Unsupported(_),

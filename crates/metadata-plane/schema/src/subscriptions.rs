@@ -83,6 +83,13 @@ pub enum SubscriptionError {
     /// Only other services can call the handler.
     #[error("invalid sink URI '{0}': the handler is not public.")]
     NotPublic(String),
+    /// The Kafka cluster names a consumer group, and the subscription does not. A new group would skip the backlog of
+    /// that one, and joining it would take records from its other members.
+    #[error(
+        "cannot choose a consumer group, because the Kafka cluster has the `group.id` '{0}': set `group.id` in the \
+         `options` of the subscription, to that name to continue its backlog, or else to a new name"
+    )]
+    GroupNotChosen(String),
     /// An option is rejected.
     #[error(transparent)]
     Unsupported(RefusedProperty),
@@ -96,7 +103,10 @@ impl SubscriptionError {
     pub const fn code(&self) -> Option<ErrorCode> {
         match self {
             Self::Exists(_) | Self::HandlerNotFound(_) | Self::NotPublic(_) => Some(ErrorCode::Meta0009),
-            Self::ClusterNotFound { .. } | Self::Unsupported(_) | Self::NothingToRemove(_) => None,
+            Self::ClusterNotFound { .. }
+            | Self::GroupNotChosen(_)
+            | Self::Unsupported(_)
+            | Self::NothingToRemove(_) => None,
         }
     }
 }
@@ -209,13 +219,6 @@ impl Schema {
         self.subscriptions().filter(move |other| other.sink() != subscription.sink() && reading(other) == own)
     }
 
-    /// Whether the Kafka cluster names a consumer group, and a request for `wanted` gets the default instead.
-    pub fn ignores_group_of_cluster(&self, wanted: &Subscription) -> bool {
-        let cluster = self.kafka_cluster(&wanted.cluster);
-        !wanted.options.contains_key(GROUP_ID)
-            && cluster.is_some_and(|cluster| cluster.properties.contains_key(GROUP_ID))
-    }
-
     /// Returns this schema with an additional subscription. The consumer group and client id get
     /// default values.
     pub fn add_subscription(&self, mut subscription: Subscription) -> Result<Self, SubscriptionError> {
@@ -237,6 +240,9 @@ impl Schema {
         both.extend(subscription.options.clone());
         check_properties(&both).map_err(SubscriptionError::Unsupported)?;
         let options = &mut subscription.options;
+        if let Some(group) = cluster.properties.get(GROUP_ID).filter(|_| !options.contains_key(GROUP_ID)) {
+            return Err(SubscriptionError::GroupNotChosen(group.clone()));
+        }
         options.entry(GROUP_ID.to_owned()).or_insert_with(|| subscription.id.to_string());
         if !cluster.properties.contains_key(CLIENT_ID) {
             options.entry(CLIENT_ID.to_owned()).or_insert_with(|| CLIENT_ID_DEFAULT.to_owned());

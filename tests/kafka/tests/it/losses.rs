@@ -52,7 +52,7 @@ async fn another_member_of_the_group_is_reported_for_as_long_as_it_takes_records
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_group_of_a_kafka_cluster_gets_a_warning_whose_advice_continues_its_backlog() {
+async fn the_group_of_a_kafka_cluster_gets_an_error_whose_advice_continues_its_backlog() {
     let setup = Setup::start().await;
     setup.broker.create_topic("orders", 1).await;
     for value in ["done", "backlog"] {
@@ -61,10 +61,10 @@ async fn the_group_of_a_kafka_cluster_gets_a_warning_whose_advice_continues_its_
     setup.broker.reset_group("shop", "orders", 1).await;
     setup.add_cluster("named", json!({ "bootstrap.servers": setup.broker.address(), "group.id": "shop" })).await;
     let mut body = json!({ "source": "kafka://named/orders", "sink": "service://Keyed/take" });
-    let (id, warning) = setup.create(&body).await;
-    assert!(warning.contains("set `group.id` in the `options`"), "{warning}");
+    let url = format!("{}/subscriptions", setup.cluster.admin(0));
+    let refused = setup.cluster.api().post(&url, &body).await.expect_status(400).text();
+    assert!(refused.contains("set `group.id` in the `options`"), "{refused}");
 
-    setup.unsubscribe(&id).await;
     body["options"] = json!({ "group.id": "shop" });
     assert_eq!(setup.create(&body).await.1, "");
     wait_for(&setup.endpoint, "backlog", 1).await;

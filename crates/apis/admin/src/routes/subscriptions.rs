@@ -121,7 +121,7 @@ async fn create(
     } else {
         warnings.add(&format!("the subscription exists already as {id}; delete it first to read the topic again"));
     }
-    warn_of_others(&schema, subscription, &wanted, &warnings);
+    warn_of_others(&schema, subscription, &warnings);
     // Until then, only its timestamp tells whether a record is newer than the subscription.
     if let Some((observer, properties)) = context.observer.as_ref().zip(schema.consumer_properties(subscription))
         && !observer.awaits_start(subscription, &properties).await
@@ -149,8 +149,8 @@ pub(super) fn reject_masks<'a>(
     }
 }
 
-/// Warns if a subscription would repeat the records of another consumer, take them away, or leave its backlog.
-fn warn_of_others(schema: &Schema, subscription: &Subscription, wanted: &Subscription, warnings: &Warnings) {
+/// Warns if a subscription would repeat the records of another consumer, or take them away.
+fn warn_of_others(schema: &Schema, subscription: &Subscription, warnings: &Warnings) {
     if let Some(other) = schema.subscriptions_beside(subscription).next() {
         warnings.add(&format!(
             "{} has the same source and sink, so a record can run twice; delete one of the subscriptions",
@@ -163,12 +163,6 @@ fn warn_of_others(schema: &Schema, subscription: &Subscription, wanted: &Subscri
              give each subscription its own `group.id`",
             other.id
         ));
-    }
-    if schema.ignores_group_of_cluster(wanted) {
-        warnings.add(
-            "the `group.id` of the Kafka cluster is ignored, so this subscription has a new consumer group without a \
-             backlog; to continue the other group, delete it, and set `group.id` in the `options` of a new one",
-        );
     }
 }
 

@@ -82,6 +82,20 @@ fn a_subscription_gets_default_options_and_overrides_its_cluster() {
 }
 
 #[test]
+fn a_subscription_must_name_its_group_if_its_cluster_has_one() {
+    let schema = with_a_service(Defaults::default())
+        .add_kafka_cluster(cluster("grouped", &[("bootstrap.servers", "a:1"), ("group.id", "shop")]))
+        .unwrap();
+    let refused = schema.add_subscription(subscription(1, "grouped", "add"));
+    assert_eq!(refused.unwrap_err(), SubscriptionError::GroupNotChosen("shop".to_owned()));
+    for group in ["shop", "new"] {
+        let chosen = Subscription { options: owned(&[("group.id", group)]), ..subscription(1, "grouped", "add") };
+        let added = schema.add_subscription(chosen).unwrap();
+        assert_eq!(added.subscriptions().next().unwrap().options["group.id"], group);
+    }
+}
+
+#[test]
 fn records_cannot_call_a_private_handler() {
     let schema = with_a_service(Defaults::default())
         .add_kafka_cluster(cluster("plain", &[("bootstrap.servers", "a:1")]))
