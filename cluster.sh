@@ -348,11 +348,10 @@ others_have_joined() {
 }
 
 write_config() {
-    local i=$1 j addresses="" replication=1
+    local i=$1 j addresses=""
     for ((j = 1; j <= nodes; j++)); do
         addresses+="${addresses:+, }\"http://127.0.0.1:$(advertised_port "$j")\""
     done
-    ((nodes < 3)) || replication=2
     cat >"$state/config/node$i.toml" <<CONFIG
 # Written by cluster.sh at every start.
 node-name = "node$i"
@@ -362,7 +361,6 @@ base-dir = "data"
 
 # Exactly one node of a cluster may form it; the others join. After it was wiped, it joins too.
 auto-provision = $( ((i == 1)) && ! others_have_joined && echo true || echo false)
-default-replication = $replication
 
 bind-ip = "127.0.0.1"
 bind-port = $(node_port "$i")
@@ -594,9 +592,9 @@ missing_copies() {
     done
     quorum=$(field write_quorum <<<"$stats")
     # Zero stands for a majority of the replicas.
-    if ((${quorum:-1} == 1 || (quorum == 0 && nodes < 3))); then
+    if ((${quorum:-1} == 1 || (quorum == 0 && nodes == 1))); then
         echo "the cluster is not replicated"
-    elif grep -qE '"code":"(replicas-rebuilding|restore-failed|replicas-behind|replica-stopped|log-copies-behind)"' <<<"$stats"; then
+    elif grep -qE '"code":"(partitions-under-replicated|replicas-rebuilding|restore-failed|replicas-behind|replica-stopped|log-copies-behind)"' <<<"$stats"; then
         echo "another node does not have all data yet, see \`abidectl status\`"
     fi
 }

@@ -23,7 +23,7 @@ run_demo() {
     headline "Starting three nodes and the sample services"
     set_shape
     ! is_secure || die "the demo needs a cluster without TLS: run cluster.sh clean first"
-    # With fewer nodes, the data is not replicated.
+    # Fewer nodes do not survive the loss of one.
     ((nodes >= 3)) || die "the demo needs three nodes, and this cluster has $nodes: run cluster.sh clean first"
     find_binaries
     start_nodes

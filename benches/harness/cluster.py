@@ -79,6 +79,9 @@ class Cluster:
             self.relay = subprocess.Popen(relay, stdin=subprocess.PIPE, text=True)
         ports = {f"ABIDE_{kind}_BASE_PORT": str(port) for kind, port in self.ports.items()}
         self.environment = {**os.environ, "DO_NOT_TRACK": "1", "ABIDE_BIN": "bin", **ports, **setup.settings}
+        if not side.is_abide and setup.nodes >= 3:
+            # By default, the peer keeps one copy, and Abide three.
+            self.environment.setdefault("RESTATE_DEFAULT_REPLICATION", "2")
         self.token: str | None = None
         self.http = opener(None)
         self.running: list[int] = []

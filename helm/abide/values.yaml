@@ -16,7 +16,8 @@ nameOverride: ""
 fullnameOverride: ""
 
 # Settings of the new cluster. The number of partitions cannot change later. `replication` is the number
-# of disks that must store a write before it is committed. 0 means 2 with three or more pods, otherwise 1.
+# of disks that must store a write before it is committed. With 0, each partition has a replica on each pod,
+# at most three, and a majority of them must store a write.
 cluster:
   name: abide
   partitions: 24

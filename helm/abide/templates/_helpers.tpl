@@ -65,15 +65,6 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end }}
 {{- end }}
 
-{{/* Disks that hold a write before it counts. */}}
-{{- define "abide.replication" -}}
-{{- if .Values.cluster.replication -}}
-{{ .Values.cluster.replication }}
-{{- else -}}
-{{ ternary 2 1 (ge (int .Values.replicaCount) 3) }}
-{{- end }}
-{{- end }}
-
 {{/*
 Node ports of all nodes, through the headless service. A new cluster needs an answer from each pod's own name. The name of the
 service admits the Job, and pods that are added while the others run.

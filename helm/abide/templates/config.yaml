@@ -10,7 +10,7 @@ data:
     cluster-name = {{ .Values.cluster.name | toJson }}
     base-dir = "/abide-data"
     auto-provision = false
-    default-replication = {{ include "abide.replication" . }}
+    default-replication = {{ .Values.cluster.replication }}
     default-num-partitions = {{ .Values.cluster.partitions }}
     {{- with .Values.memory.rocksdb }}
     rocksdb-total-memory-size = {{ . | toJson }}

@@ -38,7 +38,7 @@ spec:
             - provision
             - --if-needed
             - --replication
-            - {{ include "abide.replication" . | quote }}
+            - {{ .Values.cluster.replication | quote }}
             - --num-partitions
             - {{ .Values.cluster.partitions | quote }}
             - --yes

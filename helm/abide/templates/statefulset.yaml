@@ -28,7 +28,7 @@ spec:
   template:
     metadata:
       annotations:
-        # Restarts the nodes when their configuration changes, but not for the options that follow from their number.
+        # Restarts the nodes when their configuration changes, but not for their addresses or the replication of a new cluster.
         {{- $config := include (print $.Template.BasePath "/config.yaml") . }}
         checksum/config: {{ regexReplaceAll "(?m)^ *(addresses|default-replication) = .*$" $config "" | sha256sum }}
         {{- with .Values.podAnnotations }}

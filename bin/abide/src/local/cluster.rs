@@ -210,10 +210,7 @@ fn command(options: &Layout, folder: &Path, index: u16) -> Command {
         if env::var_os(SHARE_VARIABLE).is_none() {
             command.env(SHARE_VARIABLE, options.nodes.to_string());
         }
-        command
-            .args(["--advertised-address", &address(index)])
-            .args(["--metadata-addresses", &addresses.join(",")])
-            .args(["--default-replication", &options.nodes.div_ceil(2).to_string()]);
+        command.args(["--advertised-address", &address(index)]).args(["--metadata-addresses", &addresses.join(",")]);
     }
     command
         .args(["--node-name", &name("dev", index), "--cluster-name", "dev"])

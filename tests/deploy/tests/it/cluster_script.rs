@@ -47,6 +47,25 @@ async fn a_running_cluster_grows_and_shrinks_and_removed_nodes_join_again() {
 }
 
 #[tokio::test]
+async fn a_cluster_that_began_with_one_node_survives_the_loss_of_its_disk() {
+    let on_three_nodes = r#"grep -cE '"replicas":\["N[0-9]+","N[0-9]+","N[0-9]+"\]'"#;
+    let until_copied = format!(
+        "until [[ $(abidectl partitions placement show --json | {on_three_nodes}) == 24 ]] && \
+         abidectl config set --replication 0 --wait; do sleep 0.5; done"
+    );
+    run(&[
+        ("./cluster.sh start 1 && ./cluster.sh services", 0, ""),
+        ("abide services register http://127.0.0.1:9080", 0, ""),
+        ("abide call Counter/a/add 2", 0, "2"),
+        ("./cluster.sh start 3", 0, ""),
+        (&until_copied, 0, ""),
+        ("./cluster.sh wipe node1 --yes", 0, ""),
+        (&format!("{TOOL} --admin localhost:9071 call Counter/a/add 1"), 0, "3"),
+    ])
+    .await;
+}
+
+#[tokio::test]
 async fn options_have_any_order_and_a_pid_file_has_only_the_pid() {
     run(&[
         ("./cluster.sh start 1 --secure", 0, "node1 ... serving https:..."),

@@ -67,6 +67,24 @@ pub(super) fn check(cluster: &ClusterStatus, layout: &Layout, survival: &Surviva
             "add nodes with the roles worker and log-server, or configure fewer replicas",
         );
     }
+    check_single_replica(cluster, report);
+}
+
+/// This is a notice, because an operator may have chosen one replica, and upgrades wait for a healthy cluster.
+fn check_single_replica(cluster: &ClusterStatus, report: &mut Report) {
+    let nodes = cluster.nodes.iter().filter(|node| can_hold_replicas(node)).count();
+    if cluster.replicas != 1 || nodes < 2 {
+        return;
+    }
+    report
+        .add(
+            Severity::Notice,
+            "not-replicated",
+            vec!["cluster".to_owned()],
+            format!("each partition is on only one of the {nodes} nodes, so a lost disk loses data"),
+            "run `abidectl config set --replication 0` to keep a replica on each node, up to three",
+        )
+        .with("count", &nodes.to_string());
 }
 
 /// The partitions by their problem. A partition can lack both a leader and redundancy.

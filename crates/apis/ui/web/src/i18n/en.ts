@@ -114,7 +114,7 @@ export const en = {
         balancing: "The cluster is balancing its nodes",
         oneNode: "This cluster has one node",
         oneNodeText:
-            "Every record is on one disk, and the cluster is unavailable while this node is down. With three nodes, every record is on two disks, and another node takes over within seconds when one fails. To add a node, start it with the address of this one, then raise the replication:",
+            "Every record is on one disk, and the cluster is unavailable while this node is down. With three nodes, every record is on two disks, and another node takes over within seconds when one fails. To add a node, start it with the address of this one:",
         nodes: "Nodes",
         node: "Node",
         state: "Status",

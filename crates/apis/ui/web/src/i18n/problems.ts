@@ -240,6 +240,10 @@ export const zhProblems: Messages["problems"] = (code, subjects, values) => {
             "请检查 `worker.snapshots.destination` 指向的对象存储。`abidectl snapshots list` 会显示每个分区的原因",
         ],
         "too-few-nodes": ["节点数量少于设定的副本数", "请增加角色包含 worker 和 log-server 的节点，或减少副本数"],
+        "not-replicated": [
+            `集群有 ${values.count} 个节点，但每个分区只有一个副本，丢失一块磁盘就会丢失数据`,
+            "请运行 `abidectl config set --replication 0`，使每个分区在每个节点上都有副本，最多三个",
+        ],
         "too-few-partitions": [
             `分区数（${values.count}）太少，领导者无法均匀分布到各节点`,
             "请改用数量更少、配置更高的节点，或新建集群并提高 `default-num-partitions`；集群及其备份的分区数无法更改；规则见 docs/operate/deployment.md#choose-the-number-of-partitions",

@@ -80,6 +80,25 @@ fn replicas_that_cannot_leave_a_draining_node_are_named() {
 }
 
 #[test]
+fn one_replica_is_reported_if_other_nodes_could_have_copies() {
+    let is_reported = |replicas, nodes| {
+        let cluster = ClusterStatus {
+            replicas,
+            write_quorum: 0,
+            partitions: Vec::new(),
+            nodes: (1..=nodes).map(node).collect(),
+            ..healthy()
+        };
+        found(&cluster).iter().any(|problem| problem == "notice not-replicated: cluster")
+    };
+    assert!(is_reported(1, 2));
+    assert!(is_reported(1, 3));
+    assert!(!is_reported(1, 1));
+    assert!(!is_reported(0, 3));
+    assert!(!is_reported(3, 3));
+}
+
+#[test]
 fn partitions_are_too_few_if_leaders_cannot_be_even() {
     let advice = |partitions, nodes| {
         let cluster = ClusterStatus {

@@ -122,7 +122,6 @@ function OneNode({ stats }: { stats: ClusterStats }) {
             <Command
                 text={`ABIDE_CLUSTER_NAME=${stats.cluster_name} ABIDE_METADATA_CLIENT__ADDRESSES='["${address}"]' abide-server`}
             />
-            <Command text="abidectl config set --replication 2" />
         </section>
     );
 }
