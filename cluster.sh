@@ -27,7 +27,7 @@ usage: cluster.sh COMMAND
   bench           load the running cluster for ten seconds, and print its rate and latency
   help            show this text
 
-wipe and clean show what is lost. In a terminal, they ask for confirmation unless --yes is set.
+wipe and clean show what is lost, and ask for confirmation. Without a terminal, they need --yes.
 
 To start fewer nodes than before, first drain and remove the others with `abidectl nodes`.
 
@@ -570,14 +570,25 @@ resume_node() {
     say "resumed $name"
 }
 
-# Shows what a command removes, then asks for confirmation. Scripts are not asked.
+# Shows what a command removes, then asks for confirmation, unless the command has `--yes`.
 confirm() {
-    local yes=$1 answer
-    shift
+    local answer
     printf '%s\n' "$@" >&2
-    [[ -t 0 && $yes != --yes ]] || return 0
+    [[ -z $is_confirmed ]] || return 0
+    [[ -t 0 ]] || die "aborted: not confirmed
+hint: use --yes to confirm without a terminal"
     read -r -p "Continue? [y/N] " answer || true
     [[ $answer == [yY] || $answer == [yY][eE][sS] ]] || die "aborted: not confirmed"
+}
+
+# Runs a command that calls `confirm`, and takes `--yes` out of its arguments.
+destructive() {
+    local argument is_confirmed=''
+    for argument in "$@"; do
+        shift
+        if [[ $argument == --yes || $argument == -y ]]; then is_confirmed=1; else set -- "$@" "$argument"; fi
+    done
+    "$@"
 }
 
 size_of() { du -sh "$1" 2>/dev/null | cut -f 1; }
@@ -601,10 +612,11 @@ missing_copies() {
 
 wipe_node() {
     local name reason loss="All acknowledged data is still on the other nodes."
+    (($# <= 1)) || misused "wipe takes one node"
     name=$(node_named "${1:-}")
     reason=$(missing_copies "$name")
     [[ -z $reason ]] || loss="${red}Data may be lost for good:${plain} $reason."
-    confirm "${2:-}" "$name will be killed, and its data removed ($(size_of "$state/data/$name"))." "$loss"
+    confirm "$name will be killed, and its data removed ($(size_of "$state/data/$name"))." "$loss"
     ! pid_of "$name" >/dev/null || kill_node "$name"
     rm -rf "${state:?}/data/$name"
     say "removed the data of $name"
@@ -693,9 +705,10 @@ logs() {
 }
 
 clean() {
+    (($# == 0)) || misused "invalid argument '$1': clean removes all nodes; use wipe for one"
     load_shape
     if [[ -d $state ]]; then
-        confirm "${1:-}" "All $nodes nodes will be stopped, and $state removed with their data, backups and logs ($(size_of "$state"))."
+        confirm "All $nodes nodes will be stopped, and $state removed with their data, backups and logs ($(size_of "$state"))."
     fi
     stop
     rm -rf "$state"
@@ -762,12 +775,12 @@ case $command in
     kill) kill_node "$@" ;;
     pause) pause_node "$@" ;;
     resume) resume_node "$@" ;;
-    wipe) wipe_node "$@" ;;
+    wipe) destructive wipe_node "$@" ;;
     recover) recover "$@" ;;
     status) status ;;
     services) services ;;
     logs) logs "$@" ;;
-    clean) clean "$@" ;;
+    clean) destructive clean "$@" ;;
     demo) demo ;;
     bench) bench "$@" ;;
     help | -h | --help) usage ;;

@@ -217,7 +217,7 @@ impl Drop for Session {
         if state.exists() {
             // An error cannot be reported here, and the folder is removed anyway.
             let _ = std::process::Command::new(self.folder.join("cluster.sh"))
-                .arg("clean")
+                .args(["clean", "--yes"])
                 .env("XDG_STATE_HOME", self.folder.join("state"))
                 .stdout(Stdio::null())
                 .stderr(Stdio::null())

@@ -145,6 +145,22 @@ async fn a_taken_port_for_runners_does_not_prevent_a_start() {
 }
 
 #[tokio::test]
+async fn without_a_terminal_only_yes_deletes_data() {
+    let refusal = "error: aborted: not confirmed\nhint: use --yes ...";
+    run(&[
+        ("./cluster.sh start 1", 0, ""),
+        ("./cluster.sh clean", 1, refusal),
+        ("./cluster.sh wipe node1", 1, refusal),
+        ("./cluster.sh clean node1 --yes", 2, "error: invalid argument 'node1': ..."),
+        ("./cluster.sh wipe node1 node2 --yes", 2, "error: wipe takes one node"),
+        ("test -d .cluster/data/node1 && ./cluster.sh status", 0, "node1 ... serving ..."),
+        ("./cluster.sh wipe --yes node1 && test ! -e .cluster/data/node1", 0, ""),
+        ("./cluster.sh clean --yes && test ! -e .cluster", 0, ""),
+    ])
+    .await;
+}
+
+#[tokio::test]
 async fn a_wiped_first_node_forms_no_second_cluster() {
     let provisions = "grep auto-provision .cluster/config/node1.toml";
     run(&[
