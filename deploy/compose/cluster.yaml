@@ -57,8 +57,6 @@ services:
       <<: *environment
       ABIDE_ADVERTISED_ADDRESS: node1:5122
       ABIDE_AUTO_PROVISION: "true"
-      # Longer than a start may take. With a lost volume, the node therefore never creates a second cluster.
-      ABIDE_AUTO_PROVISION_TIMEOUT: 1d
       # The host needs no token for the two ports below, so publish them only on 127.0.0.1.
       ABIDE_TRUSTED_NETWORKS: '["container-host"]'
     ports:

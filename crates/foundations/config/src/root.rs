@@ -44,12 +44,11 @@ pub struct Config {
     /// Forms a new cluster at the first start, unless a node in `metadata-client.addresses` has one.
     /// Enable it on one node at most. Two nodes that do not list each other would form two clusters.
     pub auto_provision: bool,
-    /// Time that `auto-provision` waits for nodes in `metadata-client.addresses` that do not answer, before it forms a
-    /// cluster without them. Higher values keep a node that has lost its disk from forming a second cluster. With a
-    /// value above `initialization-timeout`, the node never forms a cluster while a listed node does not answer. Lower
-    /// values let a first node start sooner without the others.
-    #[serde(with = "duration")]
-    pub auto_provision_timeout: Duration,
+    /// Time after which `auto-provision` forms a cluster without the nodes in `metadata-client.addresses` that do not
+    /// answer. Set it only for the first start of a new cluster. If a silent node has a cluster, this node forms a
+    /// second one. [default: no limit]
+    #[serde(with = "duration_option", skip_serializing_if = "Option::is_none")]
+    pub auto_provision_timeout: Option<Duration>,
     /// Number of partitions of a new cluster. It cannot be changed later. Higher values spread the
     /// load over more cores and nodes. Lower values reduce the work of idle nodes.
     pub default_num_partitions: u16,
@@ -196,7 +195,7 @@ impl Default for Config {
             location: String::new(),
             base_dir: PathBuf::from("abide-data"),
             auto_provision: true,
-            auto_provision_timeout: Duration::from_secs(30),
+            auto_provision_timeout: None,
             default_num_partitions: 24,
             default_replication: ReplicationSpec::default(),
             default_thread_pool_size: None,

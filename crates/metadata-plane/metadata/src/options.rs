@@ -23,8 +23,8 @@ pub struct MetadataOptions {
     /// If set, the server creates a cluster with these settings at its first start, unless a node at `addresses`
     /// already has one.
     pub auto_provision: Option<ProvisionSettings>,
-    /// How long `auto_provision` waits for the nodes at `addresses` that do not answer.
-    pub auto_provision_timeout: Duration,
+    /// How long `auto_provision` waits for the nodes at `addresses` that do not answer. `None` sets no limit.
+    pub auto_provision_timeout: Option<Duration>,
     /// The default settings for an operator who creates a cluster with this server.
     pub provision_defaults: ProvisionSettings,
     /// Whether the node has logs or partition stores of an earlier cluster. Such a node never creates a cluster,
@@ -83,7 +83,7 @@ impl Default for MetadataOptions {
             disk: Arc::new(LocalDisk),
             addresses: Vec::new(),
             auto_provision: None,
-            auto_provision_timeout: Duration::from_secs(30),
+            auto_provision_timeout: None,
             provision_defaults: ProvisionSettings::default(),
             has_joined_before: false,
             data_fingerprint: None,

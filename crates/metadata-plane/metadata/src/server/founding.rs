@@ -22,7 +22,7 @@ pub(super) enum Silence {
     /// No cluster is created, because the silent node may have the data of an existing one.
     Blocks,
     /// The cluster is created without the silent node. This applies when an operator restores a backup, usually because
-    /// machines are lost. It also applies when automatic provisioning has waited long enough.
+    /// machines are lost. It also applies after `auto_provision_timeout`, if that is set.
     Expected,
 }
 

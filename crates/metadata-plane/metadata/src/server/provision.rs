@@ -25,14 +25,16 @@ const FIRST: NodeId = NodeId(1);
 const FIRST_LOG_AFTER: Duration = Duration::from_secs(2);
 /// The interval of further log messages while the server waits.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
+/// What an operator can do while a configured address does not answer.
+const SILENCE_ADVICE: &str = "start those nodes; if they have never had a cluster, start this node once with \
+    ABIDE_AUTO_PROVISION_TIMEOUT=0s to create one without them";
 
 impl Core {
     /// Creates a cluster as soon as all configured addresses have answered that they have none. Also returns `Ok` if
     /// one of them has a cluster, which the caller then joins.
     ///
-    /// The wait must end, because a script may start the other nodes only after the first one is ready. After
-    /// `auto_provision_timeout`, the server therefore creates the cluster without the silent nodes. If those nodes had
-    /// a cluster, both clusters report the conflict when they meet.
+    /// A silent node may have a cluster, so only `auto_provision_timeout` ends the wait for it. If it has one, both
+    /// clusters report the conflict when they meet.
     pub(crate) async fn provision_automatically(
         self: &Arc<Self>,
         settings: ProvisionSettings,
@@ -42,9 +44,13 @@ impl Core {
         let mut silence = Silence::Blocks;
         loop {
             let provisioned = self.create(settings, Vec::new(), silence).await;
-            let is_waiting = matches!(provisioned, Err(ProvisionError::Waiting(_) | ProvisionError::Refused(_)));
-            let obstacle = provisioned.as_ref().err().filter(|_| is_waiting);
-            *self.provisioning_obstacle.lock() = obstacle.map(ToString::to_string);
+            *self.provisioning_obstacle.lock() = match &provisioned {
+                Err(error @ ProvisionError::Waiting(_)) => Some(format!("{error}; {SILENCE_ADVICE}")),
+                Err(error @ ProvisionError::Refused(_)) => Some(error.to_string()),
+                _ => None,
+            };
+            let waited = abide_clock::now() - begun;
+            let has_timed_out = self.options.auto_provision_timeout.is_some_and(|timeout| waited >= timeout);
             match provisioned {
                 Ok(_) | Err(ProvisionError::AlreadyProvisioned { .. }) => return Ok(()),
                 Err(ProvisionError::Start(error)) => return Err(error.into()),
@@ -54,9 +60,7 @@ impl Core {
                     tracing::warn!(%error, "provisioning is not complete; retrying");
                     return Ok(());
                 }
-                Err(ProvisionError::Waiting(silent))
-                    if self.options.auto_provision_timeout <= abide_clock::now() - begun =>
-                {
+                Err(ProvisionError::Waiting(silent)) if has_timed_out => {
                     silence = Silence::Expected;
                     tracing::warn!(
                         silent,
@@ -68,8 +72,7 @@ impl Core {
                     log_at = abide_clock::now() + LOG_INTERVAL;
                     tracing::warn!(
                         silent,
-                        "not creating a cluster yet, because a node that does not answer may have one; \
-                         start all nodes in `metadata-client.addresses`, or remove their addresses"
+                        "not creating a cluster yet, because a node that does not answer may have one; {SILENCE_ADVICE}"
                     );
                 }
                 Err(ProvisionError::Refused(detail)) if log_at <= abide_clock::now() => {

@@ -34,9 +34,9 @@ async fn a_first_node_that_starts_alone_with_a_new_disk_waits_for_the_others() {
     let mut cluster = start().await;
     (0..3).for_each(|node| cluster.kill(node));
     cluster.wipe(0);
-    cluster.set_environment(0, waiting_for_others("1d"));
     cluster.start_node(0);
     first_is_unready(&cluster, &cluster.node_address(2)).await;
+    first_is_unready(&cluster, "ABIDE_AUTO_PROVISION_TIMEOUT=0s").await;
     // A load balancer tries the next node.
     let ingress = cluster.ingress(0).replace("http://", "");
     assert!(TcpStream::connect(ingress).await.is_err());
