@@ -70,15 +70,16 @@ impl Controller {
         });
     }
 
-    /// Whether another node can lead partitions and is not about to stop.
-    pub fn others_stay(&self, view: &View) -> bool {
+    /// The other nodes that can lead partitions and are not about to stop.
+    pub fn staying_nodes(&self, view: &View) -> Vec<NodeId> {
         let health = Arc::clone(&self.health.borrow());
         let reports = self.reports.borrow();
-        view.nodes.with_role(Role::Worker).any(|(node, entry)| {
-            let leaving = reports.leaving.contains(&entry.incarnation(node));
-            let there = health.get(&node).is_some_and(|health| health.answers());
-            node != self.own && there && !leaving && entry.state == NodeState::Active
-        })
+        let staying = view.nodes.with_role(Role::Worker).filter(|(node, entry)| {
+            let leaving = reports.leaving.contains(&entry.incarnation(*node));
+            let there = health.get(node).is_some_and(|health| health.answers());
+            *node != self.own && there && !leaving && entry.state == NodeState::Active
+        });
+        staying.map(|(node, _)| node).collect()
     }
 
     /// Subscribes to the health of all nodes.

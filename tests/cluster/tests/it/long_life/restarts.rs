@@ -65,6 +65,19 @@ async fn an_unused_key_has_its_daily_burst_after_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_node_with_the_only_replicas_stops_without_waiting_for_a_hand_over() {
+    let mut cluster = Cluster::start(2, Options { replication: "1".to_owned(), ..Options::small() }).await;
+    observe::healthy(&cluster).await;
+    observe::all_nodes_lead(&cluster).await;
+    observe::problem(&cluster, 0, "not-replicated").await;
+
+    cluster.terminate(1).await;
+    let log = cluster.output(1);
+    assert!(log.contains("no other node can take over"), "{log}");
+    assert!(!log.contains("not handed over in time"), "{log}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn stopped_ingresses_do_not_make_most_of_the_other_nodes_a_minority() {
     let mut cluster = Cluster::start(3, Options { replication: "1".to_owned(), ..Options::small() }).await;
     observe::healthy(&cluster).await;
