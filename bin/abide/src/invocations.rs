@@ -75,11 +75,11 @@ pub(crate) async fn run(server: &Server, options: &Invocations, cli: &Cli) -> Re
         Command::Dismiss { selection, shape: Some(shape), deployment } => {
             return answer::dismiss(server, selection, shape, deployment.as_deref(), cli).await;
         }
-        Command::Resume { selection, deployment, check, skip_abandoned } => {
+        Command::Resume { selection, deployment, check, include_abandoned, skip_abandoned: _ } => {
             let chosen = chosen(server, deployment.deployment.as_deref()).await?;
             let action = if *check { Action::ResumeChecked } else { Action::Resume };
             let action = action(chosen.as_deref());
-            if *skip_abandoned {
+            if selection.ids.is_empty() && !*include_abandoned {
                 return change_matches(server, selection.filter.clone(), action, Abandoned::Skipped, cli).await;
             }
             return change(server, selection, action, cli).await;

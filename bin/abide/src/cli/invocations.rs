@@ -69,8 +69,11 @@ pub(crate) enum InvocationsCommand {
         /// Replay each journal on that deployment first, and leave those that do not fit where they are
         #[arg(long, requires = "deployment")]
         check: bool,
-        /// Leave out the matches whose callers have awaited them and have stopped waiting
+        /// Also resume the matches whose callers have awaited them and have stopped waiting
         #[arg(long, conflicts_with = "ids")]
+        include_abandoned: bool,
+        /// Leave out those matches, which is the default
+        #[arg(long, conflicts_with = "ids", hide = true)]
         skip_abandoned: bool,
     },
     /// Start completed invocations again, from the beginning or from a step

@@ -29,8 +29,6 @@ pub(super) struct Trees<'a> {
     abandoned: usize,
     /// Whether the page has all invocations.
     is_whole: bool,
-    /// Whether a resume could reach abandoned invocations, now or by the time that it is run.
-    may_resume_abandoned: bool,
 }
 
 /// Returns one result for each incident.
@@ -63,8 +61,6 @@ pub(super) async fn examine<'a>(server: &Server, incidents: &'a [Incident]) -> V
             plan.abandoned.iter().flatten().chain(failed).count()
         }),
         is_whole: plan.as_ref().is_some_and(|plan| plan.next.is_none()),
-        may_resume_abandoned: incident.action.as_ref().is_some_and(|action| action.operation == "resume")
-            && plan.as_ref().is_none_or(|plan| plan.abandoned.is_some() && (plan.awaited > 0 || plan.next.is_some())),
     });
     trees.collect()
 }
@@ -88,11 +84,7 @@ impl Trees<'_> {
     }
 
     pub(super) fn command(&self, usual: fn(&Incident) -> String) -> String {
-        let option = match self {
-            Self { needs_person: true, .. } => " --dry-run",
-            Self { may_resume_abandoned: true, .. } => " --skip-abandoned",
-            _ => "",
-        };
+        let option = if self.needs_person { " --dry-run" } else { "" };
         usual(self.repaired_by) + option
     }
 

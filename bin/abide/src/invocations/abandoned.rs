@@ -39,31 +39,24 @@ impl Abandoned {
         }
     }
 
-    /// Lists the abandoned invocations. `selection` and `target` are the options of the commands that it advises.
+    /// Lists the skipped invocations. `selection` and `target` are the options of the commands that it advises.
     pub(super) fn lines(self, found: &[LeftOut], selection: &str, target: &str) -> Vec<String> {
-        let Some(first) = found.first().filter(|_| self != Self::Only) else {
+        let Some(first) = found.first().filter(|_| self == Self::Skipped) else {
             return Vec::new();
         };
         let invocations = count(found.len(), "invocation");
-        let mut lines = vec![match self {
-            Self::Skipped => format!("skipped {invocations} that a caller may no longer wait for:"),
-            _ => format!("warning: this includes {invocations} that a caller may no longer wait for:"),
-        }];
+        let mut lines = vec![format!("skipped {invocations} that a caller may no longer wait for:")];
         let listed = found.iter().take(LISTED_MAX);
         lines.extend(listed.map(|call| format!("  {}: {}", call.id, one_line(&call.message, MESSAGE_CHARS_MAX))));
         lines.extend((found.len() > LISTED_MAX).then(|| format!("  and {} more", found.len() - LISTED_MAX)));
-        if self == Self::Skipped && found.iter().any(|call| call.behind.is_some()) {
+        if found.iter().any(|call| call.behind.is_some()) {
             lines.push(
                 "Some wait for a key, so its holder is skipped too. Repeat this command after a cancellation."
                     .to_owned(),
             );
         }
         lines.push(format!("Is their work still wanted? See one: abide invocations show {}{target}", first.id));
-        if self == Self::Skipped {
-            lines.push("  yes, resume them: repeat this command without `--skip-abandoned`".to_owned());
-        } else {
-            lines.push("  not yet known: repeat this command with `--skip-abandoned`".to_owned());
-        }
+        lines.push("  yes, resume them: repeat this command with `--include-abandoned`".to_owned());
         lines.push(format!("  no, cancel them:  abide invocations cancel {selection} --abandoned{target}"));
         lines
     }

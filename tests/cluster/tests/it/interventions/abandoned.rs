@@ -91,10 +91,15 @@ async fn abandoned_calls_that_wait_for_a_key_are_cancelled_before_its_holder_res
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_plain_resume_warns_and_resumes_all() {
-    let (node, advised) = with_paused_printers().await;
-    let said = node.confirms(advised.strip_suffix(" --skip-abandoned").expect(&advised));
-    assert!(said.contains("warning: this includes 1 invocation that a caller may no longer wait for"), "{said}");
+async fn a_resume_with_a_filter_includes_an_abandoned_call_only_if_asked() {
+    let (node, _) = with_paused_printers().await;
+    let resume = "invocations resume --service Pausing --deployment latest";
+    let said = node.confirms(resume);
+    assert!(said.contains("repeat this command with `--include-abandoned`"), "{said}");
+    node.settle(2).await;
+    assert_eq!(Vec::from_iter(node.ledger().await), ["refund", "ticket-waiting"]);
+
+    node.confirms(&format!("{resume} --include-abandoned"));
     node.settle(0).await;
     assert_eq!(Vec::from_iter(node.ledger().await), ["refund", "ticket-refunded", "ticket-waiting"]);
 }
