@@ -31,6 +31,7 @@ use utoipa::{OpenApi, ToSchema};
 
 use super::bodies::id_in_path;
 use super::invocations::parse_id;
+use super::planner::planner;
 use super::table::RouteTable;
 use super::tree_results::may_change;
 use crate::context::{Context, REPLAYS_MAX};
@@ -70,7 +71,7 @@ struct MoveBody {
     /// name has changed.
     #[serde(default)]
     force: bool,
-    /// Resume the paused ones after their move.
+    /// Resume the paused ones after their move, unless that would run a call whose caller has stopped waiting.
     #[serde(default)]
     resume: bool,
     /// Also move those with a running attempt: pause them, check them again, and resume them. A running step is
@@ -98,9 +99,10 @@ struct MoveBody {
 async fn replay(
     State(context): State<Arc<Context>>,
     Path(id): Path<String>,
+    Extension(warnings): Extension<Warnings>,
     Json(body): Json<ReplayBody>,
 ) -> Result<Json<ReplayResults>, AdminError> {
-    run(&context, id_in_path("deployment", id)?, &body.invocation_ids, None).await
+    run(&context, &warnings, id_in_path("deployment", id)?, &body.invocation_ids, None).await
 }
 
 /// Move invocations to a deployment
@@ -126,7 +128,7 @@ async fn move_to(
         return Err(ReleaseError::Unsupported.into());
     }
     let id = id_in_path("deployment", id)?;
-    let moves = run(&context, id, &body.invocation_ids, Some(&body)).await?;
+    let moves = run(&context, &warnings, id, &body.invocation_ids, Some(&body)).await?;
     if moves.0.results.iter().any(|result| result.moved == Some(true)) {
         warnings.add(UNSEEN_EDITS);
     }
@@ -175,6 +177,7 @@ fn facts_of(schema: &Schema, Stored { info, .. }: &Stored, may_await_signal: boo
 
 async fn run(
     context: &Context,
+    warnings: &Warnings,
     id: DeploymentId,
     ids: &[String],
     moves: Option<&MoveBody>,
@@ -192,7 +195,7 @@ async fn run(
         return Err(ReleaseError::UntestedSdk(id, sdk, needed).into());
     }
     let _permit = context.replays.requests.try_acquire().map_err(|_| ReleaseError::Busy)?;
-    let check = &Check { context, schema: &schema, deployment, moves, begun: Instant::now() };
+    let check = &Check { context, warnings, schema: &schema, deployment, moves, begun: Instant::now() };
     // The first error drops the other replays.
     let results = stream::iter(ids).map(|id| check.run(id)).buffered(REPLAYS_MAX);
     let mut results: Vec<_> = results.try_collect().await?;
@@ -257,7 +260,7 @@ impl<'a> PlannedReplays<'a> {
             Ok(read) => read,
             Err(reason) => return unknown(&reason),
         };
-        let check = Check { context, schema, deployment, moves: None, begun: Instant::now() };
+        let check = Check { context, warnings: self.warnings, schema, deployment, moves: None, begun: Instant::now() };
         let facts = check.facts(stored, may_await_signal);
         let verdict = timeout(TIMEOUT, check.verdict(stored, &recording, &facts)).await;
         if check.begun.elapsed() >= TIMEOUT {
@@ -290,6 +293,7 @@ impl Replayer for PlannedReplays<'_> {
 /// The replays of one request.
 struct Check<'a> {
     context: &'a Context,
+    warnings: &'a Warnings,
     schema: &'a Schema,
     deployment: &'a Deployment,
     moves: Option<&'a MoveBody>,
@@ -318,6 +322,20 @@ impl Check<'_> {
             Err(ResumeError::Route(error)) => Err(error.into()),
             _ => Ok(()),
         }
+    }
+
+    async fn resume_unless_abandoned(&self, stored: Stored) -> Result<(), AdminError> {
+        let id = stored.info.id;
+        let plan = planner(self.context, &|_| true).resumes(vec![stored]).await?;
+        if plan.abandoned.is_empty() {
+            return self.resume(id).await;
+        }
+        self.warnings.add(&format!(
+            "calls that a caller may no longer wait for stay paused; to decide on them, run \
+             `abide invocations resume --on {}`",
+            self.deployment.id
+        ));
+        Ok(())
     }
 
     async fn check_and_move(&self, id: InvocationId) -> Result<ReplayResult, AdminError> {
@@ -426,7 +444,7 @@ impl Check<'_> {
         };
         let is_paused = stored.info.status == InvocationStatus::Paused;
         if outcome == OperateOutcome::Done && is_paused && options.resume && !options.dry_run {
-            self.resume(stored.info.id).await?;
+            self.resume_unless_abandoned(stored).await?;
         }
         Ok(match outcome {
             OperateOutcome::Done => None,

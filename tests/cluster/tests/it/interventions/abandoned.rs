@@ -105,6 +105,16 @@ async fn a_resume_with_a_filter_includes_an_abandoned_call_only_if_asked() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_move_does_not_resume_an_abandoned_call() {
+    let (node, _) = with_paused_printers().await;
+    // The callers may be running, and then stay where they are, so the exit code says nothing.
+    let moved = node.abide.run(&["deployments", "move", &node.url("first"), "--to", &node.url("changed"), "--resume"]);
+    assert!(moved.stderr.contains("may no longer wait for stay paused"), "{moved:?}");
+    node.settle(2).await;
+    assert_eq!(Vec::from_iter(node.ledger().await), ["refund", "ticket-waiting"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_bulk_restart_leaves_out_a_callee_whose_caller_has_refunded() {
     let node = Node::with(Language::Shops).await;
     let printer = keyed("Object", "printer", json!([broken("ticket")]));
