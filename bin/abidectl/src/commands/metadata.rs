@@ -43,15 +43,27 @@ pub(crate) async fn patch(node: &Node, target: &cli::Document, patch: &str, cli:
     let before = node.document(key.clone(), true).await?.document;
     let stored = before.as_ref().ok_or_else(|| Failure::NoDocument { key: key.clone() })?;
     let old = parse("document", &String::from_utf8_lossy(&stored.value))?;
-    // The library for patches needs a `Value`.
+    // The library for patches needs a `Value`, which would round such a number.
     if let Some(number) = old.inexact_number().or(parse("patch", &text)?.inexact_number()) {
-        note!(
-            "warning: a patch changes the digits of {number}; `abidectl metadata put --key {key} --value -` keeps them"
-        );
+        return Err(inexact(number, stored));
     }
     let mut new = json!(old);
     json_patch::patch(&mut new, &patch).map_err(|source| Failure::Patch { key, source })?;
     write(node, target, before, &ExactJson::Other(new), cli).await
+}
+
+/// The refusal of a patch that would change the digits of `number`.
+fn inexact(number: &str, stored: &StoredDocument) -> Failure {
+    let key = abide_input::text::shell_word(&stored.key);
+    let version = stored.version;
+    Failure::Operation {
+        detail: format!("cannot patch '{}': a patch would change the digits of {number}", stored.key),
+        hint: format!(
+            "run `abidectl metadata get {key} >document.json`, edit the file, and run \
+             `abidectl metadata put --key {key} --version {version} --value - --yes <document.json`"
+        ),
+        misused: false,
+    }
 }
 
 async fn write(

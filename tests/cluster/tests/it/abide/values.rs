@@ -121,8 +121,9 @@ async fn numbers_keep_each_digit() {
 
         let put = ["metadata", "put", "--key", "mine", "--value", numbers, "--yes", "--json"];
         assert!(cluster.tool(0, &put).await.stdout.contains(numbers));
-        let patch = ["metadata", "patch", "--key", "mine", "--patch", "[]", "--dry-run"];
-        assert!(cluster.tool(0, &patch).await.stderr.contains("changes the digits"));
+        let patch = ["metadata", "patch", "--key", "mine", "--patch", "[]", "--yes"];
+        let refused = cluster.tool(0, &patch).await;
+        assert!(refused.code == Some(1) && refused.stderr.contains("would change the digits"), "{refused:?}");
         assert!(cluster.tool(0, "metadata get mine --json").await.stdout.contains(numbers));
 
         let call = json!({"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params":

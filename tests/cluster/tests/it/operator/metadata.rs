@@ -36,6 +36,8 @@ async fn documents_voters_log_filters_and_replication_can_be_changed() {
     let patched = cluster.operator(&["metadata", "patch", "-k", "note", "-p", patch, "--yes"]).await;
     assert_eq!(patched[0]["value"], json!({ "a": 1, "b": [2] }));
     assert!(patched[0]["version"].as_u64().unwrap() > version, "{patched:?}");
+    let long = r#"[{"op":"add","path":"/c","value":12345678901234567890123}]"#;
+    rejects(cluster, &["metadata", "patch", "-k", "note", "-p", long, "--yes"], 1, "would change the digits").await;
     let wrong = r#"[{"op":"remove","path":"/z"}]"#;
     rejects(cluster, &["metadata", "patch", "-k", "note", "-p", wrong, "--yes"], 1, "cannot apply the patch").await;
     rejects(cluster, &["metadata", "patch", "-k", "note", "-p", "{}", "--yes"], 2, "invalid JSON").await;
