@@ -6,6 +6,7 @@ from approval import order
 from compensation import checkout
 from database import ledger
 from debounce import preview
+from events import album
 from failures import renewals
 from fan_out import campaign, parcel
 from progress import book
@@ -21,7 +22,7 @@ from timeouts import timeouts
 from webhook import contracts
 
 app = restate.app([
-    signup, reports, book, timeouts, mailer, renewals, preview, support,
+    signup, reports, book, timeouts, mailer, renewals, preview, album, support,
     cart, order, contracts, checkout, billing, campaign, parcel, agent, ledger, providers,
 ])
 

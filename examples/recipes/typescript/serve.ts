@@ -5,6 +5,7 @@ import { order } from "./approval.ts";
 import { checkout } from "./compensation.ts";
 import { ledger } from "./database.ts";
 import { preview } from "./debounce.ts";
+import { album } from "./events.ts";
 import { renewals } from "./failures.ts";
 import { campaign, parcel } from "./fan-out.ts";
 import { book } from "./progress.ts";
@@ -20,7 +21,7 @@ import { contracts } from "./webhook.ts";
 
 serve({
   services: [
-    signup, reports, book, timeouts, mailer, renewals, preview,
+    signup, reports, book, timeouts, mailer, renewals, preview, album,
     cart, order, contracts, checkout, billing, campaign, parcel, agent, ledger, providers,
   ],
 });

@@ -40,6 +40,15 @@ async fn check_tasks(language: &Language) {
     a_step_times_out(&session, "endless-streamed").await;
     stop_streaming(&session, "Timeouts").await;
     a_step_times_out(&session, "endless-replayed").await;
+    events_that_arrive_during_a_step_are_handled_in_order(&session).await;
+}
+
+async fn events_that_arrive_during_a_step_are_handled_in_order(session: &Session) {
+    let steps = [
+        (r#"for page in a b c d e; do abide call Album/trip/add "\"$page\"" --send; done"#, 0, ""),
+        (r"abide call Album/trip/finish | tr -d ' \n'", 0, r#"["a.pdf","b.pdf","c.pdf","d.pdf","e.pdf"]"#),
+    ];
+    session.check(&steps).await;
 }
 
 async fn a_replayed_handler_logs_once(session: &Session) {

@@ -65,6 +65,7 @@ pub(super) const RECIPES: &[Recipe] = &[
     ),
     recipe("Book/CASE/run", r#"["one", "two"]"#, &["end one", "end two"]),
     recipe("Preview/CASE/changed", "", &["end CASE"]),
+    recipe("Album/CASE/add", r#""cover""#, &["end cover"]),
     TASK,
     PLAN,
     recipe("Timeouts/step", r#""sales""#, &["end sales"]),
