@@ -602,8 +602,8 @@ missing_copies() {
         stats=$(request 5 "$(scheme)://127.0.0.1:$(admin_port "$i")/api/v1/cluster/stats") || true
     done
     quorum=$(field write_quorum <<<"$stats")
-    # Zero stands for a majority of the replicas.
-    if ((${quorum:-1} == 1 || (quorum == 0 && nodes == 1))); then
+    # A single node has no other one to ask. Zero stands for a majority of the replicas.
+    if ((${quorum:-1} == 1)); then
         echo "the cluster is not replicated"
     elif grep -qE '"code":"(partitions-under-replicated|replicas-rebuilding|restore-failed|replicas-behind|replica-stopped|log-copies-behind)"' <<<"$stats"; then
         echo "another node does not have all data yet, see \`abidectl status\`"
@@ -613,6 +613,7 @@ missing_copies() {
 wipe_node() {
     local name reason loss="All acknowledged data is still on the other nodes."
     (($# <= 1)) || misused "wipe takes one node"
+    load_shape
     name=$(node_named "${1:-}")
     reason=$(missing_copies "$name")
     [[ -z $reason ]] || loss="${red}Data may be lost for good:${plain} $reason."

@@ -150,7 +150,7 @@ async fn without_a_terminal_only_yes_deletes_data() {
     run(&[
         ("./cluster.sh start 1", 0, ""),
         ("./cluster.sh clean", 1, refusal),
-        ("./cluster.sh wipe node1", 1, refusal),
+        ("./cluster.sh wipe node1", 1, &format!("... the cluster is not replicated.\n{refusal}")),
         ("./cluster.sh clean node1 --yes", 2, "error: invalid argument 'node1': ..."),
         ("./cluster.sh wipe node1 node2 --yes", 2, "error: wipe takes one node"),
         ("test -d .cluster/data/node1 && ./cluster.sh status", 0, "node1 ... serving ..."),
