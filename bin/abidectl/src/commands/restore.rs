@@ -1,5 +1,6 @@
 //! `abidectl backup restore` and `resume`: create a cluster from a backup.
 
+mod backups;
 mod choice;
 mod contacts;
 mod lineage;
@@ -106,7 +107,9 @@ pub(crate) async fn restore(node: &Node, from: &Restored<'_>, yes: bool, json: b
              start the other nodes, or run `abidectl config set --replication 1` to serve with this one alone"
         );
     }
-    remind_of_schedule(from.url);
+    if !from.is_paused {
+        backups::arrange(node, yes).await;
+    }
     if json {
         return Ok(json_lines([json!({
             "fingerprint": format!("{fingerprint:016x}"),
@@ -231,13 +234,6 @@ fn described(backup: &Backup) -> String {
     format!("{id} of cluster {cluster} ({fingerprint}){node}, created at {created_at}{origin}{former}")
 }
 
-fn remind_of_schedule(url: &str) {
-    note!(
-        "no backups are scheduled; unless this cluster is a test, run `abidectl backup schedule --every 1h --to {}`",
-        shell_word(url)
-    );
-}
-
 fn has_document(plan: &PlanRestoreReply, key: &str) -> bool {
     plan.documents.iter().any(|document| document.key == key)
 }
@@ -259,11 +255,7 @@ pub(crate) async fn resume(node: &Node, yes: bool, json: bool) -> Result<String,
     }
     let reply = node.snapshots().resume(ResumeRequest {}).await;
     let was_paused = node.reply(reply)?.was_paused;
-    // The cluster has resumed, even if its status is unavailable.
-    let restored = node.describe().await.ok().and_then(|cluster| cluster.restored);
-    if let Some(restored) = restored.filter(|restored| restored.lacks_schedule) {
-        remind_of_schedule(&restored.url);
-    }
+    backups::arrange(node, yes).await;
     Ok(match (json, was_paused) {
         (true, _) => json_lines([json!({ "was_paused": was_paused })]),
         (false, true) => "resumed the cluster\n".to_owned(),

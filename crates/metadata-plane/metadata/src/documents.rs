@@ -38,6 +38,8 @@ pub mod keys {
     pub const HEADER_KEY: &str = "header-key";
     /// The schedule of backups, and the result of the last backup.
     pub const BACKUPS: &str = "backups";
+    /// In a backup, and in a cluster that was restored from it: [`BACKUPS`] of the original. That schedule never runs.
+    pub const FORMER_BACKUPS: &str = "former-backups";
     /// Exists if the cluster was provisioned with [`ServiceKeys::Many`](abide_types::ServiceKeys::Many).
     pub const MANY_SERVICE_KEYS: &str = "many-service-keys";
     /// Exists while a restored cluster must not call services.

@@ -3,6 +3,7 @@
 //! A *run* creates a backup if the last good one is an interval old. Then it checks the backups and deletes old ones.
 
 mod forks;
+mod former;
 
 use std::time::Duration;
 
@@ -14,6 +15,8 @@ use abide_types::{Timestamp, error_chain};
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::forks::{FORKED, Forks};
+pub(crate) use self::former::former_of;
+pub use self::former::locate_former;
 
 /// A failed run is repeated after this time, unless the next backup is due earlier.
 const RETRY_AFTER: Duration = Duration::from_secs(60);

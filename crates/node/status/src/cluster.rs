@@ -11,7 +11,7 @@ use super::moves;
 use super::outline::outline;
 use super::problems::{find, partitions, schedules};
 use super::survival::{self, Layout, Survival};
-use crate::backup_schedule::{FORKED, Schedule};
+use crate::backup_schedule::{FORKED, Schedule, former_of};
 use crate::peer_calls::{self, NodeStatuses};
 use crate::state::{Member, NodeState};
 
@@ -98,6 +98,7 @@ pub fn describe(state: &NodeState, member: &Member, statuses: NodeStatuses) -> C
             url: origin.url,
             backup: origin.backup,
             lacks_schedule: schedule.is_undecided(),
+            former_schedule: former_of(&view),
         }),
         upgrade: Some(crate::upgrade::status(&Upgrade::of(&view), &document, &view.nodes)),
         ending_tokens: crate::credentials::tokens(&view).filter(|token| token.is_ending).collect(),

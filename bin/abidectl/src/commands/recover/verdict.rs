@@ -114,7 +114,7 @@ pub(super) fn restore(plan: &RecoveryPlan, backup: &FoundBackup, advice: &str) -
     vec![
         format!("{advice} It has {} of {} that this plan loses.", records(records_ahead), numbers(ahead)),
         price,
-        "It loses the backup schedule, and without `backup-key-file` all tokens and secret headers.".to_owned(),
+        "Without `backup-key-file`, it loses all tokens and secret headers.".to_owned(),
         "Stop all nodes, and move their data directories away, also of nodes that return later.".to_owned(),
         "Start them with `auto-provision = false`, and a new destination if they take snapshots. Run:".to_owned(),
         format!("  abidectl backup restore {} --from {} --resume", backup.id, shell_word(&backup.url)),

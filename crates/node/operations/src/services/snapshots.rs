@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use abide_metadata::{Txn, keys};
-use abide_node_status::backup_schedule::{Event, Schedule, Settings};
+use abide_node_status::backup_schedule::{Event, Schedule, Settings, locate_former};
 use abide_node_status::state::NodeState;
 use abide_partition_client::PartitionClient;
 use abide_processor::backup::{self, Order, Progress};
@@ -209,6 +209,7 @@ impl Snapshots for SnapshotsService {
         let plan = backup::plan_restore(&url, manifest, key.as_ref());
         let mut plan = plan.map_err(|error| Status::data_loss(error_chain(&error)))?;
         plan.documents.extend(paused.then(|| Document { key: keys::PAUSED.to_owned(), value: "{}".into() }));
+        locate_former(&mut plan, &url);
         let schema = plan.documents.iter().find(|document| document.key == keys::SCHEMA);
         plan.contacts = Some(contacts(schema.map(|schema| &schema.value[..]))?);
         Ok(Response::new(plan))

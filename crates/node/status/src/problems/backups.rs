@@ -1,8 +1,10 @@
 //! Checks that scheduled backups succeed and have one history, and that a restored cluster is left neither paused nor
 //! without backups.
 
+use std::time::Duration;
+
 use abide_input::text::shell_word;
-use abide_rpc::proto::cluster::{BackupSchedule, ClusterStatus};
+use abide_rpc::proto::cluster::{BackupSchedule, ClusterStatus, FormerSchedule, Restored};
 
 use super::report::{Report, Severity, duration};
 use crate::backup_schedule::FORKED;
@@ -21,18 +23,30 @@ pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
         add(Severity::Warning, "cluster-paused", message, advice, "");
     }
     if let Some(restored) = cluster.restored.as_ref().filter(|restored| restored.lacks_schedule) {
-        let message = "no backups are scheduled since the cluster was restored".to_owned();
+        let (severity, message) = match restored.former_schedule {
+            Some(_) => (Severity::Warning, "the schedule of backups was not set again after the restore"),
+            None => (Severity::Notice, "no backups are scheduled since the cluster was restored"),
+        };
         let advice = format!(
-            "run `abidectl backup schedule --every 1h --to {}` if this cluster replaces the original, \
+            "run `{}` if this cluster replaces the original, \
              or `abidectl backup schedule --off` if it needs no backups",
-            shell_word(&restored.url)
+            schedule_command(restored)
         );
-        add(Severity::Notice, "backups-off", message, &advice, "");
+        add(severity, "backups-off", message.to_owned(), &advice, "");
     }
     // The schedule does not run while the cluster is paused.
     if let Some(backups) = cluster.backups.as_ref().filter(|_| !cluster.paused) {
         check_schedule(backups, |code, message, advice, cause| add(Severity::Warning, code, message, advice, cause));
     }
+}
+
+/// The command that sets the schedule of the original again, or else a usual one.
+fn schedule_command(restored: &Restored) -> String {
+    let Some(FormerSchedule { url, every_ms, keep }) = &restored.former_schedule else {
+        return format!("abidectl backup schedule --every 1h --to {}", shell_word(&restored.url));
+    };
+    let every = shell_word(&abide_input::duration::format(Duration::from_millis(*every_ms)));
+    format!("abidectl backup schedule --every {every} --keep {keep} --to {}", shell_word(url))
 }
 
 fn check_schedule(backups: &BackupSchedule, mut warn: impl FnMut(&str, String, &str, &str)) {

@@ -178,7 +178,11 @@ async fn one_attempt(
     // Read the documents after the cuts, so that they contain everything that the partitions refer to.
     let plain = |_: &str, value: &[u8]| String::from_utf8(value.to_vec()).ok();
     let reading: Reading<'_> = Box::pin(read(metadata, &DOCUMENTS, plain));
-    let documents = reading.await?;
+    let mut documents = reading.await?;
+    let reading: Reading<'_> = Box::pin(read(metadata, &[keys::BACKUPS], plain));
+    // Under its own key, the schedule would make a test restore write to the destination of production.
+    let schedule = reading.await?.pop();
+    documents.extend(schedule.map(|found| BackedUpDocument { key: keys::FORMER_BACKUPS.to_owned(), ..found }));
     let mut secrets = Vec::new();
     if let Some(key) = &order.key {
         let reading: Reading<'_> = Box::pin(read(metadata, &SECRETS, |name, value| key.encrypt(name, value)));

@@ -1,7 +1,7 @@
 //! Ordinary commands neither delete backups by surprise nor restore the backup of a test.
 
 use abide_test_cluster::Cluster;
-use abide_test_cluster::observe::until;
+use abide_test_cluster::observe::{problem, until};
 use serde_json::Value;
 
 use super::damage::{add, back_up, counting_cluster, empty_cluster, follow_advice, place};
@@ -138,4 +138,26 @@ async fn a_restore_needs_a_choice_and_names_the_services_before_it_calls_them() 
     assert!(names_service(&planned.stdout), "{planned:?}");
     let resumed = new.tool(0, "backup resume --yes").await;
     assert!(resumed.stdout.contains("resumed the cluster") && names_service(&resumed.stderr), "{resumed:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restored_cluster_is_not_healthy_until_it_has_the_schedule_of_its_original_again() {
+    let (_scheduled_place, scheduled) = place();
+    let (_manual_place, manual) = place();
+    let mut old = counting_cluster(String::new()).await;
+    schedule(&old, &scheduled, "--every 90m --keep 7").await;
+    printed(&old, "backup schedule", |shown| shown["last_backup"].is_string()).await;
+    back_up(&old, &manual).await;
+    old.kill(0);
+
+    let new = empty_cluster().await;
+    let restored = new.tool(0, &["backup", "restore", "--from", &manual, "--resume", "--yes"]).await;
+    new.wait_until_serving().await;
+    assert_eq!(problem(&new, 0, "backups-off").await["severity"], "warning");
+    assert!(follow_advice(&new, &restored.stderr).await.0);
+    let shown = printed(&new, "backup schedule", |shown| shown["last_backup"].is_string()).await;
+    assert_eq!(shown["to"], scheduled);
+    assert_eq!(shown["every_ms"], 90 * 60 * 1000);
+    assert_eq!(shown["keep"], 7);
+    status(&new, |text| !text.contains("[backups-off]")).await;
 }

@@ -92,7 +92,7 @@ fn an_empty_partition_beside_a_backup_leads_to_a_restore() {
           Never recover while they run behind a network partition.
           Recommended: restore the backup instead of confirming. It has 79 records of partition 5 that this plan loses.
           A restore takes partitions 0-4, 6-23 back to 2027-01-31T08:59:00Z, and loses 230 records.
-          It loses the backup schedule, and without `backup-key-file` all tokens and secret headers.
+          Without `backup-key-file`, it loses all tokens and secret headers.
           Stop all nodes, and move their data directories away, also of nodes that return later.
           Start them with `auto-provision = false`, and a new destination if they take snapshots. Run:
             abidectl backup restore 01B --from s3://vault/shop --resume"#]],
