@@ -4,6 +4,7 @@ mod backups;
 mod choice;
 mod contacts;
 mod lineage;
+mod lost_headers;
 
 use abide_input::text::shell_word;
 use abide_rpc::proto::metadata::{FirstDocument, ProvisionSpec};
@@ -25,7 +26,7 @@ use crate::output::{json_lines, time};
 
 /// The keys of documents in the metadata.
 const PAUSED: &str = "paused";
-const SECRETS: [&str; 2] = ["access", "header-key"];
+const SECRETS: [&str; 2] = ["access", lost_headers::HEADER_KEY];
 
 /// How to keep two clusters from running the same invocations, without and with `--paused`.
 const STOP_FIRST: &str = "Stop the old cluster first. Otherwise both clusters run the same invocations.";
@@ -59,6 +60,7 @@ impl Restored<'_> {
 pub(crate) async fn restore(node: &Node, from: &Restored<'_>, yes: bool, json: bool) -> Result<String, Failure> {
     let plan = plan(node, from).await?;
     let secrets = secrets(&plan);
+    let lost_headers = lost_headers::line(node, from, &plan).await;
     let backup = plan.backup.unwrap_or_default();
     let replication = from.replication.map_or_else(
         || Replication {
@@ -75,8 +77,9 @@ pub(crate) async fn restore(node: &Node, from: &Restored<'_>, yes: bool, json: b
         format!("  partitions:  {} (cannot be changed later)", backup.partitions),
         format!("  replication: {}", replication::in_words(replication::from_wire(replication))),
         format!("  tokens and secret headers: {secrets}"),
-        "Everything that the old cluster has accepted since then is missing in the new one.".to_owned(),
     ];
+    steps.extend(lost_headers);
+    steps.push("Everything that the old cluster has accepted since then is missing in the new one.".to_owned());
     if from.is_paused {
         steps.push(STAGING.to_owned());
     } else {

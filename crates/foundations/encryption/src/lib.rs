@@ -35,10 +35,14 @@ pub struct SecretHeaders {
     cipher: Arc<HeaderCipher>,
 }
 
-/// A call in the journal has headers that were encrypted with the key of another cluster. Without them, the replay
-/// would differ.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ForeignHeaders;
+/// A journal had headers that were encrypted with the key of another cluster, as after a restore without that key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum LostHeaders {
+    /// Only the input had them.
+    OfInput,
+    /// A call had them, so a replay without them can differ.
+    OfCall,
+}
 
 impl SecretHeaders {
     /// The usual headers of credentials and those with these names, in any case.
@@ -58,10 +62,15 @@ impl SecretHeaders {
         names.any(|secret| secret.eq_ignore_ascii_case(name))
     }
 
+    /// A value that only looks encrypted is encrypted too. Otherwise any client could make a header count as lost.
+    fn needs_encryption(&self, name: &str, value: &str) -> bool {
+        value.starts_with(PREFIX) || self.contains(name)
+    }
+
     /// Encrypts the secret values among the headers of an invocation.
     pub fn encrypt(&self, headers: &mut [(String, String)]) {
         for (name, value) in headers {
-            if self.contains(name)
+            if self.needs_encryption(name, value)
                 && let Some(encrypted) = self.cipher.encrypt(name, value)
             {
                 *value = encrypted;
@@ -72,7 +81,7 @@ impl SecretHeaders {
     /// Encrypts the value of a header that a schedule sends. Equal values stay equal, so that clients can tell whether
     /// a schedule has changed.
     pub fn encrypt_for_schedule(&self, name: &str, value: &mut String) {
-        if self.contains(name)
+        if self.needs_encryption(name, value)
             && let Some(encrypted) = self.cipher.encrypt_repeatably(name, value)
         {
             *value = encrypted;
@@ -85,35 +94,46 @@ impl SecretHeaders {
             return;
         }
         call.change_headers(|name, value| {
-            let is_secret = self.contains(name);
+            let is_secret = self.needs_encryption(name, value);
             let encrypted = is_secret.then(|| self.cipher.encrypt(name, value)).flatten();
             encrypted.map_or(HeaderChange::Keep, HeaderChange::Replace)
         });
     }
 
-    /// Decrypts the encrypted headers in a journal. Those of the input are removed if they were encrypted with another
-    /// key.
+    /// Decrypts the encrypted headers in a journal.
     ///
     /// # Errors
-    /// Those of a call were encrypted with another key.
-    pub fn decrypt<'a>(&self, journal: impl IntoIterator<Item = &'a mut RawEntry>) -> Result<(), ForeignHeaders> {
-        journal.into_iter().try_for_each(|entry| self.decrypt_entry(entry))
+    /// Some were encrypted with another key. They are removed, and all others are decrypted.
+    pub fn decrypt<'a>(&self, journal: impl IntoIterator<Item = &'a mut RawEntry>) -> Result<(), LostHeaders> {
+        let lost = journal.into_iter().filter_map(|entry| self.decrypt_entry(entry).err());
+        lost.max().map_or(Ok(()), Err)
+    }
+
+    /// Whether an entry of a journal has a header that was encrypted with another key.
+    pub fn has_lost_header(&self, entry: &RawEntry) -> bool {
+        self.decrypt_entry(&mut entry.clone()).is_err()
+    }
+
+    /// Whether the value of a header was encrypted with another key.
+    pub fn is_lost(&self, name: &str, value: &str) -> bool {
+        value.starts_with(PREFIX) && self.cipher.decrypt(name, value).is_none()
     }
 
     /// Removes the secret headers from a journal, encrypted or not.
     pub fn remove(&self, journal: &mut [RawEntry]) {
         for entry in journal {
             entry.change_headers(|name, value| {
-                if self.contains(name) || value.starts_with(PREFIX) { HeaderChange::Remove } else { HeaderChange::Keep }
+                if self.needs_encryption(name, value) { HeaderChange::Remove } else { HeaderChange::Keep }
             });
         }
     }
 
-    fn decrypt_entry(&self, entry: &mut RawEntry) -> Result<(), ForeignHeaders> {
-        let is_input = entry.ty == MessageType::Input.code();
-        let searched = match entry.message_type() {
-            Some(MessageType::Input) => &entry.payload[..entry.payload.len().min(SEARCHED_BYTES_MAX)],
-            Some(MessageType::Call | MessageType::OneWayCall) => &entry.payload[..],
+    fn decrypt_entry(&self, entry: &mut RawEntry) -> Result<(), LostHeaders> {
+        let (searched, lost) = match entry.message_type() {
+            Some(MessageType::Input) => {
+                (&entry.payload[..entry.payload.len().min(SEARCHED_BYTES_MAX)], LostHeaders::OfInput)
+            }
+            Some(MessageType::Call | MessageType::OneWayCall) => (&entry.payload[..], LostHeaders::OfCall),
             _ => return Ok(()),
         };
         if memmem::find(searched, PREFIX.as_bytes()).is_none() {
@@ -126,10 +146,9 @@ impl SecretHeaders {
             }
             match self.cipher.decrypt(name, value) {
                 Some(value) => HeaderChange::Replace(value),
-                None if is_input => HeaderChange::Remove,
                 None => {
-                    result = Err(ForeignHeaders);
-                    HeaderChange::Keep
+                    result = Err(lost);
+                    HeaderChange::Remove
                 }
             }
         });

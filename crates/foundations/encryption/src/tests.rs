@@ -127,14 +127,15 @@ fn a_handler_cannot_open_what_it_read_elsewhere() {
 }
 
 #[test]
-fn values_of_another_cluster_or_header_are_removed() {
+fn values_of_another_cluster_or_header_are_removed_and_reported() {
     let secret = secret_headers(cipher());
     let mut headers = owned(&[("authorization", "Bearer x")]);
     secret.encrypt(&mut headers);
     let token = &headers[0].1;
     let decrypted = |secret: &SecretHeaders, headers: &[(&str, &str)]| {
         let mut journal = [input(headers)];
-        secret.decrypt(&mut journal).unwrap();
+        assert!(secret.has_lost_header(&journal[0]));
+        assert_eq!(secret.decrypt(&mut journal), Err(LostHeaders::OfInput));
         journal[0].clone()
     };
     let moved = decrypted(&secret, &[("x-visible", token), ("accept", "*/*")]);
@@ -144,10 +145,23 @@ fn values_of_another_cluster_or_header_are_removed() {
     for other in [self::cipher(), HeaderCipher::default()] {
         let other = secret_headers(other);
         assert_eq!(decrypted(&other, &[("authorization", token)]), input(&[]));
-        // Without the header, the replay would differ.
-        let mut journal = [send(&[("authorization", token)])];
-        assert_eq!(other.decrypt(&mut journal), Err(ForeignHeaders));
+        assert!(other.is_lost("authorization", token) && !secret.is_lost("authorization", token));
+        let mut journal = [input(&[("authorization", token)]), send(&[("authorization", token)])];
+        assert_eq!(other.decrypt(&mut journal), Err(LostHeaders::OfCall));
+        assert_eq!(journal, [input(&[]), send(&[])]);
     }
+}
+
+#[test]
+fn a_client_cannot_make_a_header_count_as_lost() {
+    let secret = secret_headers(cipher());
+    let forged = [("x-visible", "abide-sealed.1.forged")];
+    let mut headers = owned(&forged);
+    secret.encrypt(&mut headers);
+    let mut journal = [RawEntry::input(headers, "7".into()), send(&forged)];
+    secret.encrypt_call(&mut journal[1]);
+    secret.decrypt(&mut journal).unwrap();
+    assert_eq!(journal, [input(&forged), send(&forged)]);
 }
 
 #[test]

@@ -61,6 +61,8 @@ error_codes! {
     Rt0024 = "RT0024",
     /// The await tree is nested too deeply.
     Rt0025 = "RT0025",
+    /// Secret headers of the invocation were lost in a restore.
+    Rt0026 = "RT0026",
     /// The endpoint could not be reached at discovery, or returned an error status.
     Meta0003 = "META0003",
     /// The address is already registered.

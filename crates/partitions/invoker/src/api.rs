@@ -93,6 +93,8 @@ pub struct Attempt {
     pub assignment: Option<abide_orphans::Assignment>,
     /// Whether an earlier attempt may still run at a runner that was absent when the leader looked for it.
     pub may_have_orphan: bool,
+    /// Whether the attempt runs without the secret headers that a restore has lost. Otherwise it pauses the invocation.
+    pub accepts_lost_headers: bool,
     /// Decides whether an invocation that is not pinned can run on a standby.
     pub caller: Caller,
 }

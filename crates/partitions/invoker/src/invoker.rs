@@ -36,9 +36,9 @@ use crate::registry::instances::{InstanceSource, RegistryUri};
 use crate::transport::pool::Pool;
 use crate::transport::sockets::Sockets;
 
-/// The error of an invocation that came from the backup of another cluster.
-const FOREIGN_HEADERS: &str =
-    "a call in the journal has headers that another cluster has encrypted; restart the invocation";
+/// Names no header, so that all such invocations of a handler are one incident.
+const LOST_HEADERS: &str = "the restore of a backup has lost the secret headers of this invocation, such as \
+    'authorization'; resume it to run it without them, or kill it";
 
 /// Runs attempts. Cheap to clone; all clones share connections, slots and memory.
 #[derive(Clone)]
@@ -208,7 +208,7 @@ impl Invoker {
             let tails = attempt.large_values.values_mut().map(|value| &mut value.tail);
             let entries = attempt.journal.iter_mut().chain(tails);
             let decrypted = shared.options.secret_headers.decrypt(entries);
-            let error = if decrypted.is_ok() {
+            let error = if decrypted.is_ok() || attempt.accepts_lost_headers {
                 let run = match task {
                     Task::Run(claim) => {
                         attempt::run(&shared, claim, attempt, reporter.clone(), messages, &token).left_future()
@@ -225,7 +225,7 @@ impl Invoker {
                     AttemptError::internal("internal error: the attempt panicked")
                 })
             } else {
-                Some(AttemptError::coded(ErrorCode::Rt0016, FOREIGN_HEADERS))
+                Some(AttemptError::coded(ErrorCode::Rt0026, LOST_HEADERS).pausing())
             };
             if let Some(error) = error {
                 reporter.send(vec![Effect::Failed(error.into_attempt_failure(None))]).await;

@@ -2,6 +2,7 @@
 
 mod damage;
 mod forks;
+mod headers;
 mod mistakes;
 mod outage;
 mod staging;

@@ -13,8 +13,9 @@ use tonic::Status;
 /// The services with changes.
 const SERVICES: [&str; 3] = ["abide.operations.Operations", "abide.recovery.Recovery", "abide.snapshots.Snapshots"];
 /// Their methods that only read.
-const READS: [&str; 15] = [
+const READS: [&str; 16] = [
     "Config",
+    "CountSecretHeaders",
     "List",
     "ListBackups",
     "ListLostCalls",

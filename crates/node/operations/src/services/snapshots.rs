@@ -14,10 +14,11 @@ use abide_processor::{RestoreSource, SnapshotRepository};
 use abide_rpc::proto::partition::TakeSnapshot;
 use abide_rpc::proto::snapshots::snapshots_server::Snapshots;
 use abide_rpc::proto::snapshots::{
-    Backup, BackupProgress, Contacts, CreateBackupRequest, CreateSnapshots, DeleteBackupRequest, Document,
-    ListBackupsReply, ListBackupsRequest, ListSnapshots, ListSnapshotsReply, PlanRestoreReply, PlanRestoreRequest,
-    PlanResumeReply, ResumeReply, ResumeRequest, SalvageReply, SalvageRequest, SetBackupScheduleReply,
-    SetBackupScheduleRequest, SnapshotOutcome, VerifyBackupRequest, backup_progress::Step, snapshot_outcome::Outcome,
+    Backup, BackupProgress, Contacts, CountSecretHeadersRequest, CreateBackupRequest, CreateSnapshots,
+    DeleteBackupRequest, Document, ListBackupsReply, ListBackupsRequest, ListSnapshots, ListSnapshotsReply,
+    PlanRestoreReply, PlanRestoreRequest, PlanResumeReply, ResumeReply, ResumeRequest, SalvageReply, SalvageRequest,
+    SecretHeaderCounts, SetBackupScheduleReply, SetBackupScheduleRequest, SnapshotOutcome, VerifyBackupRequest,
+    backup_progress::Step, snapshot_outcome::Outcome,
 };
 use abide_snapshots::{BackupManifest, Backups, Destination, ListedBackup, RepositoryError, Rivals, new_id};
 use abide_types::{PartitionId, Timestamp, error_chain};
@@ -49,6 +50,7 @@ impl Snapshots for SnapshotsService {
     type CreateBackupStream = Answers<BackupProgress>;
     type VerifyBackupStream = Answers<BackupProgress>;
     type DeleteBackupStream = Answers<BackupProgress>;
+    type CountSecretHeadersStream = Answers<SecretHeaderCounts>;
     type SalvageStream = Answers<SalvageReply>;
 
     async fn create(&self, request: Request<CreateSnapshots>) -> Result<Response<Self::CreateStream>, Status> {
@@ -213,6 +215,22 @@ impl Snapshots for SnapshotsService {
         let schema = plan.documents.iter().find(|document| document.key == keys::SCHEMA);
         plan.contacts = Some(contacts(schema.map(|schema| &schema.value[..]))?);
         Ok(Response::new(plan))
+    }
+
+    async fn count_secret_headers(
+        &self,
+        request: Request<CountSecretHeadersRequest>,
+    ) -> Result<Response<Self::CountSecretHeadersStream>, Status> {
+        let CountSecretHeadersRequest { url, id } = request.into_inner();
+        let manifest = self.find(&url, &id).await?.manifest;
+        let manifest = manifest.map_err(|error| to_status(&error))?;
+        let backups = self.backups(&url)?;
+        let repository = Arc::clone(&self.repository);
+        let counted = async move {
+            let counted = backup::count_secret_headers(&repository, &backups, &manifest).boxed().await;
+            counted.map_err(|error| Status::aborted(error_chain(&error)))
+        };
+        Ok(Response::new(Box::pin(futures::stream::once(counted))))
     }
 
     async fn plan_resume(&self, _: Request<ResumeRequest>) -> Result<Response<PlanResumeReply>, Status> {

@@ -8,6 +8,7 @@ use std::task::{Poll, ready};
 use std::time::Duration;
 
 use abide_clock::time_of_day;
+use abide_encryption::LostHeaders;
 use abide_schema::Schema;
 use abide_service_protocol::replay::{HEADER, Probe, Recording, Verdict};
 use abide_types::DeploymentId;
@@ -28,7 +29,9 @@ pub(crate) async fn replay(
     mut recording: Recording,
 ) -> Result<Verdict, String> {
     let decrypted = shared.options.secret_headers.decrypt(&mut recording.journal);
-    decrypted.map_err(|_| "a call in the journal has headers that another cluster has encrypted")?;
+    if decrypted == Err(LostHeaders::OfCall) {
+        return Err("a call in the journal has headers that another cluster has encrypted".to_owned());
+    }
     let schema = shared.schema.borrow().clone();
     let attempt = attempt_of(&schema, deployment, &recording)?;
     let (plan, deployment) = plan(&schema, &attempt).map_err(|(error, _)| error.failure.message.clone())?;
@@ -78,6 +81,7 @@ fn attempt_of(schema: &Schema, deployment: DeploymentId, recording: &Recording) 
         runner: None,
         assignment: None,
         may_have_orphan: false,
+        accepts_lost_headers: false,
         caller: abide_schema::Caller::Released,
     })
 }

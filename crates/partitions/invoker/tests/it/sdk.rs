@@ -64,6 +64,7 @@ fn next_attempt(first: &Attempt, pinned: Option<PinnedDeployment>, journal: &[Ra
         runner: None,
         assignment: None,
         may_have_orphan: false,
+        accepts_lost_headers: false,
         caller: abide_schema::Caller::Released,
         run: abide_types::RunTag::NONE,
         random_seed: 1,

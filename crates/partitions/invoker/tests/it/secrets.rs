@@ -74,5 +74,5 @@ async fn the_journal_hides_them_and_the_replay_contains_them() {
     assert_eq!(replay(1).await, "Output(Value(b\"8\"))\nend\n");
     // A backup was restored in a cluster with another key.
     let failed = replay(2).await;
-    assert!(failed.contains("RT0016") && failed.contains("restart the invocation"), "{failed}");
+    assert!(failed.contains("RT0026") && failed.contains(" Pause"), "{failed}");
 }

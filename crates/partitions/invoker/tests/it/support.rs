@@ -355,6 +355,7 @@ impl Leader {
             runner: None,
             assignment: None,
             may_have_orphan: false,
+            accepts_lost_headers: false,
             caller: abide_schema::Caller::Released,
             run: abide_types::RunTag::NONE,
             random_seed: 42,

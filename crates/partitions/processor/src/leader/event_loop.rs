@@ -32,6 +32,7 @@ use super::partition::Partition;
 use super::parts::Parts;
 use super::proposals::Callback;
 use super::time::jumps::Jumps;
+use super::time::lost_headers::LostHeaders;
 use super::time::rewind::Rewind;
 use crate::error::PartitionError;
 use crate::event::{Event, Incoming, Notice};
@@ -74,6 +75,7 @@ pub(crate) struct Leader<'a> {
     metadata: AppliedMetadata,
     maintenance: Maintenance<'a>,
     rewind: Rewind,
+    lost_headers: LostHeaders,
     jumps: Jumps,
     /// Whether the announcement of this leader is applied. Until then, the leader accepts no events or effects and
     /// performs no actions.
@@ -120,6 +122,7 @@ impl<'a> Leader<'a> {
             metadata: AppliedMetadata::default(),
             maintenance: Maintenance::new(context, leadership.first),
             rewind: Rewind::new(),
+            lost_headers: LostHeaders::default(),
             jumps: Jumps::default(),
             parts: Parts::new(&partition),
             term: context.invoker.orphans().map(|orphans| orphans.begin_term(partition.id, partition.epoch)),
@@ -339,6 +342,7 @@ impl<'a> Leader<'a> {
             self.parts.attempts.scheduler.on_commit(path, waited, is_full, begun);
             self.partition.deadlines.touch(Deadline::Attempts);
             self.rewind.on_record(&record.batch);
+            self.lost_headers.on_record(&record.batch);
             PartitionError::check_sequence(self.partition.store.applied(), lsn)?;
             let applied = self.machine.apply(self.partition.store, lsn, record.batch)?;
             self.partition.store.set_applied(lsn);
@@ -412,6 +416,7 @@ impl<'a> Leader<'a> {
             partition.deadlines.touch(Deadline::Attempts);
         }
         if !parts.attempts.scheduler.is_paused {
+            self.lost_headers.run(partition.context, partition.store, &mut partition.proposals)?;
             self.rewind.run(partition.context, partition.store, &mut partition.proposals, time)?;
         }
         self.pages.refill(partition.store, &self.machine, time);

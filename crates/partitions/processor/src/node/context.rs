@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use abide_clock::agreement::Times;
 use abide_dial_in::Router;
+use abide_encryption::SecretHeaders;
 use abide_figures::Figures;
 use abide_invoker::api::{Attempt, AttemptHandle, Effects};
 use abide_invoker::{Invoker, Orphans};
@@ -75,6 +76,11 @@ pub trait RunAttempts: Send + Sync {
     fn orphans(&self) -> Option<&Arc<Orphans>> {
         self.invoker()?.orphans()
     }
+
+    /// What decrypts the secret headers for attempts.
+    fn secret_headers(&self) -> Option<&SecretHeaders> {
+        Some(&self.invoker()?.options().secret_headers)
+    }
 }
 
 impl RunAttempts for Invoker {
@@ -138,6 +144,12 @@ impl Context {
     /// The metadata as this node knows it now.
     pub(crate) fn view(&self) -> Arc<View> {
         self.views.borrow().clone()
+    }
+
+    /// When the cluster was restored from a backup, if it was.
+    pub(crate) fn restored_at(&self) -> Option<Timestamp> {
+        let at = self.views.borrow().cluster.as_ref()?.restored_at;
+        (at > 0).then_some(Timestamp(at))
     }
 
     /// The time of day.

@@ -667,6 +667,7 @@ export const en = {
             RT0023: "The deployment limits how many requests it accepts. Abide slows down and tries again.",
             RT0024: "The scope or the limit key of a call is invalid.",
             RT0025: "The handler awaits a combination of results that is nested too deeply.",
+            RT0026: "The restore of a backup has lost the secret headers of the call. A resume runs it without them.",
         } as Record<string, string>,
         stack: "Stack trace",
         why: "Why is it waiting?",

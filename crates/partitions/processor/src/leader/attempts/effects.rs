@@ -23,6 +23,7 @@ use super::counts;
 use super::failures::{shorten_failure, stored_failure};
 use super::invoked::Attempts;
 use super::lazy;
+use super::lost_headers;
 use super::sharing;
 use super::start::state_limits;
 use super::state_reads::{self, StateRead};
@@ -215,7 +216,10 @@ fn on_failure(
     {
         return attempts.back_off(&id, delay, abide_clock::now());
     }
-    counts::attempt_failed(partition.context, active, &target);
+    // A ramp would blame its candidate for the restore.
+    if failure.code != Some(lost_headers::CODE) {
+        counts::attempt_failed(partition.context, active, &target);
+    }
     let result = (next == Next::Fail).then(|| failure.failure.clone());
     shorten_failure(&mut failure);
     let stored = stored_failure(&failure, partition.version);

@@ -15,6 +15,7 @@ mod failures;
 pub(super) mod grants;
 pub(super) mod invoked;
 mod lazy;
+mod lost_headers;
 pub(super) mod orphans;
 pub(crate) mod runners;
 mod sharing;

@@ -19,7 +19,7 @@ use super::active::{ActiveInvocation, Start};
 use super::eager_state::{self, Preloaded};
 use super::invoked::Attempts;
 use super::slots::Slots;
-use super::{counts, entries, runners, spans};
+use super::{counts, entries, lost_headers, runners, spans};
 use crate::leader::clients::waiters::Waiters;
 use crate::leader::partition::Partition;
 use crate::leader::proposals::Callback;
@@ -163,7 +163,7 @@ pub(super) fn prepare(
     active.span = trace.as_ref().map_or(0, |trace| trace.context.span_id);
     let (awakeable_owner, run) = awakeable_owner(&id, &row);
     let (journal, large_values) = entries::for_replay(partition.store, journal);
-    let attempt = Attempt {
+    let mut attempt = Attempt {
         invocation: id,
         awakeable_owner,
         run,
@@ -187,7 +187,9 @@ pub(super) fn prepare(
         runner: None,
         assignment: assignment(partition, active.start),
         may_have_orphan: false,
+        accepts_lost_headers: false,
     };
+    attempt.accepts_lost_headers = lost_headers::are_accepted(partition, &attempt, row.event_count);
     active.usage.journal_bytes = attempt.journal_bytes();
     attempt
 }

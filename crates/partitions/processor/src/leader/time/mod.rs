@@ -2,6 +2,7 @@
 
 mod expiries;
 pub(crate) mod jumps;
+pub(crate) mod lost_headers;
 mod overdue;
 mod queue;
 pub(crate) mod rewind;
