@@ -420,7 +420,7 @@ launch_node() {
     write_config "$1"
     # Not in the file, because earlier versions would reject the options there.
     ABIDE_NODES_PER_MACHINE=${ABIDE_NODES_PER_MACHINE:-$nodes} ABIDE_DIAL_IN__BIND_PORT=$port \
-        ABIDE_DIAL_IN__BIND_IP=${ABIDE_DIAL_IN__BIND_IP:-127.0.0.1} \
+        ABIDE_DIAL_IN__BIND_IP=${ABIDE_DIAL_IN__BIND_IP:-127.0.0.1} ABIDE_ACCEPT_NEW_ADDRESS=true \
         launch "node$1" "$binaries/abide-server" --config-file "$state/config/node$1.toml"
 }
 

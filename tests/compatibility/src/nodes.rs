@@ -94,14 +94,18 @@ impl Nodes {
                 ("ABIDE_WORKER__SNAPSHOTS__BACKUP_KEY_FILE", &key_file),
             ];
             let variables = variables.map(|(name, value)| (name.to_owned(), value.to_owned()));
-            cluster.set_environment(node, variables.into());
+            let mut variables = Vec::from(variables);
+            // Recorded data has last run at other ports.
+            if era == Era::After {
+                variables.push(("ABIDE_ACCEPT_NEW_ADDRESS".to_owned(), "true".to_owned()));
+            }
+            cluster.set_environment(node, variables);
             cluster.set_program(node, programs.path("abide-server"));
         }
         Nodes { cluster, programs, services }
     }
 
-    /// Starts both nodes on recorded data, and waits until all partitions serve. Their addresses are new, so they have
-    /// to move together. Alone, the first node would take itself for a copy.
+    /// Starts both nodes on recorded data, and waits until all partitions serve.
     pub(crate) async fn start(&mut self) {
         self.cluster.start_node(0);
         self.cluster.start_node(1);

@@ -40,8 +40,8 @@ pub enum Situation {
     CopyHasServed,
     /// A copy has waited because its original ran.
     QuarantinedDuplicate,
-    /// A copy has waited because it lacked the other nodes.
-    QuarantinedDetached,
+    /// A copy has waited because it had a new address.
+    CopyHasWaited,
     /// A node of the original has waited because a restored cluster had the address of a member.
     QuarantinedByRestore,
 }
@@ -53,7 +53,7 @@ impl Situation {
         Self::RestoredCopy,
         Self::CopyHasServed,
         Self::QuarantinedDuplicate,
-        Self::QuarantinedDetached,
+        Self::CopyHasWaited,
         Self::QuarantinedByRestore,
     ];
 

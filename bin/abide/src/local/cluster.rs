@@ -221,6 +221,8 @@ fn command(options: &Layout, folder: &Path, index: u16) -> Command {
         .args(["--bind-ip", &options.bind_ip.to_string()])
         .args(["--bind-port", &port(options.node_port)])
         .args(["--log-format", "compact"])
+        // The user chooses the ports and the number of nodes for each run.
+        .env("ABIDE_ACCEPT_NEW_ADDRESS", "true")
         .env("ABIDE_INGRESS__BIND_PORT", port(options.ingress_port))
         .env("ABIDE_ADMIN__BIND_PORT", port(options.admin_port))
         // The server would take them for options.

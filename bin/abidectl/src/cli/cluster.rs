@@ -76,6 +76,8 @@ pub(crate) enum Nodes {
         #[command(flatten)]
         nodes: NodeNames,
     },
+    /// Let the node at `--address` serve with a data directory that has last run at another address
+    ConfirmMove,
     /// Remove nodes permanently
     Remove {
         #[command(flatten)]

@@ -9,6 +9,7 @@ mod backup_schedule;
 mod compact;
 mod completions;
 mod config;
+mod confirm_move;
 mod connect_key;
 mod dump;
 mod exact_json;
@@ -101,6 +102,7 @@ async fn nodes(node: &Node, command: &cli::Nodes, cli: &Cli) -> Result<String, F
         cli::Nodes::List { extra } => {
             return Ok(nodes::list(&node.describe().await?, *extra, cli.json));
         }
+        cli::Nodes::ConfirmMove => return confirm_move::run(node, cli.json).await,
         cli::Nodes::Drain { nodes, force, wait } => {
             let request = Request { force: *force, wait: wait.limit(), ..Request::of(Change::Drain) };
             (nodes, request)

@@ -94,6 +94,9 @@ pub struct Config {
     /// Address of the node port for other nodes, as `host:port`. [default: the bound address if it
     /// is a specific one, otherwise the host name]
     pub advertised_address: Option<String>,
+    /// Serves although the data directory has last run at another address. Otherwise the node waits for `abidectl nodes
+    /// confirm-move`, because the directory may be a copy. Enable it on platforms without stable addresses.
+    pub accept_new_address: bool,
     /// Number of CPU cores from which this node derives its threads and the upper limits of its memory
     /// budgets. [default: the quota of the cgroup, or the cores
     /// that the process can run on]
@@ -207,6 +210,7 @@ impl Default for Config {
             bind_port: 5122,
             bind_address: None,
             advertised_address: None,
+            accept_new_address: false,
             cpu_limit: None,
             cpu_request: None,
             nodes_per_machine: NonZeroU32::MIN,

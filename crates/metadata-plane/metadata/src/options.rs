@@ -36,6 +36,8 @@ pub struct MetadataOptions {
     /// The random number of this node's previous directory, if that was found to be outdated. The server then joins
     /// with the node ID of that directory.
     pub former_directory: Option<u64>,
+    /// While this is `true`, the server calls no other one, because its directory has last run at another address.
+    pub is_move_pending: watch::Sender<bool>,
     /// Receives the errors of the servers while the node cannot register its start.
     pub join_errors: watch::Sender<Option<String>>,
     /// The largest difference between the clocks of two nodes at which they still count as agreeing.
@@ -88,6 +90,7 @@ impl Default for MetadataOptions {
             has_joined_before: false,
             data_fingerprint: None,
             former_directory: None,
+            is_move_pending: watch::Sender::new(false),
             join_errors: watch::Sender::new(None),
             clock_offset_max: Duration::from_millis(500),
             heartbeat_interval: Duration::from_millis(100),

@@ -9,6 +9,7 @@ mod databases;
 mod duplicate;
 mod join;
 mod loopback;
+mod moved;
 pub(crate) mod running;
 mod tls;
 
@@ -62,7 +63,10 @@ pub(crate) async fn start(
     let background = CancellationToken::new();
     let tls = tls::load(&config).await?;
     let options = options::member(&config, tls.clone(), &tracer)?;
-    duplicate::refuse(&config, tls.clone()).await?;
+    let former_address = moved::former_address(&config)?;
+    if former_address.is_none() {
+        duplicate::refuse(&config, tls.clone()).await?;
+    }
     let listeners = Listeners::bind(&config)?;
     let ports = listeners.bound_ports(&config);
     let audit = AuditLog::open(config.node_dir().join("audit")).map_err(NodeError::Audit)?;
@@ -71,6 +75,9 @@ pub(crate) async fn start(
         state.backup_key.get_or_init(|| key);
     }
     let state = Arc::new(state);
+    if let Some(former) = former_address {
+        moved::hold(&state, former);
+    }
     trust::configure(&state, &state.config);
     starting.get_or_init(|| Arc::downgrade(&state));
     let storage = databases::open(&state, Arc::clone(&snapshots), &fatal).await?;
@@ -101,6 +108,7 @@ pub(crate) async fn start(
 
     let (metadata, joined) = join::join(&state).await?;
     join::claim_data(&state, &metadata).await?;
+    moved::store_address(&state.config)?;
     join::check_membership(&metadata, joined, &options.supports)?;
     let parts = Parts {
         state: Arc::clone(&state),

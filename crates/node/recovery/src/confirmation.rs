@@ -1,11 +1,17 @@
 //! What an operator's confirmation allows. The cluster changes while a recovery runs, so each step has a new plan.
 
 use abide_rpc::proto::recovery::partition_plan::Step;
-use abide_rpc::proto::recovery::{PartitionPlan, RecoveryPlan};
+use abide_rpc::proto::recovery::{MovedNode, PartitionPlan, RecoveryPlan};
 
 /// The partitions that a plan changes, and that therefore need a confirmation.
 pub fn changes(plan: &RecoveryPlan) -> impl Iterator<Item = &PartitionPlan> {
     plan.partitions.iter().filter(|partition| partition.step() != Step::Wait)
+}
+
+/// The nodes that wait at new addresses. One that has the name of a running member is a copy, and does not count.
+pub fn moved_nodes(plan: &RecoveryPlan) -> impl Iterator<Item = &MovedNode> {
+    let waiting = plan.metadata.iter().flat_map(|survey| &survey.moved);
+    waiting.filter(|node| !plan.running.contains(&node.name))
 }
 
 /// Whether `plan` does without the same disks as one of the `confirmed` plans, and loses no more.

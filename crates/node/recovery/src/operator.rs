@@ -2,7 +2,7 @@
 
 use abide_rpc::proto::recovery::{
     BackupsSurvey, CarriedOut, CarryOutPlan, FindBackups, FindLostCalls, LostCall, LostCalls, MetadataRecovered,
-    PartitionPlan, PlanOptions, RecoverMetadata, RecoveryPlan, StrandedInvocation,
+    MoveConfirmation, MoveConfirmed, PartitionPlan, PlanOptions, RecoverMetadata, RecoveryPlan, StrandedInvocation,
 };
 
 /// The connection to a cluster, and the person who decides. Nodes restart during a recovery, so each request must
@@ -17,6 +17,8 @@ pub trait Operator {
     fn backups(&self, request: FindBackups) -> impl Future<Output = Result<BackupsSurvey, Self::Error>>;
     /// Sends `GoOnWithMetadata`.
     fn recover_metadata(&self, order: RecoverMetadata) -> impl Future<Output = Result<MetadataRecovered, Self::Error>>;
+    /// Sends `ConfirmMove`.
+    fn confirm_move(&self, request: MoveConfirmation) -> impl Future<Output = Result<MoveConfirmed, Self::Error>>;
     /// Sends `CarryOut`.
     fn carry_out(&self, confirmed: CarryOutPlan) -> impl Future<Output = Result<CarriedOut, Self::Error>>;
     /// Sends `ListLostCalls`.

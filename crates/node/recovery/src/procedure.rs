@@ -8,11 +8,11 @@ use std::time::Duration;
 use abide_clock::{Instant, now, sleep};
 use abide_rpc::proto::recovery::partition_plan::Step;
 use abide_rpc::proto::recovery::{
-    BackupsSurvey, CarryOutPlan, FindBackups, FindLostCalls, LostCalls, MetadataHolding, PartitionPlan, PlanOptions,
-    RecoverMetadata, RecoveryPlan,
+    BackupsSurvey, CarryOutPlan, FindBackups, FindLostCalls, LostCalls, MetadataHolding, MoveConfirmation, MovedNode,
+    PartitionPlan, PlanOptions, RecoverMetadata, RecoveryPlan,
 };
 
-use crate::confirmation::{changes, is_covered};
+use crate::confirmation::{changes, is_covered, moved_nodes};
 use crate::metadata::{MetadataOutcome, best_server, metadata_outcome};
 use crate::operator::{Operator, Progress, Recovered, Stop};
 
@@ -30,6 +30,7 @@ pub async fn recover<O: Operator>(operator: &mut O, options: PlanOptions) -> Res
     let mut procedure = Procedure {
         operator,
         confirmed: CarryOutPlan { options: Some(options), ..CarryOutPlan::default() },
+        confirmed_moves: Vec::new(),
         reported: Vec::new(),
         advanced_at: now(),
         has_asked: false,
@@ -92,6 +93,7 @@ struct Procedure<'a, O> {
     operator: &'a mut O,
     /// What the operator has confirmed, without the partitions that are recovered by now.
     confirmed: CarryOutPlan,
+    confirmed_moves: Vec<MovedNode>,
     /// All reports since the last step. Leaders that take turns in vain only repeat them.
     reported: Vec<Progress>,
     advanced_at: Instant,
@@ -108,6 +110,8 @@ impl<O: Operator> Procedure<'_, O> {
             if self.ask(plan).await? {
                 self.recover_metadata(plan, server).await?;
             }
+        } else if moved_nodes(plan).next().is_some() {
+            self.continue_moved_nodes(plan).await?;
         } else if !plan.unexamined.is_empty() {
             self.wait(Progress::Retrying(plan.unexamined.clone())).await?;
         } else if !self.covers(plan) {
@@ -164,7 +168,33 @@ impl<O: Operator> Procedure<'_, O> {
         }
         self.confirmed.partitions = changes(plan).cloned().collect();
         self.confirmed.missing.clone_from(&plan.missing);
+        self.confirmed_moves = moved_nodes(plan).cloned().collect();
         Ok(true)
+    }
+
+    /// Lets the nodes at new addresses join before anything is lost, because they may have the best copies.
+    async fn continue_moved_nodes(&mut self, plan: &RecoveryPlan) -> Result<(), Stop<O::Error>> {
+        let is_confirmed = moved_nodes(plan).all(|node| self.confirmed_moves.contains(node));
+        if !is_confirmed && !self.ask(plan).await? {
+            return Ok(());
+        }
+        // The operator has seen only the moves.
+        self.confirmed.partitions.clear();
+        let refusal = self.confirm_moves(plan).await.pop();
+        self.wait(Progress::Retrying(refusal.unwrap_or_else(|| "the moved nodes are joining".to_owned()))).await
+    }
+
+    /// Tells the waiting nodes of `plan` that the operator has confirmed their moves. Returns the errors.
+    async fn confirm_moves(&self, plan: &RecoveryPlan) -> Vec<String> {
+        let confirmed: Vec<&MovedNode> = moved_nodes(plan).filter(|node| self.confirmed_moves.contains(node)).collect();
+        let mut errors = Vec::new();
+        for node in confirmed {
+            let request = MoveConfirmation { address: node.address.clone() };
+            if let Err(error) = self.operator.confirm_move(request).await {
+                errors.push(format!("{}: {error}", node.name));
+            }
+        }
+        errors
     }
 
     /// Orders the recovery, and waits until the nodes that ran before have joined again. A plan without them would
@@ -176,6 +206,7 @@ impl<O: Operator> Procedure<'_, O> {
             Err(error) => return self.wait(Progress::Retrying(error.to_string())).await,
         };
         let mut awaited = [&plan.running[..], &plan.starting].concat();
+        awaited.extend(moved_nodes(plan).map(|node| node.name.clone()));
         awaited.sort_unstable();
         awaited.dedup();
         let mut errors = Vec::new();
@@ -191,10 +222,14 @@ impl<O: Operator> Procedure<'_, O> {
                 };
             let silent = current.missing.iter().filter(|node| awaited.contains(&node.name));
             errors = silent.map(|node| format!("{}: {}", node.name, node.error)).collect();
-            errors.extend(Some(current.unexamined).filter(|reason| !reason.is_empty()));
-            match metadata_outcome(&current.metadata.unwrap_or_default(), server, fingerprint) {
+            errors.extend(Some(current.unexamined.clone()).filter(|reason| !reason.is_empty()));
+            match metadata_outcome(&current.metadata.clone().unwrap_or_default(), server, fingerprint) {
                 MetadataOutcome::Pending => {}
-                MetadataOutcome::Recovered => awaited.retain(|name| !current.running.contains(name)),
+                MetadataOutcome::Recovered => {
+                    // Not earlier, because the nodes would contact the former addresses as members.
+                    errors.extend(self.confirm_moves(&current).await);
+                    awaited.retain(|name| !current.running.contains(name));
+                }
                 MetadataOutcome::Skipped => return Err(Stop::Skipped(server.name.clone())),
             }
         }

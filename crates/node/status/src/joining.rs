@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use abide_config::Config;
 use abide_metadata::{MetadataOptions, MetadataServer, NodeDescription, ProvisionSettings, host_and_port};
+use tokio::sync::watch;
 
 use crate::ports::Port;
 use crate::state::NodeState;
@@ -27,6 +28,9 @@ pub fn metadata_options(state: &NodeState) -> MetadataOptions {
         request_timeout: client.request_timeout,
         connect_timeout: client.connect_timeout,
         memory_bytes: config.metadata_server_memory().as_usize(),
+        is_move_pending: state
+            .pending_move()
+            .map_or_else(|| watch::Sender::new(false), |change| change.is_pending.clone()),
         join_errors: state.join_errors.clone(),
         clock_offset_max: config.networking.max_clock_offset,
         ..MetadataOptions::default()

@@ -4,6 +4,7 @@
 //! [`survival`] says which failures the cluster survives, and `problems` explains what is wrong. [`health`],
 //! [`metrics`] and [`observer`] serve the results.
 
+pub mod address_change;
 pub mod admission;
 pub mod backup_schedule;
 pub mod cluster;

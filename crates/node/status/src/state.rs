@@ -24,6 +24,7 @@ use abide_types::{NodeId, NodeIncarnation};
 use tokio::sync::watch;
 use tonic::Status;
 
+use crate::address_change::AddressChange;
 use crate::admission::{Admission, REMEDIES};
 use crate::failures::Failures;
 use crate::history::ClusterHistory;
@@ -47,6 +48,8 @@ pub enum JoinBlocker {
     Certificate,
     /// It has a new volume, and this node of the cluster has its name.
     FormerSelf(NodeId),
+    /// Its directory has last run at another address. The text says how to confirm the move.
+    Moved(String),
     /// Its directory may belong to another history than the cluster at the addresses that it knows.
     Quarantined(Quarantine),
 }
@@ -69,6 +72,7 @@ impl std::fmt::Display for JoinBlocker {
             }
             Self::Server => "waiting for a metadata server at the metadata addresses",
             Self::Certificate => "waiting for a valid certificate; the node reads its files again without a restart",
+            Self::Moved(advice) => advice,
             Self::Quarantined(quarantine) => return quarantine.fmt(f),
             Self::FormerSelf(node) => {
                 return write!(
@@ -109,6 +113,7 @@ impl From<NotJoined> for Status {
             | JoinBlocker::Server
             | JoinBlocker::Certificate
             | JoinBlocker::FormerSelf(_)
+            | JoinBlocker::Moved(_)
             | JoinBlocker::Quarantined(_) => Self::unavailable(not_joined.to_string()),
         }
     }
@@ -132,6 +137,8 @@ pub struct NodeState {
     pub server: OnceLock<MetadataServer>,
     /// Set when the node has joined its cluster.
     pub member: OnceLock<Member>,
+    /// Set before the databases open, if the node has to wait at a new address.
+    pub address_change: OnceLock<AddressChange>,
     /// Set if this pod has lost its volume.
     pub former_self: OnceLock<NodeId>,
     /// The last errors of the metadata servers at which it has tried to join.
@@ -215,6 +222,7 @@ impl NodeState {
             admission: Admission::default(),
             server: OnceLock::new(),
             member: OnceLock::new(),
+            address_change: OnceLock::new(),
             former_self: OnceLock::new(),
             join_errors: watch::Sender::new(None),
             commit,
@@ -264,8 +272,16 @@ impl NodeState {
         tls.certificates().problem().filter(|problem| problem.is_in_use).map(|problem| problem.reason)
     }
 
+    /// The change of the node's address, until an operator confirms it.
+    pub fn pending_move(&self) -> Option<&AddressChange> {
+        self.address_change.get().filter(|change| *change.is_pending.borrow())
+    }
+
     /// Why the node has not joined. Meaningless once it has.
     pub fn join_blocker(&self) -> JoinBlocker {
+        if let Some(change) = self.pending_move() {
+            return JoinBlocker::Moved(change.to_string());
+        }
         if let Some(node) = self.former_self.get() {
             return JoinBlocker::FormerSelf(*node);
         }

@@ -62,9 +62,15 @@ async fn three_nodes_serve_checked_calls_while_copies_boot_and_stop_beside_them(
     kill_all(&mut production);
     let [mut recovered, mut majority, mut whole, mut moved] = [1, 2, 3, 3].map(|count| clone_of(&production, count));
     recover_alone(&mut recovered).await;
-    moved.start_nodes().await;
+    start_all(&mut moved);
+    for node in 0..3 {
+        refuses(&moved, node, "status", "last ran at").await;
+    }
+    let confirmed = moved.recover(0, &[], async |_| {}).await;
+    assert!(confirmed.is_success() && confirmed.stderr.contains("node3 has last run at"), "{confirmed:?}");
+    moved.wait_until_serving().await;
     start_all(&mut majority);
-    refuses(&majority, 0, "status", &production.node_address(2)).await;
+    refuses(&majority, 0, "status", &production.node_address(0)).await;
 
     // Production boots beside them, and the others boot beside production.
     let mut load = UnderLoad::of(production).await;
@@ -80,13 +86,14 @@ async fn three_nodes_serve_checked_calls_while_copies_boot_and_stop_beside_them(
         start_all(&mut whole);
         for node in 0..3 {
             let original = format!("a copy of the node at {}", load.cluster.node_address(node));
-            refuses(&whole, node, "status", &original).await;
+            refuses(&whole, node, "status", "last ran at").await;
+            refuses(&whole, node, "nodes confirm-move", &original).await;
             refuses(&whole, node, "recover --dry-run", &original).await;
         }
         expect_other_cluster(&load.cluster, "this cluster is the original", &recovered.node_address(0)).await;
         expect_other_cluster(&recovered, "this cluster was recovered", &load.cluster.node_address(1)).await;
         load.kill_and_restart("a node of production restarts", &[round]).await;
-        refuses(&whole, round, "status", "a copy of the node at").await;
+        refuses(&whole, round, "status", "last ran at").await;
         kill_all(&mut whole);
         for copy in [&mut recovered, &mut majority, &mut moved, &mut restored] {
             kill_all(copy);
@@ -103,6 +110,50 @@ async fn three_nodes_serve_checked_calls_while_copies_boot_and_stop_beside_them(
     kill_all(&mut recovered);
     observe::healthy(&load.cluster).await;
     load.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_copy_of_a_single_node_serves_only_after_its_move_is_confirmed() {
+    let mut original = Cluster::start(1, Options::small()).await;
+    drill::register(&original).await;
+    assert_eq!(add(&original, 0, "a", 1).await, 1);
+    original.terminate(0).await;
+    let mut copy = clone_of(&original, 1);
+    original.start_nodes().await;
+    copy.start_node(0);
+    let advice = format!("`abidectl --address {} nodes confirm-move`", copy.node_address(0));
+    refuses(&copy, 0, "status", &advice).await;
+    refuses(&copy, 0, "nodes confirm-move", "a copy of the node at").await;
+    assert!(!observe::is_ready(&copy, 0).await);
+
+    original.kill(0);
+    observe::succeeds(&copy, 0, "nodes confirm-move").await;
+    copy.wait_until_serving().await;
+    copy.kill_and_restart(0).await;
+    assert_eq!(add(&copy, 0, "a", 2).await, 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_clone_does_not_replace_its_stopped_original() {
+    let mut cluster = Cluster::start(3, Options::small()).await;
+    observe::healthy(&cluster).await;
+    cluster.kill(2);
+    let copied =
+        Command::new("sh").args(["-ec", "mkdir copy; cp -a data/node3 copy"]).current_dir(cluster.folder()).status();
+    assert!(copied.unwrap().success());
+    let clone = cluster.prepare_node();
+    let variables = [("ABIDE_BASE_DIR", "copy"), ("ABIDE_NODE_NAME", "node3")];
+    cluster.set_environment(clone, variables.map(|(name, value)| (name.to_owned(), value.to_owned())).into());
+    cluster.start_node(clone);
+    refuses(&cluster, clone, "status", &format!("last ran at {}", cluster.node_address(2))).await;
+
+    cluster.start_node(2);
+    cluster.wait_until_node_serves(2).await;
+    let members = cluster.operator("nodes list").await;
+    let third = members.iter().find(|member| member["name"] == "node3").unwrap();
+    assert_eq!(third["address"], cluster.node_address(2));
+    assert!(!observe::is_ready(&cluster, clone).await);
+    cluster.assert_running();
 }
 
 #[tokio::test(flavor = "multi_thread")]

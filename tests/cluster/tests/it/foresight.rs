@@ -112,7 +112,12 @@ async fn a_copy_of_a_directory_does_not_start_beside_its_original() {
     let copy = cluster.prepare_node();
     // The copy knows only another node, which tells it where to look.
     let addresses = format!("[\"http://{}\"]", cluster.node_address(0));
-    let variables = [("BASE_DIR", "copy"), ("NODE_NAME", "node3"), ("METADATA_CLIENT__ADDRESSES", &addresses)];
+    let variables = [
+        ("BASE_DIR", "copy"),
+        ("NODE_NAME", "node3"),
+        ("METADATA_CLIENT__ADDRESSES", &addresses),
+        ("ACCEPT_NEW_ADDRESS", "true"),
+    ];
     cluster.set_environment(copy, variables.map(|(name, value)| (format!("ABIDE_{name}"), value.to_owned())).into());
     cluster.start_node(copy);
     observe::exit(&mut cluster, copy).await;

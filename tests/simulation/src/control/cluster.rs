@@ -121,6 +121,7 @@ impl ControlPlane {
             running: Arc::default(),
             directory: Arc::default(),
             fingerprint: Arc::default(),
+            moved_from: Arc::default(),
             is_idle: false,
             auto_provision: true,
             data_plane: data_plane(host, &links, &streams, &checks).unwrap_or_else(|| Arc::new(StandIn)),
@@ -187,11 +188,6 @@ impl ControlPlane {
     pub fn set_address(&mut self, host: HostId, address: String) {
         tracing::info!(host, address, "new address");
         self.nodes[host].address = address;
-    }
-
-    /// Adds addresses to the configuration of a node, from its next start on.
-    pub fn list_also(&mut self, host: HostId, addresses: Vec<String>) {
-        self.nodes[host].listed.extend(addresses);
     }
 
     /// Whether all configurations list the address of a node.

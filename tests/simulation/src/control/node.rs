@@ -8,6 +8,7 @@ use std::time::Duration;
 use abide_clock::sleep;
 use abide_metadata::{Joined, Metadata, MetadataOptions, MetadataServer, ServerFailure, View};
 use abide_node_operations::services::grpc;
+use abide_node_status::address_change::AddressChange;
 use abide_node_status::joining;
 use abide_node_status::state::{Member, NodeState};
 use abide_processor::{SnapshotOptions, SnapshotRepository};
@@ -16,7 +17,7 @@ use abide_types::Role;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::io::AsyncReadExt as _;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tonic::service::Routes;
 
 use super::checks::Checks;
@@ -93,6 +94,9 @@ pub struct Program {
     pub directory: Arc<Mutex<Directory>>,
     /// The cluster that the node has last joined with its disks.
     pub fingerprint: Arc<Mutex<Option<u64>>>,
+    /// Where the disks have last run, if a start has to wait for a confirmation. Only clones have to, because the
+    /// scenarios move other nodes as a platform with `accept-new-address` does.
+    pub moved_from: Arc<Mutex<Option<String>>>,
     /// Serves requests.
     pub data_plane: Arc<dyn DataPlane>,
 }
@@ -143,7 +147,21 @@ impl Program {
         config.default_num_partitions = self.partitions;
         config.metadata_client.addresses = self.listed.iter().map(|address| format!("http://{address}")).collect();
         let connector = self.grpc.connector(self.host);
-        state::node_state(config, &self.address, connector)
+        let state = state::node_state(config, &self.address, connector);
+        let former_address = self.moved_from.lock().clone();
+        if let Some(from) = former_address {
+            let stored = Arc::clone(&self.moved_from);
+            state.address_change.get_or_init(|| AddressChange {
+                from,
+                to: self.address.clone(),
+                is_pending: watch::Sender::new(true),
+                store: Box::new(move || {
+                    *stored.lock() = None;
+                    Ok(())
+                }),
+            });
+        }
+        state
     }
 
     async fn start_server(&self, state: &NodeState) -> Result<(), String> {
@@ -205,6 +223,9 @@ impl Program {
 
     /// Joins the cluster and works. Returns only a reason to restart.
     async fn work(&self, state: &Arc<NodeState>, snapshots: Arc<SnapshotRepository>) -> String {
+        if let Some(change) = state.pending_move() {
+            change.confirmed().await;
+        }
         let fingerprint = *self.fingerprint.lock();
         let (metadata, joined) = match abide_node_member::join(state, fingerprint).await {
             Ok(joined) => joined,

@@ -2,10 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-use abide_recovery::{Advice, Operator, Progress, Stop, changes, check, find_backups, find_lost_calls, recover};
+use abide_recovery::{
+    Advice, Operator, Progress, Stop, changes, check, find_backups, find_lost_calls, moved_nodes, recover,
+};
 use abide_rpc::proto::recovery::{
-    BackupsSurvey, CarriedOut, CarryOutPlan, FindBackups, FindLostCalls, LostCalls, MetadataRecovered, PlanOptions,
-    RecoverMetadata, RecoveryPlan,
+    BackupsSurvey, CarriedOut, CarryOutPlan, FindBackups, FindLostCalls, LostCalls, MetadataRecovered,
+    MoveConfirmation, MoveConfirmed, PlanOptions, RecoverMetadata, RecoveryPlan,
 };
 use abide_terminal::note;
 
@@ -150,6 +152,11 @@ impl Operator for Terminal {
         node.reply(node.recovery().go_on_with_metadata(order).await)
     }
 
+    async fn confirm_move(&self, request: MoveConfirmation) -> Result<MoveConfirmed, Failure> {
+        let node = Node::connect(&self.target).await?;
+        node.reply(node.recovery().confirm_move(request).await)
+    }
+
     async fn carry_out(&self, confirmed: CarryOutPlan) -> Result<CarriedOut, Failure> {
         let node = Node::connect(&self.target).await?;
         node.reply(node.recovery().carry_out(confirmed).await)
@@ -166,6 +173,7 @@ impl Operator for Terminal {
         }
         let word = match sentences::metadata_source(plan) {
             Some((server, _)) => server.name.clone(),
+            None if moved_nodes(plan).next().is_some() => "moved".to_owned(),
             None => word(changes(plan).map(|partition| partition.partition)),
         };
         confirm_loss(&plan::plan(plan, backups), word).is_ok()

@@ -1,6 +1,6 @@
 //! The plan and the result of a recovery as JSON.
 
-use abide_recovery::{Advice, Comparison, Recovered};
+use abide_recovery::{Advice, Comparison, Recovered, moved_nodes};
 use abide_rpc::proto::recovery::{BackupsSurvey, PartitionCopy, PartitionPlan, RecoveryPlan};
 use serde_json::{Value, json};
 
@@ -20,6 +20,7 @@ pub(super) fn plan(plan: &RecoveryPlan, backups: &BackupsSurvey) -> Value {
     json!({
         "type": "plan",
         "missing": missing(plan),
+        "moved": Vec::from_iter(moved_nodes(plan).map(|node| &node.name)),
         "errors": serde_json::Map::from_iter(errors),
         "metadata": metadata_source(plan).map(|(server, _)| metadata_object(server)),
         "unexamined": unless_empty(&plan.unexamined),

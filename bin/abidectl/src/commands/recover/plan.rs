@@ -2,7 +2,7 @@
 //!
 //! It is read under stress, so it fits on a screen, calls nodes by their names, and ends with the [verdict].
 
-use abide_recovery::changes;
+use abide_recovery::{changes, moved_nodes};
 use abide_rpc::proto::recovery::{BackupsSurvey, RecoveryPlan};
 use abide_terminal::inline;
 
@@ -17,12 +17,16 @@ const ERRORS_MAX: usize = 3;
 
 /// Whether `plan` asks the operator for a decision.
 pub(super) fn needs_decision(plan: &RecoveryPlan) -> bool {
-    metadata_source(plan).is_some() || changes(plan).next().is_some()
+    metadata_source(plan).is_some() || changes(plan).next().is_some() || moved_nodes(plan).next().is_some()
 }
 
 /// The lines that the operator confirms.
 pub(super) fn plan(plan: &RecoveryPlan, backups: &BackupsSurvey) -> Vec<String> {
     let metadata = metadata_source(plan);
+    let moves = moves(plan);
+    if metadata.is_none() && !moves.is_empty() {
+        return moves;
+    }
     if metadata.is_none() && !plan.unexamined.is_empty() {
         return vec![format!("The partitions cannot be examined, because {}.", plan.unexamined)];
     }
@@ -30,6 +34,7 @@ pub(super) fn plan(plan: &RecoveryPlan, backups: &BackupsSurvey) -> Vec<String> 
         return [vec![NOTHING.to_owned()], replacements(plan)].concat();
     }
     let mut lines = missing_nodes(plan);
+    lines.extend(moves);
     if let Some((best, survey)) = metadata {
         lines.extend(metadata_steps(best, survey));
         if !plan.unexamined.is_empty() {
@@ -48,6 +53,18 @@ pub(super) fn plan(plan: &RecoveryPlan, backups: &BackupsSurvey) -> Vec<String> 
     lines.extend(partitions::describe(&plan.partitions));
     if needs_decision(plan) {
         lines.extend(verdict(plan, backups));
+    }
+    lines
+}
+
+fn moves(plan: &RecoveryPlan) -> Vec<String> {
+    let mut lines: Vec<String> = moved_nodes(plan)
+        .map(|node| {
+            format!("{} has last run at {}, and continues at {}.", node.name, node.former_address, node.address)
+        })
+        .collect();
+    if !lines.is_empty() {
+        lines.push("Confirm only if that is a move. A copy would repeat the calls of its original.".to_owned());
     }
     lines
 }

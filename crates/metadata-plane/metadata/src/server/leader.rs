@@ -218,7 +218,6 @@ impl Core {
             if registration.has_forgotten && !members::expel(self, registration.node).await {
                 return Outcome::NotLeader(self.not_leader(None));
             }
-            self.record_moves(&mut registration.nodes);
             let txn = Txn::new().replace(&registration.nodes);
             match self.propose(transaction(txn)).await {
                 Proposed::Committed(version) => {

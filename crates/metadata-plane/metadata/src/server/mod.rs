@@ -18,7 +18,6 @@ mod joining;
 mod leader;
 mod marks;
 mod members;
-mod moves;
 mod network;
 mod origins;
 mod progress;

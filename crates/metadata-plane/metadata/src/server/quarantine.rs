@@ -3,6 +3,7 @@
 //! A copy of a directory has the fingerprint of its original and knows the original's addresses. Once it has announced
 //! itself there, the original nodes take it for their member. A starting server therefore first only asks who answers,
 //! which changes nothing. It announces itself, and exchanges messages of Raft, only if it finds no reason for a [`Quarantine`].
+//! At a new address, it does not even ask until an operator has confirmed the move.
 
 use std::sync::Arc;
 
@@ -15,9 +16,12 @@ use super::core::Core;
 use super::marks::MARK_INTERVAL;
 use crate::documents::NodeEntry;
 use crate::identify::{Answer, ask_all};
+use crate::options::NodeDescription;
+use crate::transport::host_and_port;
 
 /// Asks the other servers at the start, during a quarantine, and whenever a related cluster has shown up.
 pub(super) async fn run(core: Arc<Core>) {
+    let _ = core.options.is_move_pending.subscribe().wait_for(|is_pending| !*is_pending).await.map(drop);
     let mut backoff = Backoff::new(core.options.retry_pause_min, MARK_INTERVAL);
     loop {
         let answers = core.ask_around().await;
@@ -39,12 +43,22 @@ pub(super) async fn run(core: Arc<Core>) {
     }
 }
 
+/// The address of a server, as its directory stores it.
+pub(super) fn place_of(node: &NodeDescription) -> pb::Place {
+    pb::Place { address: host_and_port(&node.address).to_owned() }
+}
+
 impl Core {
+    /// The address of this start.
+    pub(crate) fn place(&self) -> pb::Place {
+        place_of(&self.description)
+    }
+
     /// Why this server waits, if it does.
     pub(crate) fn quarantine(&self) -> Option<Quarantine> {
         match &*self.clearance.borrow() {
             Clearance::Quarantined(quarantine) => Some(quarantine.clone()),
-            Clearance::Pending | Clearance::Moving(_) | Clearance::Granted => None,
+            Clearance::Pending | Clearance::Granted => None,
         }
     }
 
@@ -61,10 +75,19 @@ impl Core {
         let clearance = self.clearance.borrow().clone();
         match clearance {
             Clearance::Pending => self.former_address() != self.place().address,
-            Clearance::Quarantined(Quarantine::Duplicate { .. } | Quarantine::Detached { .. }) => true,
-            Clearance::Moving(_) => !*self.registered.borrow(),
+            Clearance::Quarantined(Quarantine::Duplicate { .. }) => true,
             Clearance::Quarantined(Quarantine::Restored { .. }) | Clearance::Granted => false,
         }
+    }
+
+    /// Where the directory has last run. Versions up to 0.7.0 stored that only in the `nodes` document.
+    fn former_address(&self) -> String {
+        if let Some(place) = self.identity().place {
+            return place.address;
+        }
+        let nodes = self.nodes();
+        let entry = self.node().and_then(|node| nodes.get(node));
+        entry.map_or_else(|| self.place().address, |entry| entry.address.clone())
     }
 
     /// The other nodes of the cluster, as far as this server knows.
@@ -88,17 +111,15 @@ impl Core {
 
     fn examine(&self, answers: &[Answer]) -> Clearance {
         let members = self.other_members();
-        // The copy of a single node knows no other node that it could harm.
+        // A single node has no peer that could take a copy for it.
         if members.is_empty() || *self.registered.borrow() {
             return Clearance::Granted;
         }
         let is_peer =
             |reply: &pb::IdentifyReply| reply.fingerprint == self.fingerprint() && reply.start != self.start();
         let peers: Vec<&Answer> = answers.iter().filter(|answer| is_peer(&answer.reply)).collect();
-        match self.find_original(&peers).or_else(|| self.find_restore(&members, &peers, answers)) {
-            Some(quarantine) => Clearance::Quarantined(quarantine),
-            None => self.examine_move(&peers),
-        }
+        let quarantine = self.find_original(&peers).or_else(|| self.find_restore(&members, &peers, answers));
+        quarantine.map_or(Clearance::Granted, Clearance::Quarantined)
     }
 
     /// Only the address of the last run counts. Otherwise an original that lists its copy would wait for it.

@@ -173,7 +173,7 @@ pub(crate) async fn order(core: &Core, last: LogPosition, directories: Directori
 }
 
 /// Executes the recorded order in one write, and returns the new identity of the directory. If a majority has committed
-/// further entries since the order, the order is dropped instead. `place` has the addresses of this start.
+/// further entries since the order, the order is dropped instead. `place` has the address of this start.
 pub(crate) async fn execute_order(
     database: &Database,
     log: &LogStore,

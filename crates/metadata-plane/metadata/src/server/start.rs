@@ -16,7 +16,7 @@ use super::core::{Core, Raft};
 use super::network::Network;
 use super::storage::{Database, LogStore, StateMachine};
 use super::types::to_node;
-use super::{announce, heartbeats, marks, members, moves, quarantine, recovery, superseded, trimming};
+use super::{announce, heartbeats, marks, members, quarantine, recovery, superseded, trimming};
 use crate::documents::{Document as _, Nodes};
 use crate::errors::{ServerFailure, StartError};
 use crate::options::{MetadataOptions, NodeDescription};
@@ -50,7 +50,7 @@ impl Core {
         // A server that is superseded must not begin a cluster of its own.
         if let Some(order) = identity.recovery.take().filter(|_| identity.successor.is_none()) {
             let log = LogStore::new(Arc::clone(&database));
-            let place = moves::place_of(&description, &options);
+            let place = quarantine::place_of(&description);
             let executed = recovery::execute_order(&database, &log, &state, identity, order, place);
             identity = executed.await.map_err(unreadable)?;
             state = StateMachine::load(&database).map_err(unreadable)?;

@@ -169,6 +169,7 @@ pub(super) async fn rename_if_superseded(
     }
     let successor = match identity.successor.clone().filter(|stored| has_replaced(&stored.former, fingerprint)) {
         Some(stored) => Some(stored),
+        None if *options.is_move_pending.borrow() => None,
         None => ask_for_successor(&standpoint(identity, addresses), node, options).await,
     };
     let Some(successor) = successor else {

@@ -124,7 +124,7 @@ impl Listeners {
 
     /// The bound ports with their advertised URLs.
     pub(crate) fn bound_ports(&self, config: &Config) -> Vec<BoundPort> {
-        let host = advertised_host(config, &self.node);
+        let host = advertised_host(config);
         let advertised_node = config.advertised_host_port();
         let local = |listener: Option<&TcpPort>| listener?.main.local_addr().ok();
         // The configuration decides whether runners need TLS, so a scheme in their address does not count.
@@ -167,17 +167,17 @@ fn scheme(config: &Config, port: Port) -> &'static str {
 }
 
 /// The host of `advertised-address`; else the configured IP address, unless it is a wildcard; else a name of this machine.
-fn advertised_host(config: &Config, node: &TcpPort) -> String {
+pub(crate) fn advertised_host(config: &Config) -> String {
     if let Some(advertised) = config.advertised_host_port()
         && let Some((host, _)) = advertised.rsplit_once(':')
     {
         return host.to_owned();
     }
     let is_configured = config.bind_ip.is_some() || config.bind_address.is_some();
-    match node.main.local_addr() {
+    match config.node_bind() {
         // Backups and snapshots record this name as that of the machine.
-        Ok(address) if address.ip().is_loopback() && !is_configured => "localhost".to_owned(),
-        Ok(address) if !address.ip().is_unspecified() => host_of(address),
+        address if address.ip().is_loopback() && !is_configured => "localhost".to_owned(),
+        address if !address.ip().is_unspecified() => host_of(address),
         _ => abide_config::host_name(),
     }
 }

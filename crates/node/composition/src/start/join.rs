@@ -18,8 +18,12 @@ const LOG_WAIT_AFTER: Duration = Duration::from_secs(2);
 const REPLACE_AFTER: Duration = Duration::from_secs(3);
 
 /// Registers this start of the node with the cluster. A pod with a new volume waits until it has replaced its former
-/// self.
+/// self. A node at a new address first waits for an operator, without a time limit.
 pub(super) async fn join(state: &NodeState) -> Result<(Metadata, Joined), NodeError> {
+    if let Some(change) = state.pending_move() {
+        tracing::warn!("not joining the cluster: {change}");
+        change.confirmed().await;
+    }
     let Some(set) = StatefulSet::of(&state.config) else {
         return register(state).await;
     };

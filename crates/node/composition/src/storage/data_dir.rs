@@ -2,7 +2,7 @@
 //!
 //! A marker file names the cluster and the node, and contains the fingerprint of the cluster: another cluster can have
 //! the same name. [`prepare`] checks the names before the directory is used, [`claim`] the fingerprint when the node
-//! has joined.
+//! has joined. The marker also has the [`Address`] at which the node has last joined.
 
 use std::fs;
 use std::io::{self, Write as _};
@@ -10,6 +10,8 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
+
+use super::address::Address;
 
 /// Why the data directory cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -83,6 +85,9 @@ struct Marker {
     /// versions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     fingerprint: Option<String>,
+    /// Absent until the node has joined with a version after 0.8.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    address: Option<Address>,
 }
 
 const MARKER: &str = "node.json";
@@ -115,7 +120,7 @@ pub(crate) fn prepare(path: &Path, cluster: &str, node: &str) -> Result<(), Data
     abide_durable::create_directory(path).map_err(DataDirError::io("create", path))?;
     restrict(path).map_err(DataDirError::io("change the permissions of", path))?;
     let file = path.join(MARKER);
-    let own = Marker { cluster_name: cluster.to_owned(), node_name: node.to_owned(), fingerprint: None };
+    let own = Marker { cluster_name: cluster.to_owned(), node_name: node.to_owned(), fingerprint: None, address: None };
     match fs::read(&file) {
         Ok(bytes) => check(path, &file, &bytes, &own),
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -143,8 +148,7 @@ fn restrict(path: &Path) -> io::Result<()> {
 /// cluster.
 pub(crate) fn claim(path: &Path, fingerprint: u64, former: &[String]) -> Result<(), DataDirError> {
     let file = path.join(MARKER);
-    let bytes = fs::read(&file).map_err(DataDirError::io("read", &file))?;
-    let marker = parse(&file, &bytes)?;
+    let marker = read(&file)?;
     let joined = format!("{fingerprint:016x}");
     match &marker.fingerprint {
         Some(stored) if *stored == joined => return Ok(()),
@@ -169,8 +173,26 @@ pub(crate) fn is_claimed(path: &Path) -> bool {
 
 /// The cluster that the node has joined with this directory, in hexadecimal.
 pub(crate) fn fingerprint(path: &Path) -> Option<String> {
+    read(&path.join(MARKER)).ok()?.fingerprint
+}
+
+/// Where the directory has last run, if it has stored that.
+pub(crate) fn address(path: &Path) -> Result<Option<Address>, DataDirError> {
+    Ok(read(&path.join(MARKER))?.address)
+}
+
+/// Records that the directory runs at `address`.
+pub(crate) fn store_address(path: &Path, address: &Address) -> Result<(), DataDirError> {
     let file = path.join(MARKER);
-    parse(&file, &fs::read(&file).ok()?).ok()?.fingerprint
+    let marker = read(&file)?;
+    if marker.address.as_ref() == Some(address) {
+        return Ok(());
+    }
+    write(&file, &Marker { address: Some(address.clone()), ..marker }).map_err(DataDirError::io("write", &file))
+}
+
+fn read(file: &Path) -> Result<Marker, DataDirError> {
+    parse(file, &fs::read(file).map_err(DataDirError::io("read", file))?)
 }
 
 fn parse(file: &Path, bytes: &[u8]) -> Result<Marker, DataDirError> {

@@ -1,5 +1,6 @@
 //! The node's data directory and the databases in it.
 
+pub(crate) mod address;
 pub(crate) mod compaction_thread;
 pub(crate) mod data_dir;
 pub(crate) mod node_name;

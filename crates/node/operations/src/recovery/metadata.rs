@@ -7,27 +7,28 @@ use std::time::Duration;
 
 use abide_clock::timeout;
 use abide_metadata::host_and_port;
-use abide_metadata::{Channel, Holdings, LogPosition, MetadataServer, NodeDescription, Quarantine};
+use abide_metadata::{Channel, Holdings, LogPosition, MetadataServer, NodeDescription};
 use abide_node_status::joining;
 use abide_node_status::node_order::NodeOrder;
 use abide_node_status::state::NodeState;
 use abide_node_status::survival::Quorum;
 use abide_rpc::proto::recovery::recovery_client::RecoveryClient;
 use abide_rpc::proto::recovery::{
-    DocumentVersion, LogPosition as Position, MetadataHolding, MetadataSurvey, SurveyLogs, SurveyMetadata, VoterSet,
+    DocumentVersion, LogPosition as Position, MetadataHolding, MetadataSurvey, MovedNode, SurveyMetadata, VoterSet,
     WaitingNode,
 };
 use abide_types::{NodeId, Relation, Role};
-use tonic::Status;
 
 /// Time that a server has to answer.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// What a node says about itself.
 pub(super) struct Answer {
     /// `None` for an older version without a metadata server.
     pub(super) name: Option<String>,
     pub(super) directory: Directory,
+    /// Set if it waits at a new address.
+    pub(super) moved: Option<MovedNode>,
 }
 
 /// What a node has of the metadata.
@@ -40,7 +41,7 @@ pub(super) enum Directory {
 }
 
 /// The ID of a server. `None` if it does not answer, or belongs to no cluster.
-fn id(server: &MetadataHolding) -> Option<NodeId> {
+pub(super) fn id(server: &MetadataHolding) -> Option<NodeId> {
     (server.node != 0).then_some(NodeId(server.node))
 }
 
@@ -60,6 +61,16 @@ pub(crate) fn own(state: &NodeState) -> Option<MetadataHolding> {
     Some(holding)
 }
 
+/// This node, if it waits for the confirmation of its move.
+pub(crate) fn own_move(state: &NodeState) -> Option<MovedNode> {
+    let change = state.pending_move()?;
+    Some(MovedNode {
+        name: state.config.node_name.clone(),
+        address: change.to.clone(),
+        former_address: change.from.clone(),
+    })
+}
+
 /// What all known metadata servers store, and which one has the most.
 pub(crate) async fn survey(state: &NodeState) -> MetadataSurvey {
     let own_address = joining::description(state).address;
@@ -69,7 +80,12 @@ pub(crate) async fn survey(state: &NodeState) -> MetadataSurvey {
         .filter(|address| *address != own_address)
         .map(|address| async move { (ask(state, &address).await, address) });
     let mut servers: Vec<MetadataHolding> = own.into_iter().collect();
+    let mut moved = Vec::from_iter(own_move(state));
     for (answer, address) in futures::future::join_all(asked).await {
+        let waiting = answer.as_ref().ok().and_then(|answer| answer.moved.clone());
+        if let Some(node) = waiting.filter(|node| !moved.contains(node)) {
+            moved.push(node);
+        }
         let server = match answer.map(|answer| answer.directory) {
             Ok(Directory::NoServer) => continue,
             Ok(Directory::Empty(server) | Directory::Metadata(server)) => server,
@@ -90,47 +106,8 @@ pub(crate) async fn survey(state: &NodeState) -> MetadataSurvey {
         best: best.map_or(0, |best| best.node),
         servers,
         answered_by: state.config.node_name.clone(),
+        moved,
     }
-}
-
-/// Like [`survey`], for an operator who wants to recover the cluster. Fails if this node waits for another reason than
-/// lost servers, because the operator would then see or recover a cluster that this node does not belong to.
-pub(crate) async fn survey_for_recovery(state: &NodeState) -> Result<MetadataSurvey, Status> {
-    let survey = survey(state).await;
-    match state.server.get().and_then(MetadataServer::quarantine) {
-        None => Ok(survey),
-        // The survivor of a disaster can be on a new machine.
-        Some(Quarantine::Detached { answering: None, .. }) if !survey.quorum => Ok(survey),
-        Some(quarantine) => Err(Status::aborted(quarantine.to_string())),
-    }
-}
-
-/// A node that knows more than this one, if this one has not joined.
-///
-/// The operator may have reached the empty replacement of a lost node, which asks the best server. That server may
-/// have restarted, and cannot join either. It asks a member that still runs, and that knows which nodes have data.
-pub(crate) async fn delegate(state: &NodeState) -> Option<RecoveryClient<Channel>> {
-    if state.member.get().is_some() {
-        return None;
-    }
-    let survey = survey_for_recovery(state).await.ok()?;
-    let best = abide_recovery::best_server(&survey)?;
-    if own(state).is_none_or(|own| id(&own) != id(best) || own.fingerprint != best.fingerprint) {
-        return client(state, &best.address).await.ok();
-    }
-    let nodes = state.server.get().filter(|_| !survey.quorum)?.nodes();
-    let addresses = nodes.members().map(|(_, member)| &member.address);
-    let addresses = addresses.filter(|address| !is_other_history(state, address));
-    let asked: Vec<_> = addresses.map(|address| joined(state, address)).collect();
-    futures::future::join_all(asked).await.into_iter().flatten().next()
-}
-
-/// A connection to the node at `address`, if it has joined the cluster.
-async fn joined(state: &NodeState, address: &str) -> Option<RecoveryClient<Channel>> {
-    let mut node = client(state, address).await.ok()?;
-    // Only a member answers this request, which names no partition and therefore reads nothing.
-    let answer = timeout(ANSWER_TIMEOUT, node.survey_snapshots(SurveyLogs::default())).await;
-    answer.is_ok_and(|answer| answer.is_ok()).then_some(node)
 }
 
 /// All known addresses: from the configuration, the metadata, and the log of this node's server.
@@ -167,7 +144,7 @@ pub(super) async fn ask(state: &NodeState, address: &str) -> Result<Answer, Stri
         }
         Some(server) => Directory::Metadata(server),
     };
-    Ok(Answer { name: Some(name).filter(|name| !name.is_empty()), directory })
+    Ok(Answer { name: Some(name).filter(|name| !name.is_empty()), directory, moved: survey.moved.pop() })
 }
 
 /// Whether `server` shares no fingerprint with this node, neither a current nor a former one. Another cluster can have
@@ -178,21 +155,16 @@ fn is_foreign(state: &NodeState, server: &MetadataHolding) -> bool {
     !own.is_empty() && !own.iter().any(|own| server.fingerprint == *own || server.former.contains(own))
 }
 
-/// Whether a server at `address` has another history than this node, although they share a fingerprint. One of them is a
-/// copy of the other, or has been recovered from one.
-fn is_other_history(state: &NodeState, address: &str) -> bool {
+/// Whether a server at `address` has another history than this node, although they share a fingerprint. One of them has
+/// been recovered from a copy of the other.
+pub(super) fn is_other_history(state: &NodeState, address: &str) -> bool {
     let Some(server) = state.server.get() else {
         return false;
     };
-    match server.quarantine() {
-        Some(Quarantine::Detached { former_address, left_behind, .. }) => {
-            former_address == address || left_behind.iter().any(|other| other == address)
-        }
-        _ => matches!(
-            server.conflicts().foreign.get(address),
-            Some(Relation::RecoveredFromThis | Relation::SourceOfRecovery | Relation::RecoveredAlike)
-        ),
-    }
+    matches!(
+        server.conflicts().foreign.get(address),
+        Some(Relation::RecoveredFromThis | Relation::SourceOfRecovery | Relation::RecoveredAlike)
+    )
 }
 
 /// A connection to the recovery service of another node.

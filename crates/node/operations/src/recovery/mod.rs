@@ -6,9 +6,11 @@
 
 pub(crate) mod backups;
 mod copies;
+pub(crate) mod entry;
 pub(crate) mod execute;
 mod facts;
 pub(crate) mod metadata;
+pub(crate) mod moves;
 pub(crate) mod overview;
 mod plan;
 mod processes;

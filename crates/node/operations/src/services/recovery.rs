@@ -14,15 +14,16 @@ use abide_rpc::proto::partition::{Empty, SnapshotRequest, snapshot_reply, snapsh
 use abide_rpc::proto::recovery::recovery_server::Recovery;
 use abide_rpc::proto::recovery::{
     BackupsSurvey, CarriedOut, CarryOutPlan, CopiesPurged, FindBackups, FindLostCalls, LogRecoveryOrdered, LogsSurvey,
-    LostCall, LostCalls, MetadataHolding, MetadataRecovered, MetadataSurvey, PlanOptions, PurgeCopies, RecoverLog,
-    RecoverMetadata, RecoveryPlan, SnapshotsSurvey, StrandedInvocation, SurveyLogs, SurveyMetadata,
+    LostCall, LostCalls, MetadataHolding, MetadataRecovered, MetadataSurvey, MoveConfirmation, MoveConfirmed,
+    PlanOptions, PurgeCopies, RecoverLog, RecoverMetadata, RecoveryPlan, SnapshotsSurvey, StrandedInvocation,
+    SurveyLogs, SurveyMetadata,
 };
 use abide_types::{NodeId, PartitionId, error_chain};
 use tonic::{Request, Response, Status};
 
 use crate::backups::check_destination;
 use crate::recovery::survey::Survey;
-use crate::recovery::{backups, execute, metadata, overview, snapshots};
+use crate::recovery::{backups, entry, execute, metadata, moves, overview, snapshots};
 
 /// Time for the reply to reach the client before the node stops.
 const REPLY_DELAY: Duration = Duration::from_millis(500);
@@ -82,6 +83,12 @@ impl RecoveryService {
             RecoveryError::NoMember | RecoveryError::Moved { .. } => Status::aborted(error.to_string()),
         })?;
         tracing::warn!("an operator recovers the cluster from the metadata of this node");
+        // This process keeps waiting. Only the next one, which has the new fingerprint, may contact other nodes.
+        if let Some(change) = self.state.pending_move()
+            && let Err(reason) = (change.store)()
+        {
+            tracing::warn!(reason, "cannot store the new address; the next start waits for a confirmation");
+        }
         let restart = Arc::clone(&self.restart);
         tokio::spawn(async move {
             abide_clock::sleep(REPLY_DELAY).await;
@@ -103,10 +110,11 @@ impl Recovery for RecoveryService {
             return Ok(Response::new(MetadataSurvey {
                 servers: metadata::own(&self.state).into_iter().collect(),
                 answered_by: self.state.config.node_name.clone(),
+                moved: metadata::own_move(&self.state).into_iter().collect(),
                 ..MetadataSurvey::default()
             }));
         }
-        Ok(Response::new(metadata::survey_for_recovery(&self.state).await?))
+        Ok(Response::new(entry::survey_for_recovery(&self.state).await?))
     }
 
     async fn go_on_with_metadata(
@@ -114,7 +122,7 @@ impl Recovery for RecoveryService {
         request: Request<RecoverMetadata>,
     ) -> Result<Response<MetadataRecovered>, Status> {
         let request = request.into_inner();
-        let survey = metadata::survey_for_recovery(&self.state).await?;
+        let survey = entry::survey_for_recovery(&self.state).await?;
         let mut servers = survey.servers.iter();
         let Some(chosen) = servers.find(|found| is_confirmed(found, &request)) else {
             return Err(Status::aborted("the server with the confirmed metadata no longer answers"));
@@ -126,6 +134,11 @@ impl Recovery for RecoveryService {
         let client = metadata::client(&self.state, address).await;
         let mut client = client.map_err(|reason| Status::unavailable(format!("{address}: {reason}")))?;
         client.go_on_with_metadata(request).await
+    }
+
+    async fn confirm_move(&self, request: Request<MoveConfirmation>) -> Result<Response<MoveConfirmed>, Status> {
+        let address = request.into_inner().address;
+        moves::confirm(&self.state, &address).await.map(Response::new)
     }
 
     async fn logs(&self, request: Request<SurveyLogs>) -> Result<Response<LogsSurvey>, Status> {
@@ -160,10 +173,10 @@ impl Recovery for RecoveryService {
 
     async fn plan_recovery(&self, request: Request<PlanOptions>) -> Result<Response<RecoveryPlan>, Status> {
         let options = request.into_inner();
-        if let Some(mut delegate) = metadata::delegate(&self.state).await {
+        if let Some(mut delegate) = entry::delegate(&self.state).await {
             return delegate.plan_recovery(options).await;
         }
-        let servers = metadata::survey_for_recovery(&self.state).await?;
+        let servers = entry::survey_for_recovery(&self.state).await?;
         let is_superseded = |member: &Member| {
             abide_recovery::best_server(&servers).is_some_and(|best| best.former.contains(&member.joined.fingerprint))
         };
@@ -184,7 +197,7 @@ impl Recovery for RecoveryService {
 
     async fn carry_out(&self, request: Request<CarryOutPlan>) -> Result<Response<CarriedOut>, Status> {
         let request = request.into_inner();
-        if let Some(mut delegate) = metadata::delegate(&self.state).await {
+        if let Some(mut delegate) = entry::delegate(&self.state).await {
             return delegate.carry_out(request).await;
         }
         let survey = self.survey(request.options.unwrap_or_default())?;
@@ -201,7 +214,7 @@ impl Recovery for RecoveryService {
 
     async fn survey_backups(&self, request: Request<FindBackups>) -> Result<Response<BackupsSurvey>, Status> {
         let request = request.into_inner();
-        if let Some(mut delegate) = metadata::delegate(&self.state).await {
+        if let Some(mut delegate) = entry::delegate(&self.state).await {
             return delegate.survey_backups(request).await;
         }
         let view = match self.state.member.get() {
@@ -223,7 +236,7 @@ impl Recovery for RecoveryService {
 
     async fn list_lost_calls(&self, request: Request<FindLostCalls>) -> Result<Response<LostCalls>, Status> {
         let request = request.into_inner();
-        if let Some(mut delegate) = metadata::delegate(&self.state).await {
+        if let Some(mut delegate) = entry::delegate(&self.state).await {
             return delegate.list_lost_calls(request).await;
         }
         let client = self.processors()?.router();

@@ -5,7 +5,9 @@ use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 
 use abide_clock::simulated::{self, Simulated};
-use abide_rpc::proto::recovery::{CarriedOut, MetadataRecovered, MetadataSurvey, MissingNode, PartitionCopy};
+use abide_rpc::proto::recovery::{
+    CarriedOut, MetadataRecovered, MetadataSurvey, MissingNode, MoveConfirmed, PartitionCopy,
+};
 
 use super::*;
 
@@ -123,6 +125,40 @@ fn an_abandoned_server_is_not_mistaken_for_the_best_one_with_the_same_id() {
     assert_eq!(check::<String>(&plan).unwrap(), Some(&current));
 }
 
+#[test]
+fn a_move_needs_a_confirmation_that_covers_no_loss() {
+    let waiting = || with_moved("n1", loss(90));
+    assert_eq!(run(&[waiting()], 0), "ask 0; NotConfirmed");
+    assert_eq!(run(&[waiting(), waiting(), healthy()], 1), "ask 0; confirm n1:2; done at 2");
+    assert_eq!(run(&[waiting(), waiting(), loss(90)], 1), "ask 0; confirm n1:2; ask 2; NotConfirmed");
+}
+
+#[test]
+fn the_copy_of_a_running_node_is_not_confirmed() {
+    let plan = with_moved("n3", RecoveryPlan { running: names(&["n3"]), ..healthy() });
+    assert_eq!(run(&[plan], 1), "done at 0");
+}
+
+#[test]
+fn moves_are_confirmed_only_after_the_metadata_is_recovered() {
+    let before = || with_moved("n4", no_majority());
+    let recovered = |running: &[&str]| RecoveryPlan {
+        metadata: survey(vec![server("n3", NEW)], true),
+        running: names(running),
+        ..loss(90)
+    };
+    let plans =
+        [before(), before(), before(), with_moved("n4", recovered(&["n3"])), recovered(&["n3", "n4"]), healthy()];
+    assert_eq!(run(&plans, 1), "ask 0; recover metadata 7; confirm n4:2; done at 5");
+}
+
+/// `plan`, in which the node `name` waits at a new port.
+fn with_moved(name: &str, mut plan: RecoveryPlan) -> RecoveryPlan {
+    let node = MovedNode { name: name.to_owned(), address: format!("{name}:2"), former_address: format!("{name}:1") };
+    plan.metadata.as_mut().unwrap().moved.push(node);
+    plan
+}
+
 fn names(names: &[&str]) -> Vec<String> {
     names.iter().map(|name| (*name).to_owned()).collect()
 }
@@ -218,6 +254,11 @@ impl Operator for Script<'_> {
     async fn recover_metadata(&self, order: RecoverMetadata) -> Result<MetadataRecovered, String> {
         self.note(format!("recover metadata {}", order.fingerprint));
         Ok(MetadataRecovered { fingerprint: NEW })
+    }
+
+    async fn confirm_move(&self, request: MoveConfirmation) -> Result<MoveConfirmed, String> {
+        self.note(format!("confirm {}", request.address));
+        Ok(MoveConfirmed::default())
     }
 
     async fn carry_out(&self, confirmed: CarryOutPlan) -> Result<CarriedOut, String> {

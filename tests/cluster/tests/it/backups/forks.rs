@@ -10,9 +10,11 @@ use abide_test_cluster::{Cluster, Options};
 use super::damage::{add, back_up, counting_cluster, empty_cluster, follow_advice, place};
 use super::{next_backup, printed};
 
-/// Copies the directory of a single node to a stopped node with other addresses. The original runs again afterwards.
+/// Copies the directory of a single node to a stopped node that accepts its other addresses. The original runs again
+/// afterwards.
 async fn copy_of(original: &mut Cluster, config: &str) -> Cluster {
     original.terminate(0).await;
+    let config = format!("{config}accept-new-address = true\n");
     let copy = Cluster::prepare(1, Options::small().with_partitions(1).with_config(config));
     fs::create_dir_all(copy.data(0).parent().unwrap()).unwrap();
     assert!(Command::new("cp").arg("-a").arg(original.data(0)).arg(copy.data(0)).status().unwrap().success());

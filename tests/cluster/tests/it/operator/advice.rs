@@ -45,7 +45,8 @@ async fn a_dead_node_is_removed_as_advised() {
 async fn a_node_that_advertises_the_address_of_another_one_is_corrected_as_advised() {
     let mut cluster = start().await;
     cluster.terminate(2).await;
-    cluster.set_environment(2, vec![("ABIDE_ADVERTISED_ADDRESS".into(), cluster.node_address(0))]);
+    let accepted = ("ABIDE_ACCEPT_NEW_ADDRESS".to_owned(), "true".to_owned());
+    cluster.set_environment(2, vec![("ABIDE_ADVERTISED_ADDRESS".into(), cluster.node_address(0)), accepted]);
     cluster.start_node(2);
     for node in 0..2 {
         observe::logged(&cluster, node, "the `advertised-address`").await;
@@ -58,6 +59,7 @@ async fn a_node_that_advertises_the_address_of_another_one_is_corrected_as_advis
     cluster.kill(2);
     cluster.set_environment(2, Vec::new());
     cluster.start_node(2);
+    observe::succeeds(&cluster, 2, "nodes confirm-move").await;
     observe::healthy(&cluster).await;
 }
 

@@ -33,6 +33,20 @@ impl ControlPlane {
     pub fn clone_metadata(&mut self, twin: HostId, original: HostId) {
         self.nodes[twin].disk.restore(self.copy_disk(original));
         *self.nodes[twin].fingerprint.lock() = *self.nodes[original].fingerprint.lock();
+        *self.nodes[twin].moved_from.lock() = Some(self.nodes[original].address.clone());
+    }
+
+    /// Whether a host runs, and waits until its move is confirmed.
+    pub fn waits_at_new_address(&self, host: HostId) -> bool {
+        self.nodes[host].running.lock().as_ref().is_some_and(|state| state.pending_move().is_some())
+    }
+
+    /// Lets the process of a host continue as if it had been started with `accept-new-address`.
+    pub fn accept_new_address(&self, host: HostId) {
+        let state = self.nodes[host].running.lock().clone();
+        if let Some(change) = state.as_ref().and_then(|state| state.pending_move()) {
+            change.is_pending.send_replace(false);
+        }
     }
 
     /// Lets the configurations of these hosts list only each other, from their next start on.

@@ -1,10 +1,10 @@
-//! Runs `abidectl recover` at a copy, and confirms each plan. Start at [`recover`].
+//! Runs `abidectl recover` at a copy, and confirms each loss. Start at [`recover`].
 
-use abide_recovery::{Operator, Progress, Recovered, Stop};
+use abide_recovery::{Operator, Progress, Recovered, Stop, moved_nodes};
 use abide_rpc::proto::recovery::recovery_client::RecoveryClient;
 use abide_rpc::proto::recovery::{
-    BackupsSurvey, CarriedOut, CarryOutPlan, FindBackups, FindLostCalls, LostCalls, MetadataRecovered, PlanOptions,
-    RecoverMetadata, RecoveryPlan,
+    BackupsSurvey, CarriedOut, CarryOutPlan, FindBackups, FindLostCalls, LostCalls, MetadataRecovered,
+    MoveConfirmation, MoveConfirmed, PlanOptions, RecoverMetadata, RecoveryPlan,
 };
 use tonic::Status;
 
@@ -34,6 +34,10 @@ impl Operator for Careless {
         self.0.call(move |to| async move { RecoveryClient::new(to).go_on_with_metadata(order).await }).await
     }
 
+    async fn confirm_move(&self, request: MoveConfirmation) -> Result<MoveConfirmed, Status> {
+        self.0.call(|to| async { RecoveryClient::new(to).confirm_move(request).await }).await
+    }
+
     async fn carry_out(&self, confirmed: CarryOutPlan) -> Result<CarriedOut, Status> {
         self.0.call(|to| async { RecoveryClient::new(to).carry_out(confirmed).await }).await
     }
@@ -42,8 +46,10 @@ impl Operator for Careless {
         self.0.call(|to| async { RecoveryClient::new(to).list_lost_calls(page).await }).await
     }
 
-    fn confirm(&mut self, _: &RecoveryPlan, _: &BackupsSurvey) -> bool {
-        true
+    /// Declines only a plan that asks nothing but whether the copies are nodes that have moved.
+    fn confirm(&mut self, plan: &RecoveryPlan, _: &BackupsSurvey) -> bool {
+        let recovers_metadata = plan.metadata.as_ref().is_some_and(|survey| !survey.quorum);
+        recovers_metadata || moved_nodes(plan).next().is_none()
     }
 
     fn report(&mut self, progress: &Progress) {

@@ -208,6 +208,9 @@ impl<'a> Day<'a> {
         }
         self.start(hosts)?;
         self.cluster.settle(MOVED_MAX)?;
+        self.count_quarantines();
+        // Beside its running original, even a copy that accepts new addresses does no harm.
+        self.cluster.accept_new_address(self.console);
         self.cluster.run_for(NOTICED_AFTER)?;
         self.count_quarantines();
         if !self.staging.orders.take_acknowledged().is_empty() {
@@ -237,10 +240,12 @@ impl<'a> Day<'a> {
 
     fn count_quarantines(&self) {
         let hosts = [self.originals(), self.staging.hosts()].concat();
+        if hosts.iter().any(|host| self.cluster.waits_at_new_address(*host)) {
+            coverage::reach(Situation::CopyHasWaited);
+        }
         for quarantine in hosts.into_iter().filter_map(|host| self.cluster.quarantine(host)) {
             coverage::reach(match quarantine {
                 Quarantine::Duplicate { .. } => Situation::QuarantinedDuplicate,
-                Quarantine::Detached { .. } => Situation::QuarantinedDetached,
                 Quarantine::Restored { .. } => Situation::QuarantinedByRestore,
             });
         }

@@ -1,7 +1,5 @@
 //! Restarts nodes at other addresses, as a scheduler of containers does. Start at [`move_some`].
 
-use abide_metadata::Quarantine;
-
 use crate::control::cluster::ControlPlane;
 use crate::control::hosts::HostId;
 use crate::coverage;
@@ -44,17 +42,6 @@ pub(super) fn list_all(cluster: &mut ControlPlane) {
     let running: Vec<HostId> = (0..cluster.count()).filter(|host| cluster.is_started(*host)).collect();
     running.iter().for_each(|host| cluster.kill(*host));
     running.iter().for_each(|host| cluster.start(*host));
-}
-
-/// Follows the advice of each node that may be a copy: adds the addresses that it names to its list, and restarts it.
-pub(super) fn list_former(cluster: &mut ControlPlane) {
-    for host in 0..cluster.count() {
-        if let Some(Quarantine::Detached { left_behind, .. }) = cluster.quarantine(host) {
-            cluster.kill(host);
-            cluster.list_also(host, left_behind);
-            cluster.start(host);
-        }
-    }
 }
 
 /// Gives each of these stopped nodes the address of the next one.

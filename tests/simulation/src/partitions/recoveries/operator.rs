@@ -11,7 +11,7 @@ use abide_recovery::{Advice, Operator, Progress, Recovered, Stop, changes};
 use abide_rpc::proto::recovery::recovery_client::RecoveryClient;
 use abide_rpc::proto::recovery::{
     BackupsSurvey, CarriedOut, CarryOutPlan, FindBackups, FindLostCalls, FoundBackup, LostCalls, MetadataRecovered,
-    PartitionPlan, PlanOptions, RecoverMetadata, RecoveryPlan,
+    MoveConfirmation, MoveConfirmed, PartitionPlan, PlanOptions, RecoverMetadata, RecoveryPlan,
 };
 use abide_types::PartitionId;
 use parking_lot::{Mutex, MutexGuard};
@@ -152,6 +152,10 @@ impl Operator for Terminal {
 
     async fn recover_metadata(&self, order: RecoverMetadata) -> Result<MetadataRecovered, Status> {
         self.ctl.call(move |to| async move { RecoveryClient::new(to).go_on_with_metadata(order).await }).await
+    }
+
+    async fn confirm_move(&self, request: MoveConfirmation) -> Result<MoveConfirmed, Status> {
+        self.ctl.call(|to| async { RecoveryClient::new(to).confirm_move(request).await }).await
     }
 
     async fn carry_out(&self, confirmed: CarryOutPlan) -> Result<CarriedOut, Status> {

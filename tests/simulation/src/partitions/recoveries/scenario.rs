@@ -315,7 +315,6 @@ impl Loss<'_> {
             if now() > deadline {
                 return Err(Violation(format!("status does not advise the recovery: {advice:?}")));
             }
-            addresses::list_former(self.cluster);
             self.cluster.run_for(Duration::from_secs(1))?;
         }
     }
@@ -333,7 +332,6 @@ impl Loss<'_> {
             while !command.is_finished() && !is_due(failure_at) && !is_due(move_at) && now() < deadline {
                 self.cluster.run_for(LOOK_INTERVAL)?;
                 self.start_lacking_nodes();
-                addresses::list_former(self.cluster);
             }
             if !command.is_finished() && move_at.take_if(|at| now() >= *at).is_some() {
                 command.abort();

@@ -1,9 +1,8 @@
 //! A copy of a directory keeps away from its original, and a node that has moved finds its cluster.
 
 use abide_clock::sleep;
-use abide_types::NodeId;
 
-use super::machine::{Machine, SETTLE_TIME, simulate, three, until};
+use super::machine::{Machine, SETTLE_TIME, simulate, three};
 use crate::{ProvisionError, ProvisionSettings, Quarantine};
 
 const COPIES: [&str; 3] = ["c1", "c2", "c3"];
@@ -92,34 +91,23 @@ fn a_copy_with_the_same_configuration_waits_and_its_original_does_not() {
 }
 
 #[test]
-fn a_majority_of_copies_does_not_take_over_the_remaining_original() {
-    simulate(async {
-        let mut originals = stopped_three().await;
-        let mut copies = copies_of(&originals, 2);
-        start(&mut copies).await;
-        let quarantine =
-            |answering| Quarantine::Detached { former_address: "n1".into(), left_behind: vec!["n3".into()], answering };
-        assert_eq!(copies[0].server().quarantine(), Some(quarantine(None)));
-        start(&mut originals[2..]).await;
-        assert_eq!(copies[0].server().quarantine(), Some(quarantine(Some("n3".into()))));
-        assert_untouched(&originals[2]);
-        assert!(copies.iter().all(|copy| !copy.server().is_leader()));
-    });
-}
-
-#[test]
-fn copies_of_all_nodes_wait_while_one_original_runs() {
-    simulate(async {
-        let mut originals = stopped_three().await;
-        let mut copies = copies_of(&originals, 3);
-        start(&mut originals[2..]).await;
-        start(&mut copies).await;
-        let answering = Some("n3".into());
-        let quarantine =
-            Quarantine::Detached { former_address: "n1".into(), left_behind: vec!["n3".into()], answering };
-        assert_eq!(copies[0].server().quarantine(), Some(quarantine));
-        assert_untouched(&originals[2]);
-    });
+fn copies_call_nobody_and_take_over_no_original_while_their_moves_are_pending() {
+    for count in 1..=3 {
+        simulate(async {
+            let mut originals = stopped_three().await;
+            let mut copies = copies_of(&originals, count);
+            for copy in &mut copies {
+                copy.options.addresses.extend(["n2", "n3"].map(String::from));
+                copy.options.is_move_pending.send_replace(true);
+            }
+            start(&mut originals[1..]).await;
+            start(&mut copies).await;
+            originals[1..].iter().for_each(assert_untouched);
+            assert!(copies.iter().all(|copy| !copy.server().is_leader()));
+            let calls = originals[0].network.calls.lock();
+            assert!(calls.iter().all(|call| call.from.starts_with('n')), "{calls:?}");
+        });
+    }
 }
 
 #[test]
@@ -166,30 +154,19 @@ fn a_directory_of_an_older_version_waits_only_for_its_original() {
 }
 
 #[test]
-fn nodes_that_have_moved_continue_when_they_list_the_address_that_the_quarantine_names() {
+fn a_majority_continues_when_its_moves_are_confirmed() {
     simulate(async {
         let originals = stopped_three().await;
         let mut moved = copies_of(&originals, 2);
-        moved[0].options.addresses.push("n3".into());
+        for machine in &moved {
+            machine.options.is_move_pending.send_replace(true);
+        }
         start(&mut moved).await;
-        assert_eq!(registered_addresses(&moved[1]), ["c1", "c2", "n3"]);
-    });
-}
-
-#[test]
-fn nodes_with_new_addresses_and_the_same_list_need_only_a_majority() {
-    simulate(async {
-        let mut originals = three().await;
-        for original in &mut originals {
-            original.options.addresses = COPIES.map(String::from).into();
-            original.restart().await;
-            original.join().await;
+        assert_eq!(registered_addresses(&moved[1]), ["n1", "n2", "n3"]);
+        for machine in &moved {
+            machine.options.is_move_pending.send_replace(false);
         }
-        for original in &originals {
-            original.stop().await;
-        }
-        let mut moved = copies_of(&originals, 3);
-        start(&mut moved[..2]).await;
+        sleep(SETTLE_TIME).await;
         assert_eq!(registered_addresses(&moved[1]), ["c1", "c2", "n3"]);
     });
 }
@@ -199,9 +176,7 @@ fn a_cluster_that_has_moved_as_a_whole_never_calls_a_former_address_again() {
     simulate(async {
         let mut originals = stopped_three().await;
         let mut copies = copies_of(&originals, 3);
-        // The third one answers, but fails before it asks to be registered.
-        copies[2].start().await;
-        start(&mut copies[..2]).await;
+        start(&mut copies).await;
         copies[2].stop().await;
         assert_eq!(registered_addresses(&copies[0]), COPIES);
 
@@ -213,29 +188,6 @@ fn a_cluster_that_has_moved_as_a_whole_never_calls_a_former_address_again() {
         originals.iter().for_each(assert_untouched);
         let calls = originals[0].network.calls.lock();
         assert!(calls.iter().all(|call| call.from[..1] == call.to[..1]), "{calls:?}");
-    });
-}
-
-#[test]
-fn a_cluster_has_moved_as_a_whole_only_with_its_nodes_that_have_no_server() {
-    simulate(async {
-        let originals = three().await;
-        let mut worker = Machine::new("worker", &originals[0].network);
-        worker.options.addresses.push("n1".into());
-        drop(worker.join_as_client().await.unwrap());
-        sleep(SETTLE_TIME).await;
-        for original in &originals {
-            original.stop().await;
-        }
-        let mut copies = copies_of(&originals, 3);
-        start(&mut copies).await;
-        let quarantine = copies[0].server().quarantine();
-        assert!(
-            matches!(&quarantine, Some(Quarantine::Detached { left_behind, .. }) if left_behind == &["worker"]),
-            "{quarantine:?}"
-        );
-        worker.clone_to("c4", &COPIES).join_as_client().await.unwrap();
-        until("the new address", || copies[0].server().nodes().get(NodeId(4)).unwrap().address == "c4").await;
     });
 }
 

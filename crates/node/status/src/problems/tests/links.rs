@@ -39,7 +39,7 @@ fn another_node_at_the_address_names_the_option() {
     lose(&mut cluster, 3, Answer::OtherNode, MISDIRECTED);
     expect![[r#"
         N3 (n3) does not answer: the `advertised-address` n1:5122 leads to N1, not N3 [node-dead]
-            set `advertised-address` of N3 to an address at which the other nodes reach it, and restart it; if its disk is lost, see docs/operate/recovery.md
+            set `advertised-address` of N3 to an address at which the other nodes reach it, restart it, and confirm its move; if its disk is lost, see docs/operate/recovery.md
         2 of 3 voting metadata servers are reachable: after one more failure, metadata cannot change and leaders cannot fail over [metadata-at-risk]
             repair the connections to N3 as their own problems advise
         no spare replica, one more failure stops writes: partitions 0, 1 [partitions-at-risk]
@@ -95,7 +95,7 @@ fn a_broken_link_names_the_error_of_either_end() {
     status(&mut cluster, 2).link_failures.push(failure(3, Answer::OtherNode, MISDIRECTED));
     expect![[r#"
         the link between N3 (n3) and N2 (n2) is broken in at least one direction: N2 cannot reach N3: the `advertised-address` n1:5122 leads to N1, not N3 [link-broken]
-            set `advertised-address` of N3 to an address at which the other nodes reach it, and restart it
+            set `advertised-address` of N3 to an address at which the other nodes reach it, restart it, and confirm its move
     "#]]
     .assert_eq(&page(&cluster));
 }
