@@ -168,8 +168,8 @@ pub enum NodeError {
     /// The data on disk was prepared for the next start. The service manager restarts the process.
     #[error("restart required: {0}")]
     RestartRequired(String),
-    /// The data directory is an older copy. The program starts again, which replaces the stores with empty ones.
-    #[error("{0}; starting again with empty stores")]
+    /// The data directory is an older copy. The program starts again, which replaces its log and metadata with empty ones.
+    #[error("{0}; starting again with an empty log and empty metadata")]
     Outdated(ServerFailure),
     /// The outdated stores cannot be moved.
     #[error("cannot move the outdated stores in the data directory aside")]

@@ -107,7 +107,7 @@ pub(crate) async fn start(
     }
 
     let (metadata, joined) = join::join(&state).await?;
-    join::claim_data(&state, &metadata).await?;
+    join::claim_data(&state, &metadata, storage.stores.as_deref()).await?;
     moved::store_address(&state.config)?;
     join::check_membership(&metadata, joined, &options.supports)?;
     let parts = Parts {

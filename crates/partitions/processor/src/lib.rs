@@ -32,6 +32,7 @@ pub use abide_partition_client::{PartitionClient as Router, api};
 pub use abide_scheduler::{Backlog, Blocked, Limits as SchedulerLimits};
 /// The version of the state machine that this program computes.
 pub use abide_state_machine::VERSION as STATE_MACHINE_VERSION;
+pub use former::doubt_stores;
 pub use limits::ProcessorOptions;
 pub use log_trim::DurabilityMode;
 pub use node::chain_store::Chains;

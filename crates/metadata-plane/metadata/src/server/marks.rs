@@ -1,7 +1,7 @@
 //! Stores and exchanges the marks of [`super::progress`], and acts if this server's directory has gone back in time.
 //!
 //! An outdated server waits until the other servers have a majority without it. It then fails, so that its node
-//! restarts with empty stores. It does not fail earlier, because its data may be the best that is left. Start at
+//! restarts with an empty log. It does not fail earlier, because its data may be the best that is left. Start at
 //! [`Core::compare_marks`].
 
 use std::io;

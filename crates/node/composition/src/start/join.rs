@@ -6,6 +6,7 @@ use std::time::Duration;
 use abide_metadata::{JoinError, Joined, Metadata, Supports};
 use abide_node_operations::kubernetes::{StatefulSet, replacing};
 use abide_node_status::state::{JoinBlocker, NodeState};
+use abide_partition_store::PartitionStores;
 use abide_types::NodeIncarnation;
 use futures::FutureExt as _;
 
@@ -93,19 +94,27 @@ fn timed_out(state: &NodeState) -> NodeError {
     NodeError::NotJoined { waited, reason }
 }
 
-/// Checks that the data in this node's directory belongs to the cluster that it has joined.
-pub(super) async fn claim_data(state: &NodeState, metadata: &Metadata) -> Result<(), NodeError> {
-    outdated::finish(&state.config.node_dir()).map_err(NodeError::MoveAside)?;
+/// Checks that the data in this node's directory belongs to the cluster that it has joined. Partition stores from an older
+/// copy of the directory are marked as unproven.
+pub(super) async fn claim_data(
+    state: &NodeState,
+    metadata: &Metadata,
+    stores: Option<&PartitionStores>,
+) -> Result<(), NodeError> {
     let mut views = metadata.watch();
     let view = views.wait_for(|view| view.cluster.is_some()).await;
     // An error means that the node stops.
-    if let Ok(view) = view
-        && let Some(cluster) = &view.cluster
+    let Some(cluster) = view.ok().and_then(|view| view.cluster.clone()) else {
+        return Ok(());
+    };
+    let directory = state.config.node_dir();
+    if let Some(stores) = stores
+        && outdated::is_replacing(&directory).map_err(NodeError::MoveAside)?
     {
-        let former = &cluster.former_fingerprints;
-        data_dir::claim(&state.config.node_dir(), cluster.fingerprint, former)?;
+        abide_processor::doubt_stores(stores, cluster.partitions).map_err(NodeError::MoveAside)?;
     }
-    Ok(())
+    outdated::finish(&directory).map_err(NodeError::MoveAside)?;
+    Ok(data_dir::claim(&directory, cluster.fingerprint, &cluster.former_fingerprints)?)
 }
 
 /// Fails if this process cannot stay in its cluster, for example because its version is too old. A running member also

@@ -2,6 +2,9 @@
 //!
 //! A process cannot move stores that it has opened. It leaves a file ([`mark`]), and the next start moves them
 //! ([`move_aside`]). Each step can be repeated after a crash.
+//!
+//! Only the log and the metadata move, because they have forgotten votes and acknowledgements. The partition stores can be
+//! the last copies of their data, so they stay, and need a proof before a replica uses them.
 
 use std::fs;
 use std::io::{self, Write as _};
@@ -11,7 +14,7 @@ use std::path::Path;
 const OUTDATED: &str = "outdated";
 /// The same file after that, until the cluster knows the new stores.
 const REPLACES: &str = "replaces";
-const STORES: [&str; 3] = ["log", "partitions", "metadata"];
+const STORES: [&str; 2] = ["log", "metadata"];
 
 /// Orders the next start to move the stores aside.
 pub(crate) fn mark(node: &Path, directory: u64) -> io::Result<()> {
@@ -38,9 +41,14 @@ pub(crate) fn move_aside(node: &Path) -> io::Result<Option<u64>> {
         abide_durable::sync_directory(&aside)?;
         abide_durable::sync_directory(node)?;
         abide_durable::rename(&node.join(OUTDATED), &node.join(REPLACES))?;
-        tracing::warn!(aside = %aside.display(), "moved the outdated stores aside; joining with empty ones");
+        tracing::warn!(aside = %aside.display(), "moved the outdated log and metadata aside; joining with empty ones");
     }
     read(&node.join(REPLACES))
+}
+
+/// Whether the stores were moved, and [`finish`] has not been called since.
+pub(crate) fn is_replacing(node: &Path) -> io::Result<bool> {
+    node.join(REPLACES).try_exists()
 }
 
 /// The cluster has registered the new stores.
@@ -99,7 +107,8 @@ mod tests {
     fn the_next_start_completes_a_move_that_has_failed() {
         let node = tempfile::tempdir().unwrap();
         let node = node.path();
-        let stores = ["log", "partitions", "metadata"];
+        let stores = ["log", "metadata"];
+        fs::create_dir(node.join("partitions")).unwrap();
         for name in stores {
             fs::create_dir(node.join(name)).unwrap();
         }
@@ -114,6 +123,7 @@ mod tests {
             assert!(aside.join(name).exists(), "{name}");
             assert!(!node.join(name).exists(), "{name}");
         }
+        assert!(node.join("partitions").exists());
     }
 
     #[test]

@@ -11,6 +11,16 @@ use std::path::PathBuf;
 use abide_partition_store::PartitionStores;
 use abide_types::PartitionId;
 
+/// Makes each store a former one without proof, because its directory has gone back in time. Call this before the replicas
+/// start. A leader then proves or rejects the store, and a recovery offers it if the partition has no better copy.
+///
+/// # Errors
+/// A note cannot be written.
+pub fn doubt_stores(stores: &PartitionStores, partitions: u16) -> io::Result<()> {
+    let mut stored = (0..partitions).map(PartitionId).filter(|partition| stores.contains(*partition));
+    stored.try_for_each(|partition| Doubt::about(stores, partition).note())
+}
+
 /// The note for one store, which may not exist.
 pub(crate) struct Doubt {
     path: PathBuf,

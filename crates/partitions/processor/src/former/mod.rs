@@ -13,6 +13,7 @@ mod proof;
 pub(crate) use custody::keep;
 pub(crate) use disposal::Fate;
 pub(crate) use doubt::Doubt;
+pub use doubt::doubt_stores;
 
 #[cfg(test)]
 mod tests;
