@@ -23,8 +23,9 @@ impl std::fmt::Display for Quarantine {
         match self {
             Self::Duplicate { address } => write!(
                 f,
-                "this data directory is a copy of the node at {address}; stop this process; to make a staging cluster, \
-                 restore a backup instead of copying directories; see \"Make a staging cluster\" in docs/operate/backup.md"
+                "this data directory is a copy of the node at {address}; stop this process; to make a staging \
+                 cluster, restore a backup instead of copying directories; see \"Make a staging cluster\" in \
+                 docs/operate/backup.md"
             ),
             Self::Restored { address } => write!(
                 f,

@@ -46,7 +46,8 @@ impl Obstacle {
     pub(super) fn advice(self, node: u32) -> String {
         match self {
             Self::OtherNode => format!(
-                "set `advertised-address` of N{node} to an address at which the other nodes reach it, restart it, and confirm its move"
+                "set `advertised-address` of N{node} to an address at which the other nodes reach it, restart it, \
+                 and confirm its move"
             ),
             Self::Tls => format!(
                 "check `tls.mode`, the certificates and `tls.authority-file` of N{node} and of the node that connects to it; \
