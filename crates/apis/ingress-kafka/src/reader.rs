@@ -134,7 +134,7 @@ impl Reader {
 
     /// Gets the start offsets. Polls the client meanwhile, so that it can authenticate.
     async fn start(&self, consumer: &Arc<Consumer>) -> Result<StartOffsets, StartError> {
-        let start = StartOffsets::load(&self.metadata, &self.subscription, self.group(), consumer);
+        let start = StartOffsets::load(&self.metadata, &self.subscription, &self.properties, consumer);
         let mut start = std::pin::pin!(start);
         loop {
             let error = tokio::select! {

@@ -5,6 +5,9 @@
 //! the ends in the metadata plane. A partition that is missing there was added later and is read
 //! from its beginning. Start at [`StartOffsets::load`].
 //!
+//! A subscription that takes a group over stores the offsets of that group instead of the ends. The former consumer
+//! has read nothing of the other partitions, so they are also read from their beginning.
+//!
 //! The offsets have their own key, because earlier versions drop unknown fields of the schema. The
 //! key outlives the subscription, because a new one with the same id continues it.
 
@@ -16,12 +19,12 @@ use abide_metadata::{CommitError, Metadata, MetadataError, Txn};
 use abide_schema::{KafkaProperties, Subscription};
 use abide_types::Timestamp;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer as _, ConsumerContext, StreamConsumer};
-use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode};
+use rdkafka::error::{KafkaError, KafkaResult};
 use rdkafka::{Offset, TopicPartitionList};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::requests::{REQUEST_TIMEOUT, offsets, partition_list};
+use crate::requests::{self, REQUEST_TIMEOUT};
 
 /// The two names of the property that selects the start.
 pub(crate) const RESET_PROPERTIES: [&str; 2] = ["auto.offset.reset", "topic.auto.offset.reset"];
@@ -35,11 +38,21 @@ pub(crate) fn begins_at_end(properties: &KafkaProperties) -> bool {
     values.all(|value| matches!(&*value.to_lowercase(), "latest" | "largest" | "end"))
 }
 
+/// The consumer group.
+pub(crate) fn group(properties: &KafkaProperties) -> &str {
+    properties.get("group.id").map_or("", String::as_str)
+}
+
+/// Whether the group is the default one, which no other consumer has used.
+pub(crate) fn is_own_group(subscription: &Subscription, group: &str) -> bool {
+    group == subscription.id.to_string()
+}
+
 /// Waits some seconds until a consumer has stored the start of a new subscription. Returns whether the start is certain.
 ///
 /// A client that writes records right after it has created a subscription can then give them any timestamps.
 pub async fn await_start(metadata: &Metadata, subscription: &Subscription, properties: &KafkaProperties) -> bool {
-    let key = metadata_key(KEY_PREFIX, subscription, properties.get("group.id").map_or("", String::as_str));
+    let key = metadata_key(KEY_PREFIX, subscription, group(properties));
     let mut views = metadata.watch();
     let stored = views.wait_for(|view| view.raw(&key).is_some());
     !begins_at_end(properties) || matches!(tokio::time::timeout(REQUEST_TIMEOUT, stored).await, Ok(Ok(_)))
@@ -77,17 +90,18 @@ impl StartOffsets {
     pub(crate) async fn load(
         metadata: &Metadata,
         subscription: &Subscription,
-        group: &str,
+        properties: &KafkaProperties,
         consumer: &Arc<StreamConsumer<impl ConsumerContext + 'static>>,
     ) -> Result<Self, StartError> {
-        let key = metadata_key(KEY_PREFIX, subscription, group);
+        let key = metadata_key(KEY_PREFIX, subscription, group(properties));
         loop {
             if let Some(stored) = metadata.read(&key).await? {
                 return Ok(serde_json::from_slice(&stored.value)?);
             }
             let consumer = Arc::clone(consumer);
             let subscription = subscription.clone();
-            let asked = tokio::task::spawn_blocking(move || Self::find(&consumer, &subscription));
+            let properties = properties.clone();
+            let asked = tokio::task::spawn_blocking(move || Self::find(&consumer, &subscription, &properties));
             let found = asked.await??;
             let create = Txn::new().expect(&key, 0);
             let create = create.put(&key, serde_json::to_vec(&found)?);
@@ -100,19 +114,23 @@ impl StartOffsets {
         }
     }
 
-    /// Asks the brokers where the partitions ended when the subscription was created.
-    fn find(consumer: &StreamConsumer<impl ConsumerContext>, subscription: &Subscription) -> KafkaResult<Self> {
+    /// Asks the brokers where a former consumer has stopped, or else where the partitions ended when the subscription was
+    /// created.
+    fn find(
+        consumer: &StreamConsumer<impl ConsumerContext>,
+        subscription: &Subscription,
+        properties: &KafkaProperties,
+    ) -> KafkaResult<Self> {
         let topic = &subscription.topic;
-        let partitions = partitions(consumer, topic)?;
-        if partitions.is_empty() {
-            let offsets = BTreeMap::new();
-            return Ok(Self { offsets });
+        let partitions = requests::partitions(consumer, topic)?;
+        let asks_for_end = RESET_PROPERTIES.iter().any(|name| properties.contains_key(*name));
+        if !asks_for_end && !is_own_group(subscription, group(properties)) {
+            let offsets = requests::committed(consumer, topic, &partitions)?;
+            if !offsets.is_empty() {
+                return Ok(Self { offsets });
+            }
         }
-        let lookup = |time: Offset| {
-            let mut list = partition_list(topic, partitions.iter().copied());
-            list.set_all_offsets(time)?;
-            offsets(&consumer.offsets_for_times(list, REQUEST_TIMEOUT)?)
-        };
+        let lookup = |time: Offset| requests::offsets_at(consumer, topic, &partitions, time);
         let since = |time: Timestamp| lookup(Offset::Offset(time.0.try_into().unwrap_or(i64::MAX)));
         let mut offsets = lookup(Offset::End)?;
         // Records may have been written since the creation, while no consumer reached the brokers.
@@ -155,17 +173,5 @@ impl StartOffsets {
             consumer.commit(&started, CommitMode::Async)?;
         }
         Ok(first)
-    }
-}
-
-/// The partitions of a topic; none if it does not exist yet.
-fn partitions(consumer: &StreamConsumer<impl ConsumerContext>, topic: &str) -> KafkaResult<Vec<i32>> {
-    let metadata = consumer.fetch_metadata(Some(topic), REQUEST_TIMEOUT)?;
-    let found = metadata.topics().first();
-    let found = found.ok_or(KafkaError::MetadataFetch(RDKafkaErrorCode::UnknownTopic))?;
-    match found.error().map(RDKafkaErrorCode::from) {
-        None => Ok(found.partitions().iter().map(|partition| partition.id()).collect()),
-        Some(RDKafkaErrorCode::UnknownTopicOrPartition) => Ok(Vec::new()),
-        Some(code) => Err(KafkaError::MetadataFetch(code)),
     }
 }

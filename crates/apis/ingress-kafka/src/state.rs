@@ -12,6 +12,7 @@ use tokio::sync::watch;
 use crate::continuity::Continuity;
 use crate::options::KafkaOptions;
 use crate::outages::Reporter;
+use crate::start;
 
 /// The first and the longest pause before a session or a conversion is retried.
 pub(crate) const RETRY_AFTER: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(10));
@@ -33,7 +34,7 @@ pub(crate) struct Reader {
 impl Reader {
     /// The consumer group.
     pub(crate) fn group(&self) -> &str {
-        self.properties.get("group.id").map_or("", String::as_str)
+        start::group(&self.properties)
     }
 
     pub(crate) fn continuity(&self) -> Continuity {

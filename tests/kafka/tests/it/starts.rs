@@ -75,3 +75,29 @@ async fn an_existing_group_keeps_its_backlog_even_if_retention_has_shortened_it(
     setup.subscribe("k/orders", options).await;
     wait_for(&setup.endpoint, "backlog", 1).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_takeover_reads_the_partitions_without_an_offset_from_their_beginning_unless_latest_is_given() {
+    let setup = Setup::start().await;
+    let cases = [
+        ("default", json!({ "group.id": "default" }), 18),
+        ("latest", json!({ "group.id": "latest", "auto.offset.reset": "latest" }), 8),
+        ("unused", json!({ "group.id": "new" }), 0),
+    ];
+    for (topic, options, backlog) in cases {
+        setup.broker.create_topic(topic, 2).await;
+        for number in 0..20 {
+            setup.write(topic, number % 2, b"a", topic).await;
+        }
+        // The former consumer has committed only in the first partition.
+        setup.broker.reset_group(topic, topic, 2).await;
+        setup.subscribe(&format!("k/{topic}"), options).await;
+        // The object handles the records of a partition in order, so these are the last ones.
+        let last = format!("last of {topic}");
+        for partition in 0..2 {
+            setup.write(topic, partition, b"a", &last).await;
+        }
+        wait_for(&setup.endpoint, &last, 2).await;
+        assert_eq!(setup.endpoint.received(topic).len(), backlog, "{topic}");
+    }
+}
