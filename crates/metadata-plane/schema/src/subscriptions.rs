@@ -69,6 +69,18 @@ pub enum SubscriptionError {
     /// The id is in use.
     #[error("subscription {0} already exists")]
     Exists(SubscriptionId),
+    /// A request without an id differs from a subscription only in its options.
+    #[error(
+        "subscription {existing} has the same source and sink, but other options. To change its options, delete it, \
+         and create it again with the id '{existing}' and the same `group.id`. To run each record twice, set `id` to a \
+         new one, such as '{unused}'."
+    )]
+    Second {
+        /// The subscription that exists.
+        existing: SubscriptionId,
+        /// An id for a second one.
+        unused: SubscriptionId,
+    },
     /// The source names an unknown cluster.
     #[error("Kafka cluster '{name}' not found. Available clusters: {known:?}")]
     ClusterNotFound {
@@ -103,7 +115,8 @@ impl SubscriptionError {
     pub const fn code(&self) -> Option<ErrorCode> {
         match self {
             Self::Exists(_) | Self::HandlerNotFound(_) | Self::NotPublic(_) => Some(ErrorCode::Meta0009),
-            Self::ClusterNotFound { .. }
+            Self::Second { .. }
+            | Self::ClusterNotFound { .. }
             | Self::GroupNotChosen(_)
             | Self::Unsupported(_)
             | Self::NothingToRemove(_) => None,

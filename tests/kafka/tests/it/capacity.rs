@@ -24,7 +24,8 @@ async fn within_its_memory_a_node_catches_up_on_30_subscriptions() {
     let url = format!("{}/subscriptions", setup.cluster.admin(0));
     for group in 0..SUBSCRIPTIONS {
         let options = json!({"group.id": format!("group-{group}")});
-        let body = json!({"source": "kafka://k/orders", "sink": "service://Counter/add", "options": options});
+        let id = format!("sub_13unt3m5iEdxEdREQi5{group:02}eZ");
+        let body = json!({"id": id, "source": "kafka://k/orders", "sink": "service://Counter/add", "options": options});
         setup.cluster.api().post(&url, &body).await.expect_success();
     }
     setup.wait_until_logged("partitions assigned", SUBSCRIPTIONS).await;

@@ -101,3 +101,25 @@ async fn a_takeover_reads_the_partitions_without_an_offset_from_their_beginning_
         assert_eq!(setup.endpoint.received(topic).len(), backlog, "{topic}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn another_option_is_refused_and_the_advice_for_changing_it_runs_each_record_once() {
+    let setup = Setup::start().await;
+    setup.broker.create_topic("orders", 1).await;
+    let id = setup.subscribe("k/orders", json!({})).await;
+    setup.write("orders", 0, b"a", "before").await;
+    wait_for(&setup.endpoint, "before", 1).await;
+    let options = json!({ "fetch.wait.max.ms": "100" });
+    let mut body = json!({ "source": "kafka://k/orders", "sink": "service://Keyed/take", "options": options });
+    let refused = setup.cluster.api().post(&format!("{}/subscriptions", setup.cluster.admin(0)), &body).await;
+    assert!(refused.expect_status(409).text().contains(&format!("create it again with the id '{id}'")));
+
+    setup.unsubscribe(&id).await;
+    setup.write("orders", 0, b"a", "between").await;
+    body["id"] = json!(id);
+    setup.create(&body).await;
+    setup.write("orders", 0, b"a", "after").await;
+    for value in ["after", "between", "before"] {
+        wait_for(&setup.endpoint, value, 1).await;
+    }
+}

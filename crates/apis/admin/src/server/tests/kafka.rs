@@ -230,12 +230,28 @@ async fn a_repeated_request_returns_the_existing_subscription() {
     assert!(warning.unwrap().contains("exists already"));
     assert_eq!(api.schema().subscriptions().count(), 1);
 
-    let (second, warning) = create("orders", json!({"group.id": "audit"})).await;
-    assert_ne!(second, first);
-    assert!(warning.unwrap().contains("a record can run twice"));
-    assert_eq!(create("orders", json!({"group.id": "audit"})).await.0, second);
     assert_eq!(create("letters", Value::Null).await.1, None);
-    assert_eq!(api.schema().subscriptions().count(), 3);
+    assert_eq!(api.schema().subscriptions().count(), 2);
+}
+
+#[tokio::test]
+async fn a_second_subscription_of_a_topic_and_a_handler_needs_its_own_id() {
+    let api = with_a_cluster().await;
+    let mut body = json!({"source": "kafka://my-cluster/orders", "sink": "service://greeter/greet"});
+    assert_eq!(api.ask("POST", "/subscriptions", body.clone()).await.0, 201);
+    let first = api.schema().subscriptions().next().unwrap().id;
+
+    body["options"] = json!({"group.id": "audit"});
+    let (status, text) = api.ask("POST", "/subscriptions", body.clone()).await;
+    assert!(status == 409 && text.contains(&format!("again with the id '{first}'")), "{status} {text}");
+    assert_eq!(api.schema().subscriptions().count(), 1);
+
+    let mut with_id = body.clone();
+    with_id["id"] = json!(text.split_once("such as '").unwrap().1.split_once('\'').unwrap().0);
+    let second = api.ask("POST", "/subscriptions", with_id).await;
+    assert_eq!(second.0, 201, "{}", second.1);
+    assert_eq!(api.ask("POST", "/subscriptions", body).await, second);
+    assert_eq!(api.schema().subscriptions().count(), 2);
 }
 
 #[tokio::test]

@@ -34,6 +34,8 @@ export async function deleteKafkaCluster(name: string) {
 }
 
 export interface SubscriptionDraft {
+    /** The server generates one by default. */
+    id: string | undefined;
     cluster: string;
     topic: string;
     service: string;
@@ -41,8 +43,8 @@ export interface SubscriptionDraft {
     options: Record<string, string>;
 }
 
-export async function createSubscription({ cluster, topic, service, handler, options }: SubscriptionDraft) {
-    const body = { source: `kafka://${cluster}/${topic}`, sink: `service://${service}/${handler}`, options };
+export async function createSubscription({ id, cluster, topic, service, handler, options }: SubscriptionDraft) {
+    const body = { id, source: `kafka://${cluster}/${topic}`, sink: `service://${service}/${handler}`, options };
     await send(route("subscriptions"), { method: "POST", body });
 }
 

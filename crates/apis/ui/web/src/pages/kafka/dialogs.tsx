@@ -44,11 +44,13 @@ export function SubscriptionDialog({ clusters, onClose, onChange }: DialogProps 
     const [topic, setTopic] = useState("");
     const [chosen, setHandler] = useState("");
     const [options, setOptions] = useState("");
+    const [typedId, setId] = useState("");
     const target = chosen || (handlers[0]?.name ?? "");
     const create = async () => {
         const slash = target.lastIndexOf("/");
         const [service, handler] = [target.slice(0, slash), target.slice(slash + 1)];
-        await createSubscription({ cluster, topic, service, handler, options: readProperties(options) });
+        const id = typedId || undefined;
+        await createSubscription({ id, cluster, topic, service, handler, options: readProperties(options) });
         toast(t.subscriptionCreated(topic, target));
         onChange();
     };
@@ -62,6 +64,9 @@ export function SubscriptionDialog({ clusters, onClose, onChange }: DialogProps 
             </Field>
             <HandlerSelect choices={handlers} value={target} onChange={setHandler} />
             <Properties text={options} onChange={setOptions} example="auto.offset.reset=earliest" />
+            <Field label={t.id} hint={t.idHint}>
+                <Input look="mono" value={typedId} onValue={(value) => setId(value.trim())} />
+            </Field>
         </FormDialog>
     );
 }
