@@ -8,11 +8,13 @@ use abide_schema::{BROKERS, KafkaProperties};
 use abide_types::credentials::{has_user, masked_address};
 use rdkafka::client::OAuthToken;
 use rdkafka::config::{ClientConfig, RDKafkaLogLevel};
-use rdkafka::consumer::{BaseConsumer, Consumer as _, ConsumerContext, Rebalance, StreamConsumer};
+use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer as _, ConsumerContext, Rebalance, StreamConsumer};
 use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode};
-use rdkafka::{ClientContext, Statistics, TopicPartitionList};
+use rdkafka::{ClientContext, Offset, Statistics, TopicPartitionList};
+use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
+use crate::checkpoints::Checkpoints;
 use crate::health::Sample;
 use crate::oauth::Tokens;
 use crate::requests::{REQUEST_TIMEOUT, offsets, partition_list};
@@ -52,9 +54,9 @@ pub(crate) type Consumer = StreamConsumer<Context>;
 /// Where an assignment begins.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Begin {
-    /// Records before this offset are older than the subscription. `None` if it wants all.
+    /// Records before this offset are older than the subscription, or done. `None` if it wants all.
     pub(crate) start: Option<i64>,
-    /// The offset that the group has committed.
+    /// The offset that the group has committed. `None` after a rewind, because later records can be accepted already.
     pub(crate) committed: Option<i64>,
 }
 
@@ -78,6 +80,7 @@ pub(crate) struct Context {
     events: mpsc::UnboundedSender<ClientEvent>,
     /// Only for brokers that use OAuth.
     tokens: Option<Tokens>,
+    checkpoints: Checkpoints,
     /// Set before the client joins its group, if the subscription begins at the end of the topic.
     pub(crate) start: OnceLock<StartOffsets>,
     /// The client's description of its last error. Its results contain only a code.
@@ -90,6 +93,7 @@ pub(crate) fn connect(
     topic: String,
     properties: &KafkaProperties,
     tokens: Option<Tokens>,
+    checkpoints: Checkpoints,
     events: mpsc::UnboundedSender<ClientEvent>,
 ) -> KafkaResult<Consumer> {
     let is_set = |name: &&str| std::env::var_os(name).is_some();
@@ -99,6 +103,7 @@ pub(crate) fn connect(
         topic,
         events,
         tokens,
+        checkpoints,
         start: OnceLock::new(),
         last_error: Mutex::new(None),
     })
@@ -211,16 +216,33 @@ impl Context {
         let list = || partition_list(&self.topic, numbers.iter().copied());
         // A partition stays paused across rebalances. Resuming it later would rewind the fetcher.
         consumer.resume(&list())?;
-        let committed = offsets(&consumer.committed_offsets(list(), REQUEST_TIMEOUT)?)?;
+        let mut committed = offsets(&consumer.committed_offsets(list(), REQUEST_TIMEOUT)?)?;
+        let rewinds = Handle::current().block_on(self.checkpoints.rewinds(&numbers, &committed));
+        self.rewind(consumer, &rewinds)?;
+        committed.extend(&rewinds);
         let starts = match self.start.get() {
             Some(start) => start.apply(consumer, &self.topic, partitions, &committed)?,
             None => BTreeMap::new(),
         };
-        let begin = |number: i32| {
-            let start = starts.get(&number).copied();
-            (number, Begin { start, committed: committed.get(&number).copied() })
+        let begin = |number: i32| match rewinds.get(&number) {
+            Some(checkpoint) => Begin { start: Some(*checkpoint), committed: None },
+            None => Begin { start: starts.get(&number).copied(), committed: committed.get(&number).copied() },
         };
-        Ok(numbers.iter().copied().map(begin).collect())
+        Ok(numbers.iter().map(|number| (*number, begin(*number))).collect())
+    }
+
+    /// Commits earlier offsets for partitions that are about to be assigned. The client then begins there.
+    fn rewind(&self, consumer: &BaseConsumer<Self>, rewinds: &BTreeMap<i32, i64>) -> KafkaResult<()> {
+        if rewinds.is_empty() {
+            return Ok(());
+        }
+        let mut list = TopicPartitionList::new();
+        for (partition, offset) in rewinds {
+            list.add_partition_offset(&self.topic, *partition, Offset::Offset(*offset))?;
+        }
+        consumer.commit(&list, CommitMode::Sync)?;
+        tracing::info!(subscription = self.subscription, offsets = ?rewinds, "rewound the consumer group");
+        Ok(())
     }
 }
 

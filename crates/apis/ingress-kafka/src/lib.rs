@@ -12,6 +12,7 @@
 //! no second invocation.
 //!
 //! A partition without a committed offset is read from the subscription's stored start ([`start`]).
+//! A group that is ahead of the cluster, as after a restore, goes back to the stored [`checkpoints`].
 //! A subscription stops if its topic uses offsets again, because it would skip their records ([`continuity`]).
 //! Records that a broker has deleted before they were read are counted ([`position`]).
 //! A consumer that cannot progress is listed in [`Outages`].
@@ -19,6 +20,7 @@
 //! Not here: the definition of subscriptions (`abide_schema`) and deduplication
 //! (`abide_state_machine`).
 
+mod checkpoints;
 mod client;
 mod continuity;
 mod health;
@@ -38,7 +40,7 @@ mod tls_files;
 mod trace;
 
 pub use self::metrics::LAG;
+pub use checkpoints::await_start;
 pub use options::KafkaOptions;
 pub use outages::{Outage, Outages, Share};
-pub use start::await_start;
 pub use subscriptions::KafkaIngress;

@@ -110,11 +110,12 @@ impl Position {
 
 /// The offset after the highest one that the cluster has accepted, for each partition of a topic with its producer.
 ///
-/// A partition is left out if the cluster does not answer, because only the count of lost offsets depends on it.
+/// A partition is left out if the cluster has accepted none of its records, or does not answer.
 pub(crate) async fn accepted_ends(client: PartitionClient, producers: Vec<(i32, Bytes)>) -> BTreeMap<i32, i64> {
     let client = &client;
     let ends = producers.into_iter().map(|(partition, producer)| async move {
-        let highest = tokio::time::timeout(REQUEST_TIMEOUT, client.highest_accepted(&producer)).await.ok()?.ok()??;
+        let positions = tokio::time::timeout(REQUEST_TIMEOUT, client.accepted(&producer)).await.ok()?.ok()?;
+        let highest = positions.into_iter().max()?;
         // The position of a record is its offset plus one.
         Some((partition, i64::try_from(highest).ok()?))
     });

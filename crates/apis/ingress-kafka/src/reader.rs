@@ -99,6 +99,7 @@ impl Reader {
             self.subscription.topic.clone(),
             &properties,
             tokens,
+            self.checkpoints(),
             sender,
         );
         let consumer = Arc::new(connected.map_err(|error| client::describe_invalid(&error))?);
@@ -114,13 +115,10 @@ impl Reader {
         events: mpsc::UnboundedReceiver<ClientEvent>,
         stop: &CancellationToken,
     ) -> Result<(), Failure> {
-        if start::begins_at_end(&self.properties) {
-            let Some(start) = stop.run_until_cancelled(self.start(consumer)).await else {
-                return Ok(());
-            };
-            let start = start.map_err(|error| error.to_string())?;
-            consumer.context().start.get_or_init(|| start);
-        }
+        let Some(started) = stop.run_until_cancelled(self.start(consumer)).await else {
+            return Ok(());
+        };
+        started.map_err(|error| error.to_string())?;
         let mut session = Session::new(self, Arc::clone(consumer), events);
         let ended = session.run(stop).await;
         ended.map_err(|error| Failure {
@@ -132,10 +130,9 @@ impl Reader {
         })
     }
 
-    /// Gets the start offsets. Polls the client meanwhile, so that it can authenticate.
-    async fn start(&self, consumer: &Arc<Consumer>) -> Result<StartOffsets, StartError> {
-        let start = StartOffsets::load(&self.metadata, &self.subscription, &self.properties, consumer);
-        let mut start = std::pin::pin!(start);
+    /// Loads the offsets. Polls the client meanwhile, so that it can authenticate.
+    async fn start(&self, consumer: &Arc<Consumer>) -> Result<(), StartError> {
+        let mut start = std::pin::pin!(self.load_offsets(consumer));
         loop {
             let error = tokio::select! {
                 start = &mut start => return start,
@@ -145,6 +142,16 @@ impl Reader {
                 return Err(error.into());
             }
         }
+    }
+
+    /// Gives the client the start offsets, and creates the checkpoints.
+    async fn load_offsets(&self, consumer: &Arc<Consumer>) -> Result<(), StartError> {
+        if start::begins_at_end(&self.properties) {
+            let start = StartOffsets::load(&self.metadata, &self.subscription, &self.properties, consumer).await?;
+            consumer.context().start.get_or_init(|| start);
+        }
+        let checkpoints = self.checkpoints();
+        checkpoints.create(consumer.context().start.get(), consumer).await
     }
 }
 

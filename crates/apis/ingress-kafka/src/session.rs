@@ -40,7 +40,7 @@ const ROUND_RECORDS_MAX: usize = 256;
 /// After this time without room for records, partitions are paused and polling continues. Kafka
 /// removes a consumer from its group that does not poll.
 const PAUSE_AFTER: Duration = Duration::from_secs(3);
-/// The pause between two checks of the topic's [continuity](crate::continuity).
+/// The pause between two checks of the topic's [continuity](crate::continuity), which also renew the checkpoints.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Why a session has ended.
@@ -60,8 +60,10 @@ struct Assignment {
     assignment: u64,
     producer: Producer,
     source: Source<Produced>,
-    /// Records before this offset are older than the subscription. `None` if it wants all.
+    /// Records before this offset are older than the subscription, or done. `None` if it wants all.
     start: Option<i64>,
+    /// The offset for the next checkpoint: all records before it are done.
+    done: Option<i64>,
     /// The lowest expected offset.
     next: i64,
     position: Position,
@@ -80,6 +82,7 @@ impl Assignment {
     /// Lets the client commit that all offsets up to and including this one are done.
     fn store(&mut self, consumer: &Consumer, subscription: &Subscription, partition: i32, offset: i64) {
         self.position.on_stored(offset);
+        self.done = Some(offset + 1);
         // Fails if the partition was just revoked; the event follows.
         if let Err(error) = consumer.store_offset(&subscription.topic, partition, offset) {
             tracing::debug!(subscription = %subscription.id, partition, offset, %error, "cannot store offset");
@@ -258,8 +261,10 @@ impl<'a> Session<'a> {
         let without_begin = self.assigned.iter().filter(|(_, assigned)| assigned.lacks_begin);
         let producers = without_begin.map(|(partition, assigned)| (*partition, assigned.producer.id.clone()));
         let accepted = accepted_ends(self.reader.partitions.clone(), producers.collect());
-        let both = futures::future::join(check, accepted);
-        self.checks.push(Box::pin(both.map(|(findings, accepted)| Checked { assignments, findings, accepted })));
+        let done = self.assigned.iter().filter_map(|(partition, assigned)| Some((*partition, assigned.done?)));
+        let renewal = self.reader.checkpoints().renew(done.collect());
+        let all = futures::future::join3(check, accepted, renewal);
+        self.checks.push(Box::pin(all.map(|(findings, accepted, ())| Checked { assignments, findings, accepted })));
     }
 
     /// Releases the partitions that the check has covered. An empty one has no mark yet, so its first record needs
@@ -402,6 +407,7 @@ impl<'a> Session<'a> {
             producer: Producer { id: producer(subscription, group, partition), subscription: Some(subscription.id) },
             source: Source::default(),
             start,
+            done: committed.or(start),
             next: 0,
             position: Position::new(committed),
             lacks_begin: committed.is_none(),

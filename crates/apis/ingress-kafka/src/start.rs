@@ -15,7 +15,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use abide_metadata::{CommitError, Metadata, MetadataError, Txn};
+use abide_metadata::{CommitError, Metadata, MetadataError, Txn, View};
+use abide_partition_client::scan::ScanError;
 use abide_schema::{KafkaProperties, Subscription};
 use abide_types::Timestamp;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer as _, ConsumerContext, StreamConsumer};
@@ -24,7 +25,7 @@ use rdkafka::{Offset, TopicPartitionList};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::requests::{self, REQUEST_TIMEOUT};
+use crate::requests;
 
 /// The two names of the property that selects the start.
 pub(crate) const RESET_PROPERTIES: [&str; 2] = ["auto.offset.reset", "topic.auto.offset.reset"];
@@ -48,14 +49,10 @@ pub(crate) fn is_own_group(subscription: &Subscription, group: &str) -> bool {
     group == subscription.id.to_string()
 }
 
-/// Waits some seconds until a consumer has stored the start of a new subscription. Returns whether the start is certain.
-///
-/// A client that writes records right after it has created a subscription can then give them any timestamps.
-pub async fn await_start(metadata: &Metadata, subscription: &Subscription, properties: &KafkaProperties) -> bool {
+/// Whether the first records of a subscription are known, so that they no longer depend on their timestamps.
+pub(crate) fn is_certain(view: &View, subscription: &Subscription, properties: &KafkaProperties) -> bool {
     let key = metadata_key(KEY_PREFIX, subscription, group(properties));
-    let mut views = metadata.watch();
-    let stored = views.wait_for(|view| view.raw(&key).is_some());
-    !begins_at_end(properties) || matches!(tokio::time::timeout(REQUEST_TIMEOUT, stored).await, Ok(Ok(_)))
+    !begins_at_end(properties) || view.raw(&key).is_some()
 }
 
 /// The key of a document about the records that a subscription reads from one source with one consumer group.
@@ -77,6 +74,8 @@ pub(crate) enum StartError {
     Brokers(#[from] KafkaError),
     #[error("cannot read the start offsets: {0}")]
     Read(#[from] MetadataError),
+    #[error("cannot read the offsets of the restored records: {0}")]
+    Restored(#[from] ScanError),
     #[error("cannot store the start offsets: {0}")]
     Store(#[from] CommitError),
     #[error("invalid start offsets: {0}")]
@@ -114,8 +113,12 @@ impl StartOffsets {
         }
     }
 
-    /// Asks the brokers where a former consumer has stopped, or else where the partitions ended when the subscription was
-    /// created.
+    pub(crate) fn offsets(&self) -> &BTreeMap<i32, i64> {
+        &self.offsets
+    }
+
+    /// Asks the brokers where a former consumer has stopped, or else where the partitions ended when the subscription
+    /// was created.
     fn find(
         consumer: &StreamConsumer<impl ConsumerContext>,
         subscription: &Subscription,

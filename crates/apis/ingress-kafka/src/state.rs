@@ -9,6 +9,7 @@ use abide_renewal::Renewable;
 use abide_schema::{KafkaProperties, Schema, Subscription};
 use tokio::sync::watch;
 
+use crate::checkpoints::Checkpoints;
 use crate::continuity::Continuity;
 use crate::options::KafkaOptions;
 use crate::outages::Reporter;
@@ -35,6 +36,10 @@ impl Reader {
     /// The consumer group.
     pub(crate) fn group(&self) -> &str {
         start::group(&self.properties)
+    }
+
+    pub(crate) fn checkpoints(&self) -> Checkpoints {
+        Checkpoints::new(&self.metadata, &self.partitions, &self.subscription, self.group())
     }
 
     pub(crate) fn continuity(&self) -> Continuity {

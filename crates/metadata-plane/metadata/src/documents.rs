@@ -44,6 +44,10 @@ pub mod keys {
     pub const MANY_SERVICE_KEYS: &str = "many-service-keys";
     /// Exists while a restored cluster must not call services.
     pub const PAUSED: &str = "paused";
+    /// The beginning of the keys of all documents that say where Kafka subscriptions are in their topics.
+    pub const SUBSCRIPTION_PREFIX: &str = "subscription-";
+    /// Up to where a subscription has accepted all records. Its ID and a hash of its source follow, each after a slash.
+    pub const SUBSCRIPTION_CHECKPOINTS: &str = "subscription-checkpoints";
 
     /// The snapshot that a partition starts from in a cluster restored from a backup.
     pub fn origin(partition: PartitionId) -> String {

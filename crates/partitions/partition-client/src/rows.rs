@@ -106,13 +106,13 @@ impl PartitionClient {
         self.row(object.partition(self.partition_count()), row).await
     }
 
-    /// The highest position that any partition has accepted from a producer.
-    pub async fn highest_accepted(&self, producer: &[u8]) -> Result<Option<u64>, ScanError> {
+    /// The last position of each partition that has accepted a message from a producer.
+    pub async fn accepted(&self, producer: &[u8]) -> Result<Vec<u64>, ScanError> {
         let rows =
             (0..self.partition_count()).map(|partition| self.row(PartitionId(partition), keys::producer(producer)));
         let rows = futures::future::try_join_all(rows).await?;
         let positions = rows.iter().flatten().filter_map(|row| row[..].try_into().ok());
-        Ok(positions.map(u64::from_be_bytes).max())
+        Ok(positions.map(u64::from_be_bytes).collect())
     }
 
     pub(crate) fn partition_of_key(&self, key: &str) -> PartitionId {

@@ -24,6 +24,17 @@ pub(crate) async fn metric(cluster: &Cluster, name: &str, topic: &str, partition
     line.rsplit_once(' ')?.1.parse().ok()
 }
 
+/// Waits until a key of the object `Counter` counts so many records. Panics at more, or at one out of order.
+pub(crate) async fn wait_until_counted(cluster: &Cluster, key: &str, records: u64) {
+    let url = format!("{}/Counter/{key}/counted", cluster.ingress(0));
+    eventually(&format!("{key} counts {records}"), async || {
+        let counted = cluster.api().post_empty(&url).await.success()?;
+        assert!(counted[0].as_u64() <= Some(records) && counted[1] == 0, "{key}: {counted} of {records}");
+        require(counted[0] == records, counted)
+    })
+    .await;
+}
+
 /// The running parts. The cluster knows the broker as `k`.
 pub(crate) struct Setup {
     pub(crate) broker: Broker,

@@ -183,6 +183,7 @@ async fn one_attempt(
     // Under its own key, the schedule would make a test restore write to the destination of production.
     let schedule = reading.await?.pop();
     documents.extend(schedule.map(|found| BackedUpDocument { key: keys::FORMER_BACKUPS.to_owned(), ..found }));
+    documents.extend(subscription_offsets(&view));
     let mut secrets = Vec::new();
     if let Some(key) = &order.key {
         let reading: Reading<'_> = Box::pin(read(metadata, &SECRETS, |name, value| key.encrypt(name, value)));
@@ -209,6 +210,16 @@ async fn one_attempt(
         Err(error @ RepositoryError::Missing { .. }) => Err(BackupError::Incomplete(error)),
         finished => Ok(finished.map(|()| manifest)?),
     }
+}
+
+/// The documents that say where the Kafka subscriptions are in their topics. `view` must be from before the cuts, so
+/// that the snapshots contain each record that these documents count as accepted.
+fn subscription_offsets(view: &View) -> Vec<BackedUpDocument> {
+    let document = |key: &str| {
+        let value = String::from_utf8(view.raw(key)?.value.to_vec()).ok()?;
+        Some(BackedUpDocument { key: key.to_owned(), value })
+    };
+    view.keys().filter(|key| key.starts_with(keys::SUBSCRIPTION_PREFIX)).filter_map(document).collect()
 }
 
 /// How many recoveries all logs together have had. The number never decreases, because chains keep their marks.

@@ -190,6 +190,21 @@ async fn a_backup_has_the_documents_from_after_its_cuts_and_the_recoveries_from_
 }
 
 #[tokio::test]
+async fn a_restore_has_the_checkpoints_of_subscriptions_from_before_the_cuts() {
+    let cluster = Cluster::start().await;
+    let name = format!("{}/sub/0", keys::SUBSCRIPTION_CHECKPOINTS);
+    cluster.commit(Txn::new().put(&name, "before")).await;
+    let made = attempt(&cluster, async |partition, ask| {
+        if partition == SECOND && matches!(ask, Ask::Cut(_)) {
+            cluster.commit(Txn::new().put(&name, "after")).await;
+        }
+        None
+    });
+    let plan = plan_restore(&cluster.url(), made.await.unwrap(), None).unwrap();
+    assert!(plan.documents.iter().any(|document| document.key == name && document.value == "before"));
+}
+
+#[tokio::test]
 async fn a_backup_fails_if_its_documents_cannot_be_read() {
     let cluster = Cluster::start().await;
     cluster.server.shutdown().await;
