@@ -1,8 +1,11 @@
 //! A restored cluster reads the records from after its backup again. While it is paused, it leaves the groups alone.
 
+use std::fs;
+use std::path::Path;
+
 use abide_test_cluster::observe::{eventually, until};
 use abide_test_cluster::{Cluster, OldCopy, Options};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::setup::{Setup, metric, wait_for, wait_until_counted};
 
@@ -74,6 +77,44 @@ async fn a_restore_rewinds_once_to_the_backup_and_not_into_the_records_of_a_form
     wait_for_rounds(&setup.cluster, 4).await;
     let repeated = metric(&setup.cluster, "abide_kafka_ingress_repetitions_total", "orders", 0).await;
     assert_eq!(repeated.unwrap_or(0.0), 0.0);
+}
+
+/// Makes a manifest look like one of version 0.8.0.
+fn remove_offsets(path: &Path) {
+    let mut manifest: Value = serde_json::from_slice(&fs::read(path).unwrap()).unwrap();
+    manifest.as_object_mut().unwrap().remove("checksum");
+    let documents = manifest["documents"].as_array_mut().unwrap();
+    documents.retain(|document| !document["key"].as_str().unwrap().starts_with("subscription-"));
+    fs::write(path, manifest.to_string()).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_without_checkpoints_names_its_groups_and_continues_after_its_records() {
+    let mut setup = Setup::start().await;
+    for topic in ["orders", "quiet"] {
+        setup.broker.create_topic(topic, 1).await;
+        count_topic(&setup, topic).await;
+    }
+    write_round(&setup, "orders").await;
+    let place = tempfile::tempdir().unwrap();
+    let url = format!("file://{}", place.path().display());
+    let backup = setup.cluster.operator(&["backup", "create", "--to", &url]).await.remove(0);
+    remove_offsets(&place.path().join(format!("backups/{}/manifest.json", backup["id"].as_str().unwrap())));
+    write_round(&setup, "orders").await;
+    setup.write("quiet", 0, b"first", "1").await;
+    until("the commit", async || setup.broker.committed("shop", "quiet") == Some(1)).await;
+
+    restore(&mut setup, &url, "--paused").await;
+    let plan = setup.cluster.tool(0, "backup resume --dry-run").await.stdout;
+    for topic in ["orders", "quiet"] {
+        assert!(plan.contains(&format!("--group shop --topic {topic} --reset-offsets --to-datetime")), "{plan}");
+    }
+    // Only the topic of which the backup has no record depends on the reset.
+    setup.broker.reset_group("shop", "quiet", 0).await;
+    setup.cluster.operator("backup resume").await;
+    write_round(&setup, "orders").await;
+    wait_for_rounds(&setup.cluster, 3).await;
+    wait_until_counted(&setup.cluster, "first", 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,6 +1,7 @@
 //! Shows the services and consumer groups that a restored cluster will contact. Start at [`lines`].
 
-use abide_rpc::proto::snapshots::{Contacts, ResumeRequest};
+use abide_input::text::shell_word;
+use abide_rpc::proto::snapshots::{ContactedGroup, Contacts, ResumeRequest};
 use serde_json::{Value, json};
 
 use crate::client::Node;
@@ -42,18 +43,42 @@ pub(super) fn lines(Contacts { endpoints, groups }: &Contacts) -> Vec<String> {
         lines.push("It will join these consumer groups:".to_owned());
         lines.extend(groups.iter().map(|joined| format!("  {} ({})", joined.group, joined.source)));
     }
+    let resets: Vec<String> = groups.iter().filter_map(reset_command).collect();
+    if !resets.is_empty() {
+        lines.push("The backup lacks the offsets of some groups. Reset them before the cluster resumes:".to_owned());
+        lines.extend(resets.iter().map(|command| format!("  {command}")));
+    }
     lines
+}
+
+/// Kafka's command that moves a group back to the backup, if the cluster lacks its checkpoints.
+fn reset_command(joined: &ContactedGroup) -> Option<String> {
+    let time = reset_time(joined)?;
+    let group = shell_word(&joined.group);
+    let topic = shell_word(joined.source.rsplit('/').next()?);
+    Some(format!(
+        "kafka-consumer-groups --bootstrap-server BROKER --group {group} --topic {topic} --reset-offsets \
+         --to-datetime {time} --execute"
+    ))
+}
+
+/// Kafka's tools need the milliseconds.
+fn reset_time(joined: &ContactedGroup) -> Option<String> {
+    let time = jiff::Timestamp::from_millisecond(i64::try_from(joined.reset_to?).ok()?).ok()?;
+    Some(format!("{time:.3}"))
 }
 
 fn objects(Contacts { endpoints, groups }: &Contacts) -> Vec<Value> {
     let endpoints = endpoints.iter().map(|at| json!({ "address": at.address, "services": at.services }));
-    let groups = groups.iter().map(|joined| json!({ "group": joined.group, "source": joined.source }));
+    let groups = groups
+        .iter()
+        .map(|joined| json!({ "group": joined.group, "source": joined.source, "reset_to": reset_time(joined) }));
     endpoints.chain(groups).collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use abide_rpc::proto::snapshots::{ContactedEndpoint, ContactedGroup};
+    use abide_rpc::proto::snapshots::ContactedEndpoint;
     use expect_test::expect;
 
     use super::*;
@@ -63,7 +88,11 @@ mod tests {
         let services = vec!["Cart".to_owned(), "Checkout".to_owned()];
         let contacts = Contacts {
             endpoints: vec![ContactedEndpoint { address: "http://shop:9080/".to_owned(), services }],
-            groups: vec![ContactedGroup { group: "shop".to_owned(), source: "kafka://main/orders".to_owned() }],
+            groups: vec![ContactedGroup {
+                group: "shop".to_owned(),
+                source: "kafka://main/orders".to_owned(),
+                reset_to: None,
+            }],
         };
         expect![[r#"
             The cluster will call these services:
@@ -71,5 +100,18 @@ mod tests {
             It will join these consumer groups:
               shop (kafka://main/orders)"#]]
         .assert_eq(&lines(&contacts).join("\n"));
+    }
+
+    #[test]
+    fn the_plan_names_the_reset_of_a_group_without_checkpoints() {
+        let source = "kafka://main/orders".to_owned();
+        let group = ContactedGroup { group: "old shop".to_owned(), source, reset_to: Some(1_800_000_000_000) };
+        expect![[r#"
+            The cluster has no services to call.
+            It will join these consumer groups:
+              old shop (kafka://main/orders)
+            The backup lacks the offsets of some groups. Reset them before the cluster resumes:
+              kafka-consumer-groups --bootstrap-server BROKER --group 'old shop' --topic orders --reset-offsets --to-datetime 2027-01-15T08:00:00.000Z --execute"#]]
+        .assert_eq(&lines(&Contacts { endpoints: Vec::new(), groups: vec![group] }).join("\n"));
     }
 }

@@ -207,13 +207,15 @@ impl Snapshots for SnapshotsService {
         let PlanRestoreRequest { url, id, paused } = request.into_inner();
         let manifest = self.find(&url, &id).await?.manifest;
         let manifest = manifest.map_err(|error| to_status(&error))?;
+        let backed_up_at = Timestamp(manifest.created_at);
         let key = current_key(&self.state);
         let plan = backup::plan_restore(&url, manifest, key.as_ref());
         let mut plan = plan.map_err(|error| Status::data_loss(error_chain(&error)))?;
         plan.documents.extend(paused.then(|| Document { key: keys::PAUSED.to_owned(), value: "{}".into() }));
         locate_former(&mut plan, &url);
         let schema = plan.documents.iter().find(|document| document.key == keys::SCHEMA);
-        plan.contacts = Some(contacts(schema.map(|schema| &schema.value[..]))?);
+        let names: Vec<&str> = plan.documents.iter().map(|document| document.key.as_str()).collect();
+        plan.contacts = Some(contacts(schema.map(|schema| &schema.value[..]), &names, backed_up_at)?);
         Ok(Response::new(plan))
     }
 
@@ -238,7 +240,11 @@ impl Snapshots for SnapshotsService {
         let mut reply = PlanResumeReply::default();
         if commit::read(metadata, keys::PAUSED).await?.is_some() {
             let schema = commit::read(metadata, keys::SCHEMA).await?;
-            reply.contacts = Some(contacts(schema.as_ref().map(|schema| &schema.value[..]))?);
+            let view = metadata.view();
+            let names: Vec<&str> = view.keys().collect();
+            let origin = RestoreSource::of(&view, PartitionId(0));
+            let backed_up_at = origin.map(|origin| Timestamp(origin.snapshot.created_at)).unwrap_or_default();
+            reply.contacts = Some(contacts(schema.as_ref().map(|schema| &schema.value[..]), &names, backed_up_at)?);
         }
         Ok(Response::new(reply))
     }
@@ -352,8 +358,8 @@ impl SnapshotsService {
     }
 }
 
-fn contacts(schema: Option<&[u8]>) -> Result<Contacts, Status> {
-    backup::contacts(schema).map_err(|error| Status::data_loss(error_chain(&error)))
+fn contacts(schema: Option<&[u8]>, names: &[&str], backed_up_at: Timestamp) -> Result<Contacts, Status> {
+    backup::contacts(schema, names, backed_up_at).map_err(|error| Status::data_loss(error_chain(&error)))
 }
 
 /// Updates the status of backups after a command, whose result does not depend on it.
