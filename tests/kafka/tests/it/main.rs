@@ -5,6 +5,7 @@
 #[cfg(target_os = "linux")]
 mod capacity;
 mod code_versions;
+mod disaster;
 mod encodings;
 mod exactly_once;
 mod losses;
