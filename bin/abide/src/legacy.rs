@@ -36,7 +36,7 @@ pub(crate) fn rejects_key_of_workflow(message: &str) -> bool {
     message.contains("idempotency key with workflow")
 }
 
-/// Whether an error is about a field that the server does not know. It refuses those that resemble a safeguard.
+/// Whether an error is about a field that the server does not know.
 pub(crate) fn is_unknown_field(message: &str, field: &str) -> bool {
     message.contains(&format!("unknown field `{field}`"))
 }

@@ -3,7 +3,8 @@
 //! `server` merges the routes of all resources (`routes/`, one file per resource) and serves them. Handlers share a
 //! `context`: they call the cluster through `engine`, follow invocations through `watches`, change documents through
 //! `document_change`, and call the rest of the node through [`abide_admin_ports`]. `authorize` checks tokens, and
-//! `browser` keeps other websites out. `error` maps every error to a status and a body. Start at [`Admin::router`].
+//! `browser` keeps other websites out. `unknown_names` refuses a change that would be obeyed only in part. `error` maps
+//! every error to a status and a body. Start at [`Admin::router`].
 //!
 //! `docs/reference/admin-api.md` describes the interface.
 
@@ -22,6 +23,7 @@ mod request;
 mod routes;
 mod server;
 mod stranded;
+mod unknown_names;
 mod value_reads;
 mod watches;
 

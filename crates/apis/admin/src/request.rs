@@ -1,8 +1,7 @@
 //! Reads the bodies and queries of requests as people write them.
 //!
-//! Names can have any spelling, such as `dryRun`. Unknown ones are ignored, because clients of the reference interface
-//! send some, and the response has a warning about each. Only a misspelled safeguard is an error. Numbers and flags can
-//! be in quotes. Start at [`Json`].
+//! Names can have any spelling, such as `dryRun`, and numbers and flags can be in quotes. An unknown name is an error
+//! in a change, which [`Strict`] marks. A read ignores it, and the response has a warning. Start at [`Json`].
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
@@ -21,21 +20,25 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use http::request::Parts;
 use http::{HeaderValue, StatusCode, Uri, header};
+use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 use serde_json::value::{RawValue, to_raw_value};
 
 /// The limits of the warnings in one response.
 const WARNINGS_MAX: usize = 10;
 const WARNING_CHARACTERS_MAX: usize = 300;
 
-/// Names that restrain a request. Without them, it would do what its sender wanted to prevent.
-const SAFEGUARDS: [&str; 5] = ["dry_run", "standby", "keep_private", "min_invocations", "expected_versions"];
+/// Marks a request that changes something, so that an unknown field is an error.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Strict {
+    /// The fields that are ignored at the top of the body, or of its items.
+    pub(crate) shown_fields: &'static [&'static str],
+}
 
 /// Why a body or a query cannot be read.
 #[derive(Debug)]
 pub(crate) struct Rejection {
-    status: StatusCode,
+    pub(crate) status: StatusCode,
     pub(crate) text: String,
 }
 
@@ -81,17 +84,19 @@ fn whole(kind: &str, name: &str, text: &str, range: RangeInclusive<u64>) -> Resu
     number::within(text, range).map_err(|hint| format!("{kind} `{name}`: invalid number '{}': {hint}", excerpt(text)))
 }
 
-/// The error for an unknown name that is a safeguard in a wrong spelling or place.
-fn lost_safeguard(kind: &str, name: &str, value: &str, known: &[&str]) -> Option<String> {
-    // Without its scope, a request would reach another object.
-    let meant = closest(name, known.iter().copied()).filter(|field| SAFEGUARDS.contains(field) || *field == "scope");
-    let shown: String = name.chars().take(WARNING_CHARACTERS_MAX).collect();
-    match meant {
-        Some(meant) => Some(format!("unknown {kind} `{shown}`; did you mean `{meant}`?")),
-        None => respell(name, &SAFEGUARDS)
-            .filter(|_| value != "false")
-            .map(|meant| format!("this request has no {kind} `{meant}`; nothing was changed")),
-    }
+/// The error for an unknown field or parameter.
+pub(crate) fn unknown(kind: &str, name: &str, known: &[&str]) -> String {
+    let hint = match closest(name, known.iter().copied()) {
+        Some(meant) => format!("did you mean `{meant}`?"),
+        None if known.is_empty() => format!("this request has no {kind}s"),
+        None => format!("this request has {}", quoted(known)),
+    };
+    format!("unknown {kind} `{}`; {hint}", excerpt(name))
+}
+
+/// A list of names for a message.
+pub(crate) fn quoted(names: &[&str]) -> String {
+    format!("`{}`", names.join("`, `"))
 }
 
 /// What is probably not meant in a request. As in Kubernetes, each is a header `warning` of the response.
@@ -169,7 +174,8 @@ async fn corrected(request: Request, shape_at: fn(&[&str]) -> Shape) -> Result<R
     let (parts, body) = request.into_parts();
     let bytes = Bytes::from_request(Request::new(body), &()).await.map_err(JsonRejection::from)?;
     let text = in_utf8(&bytes);
-    let corrector = Corrector { shape_at, warnings: Warnings::of(&parts), error: OnceCell::new() };
+    let strict = parts.extensions.get().copied();
+    let corrector = Corrector { shape_at, strict, warnings: Warnings::of(&parts), error: OnceCell::new() };
     let json = serde_json::from_slice(&text).ok();
     let body = match json.and_then(|json| corrector.value(json, &[])) {
         Some(json) => Body::from(json.get().to_owned()),
@@ -181,11 +187,13 @@ async fn corrected(request: Request, shape_at: fn(&[&str]) -> Shape) -> Result<R
     }
 }
 
-/// Corrects names, and the types of single values. The other text stays as it is, because handlers receive some of it.
+/// Corrects names and the types of single values, and removes unknown fields. The other text stays as it is, because
+/// handlers receive some of it.
 struct Corrector {
     shape_at: fn(&[&str]) -> Shape,
+    strict: Option<Strict>,
     warnings: Warnings,
-    /// The first misspelled safeguard or invalid number.
+    /// The first unknown field or invalid number.
     error: OnceCell<String>,
 }
 
@@ -233,24 +241,33 @@ impl Corrector {
         for (written, value) in &fields {
             let name = respell(written, known)
                 .filter(|name| name == written || !(fields.contains_key(*name) || corrected.contains_key(name)));
-            if name.is_none() && value.get() != "null" {
-                self.warnings.add_unknown("field", written, known);
-                if let Some(text) = lost_safeguard("field", written, value.get(), known) {
-                    self.error.get_or_init(|| text);
-                }
-            }
-            let changed = name.and_then(|name| self.value(value, &[path, &[name]].concat()));
-            let name = name.unwrap_or(written);
+            let Some(name) = name else {
+                self.note_unknown(written, value, path, known);
+                has_changed = true;
+                continue;
+            };
+            let changed = self.value(value, &[path, &[name]].concat());
             has_changed |= changed.is_some() || name != written;
             corrected.insert(name, changed.unwrap_or_else(|| (*value).to_owned()));
         }
         to_raw_value(&has_changed.then_some(corrected)?).ok()
     }
-}
 
-/// The query of a route that has its safeguards in the body, so that one in the URL is noticed.
-#[derive(Deserialize)]
-pub(crate) struct NoParameters {}
+    fn note_unknown(&self, name: &str, value: &RawValue, path: &[&str], known: &[&str]) {
+        // Generated clients send `null` for each field that they do not use. In a known field, it can remove a limit.
+        if value.get() == "null" && closest(name, known.iter().copied()).is_none() {
+            return;
+        }
+        let Some(Strict { shown_fields }) = self.strict else {
+            self.warnings.add_unknown("field", name, known);
+            return;
+        };
+        let is_at_top = path.iter().all(|part| *part == ITEM);
+        if !is_at_top || respell(name, shown_fields).is_none() {
+            self.error.get_or_init(|| unknown("field", name, known));
+        }
+    }
+}
 
 /// The parameters of a URL.
 #[derive(Debug)]
@@ -289,9 +306,6 @@ impl<T: DeserializeOwned> Query<T> {
                 let (written, value) = pair.split_at(pair.find('=').unwrap_or(pair.len()));
                 let name = respell(written, known);
                 if name.is_none() && respell(written, others).is_none() {
-                    if let Some(text) = lost_safeguard("parameter", written, value.trim_start_matches('='), known) {
-                        return Err(Rejection { status: StatusCode::BAD_REQUEST, text });
-                    }
                     Warnings::of(parts).add_unknown("parameter", written, known);
                 }
                 pairs.push(match name.map(|name| (name, shape::at::<T>(&[name]))) {
@@ -307,5 +321,17 @@ impl<T: DeserializeOwned> Query<T> {
             uri = Uri::try_from(corrected).unwrap_or(uri);
         }
         Ok(Self(axum::extract::Query::try_from_uri(&uri)?.0))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_warning_has_only_characters_that_a_header_can_have() {
+        let warnings = Warnings::default();
+        warnings.add_unknown("field", "\n\"ü", &["query"]);
+        assert_eq!(*warnings.0.lock().expect("no panic"), ["ignoring the unknown field `???`"]);
     }
 }

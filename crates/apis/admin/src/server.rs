@@ -36,7 +36,7 @@ use crate::routes::{
     object_state, openapi, payloads, placement, plans, pruning, query, repairs, replays, runners, schedules, search,
     services, subscriptions, summary, system, traffic, web_ui, why,
 };
-use crate::{authorize, browser, request};
+use crate::{authorize, browser, request, unknown_names};
 use abide_admin_ports::{MetricsText, Observer, Operator, Sql};
 
 /// Maximum size of a request body, except for a value of a state.
@@ -122,6 +122,7 @@ impl Admin {
             .merge(web_ui);
         router
             .fallback(unknown_route)
+            .layer(from_fn(unknown_names::refuse))
             .layer(from_fn(request::warn))
             .layer(from_fn_with_state(context.clone(), receive_body))
             .layer(from_fn_with_state(context.clone(), limit_concurrency))

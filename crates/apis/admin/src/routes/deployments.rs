@@ -35,7 +35,7 @@ use crate::openapi::responses::{
     BadRequest, Conflict, InvalidJson, MethodNotAllowed, NotFound, NotImplemented, ServerError,
 };
 use crate::permission::{Policy, Subject};
-use crate::request::{Json, NoParameters, Query, Warnings};
+use crate::request::{Json, Warnings};
 
 const SETTINGS_STAY: &str = "The address is registered already, so its settings stay. Set `force`, or use PATCH.";
 
@@ -61,9 +61,7 @@ pub(crate) fn router(version: ApiVersion) -> RouteTable {
         .route(
             "/deployments",
             Policy::Deploy(Subject::Listed),
-            get(list).post(move |context, warnings, _: Query<NoParameters>, request| {
-                register(context, warnings, version, request)
-            }),
+            get(list).post(move |context, warnings, request| register(context, warnings, version, request)),
         )
         .route("/deployments/bulk-delete", Policy::Deploy(Subject::Listed), post(deployment_batches::delete))
         .route(
@@ -170,6 +168,7 @@ struct RegisterBody {
 
 /// How requests to the endpoint are authenticated.
 #[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
 enum Auth {
     GoogleIdToken {
         /// For whom the token is. By default, the origin of the URI.
@@ -516,6 +515,9 @@ struct UpdateBody {
     /// Requires `overwrite`.
     #[schema(value_type = Option<BTreeMap<String, u32>>)]
     expected_versions: Option<Versions>,
+    /// The labels that a response has shown. They cannot be changed.
+    #[schema(ignore)]
+    metadata: Option<BTreeMap<String, String>>,
     /// Replace the recorded services by those of the new address.
     #[serde(default)]
     overwrite: bool,
@@ -542,12 +544,15 @@ async fn update(
     State(context): State<Arc<Context>>,
     Path(id): Path<String>,
     Extension(warnings): Extension<Warnings>,
-    _: Query<NoParameters>,
     Json(body): Json<UpdateBody>,
 ) -> Result<Response, AdminError> {
     let id = id_in_path("deployment", id)?;
     let schema = context.schema();
     let old = schema.deployment(id).ok_or(AdminError::DeploymentNotFound(id))?;
+    if body.metadata.as_ref().is_some_and(|labels| *labels != old.metadata) {
+        let reason = "register the deployment again with `force` to change its labels".to_owned();
+        return Err(AdminError::Field { field: "metadata", reason });
+    }
     let role = body.assume_role_arn;
     let address = Address::new(body.uri, body.arn, role.clone());
     let versions = WantedVersions {
@@ -618,10 +623,9 @@ async fn update_under_v2(
     context: State<Arc<Context>>,
     id: Path<String>,
     warnings: Extension<Warnings>,
-    query: Query<NoParameters>,
     body: Json<UpdateBody>,
 ) -> Result<Response, AdminError> {
-    update(context, id, warnings, query, body).await
+    update(context, id, warnings, body).await
 }
 
 /// Checks that a URI is absolute. A URI without a path gets a slash.

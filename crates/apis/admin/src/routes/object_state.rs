@@ -21,14 +21,13 @@ use utoipa::{OpenApi, ToSchema};
 
 pub(crate) use self::entries::is_value;
 use self::entries::keyed_kind;
-use super::payloads::ScopeQuery;
 use super::table::RouteTable;
 use crate::authorize::allow_object;
 use crate::context::Context;
 use crate::error::AdminError;
 use crate::openapi::responses::{BadRequest, InvalidJson, NotFound, ServerError};
 use crate::permission::{Policy, Subject};
-use crate::request::{Json, Query};
+use crate::request::Json;
 
 #[derive(OpenApi)]
 #[openapi(paths(change, entries::page, entries::value, entries::set, entries::remove))]
@@ -112,12 +111,8 @@ async fn change(
     State(context): State<Arc<Context>>,
     Path(service): Path<String>,
     Extension(sender): Extension<Sender>,
-    Query(query): Query<ScopeQuery>,
     Json(body): Json<ChangeBody>,
 ) -> Result<StatusCode, AdminError> {
-    if query.scope.is_some() && query.scope != body.scope {
-        return Err(AdminError::Parameter { parameter: "scope", reason: "set `scope` in the body".to_owned() });
-    }
     let object = ObjectId { scope: body.scope, service, key: body.object_key };
     let object = allow_object(&context, &sender, Action::Operate, object)?;
     let service_kind = keyed_kind(&context, &object, body.new_state.is_empty())?;

@@ -1,7 +1,8 @@
 //! The OpenAPI 3.1 document of this API, generated from the handlers and their types. Start at [`document`].
 //!
 //! To describe a route, add `#[utoipa::path]` to its handler and list it in the `Api` of its file. The comments of
-//! handlers and types become the descriptions. A test compares the document with the router.
+//! handlers and types become the descriptions. A test compares the document with the router. A change is refused if it
+//! has a parameter or a body that the document lacks.
 
 use std::sync::LazyLock;
 

@@ -26,7 +26,7 @@ use crate::error::AdminError;
 use crate::needs::{AllNeeds, Needs, Survey};
 use crate::openapi::responses::{BadRequest, InvalidJson, ServerError};
 use crate::permission::{Policy, Subject};
-use crate::request::{Json, NoParameters, Query};
+use crate::request::{Json, Query};
 
 #[derive(OpenApi)]
 #[openapi(paths(list_needs, plan, prune))]
@@ -177,7 +177,6 @@ struct PruneBody {
 )]
 async fn prune(
     State(context): State<Arc<Context>>,
-    _: Query<NoParameters>,
     Json(body): Json<PruneBody>,
 ) -> Result<Json<PruneResponse>, AdminError> {
     let wanted: BTreeSet<_> = body.deployment_ids.into_iter().map(|id| id.0).collect();

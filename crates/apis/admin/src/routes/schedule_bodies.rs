@@ -26,8 +26,7 @@ use super::values::{Moment, Span};
 
 const CATCH_UP_DEFAULT: Duration = Duration::from_hours(1);
 
-/// What a schedule runs, and when. Unknown fields are errors, so that an option that does not exist has no silent
-/// effect.
+/// What a schedule runs, and when.
 #[derive(Deserialize, Serialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = ScheduleRequest)]
@@ -87,6 +86,14 @@ pub(super) struct DefinitionBody {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[schema(write_only, default = false)]
     pub(super) dry_run: bool,
+    /// The state that a response has shown. Other routes change it.
+    #[serde(default, skip_serializing)]
+    #[schema(ignore)]
+    pub(super) paused: Option<bool>,
+    /// Read only so that a flag of this name is an error, unlike the range that a response has shown.
+    #[serde(default, skip_serializing, rename = "backfill")]
+    #[schema(ignore)]
+    _backfill: Option<ScheduleBackfill>,
 }
 
 /// What happens to a run that is due while the previous one has not ended.
@@ -223,6 +230,8 @@ impl From<ScheduleDefinition> for DefinitionBody {
             max_runs: NonZeroU64::new(definition.runs_max),
             expected_version: None,
             dry_run: false,
+            paused: None,
+            _backfill: None,
         }
     }
 }

@@ -184,6 +184,12 @@ async fn write(
     let expected_version = wanted.expected_version;
     let is_dry = wanted.dry_run;
     let existing = context.engine.schedule(&name).await?;
+    let is_paused = existing.as_ref().is_some_and(|schedule| schedule.paused);
+    if wanted.paused.is_some_and(|paused| paused != is_paused) {
+        let action = if is_paused { "resume" } else { "pause" };
+        let reason = format!("omit it, and then send `POST /schedules/{name}/{action}`");
+        return Err(AdminError::Field { field: "paused", reason });
+    }
     let invalid = |reason| ScheduleError::Invalid { name: name.clone(), reason };
     let mut definition = wanted.definition(existing.as_ref()).map_err(invalid)?;
     check(&context, &name, &definition, existing.as_ref()).map_err(invalid)?;

@@ -12,7 +12,9 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use bytes::Bytes;
 use http::StatusCode;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use utoipa::{OpenApi, ToSchema};
 
 use super::bodies::{self, Offer};
@@ -221,6 +223,33 @@ struct UpdateBody {
     /// Maximum size of a stream in bytes, or as a text such as `1 MB`. `0`: unlimited.
     #[schema(value_type = Option<u64>)]
     stream_size_limit: Option<ByteCount>,
+    // A response shows these settings, but only the code of the service changes them.
+    #[schema(ignore)]
+    enable_lazy_state: Option<Value>,
+    #[schema(ignore)]
+    state_preload_policy: Option<Value>,
+    #[schema(ignore)]
+    retry_policy: Option<Value>,
+}
+
+impl UpdateBody {
+    /// Fails if the request would change a setting that belongs to the code.
+    fn check_settings_of_code(&self, service: &ServiceMetadata) -> Result<(), AdminError> {
+        check_unchanged("enable_lazy_state", self.enable_lazy_state.as_ref(), &service.enable_lazy_state)?;
+        check_unchanged("state_preload_policy", self.state_preload_policy.as_ref(), &service.state_preload_policy)?;
+        check_unchanged("retry_policy", self.retry_policy.as_ref(), &service.retry_policy)
+    }
+}
+
+fn check_unchanged<T>(field: &'static str, sent: Option<&Value>, current: &T) -> Result<(), AdminError>
+where
+    T: DeserializeOwned + PartialEq,
+{
+    if sent.is_none_or(|sent| T::deserialize(sent).is_ok_and(|sent| sent == *current)) {
+        return Ok(());
+    }
+    let reason = "set it in the options of the service in its code, and register the service again".to_owned();
+    Err(AdminError::Field { field, reason })
 }
 
 impl From<UpdateBody> for ServiceChanges {
@@ -260,6 +289,10 @@ async fn update(
     Path(name): Path<String>,
     Json(body): Json<UpdateBody>,
 ) -> Result<Response, AdminError> {
+    let known = context.schema();
+    if let Some(service) = known.service(&name).ok().and_then(|view| bodies::service(&known, view)) {
+        body.check_settings_of_code(&service)?;
+    }
     let changes = ServiceChanges::from(body);
     let limits_state = changes.state_retention.flatten().is_some() || changes.state_size_limit.flatten().is_some();
     // An older node would drop these settings when it changes the schema.

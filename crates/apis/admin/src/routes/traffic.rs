@@ -31,7 +31,7 @@ use crate::context::Context;
 use crate::error::{AdminError, ReleaseError};
 use crate::openapi::responses::{BadRequest, Conflict, InvalidJson, NotFound, NotImplemented, ServerError};
 use crate::permission::{Policy, Subject};
-use crate::request::{Json, NoParameters, Query, Warnings};
+use crate::request::{Json, Warnings};
 
 const EVERY_DEFAULT: Duration = Duration::from_secs(600);
 /// The time that a deployment has to answer before its ramp, and after a change that must not wait for it.
@@ -133,7 +133,6 @@ async fn change(
     State(context): State<Arc<Context>>,
     Path(id): Path<String>,
     Extension(warnings): Extension<Warnings>,
-    _: Query<NoParameters>,
     Json(body): Json<ChangeBody>,
 ) -> Result<Json<DeploymentTraffic>, AdminError> {
     let id = id_in_path("deployment", id)?;

@@ -59,6 +59,7 @@ mod spellings;
 mod summary;
 mod system;
 mod ui_types;
+mod unknown_names;
 mod web_ui;
 
 use super::*;

@@ -163,7 +163,7 @@ async fn invalid_schedules_are_rejected_with_the_reason() {
     "#]]
     .assert_eq(&errors);
     let unknown = refused(json!({"backfill": true})).await;
-    assert!(unknown.contains("unknown field `backfill`"), "{unknown}");
+    assert!(unknown.starts_with("422 field `backfill`"), "{unknown}");
     let body = json!({"service": "greeter", "handler": "greet", "interval": "1h"});
     let (status, _) = api.ask("PUT", "/schedules/a%20b", body).await;
     assert_eq!(status, 400);
