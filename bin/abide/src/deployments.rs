@@ -71,10 +71,7 @@ async fn change(server: &Server, id: &str, body: Value) -> Result<(), Failure> {
 }
 
 async fn ramp(server: &Server, id: &str, options: &Ramp, cli: &Cli) -> Result<(), Failure> {
-    let mut body = json!({"steps": options.steps, "every": options.every});
-    if options.min_invocations > 0 {
-        body["min_invocations"] = options.min_invocations.into();
-    }
+    let body = json!({"steps": options.steps, "every": options.every, "min_invocations": options.min_invocations});
     change(server, id, body).await.map_err(|failure| {
         failure.advise(409, "run `abide deployments` to see the address and the state of each deployment")
     })?;

@@ -104,9 +104,9 @@ pub(crate) struct Ramp {
     /// Stay in each stage for at least this time
     #[arg(long, value_name = "DURATION", default_value = "10m")]
     pub(crate) every: String,
-    /// Stay in each stage until this many invocations have succeeded on the deployment
-    #[arg(long, value_name = "COUNT", default_value_t = 0, value_parser = number::parse::<u64>)]
-    pub(crate) min_invocations: u64,
+    /// Stay in each stage until this many invocations have succeeded on the deployment [default: 1]
+    #[arg(long, value_name = "COUNT", value_parser = number::parse::<u64>)]
+    pub(crate) min_invocations: Option<u64>,
     /// Show the progress until the last stage, and exit with 1 after a rollback
     #[arg(long)]
     pub(crate) wait: bool,

@@ -172,7 +172,7 @@ async fn the_buggy_one_is_rolled_back(shop: &mut Shop) {
 async fn the_good_one_takes_over(shop: &Shop) {
     let abide = &shop.abide;
     let good = shop.standby("good");
-    abide.prints(&format!("deployments ramp {good} --steps 5,25,100 --every 1s --wait"));
+    abide.prints(&format!("deployments ramp {good} --steps 5,25,100 --every 1s --min-invocations 0 --wait"));
     abide.prints("deployments rollback");
     assert_eq!(deployment(&shop.abide, &shop.url("first"))["state"], "current");
     abide.prints(&["deployments", "promote", &good]);

@@ -34,6 +34,8 @@ use crate::permission::{Policy, Subject};
 use crate::request::{Json, Warnings};
 
 const EVERY_DEFAULT: Duration = Duration::from_secs(600);
+/// A stage without a success says nothing about its candidate.
+const INVOCATIONS_MIN_DEFAULT: u64 = 1;
 /// The time that a deployment has to answer before its ramp, and after a change that must not wait for it.
 const CONTACT_TIMEOUT: Duration = Duration::from_secs(15);
 const WARNING_TIMEOUT: Duration = Duration::from_secs(3);
@@ -79,7 +81,7 @@ struct ChangeBody {
     /// The minimum duration of each stage. The default is 10 minutes.
     #[schema(value_type = Option<String>)]
     every: Option<Span>,
-    /// The invocations that must succeed at the candidate in each stage. The default is 0.
+    /// The invocations that must succeed at the candidate in each stage. The default is 1.
     min_invocations: Option<u64>,
 }
 
@@ -94,8 +96,9 @@ impl TryFrom<ChangeBody> for Change {
 
     fn try_from(body: ChangeBody) -> Result<Self, AdminError> {
         let invalid = |field, reason: &str| Err(AdminError::Field { field, reason: reason.to_owned() });
-        let invocations_min = body.min_invocations.unwrap_or(0);
-        if invocations_min > 0 && body.steps.as_deref().is_none_or(|steps| steps == [100]) {
+        let has_stages = body.steps.as_deref().is_some_and(|steps| steps != [100]);
+        let invocations_min = body.min_invocations.unwrap_or(if has_stages { INVOCATIONS_MIN_DEFAULT } else { 0 });
+        if invocations_min > 0 && !has_stages {
             return invalid("min_invocations", "use it with `steps` that begin below 100");
         }
         match (body.percent, body.steps, body.every.map(Span::duration)) {

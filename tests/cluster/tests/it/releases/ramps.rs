@@ -84,7 +84,10 @@ async fn cancellations_are_neutral_and_a_promotion_states_its_evidence() {
     shop.ramp(&["--every", "1h"]);
     let registered = abide.run(&["services", "register", &shop.url("old"), "--force"]);
     assert!(registered.stderr.contains("ends the ramp"), "{}", registered.stderr);
-    shop.ramp(&["--every", "1s", "--wait"]);
+    shop.ramp(&["--every", "1s"]);
+    shop.until_held("0 of the required 1 ").await;
+    abide.prints(&["deployments", "rollback", &shop.url("new")]);
+    shop.ramp(&["--every", "1s", "--min-invocations", "0", "--wait"]);
     shop.expect_verdict("was promoted by its ramp: the candidate has had no invocations").await;
 }
 
@@ -137,7 +140,7 @@ mod drills {
         let url = format!("file://{}", place.path().display());
         // The rule keeps the ramp in its first stage until the backup has it.
         shop.abide.prints("limits pause service:Cart");
-        shop.ramp(&["--every", "1s"]);
+        shop.ramp(&["--every", "1s", "--min-invocations", "0"]);
         shop.cluster.operator(&["backup", "create", "--to", &url]).await;
 
         let options = Options { unprovisioned: true, ..Options::small() };
@@ -171,7 +174,7 @@ mod drills {
         let mut shop = Shop::with(1, "old").await;
         let retention = json!({"journal_retention": "0s"});
         shop.cluster.configure(Method::PATCH, "/services/Cart", &retention).await;
-        shop.ramp(&["--every", "5s"]);
+        shop.ramp(&["--every", "5s", "--min-invocations", "0"]);
         shop.cluster.kill_and_restart(0).await;
         tokio::time::sleep(Duration::from_secs(7)).await;
         shop.until_held("may have lost counts").await;

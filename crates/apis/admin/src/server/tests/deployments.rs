@@ -263,3 +263,21 @@ async fn a_function_is_registered_by_its_arn() {
     expected.as_object_mut().unwrap().remove("assume_role_arn");
     assert_eq!(shown(&path).await, expected);
 }
+
+#[tokio::test]
+async fn a_ramp_needs_one_success_unless_it_says_otherwise() {
+    for (body, wanted) in [
+        (json!({"steps": [5, 100]}), json!(1)),
+        (json!({"steps": [10, 100], "min_invocations": 0}), json!(0)),
+        (json!({"steps": [100]}), Value::Null),
+    ] {
+        let api = api();
+        api.register(json!({"uri": "http://first/"})).await;
+        let candidate = api.register(json!({"uri": "http://second/", "standby": true})).await;
+        let path = format!("/api/v1/deployments/{candidate}/traffic");
+        let (status, text) = api.ask("PUT", &path, body).await;
+        assert_eq!(status, 200, "{text}");
+        let traffic: Value = serde_json::from_str(&text).unwrap();
+        assert_eq!(traffic["ramp"]["min_invocations"], wanted, "{text}");
+    }
+}

@@ -66,11 +66,13 @@ export function RampButton({ share }: { share: Share }) {
     const [isOpen, setOpen] = useState(false);
     const [typed, setTyped] = useState("5, 25, 100");
     const [every, setEvery] = useState("10m");
-    const [minimum, setMinimum] = useState("0");
+    const [minimum, setMinimum] = useState("1");
     const start = async () => {
         const steps = parseSteps(typed);
         if (!steps) throw new Error(t.invalidSteps);
-        await changeTraffic(share.id, { steps, every: every.trim(), min_invocations: Number(minimum) || undefined });
+        // A ramp that begins with 100 has no stage that could wait.
+        const wanted = minimum === "" || steps[0] === 100 ? undefined : Number(minimum);
+        await changeTraffic(share.id, { steps, every: every.trim(), min_invocations: wanted });
         toast(steps[0] === 100 ? t.promoted : t.rampStarted);
     };
     return (
