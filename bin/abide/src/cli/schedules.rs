@@ -99,7 +99,7 @@ pub(crate) struct SetSchedule {
     /// skip]
     #[arg(long, value_name = "POLICY")]
     pub(crate) overlap: Option<String>,
-    /// After an outage, skip runs that are overdue by more than this time [default: 1h]
+    /// After an outage, skip runs that are overdue by more than this time [default: the latest missed time runs]
     #[arg(long, value_name = "DURATION")]
     pub(crate) catch_up_window: Option<String>,
     /// Add a header, as `name: value`

@@ -15,7 +15,7 @@ use crate::failure::Failure;
 use crate::legacy;
 
 /// The fields that a file can set.
-pub(super) const FIELDS: [&str; 15] = [
+pub(super) const FIELDS: [&str; 16] = [
     "service",
     "handler",
     "key",
@@ -31,6 +31,7 @@ pub(super) const FIELDS: [&str; 15] = [
     "jitter",
     "overlap",
     "catch_up_window",
+    "catch_up_latest",
 ];
 
 /// A schedule in a file.

@@ -56,6 +56,7 @@ pub(super) fn details(schedule: &Schedule, next: &[Timestamp]) -> String {
         ("jitter", option("jitter")),
         ("overlap", option("overlap")),
         ("catch-up window", option("catch_up_window")),
+        ("late runs", (schedule["catch_up_latest"] == true).then(|| "the latest missed time always runs".to_owned())),
         ("runs", Some(runs(schedule, state.runs))),
         ("backfill", backfill(state, &zone)),
         ("paused", paused(state)),

@@ -146,6 +146,8 @@ features! {
     TracedWaiters = Version(12),
     /// The ids of a new invocation's awakeables contain a secret, so that clients cannot compute them.
     SecretAwakeables = Version(13),
+    /// A schedule can run its latest missed time, however late that is. Older replicas would drop the setting.
+    LateRuns = Version(13),
     /// Metadata servers store their values with bincode.
     MetadataBincode = Announced("metadata-format-2"),
     /// The write-ahead logs of log servers have salted checksums.

@@ -111,12 +111,18 @@ impl Calendar {
         if self.end == u64::MAX {
             return None;
         }
+        self.last_until(after, Timestamp(self.end))
+    }
+
+    /// The last nominal time after `after` that is not later than `until`.
+    pub fn last_until(&self, after: Timestamp, until: Timestamp) -> Option<Timestamp> {
+        let next = |after| self.next(after).filter(|next| *next <= until);
         // A binary search: `found` is a nominal time, and none is later than `limit`.
-        let mut found = self.next(after)?;
-        let mut limit = self.end;
+        let mut found = next(after)?;
+        let mut limit = until.0;
         while found.0 < limit {
             let middle = found.0 + (limit - found.0) / 2;
-            match self.next(Timestamp(middle)) {
+            match next(Timestamp(middle)) {
                 Some(later) => found = later,
                 None => limit = middle,
             }

@@ -24,6 +24,9 @@ use crate::protocol::{Request, Response};
 use crate::rows::page_of;
 use crate::scan::ScanError;
 
+/// The most times that one backfill can have. They run one after the other.
+pub const BACKFILL_MAX: usize = 1_000;
+
 /// The time that the partition of a run has to describe it.
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(1);
 

@@ -72,9 +72,13 @@ pub(super) struct DefinitionBody {
     #[schema(inline)]
     overlap: OverlapBody,
     /// How late a run may start after an outage. At least `10s`.
-    #[serde(default = "catch_up_default")]
+    #[serde(default)]
     #[schema(value_type = String, default = "1h")]
-    catch_up_window: Span,
+    catch_up_window: Option<Span>,
+    /// Whether the latest missed time runs however late it is. The default is true, unless `catch_up_window` is set.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    catch_up_latest: Option<bool>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<u64>, minimum = 1)]
     max_runs: Option<NonZeroU64>,
@@ -127,10 +131,6 @@ fn zone_of(times: &ScheduleTimes) -> TimeZone {
     zone(&times.time_zone).unwrap_or(TimeZone::UTC)
 }
 
-fn catch_up_default() -> Span {
-    Span(millis(CATCH_UP_DEFAULT))
-}
-
 impl DefinitionBody {
     /// The times in the stored form. Expressions in `former` remain valid.
     fn times(&self, former: &[String]) -> Result<ScheduleTimes, String> {
@@ -170,8 +170,17 @@ impl DefinitionBody {
         Ok(times)
     }
 
-    /// The definition that replaces `existing`. The error is the reason why it is invalid.
-    pub(super) fn definition(self, existing: Option<&Schedule>) -> Result<ScheduleDefinition, String> {
+    /// The definition that replaces `existing`. `has_late_runs` is whether all nodes support `catch_up_latest`. The
+    /// error is the reason why the definition is invalid.
+    pub(super) fn definition(
+        self,
+        existing: Option<&Schedule>,
+        has_late_runs: bool,
+    ) -> Result<ScheduleDefinition, String> {
+        let catch_up_latest = self.catch_up_latest.unwrap_or(has_late_runs && self.catch_up_window.is_none());
+        if catch_up_latest && !has_late_runs {
+            return Err("`catch_up_latest` needs a finalized upgrade: run `abidectl upgrade finalize`".to_owned());
+        }
         let former = existing.and_then(|schedule| schedule.definition.as_ref()?.times.as_ref());
         let times = self.times(former.map_or(&[], |times| &times.cron))?;
         let headers = self.headers.into_iter();
@@ -194,7 +203,8 @@ impl DefinitionBody {
                 OverlapBody::CancelPrevious => Overlap::CancelPrevious,
                 OverlapBody::Allow => Overlap::Allow,
             } as i32,
-            catch_up_ms: self.catch_up_window.0,
+            catch_up_ms: self.catch_up_window.map_or(millis(CATCH_UP_DEFAULT), |Span(window)| window),
+            catch_up_latest,
             runs_max: self.max_runs.map_or(0, NonZeroU64::get),
         })
     }
@@ -226,7 +236,8 @@ impl From<ScheduleDefinition> for DefinitionBody {
             end: at(times.end),
             jitter: span(times.jitter_ms),
             overlap,
-            catch_up_window: Span(definition.catch_up_ms),
+            catch_up_window: Some(Span(definition.catch_up_ms)),
+            catch_up_latest: definition.catch_up_latest.then_some(true),
             max_runs: NonZeroU64::new(definition.runs_max),
             expected_version: None,
             dry_run: false,

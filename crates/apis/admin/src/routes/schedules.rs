@@ -9,7 +9,9 @@ use abide_admin_types::schedules::{ScheduleTimesResponse, TriggerScheduleRespons
 use abide_calendar::{Calendar, text_of};
 use abide_encryption::is_hidden;
 use abide_partition_client::api::{NewInvocation, ScheduleOutcome};
-use abide_partition_client::schedules::{Backfill, Change, Empty, Run, Schedule, ScheduleDefinition, handler_of};
+use abide_partition_client::schedules::{
+    BACKFILL_MAX, Backfill, Change, Empty, Run, Schedule, ScheduleDefinition, handler_of,
+};
 use abide_types::{Feature, Timestamp, check_name};
 use axum::extract::{Extension, Path, State};
 use axum::response::{IntoResponse, Response};
@@ -32,8 +34,6 @@ use crate::request::{Json, Query, Warnings};
 /// Times of one response.
 const TIMES_DEFAULT: usize = 10;
 const TIMES_MAX: usize = 100;
-/// Times that one request can run again. They run one after the other.
-const BACKFILL_MAX: usize = 1_000;
 /// A run is at least as late as its leader is busy.
 const CATCH_UP_MIN_MS: u64 = 10_000;
 /// The prefix of headers that only the server sets for handlers.
@@ -191,7 +191,8 @@ async fn write(
         return Err(AdminError::Field { field: "paused", reason });
     }
     let invalid = |reason| ScheduleError::Invalid { name: name.clone(), reason };
-    let mut definition = wanted.definition(existing.as_ref()).map_err(invalid)?;
+    let has_late_runs = context.engine.has(Feature::LateRuns);
+    let mut definition = wanted.definition(existing.as_ref(), has_late_runs).map_err(invalid)?;
     check(&context, &name, &definition, existing.as_ref()).map_err(invalid)?;
     for header in &mut definition.headers {
         let secret = &context.secret_headers;

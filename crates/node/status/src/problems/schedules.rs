@@ -1,12 +1,16 @@
-//! Reports the schedules whose runs cannot start, are stuck, or are taken by another schedule.
+//! Reports the schedules whose runs cannot start, are stuck, or are taken by another schedule. [`skipped`] reports the
+//! times that they have skipped.
 //!
 //! These are notices, because the cluster works, and only a change of the application solves them.
+
+mod skipped;
 
 use std::time::Duration;
 
 use abide_partition_client::schedules::obstacle_of;
 use abide_processor::PartitionManager;
 use abide_rpc::proto::cluster::Problem;
+use abide_types::Timestamp;
 
 use super::report::{Report, Severity};
 
@@ -37,5 +41,6 @@ pub(crate) async fn problems(processors: &PartitionManager) -> Vec<Problem> {
         let message = format!("further schedules have problems: {}", more.len());
         report.add(Severity::Notice, CODE, more, message, "run `abide schedules` to list them");
     }
+    skipped::report(&mut report, &schedules, Timestamp::from_system(abide_clock::time_of_day()));
     report.into_problems()
 }

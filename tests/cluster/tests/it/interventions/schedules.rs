@@ -68,3 +68,27 @@ async fn a_release_that_stops_a_schedule_warns_and_status_has_a_notice() {
     node.abide.prints("schedules pause digest");
     assert!(!node.cluster.tool(0, "status").await.stdout.contains("digest"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn after_an_outage_status_has_the_backfill_of_the_skipped_times() {
+    let mut node = Node::with(Language::Shops).await;
+    node.schedule("bill", "Service/run", json!({ "run": "invoice" }), "--interval 1s --overlap queue-one");
+    node.cluster.kill(0);
+    // The outage has to span several times of the schedule.
+    tokio::time::sleep(std::time::Duration::from_secs(3)).await;
+    node.cluster.start_node(0);
+    node.cluster.wait_until_serving().await;
+    node.status_mentions("the schedule 'bill' has skipped").await;
+    let shown = node.abide.json("schedules show bill").remove(0);
+    let history = shown["history"].as_array().unwrap();
+    assert!(history.iter().any(|run| run["reason"] == "missed"), "{shown}");
+
+    let status = node.cluster.tool(0, "status").await.stdout;
+    node.follow(hinted(&status, "schedules backfill"));
+    eventually("a skipped time runs", async || {
+        let shown = node.abide.json("schedules show bill").remove(0);
+        let mut runs = shown["history"].as_array().into_iter().flatten();
+        require(runs.any(|run| run["backfill"] == true && run["status"] == "succeeded"), &shown)
+    })
+    .await;
+}

@@ -426,6 +426,7 @@ impl Tools {
             payload: encode(token),
             overlap: overlap.into(),
             catch_up_ms: self.api.random.one_of([500, 60_000]),
+            catch_up_latest: false,
             runs_max: runs.into(),
             ..ScheduleDefinition::default()
         };

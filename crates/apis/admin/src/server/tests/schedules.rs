@@ -185,6 +185,23 @@ async fn a_second_backfill_is_refused_until_all_nodes_can_queue_it() {
 }
 
 #[tokio::test]
+async fn a_schedule_without_a_window_runs_its_latest_missed_time_since_version_13() {
+    let api = api_with_service().await;
+    for (version, options, latest) in [
+        (13, json!({}), Some(true)),
+        (13, json!({"catch_up_window": "2h"}), None),
+        (13, json!({"catch_up_window": "2h", "catch_up_latest": true}), Some(true)),
+        (12, json!({}), None),
+    ] {
+        *api.state_machine.lock().unwrap() = version;
+        let mut body = json!({"service": "greeter", "handler": "greet", "interval": "1h"});
+        body.as_object_mut().unwrap().extend(options.as_object().unwrap().clone());
+        let written = json_of(api.ask("PUT", "/schedules/hourly", body).await);
+        assert_eq!(written["catch_up_latest"].as_bool(), latest, "{version}: {options}");
+    }
+}
+
+#[tokio::test]
 async fn a_payload_keeps_its_bytes() {
     let api = api_with_service().await;
     let payload = r#"{"z": 51.248178375505404, "a": [100000000000000000001, 1.10, "\u00e9"]}"#;

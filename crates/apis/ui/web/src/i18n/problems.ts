@@ -294,6 +294,12 @@ export const zhProblems: Messages["problems"] = (code, subjects, values) => {
             `${names} 有问题${cause}`,
             "请运行 `abide schedules` 查看详情；排除原因，或者暂停或删除该定时计划",
         ],
+        "schedule-skipped": [
+            `${names} 跳过了${values.time ? `自 ${values.time} 起的` : ""}运行`,
+            values.command
+                ? `如果仍需要这些运行，请执行 \`${values.command}\``
+                : "请对每个定时计划运行 `abide schedules show`",
+        ],
         "node-duplicate": [
             `另一个进程曾试图以 ${names} 的身份启动，已被拒绝${cause}`,
             "请阻止该进程再次启动，或为它设置单独的 `node-name` 和空的数据目录",

@@ -9,7 +9,9 @@ use abide_partition_client::millis;
 use abide_partition_client::schedules::{Run, RunError};
 use abide_probe::{self as probe, Probe};
 use abide_schema::Schema;
-use abide_state_machine::proto::{self as state, BackfillStep, Schedule, ScheduledRun, StepSchedule, command::Kind};
+use abide_state_machine::proto::{
+    self as state, BackfillStep, Overlap, Schedule, ScheduledRun, StepSchedule, command::Kind,
+};
 use abide_state_machine::{Store, StoreError, keys};
 use abide_types::{InvocationId, ServiceKeys, Timestamp};
 use bytes::Bytes;
@@ -42,7 +44,9 @@ pub(crate) fn step(context: &Context, store: &dyn Store, id: &InvocationId) -> R
         }
     };
     let now = context.now();
-    let mut step = plan(&schedule, &definition, &calendar, now);
+    let restored_at = context.view().cluster.as_ref().map(|cluster| cluster.restored_at);
+    let restored_at = restored_at.filter(|at| *at > 0).map(Timestamp);
+    let mut step = plan(&schedule, &definition, &calendar, now, restored_at);
     let service_keys = context.views.borrow().service_keys();
     let schema = context.schema.borrow();
     if let Err(error) = resolve(&mut step, &schema, service_keys, &schedule.name, &definition) {
@@ -78,6 +82,7 @@ fn plan(
     definition: &state::ScheduleDefinition,
     calendar: &Calendar,
     now: Timestamp,
+    restored_at: Option<Timestamp>,
 ) -> StepSchedule {
     let mut step = StepSchedule {
         id: Bytes::from(abide_state_machine::schedule_id(&schedule.name)),
@@ -90,17 +95,16 @@ fn plan(
         step.done_until = now.0;
     }
     let is_running = schedule.last_run().is_some_and(|last| last.running);
-    let earliest = Timestamp(now.0.saturating_sub(definition.catch_up_ms));
     let next = calendar.next(Timestamp(step.done_until));
     if schedule.queued > 0 && !is_running && !step.rewinds {
         step.nominal = schedule.queued;
         step.run = Some(ScheduledRun::default());
     } else if let Some(next) = next.filter(|next| calendar.due(*next) <= now) {
         step.nominal = next.0;
-        if calendar.due(next) < earliest {
+        if let Some(resumption) = resumption(definition, calendar, next, now, restored_at) {
             probe::reached(Probe::ScheduleMissedTimes);
             // Skip all times that are too late to catch up in one step, however long the outage was.
-            step.done_until = next.0.max(earliest.0.saturating_sub(1));
+            step.done_until = next.0.max(resumption.0.saturating_sub(1));
         } else {
             step.done_until = next.0;
             step.run = Some(ScheduledRun::default());
@@ -116,6 +120,33 @@ fn plan(
         BackfillStep { nominal: next.map_or(0, |next| next.0), run: None }
     });
     step
+}
+
+/// The time from which the schedule continues, if the due time `next` is missed. `None` if `next` runs.
+fn resumption(
+    definition: &state::ScheduleDefinition,
+    calendar: &Calendar,
+    next: Timestamp,
+    now: Timestamp,
+    restored_at: Option<Timestamp>,
+) -> Option<Timestamp> {
+    let window_start = Timestamp(now.0.saturating_sub(definition.catch_up_ms));
+    let is_in_window = calendar.due(next) >= window_start;
+    if !definition.catch_up_latest {
+        return (!is_in_window).then_some(window_start);
+    }
+    if let Some(restored_at) = restored_at.filter(|restored_at| next < *restored_at) {
+        // The original cluster may have run these times after its backup.
+        return Some(restored_at.min(now));
+    }
+    // A jitter can delay a time beyond the following ones, which does not make it a missed time.
+    let jitter_ms = definition.times.as_ref().map_or(0, |times| times.jitter_ms);
+    let latest = calendar.last_until(next, Timestamp(now.0.saturating_sub(jitter_ms)))?;
+    match definition.overlap() {
+        Overlap::Allow => (!is_in_window).then_some(latest.min(window_start)),
+        // The run of an earlier time would be in the way of the latest one.
+        Overlap::Skip | Overlap::QueueOne | Overlap::CancelPrevious => Some(latest),
+    }
 }
 
 /// Whether a wrong clock has left times in a schedule that keep it from running.

@@ -127,7 +127,7 @@ function Facts({ schedule }: { schedule: Schedule }) {
         [t.start, time(schedule.start)],
         [t.end, time(schedule.end)],
         [t.overlap, t.policies[schedule.overlap]],
-        [t.catchUp, translateDuration(schedule.catch_up_window)],
+        [t.catchUp, schedule.catch_up_latest ? t.catchUpLatest : translateDuration(schedule.catch_up_window)],
         [t.count, most ? t.of(formatNumber(runs), formatNumber(most)) : formatNumber(runs)],
         [t.modified, <Time at={parseTime(schedule.modified_at)} />],
     ];

@@ -7,7 +7,62 @@ fn next_step(schedule: &Schedule, now: u64) -> StepSchedule {
     let times = ScheduleTimes { interval_ms: 60_000, ..Default::default() };
     let definition = ScheduleDefinition { catch_up_ms: 30_000, ..Default::default() };
     let calendar = Calendar::new("test", &times).expect("valid times");
-    plan(schedule, &definition, &calendar, Timestamp(now))
+    plan(schedule, &definition, &calendar, Timestamp(now), None)
+}
+
+/// The minutes that run at `now`, of a schedule of every minute that runs its latest missed time and has a window of
+/// three minutes.
+fn late_runs(overlap: Overlap, now: u64, restored_at: Option<u64>) -> Vec<u64> {
+    let times = ScheduleTimes { interval_ms: 60_000, ..Default::default() };
+    let calendar = Calendar::new("test", &times).expect("valid times");
+    let overlap = overlap.into();
+    let definition = ScheduleDefinition { catch_up_ms: 180_000, catch_up_latest: true, overlap, ..Default::default() };
+    let mut schedule = Schedule::default();
+    let mut minutes = Vec::new();
+    loop {
+        let step = plan(&schedule, &definition, &calendar, Timestamp(now), restored_at.map(Timestamp));
+        if step.nominal == 0 {
+            return minutes;
+        }
+        minutes.extend(step.run.is_some().then_some(step.nominal / 60_000));
+        schedule.done_until = step.done_until;
+    }
+}
+
+#[test]
+fn the_latest_missed_time_runs_but_none_from_before_a_restore() {
+    let now = 100 * 60_000 + 30_000;
+    for (overlap, restored_at, minutes) in [
+        (Overlap::Skip, None, &[100][..]),
+        (Overlap::QueueOne, None, &[100][..]),
+        (Overlap::Allow, None, &[98, 99, 100][..]),
+        (Overlap::Skip, Some(now - 1), &[][..]),
+        (Overlap::Skip, Some(now - 60_000), &[100][..]),
+        (Overlap::Allow, Some(now - 120_000), &[99, 100][..]),
+    ] {
+        assert_eq!(late_runs(overlap, now, restored_at), minutes, "{overlap:?}, {restored_at:?}");
+    }
+}
+
+#[test]
+fn a_monthly_run_starts_however_late_it_is() {
+    const DAY: u64 = 86_400_000;
+    let times = ScheduleTimes { cron: vec!["0 0 1 * *".to_owned()], ..Default::default() };
+    let calendar = Calendar::new("test", &times).expect("valid times");
+    for overlap in [Overlap::Skip, Overlap::Allow] {
+        let overlap = overlap.into();
+        let definition =
+            ScheduleDefinition { catch_up_ms: 3_600_000, catch_up_latest: true, overlap, ..Default::default() };
+        let step_at = |done_until, now| {
+            plan(&Schedule { done_until, ..Default::default() }, &definition, &calendar, Timestamp(now), None)
+        };
+        let february = step_at(0, 40 * DAY);
+        assert_eq!((february.nominal, february.run.is_some()), (31 * DAY, true));
+        let skipped = step_at(0, 70 * DAY);
+        assert_eq!((skipped.nominal, skipped.run.is_some()), (31 * DAY, false));
+        let march = step_at(skipped.done_until, 70 * DAY);
+        assert_eq!((march.nominal, march.run.is_some()), (59 * DAY, true));
+    }
 }
 
 #[test]
