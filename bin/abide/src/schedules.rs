@@ -1,22 +1,21 @@
 //! `abide schedules`: shows and changes schedules.
 //!
-//! Start at [`run`]. [`requests`] sends requests, [`show`] has the texts, and [`apply`] reconciles the schedules with
-//! files that declare them.
+//! Start at [`run`]. [`requests`] sends requests, [`show`] has the texts, [`set`] changes one schedule, and
+//! [`apply`] reconciles the schedules with files that declare them.
 
 mod apply;
 mod files;
 mod requests;
+mod set;
 mod show;
 mod triggered;
 
 use abide_admin_types::schedules::{ScheduleTimesResponse, TriggerScheduleResponse};
 use abide_input::time::{self, Context, Direction};
-use abide_terminal::note;
-use serde_json::{Map, Value, json};
+use serde_json::json;
 
 use self::requests::{Request, Schedule, all, delete, get, post};
-use crate::arguments::{check_json, name_and_value, parts, text_or_stdin};
-use crate::cli::{Cli, Schedules, SchedulesCommand as Command, SetSchedule};
+use crate::cli::{Cli, Schedules, SchedulesCommand as Command};
 use crate::failure::{Failure, confirm};
 use crate::json::WithJson;
 use crate::server::{Server, route};
@@ -31,7 +30,7 @@ pub(crate) async fn run(server: &Server, options: &Schedules, cli: &Cli) -> Resu
             Ok(details(server, schedule, cli.json).await? + &runs)
         }
         Command::Set(options) => {
-            apply::replace(server, &options.name, &definition(options)?).await?;
+            set::set(server, options).await?;
             details(server, get(server, &options.name).await?, cli.json).await
         }
         Command::Pause { name, note } => {
@@ -100,51 +99,4 @@ async fn details(server: &Server, mut schedule: Schedule, json: bool) -> Result<
         return Ok(schedule.json_line());
     }
     Ok(show::details(&schedule, &next))
-}
-
-/// The request that creates a schedule from the command line.
-fn definition(options: &SetSchedule) -> Result<Request, Failure> {
-    let target = parts(&options.target)?;
-    let (service, key, handler) = match target[..] {
-        [service, key, handler] => (service, Some(key), handler),
-        _ => (target[0], None, target[target.len() - 1]),
-    };
-    let payload = match &options.input {
-        Some(input) => {
-            let text = text_or_stdin(input)?;
-            check_json(&text, "input")?;
-            let payload: Option<_> = serde_json::from_str(&text).unwrap_or_default();
-            if payload.is_none() {
-                note!("warning: in a schedule, `null` means that the handler gets no input");
-            }
-            payload
-        }
-        None => None,
-    };
-    let mut headers = Map::new();
-    for header in &options.headers {
-        let (name, value) = name_and_value(header)?;
-        headers.insert(name.to_owned(), value.into());
-    }
-    let mut body = json!({
-        "service": service,
-        "handler": handler,
-        "key": key,
-        "headers": headers,
-        "cron": options.cron,
-        "time_zone": options.time_zone,
-        "interval": options.interval,
-        "offset": options.offset,
-        "start": options.start,
-        "end": options.end,
-        "max_runs": options.max_runs,
-        "jitter": options.jitter,
-        "overlap": options.overlap,
-        "catch_up_window": options.catch_up_window,
-    });
-    if let Value::Object(fields) = &mut body {
-        // The server has the defaults.
-        fields.retain(|_, value| !value.is_null());
-    }
-    Ok(Request { fields: body, payload, state: () })
 }

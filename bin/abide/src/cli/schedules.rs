@@ -21,7 +21,7 @@ pub(crate) enum SchedulesCommand {
         /// Name of the schedule
         name: String,
     },
-    /// Create or replace a schedule
+    /// Create a schedule, or change it; the options that you omit keep their values
     Set(Box<SetSchedule>),
     /// Start no more runs until the schedule is resumed
     Pause {
@@ -105,6 +105,9 @@ pub(crate) struct SetSchedule {
     /// Add a header, as `name: value`
     #[arg(short = 'H', long = "header", value_name = "HEADER")]
     pub(crate) headers: Vec<String>,
+    /// Use the defaults for the input, the headers and the options that you omit
+    #[arg(long)]
+    pub(crate) reset: bool,
 }
 
 #[derive(Debug, Args)]

@@ -9,7 +9,7 @@ use serde_json::json;
 use serde_json::value::RawValue;
 
 use super::files::{Declared, FIELDS, declared};
-use super::requests::{Request, Schedule, all, delete, get, put};
+use super::requests::{Request, Schedule, all, delete, find, put};
 use super::show::{local, zone};
 use crate::cli::{Apply, Cli};
 use crate::failure::{Failure, confirm};
@@ -63,43 +63,6 @@ pub(super) async fn apply(server: &Server, options: &Apply, cli: &Cli) -> Result
     }
     let texts = changes.iter().map(|(name, change)| text(name, change, false, cli.json));
     Ok(texts.collect())
-}
-
-/// Creates or replaces one schedule. Warns about each value that is lost because the request omits it.
-pub(super) async fn replace(server: &Server, name: &str, request: &Request) -> Result<(), Failure> {
-    // A client may be allowed to write a schedule but not to read it, and an invalid name is reported by the write.
-    let existing = find(server, name).await.ok().flatten();
-    let stored = put(server, name, request).await?;
-    let differences = existing.map(|existing| differences(&existing, &stored));
-    for warning in resets(request, differences.unwrap_or_default()) {
-        note!("{warning}");
-    }
-    Ok(())
-}
-
-/// The warnings about the differences that a request has not asked for.
-fn resets(request: &Request, differences: Vec<Difference>) -> Vec<String> {
-    let is_omitted = |field: &str| match (field, &request.fields[field]) {
-        ("payload", _) => request.payload.is_none(),
-        // One of them replaces the other, and the key is part of the target.
-        ("cron" | "interval" | "key", _) => false,
-        (_, value) => value.is_null() || *value == json!({}),
-    };
-    let warning = |Difference { field, from, to }| {
-        let from = shown(&from);
-        let to = shown(&to);
-        format!("warning: the {field} was {from}, and is now {to} because the command omits it")
-    };
-    let omitted = differences.into_iter().filter(|difference| is_omitted(difference.field));
-    omitted.map(warning).collect()
-}
-
-async fn find(server: &Server, name: &str) -> Result<Option<Schedule>, Failure> {
-    match get(server, name).await {
-        Ok(existing) => Ok(Some(existing)),
-        Err(failure) if failure.has_status(404) => Ok(None),
-        Err(failure) => Err(failure),
-    }
 }
 
 /// What to do so that the schedule has this definition. `None` if it has.
@@ -215,18 +178,6 @@ mod tests {
     use expect_test::expect;
 
     use super::*;
-
-    #[test]
-    fn a_replacement_warns_about_the_values_that_it_omits() {
-        let existing = json!({"interval": "1h", "time_zone": "Asia/Tokyo", "jitter": "5s", "payload": 1});
-        let stored = json!({"cron": ["0 9 * * *"], "time_zone": "UTC", "jitter": "9s"});
-        let request = json!({"cron": ["0 9 * * *"], "jitter": "9s"});
-        let differences = differences(&existing.into(), &stored.into());
-        expect![[r#"
-            warning: the payload was 1, and is now none because the command omits it
-            warning: the time_zone was "Asia/Tokyo", and is now "UTC" because the command omits it"#]]
-        .assert_eq(&resets(&request.into(), differences).join("\n"));
-    }
 
     #[test]
     fn a_change_names_the_fields_that_differ() {

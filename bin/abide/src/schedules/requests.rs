@@ -67,6 +67,15 @@ pub(super) async fn get(server: &Server, name: &str) -> Result<Schedule, Failure
     found.map_err(|failure| advise(failure, name))
 }
 
+/// One schedule, or `None` if it does not exist.
+pub(super) async fn find(server: &Server, name: &str) -> Result<Option<Schedule>, Failure> {
+    match get(server, name).await {
+        Ok(existing) => Ok(Some(existing)),
+        Err(failure) if failure.has_status(404) => Ok(None),
+        Err(failure) => Err(failure),
+    }
+}
+
 /// Creates or replaces a schedule. Returns it.
 pub(super) async fn put(server: &Server, name: &str, body: &Request) -> Result<Schedule, Failure> {
     let path = route(&["schedules", name]);

@@ -255,6 +255,14 @@ async fn schedules(abide: &Abide) {
     let listed = abide.prints("schedules");
     assert!(listed.contains("paused") && listed.contains("holiday"));
     abide.prints("schedules resume add");
+    let zone_after = |options: &str| {
+        let command = format!("schedules set add RustStore/scheduled/add {options}");
+        abide.json(&command).remove(0)["time_zone"].clone()
+    };
+    assert_eq!(zone_after("--cron @yearly --time-zone Asia/Tokyo"), "Asia/Tokyo");
+    assert_eq!(zone_after("--cron @monthly"), "Asia/Tokyo");
+    assert!(zone_after("1 --cron @monthly --reset").is_null());
+    abide.prints(&hourly);
 
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("schedules.toml");
