@@ -148,6 +148,8 @@ features! {
     SecretAwakeables = Version(13),
     /// A schedule can run its latest missed time, however late that is. Older replicas would drop the setting.
     LateRuns = Version(13),
+    /// An object takes the state of its key over from the run of a former workflow, whose expiry then spares it.
+    TypeChanges = Version(13),
     /// Metadata servers store their values with bincode.
     MetadataBincode = Announced("metadata-format-2"),
     /// The write-ahead logs of log servers have salted checksums.

@@ -27,8 +27,6 @@ use crate::store::StoreError;
 pub(crate) const EXPIRED_ROWS_MAX: usize = 10_000;
 /// A budget without a limit.
 const ALL: usize = usize::MAX;
-/// The tables with the rows of a workflow, which expire with its run.
-pub(super) const WORKFLOW_TABLES: [Table; 3] = [Table::State, Table::Promise, Table::PromiseWaiter];
 
 impl Transaction<'_> {
     /// Applies a `Cleanup`, which has two forms.
@@ -179,7 +177,7 @@ impl Transaction<'_> {
         let Some((service, key)) = workflow_of(invocation) else {
             return Ok(true);
         };
-        for table in WORKFLOW_TABLES {
+        for &table in workflow_tables(invocation) {
             if !self.delete_some(&keys::object_of(table, &service, key), rows)? {
                 return Ok(false);
             }
@@ -226,6 +224,15 @@ pub(super) fn workflow_of(invocation: &Invocation) -> Option<(Cow<'_, str>, &str
     }
     let service = keys::service_in(invocation.concurrency_scope.as_deref(), &target.service);
     Some((service, target.key.as_deref().unwrap_or_default()))
+}
+
+/// The tables with the rows of a workflow that expire with its `run`.
+pub(super) fn workflow_tables(run: &Invocation) -> &'static [Table] {
+    if run.is_state_taken {
+        &[Table::Promise, Table::PromiseWaiter]
+    } else {
+        &[Table::State, Table::Promise, Table::PromiseWaiter]
+    }
 }
 
 /// When the journal of a completed invocation can be deleted.

@@ -20,7 +20,7 @@ use prost::Message as _;
 use crate::action::{Action, Trouble};
 use crate::apply::Transaction;
 use crate::deletion::expiry::{page_time, read_page};
-use crate::deletion::retention::{WORKFLOW_TABLES, workflow_of};
+use crate::deletion::retention::{workflow_of, workflow_tables};
 use crate::invocations::events::event_numbers;
 use crate::invocations::names::names_of;
 use crate::invocations::retention::expires_at;
@@ -49,16 +49,22 @@ impl RowList {
             ..Self::default()
         };
         let is_whole = match workflow_of(row) {
-            Some((service, key)) => list.add_workflow(store, &service, key)?,
+            Some((service, key)) => list.add_workflow(store, workflow_tables(row), &service, key)?,
             None => true,
         };
         Ok(is_whole.then_some(list))
     }
 
     /// Adds the rows of a workflow. Returns `false` if they are too many, or if one refers to a shared value.
-    fn add_workflow(&mut self, store: &dyn Store, service: &str, key: &str) -> Result<bool, StoreError> {
+    fn add_workflow(
+        &mut self,
+        store: &dyn Store,
+        tables: &[Table],
+        service: &str,
+        key: &str,
+    ) -> Result<bool, StoreError> {
         let mut bytes = 0;
-        for table in WORKFLOW_TABLES {
+        for &table in tables {
             let prefix = keys::object_of(table, service, key);
             let mut is_whole = true;
             store.scan(&prefix, &keys::prefix_end(&prefix), &mut |key, value| {
@@ -140,7 +146,7 @@ impl Transaction<'_> {
         while let Some(list) = page.row_lists.pop_if(|_| *rows > 0) {
             let id = InvocationId::from_bytes(&list.id).ok_or_else(invalid)?;
             for row in list.keys(&id) {
-                // The service may have become an object meanwhile, whose handlers store large values in the same rows.
+                // Before version 13, an object that has replaced the workflow can store large values in the same rows.
                 if row[0] == Table::State as u8 { self.delete_state(row)? } else { self.store.delete(row) }
             }
             *rows = rows.saturating_sub(list.allowance());

@@ -133,6 +133,7 @@ impl Transaction<'_> {
         new.recent_requests.clone_from(&old.recent_requests);
         new.request_id = old.request_id.clone();
         new.schedule = old.schedule.clone();
+        new.is_state_taken = old.is_state_taken;
         remember_request(new, restart.new_id.clone());
         self.delete_invocation(id, old)
     }

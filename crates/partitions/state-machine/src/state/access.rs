@@ -8,6 +8,9 @@
 //!   stays.
 //! - A write discards the [row list](crate::deletion::row_lists) of a completed run, which lacks the new row.
 //!
+//! A workflow can become an object while its runs are retained. The first write of the object then takes the state of
+//! its key over, and only the promises expire with the run.
+//!
 //! Start at [`Transaction::open_object`].
 
 use abide_types::{Feature, HandlerKind, InvocationId, InvocationTarget, ServiceKind};
@@ -50,7 +53,38 @@ impl Transaction<'_> {
         key: &str,
     ) -> Result<OpenObject, StoreError> {
         let name = Object { service: service.to_owned(), key: key.to_owned() };
-        if kind == proto::ServiceKind::Workflow { self.open_workflow(name) } else { Ok(OpenObject::without_run(name)) }
+        if kind == proto::ServiceKind::Workflow {
+            return self.open_workflow(name);
+        }
+        self.take_state_over(&name)?;
+        Ok(OpenObject::without_run(name))
+    }
+
+    /// Like [`Self::open_object`], for a handler that is about to change an entry.
+    pub(super) fn open_to_write(&mut self, invocation: &mut Invocation) -> Result<Option<OpenObject>, StoreError> {
+        let open = self.open_object(invocation)?;
+        if self.has(Feature::TypeChanges)
+            && !invocation.owns_state
+            && invocation.target.as_ref().map(proto::Target::service_kind) == Some(proto::ServiceKind::VirtualObject)
+            && let Some(open) = &open
+        {
+            self.take_state_over(&open.name)?;
+            invocation.owns_state = true;
+        }
+        Ok(open)
+    }
+
+    /// Separates the state of an object from the run that has its key, if the service was a workflow before.
+    fn take_state_over(&mut self, object: &Object) -> Result<(), StoreError> {
+        if !self.has(Feature::TypeChanges) {
+            return Ok(());
+        }
+        let id = run_id(&object.service, &object.key);
+        let Some(mut run) = self.load(&id)?.filter(|run| !run.is_state_taken) else {
+            return Ok(());
+        };
+        run.is_state_taken = true;
+        self.save_unmodified(&id, &run)
     }
 
     /// Deletes the rows of an expired run before a shared handler starts. Its first attempt receives the state from the

@@ -25,7 +25,7 @@ impl Transaction<'_> {
         name: &[u8],
         value: Option<StateValue>,
     ) -> Result<(), StoreError> {
-        let Some(object) = self.open_object(invocation)? else {
+        let Some(object) = self.open_to_write(invocation)? else {
             return Ok(());
         };
         let row = object.state(name);

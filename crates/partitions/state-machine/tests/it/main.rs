@@ -41,5 +41,6 @@ mod schedules;
 mod signals;
 mod streams;
 mod traces;
+mod type_changes;
 mod values;
 mod waiting;
