@@ -35,7 +35,10 @@ pub(crate) fn sentence(chain: &Chain, now: Timestamp) -> String {
             text.push_str("; a caller has awaited it and has ended or gone on without it, and may have compensated");
         }
         if link.cancelling == Some(true) {
-            text.push_str("; its cancellation waits for the end of the step");
+            text.push_str(match &*link.waits_for {
+                "run" | "running" => "; its cancellation waits for the end of the step",
+                _ => "; its cancellation waits for its next attempt, which can still run its code",
+            });
         }
         if let Some(next) = &link.next {
             text.push_str(&named(chain, next));
@@ -263,6 +266,19 @@ mod tests {
             expect![[r#"
                 Service0/run waits for the key 'a', held by Service1/run (inv_1), which waits for the result of Service2/run (inv_2), which keeps failing and tries again in 5s. Last failure: [500] refused
                 check that its deployment runs, then run `abide invocations resume inv_2` to try again now
+            "#]],
+        );
+    }
+
+    #[test]
+    fn a_cancellation_that_waits_for_an_attempt_is_named() {
+        check(
+            json!([{"waits_for": "retry", "cancelling": true, "failure": "[500] refused"}]),
+            "cause",
+            "kill",
+            expect![[r#"
+                Service0/run keeps failing and tries again now; its cancellation waits for its next attempt, which can still run its code. Last failure: [500] refused
+                it fails before it can react to its cancellation; run `abide invocations kill inv_0` to end it
             "#]],
         );
     }

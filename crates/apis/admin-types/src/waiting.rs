@@ -86,7 +86,7 @@ pub struct Link {
     /// Its attempt has not reached the deployment, because its node uses all connections that it may open there.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub awaits_connection: Option<bool>,
-    /// It was cancelled during its running step, and its handler has not reacted yet.
+    /// It was cancelled, and its handler has not reacted yet. That needs the end of its step, or its next attempt.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cancelling: Option<bool>,
     /// Where it runs.

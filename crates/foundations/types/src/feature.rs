@@ -150,6 +150,10 @@ features! {
     LateRuns = Version(13),
     /// An object takes the state of its key over from the run of a former workflow, whose expiry then spares it.
     TypeChanges = Version(13),
+    /// The row of an invocation in the backlog, or of a paused one, shows that no attempt has reached a deployment.
+    UnreachedCalls = Version(13),
+    /// A request with a key that is cancelled or killed while it waits to start keeps its result.
+    KeptCancellations = Version(13),
     /// Metadata servers store their values with bincode.
     MetadataBincode = Announced("metadata-format-2"),
     /// The write-ahead logs of log servers have salted checksums.

@@ -324,6 +324,8 @@ pub struct AttemptFailure {
     pub retry: Retry,
     /// Whether the failure increases `retry_count_since_last_stored_entry`.
     pub bumps_retry_count: bool,
+    /// Whether the request is known not to have reached the deployment, for example because no connection was possible.
+    pub is_unreached: bool,
 }
 
 /// The command that caused an error of the endpoint.

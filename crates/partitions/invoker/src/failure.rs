@@ -21,6 +21,7 @@ pub(crate) struct Details {
     pub(crate) related: RelatedCommand,
     pub(crate) retry: Retry,
     pub(crate) bumps_retry_count: bool,
+    pub(crate) is_unreached: bool,
 }
 
 impl AttemptError {
@@ -35,6 +36,7 @@ impl AttemptError {
             related: RelatedCommand::default(),
             retry: Retry::Policy,
             bumps_retry_count: true,
+            is_unreached: false,
         })
     }
 
@@ -86,6 +88,12 @@ impl AttemptError {
         self.not_counted()
     }
 
+    /// Marks an attempt whose request has not reached the deployment.
+    pub(crate) fn unreached(mut self) -> Self {
+        self.0.is_unreached = true;
+        self
+    }
+
     pub(crate) fn pausing(mut self) -> Self {
         self.0.retry = Retry::Pause;
         self
@@ -110,6 +118,7 @@ impl AttemptError {
             deployment,
             retry: details.retry,
             bumps_retry_count: details.bumps_retry_count,
+            is_unreached: details.is_unreached,
         }
     }
 }
@@ -118,9 +127,10 @@ impl From<&ExchangeError> for AttemptError {
     fn from(error: &ExchangeError) -> Self {
         let failure = Self::coded(ErrorCode::Rt0010, error.to_string());
         match error {
-            ExchangeError::Refused(_) | ExchangeError::Stale(_) => failure.resending(),
-            ExchangeError::Connect(_) | ExchangeError::IdToken(_) => failure.not_started(),
-            ExchangeError::Function(error) if !error.can_have_run() => failure.not_started(),
+            ExchangeError::Refused(_) => failure.resending().unreached(),
+            ExchangeError::Stale(_) => failure.resending(),
+            ExchangeError::Connect(_) | ExchangeError::IdToken(_) => failure.not_started().unreached(),
+            ExchangeError::Function(error) if !error.can_have_run() => failure.not_started().unreached(),
             ExchangeError::Broken(_) | ExchangeError::Function(_) => failure,
         }
     }

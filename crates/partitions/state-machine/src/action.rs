@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use abide_types::{
-    AwakeableId, ConcurrencyScope, DeploymentId, InvocationId, InvocationTarget, PartitionId, QueueId, Timestamp,
+    AwakeableId, ConcurrencyScope, DeploymentId, InvocationId, InvocationTarget, Lsn, PartitionId, QueueId, Timestamp,
 };
 use bytes::Bytes;
 
@@ -64,6 +64,8 @@ pub enum Action {
         queue: Option<Box<Queue>>,
         /// Whether its journal has a cancellation.
         is_cancelled: bool,
+        /// The record up to which no attempt has reached a deployment. `None` if one may have.
+        unreached_until: Option<Lsn>,
     },
     /// The invocation has entered the backlog.
     Deferred {

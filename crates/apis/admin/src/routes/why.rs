@@ -133,8 +133,7 @@ fn link(schema: &Schema, inspected: &Inspected, cause: &Cause) -> Link {
         dismissed: inspected.stored.row.is_dismissed.then_some(true),
         held: inspected.stored.attempt.is_held.then_some(true),
         awaits_connection: inspected.stored.attempt.awaits_connection.then_some(true),
-        cancelling: (matches!(cause, Cause::Working(_) | Cause::Running) && inspected.has_unanswered_cancellation())
-            .then_some(true),
+        cancelling: (needs_handler(cause) && inspected.has_unanswered_cancellation()).then_some(true),
         ..Link::default()
     };
     match cause {
@@ -170,6 +169,11 @@ fn link(schema: &Schema, inspected: &Inspected, cause: &Cause) -> Link {
         link.failure = Some(format!("[{code}] {}", message.lines().next().unwrap_or_default()));
     }
     link
+}
+
+/// Whether the invocation runs or waits for an attempt, so that only its handler can end it.
+fn needs_handler(cause: &Cause) -> bool {
+    matches!(cause, Cause::Working(_) | Cause::Running | Cause::Retry { .. } | Cause::Paused | Cause::Limit(_))
 }
 
 /// The failure with which the invocation has completed, unless it was cancelled, killed or restarted.
@@ -244,14 +248,14 @@ fn advice(schema: &Schema, inspected: &Inspected, cause: &Cause) -> Option<Advic
             Advice::RaiseKeepAlive
         }
         (Cause::Paused | Cause::Retry { .. }, _) if other_deployment(schema, info).is_some() => Advice::ResumeOnLatest,
-        (Cause::Retry { .. }, _) if has_left => Advice::Resume,
-        (Cause::Paused | Cause::Retry { .. }, Some((_, _, Some(code)))) if code == "RT0010" => Advice::StartService,
         // A handler notices its cancellation only at a step. This one has none, and so nothing to compensate.
         (Cause::Paused | Cause::Retry { .. }, _)
             if inspected.is_cancelled() && inspected.stored.row.command_count <= 1 =>
         {
             Advice::Kill
         }
+        (Cause::Retry { .. }, _) if has_left => Advice::Resume,
+        (Cause::Paused | Cause::Retry { .. }, Some((_, _, Some(code)))) if code == "RT0010" => Advice::StartService,
         (Cause::Paused | Cause::Retry { .. }, _) => Advice::Release,
         (Cause::Sleep(_), _) if inspected.may_sleep_as_timeout() => return None,
         (Cause::Sleep(_) | Cause::Scheduled, _) => Advice::Wake,

@@ -62,7 +62,8 @@ pub(crate) async fn run(
     let started = match started {
         Ok(started) => started,
         Err((error, deployment)) => {
-            let failed = shared.failed(error, deployment);
+            // Only the driver sends the input.
+            let failed = shared.failed(error.unreached(), deployment);
             if let Some(recorder) = &mut recorder {
                 recorder.record(&failed);
             }

@@ -493,6 +493,7 @@ impl Session {
                 ty: error.related_command_type.and_then(|ty| u16::try_from(ty).ok()),
             },
             bumps_retry_count: true,
+            is_unreached: false,
         })
     }
 }

@@ -27,7 +27,7 @@ pub(crate) fn act(partition: &mut Partition<'_>, parts: &mut Parts<'_>, action: 
         partition.deadlines.touch(deadline);
     }
     match action {
-        Action::Start { id, incarnation, start, handler, queue, is_cancelled } => {
+        Action::Start { id, incarnation, start, handler, queue, is_cancelled, unreached_until } => {
             if let Some(concurrency_scope) = queue.as_ref().and_then(|queue| queue.concurrency_scope.as_ref()) {
                 parts.hot_spots.started_in(id.partition_key(), &concurrency_scope.scope);
             }
@@ -38,8 +38,12 @@ pub(crate) fn act(partition: &mut Partition<'_>, parts: &mut Parts<'_>, action: 
                 queue: queue.map(|queue| *queue),
                 is_cancelled,
                 is_awaited: parts.waiters.is_awaited(&id),
+                unreached_until,
             };
             parts.attempts.start(started, abide_clock::now());
+            if is_cancelled {
+                parts.attempts.end_if_unreached(&id, &mut partition.proposals);
+            }
         }
         Action::Deferred { id, key, lane } => {
             parts.attempts.on_deferred(&id, key, *lane, partition.context.now());
@@ -144,8 +148,8 @@ fn is_cancellation(entry: &RawEntry) -> bool {
 /// Makes a cancelled invocation react without delay.
 ///
 /// An invocation that still waits for its first attempt under a rule is ended without an attempt. Otherwise it would
-/// react only when its turn comes, and its caller, which is cancelled as well, would wait for it. Other invocations get
-/// their next attempt, because their handlers may have to undo what they did.
+/// react only when its turn comes, and its caller, which is cancelled as well, would wait for it. So is one that has not
+/// reached a deployment. Other invocations get their next attempt, because their handlers may have to undo what they did.
 fn cancel(partition: &mut Partition<'_>, attempts: &mut Attempts, id: &InvocationId) {
     let row = read_invocation(partition.store, id).ok().flatten();
     let has_started = row.is_none_or(|row| row.pinned.is_some());
@@ -159,6 +163,7 @@ fn cancel(partition: &mut Partition<'_>, attempts: &mut Attempts, id: &Invocatio
         partition.proposals.propose(Kind::Operate(cancel), Callback::None);
     } else {
         attempts.cancel(id);
+        attempts.end_if_unreached(id, &mut partition.proposals);
     }
 }
 

@@ -6,7 +6,7 @@
 
 use std::ops::ControlFlow;
 
-use abide_types::{Feature, InvocationId};
+use abide_types::{Feature, InvocationId, Lsn};
 use bytes::Bytes;
 use prost::Message as _;
 
@@ -50,6 +50,7 @@ impl Transaction<'_> {
             index,
             at: self.at.0,
             attempts: defer.attempts,
+            unreached_until: (defer.is_unreached && self.has(Feature::UnreachedCalls)).then_some(self.lsn.0),
         };
         let former = self.load_lane(deferred.lane_id())?;
         let stored =
@@ -105,8 +106,9 @@ impl Transaction<'_> {
     /// Like [`Self::undefer`], but also asks the leader for an attempt, because the leader may not have the invocation
     /// in memory.
     pub(crate) fn recall(&mut self, id: &InvocationId, invocation: &mut Invocation) -> Result<(), StoreError> {
+        let unreached_until = invocation.deferred.as_ref().and_then(|deferred| deferred.unreached_until);
         if let Some(lane) = self.undefer(id, invocation)? {
-            self.ask_for_attempt(id, invocation, lane.subjects);
+            self.ask_for_attempt(id, invocation, lane.subjects, unreached_until.map(Lsn));
         }
         Ok(())
     }

@@ -15,6 +15,8 @@ use bytes::Bytes;
 
 use crate::action::OperateOutcome;
 use crate::apply::Transaction;
+use crate::invocations::continuation::is_run;
+use crate::invocations::names::is_name;
 use crate::invocations::repeats::{has_request, remember_request};
 use crate::invocations::retention::is_forgotten;
 use crate::journal::reads::{later_rows, visit_journal};
@@ -164,10 +166,21 @@ impl Transaction<'_> {
 
     fn end_unstarted(&mut self, id: &InvocationId, mut invocation: Invocation) -> Result<OperateOutcome, StoreError> {
         invocation.cancelled |= self.has(Feature::SingleCancellation);
-        disable_retention(&mut invocation);
+        self.limit_retention(&mut invocation);
         let (code, message) = legacy::CANCELED;
         self.complete(id, invocation, proto::Outcome::failed(code, message))?;
         Ok(OperateOutcome::Done)
+    }
+
+    /// Sets both retentions of an invocation that ends before its start to zero, unless a client can repeat its request
+    /// by a key. A delayed invocation is never retained, so that it can be sent again for another time.
+    fn limit_retention(&self, invocation: &mut Invocation) {
+        let has_key = is_run(invocation) || invocation.idempotency_key.as_deref().is_some_and(is_name);
+        let is_kept = has_key && invocation.status() != Status::Scheduled && self.has(Feature::KeptCancellations);
+        if !is_kept {
+            invocation.completion_retention_ms = 0;
+            invocation.journal_retention_ms = 0;
+        }
     }
 
     /// Completes the invocation with a failure and kills its callees, without notifying the handlers. If the invocation
@@ -188,7 +201,7 @@ impl Transaction<'_> {
             return Ok(OperateOutcome::AlreadyCompleted);
         }
         if self.has_not_started(&invocation, waits) {
-            disable_retention(&mut invocation);
+            self.limit_retention(&mut invocation);
         }
         // The first entry is the input.
         invocation.next_callee = 1;
@@ -287,10 +300,4 @@ fn is_compensation(invocation: &Invocation) -> bool {
 /// are checked.
 fn works_for(invocation: &Invocation, caller: &Bytes) -> bool {
     invocation.invoked_by == caller || invocation.sinks.iter().any(|sink| sink.invocation == caller)
-}
-
-/// Sets both retentions to zero. An invocation that is cancelled or killed before it starts is not retained.
-fn disable_retention(invocation: &mut Invocation) {
-    invocation.completion_retention_ms = 0;
-    invocation.journal_retention_ms = 0;
 }

@@ -6,7 +6,7 @@
 
 use abide_service_protocol::legacy::is_interruption_message;
 use abide_service_protocol::{MessageType, RawEntry};
-use abide_types::{Feature, InvocationId, InvocationTarget, Timestamp};
+use abide_types::{Feature, InvocationId, InvocationTarget, Lsn, Timestamp};
 use bytes::Bytes;
 use prost::Message as _;
 
@@ -271,15 +271,24 @@ impl Transaction<'_> {
         if self.has(Feature::Terms) {
             invocation.starts = invocation.starts.wrapping_add(1);
         }
+        // The steps that a restart has copied have reached a deployment.
+        let is_first = invocation.running_at == 0 && invocation.command_count <= 1;
+        let is_unreached = std::mem::take(&mut invocation.is_unreached) || is_first;
         if invocation.running_at == 0 {
             invocation.running_at = self.at.0;
         }
-        self.ask_for_attempt(id, invocation, Vec::new());
+        self.ask_for_attempt(id, invocation, Vec::new(), is_unreached.then_some(self.lsn));
     }
 
     /// Asks the leader for an attempt, without counting a new start. `subjects` are the subjects whose rules are known
     /// to apply to the invocation.
-    pub(crate) fn ask_for_attempt(&mut self, id: &InvocationId, invocation: &Invocation, subjects: Vec<String>) {
+    pub(crate) fn ask_for_attempt(
+        &mut self,
+        id: &InvocationId,
+        invocation: &Invocation,
+        subjects: Vec<String>,
+        unreached_until: Option<Lsn>,
+    ) {
         self.actions.push(Action::Start {
             id: *id,
             incarnation: invocation.incarnation,
@@ -287,6 +296,7 @@ impl Transaction<'_> {
             handler: invocation.target.as_ref().map_or_else(String::new, proto::Target::name),
             queue: Queue::of(invocation, subjects).map(Box::new),
             is_cancelled: invocation.cancelled,
+            unreached_until,
         });
     }
 

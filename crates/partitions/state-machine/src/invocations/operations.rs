@@ -130,6 +130,9 @@ impl Transaction<'_> {
                     invocation.awaiting = pause.awaiting;
                 }
                 self.stop(id, &mut invocation, Status::Paused)?;
+                // An attempt can have begun since the proposal.
+                invocation.is_unreached =
+                    pause.is_unreached && invocation.pinned.is_none() && self.has(Feature::UnreachedCalls);
                 self.record_pause(id, &mut invocation, pause.last_failure.map(|failure| *failure))?;
                 self.save(id, &mut invocation)?;
                 Ok(OperateOutcome::Appended)
@@ -141,6 +144,7 @@ impl Transaction<'_> {
     pub(crate) fn pause_by(&mut self, pause: proto::Pause) -> Result<(), StoreError> {
         if let Some((id, mut invocation)) = self.invoked(&pause.id, pause.incarnation, pause.start)? {
             self.stop(&id, &mut invocation, Status::Paused)?;
+            invocation.is_unreached = pause.is_unreached && self.has(Feature::UnreachedCalls);
             let failure =
                 pause.last_failure.unwrap_or(proto::AttemptFailure { failure: pause.failure, ..Default::default() });
             self.record_pause(&id, &mut invocation, Some(failure))?;

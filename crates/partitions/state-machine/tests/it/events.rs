@@ -38,6 +38,7 @@ fn pause(world: &mut World, id: &InvocationId, message: &str) {
         start: world.start(id),
         failure: None,
         last_failure: Some(failure(message)),
+        is_unreached: false,
     };
     world.command(id, Kind::Pause(pause));
 }

@@ -1,8 +1,8 @@
 //! Operations treat an invocation that waits for capacity in its scope like one that waits for a
 //! key.
 
-use crate::harness::World;
 use crate::harness::effect::*;
+use crate::harness::{World, target};
 use abide_state_machine::proto::{self as state, Operation, command::Kind};
 use abide_state_machine::{OperateOutcome, Reply, RestartOutcome};
 use bytes::Bytes;
@@ -18,6 +18,22 @@ fn cancel_and_kill_complete_it_immediately_without_retention() {
         assert_eq!(row.status(), state::Status::Completed);
         assert_eq!(row.completion_retention_ms, 0);
         assert_eq!(world.rows(abide_state_machine::keys::Table::Invoked), 0);
+    }
+}
+
+#[test]
+fn its_key_keeps_the_result_since_version_13_unless_it_was_delayed() {
+    let run = target("Wf", Some("k"), "run");
+    for operation in [Operation::Cancel, Operation::Kill] {
+        for (version, execute_at, runs_again) in [(12, 0, true), (13, 0, false), (13, 9_000, true)] {
+            let mut world = World::at_version(1, version);
+            let (id, _) = world.invoke_as(&run, 1, execute_at, 1000);
+            assert_eq!(world.operate_waiting(&id, operation, true), Reply::OperateOutcome(OperateOutcome::Done));
+            let (_, Reply::Invoked(repeated)) = world.invoke_as(&run, 2, 0, 1000) else {
+                panic!("expected the reply to an invoke");
+            };
+            assert_eq!(repeated.is_created, runs_again, "{operation:?} in version {version} at {execute_at}");
+        }
     }
 }
 

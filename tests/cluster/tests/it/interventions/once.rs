@@ -1,6 +1,7 @@
 //! One intent takes effect once, and a new run is a new identity.
 
 use abide_test_cluster::observe::wait_for;
+use abide_test_cluster::{Language, Services};
 use serde_json::json;
 
 use super::Node;
@@ -145,6 +146,22 @@ async fn attempts_and_back_offs_continue_after_a_kill() {
         assert_eq!(times.len(), 3, "{name}: {times:?}");
         assert!(times.is_sorted_by(|a, b| a + 2000 <= *b), "{name}: {times:?}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_that_is_cancelled_while_its_service_is_down_ends_and_keeps_its_key() {
+    let node = Node::start().await;
+    let gone = Services::start(Language::Interventions).await;
+    node.cluster.register(&gone.uri()).await;
+    drop(gone);
+    let id = node.send_once("Bank/ada/pay/send", "").await;
+    node.has(&id, "status", "backing-off").await;
+    node.operate(&id, "cancel").await;
+    node.has(&id, "status", "completed").await;
+
+    node.cluster.register(&node.url("changed")).await;
+    assert_eq!(node.send_once("Bank/ada/pay/send", "").await, id);
+    node.cluster.attach(0, &id).await.expect_status(409);
 }
 
 /// As on Restate 1.8.1.

@@ -57,7 +57,7 @@ export function textOf(link: WaitingLink): string {
     if (link.next) return cause;
     let text = link.timeout_at ? why.orTimeout(cause, timeUntil(link.timeout_at)) : cause;
     if (link.held) text += why.held;
-    if (link.cancelling) text += why.cancelling;
+    if (link.cancelling) text += ["run", "running"].includes(link.waits_for) ? why.cancelling : why.cancellingLater;
     // The text of a retry has its failure.
     return link.failure && link.waits_for !== "retry" ? repair.withFailure(text, failureOf(link)) : text;
 }

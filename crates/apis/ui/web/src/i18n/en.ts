@@ -754,6 +754,7 @@ export const en = {
         rule: (pattern: string) => `waits for the limits of ${pattern}.`,
         held: " It does not start until the attempt from before a move or restart has finished its step.",
         cancelling: " Its cancellation waits for the end of the step.",
+        cancellingLater: " Its cancellation waits for its next attempt, which can still run its code.",
         lostCallee: "waits in vain, because a recovery has lost the result of ",
         callee: "waits for the result of ",
         sleep: (when: string) => `sleeps and wakes up ${when}.`,

@@ -734,6 +734,7 @@ export const zh: Messages = {
         held: "在迁移或重启之前的尝试完成其步骤前，不会开始新的尝试。",
         connection: "正在等待与其部署的连接，因为其节点的连接数已达上限。请提高打开文件数的上限，或改用 HTTP/2。",
         cancelling: "其取消正在等待该步骤结束。",
+        cancellingLater: "其取消正在等待下一次尝试，该尝试仍可能运行其代码。",
         lostCallee: "无法继续，因为集群恢复时丢失了以下调用的结果：",
         callee: "正在等待以下调用的结果：",
         sleep: (when) => `正在休眠，${when}唤醒。`,

@@ -82,6 +82,7 @@ pub fn failed(code: &'static str, retry: Retry) -> Effect {
         deployment: None,
         retry,
         bumps_retry_count: true,
+        is_unreached: false,
     })
 }
 

@@ -81,6 +81,8 @@ pub(crate) struct ActiveInvocation {
     pub(super) awaits_connection: bool,
     /// Whether an earlier attempt has lost its leader or its connection, so that its runner may still have it.
     pub(super) may_have_orphan: bool,
+    /// Whether no finished attempt has reached a deployment. False if a former leader may have started one.
+    pub(super) is_unreached: bool,
 }
 
 /// The phase of an active invocation.
@@ -107,6 +109,11 @@ impl ActiveInvocation {
         let waits = matches!(self.phase, Phase::Running { .. }) && !self.awaiting.is_empty();
         let has_lasted = self.last_start_at.is_some_and(|at| time.since(at) >= RECOVERED_AFTER);
         self.is_retried() && !(waits && has_lasted)
+    }
+
+    /// Whether no attempt has reached a deployment, and none is running that still could.
+    pub(super) fn is_known_to_be_unreached(&self) -> bool {
+        self.is_unreached && matches!(self.phase, Phase::Waiting)
     }
 
     /// An invocation without attempts.
@@ -139,6 +146,7 @@ impl ActiveInvocation {
             is_held: false,
             awaits_connection: false,
             may_have_orphan: false,
+            is_unreached: false,
         }
     }
 

@@ -110,6 +110,9 @@ pub(crate) fn on_effects(
     let handler = active.handler;
     let Sorted { proposed, stored, ended, replayed, failure, is_idle, is_released, reads } =
         sort(partition, active, effects.effects);
+    if ended {
+        active.is_unreached &= failure.as_ref().is_some_and(|failure| failure.is_unreached);
+    }
     if !proposed.is_empty() {
         let command = state::AttemptEffects {
             id: Bytes::from(id),
@@ -195,6 +198,10 @@ fn on_failure(
     let Some(active) = attempts.get_mut(&id) else {
         return;
     };
+    let is_unreached = active.is_unreached;
+    if is_unreached && active.is_cancelled {
+        return attempts.end_cancelled(&id, &mut partition.proposals);
+    }
     active.streak = active.streak.saturating_add(1);
     let row = read_invocation(partition.store, &id).ok().flatten();
     let row = row.unwrap_or_default();
@@ -246,6 +253,7 @@ fn on_failure(
             failure: None,
             last_failure: Some(stored),
             start: start.number,
+            is_unreached,
         }),
         Next::Fail => Kind::Fail(state::Fail {
             id: Bytes::from(id),
@@ -440,7 +448,15 @@ mod tests {
         let options = ProcessorOptions::default();
         let mut attempts = Attempts::new(&options, 1, &Default::default(), abide_clock::now());
         let start = Start { incarnation: 1, number: 1 };
-        let started = Started { id, start, handler: "S/h", queue: None, is_cancelled: false, is_awaited: false };
+        let started = Started {
+            id,
+            start,
+            handler: "S/h",
+            queue: None,
+            is_cancelled: false,
+            is_awaited: false,
+            unreached_until: None,
+        };
         attempts.start(started, abide_clock::now());
         assert_eq!(attempts.scheduler.next(abide_clock::now()), Some(id));
         let (sender, messages) = mpsc::channel(4);

@@ -2,11 +2,12 @@
 //!
 //! This module only keeps the state and informs the [`Scheduler`] of changes. The module `start` starts the attempts
 //! that the scheduler chooses, and `effects` reports how they end. [`backlog`] moves waiting invocations to the disk
-//! and back.
+//! and back. [`unreached`] ends cancelled invocations that no deployment has seen.
 
 mod backlog;
 mod describe;
 mod invariants;
+mod unreached;
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -22,7 +23,7 @@ use abide_scheduler::{NewEntry, NodeLoad, Scheduler};
 use abide_state_machine::keys::{self, Table};
 use abide_state_machine::proto as state;
 use abide_state_machine::{LaneId, Queue, StoreError};
-use abide_types::{InvocationId, Timestamp};
+use abide_types::{InvocationId, Lsn, Timestamp};
 use bytes::Bytes;
 
 pub(crate) use self::describe::Retried;
@@ -43,6 +44,8 @@ pub(crate) struct Started<'a> {
     pub(crate) is_cancelled: bool,
     /// Whether a client waits for the invocation's result.
     pub(crate) is_awaited: bool,
+    /// The record up to which no attempt has reached a deployment. `None` if one may have.
+    pub(crate) unreached_until: Option<Lsn>,
 }
 
 /// The invocations of a partition that have the status `Invoked`, and the scheduler that orders their attempts.
@@ -60,6 +63,8 @@ pub(crate) struct Attempts {
     next_attempt: u64,
     /// When this leader has loaded the work of the former one.
     loaded_at: Timestamp,
+    /// The last record that was applied then.
+    loaded_lsn: Lsn,
 }
 
 impl Attempts {
@@ -74,6 +79,7 @@ impl Attempts {
             awaited_changes: Vec::new(),
             next_attempt: 0,
             loaded_at: Timestamp::default(),
+            loaded_lsn: Lsn::ZERO,
         }
     }
 
@@ -87,6 +93,7 @@ impl Attempts {
             ControlFlow::Continue(())
         })?;
         self.loaded_at = time;
+        self.loaded_lsn = store.applied();
         self.load_lanes(store, now)?;
         for id in invoked_ids(store)? {
             if let Some(row) = read_invocation(store, &id)? {
@@ -163,8 +170,10 @@ impl Attempts {
             is_awaited: started.is_awaited,
             has_run,
         });
+        let is_unreached = self.has_led_since(started.unreached_until);
         self.active.entry(started.id).or_insert(ActiveInvocation {
             is_cancelled: started.is_cancelled,
+            is_unreached,
             ..ActiveInvocation::new(started.start, handler, now)
         })
     }
@@ -183,6 +192,7 @@ impl Attempts {
             queue: Queue::of(row, Vec::new()),
             is_cancelled: row.cancelled,
             is_awaited: false,
+            unreached_until: row.deferred.as_ref().and_then(|deferred| deferred.unreached_until).map(Lsn),
         };
         let active = self.insert(started, has_run, now);
         active.created_at = Timestamp(row.created_at);

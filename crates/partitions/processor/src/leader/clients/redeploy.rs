@@ -53,7 +53,12 @@ pub(crate) fn resume(
         }
     };
     if is_failing {
-        let pause = state::Operate { id: Bytes::from(id), operation: Operation::Pause as i32, ..Default::default() };
+        let pause = state::Operate {
+            id: Bytes::from(id),
+            operation: Operation::Pause as i32,
+            is_unreached: attempts.is_unreached(partition, &id),
+            ..Default::default()
+        };
         partition.proposals.propose(Kind::Operate(pause), Callback::None);
     }
     let command = state::Operate {

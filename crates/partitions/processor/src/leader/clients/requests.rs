@@ -173,6 +173,7 @@ fn prepare(partition: &Partition<'_>, attempts: &Attempts, command: &mut Kind) -
                 // Keep the last failure only if the invocation is waiting for a retry.
                 operate.last_failure = attempt.next_retry_at.and(attempt.failure).map(Box::new);
                 operate.awaiting = attempt.awaiting;
+                operate.is_unreached = id.is_some_and(|id| attempts.is_unreached(partition, &id));
             }
             operate.waits = id.is_some_and(|id| match operate.operation() {
                 state::Operation::Cancel | state::Operation::Kill => attempts.waits_to_start(partition, &id),

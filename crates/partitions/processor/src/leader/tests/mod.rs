@@ -2,6 +2,7 @@
 
 mod backlog;
 mod backups;
+mod cancellations;
 mod deliveries;
 mod full_disk;
 mod lazy;

@@ -375,6 +375,7 @@ impl World {
                 self.report(name, vec![set]).await;
             }
             ["break", "stream", "of", name] => self.end_attempt(name, Retry::Resend).await,
+            ["refuse", "connection", "of", name] => self.end_attempt(name, Retry::NotStarted).await,
             ["count", "records"] => self.count_records(),
             ["count", "rows"] => self.count_rows(),
             ["signal", peer, "from", name] => self.signal(name, peer).await,
@@ -561,6 +562,7 @@ impl World {
             deployment: None,
             retry,
             bumps_retry_count: true,
+            is_unreached: retry == Retry::NotStarted,
         };
         self.report(name, vec![Effect::Failed(failure)]).await;
         self.running.remove(name);

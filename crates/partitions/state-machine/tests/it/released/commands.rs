@@ -141,6 +141,7 @@ fn operate(leader: &Proposer) -> Option<Kind> {
         request_id: leader.request_id(),
         is_bulk: leader.since(7) && leader.one_in(3),
         as_failure: leader.since(11) && leader.one_in(2),
+        is_unreached: leader.since(13) && leader.one_in(2),
         awaiting: if leader.since(7) && leader.one_in(2) {
             Await::any_of([NotificationId::CANCEL]).ok()?.into_bytes()
         } else {
@@ -517,6 +518,7 @@ fn defer(leader: &Proposer) -> Option<Kind> {
         }),
         due: leader.later(),
         attempts: retries.then(|| past_attempts(leader)),
+        is_unreached: leader.since(13) && leader.one_in(2),
         ..Default::default()
     })))
 }

@@ -37,6 +37,7 @@ impl Attempts {
                 lane: Some(deferral.description),
                 due: deferral.due.map_or(0, |due| time.plus(wait(due)).0),
                 attempts: active.past(now, time),
+                is_unreached: active.is_unreached,
             };
             let callback = Callback::Effects(deferral.id, active.start, Reservation::default());
             proposals.propose(Kind::Defer(Box::new(defer)), callback);
@@ -164,9 +165,9 @@ impl Attempts {
     }
 
     /// Takes an invocation of the backlog into memory.
-    pub(crate) fn recall(&mut self, id: InvocationId, mut row: state::Invocation, now: Instant, time: Timestamp) {
+    pub(crate) fn recall(&mut self, id: InvocationId, row: state::Invocation, now: Instant, time: Timestamp) {
         probe::reached(Probe::BacklogRead);
-        let Some(deferred) = row.deferred.take() else {
+        let Some(deferred) = &row.deferred else {
             return;
         };
         let lane = deferred.lane_id();
@@ -174,7 +175,7 @@ impl Attempts {
         let active = self.insert_row(id, &row, deferred.attempts.is_some() || row.starts > 1, now);
         // An invocation leaves the backlog only with its first entry, which can follow a long step.
         active.may_have_orphan = is_inherited || deferred.attempts.is_some();
-        if let Some(past) = deferred.attempts {
+        if let Some(past) = deferred.attempts.clone() {
             active.restore(past, now, time);
         }
         // A retry waits for the rest of its delay. If it seems to have been deferred in the future, the clock was

@@ -53,6 +53,7 @@ fn fail(code: Option<ErrorCode>, delay: Duration) -> Vec<Effect> {
         deployment: None,
         retry: Retry::After(delay),
         bumps_retry_count: true,
+        is_unreached: false,
     })]
 }
 
