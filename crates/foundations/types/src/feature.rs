@@ -154,6 +154,8 @@ features! {
     UnreachedCalls = Version(13),
     /// A request with a key that is cancelled or killed while it waits to start keeps its result.
     KeptCancellations = Version(13),
+    /// A lane under the rule of a deployment names its route, so that a release frees the invocations that have not started.
+    Routes = Version(13),
     /// Metadata servers store their values with bincode.
     MetadataBincode = Announced("metadata-format-2"),
     /// The write-ahead logs of log servers have salted checksums.

@@ -20,6 +20,8 @@ use crate::handlers::{Gate, HandlerId};
 
 /// The prefix of the subjects that stand for runners. No rule has such a subject.
 pub const RUNNERS: &str = "runners:";
+/// The prefix of the subjects that are routes. No rule has such a subject.
+pub(crate) const ROUTE: &str = "route:";
 
 /// The sort key in the head of a lane; the lowest starts first. The second number distinguishes invocations that were
 /// accepted in the same record.
@@ -149,8 +151,9 @@ impl Lane {
         };
         // A retry meets the rules in its next lane.
         let concurrency_scope = concurrency_scope.filter(|_| !description.retries);
+        let subjects = description.subjects.iter().filter(|subject| !subject.starts_with(ROUTE));
         let (mut runners, subjects): (Vec<_>, Vec<_>) =
-            description.subjects.iter().cloned().partition(|subject| subject.starts_with(RUNNERS));
+            subjects.cloned().partition(|subject| subject.starts_with(RUNNERS));
         Self {
             runners: runners.pop(),
             queue: concurrency_scope.as_ref().map(|scoped| scoped.queue(&description.service)),

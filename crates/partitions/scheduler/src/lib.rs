@@ -6,7 +6,7 @@
 //! | question | start at | module |
 //! | --- | --- | --- |
 //! | Is a call refused? | [`Scheduler::admit`] | `refusals`, `callers` |
-//! | What starts next? | [`Scheduler::next`] | `next`, `desertions` |
+//! | What starts next? | [`Scheduler::next`] | `next`, `desertions`, `routes` |
 //! | Why does an invocation wait? | [`Scheduler::why`] | `why` |
 //! | What waits on disk? | [`Scheduler::next_read`] | `backlog` |
 //!
@@ -39,6 +39,7 @@ mod pressure;
 mod quickest_commits;
 mod refusals;
 mod report;
+mod routes;
 mod rule_bucket;
 mod rule_changes;
 mod rules;

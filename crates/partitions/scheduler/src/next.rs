@@ -94,6 +94,9 @@ impl Scheduler {
         if self.is_queue_paused(lane) {
             return Some(LaneState::Aside);
         }
+        if self.is_outdated(lane) {
+            return None;
+        }
         let handler = &mut self.handlers[lane.handler];
         if lane.meets(Gate::Sends) && !lane.has_pass {
             match handler.load.desertions.take_pass(lane.stored, now) {
@@ -124,7 +127,8 @@ impl Scheduler {
     }
 
     /// Gives a lane its turn, and returns the invocation that starts. Returns `None` for a lane of retries. Such a
-    /// retry has only passed the retry budget, and moves to its ordinary lane to pass the rules.
+    /// retry has only passed the retry budget, and moves to its ordinary lane to pass the rules. The same goes for
+    /// an invocation whose route is outdated.
     fn serve(&mut self, turn: QueuedLane) -> Option<InvocationId> {
         let lane = &self.lanes[turn.lane];
         let now = self.ranks.now;
@@ -140,9 +144,10 @@ impl Scheduler {
             "a lane delays each other party by one turn"
         );
         let is_retry = lane.description.retries;
+        let is_outdated = self.is_outdated(lane);
         if is_retry {
             self.handlers[lane.handler].take_retry(&self.limits, now)
-        } else {
+        } else if !is_outdated {
             self.rules.enter(&lane.levels, now)
         }
         if let Some(subject) = &lane.runners {
@@ -155,7 +160,10 @@ impl Scheduler {
         });
         self.fair_queue.served(turn, &mut self.ranks);
         self.leave_turn(turn.lane, LaneState::Aside);
-        if is_retry {
+        if is_outdated {
+            self.change(&id, |entry| entry.subjects.clear());
+        }
+        if is_retry || is_outdated {
             self.enqueue(&id);
             return None;
         }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use abide_clock::Instant;
 use abide_clock::random::HashMap;
 use abide_probe::{self as probe, Probe};
+use abide_schema::Schema;
 use abide_state_machine::LaneId;
 use abide_state_machine::proto as state;
 use abide_types::InvocationId;
@@ -46,6 +47,8 @@ pub struct Scheduler {
     pub(crate) gates: BTreeMap<(HandlerId, Gate), Instant>,
     pub(crate) rules: Rules,
     pub(crate) runners: RunnerGates,
+    /// The schema against which the routes of lanes are checked.
+    pub(crate) schema: Option<Arc<Schema>>,
     pub(crate) window: CongestionWindow,
     pub(crate) callers: Callers,
     /// The number of running attempts.
@@ -78,6 +81,7 @@ impl Scheduler {
             gates: BTreeMap::new(),
             rules: Rules::new(now),
             runners: RunnerGates::default(),
+            schema: None,
             window: CongestionWindow::new(limits.recent_min.div_ceil(partitions.into()), now),
             callers: Callers::new(limits.calls_min),
             running: 0,

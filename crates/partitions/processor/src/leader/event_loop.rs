@@ -14,9 +14,10 @@ use abide_log::SegmentWriter;
 use abide_partition_client::protocol::Response;
 use abide_partition_store::PartitionStore;
 use abide_scheduler::{Blocked, CommitPath};
+use abide_schema::Schema;
 use abide_state_machine::StateMachine;
 use abide_state_machine::proto::command::Kind;
-use abide_types::{Epoch, Lsn};
+use abide_types::{Epoch, Feature, Lsn};
 use tokio::sync::mpsc;
 
 use super::actions;
@@ -170,7 +171,9 @@ impl<'a> Leader<'a> {
     async fn lead(&mut self) -> Result<StepDown, PartitionError> {
         let mut views = self.partition.context.views.clone();
         let mut peers = self.partition.context.fabric.peers();
+        let mut schemas = self.partition.context.schema.clone();
         views.mark_changed();
+        schemas.mark_changed();
         loop {
             // Borrow the view only after a change, because borrowing takes a lock that all leaders share.
             if views.has_changed().unwrap_or(true)
@@ -203,6 +206,8 @@ impl<'a> Leader<'a> {
             let wake_at = wake_at.unwrap_or_else(|| abide_clock::now() + PAUSE_MAX);
             let takes_in = self.active && self.partition.proposals.has_room();
             let takes_events = self.active && self.partition.proposals.has_room_to_delete();
+            let has_routes =
+                self.parts.attempts.scheduler.has_subjects() && Feature::Routes.is_in(self.partition.version);
             tokio::select! {
                 biased;
                 () = self.log.changed() => {}
@@ -211,6 +216,7 @@ impl<'a> Leader<'a> {
                     Ok(()) => views.mark_changed(),
                     Err(_) => return Ok(StepDown::Reassigned),
                 },
+                Ok(()) = schemas.changed(), if has_routes => self.on_schema(&schemas.borrow_and_update()),
                 Ok(()) = peers.changed() => self.log.follow_connections(),
                 Some((request, responder)) = self.incoming.snapshot_requests.recv(), if self.active => {
                     self.maintenance.on_request(request, responder, &mut self.partition, self.log.sequencer_mut());
@@ -265,6 +271,12 @@ impl<'a> Leader<'a> {
             }
         }
         Ok(())
+    }
+
+    /// Lets the invocations that a release has sent elsewhere leave the rule of their former deployment.
+    fn on_schema(&mut self, schema: &Arc<Schema>) {
+        self.parts.attempts.scheduler.set_schema(Arc::clone(schema));
+        self.partition.deadlines.touch(Deadline::Attempts);
     }
 
     fn is_turn_of_events(&self) -> bool {

@@ -41,3 +41,16 @@ async fn a_registration_waits_for_its_version_and_old_invocations_stay_counted()
     let replaced = shop.cluster.ask(0, http::Method::GET, &path, &Value::Null).await.expect_success();
     assert_eq!(replaced["additional_headers"], headers);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn calls_that_the_pause_of_a_deployment_holds_run_on_the_next_release() {
+    let shop = Shop::with(1, "old").await;
+    let abide = &shop.abide;
+    let old = shop.cluster.query(0, "select id from sys_deployment").await.remove(0);
+    abide.prints(&["limits", "pause", &format!("deployment:{}", old["id"].as_str().unwrap())]);
+    let held = shop.cluster.send(0, "Cart/1/look", &json!("")).await;
+    shop.until("it is held", || abide.json("invocations list --status held").len() == 1).await;
+    abide.prints(&["services", "register", &shop.url("new")]);
+    let behind = shop.cluster.send(0, "Cart/1/look", &json!("")).await;
+    assert_eq!([shop.result(&held).await, shop.result(&behind).await], ["new"; 2]);
+}

@@ -114,6 +114,8 @@ fn start(
     if scheduler.has_subjects() || runners.is_some() {
         let mut subjects = subjects(scheduler.book(), &target, deployment, &row);
         subjects.extend(runners.clone());
+        let route = scheduler.route(&subjects, &target.service, pinned.is_some());
+        subjects.extend(route);
         if !scheduler.confirm(&id, subjects) {
             return Ok(());
         }

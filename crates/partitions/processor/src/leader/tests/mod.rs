@@ -12,6 +12,8 @@ mod memory_records;
 mod memory_rows;
 mod paused;
 mod read_ahead;
+mod releases;
+mod responses;
 mod samples;
 mod services;
 mod slow_disk;

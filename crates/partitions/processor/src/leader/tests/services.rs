@@ -15,6 +15,13 @@ pub fn schema() -> Schema {
 
 /// Like [`schema`], with a deployment at `uri`.
 pub fn schema_at(uri: &str) -> Schema {
+    let schema = with_deployment(&Schema::default(), 1, uri);
+    let changes = ServiceChanges { state_retention: Some(Some(Duration::from_secs(100))), ..ServiceChanges::default() };
+    update_service(&schema, "Clock", &changes).expect("an object")
+}
+
+/// Registers the object at a further deployment, which has this `number` as its id.
+pub fn with_deployment(schema: &Schema, number: u8, uri: &str) -> Schema {
     let body = r#"{"protocolMode":"BIDI_STREAM","minProtocolVersion":5,"maxProtocolVersion":7,"services":[
         {"name":"Clock","ty":"VIRTUAL_OBJECT","handlers":[{"name":"tick","ty":"SHARED"}]}]}"#;
     let manifest = manifest::read(manifest::Response {
@@ -33,12 +40,14 @@ pub fn schema_at(uri: &str) -> Schema {
         sdk_version: None,
         manifest: manifest.expect("a valid manifest"),
     };
-    let options =
-        RegisterOptions { id: DeploymentId(1), at: Timestamp(1), force: false, breaking: false, routing_headers: &[] };
-    let registered = register(&Schema::default(), discovered, &options);
-    let schema = registered.expect("a valid deployment").0;
-    let changes = ServiceChanges { state_retention: Some(Some(Duration::from_secs(100))), ..ServiceChanges::default() };
-    update_service(&schema, "Clock", &changes).expect("an object")
+    let options = RegisterOptions {
+        id: DeploymentId(number.into()),
+        at: Timestamp(number.into()),
+        force: false,
+        breaking: false,
+        routing_headers: &[],
+    };
+    register(schema, discovered, &options).expect("a valid deployment").0
 }
 
 /// The command that gives an object state.

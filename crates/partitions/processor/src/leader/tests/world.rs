@@ -22,18 +22,17 @@ use abide_partition_client::api::{DeploymentChoice, Outcome};
 use abide_partition_client::protocol::{Mode, Request, Response};
 use abide_partition_store::{PartitionReader, PartitionStore, PartitionStores};
 use abide_rpc::proto::partition::{
-    AskForStarts, Cut, DeliveryAcks, Hold, Position, Post, Progress, SnapshotReply, SnapshotRequest, post,
-    snapshot_reply, snapshot_request,
+    AskForStarts, Cut, DeliveryAcks, Hold, Position, Post, Progress, SnapshotRequest, post, snapshot_request,
 };
 use abide_rpc::{Fabric, FabricOptions, Identity};
-use abide_schema::{Limits, Precondition, RuleBook, RuleChange};
+use abide_schema::{Limits, Precondition, RuleBook, RuleChange, Schema};
 use abide_service_protocol::{Failure, MessageType, Notification, RawEntry, proto as protocol};
 use abide_state_machine::keys::{Table, table_end, table_start};
 use abide_state_machine::proto::{self as state, command::Kind};
 use abide_state_machine::{StateMachine, VERSION};
 use abide_types::{
-    Epoch, Generation, InvocationId, InvocationTarget, Lsn, NodeId, NodeIncarnation, PartitionId, PartitionKey,
-    Timestamp,
+    DeploymentId, Epoch, Generation, InvocationId, InvocationTarget, Lsn, NodeId, NodeIncarnation, PartitionId,
+    PartitionKey, Timestamp,
 };
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -45,8 +44,9 @@ use tokio_util::sync::CancellationToken;
 use super::deliveries::deliveries;
 use super::memory_log::{MemoryChains, MemoryLog};
 use super::memory_records::MemoryRecords;
+use super::responses::describe;
 use super::samples::{clock, command, greeter, id, name, pinned, workflow};
-use super::services::{schema, state_of};
+use super::services::{schema, state_of, with_deployment};
 use super::slow_disk::SlowDisk;
 use crate::event::{Event, Incoming, Notice, queues};
 use crate::leader::event_loop::{Leader, Leadership, StepDown};
@@ -160,6 +160,7 @@ pub struct World {
     log: Arc<MemoryLog>,
     handlers: Arc<Handlers>,
     views: watch::Sender<Arc<View>>,
+    schemas: watch::Sender<Arc<Schema>>,
     rules: RuleBook,
     epoch: Epoch,
     leader: Option<LeaderTask>,
@@ -197,6 +198,7 @@ impl World {
         let log = Arc::new(MemoryLog::default());
         let handlers = Arc::new(Handlers::new());
         let views = watch::Sender::new(Arc::new(view(Epoch(1))));
+        let schemas = watch::Sender::new(Arc::new(schema()));
         let inbox = Arc::new(Inbox::new(&options));
         let (senders, incoming) = queues(&options);
         inbox.insert(PARTITION, senders, store.reader());
@@ -214,7 +216,7 @@ impl World {
             views: views.subscribe(),
             chains: Arc::new(MemoryChains::default()),
             invoker: handlers.clone(),
-            schema: watch::channel(Arc::new(schema())).1,
+            schema: schemas.subscribe(),
             inbox,
             load: Arc::default(),
             rule_cache: RuleCache::default(),
@@ -236,6 +238,7 @@ impl World {
             log,
             handlers,
             views,
+            schemas,
             rules: RuleBook::default(),
             epoch: Epoch(0),
             leader: None,
@@ -386,6 +389,13 @@ impl World {
             ["rule", subject, "open"] => self.limit(subject, Limits::default()),
             ["rule", subject, "at", "most", count] => {
                 self.limit(subject, Limits { concurrency: Some(count.parse().expect("a number")), ..Limits::default() })
+            }
+            ["hold", "deployment", number] => {
+                let id = DeploymentId(number.parse().expect("a number"));
+                self.limit(&format!("deployment:{id}"), Limits { paused: true, ..Limits::default() });
+            }
+            ["register", "a", "fix"] => {
+                self.schemas.send_modify(|schema| *schema = Arc::new(with_deployment(schema, 2, "http://fix/")));
             }
             ["wait", time] => self.set_time(NOW.get().plus(seconds(time))),
             ["set", "clock", "to", time] => self.set_time(Timestamp(0).plus(seconds(time))),
@@ -733,30 +743,6 @@ impl World {
 fn times() -> Times {
     let system = |at: Timestamp| UNIX_EPOCH + Duration::from_millis(at.0);
     Times { current: system(NOW.get()), expiry: system(EXPIRY.get().unwrap_or(NOW.get())), latest: system(NOW.get()) }
-}
-
-fn describe(response: Response) -> String {
-    match response {
-        Response::Accepted(accepted) if accepted.new => "accepted".to_owned(),
-        Response::Accepted(_) => "joined".to_owned(),
-        Response::Finished(finished) => match finished.outcome {
-            Outcome::Value(value) => format!("'{}'", String::from_utf8_lossy(&value)),
-            Outcome::Failure(failure) => format!("failure {}", failure.code),
-        },
-        Response::SnapshotRepository(SnapshotReply { kind: Some(kind) }) => match kind {
-            snapshot_reply::Kind::Held(_) => "held".to_owned(),
-            snapshot_reply::Kind::Released(_) => "released".to_owned(),
-            snapshot_reply::Kind::Begun(begun) => format!("a cut after record {}", begun.lsn),
-            snapshot_reply::Kind::Refused(_) => "refused".to_owned(),
-            other => format!("{other:?}"),
-        },
-        Response::Infos(infos) => {
-            let info = infos.first().expect("an invocation");
-            let failure = info.last_failure.as_ref().map(|(_, message, _)| message);
-            format!("{:?} after {failure:?}", info.status)
-        }
-        other => format!("{other:?}"),
-    }
 }
 
 /// This node leads both partitions, one of them in this epoch.
