@@ -3,8 +3,6 @@
 
 mod trees;
 
-use std::collections::BTreeSet;
-
 use abide_admin_types::incidents::{Advice, Incident, Incidents, Kind};
 use abide_input::text::shell_word;
 use abide_journal_check::rescue_advice;
@@ -167,15 +165,7 @@ fn notes(incident: &Incident, trees: &Trees<'_>, target: &str) -> Vec<String> {
         notes.push(format!("if no fix can help, run `abide invocations kill --incident {id}{target} --as-failure`"));
     }
     if let Some(at) = trees.expires_at {
-        // A repair needs the journals of the whole tree.
-        let registered = trees.linked.iter().copied().filter(|linked| linked.advice.is_some());
-        let incidents = registered.chain([incident]);
-        let services: BTreeSet<_> = incidents.map(|incident| shell_word(&incident.service)).collect();
-        notes.push(format!(
-            "they begin to expire at {}; to keep later failures for a week, run: abide services retain {} --for 7d{target}",
-            at.0.strftime("%F %R UTC"),
-            Vec::from_iter(services).join(" ")
-        ));
+        notes.push(format!("they begin to expire at {}", at.0.strftime("%F %R UTC")));
     }
     notes
 }

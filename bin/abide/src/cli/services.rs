@@ -37,7 +37,7 @@ pub(crate) enum ServicesCommand {
     },
     /// Register the services at a URL
     Register(Register),
-    /// Keep the results and journals of new invocations longer, so that their failures can still be repaired
+    /// Keep the results and journals of new invocations longer, including their failures
     Retain {
         /// Names of the services
         #[arg(value_name = "SERVICE", required = true)]

@@ -120,16 +120,19 @@ pub struct Config {
     pub max_retry_policy_max_attempts: Option<u32>,
     /// How long the result of a request with an idempotency key is kept. Higher values recognise
     /// later retries. Lower values save disk space.
-    #[serde(with = "duration")]
-    pub default_idempotency_retention: Duration,
+    /// [default: 1d, and 7d for a failure]
+    #[serde(with = "duration_option", skip_serializing_if = "Option::is_none")]
+    pub default_idempotency_retention: Option<Duration>,
     /// How long the journal of a completed invocation is kept. Higher values keep more history to
     /// inspect. Lower values save disk space. 0 deletes the journal immediately.
-    #[serde(with = "duration")]
-    pub default_journal_retention: Duration,
+    /// [default: 1d, and 7d for a failure]
+    #[serde(with = "duration_option", skip_serializing_if = "Option::is_none")]
+    pub default_journal_retention: Option<Duration>,
     /// How long the result and the state of a completed workflow are kept. Higher values keep them
     /// readable for longer. Lower values save disk space.
-    #[serde(with = "duration")]
-    pub default_workflow_completion_retention: Duration,
+    /// [default: 1d, and 7d for a failure]
+    #[serde(with = "duration_option", skip_serializing_if = "Option::is_none")]
+    pub default_workflow_completion_retention: Option<Duration>,
     /// Upper limit for the idempotency retention of services. [default: no limit]
     #[serde(with = "duration_option", skip_serializing_if = "Option::is_none")]
     pub max_idempotency_retention: Option<Duration>,
@@ -190,7 +193,6 @@ pub struct Config {
 
 impl Default for Config {
     fn default() -> Self {
-        const DAY: Duration = Duration::from_secs(24 * 60 * 60);
         Self {
             roles: Role::ALL.to_vec(),
             node_name: String::new(),
@@ -218,9 +220,9 @@ impl Default for Config {
             rocksdb_total_memory_size: ByteCount::mib(1024),
             default_retry_policy: RetryPolicy::default(),
             max_retry_policy_max_attempts: None,
-            default_idempotency_retention: DAY,
-            default_journal_retention: DAY,
-            default_workflow_completion_retention: DAY,
+            default_idempotency_retention: None,
+            default_journal_retention: None,
+            default_workflow_completion_retention: None,
             max_idempotency_retention: None,
             max_journal_retention: None,
             max_workflow_completion_retention: None,

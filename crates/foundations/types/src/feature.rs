@@ -156,6 +156,8 @@ features! {
     KeptCancellations = Version(13),
     /// A lane under the rule of a deployment names its route, so that a release frees the invocations that have not started.
     Routes = Version(13),
+    /// A failure can be retained for longer than its key, so that it can still be repaired.
+    FailureRetention = Version(13),
     /// Metadata servers store their values with bincode.
     MetadataBincode = Announced("metadata-format-2"),
     /// The write-ahead logs of log servers have salted checksums.

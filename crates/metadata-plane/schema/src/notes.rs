@@ -8,7 +8,7 @@ use abide_service_protocol::ErrorCode;
 use abide_types::{HandlerKind, ServiceKind};
 
 use crate::deployment::{Deployment, Handler, ProtocolType, ServiceRevision};
-use crate::settings::{Defaults, Overrides};
+use crate::settings::{DAY, Defaults, Overrides};
 
 /// A note about a setting of a service or handler.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -70,11 +70,16 @@ impl ServiceRevision {
                 .values()
                 .find(|handler| handler.kind == HandlerKind::Workflow)
                 .and_then(|run| run.overrides.workflow_completion_retention);
-            of_run.or(self.overrides.workflow_completion_retention).unwrap_or(defaults.workflow_completion_retention)
+            of_run
+                .or(self.overrides.workflow_completion_retention)
+                .or(defaults.workflow_completion_retention)
+                .unwrap_or(DAY)
         });
         let configured = ConfiguredRetention {
-            journal_retention: Some(self.overrides.journal_retention.unwrap_or(defaults.journal_retention)),
-            idempotency_retention: Some(self.overrides.idempotency_retention.unwrap_or(defaults.idempotency_retention)),
+            journal_retention: Some(self.overrides.journal_retention.or(defaults.journal_retention).unwrap_or(DAY)),
+            idempotency_retention: Some(
+                self.overrides.idempotency_retention.or(defaults.idempotency_retention).unwrap_or(DAY),
+            ),
             workflow_completion_retention,
         };
         let mut notes = deployment.notes();

@@ -7,7 +7,10 @@ use abide_types::HandlerKind;
 
 use crate::kafka::KafkaCluster;
 
-const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+/// Each retention that neither the server nor the service configures.
+pub(crate) const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+/// How long a failure can be repaired, unless a configured retention is shorter.
+const WEEK: Duration = DAY.saturating_mul(7);
 
 /// How long a completed invocation is retained. Zero deletes it immediately.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -16,6 +19,8 @@ pub struct Retention {
     pub completion: Duration,
     /// The retention of the journal. Never longer than that of the result.
     pub journal: Duration,
+    /// If the invocation fails, both retentions are raised to this one. Its key is still free after `completion`.
+    pub failure: Duration,
 }
 
 /// What happens after the last attempt has failed.
@@ -141,12 +146,12 @@ pub struct Defaults {
     pub inactivity_timeout: Duration,
     /// See [`Overrides::abort_timeout`].
     pub abort_timeout: Duration,
-    /// See [`Overrides::idempotency_retention`].
-    pub idempotency_retention: Duration,
-    /// See [`Overrides::workflow_completion_retention`].
-    pub workflow_completion_retention: Duration,
-    /// See [`Overrides::journal_retention`].
-    pub journal_retention: Duration,
+    /// See [`Overrides::idempotency_retention`]. `None`: a day, and a week for a failure.
+    pub idempotency_retention: Option<Duration>,
+    /// See [`Overrides::workflow_completion_retention`]. `None`: a day, and a week for a failure.
+    pub workflow_completion_retention: Option<Duration>,
+    /// See [`Overrides::journal_retention`]. `None`: a day, and a week for a failure.
+    pub journal_retention: Option<Duration>,
     /// The retry policy.
     pub retry: RetryPolicy,
     /// The maximum number of attempts that a retry policy can set.
@@ -166,9 +171,9 @@ impl Default for Defaults {
         Self {
             inactivity_timeout: Duration::from_secs(60),
             abort_timeout: Duration::from_secs(600),
-            idempotency_retention: DAY,
-            workflow_completion_retention: DAY,
-            journal_retention: DAY,
+            idempotency_retention: None,
+            workflow_completion_retention: None,
+            journal_retention: None,
             retry: RetryPolicy::default(),
             max_attempts_max: None,
             idempotency_retention_max: None,
@@ -193,6 +198,8 @@ pub struct HandlerSettings {
     pub workflow_completion_retention: Duration,
     /// How long journals are retained. Zero deletes them immediately.
     pub journal_retention: Duration,
+    /// How long a failure is retained at least.
+    failure_retention: FailureRetention,
     /// The state entries that are sent with Start.
     pub eager_state: EagerState,
     /// Whether invocations that only wait can be suspended early, to make room for others.
@@ -201,6 +208,14 @@ pub struct HandlerSettings {
     pub can_replay: bool,
     /// When failed attempts are retried.
     pub retry: RetryPolicy,
+}
+
+/// How long each retention allows a failure to be kept: a week, unless it is configured or limited to less.
+#[derive(Debug, Clone, Copy, PartialEq)]
+struct FailureRetention {
+    idempotency: Duration,
+    workflow: Duration,
+    journal: Duration,
 }
 
 impl HandlerSettings {
@@ -217,22 +232,21 @@ impl HandlerSettings {
         }
         let retry = &defaults.retry;
         let max_attempts = first(levels, |level| level.retry.max_attempts).or(retry.max_attempts);
+        let idempotency = first(levels, |level| level.idempotency_retention).or(defaults.idempotency_retention);
+        let workflow =
+            first(levels, |level| level.workflow_completion_retention).or(defaults.workflow_completion_retention);
+        let journal = first(levels, |level| level.journal_retention).or(defaults.journal_retention);
         Self {
             inactivity_timeout: first(levels, |level| level.inactivity_timeout).unwrap_or(defaults.inactivity_timeout),
             abort_timeout: first(levels, |level| level.abort_timeout).unwrap_or(defaults.abort_timeout),
-            idempotency_retention: clamp(
-                first(levels, |level| level.idempotency_retention).unwrap_or(defaults.idempotency_retention),
-                defaults.idempotency_retention_max,
-            ),
-            workflow_completion_retention: clamp(
-                first(levels, |level| level.workflow_completion_retention)
-                    .unwrap_or(defaults.workflow_completion_retention),
-                defaults.workflow_completion_retention_max,
-            ),
-            journal_retention: clamp(
-                first(levels, |level| level.journal_retention).unwrap_or(defaults.journal_retention),
-                defaults.journal_retention_max,
-            ),
+            idempotency_retention: clamp(idempotency.unwrap_or(DAY), defaults.idempotency_retention_max),
+            workflow_completion_retention: clamp(workflow.unwrap_or(DAY), defaults.workflow_completion_retention_max),
+            journal_retention: clamp(journal.unwrap_or(DAY), defaults.journal_retention_max),
+            failure_retention: FailureRetention {
+                idempotency: clamp(clamp(WEEK, idempotency), defaults.idempotency_retention_max),
+                workflow: clamp(clamp(WEEK, workflow), defaults.workflow_completion_retention_max),
+                journal: clamp(clamp(WEEK, journal), defaults.journal_retention_max),
+            },
             // A handler with its own setting does not inherit the keys of its service.
             eager_state: levels.iter().find_map(|level| level.eager_state()).unwrap_or(EagerState::All),
             preemptable: first(levels, |level| level.preemptable).unwrap_or(true),
@@ -262,12 +276,13 @@ impl HandlerSettings {
     /// How long an invocation is retained after it has completed. `idempotent` is true if it has an idempotency key.
     /// See `docs/reference/ingress-http.md`, "Idempotency and retention".
     pub fn retention(&self, kind: HandlerKind, idempotent: bool) -> Retention {
-        let completion = match kind {
-            HandlerKind::Workflow => self.workflow_completion_retention,
-            _ if idempotent => self.idempotency_retention,
-            _ => self.journal_retention,
+        let allowed = self.failure_retention;
+        let (completion, failure) = match kind {
+            HandlerKind::Workflow => (self.workflow_completion_retention, allowed.workflow),
+            _ if idempotent => (self.idempotency_retention, allowed.idempotency),
+            _ => (self.journal_retention, allowed.journal),
         };
-        Retention { completion, journal: self.journal_retention.min(completion) }
+        Retention { completion, journal: self.journal_retention.min(completion), failure: allowed.journal.min(failure) }
     }
 }
 
@@ -377,7 +392,25 @@ mod tests {
         assert_eq!(seconds(HandlerKind::Workflow, false), (20, 15));
         assert_eq!(seconds(HandlerKind::Plain, true), (10, 10));
         assert_eq!(seconds(HandlerKind::Shared, false), (15, 15));
-        let off = HandlerSettings { journal_retention: Duration::ZERO, ..settings.clone() };
+        let off = Overrides { journal_retention: Some(Duration::ZERO), ..Overrides::default() };
+        let off = HandlerSettings::effective(&[&off], &Defaults::default());
         assert_eq!(off.retention(HandlerKind::Plain, false), Retention::default());
+    }
+
+    #[test]
+    fn a_failure_is_kept_for_a_week_unless_one_of_its_retentions_is_configured_to_be_shorter() {
+        let days = |overrides: Overrides, defaults: Defaults| {
+            let settings = HandlerSettings::effective(&[&overrides], &defaults);
+            let kinds = [(HandlerKind::Plain, false), (HandlerKind::Plain, true), (HandlerKind::Workflow, false)];
+            kinds.map(|(kind, idempotent)| settings.retention(kind, idempotent).failure.as_secs() / DAY.as_secs())
+        };
+        let of_service = |overrides| days(overrides, Defaults::default());
+        let of_server = |defaults| days(Overrides::default(), defaults);
+        assert_eq!(of_service(Overrides::default()), [7, 7, 7]);
+        assert_eq!(of_service(Overrides { journal_retention: Some(DAY), ..Overrides::default() }), [1, 1, 1]);
+        assert_eq!(of_service(Overrides { journal_retention: Some(30 * DAY), ..Overrides::default() }), [7, 7, 7]);
+        assert_eq!(of_service(Overrides { idempotency_retention: Some(DAY), ..Overrides::default() }), [7, 1, 7]);
+        assert_eq!(of_server(Defaults { workflow_completion_retention: Some(DAY), ..Defaults::default() }), [7, 7, 1]);
+        assert_eq!(of_server(Defaults { journal_retention_max: Some(2 * DAY), ..Defaults::default() }), [2, 2, 2]);
     }
 }

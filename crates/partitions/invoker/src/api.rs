@@ -303,8 +303,7 @@ impl ResolvedTarget {
             service_kind: ServiceKind::VirtualObject,
             handler_kind: HandlerKind::Shared,
         };
-        let retention = Retention { completion: Duration::ZERO, journal: Duration::ZERO };
-        Self { target, retention, standby: None }
+        Self { target, retention: Retention::default(), standby: None }
     }
 }
 

@@ -471,6 +471,7 @@ fn into_command(invocation: NewInvocation) -> state::Invoke {
         execute_at: invocation.execute_at.map_or(0, |at| at.0),
         completion_retention_ms: millis(invocation.retention.completion),
         journal_retention_ms: millis(invocation.retention.journal),
+        failure_retention_ms: millis(invocation.retention.failure),
         sink: None,
         invoked_by: Bytes::new(),
         request_id: request_id(),

@@ -71,7 +71,7 @@ pub use invocations::events::EVENTS_MAX;
 pub use invocations::lane::LaneId;
 pub use invocations::lifecycle::{STATUSES, is_interruption, listed_status};
 pub use invocations::names::{NAMES_COMPLETE, NAMES_INCOMPLETE, is_name};
-pub use invocations::retention::{counted_until, expires_at, is_forgotten};
+pub use invocations::retention::{counted_until, expires_at, is_forgotten, key_expires_at};
 pub use invocations::trace::context_of;
 pub use journal::commands::attach_target_id;
 pub use journal::notifications::is_notification;

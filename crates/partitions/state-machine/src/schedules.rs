@@ -235,6 +235,7 @@ impl Transaction<'_> {
             idempotency_key: run.idempotency_key,
             completion_retention_ms: run.completion_retention_ms,
             journal_retention_ms: run.journal_retention_ms,
+            failure_retention_ms: self.failure_retention(run.failure_retention_ms),
             sink: Some(proto::Sink {
                 invocation: Bytes::from(id),
                 kind: proto::SinkKind::Schedule as i32,

@@ -9,6 +9,7 @@ use abide_partition_client::scan::ScanError;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::member::{TreeMember, failure};
+use super::newer::outlasts_newer_calls;
 use super::obstacle::{DEPTH_MAX, TREE_MAX};
 use super::planner::{CONCURRENCY, IsMatch, Planner};
 use super::replay::Replayer;
@@ -119,6 +120,7 @@ impl Planner<'_> {
         }
         checks.without_effect = self.without_effect(steps).await?;
         checks.newer_call = self.newer_call(stored).await?;
+        checks.outlasts_newer_calls = outlasts_newer_calls(stored);
         Ok(checks)
     }
 

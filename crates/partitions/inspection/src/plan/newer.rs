@@ -10,9 +10,10 @@ use std::sync::Arc;
 use abide_partition_client::Stored;
 use abide_partition_client::api::InvocationInfo;
 use abide_partition_client::scan::ScanError;
+use abide_state_machine::key_expires_at;
 use abide_types::{HandlerKind, InvocationId};
 
-use super::planner::Planner;
+use super::planner::{Planner, now};
 use super::turns::{LastSuccess, Turn, object_of};
 use crate::search::{Search, StatusFilter, visit_matches};
 
@@ -118,6 +119,11 @@ impl Planner<'_> {
         }
         Ok(turn)
     }
+}
+
+/// Whether a failed call of an object has outlasted the retention of a success, so that a newer call can have expired.
+pub(super) fn outlasts_newer_calls(Stored { info, row, .. }: &Stored) -> bool {
+    info.target.handler_kind == HandlerKind::Exclusive && row.ordinary.is_some() && key_expires_at(row) <= now()
 }
 
 fn original_of(stored: &Stored) -> Option<InvocationId> {

@@ -103,6 +103,6 @@ impl<'a> Planner<'a> {
     }
 }
 
-fn now() -> Timestamp {
+pub(super) fn now() -> Timestamp {
     Timestamp::from_system(abide_clock::times().expiry)
 }

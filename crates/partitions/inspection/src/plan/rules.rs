@@ -52,6 +52,8 @@ pub(super) struct Checks {
     pub(super) changes: Vec<Change>,
     /// An exclusive call of the same object that has succeeded since.
     pub(super) newer_call: Option<NewerCall>,
+    /// Whether such a call can have expired.
+    pub(super) outlasts_newer_calls: bool,
     pub(super) replay: Replay,
     /// The first command that the handler does not repeat with the ID of a restart.
     pub(super) under_new_id: Option<Difference>,
@@ -414,7 +416,8 @@ impl<'a> Planning<'a> {
     }
 
     /// Rule 2. Another call can write to an object between the plan and the restart, so each read of one is a doubt.
-    fn find_changes(&mut self, member: &TreeMember, Checks { changes, newer_call, .. }: &Checks) {
+    fn find_changes(&mut self, member: &TreeMember, checks: &Checks) {
+        let Checks { changes, newer_call, .. } = checks;
         let is_object = member.stored.info.target.service_kind == ServiceKind::VirtualObject;
         if let Some(NewerCall { info, has_effect }) = newer_call {
             let is_visible = (self.terms.may_read)(info);
@@ -424,6 +427,10 @@ impl<'a> Planning<'a> {
             // The text has the key of the object, which is not part of a shape.
             let shape = member.shape().and(&info.target.handler).and(effect);
             self.raise(Obstacle { shape, ..self.terms.obstacle(Reason::ReadState, &member.stored, &text) });
+        } else if checks.outlasts_newer_calls {
+            let text =
+                "is older than the retained calls of its object, and could override one that has succeeded since";
+            self.doubt(Reason::ReadState, member, text);
         } else if is_object && member.steps.has_read_state && changes.is_empty() {
             let text = "has read the state of its object; the values are unchanged, but it would overwrite what another \
                 call or repair of this key writes first";

@@ -244,7 +244,7 @@ fn produced(position: u64, input: &'static str) -> Produced {
             input: Bytes::from_static(input.as_bytes()),
             idempotency_key: None,
             execute_at: None,
-            retention: Retention { completion: Duration::ZERO, journal: Duration::ZERO },
+            retention: Retention::default(),
             trace: None,
             client: None,
         },

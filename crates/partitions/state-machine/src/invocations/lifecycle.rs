@@ -11,7 +11,7 @@ use bytes::Bytes;
 use prost::Message as _;
 
 use super::code_version;
-use super::retention::{counted_until, expires_at, is_forgotten};
+use super::retention::{counted_until, is_forgotten, is_key_free, key_expires_at, retain_failure};
 use crate::action::{Action, Finished, Invoked, Queue, Reply};
 use crate::apply::Transaction;
 use crate::journal::reads::StoredEntry;
@@ -116,7 +116,7 @@ impl Transaction<'_> {
             return Ok(Reply::Invoked(Invoked { new: false, is_created: false, execute_at: None, finished: None }));
         }
         if let Some(existing) = self.load(&id)? {
-            if !is_forgotten(&existing, self.expiry_cutoff()) || is_same_request(&existing, &invoke) {
+            if !is_key_free(&existing, self.expiry_cutoff()) || is_same_request(&existing, &invoke) {
                 return self.join(&id, existing, invoke);
             }
             self.delete_invocation(&id, existing)?;
@@ -134,6 +134,7 @@ impl Transaction<'_> {
             sinks: invoke.sink.into_iter().collect(),
             completion_retention_ms: invoke.completion_retention_ms,
             journal_retention_ms: invoke.journal_retention_ms,
+            failure_retention_ms: self.failure_retention(invoke.failure_retention_ms),
             request_id: invoke.request_id,
             invoked_by_target: invoke.invoked_by_target,
             standby: invoke.standby.filter(|_| self.has(Feature::StandbyCalls)),
@@ -177,6 +178,11 @@ impl Transaction<'_> {
         }
         self.add_names(id, invocation, &input.outline().payload);
         self.append_shared(id, invocation, &input, &[]).map(drop)
+    }
+
+    /// The retention for failures to store, if a command has this one.
+    pub(crate) fn failure_retention(&self, proposed_ms: u64) -> u64 {
+        if self.has(Feature::FailureRetention) { proposed_ms } else { 0 }
     }
 
     /// Returns the id of the caller if the call is part of a compensation.
@@ -248,7 +254,7 @@ impl Transaction<'_> {
             }
         }
         let finished =
-            completed.then(|| Finished { expires_at: expires_at(&existing), outcome: outcome.unwrap_or_default() });
+            completed.then(|| Finished { expires_at: key_expires_at(&existing), outcome: outcome.unwrap_or_default() });
         let scheduled = existing.status() == Status::Scheduled;
         Ok(Reply::Invoked(Invoked {
             new: same_request,
@@ -353,6 +359,9 @@ impl Transaction<'_> {
             Some(proto::outcome::Outcome::Failure(failure)) => is_interruption(&invocation, failure),
             _ => false,
         };
+        if outcome.is_failure() && !is_interruption {
+            retain_failure(&mut invocation);
+        }
         self.actions.push(Action::Completed {
             id: *id,
             target: InvocationTarget::from(invocation.target.as_ref().unwrap_or(&proto::Target::default())),

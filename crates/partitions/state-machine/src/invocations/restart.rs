@@ -18,6 +18,7 @@ use crate::invocations::awakeables::{Answers, answers_to_copy, awakeable_owner};
 use crate::invocations::code_version;
 use crate::invocations::continuation::{Reopened, completion, is_run};
 use crate::invocations::repeats::has_request;
+use crate::invocations::retention::ordinary_retentions;
 use crate::journal::reads::{StoredEntry, journal_rows, visit_journal};
 use crate::proto::{self, Invocation, Status, command::Kind};
 use crate::store::StoreError;
@@ -128,12 +129,14 @@ impl Transaction<'_> {
         new_id: &InvocationId,
         restart: &proto::RestartAsNew,
     ) -> Invocation {
+        let retentions = ordinary_retentions(old);
         let mut new = Invocation {
             target: old.target.clone(),
             incarnation: self.incarnation(),
             created_at: self.at.0,
-            completion_retention_ms: old.completion_retention_ms,
-            journal_retention_ms: old.journal_retention_ms,
+            completion_retention_ms: retentions.completion_ms,
+            journal_retention_ms: retentions.journal_ms,
+            failure_retention_ms: old.failure_retention_ms,
             pinned: self.pin_of_restart(old, restart),
             concurrency_scope: old.concurrency_scope.clone(),
             tenant: old.tenant.clone(),

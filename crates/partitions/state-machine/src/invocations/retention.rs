@@ -1,8 +1,11 @@
 //! Computes until when a completed invocation is kept. [`crate::deletion`] deletes it afterwards.
+//!
+//! A failure can outlast its *ordinary* retention, so that it can be repaired. Its key does not: a later request with
+//! that key replaces the failure, and no repair can then run beside the new invocation.
 
 use abide_types::Timestamp;
 
-use crate::proto::{Invocation, Status};
+use crate::proto::{Invocation, Retentions, Status};
 
 /// The minimum retention of results. An ingress whose leader failed can retry within this time and
 /// still receives the result.
@@ -24,6 +27,37 @@ pub fn counted_until(invocation: &Invocation) -> Timestamp {
 pub fn expires_at(invocation: &Invocation) -> Timestamp {
     let retention = invocation.completion_retention_ms;
     retained_until(invocation, retention.max(COMPLETION_RETENTION_MIN_MS))
+}
+
+/// Like [`expires_at`], but for the time during which a request with the same key gets the result.
+pub fn key_expires_at(invocation: &Invocation) -> Timestamp {
+    let retention = ordinary_retentions(invocation).completion_ms;
+    retained_until(invocation, retention.max(COMPLETION_RETENTION_MIN_MS))
+}
+
+/// Whether a request with the key of the invocation replaces it `at` this time.
+pub(crate) fn is_key_free(invocation: &Invocation, at: Timestamp) -> bool {
+    let retention = ordinary_retentions(invocation).completion_ms;
+    invocation.status() == Status::Completed && retained_until(invocation, retention) <= at
+}
+
+/// The retentions with which the invocation was created.
+pub(crate) fn ordinary_retentions(invocation: &Invocation) -> Retentions {
+    invocation.ordinary.unwrap_or(Retentions {
+        completion_ms: invocation.completion_retention_ms,
+        journal_ms: invocation.journal_retention_ms,
+    })
+}
+
+/// Raises the retentions of an invocation that has just failed to its retention for failures.
+pub(crate) fn retain_failure(invocation: &mut Invocation) {
+    let ordinary = ordinary_retentions(invocation);
+    let raised = invocation.failure_retention_ms;
+    if raised > ordinary.completion_ms.min(ordinary.journal_ms) {
+        invocation.completion_retention_ms = ordinary.completion_ms.max(raised);
+        invocation.journal_retention_ms = ordinary.journal_ms.max(raised);
+        invocation.ordinary = Some(ordinary);
+    }
 }
 
 /// When the next rows of a completed invocation can be deleted. That is when its journal expires, if it still has one

@@ -315,6 +315,7 @@ impl Transaction<'_> {
             execute_at,
             completion_retention_ms: callee.completion_retention_ms,
             journal_retention_ms: callee.journal_retention_ms,
+            failure_retention_ms: self.failure_retention(callee.failure_retention_ms),
             sink,
             invoked_by: Bytes::from(id),
             invoked_by_target: invocation.target.clone().map(Box::new),

@@ -27,6 +27,8 @@ const NAMES: &[&str] = &["x", "y", "z"];
 struct Retention {
     result: u64,
     journal: u64,
+    /// A failure raises both to this one, except for the use of its key.
+    failure: u64,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -61,8 +63,14 @@ enum Step {
 }
 
 fn step() -> impl Strategy<Value = Step> {
-    let retention = (select(&[0, 5000, MINUTE, MINUTE, 90_500][..]), select(&[0, 1, 3, 3, 3][..]));
-    let retention = retention.prop_map(|(result, thirds)| Retention { result, journal: result * thirds / 3 }).boxed();
+    let retention = (
+        select(&[0, 5000, MINUTE, MINUTE, 90_500][..]),
+        select(&[0, 1, 3, 3, 3][..]),
+        select(&[0, 0, 30_000, 100_000][..]),
+    );
+    let retention = retention
+        .prop_map(|(result, thirds, failure)| Retention { result, journal: result * thirds / 3, failure })
+        .boxed();
     let ending = || select(&[Ending::Success, Ending::Success, Ending::Failure, Ending::Kill, Ending::None][..]);
     let size = || select(&[1, 1, 1, 3000, 5000][..]);
     let operation = select(&[Operation::Purge, Operation::PurgeJournal, Operation::Dismiss][..]);
@@ -89,11 +97,17 @@ struct Invocation {
     /// The key, if it is the run of a workflow.
     workflow: Option<&'static str>,
     retention: Retention,
+    /// The retention with which it was created.
+    ordinary: Retention,
     completed_at: Option<u64>,
     is_journal_purged: bool,
 }
 
 impl Invocation {
+    fn new(workflow: Option<&'static str>, retention: Retention) -> Self {
+        Self { workflow, retention, ordinary: retention, completed_at: None, is_journal_purged: false }
+    }
+
     fn has_passed(&self, retention: u64, now: u64) -> bool {
         self.completed_at.is_some_and(|at| at + retention <= now)
     }
@@ -122,6 +136,7 @@ struct Model {
     workflows: BTreeMap<&'static str, Workflow>,
     /// Makes requests and values differ.
     count: u128,
+    version: u32,
 }
 
 impl Model {
@@ -155,7 +170,10 @@ impl Model {
             Step::Pass(milliseconds) => self.world.pass_time(self.world.now + milliseconds),
             Step::Upkeep(rows) => self.world.upkeep(rows),
             Step::Settle => return self.settle(),
-            Step::Failover => self.world.recover(PARTITION, 0),
+            Step::Failover => {
+                self.world.recover(PARTITION, 0);
+                self.version = VERSION;
+            }
         }
         // A retention of 0 ends at once.
         self.world.pass_time(self.world.now);
@@ -194,15 +212,21 @@ impl Model {
             idempotency_key: idempotency_key.map(str::to_owned),
             completion_retention_ms: retention.result,
             journal_retention_ms: retention.journal,
+            failure_retention_ms: retention.failure,
             request_id: Bytes::copy_from_slice(&self.count.to_be_bytes()),
             ..Default::default()
         };
         let Reply::Invoked(reply) = self.world.command(&id, Kind::Invoke(invoke)) else { panic!("no reply") };
-        let is_free = self.invocations.get(&id).is_none_or(|old| old.has_passed(old.retention.result, self.world.now));
+        let is_free = self.invocations.get(&id).is_none_or(|old| old.has_passed(old.ordinary.result, self.world.now));
         assert_eq!(reply.is_created, is_free);
+        let retention = if self.version < 13 { Retention { failure: 0, ..retention } } else { retention };
         is_free.then(|| {
-            self.invocations
-                .insert(id, Invocation { workflow, retention, completed_at: None, is_journal_purged: false });
+            // A failed run that is replaced takes its rows with it.
+            if let Some(key) =
+                self.invocations.insert(id, Invocation::new(workflow, retention)).and_then(|old| old.workflow)
+            {
+                self.workflows.remove(key);
+            }
             self.world.effects(&id, vec![pin(7)]);
             id
         })
@@ -220,6 +244,10 @@ impl Model {
         }
         let invocation = self.invocations.get_mut(&id).unwrap();
         invocation.completed_at = Some(self.world.now);
+        if matches!(ending, Ending::Failure) {
+            let Retention { result, journal, failure } = invocation.ordinary;
+            invocation.retention = Retention { result: result.max(failure), journal: journal.max(failure), failure };
+        }
         if let Some(key) = invocation.workflow {
             let workflow = self.workflow(key);
             for (name, value) in std::mem::take(&mut workflow.edits) {
@@ -229,8 +257,9 @@ impl Model {
     }
 
     fn use_promise(&mut self, key: &'static str, name: &'static str, waits: bool) {
-        let id =
-            self.invoke(&target("Wf", Some(key), "vote"), None, Retention { result: 0, journal: 0 }, None).unwrap();
+        let id = self
+            .invoke(&target("Wf", Some(key), "vote"), None, Retention { result: 0, journal: 0, failure: 0 }, None)
+            .unwrap();
         // The leader now sends the state to the handler.
         self.check_workflow(key, true);
         self.world.effects(&id, vec![if waits { get_promise(name, 1) } else { complete_promise(name, "v", 1) }]);
@@ -274,15 +303,14 @@ impl Model {
     }
 
     fn restart(&mut self, id: InvocationId) {
-        let Invocation { workflow, retention, .. } = self.invocations[&id];
+        let Invocation { workflow, ordinary, .. } = self.invocations[&id];
         let new_id = InvocationId::new(id.partition_key(), self.count.to_be_bytes());
         let plan = state::Continuation { incarnation: self.world.incarnation(&id), ..Default::default() };
         let continuation = workflow.map(|_| Box::new(plan));
         let restart = state::RestartAsNew { id: id.into(), new_id: new_id.into(), continuation, ..Default::default() };
         if self.world.command(&id, Kind::RestartAsNew(restart)) == Reply::RestartOutcome(RestartOutcome::Done) {
             let new_id = if workflow.is_some() { id } else { new_id };
-            let new = Invocation { workflow, retention, completed_at: None, is_journal_purged: false };
-            self.invocations.insert(new_id, new);
+            self.invocations.insert(new_id, Invocation::new(workflow, ordinary));
             self.world.effects(&new_id, vec![pin(7)]);
         }
     }
@@ -356,7 +384,12 @@ impl Model {
     /// Ends everything, and checks that no row is left after the retentions.
     fn finish(mut self) {
         for key in KEYS {
-            self.apply(Step::Run(key, Retention { result: MINUTE, journal: MINUTE }, ("x", 1), Ending::None));
+            self.apply(Step::Run(
+                key,
+                Retention { result: MINUTE, journal: MINUTE, failure: 0 },
+                ("x", 1),
+                Ending::None,
+            ));
         }
         for id in Vec::from_iter(self.invocations.keys().copied()) {
             self.end(id, Ending::Success);
@@ -386,7 +419,7 @@ proptest! {
         steps in prop::collection::vec(step(), 1..80),
     ) {
         let world = World::at_version(1, version);
-        let mut model = Model { world, invocations: BTreeMap::new(), workflows: BTreeMap::new(), count: 0 };
+        let mut model = Model { world, invocations: BTreeMap::new(), workflows: BTreeMap::new(), count: 0, version };
         steps.into_iter().for_each(|step| model.apply(step));
         model.finish();
     }

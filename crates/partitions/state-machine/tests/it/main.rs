@@ -20,6 +20,7 @@ mod dry_runs;
 mod events;
 mod expiry;
 mod expiry_model;
+mod failures;
 mod harness;
 mod hostile;
 mod ids;

@@ -58,6 +58,7 @@ fn run_at(world: &World, nominal: u64) -> state::StepSchedule {
             idempotency_key: Some(key),
             completion_retention_ms: 1_000,
             journal_retention_ms: 1_000,
+            failure_retention_ms: 0,
             time: format!("time {nominal}"),
         }),
         next: nominal + 1_000,

@@ -155,7 +155,7 @@ async fn an_input_that_outlasts_its_cancellation_is_advised_to_be_killed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_incident_has_an_example_and_a_command_that_keeps_failures_for_a_week() {
+async fn an_incident_has_an_example_and_its_failures_are_kept_for_a_week() {
     let node = Node::with(Language::Shops).await;
     let fail = async |status: &str| {
         let callee = keyed("Workflow", status, json!([{ "bug": format!("status code {status}") }]));
@@ -167,12 +167,17 @@ async fn an_incident_has_an_example_and_a_command_that_keeps_failures_for_a_week
     let shows = |status| incidents.contains(&format!("status code *\n  for example: [500] status code {status}\n"));
     assert!(shows(401) || shows(503), "{incidents}");
 
-    let hint = &incidents[incidents.find("abide services retain").expect(&incidents)..];
-    node.follow(hint.lines().next().unwrap());
+    let kept = async |status: &str| {
+        let query =
+            format!("select journal_retention as kept from sys_invocation where completion_failure like '%{status}'");
+        node.cluster.query(0, &query).await
+    };
+    assert_eq!(kept("401").await, vec![json!({ "kept": "PT604800S" }); 2]);
+
+    node.abide.prints("services retain Service Workflow --for 30d");
     node.abide.prints("services retain Service Workflow --for 1h");
     fail("404").await;
-    let query = "select journal_retention as kept from sys_invocation where completion_failure like '%404'";
-    assert_eq!(node.cluster.query(0, query).await, vec![json!({ "kept": "PT604800S" }); 2]);
+    assert_eq!(kept("404").await, vec![json!({ "kept": "PT2592000S" }); 2]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

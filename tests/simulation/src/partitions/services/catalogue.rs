@@ -62,7 +62,7 @@ pub(crate) fn schema(settings: &Settings) -> Schema {
         inactivity_timeout: settings.inactivity_timeout,
         abort_timeout: Duration::from_secs(2),
         // Completed invocations without an idempotency key are deleted during the run.
-        journal_retention: RETENTION,
+        journal_retention: Some(RETENTION),
         retry: RetryPolicy {
             initial: Duration::from_millis(20),
             max_interval: Duration::from_millis(500),

@@ -7,7 +7,6 @@ import { Link } from "../lib/router";
 import { shorten } from "../lib/text";
 import { Badge, Button, CopyButton, Note } from "./basics";
 import { Abandoned, type OnAbandoned, type OnAnswer, Questions } from "./questions";
-import { RetentionHint } from "./retention-hint";
 import { StepPreview } from "./step-preview";
 import "./job.css";
 
@@ -104,17 +103,7 @@ function LeftOutItem({ left, onChoose }: { left: LeftOut } & Pick<PlanProps, "on
 }
 
 function Expiry({ plan }: { plan: Plan }) {
-    const examples = [...plan.leftOut.values()].flatMap((group) => group.examples);
-    const targets = [
-        ...examples.map(({ target }) => target),
-        ...[...plan.questions.values()].map(({ handler }) => handler),
-    ];
-    return (
-        <div>
-            <p>{messages.value.plans.expires(formatDateTime(plan.expiresAt))}</p>
-            <RetentionHint services={targets.flatMap((target) => target.split("/", 1))} />
-        </div>
-    );
+    return <p>{messages.value.plans.expires(formatDateTime(plan.expiresAt))}</p>;
 }
 
 function OtherIncidents({ counts }: { counts: [string, number][] }) {

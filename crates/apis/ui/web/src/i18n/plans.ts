@@ -22,7 +22,6 @@ export const enPlans = {
     withoutKey: (count: number) =>
         `Calls without an idempotency key: ${n(count)}. If a client has tried again, each try has its effect.`,
     expires: (time: string) => `These failures begin to expire at ${time}.`,
-    retain: "To keep later failures for a week, run this now and after each registration:",
     doubt: "A person has to decide",
     decide: "A journal cannot tell which choice is right. Each one asks before it changes anything.",
     choices: {
@@ -91,7 +90,6 @@ export const zhPlans: typeof enPlans = {
     leftOut: "不处理的调用",
     withoutKey: (count) => `有 ${n(count)} 个调用没有幂等键。如果客户端重试过，每次尝试都会产生效果。`,
     expires: (time) => `这些失败将从 ${time} 起过期。`,
-    retain: "若要将今后的失败保留一周，请现在以及每次注册之后执行：",
     doubt: "需要人工决定",
     decide: "仅凭执行记录无法判断哪个选项正确。每个选项都会先请你确认。",
     choices: { repair: "重试", continue: "继续", "start-over": "从头开始", "from-step": "从某一步", dismiss: "忽略" },

@@ -143,7 +143,7 @@ scenario("a pause changes no limit, and a new limit changes no pause", async (t)
     assert.deepEqual([after.concurrency, after.paused, after.closed_until], [5, false, before.closed_until]);
 });
 
-scenario("an incident shows a real message, and its command keeps later failures for a week", async (t) => {
+scenario("an incident shows a real message, and its failures are kept for a week", async (t) => {
     await deploy(t, sdk.service({ name: "sync", handlers: { push: fail } }));
     for (const code of [401, 503]) await cluster.send("sync/push", `Request failed with status code ${code}`);
     const page = await open(t, "overview");
@@ -151,10 +151,6 @@ scenario("an incident shows a real message, and its command keeps later failures
         .getByText(/For example: .*status code (401|503)/)
         .waitFor();
     await checkView(page);
-    const command = await attention(page)
-        .getByText(/^abide services retain/)
-        .innerText();
-    await cluster.abide(...command.split(" ").slice(1));
     const later = await cluster.send("sync/push", "down");
     await cluster.reaches(later, "completed");
     await go(page, `invocations/${later}`);

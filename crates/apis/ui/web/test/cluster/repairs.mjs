@@ -35,7 +35,7 @@ scenario(
             .waitFor();
         await fact("Attempts").waitFor();
         await fact("Expires")
-            .getByText(/^in (23h|1d)/)
+            .getByText(/^in [67]d/)
             .waitFor();
         await step(page, "hand over").locator(".select").click();
         await fact("Position in the journal").getByText("5", { exact: true }).waitFor();

@@ -397,6 +397,7 @@ fn into_stored(effect: Effect, schema: &watch::Receiver<Arc<Schema>>) -> Result<
                 target: Some(state::Target::from(&callee.target)),
                 completion_retention_ms: millis(callee.retention.completion),
                 journal_retention_ms: millis(callee.retention.journal),
+                failure_retention_ms: millis(callee.retention.failure),
                 standby: callee.standby.map(|id| Box::new(state::Standby { deployment: (*id).into() })),
                 stream: (callee.target.service == STREAMS_SERVICE)
                     .then(|| Box::new(streams::check_call(&schema.borrow(), &entry))),

@@ -9,7 +9,7 @@ use abide_partition_client::describe_attempted;
 use abide_partition_client::protocol::{Request, Response};
 use abide_probe::{self as probe, Probe};
 use abide_state_machine::proto::{self as state, Status, command::Kind};
-use abide_state_machine::{HasOutcome as _, StoreError, expires_at, is_forgotten};
+use abide_state_machine::{HasOutcome as _, StoreError, is_forgotten, key_expires_at};
 use abide_types::{InvocationId, InvocationTarget};
 
 use super::results::Answer;
@@ -86,7 +86,7 @@ pub(crate) fn answer(
 fn retained(mut row: state::Invocation, is_awaited: bool) -> Answer {
     Answer {
         outcome: row.take_outcome().unwrap_or_default(),
-        expires_at: Some(expires_at(&row)),
+        expires_at: Some(key_expires_at(&row)),
         target: InvocationTarget::from(&row.target.unwrap_or_default()),
         is_awaited,
     }

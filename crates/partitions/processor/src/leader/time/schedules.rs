@@ -180,6 +180,7 @@ fn run(
         idempotency_key: run.idempotency_key,
         completion_retention_ms: millis(run.retention.completion),
         journal_retention_ms: millis(run.retention.journal),
+        failure_retention_ms: millis(run.retention.failure),
     })
 }
 

@@ -84,6 +84,7 @@ fn invoke(leader: &Proposer) -> Option<Kind> {
         execute_at: leader.one_of([0, 0, 0, leader.later()]),
         completion_retention_ms: leader.retention(),
         journal_retention_ms: leader.retention(),
+        failure_retention_ms: leader.failure_retention(),
         request_id: leader.request_id(),
         trace: leader.one_in(8).then(|| trace.into()),
         concurrency_scope: scope.map(|scope| state::ConcurrencyScope { scope, limit_key }.into()),
@@ -425,6 +426,7 @@ fn step_schedule(leader: &Proposer) -> Option<Kind> {
             idempotency_key: Some(key),
             completion_retention_ms: leader.retention(),
             journal_retention_ms: leader.retention(),
+            failure_retention_ms: leader.failure_retention(),
             time: String::new(),
         }
     };

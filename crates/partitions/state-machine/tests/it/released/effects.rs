@@ -147,6 +147,7 @@ fn call(leader: &Proposer, completion: u32) -> AttemptEffect {
         target: Some((&to).into()),
         completion_retention_ms: leader.retention(),
         journal_retention_ms: leader.retention(),
+        failure_retention_ms: leader.failure_retention(),
         standby: (leader.since(11) && leader.one_in(3))
             .then(|| state::Standby { deployment: leader.deployment().deployment }.into()),
         ..Default::default()

@@ -39,6 +39,10 @@ impl Proposer {
         version <= self.version
     }
 
+    pub fn failure_retention(&self) -> u64 {
+        if self.since(13) { self.retention() } else { 0 }
+    }
+
     pub fn pick<T>(&self, choices: impl IntoIterator<Item = T>) -> Option<T> {
         let choices: Vec<T> = choices.into_iter().collect();
         let index = self.below(choices.len().max(1) as u64);

@@ -9,7 +9,6 @@ import { actionIcons, isDangerous } from "../../components/invocation-actions";
 import { Loaded } from "../../components/loaded";
 import { PausedQueues } from "../../components/paused-queues";
 import { Rescue } from "../../components/rescue";
-import { RetentionHint } from "../../components/retention-hint";
 import { type Incident, type Incidents, useIncidents } from "../../data/incidents";
 import type { Action, Deployment } from "../../data/invocations";
 import { usePausedQueues } from "../../data/pauses";
@@ -65,7 +64,6 @@ function List({ incidents, more, complete }: Incidents) {
     const t = messages.value.incidents;
     const [showsAll, setShowsAll] = useState(false);
     const shown = showsAll ? incidents : incidents.slice(0, shownAtFirst);
-    const failed = shown.filter(({ kind }) => kind === "failed");
     if (incidents.length === 0) {
         return (
             <div class="calm">
@@ -87,11 +85,6 @@ function List({ incidents, more, complete }: Incidents) {
                 </li>
             )}
             {showsAll && more > 0 && <li class="calm">{t.leftOut(more)}</li>}
-            {failed.length > 0 && (
-                <li class="incident">
-                    <RetentionHint services={failed.map(({ service }) => service)} />
-                </li>
-            )}
         </ul>
     );
 }
