@@ -225,7 +225,7 @@ impl Invoker {
                     AttemptError::internal("internal error: the attempt panicked")
                 })
             } else {
-                Some(AttemptError::coded(ErrorCode::Rt0026, LOST_HEADERS).pausing())
+                Some(AttemptError::coded(ErrorCode::Rt0026, LOST_HEADERS).pausing().unreached())
             };
             if let Some(error) = error {
                 reporter.send(vec![Effect::Failed(error.into_attempt_failure(None))]).await;
