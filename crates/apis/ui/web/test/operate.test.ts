@@ -179,7 +179,14 @@ test("every problem of the server has a Chinese text", () => {
     assert.ok(codes.length > 15);
     language.value = "zh";
     for (const [, code = ""] of codes) {
-        const values = { partitions: "2", nodes: "N1", offset_ms: "-3000", count: "4", records: "7" };
+        const values = {
+            partitions: "2",
+            nodes: "N1",
+            offset_ms: "-3000",
+            count: "4",
+            records: "7",
+            addresses: "10.0.0.7",
+        };
         const { title } = describeProblem({ code, subjects: ["N1"], values, message: "English: text" }, []);
         assert.match(title, /\p{Script=Han}/u, code);
         assert.doesNotMatch(title, /English|text|undefined|NaN/, code);

@@ -4,7 +4,8 @@ const number = (count: number) => count.toLocaleString("zh-CN");
 
 /** The advice for a node that may be running and cannot be reached, by the value `obstacle`. */
 const obstacles: Record<string, string> = {
-    "other-node": "请把无法连接的节点的 `advertised-address` 设为其他节点能够访问它的地址，然后重新启动该节点并确认其迁移",
+    "other-node":
+        "请把无法连接的节点的 `advertised-address` 设为其他节点能够访问它的地址，然后重新启动该节点并确认其迁移",
     tls: "请检查两端的证书和 `tls.authority-file`；节点会在日志中说明自己证书的缺陷",
     declined:
         "该地址上有进程响应，请查看它的日志；它可能尚未加入集群，或 `tls.mode` 不同；如果是其他程序或集群，请更正 `advertised-address`",
