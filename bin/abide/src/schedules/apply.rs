@@ -5,7 +5,6 @@
 use std::collections::BTreeMap;
 
 use abide_terminal::{count, json_line, note, report};
-use serde_json::json;
 use serde_json::value::RawValue;
 
 use super::files::{Declared, FIELDS, declared};
@@ -176,6 +175,7 @@ fn shown(value: &RawValue) -> String {
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
     use expect_test::expect;
+    use serde_json::json;
 
     use super::*;
 

@@ -65,6 +65,7 @@ impl<F: PartialEq> Pedigree<F> {
 }
 
 #[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
     use super::Relation::{
         RecoveredAlike, RecoveredFromThis, RestoredFromThis, Same, SourceOfRecovery, SourceOfRestore, Unrelated,

@@ -200,7 +200,7 @@ impl Core {
                 return Outcome::NotProvisioned(NotProvisioned {});
             };
             let nodes = self.nodes();
-            let mut registration = match joining::register(&cluster, &nodes, request) {
+            let registration = match joining::register(&cluster, &nodes, request) {
                 Ok(registration) => registration,
                 // This server's state may be outdated. Refuse only after confirming that it still leads and that the
                 // nodes have not changed.

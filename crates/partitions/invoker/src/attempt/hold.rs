@@ -50,6 +50,7 @@ pub(crate) struct Hold<'a> {
 }
 
 /// How the reading of one tail has ended.
+#[expect(clippy::large_enum_variant, reason = "the effect is passed on at once")]
 enum Read {
     /// The hold ends with this effect, and with this order for its orphans.
     Last(Effect, Verb),

@@ -67,6 +67,7 @@ pub(crate) struct Limits {
 }
 
 /// What to do with a result that the endpoint has proposed for a run.
+#[expect(clippy::large_enum_variant, reason = "the effect is passed on at once")]
 pub(crate) enum ProposalResult {
     /// The result must be stored.
     Effect(Effect),

@@ -150,7 +150,7 @@ async fn a_restored_cluster_is_not_healthy_until_it_has_the_schedule_of_its_orig
     back_up(&old, &manual).await;
     old.kill(0);
 
-    let new = empty_cluster().await;
+    let mut new = empty_cluster().await;
     let restored = new.tool(0, &["backup", "restore", "--from", &manual, "--resume", "--yes"]).await;
     new.wait_until_serving().await;
     assert_eq!(problem(&new, 0, "backups-off").await["severity"], "warning");
