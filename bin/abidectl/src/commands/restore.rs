@@ -26,7 +26,8 @@ use crate::output::{json_lines, time};
 
 /// The keys of documents in the metadata.
 const PAUSED: &str = "paused";
-const SECRETS: [&str; 2] = ["access", lost_headers::HEADER_KEY];
+const HEADER_KEY: &str = "header-key";
+const SECRETS: [&str; 2] = ["access", HEADER_KEY];
 
 /// How to keep two clusters from running the same invocations, without and with `--paused`.
 const STOP_FIRST: &str = "Stop the old cluster first. Otherwise both clusters run the same invocations.";
@@ -60,7 +61,7 @@ impl Restored<'_> {
 pub(crate) async fn restore(node: &Node, from: &Restored<'_>, yes: bool, json: bool) -> Result<String, Failure> {
     let plan = plan(node, from).await?;
     let secrets = secrets(&plan);
-    let lost_headers = lost_headers::line(node, from, &plan).await;
+    let loses_headers = !has_document(&plan, HEADER_KEY);
     let backup = plan.backup.unwrap_or_default();
     let replication = from.replication.map_or_else(
         || Replication {
@@ -78,7 +79,9 @@ pub(crate) async fn restore(node: &Node, from: &Restored<'_>, yes: bool, json: b
         format!("  replication: {}", replication::in_words(replication::from_wire(replication))),
         format!("  tokens and secret headers: {secrets}"),
     ];
-    steps.extend(lost_headers);
+    if loses_headers {
+        steps.push(lost_headers::line(node, from.url, &backup.id, from.verifies).await);
+    }
     steps.push("Everything that the old cluster has accepted since then is missing in the new one.".to_owned());
     if from.is_paused {
         steps.push(STAGING.to_owned());

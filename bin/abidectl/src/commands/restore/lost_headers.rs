@@ -1,24 +1,19 @@
 //! Says what a restore pauses because it loses the secret headers. Start at [`line()`].
 
-use abide_rpc::proto::snapshots::{CountSecretHeadersRequest, PlanRestoreReply, SecretHeaderCounts};
+use abide_rpc::proto::snapshots::{CountSecretHeadersRequest, SecretHeaderCounts};
 use abide_terminal::note;
 
-use super::{Restored, has_document};
 use crate::client::Node;
 use crate::failure::Failure;
 use crate::output::count;
 
-/// The document with the key for secret headers.
-pub(super) const HEADER_KEY: &str = "header-key";
-
-/// The line for the plan. `None` if the headers are restored.
-pub(super) async fn line(node: &Node, from: &Restored<'_>, plan: &PlanRestoreReply) -> Option<String> {
-    let backup = plan.backup.as_ref().filter(|_| !has_document(plan, HEADER_KEY))?;
+/// The line for the plan. It has numbers only if the node `reads` the backup `id` at `url`.
+pub(super) async fn line(node: &Node, url: &str, id: &str, reads: bool) -> String {
     let mut affected = "the invocations and schedules that have one".to_owned();
-    if from.verifies {
+    if reads {
         note!("counting the invocations and schedules with secret headers");
         // The restore works without the numbers.
-        match counts(node, from.url, &backup.id).await {
+        match counts(node, url, id).await {
             Ok(SecretHeaderCounts { invocations, schedules }) => {
                 let invocations = count(invocations as usize, "invocation");
                 affected = format!("{invocations} and {}", count(schedules as usize, "schedule"));
@@ -26,7 +21,7 @@ pub(super) async fn line(node: &Node, from: &Restored<'_>, plan: &PlanRestoreRep
             Err(failure) => note!("cannot count them: {failure}"),
         }
     }
-    Some(format!("  paused for a lost secret header: {affected}"))
+    format!("  paused for a lost secret header: {affected}")
 }
 
 async fn counts(node: &Node, url: &str, id: &str) -> Result<SecretHeaderCounts, Failure> {

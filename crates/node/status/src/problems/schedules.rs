@@ -41,6 +41,6 @@ pub(crate) async fn problems(processors: &PartitionManager) -> Vec<Problem> {
         let message = format!("further schedules have problems: {}", more.len());
         report.add(Severity::Notice, CODE, more, message, "run `abide schedules` to list them");
     }
-    skipped::report(&mut report, &schedules, Timestamp::from_system(abide_clock::time_of_day()));
+    skipped::report(&mut report, &schedules, Timestamp::from_system(abide_clock::time_of_day()), NAMED_MAX);
     report.into_problems()
 }

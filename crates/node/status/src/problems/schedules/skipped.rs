@@ -7,7 +7,6 @@ use abide_calendar::{Calendar, text_of};
 use abide_partition_client::schedules::{BACKFILL_MAX, Schedule, ScheduleRun, SkipReason};
 use abide_types::Timestamp;
 
-use super::NAMED_MAX;
 use crate::problems::report::{Report, Severity};
 
 const CODE: &str = "schedule-skipped";
@@ -23,10 +22,11 @@ struct Gap<'a> {
 }
 
 /// Adds a notice for the latest gap of each schedule. A paused schedule has none, because it runs no backfill.
-pub(super) fn report(report: &mut Report, schedules: &[Schedule], now: Timestamp) {
+/// The schedules beyond `named_max` share one notice.
+pub(super) fn report(report: &mut Report, schedules: &[Schedule], now: Timestamp, named_max: usize) {
     let running = schedules.iter().filter(|schedule| !schedule.paused);
     let mut gaps = running.filter_map(|schedule| Gap::latest(schedule, now));
-    for gap in gaps.by_ref().take(NAMED_MAX) {
+    for gap in gaps.by_ref().take(named_max) {
         gap.report(report);
     }
     let more: Vec<_> = gaps.map(|gap| gap.subject()).collect();
@@ -118,7 +118,7 @@ mod tests {
 
     fn command(schedule: &Schedule, hour: u64) -> Option<String> {
         let mut found = Report::default();
-        report(&mut found, std::slice::from_ref(schedule), Timestamp(hour * HOUR));
+        report(&mut found, std::slice::from_ref(schedule), Timestamp(hour * HOUR), 1);
         found.into_problems().pop().map(|problem| problem.values["command"].clone())
     }
 
