@@ -462,9 +462,10 @@ impl Cluster {
         }
     }
 
-    /// The log of a running node.
+    /// The log of a node, from all its starts. Also that of a stopped node.
     pub fn output(&self, node: usize) -> String {
-        self.nodes[node].process.as_ref().map_or_else(String::new, Process::output)
+        let log = fs::read(self.folder.path().join(format!("{}.log", self.nodes[node].name)));
+        String::from_utf8_lossy(&log.unwrap_or_default()).into_owned()
     }
 
     /// Registers an endpoint at the first running node. Panics if the registration fails.
