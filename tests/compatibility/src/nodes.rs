@@ -95,10 +95,13 @@ impl Nodes {
             ];
             let variables = variables.map(|(name, value)| (name.to_owned(), value.to_owned()));
             let mut variables = Vec::from(variables);
-            // Recorded data has last run at other ports.
-            if era == Era::After {
-                variables.push(("ABIDE_ACCEPT_NEW_ADDRESS".to_owned(), "true".to_owned()));
-            }
+            let (name, value) = match era {
+                // The first node forms the cluster before the second one starts.
+                Era::Before => ("ABIDE_AUTO_PROVISION_TIMEOUT", "0s"),
+                // Recorded data has last run at other ports.
+                Era::After => ("ABIDE_ACCEPT_NEW_ADDRESS", "true"),
+            };
+            variables.push((name.to_owned(), value.to_owned()));
             cluster.set_environment(node, variables);
             cluster.set_program(node, programs.path("abide-server"));
         }

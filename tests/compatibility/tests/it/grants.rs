@@ -14,6 +14,8 @@ async fn a_tenant_reads_its_nested_call_from_a_leader_of_the_last_release() {
     let mut cluster = Cluster::prepare(2, Options::small());
     let roles = ("ABIDE_ROLES".to_owned(), r#"["http-ingress", "admin"]"#.to_owned());
     cluster.set_program(RELEASED, Release::server(Release::LAST));
+    // The other node starts later.
+    cluster.set_environment(RELEASED, vec![("ABIDE_AUTO_PROVISION_TIMEOUT".to_owned(), "0s".to_owned())]);
     cluster.start_node(RELEASED);
     cluster.wait_until_node_serves(RELEASED).await;
     observe::rows(&cluster, "upgrade status", |rows| rows[0]["state"] == "finalized").await;
