@@ -117,8 +117,12 @@ impl Operator {
     }
 
     async fn assert_cancelled(&mut self, id: &str) {
-        // One that has not started is deleted.
-        assert!(self.is_cancelled(id).await || self.row(id).await["id"].is_null(), "{id}");
+        if !self.is_cancelled(id).await {
+            // One that has not started gets no signal. It is deleted, unless its key keeps the result.
+            let row = self.row(id).await;
+            let is_kept = row["pinned_deployment_id"].is_null() && row["completion_failure"] == "[409] canceled";
+            assert!(row["id"].is_null() || is_kept, "{id}: {row}");
+        }
         self.cancelled.insert(id.to_owned());
     }
 
