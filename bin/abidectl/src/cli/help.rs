@@ -72,6 +72,11 @@ mod tests {
         }
     }
 
+    /// Tells `<file` and `>file` from a `<placeholder>`.
+    fn is_redirection(word: &str) -> bool {
+        word.starts_with(['<', '>']) && !word.ends_with('>')
+    }
+
     #[test]
     fn messages_advise_only_valid_commands() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
@@ -90,7 +95,8 @@ mod tests {
                 };
                 filled
             };
-            command().try_get_matches_from(words(line).into_iter().map(fill)).is_err()
+            let arguments = words(line).into_iter().filter(|word| !is_redirection(word));
+            command().try_get_matches_from(arguments.map(fill)).is_err()
         });
         assert_eq!(found, [""; 0]);
     }

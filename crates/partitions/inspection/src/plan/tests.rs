@@ -145,7 +145,7 @@ fn checks(journal: &str) -> Checks {
                 let info = member("n", "return").stored.info.clone();
                 checks.newer_call = Some(NewerCall { info, has_effect: kind != "GETTER" });
             }
-            ("OLD", _) => checks.outlasts_newer_calls = true,
+            ("OUTLASTS", _) => checks.outlasts_newer_calls = true,
             ("LATE", _) => drop(checks.without_effect.insert("has cancelled too late".to_owned())),
             ("IGNORES", _) => checks.ignores_failures = true,
             ("CHANGED", _) => checks.changes.push(Change { step: 1, what: String::new() }),
@@ -232,7 +232,7 @@ fn a_doubt_stops_a_repair_until_it_is_accepted() {
         ("s = send:a throw CANCELLED; a = run:x fail:x throw", PartCancelled, "a..0 x"),
         ("a = call:b fail:b throw; b = run:x fail:x throw DISMISSED", PartCancelled, "a..3, b..0 x"),
         ("a = run:x fail:x throw OBJECT NEWER", ReadState, "a..0 x"),
-        ("a = run:x fail:x throw OBJECT OLD", ReadState, "a..0 x"),
+        ("a = run:x fail:x throw OBJECT OUTLASTS", ReadState, "a..0 x"),
         ("a = get run:x fail:x throw OBJECT", ReadState, "a..1 x"),
         ("a = get run:x fail:x throw WORKFLOW CHANGED", ReadState, "a..1 x"),
         ("a = run:x ok:x run:y fail:y throw DOWN", NotChecked, "a..2 y"),

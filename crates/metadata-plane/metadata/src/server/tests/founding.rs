@@ -111,8 +111,8 @@ fn only_a_node_that_was_never_a_member_creates_a_cluster_automatically() {
 
 #[test]
 fn only_a_configured_timeout_ends_the_wait_for_a_silent_address() {
-    simulate(async {
-        for timeout in [None, Some(Duration::ZERO)] {
+    for timeout in [None, Some(Duration::ZERO)] {
+        simulate(async move {
             let mut machine = Machine::new("n1", &Arc::default());
             machine.options.auto_provision = Some(ProvisionSettings::default());
             machine.options.addresses = vec!["silent:5122".to_owned()];
@@ -121,11 +121,11 @@ fn only_a_configured_timeout_ends_the_wait_for_a_silent_address() {
             }
             machine.start().await;
             let join = machine.begin_join();
-            sleep(Duration::from_secs(120)).await;
+            sleep(Duration::from_secs(100)).await;
             assert_eq!(join.is_finished(), timeout.is_some());
             assert_eq!(machine.holdings().node.is_some(), timeout.is_some());
-        }
-    });
+        });
+    }
 }
 
 #[test]
