@@ -73,7 +73,7 @@ pub(crate) enum InvocationsCommand {
         #[arg(long, conflicts_with = "ids")]
         include_abandoned: bool,
         /// Leave out those matches, which is the default
-        #[arg(long, conflicts_with = "ids", hide = true)]
+        #[arg(long, conflicts_with_all = ["ids", "include_abandoned"], hide = true)]
         skip_abandoned: bool,
     },
     /// Start completed invocations again, from the beginning or from a step
