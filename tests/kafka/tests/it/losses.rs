@@ -223,9 +223,7 @@ async fn an_old_event_time_after_the_creation_runs_unless_the_creation_has_warne
 #[tokio::test(flavor = "multi_thread")]
 async fn no_offset_is_committed_while_an_earlier_record_waits_for_its_partition() {
     const RECORDS: usize = 40;
-    // A stopping node waits for half of this time, because it cannot hand over a partition without replicas.
-    let options = Options::small().with_config("shutdown-timeout = '10s'");
-    let mut setup = Setup::start_nodes(3, Options { replication: "1".to_owned(), ..options }).await;
+    let mut setup = Setup::start_nodes(3, Options { replication: "1".to_owned(), ..Options::small() }).await;
     setup.broker.create_topic("orders", 1).await;
     observe::all_nodes_lead(&setup.cluster).await;
     setup.cluster.kill(2);
