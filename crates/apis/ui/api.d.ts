@@ -741,6 +741,7 @@ export type ScheduleBackfill = {
     until: string;
 };
 export type ScheduleRequest = {
+    catch_up_latest?: boolean;
     catch_up_window?: string;
     cron?: Array<string>;
     dry_run?: boolean;
@@ -761,6 +762,7 @@ export type ScheduleRequest = {
 };
 export type ScheduleResponse = {
     backfill?: ScheduleBackfill;
+    catch_up_latest?: boolean;
     catch_up_window: string;
     created_at: string;
     cron?: Array<string>;
