@@ -148,10 +148,15 @@ async fn no_token_reaches_the_state_of_another_scope() {
             (Method::DELETE, "api/v1/state/TsStore/k/count"),
             (Method::POST, "services/TsStore/state"),
         ] {
-            let url = format!("{admin}/{path}{query}");
+            // A change refuses a parameter or a body that it does not read.
+            let (url, body) = match method {
+                Method::POST => (format!("{admin}/{path}"), &body),
+                Method::DELETE => (format!("{admin}/{path}{query}"), &json!({})),
+                _ => (format!("{admin}/{path}{query}"), &body),
+            };
             let allowed = [scope == Some("acme"), scope == Some("bolt") && method == Method::GET, false, false];
             for (index, client) in clients.iter().enumerate() {
-                let status = client.json(method.clone(), &url, &body).await.unwrap().status;
+                let status = client.json(method.clone(), &url, body).await.unwrap().status;
                 let is_expected = if allowed[index] { status.is_success() } else { status == 403 };
                 assert!(is_expected, "{}: {method} {url}: {status}", grants[index]);
             }
