@@ -116,10 +116,16 @@ impl Transaction<'_> {
             return Ok(Reply::Invoked(Invoked { new: false, is_created: false, execute_at: None, finished: None }));
         }
         if let Some(existing) = self.load(&id)? {
-            if !is_key_free(&existing, self.expiry_cutoff()) || is_same_request(&existing, &invoke) {
+            let restarts = self.restarts_that_share_key(&existing)?;
+            let cutoff = self.expiry_cutoff();
+            let is_free = is_key_free(&existing, cutoff) && restarts.iter().all(|(_, row)| is_key_free(row, cutoff));
+            if !is_free || is_same_request(&existing, &invoke) {
                 return self.join(&id, existing, invoke);
             }
             self.delete_invocation(&id, existing)?;
+            for (id, row) in restarts {
+                self.delete_invocation(&id, row)?;
+            }
         }
         let mut invocation = Invocation {
             target: Some(target.clone()),
@@ -159,6 +165,20 @@ impl Transaction<'_> {
         }
         self.save(&id, &mut invocation)?;
         Ok(Reply::Invoked(Invoked { new: true, is_created: true, execute_at, finished: None }))
+    }
+
+    /// The restart of a failure that outlasts its key, the restart of that one, and so on. They continue the work of the
+    /// key, so a request replaces all of them or none.
+    fn restarts_that_share_key(&self, failed: &Invocation) -> Result<Vec<(InvocationId, Invocation)>, StoreError> {
+        let mut restarts = Vec::new();
+        let mut next = failed.ordinary.and_then(|_| InvocationId::from_bytes(&failed.restarted_as));
+        while let Some(id) = next
+            && let Some(row) = self.load(&id)?
+        {
+            next = InvocationId::from_bytes(&row.restarted_as);
+            restarts.push((id, row));
+        }
+        Ok(restarts)
     }
 
     /// Begins the journal, and indexes the labels in the headers of the input.

@@ -23,7 +23,7 @@ const MINUTE: u64 = 60_000;
 const KEYS: &[&str] = &["a", "b"];
 const NAMES: &[&str] = &["x", "y", "z"];
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq)]
 struct Retention {
     result: u64,
     journal: u64,
@@ -101,11 +101,19 @@ struct Invocation {
     ordinary: Retention,
     completed_at: Option<u64>,
     is_journal_purged: bool,
+    restarted_as: Option<InvocationId>,
 }
 
 impl Invocation {
     fn new(workflow: Option<&'static str>, retention: Retention) -> Self {
-        Self { workflow, retention, ordinary: retention, completed_at: None, is_journal_purged: false }
+        Self {
+            workflow,
+            retention,
+            ordinary: retention,
+            completed_at: None,
+            is_journal_purged: false,
+            restarted_as: None,
+        }
     }
 
     fn has_passed(&self, retention: u64, now: u64) -> bool {
@@ -216,11 +224,14 @@ impl Model {
             request_id: Bytes::copy_from_slice(&self.count.to_be_bytes()),
             ..Default::default()
         };
+        let restarts = self.restarts_that_share_key(id);
         let Reply::Invoked(reply) = self.world.command(&id, Kind::Invoke(invoke)) else { panic!("no reply") };
-        let is_free = self.invocations.get(&id).is_none_or(|old| old.has_passed(old.ordinary.result, self.world.now));
+        let mut holders = restarts.iter().chain([&id]).filter_map(|id| self.invocations.get(id));
+        let is_free = holders.all(|old| old.has_passed(old.ordinary.result, self.world.now));
         assert_eq!(reply.is_created, is_free);
         let retention = if self.version < 13 { Retention { failure: 0, ..retention } } else { retention };
         is_free.then(|| {
+            self.invocations.retain(|id, _| !restarts.contains(id));
             // A failed run that is replaced takes its rows with it.
             if let Some(key) =
                 self.invocations.insert(id, Invocation::new(workflow, retention)).and_then(|old| old.workflow)
@@ -230,6 +241,14 @@ impl Model {
             self.world.effects(&id, vec![pin(7)]);
             id
         })
+    }
+
+    /// The restarts of a failure that outlasts its key, up to the first one whose row is deleted.
+    fn restarts_that_share_key(&self, id: InvocationId) -> Vec<InvocationId> {
+        let stored = |id: &InvocationId| self.world.invocation(id).and(self.invocations.get(id));
+        let failure = stored(&id).filter(|old| old.retention != old.ordinary);
+        let restarts = std::iter::successors(failure.and_then(|old| old.restarted_as), |id| stored(id)?.restarted_as);
+        restarts.take_while(|id| stored(id).is_some()).collect()
     }
 
     fn end(&mut self, id: InvocationId, ending: Ending) {
@@ -310,6 +329,7 @@ impl Model {
         let restart = state::RestartAsNew { id: id.into(), new_id: new_id.into(), continuation, ..Default::default() };
         if self.world.command(&id, Kind::RestartAsNew(restart)) == Reply::RestartOutcome(RestartOutcome::Done) {
             let new_id = if workflow.is_some() { id } else { new_id };
+            self.invocations.entry(id).and_modify(|old| old.restarted_as = Some(new_id));
             self.invocations.insert(new_id, Invocation::new(workflow, ordinary));
             self.world.effects(&new_id, vec![pin(7)]);
         }

@@ -86,6 +86,28 @@ fn after_a_day_a_request_with_its_key_replaces_the_failure() {
 }
 
 #[test]
+fn a_repair_holds_the_key_until_a_day_after_its_end() {
+    for last in [output(""), failure()] {
+        let mut world = World::new(1);
+        let id = failed(&mut world);
+        pass(&mut world, 2 * DAY);
+        let [first, second] = [1, 2].map(|number| world.id_beside(&id, number));
+        assert_eq!(world.restart(&id, &first, 0, false), RestartOutcome::Done);
+        world.effects(&first, vec![failure(), end()]);
+        assert_eq!(world.restart(&first, &second, 0, false), RestartOutcome::Done);
+        pass(&mut world, 2 * DAY);
+        assert!(request(&mut world).1.finished.is_some(), "the second repair still runs");
+
+        world.effects(&second, vec![last, end()]);
+        pass(&mut world, DAY - 1);
+        assert!(request(&mut world).1.finished.is_some());
+        pass(&mut world, 1);
+        assert!(request(&mut world).1.is_created);
+        assert!([first, second].iter().all(|repair| world.invocation(repair).is_none()));
+    }
+}
+
+#[test]
 fn a_restart_on_monday_has_the_ordinary_retention_unless_it_fails_too() {
     for (last, retention) in [(output(""), DAY), (failure(), 7 * DAY)] {
         let mut world = World::new(1);
