@@ -72,7 +72,7 @@ pub(crate) struct SetSchedule {
     #[arg(allow_negative_numbers = true)]
     pub(crate) input: Option<String>,
     /// Run at the times of this cron expression; can be repeated
-    #[arg(long, value_name = "EXPRESSION", required_unless_present = "interval")]
+    #[arg(long, value_name = "EXPRESSION")]
     pub(crate) cron: Vec<String>,
     /// Set the time zone of cron expressions, such as `Europe/Berlin` [default: UTC]
     #[arg(long, value_name = "NAME")]

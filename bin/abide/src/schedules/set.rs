@@ -20,8 +20,13 @@ pub(super) async fn set(server: &Server, options: &SetSchedule) -> Result<(), Fa
     let mut request = definition(options)?;
     let existing = if options.reset { None } else { find(server, &options.name).await? };
     let is_change = existing.is_some();
-    if let Some(existing) = existing {
-        keep_omitted(&mut request, options, existing);
+    match existing {
+        Some(existing) => keep_omitted(&mut request, options, existing),
+        None if !names_times(options) => {
+            let message = format!("the schedule '{}' needs its times", options.name);
+            return Err(Failure::Usage { message, hint: "add `--cron '0 9 * * *'` or `--interval 15m`".to_owned() });
+        }
+        None => {}
     }
     match put(server, &options.name, &request).await {
         Ok(_) => Ok(()),
@@ -32,11 +37,19 @@ pub(super) async fn set(server: &Server, options: &SetSchedule) -> Result<(), Fa
     }
 }
 
+fn names_times(options: &SetSchedule) -> bool {
+    !options.cron.is_empty() || options.interval.is_some()
+}
+
 /// Adds the values of `existing` that the command does not name.
 fn keep_omitted<S>(request: &mut Request, options: &SetSchedule, existing: Schedule<S>) {
     let mut kept = KEPT_FIELDS.to_vec();
     let expressions: Vec<_> = options.cron.iter().filter_map(|text| cron::parse(text).ok()).collect();
-    if options.interval.is_some() || expressions.iter().any(|expression| matches!(expression, Expression::Every(_))) {
+    if !names_times(options) {
+        kept.extend(["cron", "time_zone", "interval", "offset"]);
+    } else if options.interval.is_some()
+        || expressions.iter().any(|expression| matches!(expression, Expression::Every(_)))
+    {
         kept.push("offset");
     } else if expressions.iter().all(|expression| matches!(expression, Expression::Times { zone: None, .. })) {
         kept.push("time_zone");
@@ -92,7 +105,7 @@ fn definition(options: &SetSchedule) -> Result<Request, Failure> {
         "handler": handler,
         "key": key,
         "headers": headers,
-        "cron": options.cron,
+        "cron": (!options.cron.is_empty()).then_some(&options.cron),
         "time_zone": options.time_zone,
         "interval": options.interval,
         "offset": options.offset,
@@ -146,6 +159,14 @@ mod tests {
             "catch_up_window": "1h", "catch_up_latest": true,
         });
         assert_eq!(request.fields, expected);
+    }
+
+    #[test]
+    fn the_times_stay_unless_they_are_named() {
+        let request = changed(&["--time-zone", "Europe/Berlin"]);
+        assert_eq!(request.fields["cron"], json!(["0 9 * * *"]));
+        assert_eq!(request.fields["time_zone"], "Europe/Berlin");
+        assert_eq!(changed(&["--jitter", "1m"]).fields["time_zone"], "Asia/Tokyo");
     }
 
     #[test]

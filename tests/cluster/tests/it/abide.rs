@@ -261,6 +261,10 @@ async fn schedules(abide: &Abide) {
     };
     assert_eq!(zone_after("--cron @yearly --time-zone Asia/Tokyo"), "Asia/Tokyo");
     assert_eq!(zone_after("--cron @monthly"), "Asia/Tokyo");
+    assert_eq!(zone_after("-H authorization:secret"), "Asia/Tokyo");
+    assert_eq!(zone_after("--time-zone Europe/Rome"), "Europe/Rome");
+    assert!(abide.json("schedules show add")[0]["headers"]["authorization"].is_string());
+    abide.rejects("schedules set new RustStore/scheduled/add 1", 2, "needs its times");
     assert!(zone_after("1 --cron @monthly --reset").is_null());
     abide.prints(&hourly);
 

@@ -7,10 +7,10 @@ use abide_access::{Handler, Visible};
 use abide_admin_types::Time;
 use abide_admin_types::schedules::{ScheduleTimesResponse, TriggerScheduleResponse};
 use abide_calendar::{Calendar, text_of};
-use abide_encryption::is_hidden;
+use abide_encryption::{is_hidden, shown};
 use abide_partition_client::api::{NewInvocation, ScheduleOutcome};
 use abide_partition_client::schedules::{
-    BACKFILL_MAX, Backfill, Change, Empty, Run, Schedule, ScheduleDefinition, handler_of,
+    BACKFILL_MAX, Backfill, Change, Empty, Pair, Run, Schedule, ScheduleDefinition, handler_of,
 };
 use abide_types::{Feature, Timestamp, check_name};
 use axum::extract::{Extension, Path, State};
@@ -195,8 +195,11 @@ async fn write(
     let mut definition = wanted.definition(existing.as_ref(), has_late_runs).map_err(invalid)?;
     check(&context, &name, &definition, existing.as_ref()).map_err(invalid)?;
     for header in &mut definition.headers {
-        let secret = &context.secret_headers;
-        secret.encrypt_for_schedule(&header.key, &mut header.value);
+        if is_hidden(&header.value) {
+            header.value = kept_secret(header, &definition.service, existing.as_ref()).map_err(invalid)?;
+        } else {
+            context.secret_headers.encrypt_for_schedule(&header.key, &mut header.value);
+        }
     }
     if is_dry {
         let schedule = existing.unwrap_or_else(|| Schedule { name, ..Default::default() });
@@ -210,6 +213,18 @@ async fn write(
     warn_if_ended(&warnings, &schedule, now());
     warn_of_shared_key(&context, &warnings, &schedule).await;
     Ok(Json(body(schedule)))
+}
+
+/// The stored value of a header that a client has sent back as it was shown. The error is the reason why there is none.
+///
+/// Another service does not get it, because whoever may change the schedule could otherwise read the secret.
+fn kept_secret(header: &Pair, service: &str, existing: Option<&Schedule>) -> Result<String, String> {
+    let former = existing.and_then(|schedule| schedule.definition.as_ref());
+    let mut stored = former.into_iter().filter(|former| former.service == service).flat_map(|former| &former.headers);
+    match stored.find(|stored| stored.key == header.key && shown(&stored.value) == header.value) {
+        Some(stored) => Ok(stored.value.clone()),
+        None => Err(format!("the server does not show the header '{}': enter its value again", header.key)),
+    }
 }
 
 /// Checks what a run would fail at. The error is the reason.
@@ -235,9 +250,6 @@ fn check(
             "content-type" => content_type = Some(header.value.as_str()),
             name if name.starts_with(RESERVED_PREFIX) => {
                 return Err(format!("only the server sets the header '{name}'"));
-            }
-            name if is_hidden(&header.value) => {
-                return Err(format!("the server does not show the header '{name}': enter its value again"));
             }
             _ => {}
         }

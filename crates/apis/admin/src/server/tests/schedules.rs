@@ -119,8 +119,17 @@ async fn secret_headers_are_stored_encrypted_and_not_shown() {
     // A tool that applies files can tell whether the value has changed.
     assert_eq!(json_of(put("Bearer x", true).await)["headers"], written);
     assert_ne!(json_of(put("Bearer y", true).await)["headers"], written);
-    let (status, body) = put(hidden, false).await;
-    assert!(status == 400 && body.contains("enter its value again"), "{body}");
+    // A client can send the value back, but cannot move it to another schedule, header or service.
+    assert_eq!(json_of(put(hidden, false).await)["headers"], written);
+    *api.services.lock().unwrap() = json!([{"name": "other", "ty": "SERVICE", "handlers": [{"name": "greet"}]}]);
+    api.register(json!({"uri": "http://other/"})).await;
+    for (name, header, service) in
+        [("daily", "authorization", "greeter"), ("hourly", "x-copy", "greeter"), ("hourly", "authorization", "other")]
+    {
+        let body = json!({"service": service, "handler": "greet", "interval": "1h", "headers": {header: hidden}});
+        let (status, body) = api.ask("PUT", &format!("/schedules/{name}"), body).await;
+        assert!(status == 400 && body.contains("enter its value again"), "{body}");
+    }
 
     let trigger = api.ask("POST", "/schedules/hourly/trigger", Value::Null);
     assert_eq!(trigger.await.0, 202);
