@@ -3,7 +3,7 @@
 //! A node may restart with another address, so Raft's membership contains no addresses. The address of the highest
 //! generation wins, whether it comes from the `nodes` document or from the server itself.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use abide_types::{Generation, NodeId, Role};
 use parking_lot::RwLock;
@@ -17,6 +17,8 @@ const WAITING_MAX: usize = 256;
 #[derive(Default)]
 pub(crate) struct AddressBook {
     known: RwLock<BTreeMap<NodeId, (Generation, String)>>,
+    /// The nodes that the `nodes` document lists as removed. Servers that lag behind still report their addresses.
+    removed: RwLock<BTreeSet<NodeId>>,
     /// The addresses, by name, of the nodes that have asked to be registered since the `nodes` document last changed.
     /// Without a majority, nothing else tells a recovery where a node runs that has moved.
     waiting: RwLock<BTreeMap<String, String>>,
@@ -40,6 +42,9 @@ impl AddressBook {
             return;
         }
         let mut known = self.known.write();
+        if self.removed.read().contains(&node) {
+            return;
+        }
         match known.get(&node) {
             Some((newer, _)) if *newer > generation => {}
             _ => {
@@ -65,19 +70,22 @@ impl AddressBook {
     pub(crate) fn update(&self, nodes: &Nodes) {
         // A node that still waits asks again.
         self.waiting.write().clear();
+        let removed: BTreeSet<_> = nodes.nodes.keys().copied().filter(|node| nodes.get(*node).is_none()).collect();
+        self.removed.write().clone_from(&removed);
         for (node, entry) in nodes.with_role(Role::MetadataServer) {
             let known = self.known.read().get(&node).map(|(newer, _)| *newer);
             if known.is_none_or(|known| known < entry.generation) {
                 self.learn(node, entry.generation, &entry.address);
             }
         }
-        self.known.write().retain(|node, _| !nodes.nodes.contains_key(node) || nodes.get(*node).is_some());
+        self.known.write().retain(|node, _| !removed.contains(node));
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::documents::{NodeEntry, NodeState};
 
     #[test]
     fn the_latest_address_wins() {
@@ -87,5 +95,16 @@ mod tests {
         assert_eq!(book.get(NodeId(1)).as_deref(), Some("a:1"));
         book.learn(NodeId(1), Generation(3), "b:1");
         assert_eq!(book.get(NodeId(1)).as_deref(), Some("b:1"));
+    }
+
+    #[test]
+    fn a_late_report_does_not_bring_a_removed_node_back() {
+        let entry = serde_json::json!({"name": "n1", "generation": 1, "address": "a:1", "roles": []});
+        let entry = NodeEntry { state: NodeState::Removed, ..serde_json::from_value(entry).expect("a valid entry") };
+        let book = AddressBook::default();
+        book.learn(NodeId(1), Generation(1), "a:1");
+        book.update(&Nodes { nodes: [(NodeId(1), entry)].into(), ..Nodes::default() });
+        book.learn(NodeId(1), Generation(1), "a:1");
+        assert_eq!(book.all(), []);
     }
 }

@@ -118,6 +118,29 @@ async fn a_new_node_waits_until_the_running_members_list_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_machine_of_a_removed_node_is_refused_without_a_restart() {
+    let network = network(3);
+    let mut cluster = Cluster::start(3, Options { network: Some(Arc::clone(&network)), ..Options::small() }).await;
+    let remaining = format!("{},{}", cluster.node_address(0), cluster.node_address(1));
+    for node in 0..2 {
+        cluster.set_environment(node, vec![("ABIDE_METADATA_CLIENT__ADDRESSES".to_owned(), remaining.clone())]);
+        cluster.kill_and_restart(node).await;
+    }
+    observe::healthy(&cluster).await;
+    cluster.operator(&["nodes", "drain", cluster.name(2), "--wait", "--yes"]).await;
+    cluster.operator(&["nodes", "remove", cluster.name(2), "--yes"]).await;
+    observe::rows(&cluster, "nodes list", |rows| rows.len() == 2).await;
+    for node in 0..2 {
+        let status = format!("--address {} status", cluster.node_address(node));
+        eventually("a refusal", async || {
+            let refused = Machine(&network, 2).abidectl(&status).await;
+            require(refused.stderr.contains("does not trust"), refused)
+        })
+        .await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_waits_for_its_cluster_reloads_whom_it_trusts() {
     let network = network(2);
     let folder = tempfile::tempdir().unwrap();
