@@ -107,8 +107,8 @@ impl Failure {
             Self::Address { .. } => "use http://HOST:PORT of a node port",
             Self::Unreachable { .. } => "set `--address` or ABIDECTL_ADDRESS to a node port; the default port is 5122",
             Self::NotJoined { .. } => {
-                "run `abidectl provision` to create a cluster, or start the other nodes of an existing one; \
-                 if their disks are lost, run `abidectl recover`"
+                "run `abidectl provision` to create a cluster; to join an existing one, start its nodes with this \
+                 one in their `metadata-client.addresses`; if their disks are lost, run `abidectl recover`"
             }
             Self::NotReady { .. } => "run `abidectl status` to see the problems of the cluster",
             Self::InvocationId { .. } => "copy the complete id, which starts with inv_",

@@ -82,7 +82,7 @@ pub enum NodeError {
     /// No cluster was found in time.
     #[error(
         "no cluster found at {addresses} within {waited:?}{errors}; run `abidectl provision` to create one, check \
-         `metadata-client.addresses`, or raise `initialization-timeout`"
+         `metadata-client.addresses` on this node and on the members, or raise `initialization-timeout`"
     )]
     NoCluster {
         /// How long the node waited.
