@@ -167,7 +167,9 @@ async fn a_node_that_waits_for_its_cluster_reloads_whom_it_trusts() {
 #[tokio::test(flavor = "multi_thread")]
 async fn lost_nodes_that_were_removed_and_are_not_listed_still_give_way() {
     let network = network(3);
-    let mut cluster = Cluster::start(3, Options { network: Some(Arc::clone(&network)), ..Options::small() }).await;
+    // With more replicas, the recovery would wait for a second node.
+    let options = Options { network: Some(Arc::clone(&network)), replication: "1".to_owned(), ..Options::small() };
+    let mut cluster = Cluster::start(3, options).await;
     observe::healthy(&cluster).await;
     cluster.kill(1);
     cluster.kill(2);
