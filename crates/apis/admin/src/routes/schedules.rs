@@ -217,7 +217,7 @@ async fn write(
 
 /// The stored value of a header that a client has sent back as it was shown. The error is the reason why there is none.
 ///
-/// Another service does not get it, because whoever may change the schedule could otherwise read the secret.
+/// Another service does not get it, because anyone who may change the schedule could otherwise read the secret.
 fn kept_secret(header: &Pair, service: &str, existing: Option<&Schedule>) -> Result<String, String> {
     let former = existing.and_then(|schedule| schedule.definition.as_ref());
     let mut stored = former.into_iter().filter(|former| former.service == service).flat_map(|former| &former.headers);
