@@ -67,7 +67,7 @@ test("a page of localhost or of an allowed website runs handlers", async () => {
 });
 
 test("a website whose name resolves to this machine runs nothing", async () => {
-    const page = await open(`http://other.example:${ingress}/restate/health`);
+    const page = await open(`http://other.example:${ingress}/Account/page/close`);
     assert.match(await page.textContent("body"), /unknown host 'other.example'/);
     assert.deepEqual(await waysThatRun(page, "other.example"), []);
 });
