@@ -13,8 +13,8 @@ data:
 
     # The Job in provision.yaml creates the cluster.
     auto-provision = false
-    # Settings of the new cluster: a write is committed when two of three replicas have stored it.
-    default-replication = 2
+    # Settings of the new cluster. With replication 0, each node has a replica, up to three, and a write needs a majority.
+    default-replication = 0
     default-num-partitions = 24
 
     # Must be shorter than terminationGracePeriodSeconds, so that a node can transfer leadership.

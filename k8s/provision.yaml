@@ -32,7 +32,7 @@ spec:
           image: abide
           imagePullPolicy: IfNotPresent
           command: [/usr/local/bin/abidectl]
-          args: [--address, "http://abide-0.abide-cluster:5122", provision, --if-needed, --replication, "2", --num-partitions, "24", --yes]
+          args: [--address, "http://abide-0.abide-cluster:5122", provision, --if-needed, --replication, "0", --num-partitions, "24", --yes]
           resources:
             requests:
               cpu: 50m
