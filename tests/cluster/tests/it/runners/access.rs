@@ -141,7 +141,9 @@ async fn no_port_listens_without_the_option() {
     let owner = format!("pid={},", cluster.id(0).unwrap());
     let found = sockets.lines().filter(|line| line.contains(&owner)).filter_map(|line| line.split_whitespace().nth(3));
     let expected = [cluster.ingress(0), cluster.admin(0), cluster.node_address(0)];
-    assert_eq!(BTreeSet::from_iter(found), expected.iter().map(|url| url.trim_start_matches("http://")).collect());
+    // Each port also listens on `::1`, if the machine has that address.
+    let found = BTreeSet::from_iter(found.map(|address| address.replace("[::1]", "127.0.0.1")));
+    assert_eq!(found, expected.iter().map(|url| url.replace("http://", "")).collect());
 
     let create = ["access", "token", "create", "gpu", "--grant", "runner on render-*", "--connect-key"];
     let error = cluster.try_operator(&create).await.unwrap_err();
