@@ -124,7 +124,7 @@ released_binaries() {
     server=$(command -v abide-server) || return 1
     folder=$(cd "$(dirname "$server")" && pwd)
     # A folder that cargo builds into would be out of date after the next change.
-    [[ ! -d $folder/.fingerprint && ! -d $folder/deps ]] || return 1
+    [[ ! -f $folder/.cargo-lock ]] || return 1
     # A launcher script would be killed in place of its server.
     [[ -x $folder/abidectl && $(head -c 2 "$server" | tr -d '\0') != '#!' ]] || return 1
     echo "$folder"

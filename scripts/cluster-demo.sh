@@ -76,7 +76,7 @@ run_demo() {
     echo "See what happened at $(web_ui 1)invocations/$invocation"
     echo "The cluster is still running. See cluster.sh status; stop it with cluster.sh stop."
     [[ ! -f $root/Cargo.toml ]] || echo "To see its speed, run cluster.sh bench."
-    [[ ! -d $binaries/deps ]] || echo "To put the programs on your PATH, run scripts/install."
+    [[ ! -f $binaries/.cargo-lock ]] || echo "To put the programs on your PATH, run scripts/install."
 }
 
 wait_for_step() {

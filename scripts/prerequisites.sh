@@ -68,15 +68,15 @@ find_missing_for_builds() {
 
 find_missing_for_the_gate() {
     if wants ui browser typescript recipes cli stores streams peer; then
-        if is_too_old 18.0 node nodejs; then
-            advise "install Node.js 18 or later, from https://nodejs.org"
+        if is_too_old 26.0 node nodejs; then
+            advise "install Node.js 26 or later, from https://nodejs.org"
         elif ! have node npm; then
             need 'nodejs npm' 'nodejs npm' node
         fi
     fi
     if wants tools python recipes deploy stores fuzz && ! find_python >/dev/null; then
-        if is_too_old 3.11 python3 python3; then
-            need python3.11-venv python3.11 python
+        if is_too_old 3.15 python3 python3; then
+            advise "install Python 3.15 or later, from https://www.python.org"
         else
             need python3-venv python3 python
         fi
@@ -104,9 +104,8 @@ find_missing_for_the_gate() {
 }
 
 find_missing_for_suites() {
-    # On macOS, `javac` also exists without a JDK.
-    ! wants java java-lints kafka || javac -version >/dev/null 2>&1 || need default-jdk-headless java-devel temurin
-    ! wants go || have go || need golang-go golang go
+    ! wants java java-lints kafka || is_at_least 25.0 java_version || advise "install a JDK 25 or later, from https://adoptium.net"
+    ! wants go || is_at_least 1.27 go version || advise "install Go 1.27 or later, from https://go.dev"
     # The tests of the SDKs run it.
     ! wants python || have timeout || need coreutils coreutils coreutils
     # The commands of docs/guide/moving-from-restate.md use it.
@@ -124,6 +123,9 @@ find_missing_for_suites() {
     ! wants prometheus || have prometheus || need prometheus prometheus prometheus
     ! wants conda || have micromamba || advise "install micromamba, from https://mamba.readthedocs.io"
 }
+
+# The first release of a JDK has no minor version.
+java_version() { echo "$(javac -version).0"; }
 
 # Only root has this folder in its PATH.
 have_daemon() { have "$1" || [[ -x /usr/sbin/$1 ]]; }
@@ -147,11 +149,11 @@ is_too_old() {
     [[ -n $found ]] && ! is_at_least "$version" echo "$found"
 }
 
-# Prints a Python that can run the checks. They need `tomllib` of version 3.11, which the default of some systems lacks.
+# Prints a Python that can run the checks. The default of some systems is older.
 find_python() {
     local python
-    for python in python3 python3.14 python3.13 python3.12 python3.11; do
-        if "$python" -c 'import ensurepip, tomllib, venv' 2>/dev/null; then
+    for python in python3 python3.15; do
+        if is_at_least 3.15 "$python" --version && "$python" -c 'import ensurepip, venv' 2>/dev/null; then
             echo "$python"
             return
         fi

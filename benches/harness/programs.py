@@ -75,9 +75,7 @@ def node_command(script: str, packages: Path, folder: Path) -> list[str | Path]:
     (folder / "node_modules").symlink_to(packages)
     copy = (folder / script).with_suffix(".mjs")
     copy.write_bytes((ROOT / "benches/services" / script).read_bytes())
-    # scripts/bootstrap installs it if that of the system is too old.
-    node = typescript_packages() / ".bin/node"
-    return [node if node.exists() else "node", copy]
+    return ["node", copy]
 
 
 def install(folder: Path, package: str, version: str) -> Path:

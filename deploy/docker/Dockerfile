@@ -8,7 +8,7 @@
 #
 # The build stage must not have a newer C library than the last stage.
 
-FROM rust:1.95.0-slim-trixie AS build
+FROM rust:1.100.1-slim-trixie AS build
 SHELL ["/bin/bash", "-euo", "pipefail", "-c"]
 # Packages to compile RocksDB and librdkafka. The last stage contains the same version of OpenSSL.
 # hadolint ignore=DL3008
@@ -18,7 +18,7 @@ RUN apt-get update \
 WORKDIR /src
 COPY . .
 # Use the toolchain of the image instead of installing the components for developers.
-ENV RUSTUP_TOOLCHAIN=1.95.0 CC=clang CXX=clang++
+ENV RUSTUP_TOOLCHAIN=1.100.1 CC=clang CXX=clang++
 # The context has no git history. `--version` prints this commit.
 ARG ABIDE_COMMIT
 # The caches keep compiled dependencies for the next build.

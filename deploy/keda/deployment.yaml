@@ -1,7 +1,7 @@
 # Runners of a service, which scaled-object.yaml scales. They need no Service. docs/guide/runners.md explains it.
 #
-# The image needs the program `abide`, from a release archive, which runs on glibc 2.35 or later, as in `node:22`. The one in an image
-# that you have built with deploy/docker/Dockerfile needs Debian 13, as in `node:22-trixie`. Create the Secret first:
+# The image needs the program `abide`, from a release archive, which runs on glibc 2.35 or later, as in `node:26`. The one in an image
+# that you have built with deploy/docker/Dockerfile needs Debian 13, as in `node:26-trixie`. Create the Secret first:
 #
 #   abidectl access token create orders --grant 'runner on orders-*' --connect-key >connect-key
 #   kubectl create secret generic orders-runner --from-file connect-key --from-file ca.pem

@@ -34,14 +34,13 @@ const TYPESCRIPT: Template = Template {
         source!("typescript", "service.ts"),
         source!("typescript", "service.test.ts"),
         source!("typescript", "serve.ts"),
-        source!("typescript", "node20.ts"),
         source!("typescript", "env.ts"),
         source!("typescript", "abide-test.toml"),
         source!("typescript", ".gitignore", "gitignore"),
     ],
     start: "npm run dev",
     test: "npm test",
-    tools: &[("npm", "Node.js 20.19 or later")],
+    tools: &[("npm", "Node.js 26 or later")],
 };
 
 const PYTHON: Template = Template {
@@ -56,7 +55,7 @@ const PYTHON: Template = Template {
     ],
     start: "sh start.sh",
     test: "python3 -m unittest",
-    tools: &[("python3", "Python 3.11 or later")],
+    tools: &[("python3", "Python 3.15 or later")],
 };
 
 const RUST: Template = Template {
@@ -89,7 +88,7 @@ const GO: Template = Template {
     start: "go run .",
     // Go would otherwise repeat the result of an earlier run from its cache.
     test: "go test -count=1 ./...",
-    tools: &[("go", "Go 1.25 or later")],
+    tools: &[("go", "Go 1.27 or later")],
 };
 
 const JAVA: Template = Template {
@@ -109,7 +108,7 @@ const JAVA: Template = Template {
     ],
     start: "mvn --quiet spring-boot:run",
     test: "mvn --quiet test",
-    tools: &[("javac", "a JDK 17 or later"), ("mvn", "Maven 3.6.3 or later")],
+    tools: &[("javac", "a JDK 25 or later"), ("mvn", "Maven 3.10 or later")],
 };
 
 const fn template(language: Language) -> Template {

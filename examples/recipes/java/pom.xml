@@ -12,7 +12,7 @@
   <version>1</version>
 
   <properties>
-    <java.version>17</java.version>
+    <java.version>25</java.version>
     <restate.version>2.4.1</restate.version>
     <!-- The version on which sdk-http-vertx depends. -->
     <vertx.version>4.5.22</vertx.version>

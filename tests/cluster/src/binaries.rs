@@ -49,15 +49,12 @@ fn named(variable: &str, program: &str) -> PathBuf {
     }
 }
 
-/// The path of a program that cargo built. Tests are in `target/PROFILE/deps`, and programs are one folder above.
+/// The path of a program that cargo built. Programs are in `target/PROFILE`, and tests are below that folder.
 #[track_caller]
 pub fn beside_the_test(program: &str) -> PathBuf {
     let test = env::current_exe().expect("a process knows its own executable");
-    let mut folder = test.parent().expect("an executable is in a folder");
-    if folder.ends_with("deps") {
-        folder = folder.parent().expect("deps is in the profile's folder");
-    }
-    let path = folder.join(program);
+    let profile = test.ancestors().find(|folder| folder.join(".cargo-lock").exists());
+    let path = profile.expect("the test is in the folder of a profile").join(program);
     assert!(path.exists(), "{} is missing; run `cargo build --workspace --all-targets` first", path.display());
     path
 }

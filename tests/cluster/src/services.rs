@@ -88,11 +88,8 @@ pub fn node() -> PathBuf {
 /// Like [`node`], for the packages of another folder.
 #[track_caller]
 pub fn node_in(folder: &Path) -> PathBuf {
-    let packages = folder.join("node_modules");
-    require_installed(&packages);
-    // scripts/bootstrap installs a newer one here if the system's is too old.
-    let own = packages.join(".bin/node");
-    if own.exists() { own } else { "node".into() }
+    require_installed(&folder.join("node_modules"));
+    "node".into()
 }
 
 /// A running endpoint.

@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- The formatter and the linter of scripts/check-languages, in their newest versions that run on Java 17. -->
+<!-- The formatter and the linter of scripts/check-languages. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>abide</groupId>

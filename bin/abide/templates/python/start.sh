@@ -2,7 +2,7 @@
 # Installs the SDK into .venv, and runs the service.
 set -e
 if [ ! -x .venv/bin/pip ]; then
-    python3 -c 'import sys; sys.version_info >= (3, 11) or sys.exit("the SDK needs Python 3.11 or later")'
+    python3 -c 'import sys; sys.version_info >= (3, 15) or sys.exit("this service needs Python 3.15 or later")'
     python3 -m venv .venv
 fi
 if ! cmp -s requirements.txt .venv/requirements.txt; then

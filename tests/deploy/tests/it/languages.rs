@@ -92,8 +92,8 @@ async fn the_tests_of_the_templates_pass() {
 async fn a_missing_toolchain_is_named() {
     let session = Session::new(&root()).unwrap();
     let steps = [
-        ("(PATH=$ABIDE_BIN; abide init go stock)", 0, "warning: cannot find the program 'go'; install Go 1.25..."),
-        ("(PATH=$ABIDE_BIN; abide init java prices)", 0, "...install a JDK 17...\n...install Maven..."),
+        ("(PATH=$ABIDE_BIN; abide init go stock)", 0, "warning: cannot find the program 'go'; install Go 1.27..."),
+        ("(PATH=$ABIDE_BIN; abide init java prices)", 0, "...install a JDK 25...\n...install Maven..."),
     ];
     session.check(&steps).await;
 }

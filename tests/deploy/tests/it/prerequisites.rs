@@ -103,7 +103,7 @@ fn programs_that_are_too_old_count_as_missing() {
     machine.add("rustc", "echo rustc 1.75.0");
     machine.add("node npm", "echo v12.22.9");
     machine.add("python3", "[ \"$1\" = --version ] && echo Python 3.10.12");
-    machine.check("scripts/test", 1, &["install Rust 1.", "install Node.js 18", "python3.11-venv"]);
+    machine.check("scripts/test", 1, &["install Rust 1.", "install Node.js 26", "install Python 3.15"]);
     // The package of the system would be too old as well.
     fs::remove_file(machine.home.path().join("bin/node")).unwrap();
     machine.add("apt-cache", "echo '  Candidate: 12.22.9~dfsg-1'");
@@ -111,7 +111,7 @@ fn programs_that_are_too_old_count_as_missing() {
     machine.check(
         "CHROMIUM=/gone scripts/test",
         1,
-        &["install Node.js 18", "install curl 7.76", "'/gone' does not start"],
+        &["install Node.js 26", "install curl 7.76", "'/gone' does not start"],
     );
 }
 

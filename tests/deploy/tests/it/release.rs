@@ -148,10 +148,7 @@ fn first_call(abide: &Path, language: &str, start: &str) {
     let abide = |arguments: &[&str]| {
         let mut command = Command::new(abide);
         command.args(arguments).current_dir(&folder);
-        // The tests need a later Node.js than some machines have.
-        let node = root().join("tests/cluster/services/typescript/node_modules/.bin");
-        let path = format!("{}:{}", node.display(), std::env::var("PATH").unwrap());
-        command.env("PATH", path).env_remove("CARGO_TARGET_DIR").env_remove("ABIDE_BIN");
+        command.env_remove("CARGO_TARGET_DIR").env_remove("ABIDE_BIN");
         command
     };
     let created = succeeds(&mut abide(&["init", language]));
