@@ -11,44 +11,67 @@
 //!   is therefore enabled only while garbage takes more than a quarter of the files, or while many are tiny. Values with
 //!   one retention never need it, because each file expires as a whole.
 //!
-//! Start at [`Blobs::adjust`].
+//! A compaction that collects garbage and may not write blob files puts the values into its table files, where they are
+//! not compressed. Only [`Blobs::wanted`] therefore chooses these options, also for the compactions that Abide starts.
 
-use rocksdb::AsColumnFamilyRef;
-
-use crate::engine::{BASE_LEVEL_BYTES, Db, LARGE_BYTES_MIN};
+use crate::engine::{BASE_LEVEL_BYTES, LARGE_BYTES_MIN};
+use crate::family::Family;
 
 /// A partition can have this many blob files of any size, and one more for each [`BYTES_A_FILE`] in them. Higher: fewer
 /// values are copied. Lower: fewer files are open, and fewer are uploaded with a snapshot.
 const FILES_MAX: u64 = 128;
 const BYTES_A_FILE: u64 = 1 << 20;
+/// The share of the blob files that the garbage collection copies. Copying mixes values of different ages, so that their
+/// new files expire slowly. With half of the files, that garbage would keep the collection going for ever.
+const COLLECTED_SHARE: f64 = 0.25;
 
 /// The use of blob files by one column family.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Blobs {
-    /// As they were last set.
-    options: BlobOptions,
+    /// As they were last set. `None` after a failure, which may have changed them or not.
+    options: Option<FileOptions>,
     /// The rows since the last [`Self::adjust`].
     written: Written,
-    /// How often blob files had been rewritten at the last [`Self::adjust`].
-    rewrites: u64,
+    has_large_values: bool,
+    /// Whether the next flush should write a blob file.
+    flushes_blobs: bool,
+    manual: Option<Manual>,
+}
+
+/// A running compaction that Abide has started to free space.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Manual {
+    /// It copies no blob file.
+    Tables,
+    /// It also copies this share of the blob files.
+    OldestBlobs { share: f64 },
 }
 
 /// The options that change while a column family is open. The default is how it is opened.
-#[derive(Debug, Clone, Copy, Default)]
-struct BlobOptions {
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
+struct FileOptions {
     is_enabled: bool,
     waits_for_compaction: bool,
-    collects: bool,
+    /// The share of the blob files that each compaction copies.
+    collects: Option<f64>,
+    /// Makes RocksDB delete old files after every 128 MiB instead of every 300 MiB, which are 25 files. It also
+    /// compresses the last level if that is the base level, because it may have been compressed before the partition
+    /// shrank.
+    saves_space: bool,
 }
 
-impl BlobOptions {
+impl FileOptions {
     /// The names and the values for RocksDB.
-    fn values(self) -> [(&'static str, &'static str); 3] {
-        let text = |is_on| if is_on { "true" } else { "false" };
+    fn values(self) -> [(&'static str, String); 6] {
+        let (step_bytes, compression) =
+            if self.saves_space { (128 << 20, "kLZ4Compression") } else { (300 << 20, "kDisableCompressionOption") };
         [
-            ("enable_blob_files", text(self.is_enabled)),
-            ("blob_file_starting_level", if self.waits_for_compaction { "1" } else { "0" }),
-            ("enable_blob_garbage_collection", text(self.collects)),
+            ("enable_blob_files", self.is_enabled.to_string()),
+            ("blob_file_starting_level", u8::from(self.waits_for_compaction).to_string()),
+            ("enable_blob_garbage_collection", self.collects.is_some().to_string()),
+            ("blob_garbage_collection_age_cutoff", self.collects.unwrap_or(COLLECTED_SHARE).to_string()),
+            ("max_compaction_bytes", u64::to_string(&step_bytes)),
+            ("bottommost_compression", compression.to_owned()),
         ]
     }
 }
@@ -80,44 +103,65 @@ impl Written {
 }
 
 impl Blobs {
+    /// The state of a column family that was just opened or created.
+    pub(crate) fn new() -> Self {
+        Self {
+            options: Some(FileOptions::default()),
+            written: Written::default(),
+            has_large_values: false,
+            flushes_blobs: false,
+            manual: None,
+        }
+    }
+
     /// Notes rows that the next flush will contain.
     pub(crate) fn note(&mut self, written: Written) {
         self.written.bytes += written.bytes;
         self.written.large_bytes += written.large_bytes;
     }
 
-    /// Adapts the options to the rows that were noted since the last call. Call it only if blob files are allowed.
-    /// `rewrites` is how often [`crate::reclaim`] has rewritten blob files on this node.
-    pub(crate) fn adjust(&mut self, db: &Db, family: &impl AsColumnFamilyRef, occasion: Occasion, rewrites: u64) {
+    /// Adapts the options to the rows that were noted since the last call.
+    pub(crate) fn adjust(&mut self, family: &Family<'_>, occasion: Occasion) {
         let written = std::mem::take(&mut self.written);
-        let number = |name| db.property_int_value_cf(family, name).ok().flatten().unwrap_or(0);
-        let blob_bytes = number("rocksdb.live-blob-file-size");
-        let all_bytes = blob_bytes + number("rocksdb.live-sst-files-size");
-        let is_enabled = self.options.is_enabled || written.large_bytes > 0 || all_bytes >= BASE_LEVEL_BYTES;
-        let is_mostly_large = written.large_bytes > written.bytes / 2;
-        let has_much_garbage = number("rocksdb.live-blob-file-garbage-size") > blob_bytes / 4;
-        let has_too_many_files = number("rocksdb.num-blob-files") > FILES_MAX + blob_bytes / BYTES_A_FILE;
-        let collects = has_much_garbage || has_too_many_files;
-        if std::mem::replace(&mut self.rewrites, rewrites) != rewrites && collects {
-            // A rewrite may have left the collection switched off.
-            self.options.collects = false;
-        }
-        let waits_for_compaction = is_enabled && !is_mostly_large && occasion == Occasion::Flush;
-        self.set(db, family, BlobOptions { is_enabled, waits_for_compaction, collects });
+        self.has_large_values |= written.large_bytes > 0;
+        self.flushes_blobs = occasion == Occasion::Load || written.large_bytes > written.bytes / 2;
+        self.apply(family);
     }
 
-    fn set(&mut self, db: &Db, family: &impl AsColumnFamilyRef, wanted: BlobOptions) {
-        // A compaction of `reclaim` may have changed another option for a while, so set only those that differ.
-        let former = self.options.values();
-        let changed: Vec<_> = wanted.values().into_iter().filter(|option| !former.contains(option)).collect();
-        if changed.is_empty() {
+    /// Sets the options for the beginning or the end of a manual compaction.
+    pub(crate) fn set_manual(&mut self, family: &Family<'_>, manual: Option<Manual>) {
+        self.manual = manual;
+        self.apply(family);
+    }
+
+    fn wanted(&self, family: &Family<'_>) -> FileOptions {
+        let blob_bytes = family.blob_bytes();
+        let is_enabled = self.has_large_values || blob_bytes > 0 || family.table_bytes() >= BASE_LEVEL_BYTES;
+        let has_too_many_files = family.number("rocksdb.num-blob-files") > FILES_MAX + blob_bytes / BYTES_A_FILE;
+        let saves_space = self.manual.is_some() || family.stores.full_disk.is_full();
+        let collects = match self.manual {
+            Some(Manual::OldestBlobs { share }) => Some(share),
+            // RocksDB would not check whether there is room for the copies.
+            _ if saves_space => None,
+            _ => (family.has_much_garbage() || has_too_many_files).then_some(COLLECTED_SHARE),
+        };
+        // RocksDB also compacts within level 0, and would collect the values into table files there.
+        let is_rewriting = matches!(self.manual, Some(Manual::OldestBlobs { .. }));
+        let waits_for_compaction = is_enabled && !self.flushes_blobs && !is_rewriting;
+        FileOptions { is_enabled, waits_for_compaction, collects, saves_space }
+    }
+
+    fn apply(&mut self, family: &Family<'_>) {
+        let wanted = self.wanted(family);
+        if self.options == Some(wanted) {
             return;
         }
-        match db.set_options_cf(family, &changed) {
-            Ok(()) => self.options = wanted,
-            // The flush succeeds with the old options as well.
-            Err(error) => tracing::warn!(%error, "cannot change the options for blob files"),
-        }
+        let values = wanted.values();
+        let values = values.each_ref().map(|(name, value)| (*name, value.as_str()));
+        let set = family.stores.db().set_options_cf(&family.handle, &values);
+        // Flushes and compactions succeed with the old options as well.
+        let set = set.inspect_err(|error| tracing::warn!(%error, "cannot change the options for blob files"));
+        self.options = set.is_ok().then_some(wanted);
     }
 }
 

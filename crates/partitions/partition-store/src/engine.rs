@@ -215,9 +215,6 @@ fn family(cache: &Cache, budget: Budget, flush_after_bytes: usize) -> Options {
     // A full disk needs room for a copy of one file.
     options.set_blob_file_size(64 << 20);
     options.set_blob_compression_type(Lz4);
-    // Copying mixes values of different ages, so that their new files expire slowly. With half of the files, that
-    // garbage would keep the collection going for ever.
-    options.set_blob_gc_age_cutoff(0.25);
     options.set_blob_gc_force_threshold(0.5);
     // A level passes one file at a time to the next, so the base level needs several.
     options.set_target_file_size_base(BASE_LEVEL_BYTES / 2);

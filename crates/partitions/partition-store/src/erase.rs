@@ -10,10 +10,9 @@ use std::time::{Duration, Instant};
 
 use abide_state_machine::keys::{self, Table};
 use abide_types::PartitionId;
-use rocksdb::AsColumnFamilyRef;
 
+use crate::family::{EVERYTHING, Family, last_level_too};
 use crate::filters::bounds;
-use crate::reclaim::{EVERYTHING, last_level_too};
 use crate::stores::{PartitionStores, family_name};
 
 /// The time between two checks whether the compactions can begin.
@@ -75,19 +74,19 @@ impl PartitionStores {
         let (intact, damaged): (Vec<_>, Vec<_>) =
             self.open_partitions().into_iter().partition(|partition| self.is_intact(*partition));
         unerased.extend(damaged.into_iter().map(|partition| (partition, Unerased::Damaged)));
-        let with_family = |partition| Some((partition, self.db().cf_handle(&family_name(partition))?));
+        let with_family = |partition| Some((partition, self.existing_family(&family_name(partition))?));
         let mut families: Vec<_> = intact.into_iter().filter_map(with_family).collect();
 
         // The smallest steps come first, because the space that they free can make room for larger ones.
-        families.sort_by_cached_key(|(_, family)| self.step_bytes(family));
+        families.sort_by_cached_key(|(_, family)| family.step_bytes());
         families.retain(|(partition, family)| {
-            let erased = self.rewrite(*partition, || self.compact_tables(family, &EVERYTHING, &last_level_too(), room));
+            let erased = self.rewrite(*partition, || family.compact_tables(&EVERYTHING, &last_level_too(), room));
             unerased.extend(erased.err().map(|reason| (*partition, reason)));
-            erased.is_ok() && self.blob_garbage(family) > 0
+            erased.is_ok() && family.blob_garbage() > 0
         });
-        families.sort_by_cached_key(|(_, family)| self.live_blob_bytes(family));
+        families.sort_by_cached_key(|(_, family)| family.live_blob_bytes());
         for (partition, family) in &families {
-            let erased = self.erase_blobs(family, room);
+            let erased = erase_blobs(family, room);
             unerased.extend(erased.err().map(|reason| (*partition, reason)));
         }
         unerased
@@ -148,19 +147,19 @@ impl PartitionStores {
         if before.is_disjoint(&self.table_files(partition)?) { Ok(()) } else { Err(Unerased::Failed) }
     }
 
-    /// Rewrites the blob files of a partition that have garbage, and checks that none of them is left.
-    fn erase_blobs(&self, family: &impl AsColumnFamilyRef, room: &dyn Fn() -> u64) -> Result<(), Unerased> {
-        let newest = self.newest_blob_file_with_garbage(family);
-        self.rewrite_blobs(family, room).map_err(|needed| Unerased::NoRoom { needed })?;
-        let has_old_file = self.blob_files(family).iter().any(|file| file.number <= newest);
-        if has_old_file { Err(Unerased::Failed) } else { Ok(()) }
-    }
-
     fn table_files(&self, partition: PartitionId) -> Result<BTreeSet<String>, Unerased> {
         let family = family_name(partition);
         let files = self.db().live_files().map_err(|_| Unerased::Failed)?;
         Ok(files.into_iter().filter(|file| file.column_family_name == family).map(|file| file.name).collect())
     }
+}
+
+/// Rewrites the blob files of a partition that have garbage, and checks that none of them is left.
+fn erase_blobs(family: &Family<'_>, room: &dyn Fn() -> u64) -> Result<(), Unerased> {
+    let newest = family.newest_blob_file_with_garbage();
+    family.rewrite_blobs(room).map_err(|needed| Unerased::NoRoom { needed })?;
+    let has_old_file = family.blob_files().iter().any(|file| Some(file.number) <= newest);
+    if has_old_file { Err(Unerased::Failed) } else { Ok(()) }
 }
 
 fn wait_until(deadline: Instant, holds: impl Fn() -> bool) {

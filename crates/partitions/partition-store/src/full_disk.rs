@@ -1,6 +1,6 @@
 //! The state that the stores of a node share while their disk is full; see [`crate::reclaim`].
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -11,18 +11,23 @@ const FLUSH_WITHIN: Duration = Duration::from_secs(2);
 /// What the stores of a node share about a full disk.
 #[derive(Default)]
 pub(crate) struct FullDisk {
-    pub(crate) is_full: AtomicBool,
+    is_full: AtomicBool,
     /// Held during the compactions of [`crate::reclaim`] and [`crate::erase`], because two concurrent ones would count on
     /// the same free space.
     pub(crate) reclaiming: Mutex<()>,
-    /// Counts the compactions of these modules that have rewritten blob files. Each leaves the garbage collection of its
-    /// partition switched off.
-    pub(crate) blob_rewrites: AtomicU64,
 }
 
 impl FullDisk {
+    pub(crate) fn set(&self, is_full: bool) {
+        self.is_full.store(is_full, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.is_full.load(Ordering::Relaxed)
+    }
+
     /// The time within which changes must be flushed while the disk is full. `None` if it is not full.
     pub(crate) fn flush_limit(&self) -> Option<Duration> {
-        self.is_full.load(Ordering::Relaxed).then_some(FLUSH_WITHIN)
+        self.is_full().then_some(FLUSH_WITHIN)
     }
 }

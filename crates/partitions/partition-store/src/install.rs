@@ -133,7 +133,7 @@ fn read_batch(shared: &Shared, from: &[u8]) -> Result<Batch, rocksdb::Error> {
     let replacement = shared.stores.family(shared.replacement_name())?;
     let mut options = ReadOptions::default();
     options.fill_cache(false);
-    let mut iterator = shared.stores.db().raw_iterator_cf_opt(&replacement, options);
+    let mut iterator = shared.stores.db().raw_iterator_cf_opt(&replacement.handle, options);
     iterator.seek(from);
     let mut rows = Vec::new();
     let mut bytes = 0;

@@ -22,6 +22,7 @@ mod engine;
 mod erase;
 mod error;
 mod export;
+mod family;
 mod files;
 mod filters;
 mod flush_times;

@@ -217,9 +217,13 @@ impl PartitionStore {
         let failed = |source| shared.other_error("write a replacement", source);
         let family = shared.stores.family(shared.replacement_name()).map_err(failed)?;
         let mut batch = WriteBatch::default();
+        let mut written = Written::default();
         for (key, value) in rows {
-            batch.put_cf(&family, key, value);
+            written.add(value);
+            batch.put_cf(&family.handle, key, value);
         }
+        family.note(written);
+        family.adjust(Occasion::Load);
         shared.stores.db().write_opt(batch, &without_wal()).map_err(failed)?;
         shared.stores.memory.balance();
         Ok(())
@@ -237,10 +241,10 @@ impl PartitionStore {
         for (key, value) in rows {
             written.add(value);
             tables.insert(Tables::of(key));
-            batch.put_cf(&family, key, value);
+            batch.put_cf(&family.handle, key, value);
         }
         shared.adjust_format(&family, written);
-        shared.adjust_blobs(&family, Occasion::Load);
+        family.adjust(Occasion::Load);
         shared.stores.db().write_opt(batch, &without_wal()).map_err(|source| shared.error("load rows", source))?;
         shared.stores.memory.balance();
         shared.current.lock().tables = tables;

@@ -9,29 +9,16 @@
 //! [`PartitionStores::reclaim_deleted`].
 
 use std::ops::Range;
-use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use abide_state_machine::LEAF_BYTES_MAX;
 use abide_state_machine::keys::{self, Table};
 use abide_types::PartitionId;
 use bytes::Bytes;
-use rocksdb::{AsColumnFamilyRef, BottommostLevelCompaction, CompactOptions, LiveFile};
+use rocksdb::{CompactOptions, LiveFile};
 
-use crate::blobs::{BlobFile, FILES_PROPERTY};
+use crate::family::{EVERYTHING, Family};
 use crate::stores::{PartitionStores, family_name};
-
-/// The space that one step of a compaction can need with [`SMALL_STEPS`]: one file and the files below it.
-const STEP_BYTES_MAX: u64 = 384 << 20;
-
-/// An option of RocksDB, its value during a compaction, and its usual value.
-type Override<'a> = (&'a str, &'a str, &'a str);
-
-/// Makes RocksDB delete old files after every 128 MiB instead of every 300 MiB, which are 25 files.
-const SMALL_STEPS: Override<'static> = ("max_compaction_bytes", "134217728", "314572800");
-
-/// All keys of a partition.
-pub(crate) static EVERYTHING: Range<Bytes> = Bytes::new()..Bytes::from_static(&[u8::MAX]);
 
 /// The flush intervals between two searches for the space of deleted rows.
 const SEARCH_FLUSHES: u32 = 10;
@@ -44,7 +31,7 @@ impl PartitionStores {
     /// Tells the stores whether their disk is full. While it is, they flush their changes within seconds, so that
     /// [`Self::reclaim`] finds the deletions and the logs can be trimmed.
     pub fn set_disk_full(&self, is_full: bool) {
-        self.full_disk.is_full.store(is_full, Ordering::Relaxed);
+        self.full_disk.set(is_full);
     }
 
     /// Compacts each open, intact partition for which there is enough free space. `room` returns the bytes that may be
@@ -56,16 +43,13 @@ impl PartitionStores {
     pub fn reclaim(&self, room: &dyn Fn() -> u64) -> Result<(), u64> {
         let _running = self.full_disk.reclaiming.lock();
         let names = self.intact_partitions().map(family_name);
-        let mut families: Vec<_> = names.filter_map(|name| self.db().cf_handle(&name)).collect();
-        families.sort_by_cached_key(|family| self.step_bytes(family));
+        let mut families: Vec<_> = names.filter_map(|name| self.existing_family(&name)).collect();
+        families.sort_by_cached_key(Family::step_bytes);
         // The table files come first, because that also frees the blob files that have expired as a whole.
-        let compact = |family| self.compact_tables(family, &EVERYTHING, &CompactOptions::default(), room);
+        let compact = |family: &Family<'_>| family.compact_tables(&EVERYTHING, &CompactOptions::default(), room);
         let mut results: Vec<_> = families.iter().map(compact).collect();
         for (family, result) in families.iter().zip(&mut results) {
-            // Copying large values takes long, so it has to free enough.
-            if result.is_ok() && self.blob_garbage(family) > self.large_blob_bytes(family) / 4 {
-                *result = self.rewrite_blobs(family, room);
-            }
+            *result = result.and_then(|()| family.rewrite_blobs(room));
         }
         results.into_iter().filter_map(Result::err).min().map_or(Ok(()), Err)
     }
@@ -94,14 +78,14 @@ impl PartitionStores {
         let pieces = keys::table_start(Table::Piece)..keys::table_end(Table::Piece);
         let files = self.db().live_files().unwrap_or_default();
         for partition in self.intact_partitions() {
-            let Some(family) = self.db().cf_handle(&family_name(partition)) else {
+            let Some(family) = self.existing_family(&family_name(partition)) else {
                 continue;
             };
-            let blobs = self.number(&family, "rocksdb.live-blob-file-size");
-            let tables = self.number(&family, "rocksdb.live-sst-files-size");
+            let blobs = family.blob_bytes();
+            let tables = family.table_bytes();
             let all = blobs + tables;
             let period = tables.div_ceil(SEARCH_BYTES).next_power_of_two();
-            let is_due = search.is_multiple_of(period) && all / 4 < self.large_blob_bytes(&family);
+            let is_due = search.is_multiple_of(period) && all / 4 < family.large_blob_bytes();
             let deleted = self.deleted_pieces.lock().counts.insert(partition, 0);
             // Deleting a piece does not read it, so its size is unknown. Assume the largest size.
             let most = deleted.map_or(blobs, |count| blobs.min(count * LEAF_BYTES_MAX as u64));
@@ -110,7 +94,7 @@ impl PartitionStores {
             } else {
                 Some(&pieces).filter(|_| all / 4 < most)
             };
-            match (keys.map(|keys| self.reclaim_family(&family, keys, room)), deleted) {
+            match (keys.map(|keys| reclaim_family(&family, keys, room)), deleted) {
                 (Some(Ok(())), _) => {}
                 // There was no room. The number stays unknown, so that the next search tries again.
                 (Some(Err(_)), None) => _ = self.deleted_pieces.lock().counts.remove(&partition),
@@ -134,136 +118,12 @@ impl PartitionStores {
     fn intact_partitions(&self) -> impl Iterator<Item = PartitionId> {
         self.open_partitions().into_iter().filter(|partition| self.is_intact(*partition))
     }
-
-    /// Compacts `keys`, and then rewrites the blob files if a quarter of them is garbage.
-    fn reclaim_family(
-        &self,
-        family: &impl AsColumnFamilyRef,
-        keys: &Range<Bytes>,
-        room: &dyn Fn() -> u64,
-    ) -> Result<(), u64> {
-        self.compact_tables(family, keys, &CompactOptions::default(), room)?;
-        if self.blob_garbage(family) <= self.number(family, "rocksdb.live-blob-file-size") / 4 {
-            return Ok(());
-        }
-        self.rewrite_blobs(family, room)
-    }
-
-    /// Compacts the table files. That also deletes the blob files without live values, and counts the garbage in the others.
-    /// The error is the space that it needs.
-    pub(crate) fn compact_tables(
-        &self,
-        family: &impl AsColumnFamilyRef,
-        keys: &Range<Bytes>,
-        options: &CompactOptions,
-        room: &dyn Fn() -> u64,
-    ) -> Result<(), u64> {
-        require(self.step_bytes(family), room())?;
-        self.compact_with(family, keys, &[SMALL_STEPS], options);
-        Ok(())
-    }
-
-    /// Copies the live values to new blob files, up to the last file with garbage, and deletes the old files. Each step
-    /// takes as many of the oldest files as there is room for, and so makes room for the next. The error is the space
-    /// that the next step needs.
-    pub(crate) fn rewrite_blobs(&self, family: &impl AsColumnFamilyRef, room: &dyn Fn() -> u64) -> Result<(), u64> {
-        let mut files = self.blob_files(family);
-        let newest = self.newest_blob_file_with_garbage(family);
-        while let Some(oldest) = files.first().copied().filter(|file| file.number <= newest) {
-            let step_bytes = self.step_bytes(family);
-            let available = room();
-            require(step_bytes + oldest.live_bytes(), available)?;
-            let mut needed = step_bytes;
-            let fitting = files.iter().take_while(|file| {
-                // RocksDB takes a share of the files, which include those that the step has written. It can thus copy more.
-                needed += 2 * file.live_bytes();
-                file.number <= newest && needed <= available
-            });
-            self.rewrite_oldest_blobs(family, fitting.count().max(1), files.len());
-            files = self.blob_files(family);
-            if files.first().is_some_and(|file| file.number == oldest.number) {
-                // RocksDB does not report that a compaction has failed.
-                tracing::warn!(file = oldest.number, "cannot rewrite a blob file; its garbage stays on the disk");
-                break;
-            }
-        }
-        Ok(())
-    }
-
-    /// Rewrites the oldest `count` of `all` blob files.
-    #[expect(clippy::cast_precision_loss, reason = "a partition has far fewer files")]
-    fn rewrite_oldest_blobs(&self, family: &impl AsColumnFamilyRef, count: usize, all: usize) {
-        // RocksDB rounds the number of files down.
-        let share = ((count as f64 + 0.5) / all as f64).min(1.0).to_string();
-        let overrides = [
-            SMALL_STEPS,
-            ("enable_blob_garbage_collection", "true", "false"),
-            ("blob_garbage_collection_age_cutoff", &share, "0.25"),
-        ];
-        self.compact_with(family, &EVERYTHING, &overrides, &last_level_too());
-        self.full_disk.blob_rewrites.fetch_add(1, Ordering::Relaxed);
-    }
-
-    /// The number of that file, or 0 if no blob file has garbage.
-    pub(crate) fn newest_blob_file_with_garbage(&self, family: &impl AsColumnFamilyRef) -> u64 {
-        self.blob_files(family).iter().rfind(|file| file.live_bytes() < file.bytes).map_or(0, |file| file.number)
-    }
-
-    pub(crate) fn blob_files(&self, family: &impl AsColumnFamilyRef) -> Vec<BlobFile> {
-        BlobFile::all_in(self.db().property_value_cf(family, FILES_PROPERTY).ok().flatten())
-    }
-
-    /// The size of the blob files that consist mainly of large values.
-    fn large_blob_bytes(&self, family: &impl AsColumnFamilyRef) -> u64 {
-        self.blob_files(family).iter().filter(|file| file.has_large_values()).map(|file| file.bytes).sum()
-    }
-
-    /// The bytes of the values in blob files that compactions have found deleted.
-    pub(crate) fn blob_garbage(&self, family: &impl AsColumnFamilyRef) -> u64 {
-        self.number(family, "rocksdb.live-blob-file-garbage-size")
-    }
-
-    pub(crate) fn live_blob_bytes(&self, family: &impl AsColumnFamilyRef) -> u64 {
-        self.number(family, "rocksdb.live-blob-file-size").saturating_sub(self.blob_garbage(family))
-    }
-
-    fn compact_with(
-        &self,
-        family: &impl AsColumnFamilyRef,
-        keys: &Range<Bytes>,
-        overrides: &[Override<'_>],
-        options: &CompactOptions,
-    ) {
-        let set = |values: Vec<(&str, &str)>| {
-            if let Err(error) = self.db().set_options_cf(family, &values) {
-                tracing::warn!(%error, "cannot change the options of a compaction");
-            }
-        };
-        set(overrides.iter().map(|(name, temporary, _)| (*name, *temporary)).collect());
-        self.db().compact_range_cf_opt(family, Some(&keys.start), Some(&keys.end), options);
-        set(overrides.iter().map(|(name, _, usual)| (*name, *usual)).collect());
-    }
-
-    /// The most space that a compaction of the table files needs at one time.
-    pub(crate) fn step_bytes(&self, family: &impl AsColumnFamilyRef) -> u64 {
-        self.number(family, "rocksdb.live-sst-files-size").min(STEP_BYTES_MAX)
-    }
-
-    pub(crate) fn number(&self, family: &impl AsColumnFamilyRef, property: &str) -> u64 {
-        let value = self.db().property_int_value_cf(family, property);
-        value.ok().flatten().unwrap_or(0)
-    }
 }
 
-fn require(bytes: u64, room: u64) -> Result<(), u64> {
-    if bytes <= room { Ok(()) } else { Err(bytes) }
-}
-
-/// Makes a compaction also rewrite the files of the last level into which it merges nothing.
-pub(crate) fn last_level_too() -> CompactOptions {
-    let mut options = CompactOptions::default();
-    options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
-    options
+/// Compacts `keys`, and then rewrites the blob files if they have much garbage.
+fn reclaim_family(family: &Family<'_>, keys: &Range<Bytes>, room: &dyn Fn() -> u64) -> Result<(), u64> {
+    family.compact_tables(keys, &CompactOptions::default(), room)?;
+    if family.has_much_garbage() { family.rewrite_blobs(room) } else { Ok(()) }
 }
 
 /// Whether the files of a partition have a deletion for every second row.
@@ -300,7 +160,6 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let options = StoreOptions::default();
         let stores = PartitionStores::open(directory.path(), options).unwrap();
-        stores.allow_blobs();
         let mut store = stores.partition(PartitionId(0)).unwrap();
         let key = |number| vec![table as u8, number];
         let values = || stores.property("rocksdb.live-blob-file-size").unwrap() / VALUE_BYTES;
@@ -356,7 +215,6 @@ mod tests {
     fn deleted_values_free_their_files_as_far_as_there_is_room() {
         let directory = tempfile::tempdir().unwrap();
         let stores = PartitionStores::open(directory.path(), StoreOptions::default()).unwrap();
-        stores.allow_blobs();
         let mut store = stores.partition(PartitionId(0)).unwrap();
         for row in 0..20 {
             store.put(vec![1, row], value(row.into()));

@@ -174,8 +174,8 @@ impl LoadedRows<'_> {
         let options = without_wal();
         let family = self.shared.stores.family(self.shared.spare_name());
         let written = family.and_then(|family| match value {
-            Some(value) => db.put_cf_opt(&family, key, value, &options),
-            None => db.delete_cf_opt(&family, key, &options),
+            Some(value) => db.put_cf_opt(&family.handle, key, value, &options),
+            None => db.delete_cf_opt(&family.handle, key, &options),
         });
         self.failure = self.failure.take().or(written.err());
     }
@@ -185,7 +185,7 @@ impl Store for LoadedRows<'_> {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         let stores = &self.shared.stores;
         let family = stores.family(self.shared.spare_name());
-        let value = family.and_then(|family| stores.db().get_cf(&family, key));
+        let value = family.and_then(|family| stores.db().get_cf(&family.handle, key));
         let value = value.map_err(|error| self.shared.other_error("read a replacement", error))?;
         Ok(value.map(Bytes::from))
     }
@@ -210,7 +210,7 @@ impl Store for LoadedRows<'_> {
         let stores = &self.shared.stores;
         let family = stores.family(self.shared.spare_name());
         let scanned = family.and_then(|family| {
-            let rows = stores.db().raw_iterator_cf_opt(&family, bounds(from, to));
+            let rows = stores.db().raw_iterator_cf_opt(&family.handle, bounds(from, to));
             merge::scan(&[], Some(rows), from, to, visit)
         });
         scanned.map_err(|source| self.shared.other_error("read a replacement", source))

@@ -10,13 +10,13 @@ use abide_types::{Epoch, Lsn, PartitionId};
 use bytes::Bytes;
 use parking_lot::{Condvar, Mutex};
 use rocksdb::{
-    AsColumnFamilyRef, BoundColumnFamily, DBRawIteratorWithThreadMode, FlushOptions, ReadOptions, ReadTier, WriteBatch,
-    WriteOptions,
+    BoundColumnFamily, DBRawIteratorWithThreadMode, FlushOptions, ReadOptions, ReadTier, WriteBatch, WriteOptions,
 };
 
-use crate::blobs::{BlobFile, Blobs, FILES_PROPERTY, Occasion, Written};
+use crate::blobs::{BlobFile, FILES_PROPERTY, Occasion, Written};
 use crate::engine::Db;
 use crate::error::{OpenError, is_damage};
+use crate::family::Family;
 use crate::filters;
 use crate::health::Health;
 use crate::layout::{APPLIED_KEY, FORMAT, decode_applied, encode_applied};
@@ -39,7 +39,6 @@ pub(crate) struct Shared {
     pub settled: Condvar,
     /// The number of bytes written to RocksDB since the last flush started.
     pub unflushed_bytes: AtomicUsize,
-    blobs: Mutex<Blobs>,
     /// Whether the new files of the column family [split their filters](crate::filters).
     splits_filters: AtomicBool,
 }
@@ -136,7 +135,6 @@ impl Shared {
             }),
             settled: Condvar::new(),
             unflushed_bytes: AtomicUsize::new(0),
-            blobs: Mutex::default(),
             splits_filters: AtomicBool::new(false),
         })
     }
@@ -173,30 +171,20 @@ impl Shared {
     }
 
     /// Adapts the format of new files to the size of the partition and to `written`. Call it before each write.
-    pub fn adjust_format(&self, family: &impl AsColumnFamilyRef, written: Written) {
-        let db = self.stores.db();
-        self.blobs.lock().note(written);
+    pub fn adjust_format(&self, family: &Family<'_>, written: Written) {
+        family.note(written);
         if self.splits_filters.load(Ordering::Relaxed) || !self.stores.needs_split_filters(family) {
             return;
         }
-        match db.set_options_cf(family, &[filters::SPLIT]) {
+        match self.stores.db().set_options_cf(&family.handle, &[filters::SPLIT]) {
             Ok(()) => self.splits_filters.store(true, Ordering::Relaxed),
             // The write succeeds with whole filters as well.
             Err(error) => tracing::warn!(%error, "cannot change the options for filters"),
         }
     }
 
-    /// Decides how the next flush and the compactions use blob files; see [`Blobs::adjust`].
-    pub fn adjust_blobs(&self, family: &impl AsColumnFamilyRef, occasion: Occasion) {
-        if self.stores.allows_blobs() {
-            let rewrites = self.stores.full_disk.blob_rewrites.load(Ordering::Relaxed);
-            self.blobs.lock().adjust(self.stores.db(), family, occasion, rewrites);
-        }
-    }
-
-    /// Forgets what [`Self::adjust_format`] and [`Self::adjust_blobs`] have set, because the column family is dropped.
+    /// Forgets what [`Self::adjust_format`] has set, because the column family is dropped.
     pub fn reset_format(&self) {
-        *self.blobs.lock() = Blobs::default();
         self.splits_filters.store(false, Ordering::Relaxed);
     }
 
@@ -298,27 +286,26 @@ impl Shared {
         let family = self.stores.family(&self.family)?;
         let mut batch = WriteBatch::with_capacity_bytes(frozen.overlay.bytes());
         let applied = encode_applied(frozen.applied, frozen.history);
-        batch.put_cf(&family, APPLIED_KEY, applied);
+        batch.put_cf(&family.handle, APPLIED_KEY, applied);
         let mut written = Written::default();
         let mut deleted_pieces = 0;
         for (key, row) in frozen.overlay.iter() {
             written.add(row.value.as_deref().unwrap_or_default());
             match &row.value {
-                Some(value) => batch.put_cf(&family, key, value),
+                Some(value) => batch.put_cf(&family.handle, key, value),
                 // The row was created and deleted since the last spill. If it does not exist below,
                 // skip the deletion, which scans would have to step over. The check uses bloom
                 // filters and not the disk.
-                None if row.below == Below::Unknown && !db.key_may_exist_cf(&family, key) => {}
+                None if row.below == Below::Unknown && !db.key_may_exist_cf(&family.handle, key) => {}
                 None => {
                     deleted_pieces += u64::from(Tables::of(key) == Table::Piece as u8);
-                    batch.delete_cf(&family, key);
+                    batch.delete_cf(&family.handle, key);
                 }
             }
         }
         self.adjust_format(&family, written);
         // Large values are written once, so collecting more of them in memory gains nothing.
-        let large_bytes = if self.stores.allows_blobs() { written.large_bytes } else { 0 };
-        let weight = batch.size_in_bytes() + large_bytes * (LARGE_WEIGHT - 1);
+        let weight = batch.size_in_bytes() + written.large_bytes * (LARGE_WEIGHT - 1);
         self.unflushed_bytes.fetch_add(weight, Ordering::Relaxed);
         let mut options = WriteOptions::default();
         options.disable_wal(true);
@@ -349,15 +336,15 @@ impl Shared {
 
     /// Flushes the spilled rows to files, even in a simulation. Waits for the flush if `wait` is set.
     pub fn write_files(&self, wait: bool) -> Result<(), rocksdb::Error> {
-        let Some(family) = self.family() else {
+        let Some(family) = self.stores.existing_family(&self.family) else {
             return Ok(());
         };
         self.stores.check_descriptors()?;
-        self.adjust_blobs(&family, Occasion::Flush);
+        family.adjust(Occasion::Flush);
         self.unflushed_bytes.store(0, Ordering::Relaxed);
         let mut options = FlushOptions::default();
         options.set_wait(wait);
-        self.stores.db().flush_cf_opt(&family, &options)
+        self.stores.db().flush_cf_opt(&family.handle, &options)
     }
 
     /// The applied LSN in the files. Memtables are flushed completely and in order, so all earlier

@@ -9,15 +9,14 @@ use std::time::Duration;
 
 use abide_types::{Lsn, PartitionId};
 use parking_lot::Mutex;
-use rocksdb::{
-    AsColumnFamilyRef, BoundColumnFamily, ColumnFamilyDescriptor, DEFAULT_COLUMN_FAMILY_NAME, Options, WriteBatch,
-    WriteOptions,
-};
+use rocksdb::{ColumnFamilyDescriptor, DEFAULT_COLUMN_FAMILY_NAME, Options, WriteBatch, WriteOptions};
 
+use crate::blobs::Blobs;
 use crate::current::{self, CURRENT_FILE};
 use crate::deleted_pieces::DeletedPieces;
 use crate::engine::{Budget, Db, Parallelism, Settings};
 use crate::error::{OpenError, is_damage, is_no_space, is_out_of_files};
+use crate::family::Family;
 use crate::full_disk::FullDisk;
 use crate::health::Health;
 use crate::idle::Idle;
@@ -114,7 +113,8 @@ pub struct PartitionStores {
     open: Mutex<BTreeSet<PartitionId>>,
     /// The memory used by all overlays, as of each partition's last maintenance.
     overlays_bytes: AtomicUsize,
-    allows_blobs: AtomicBool,
+    /// By the name of the column family.
+    blobs: Mutex<BTreeMap<String, Arc<Mutex<Blobs>>>>,
     allows_split_filters: AtomicBool,
     pub(crate) full_disk: FullDisk,
     pub(crate) spill_requests: SpillRequests,
@@ -175,18 +175,13 @@ impl PartitionStores {
             reads: AtomicUsize::new(0),
             open: Mutex::default(),
             overlays_bytes: AtomicUsize::new(0),
-            allows_blobs: AtomicBool::new(false),
+            blobs: Mutex::default(),
             allows_split_filters: AtomicBool::new(false),
             full_disk: FullDisk::default(),
             spill_requests: SpillRequests::default(),
             idle: Mutex::default(),
             deleted_pieces: Mutex::default(),
         }))
-    }
-
-    /// Writes large values in the format of `Feature::BlobFiles` from now on.
-    pub fn allow_blobs(&self) {
-        self.allows_blobs.store(true, Ordering::Relaxed);
     }
 
     /// Writes the files of large partitions in the format of `Feature::SplitFilters` from now on.
@@ -228,6 +223,9 @@ impl PartitionStores {
 
     /// Deletes a column family with all its rows, if it exists.
     pub(crate) fn drop_family(&self, name: &str) -> Result<(), rocksdb::Error> {
+        // The lock keeps a later family of that name from getting the state of this one.
+        let mut blobs = self.blobs.lock();
+        blobs.remove(name);
         if self.db.cf_handle(name).is_some() { self.db.drop_cf(name) } else { Ok(()) }
     }
 
@@ -237,7 +235,7 @@ impl PartitionStores {
             return Ok(());
         }
         self.check_descriptors()?;
-        self.db.flush_cf(&self.family(name)?)
+        self.db.flush_cf(&self.family(name)?.handle)
     }
 
     /// Whether a column family has a row, or is too damaged to tell.
@@ -307,12 +305,10 @@ impl PartitionStores {
         if self.options.simulation.is_some() {
             return Simulation::PARTITION_BYTES;
         }
-        let Some(family) = self.db.cf_handle(&family_name(partition)) else {
+        let Some(family) = self.existing_family(&family_name(partition)) else {
             return 0;
         };
-        let number = |property| self.number(&family, property);
-        let blobs = number("rocksdb.live-blob-file-size").saturating_sub(number("rocksdb.live-blob-file-garbage-size"));
-        blobs + number("rocksdb.live-sst-files-size") + number("rocksdb.cur-size-all-mem-tables")
+        family.live_blob_bytes() + family.table_bytes() + family.number("rocksdb.cur-size-all-mem-tables")
     }
 
     /// Compacts all open partitions into as few files as possible. Blocks for about the time that
@@ -344,14 +340,21 @@ impl PartitionStores {
     }
 
     /// Returns the column family with this name, and creates it if it does not exist.
-    pub(crate) fn family(&self, name: &str) -> Result<Arc<BoundColumnFamily<'_>>, rocksdb::Error> {
+    pub(crate) fn family(&self, name: &str) -> Result<Family<'_>, rocksdb::Error> {
         loop {
-            if let Some(family) = self.db.cf_handle(name) {
+            if let Some(family) = self.existing_family(name) {
                 return Ok(family);
             }
             self.check_descriptors()?;
             self.db.create_cf(name, &self.family_options)?;
         }
+    }
+
+    pub(crate) fn existing_family(&self, name: &str) -> Option<Family<'_>> {
+        let mut blobs = self.blobs.lock();
+        let handle = self.db.cf_handle(name)?;
+        let blobs = blobs.entry(name.to_owned()).or_insert_with(|| Arc::new(Mutex::new(Blobs::new())));
+        Some(Family { stores: self, handle, blobs: Arc::clone(blobs) })
     }
 
     /// Fails if few file descriptors are left. Call it before RocksDB creates files, because RocksDB handles that
@@ -412,9 +415,9 @@ impl PartitionStores {
     }
 
     /// Whether a column family may and should [split its filters](crate::filters).
-    pub(crate) fn needs_split_filters(&self, family: &impl AsColumnFamilyRef) -> bool {
+    pub(crate) fn needs_split_filters(&self, family: &Family<'_>) -> bool {
         self.allows_split_filters.load(Ordering::Relaxed)
-            && self.number(family, "rocksdb.live-sst-files-size") >= self.budget.split_filters_from_bytes
+            && family.table_bytes() >= self.budget.split_filters_from_bytes
     }
 
     pub(crate) fn scrubber(&self) -> Option<&Scrubber> {
@@ -433,10 +436,6 @@ impl PartitionStores {
 
     pub(crate) fn options(&self) -> &StoreOptions {
         &self.options
-    }
-
-    pub(crate) fn allows_blobs(&self) -> bool {
-        self.allows_blobs.load(Ordering::Relaxed)
     }
 
     pub(crate) fn overlays_bytes_max(&self) -> usize {

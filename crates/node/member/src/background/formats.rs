@@ -18,9 +18,6 @@ pub(crate) fn allow_in_log(view: &View, server: &LogServer) {
 }
 
 pub(crate) fn allow_in_partitions(view: &View, stores: &PartitionStores) {
-    if view.has(Feature::BlobFiles) {
-        stores.allow_blobs();
-    }
     if view.has(Feature::SplitFilters) {
         stores.allow_split_filters();
     }

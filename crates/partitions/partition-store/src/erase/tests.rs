@@ -44,7 +44,6 @@ impl Node {
     fn with_rows(counts: &[usize]) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let stores = PartitionStores::open(directory.path(), StoreOptions::default()).unwrap();
-        stores.allow_blobs();
         let fill = |(partition, count): (u16, &usize)| {
             let mut store = stores.partition(PartitionId(partition)).unwrap();
             (0..*count).for_each(|row| store.put(key(partition, row), value(partition, row)));

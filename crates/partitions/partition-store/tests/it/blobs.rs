@@ -38,7 +38,6 @@ impl Partition {
     fn new() -> Self {
         let directory = tempfile::tempdir().unwrap();
         let stores = PartitionStores::open(directory.path(), StoreOptions::default()).unwrap();
-        stores.allow_blobs();
         Self { store: stores.partition(PartitionId(0)).unwrap(), stores, _directory: directory }
     }
 

@@ -20,7 +20,6 @@ const ROWS: u32 = 2_000;
 fn open(dir: &Path) -> Arc<PartitionStores> {
     let options = StoreOptions { flush_interval: Duration::from_millis(1), ..StoreOptions::default() };
     let stores = PartitionStores::open(dir, options).unwrap();
-    stores.allow_blobs();
     stores
 }
 

@@ -143,9 +143,6 @@ fn an_export_has_the_large_values_of_its_partition_only() {
     let mut other = stores.partition(PartitionId(4)).unwrap();
     let value = |lsn: u64| vec![lsn as u8; 10_000];
     for lsn in 1..=3 {
-        if lsn == 2 {
-            stores.allow_blobs();
-        }
         for store in [&mut store, &mut other] {
             store.put(key(lsn), value(lsn));
             store.set_applied(Lsn(lsn));
@@ -155,7 +152,7 @@ fn an_export_has_the_large_values_of_its_partition_only() {
     let exported = export(&mut store, &dir.path().join("export"));
     let exported = exported.recv().unwrap().unwrap();
     let blobs = exported.files.iter().filter(|name| name.ends_with(".blob"));
-    assert_eq!(blobs.count(), 2);
+    assert_eq!(blobs.count(), 3);
     let expected = (1..=3).map(|lsn| (key(lsn), value(lsn)));
     assert_eq!(rows(&exported.dir), expected.collect());
 }
@@ -164,7 +161,6 @@ fn an_export_has_the_large_values_of_its_partition_only() {
 fn deleted_large_values_free_their_space() {
     let dir = TempDir::new().unwrap();
     let stores = PartitionStores::open(dir.path(), options()).unwrap();
-    stores.allow_blobs();
     let mut store = stores.partition(PARTITION).unwrap();
     let mut compacted_bytes = |lsn, change: &dyn Fn(&mut PartitionStore)| {
         change(&mut store);

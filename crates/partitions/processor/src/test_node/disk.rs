@@ -44,7 +44,6 @@ impl Disk {
     /// Like [`Self::with_damaged_value`], with another key for the damaged row.
     pub(crate) fn with_damaged_value_of(key: Bytes) -> Self {
         let disk = Self::new();
-        disk.stores.allow_blobs();
         let mut store = disk.store();
         store.put(key, vec![7; 8000]);
         write(&mut store, Lsn(9), "row 1");

@@ -88,9 +88,6 @@ fn partition_formats(missing: Option<Feature>) -> Vec<Feature> {
     drop((store, stores));
 
     let mut formats = Vec::new();
-    if has_extension(dir.path(), "blob") {
-        formats.push(Feature::BlobFiles);
-    }
     let mut option_files = files(dir.path()).filter(|file| file.to_str().unwrap().contains("/OPTIONS-"));
     if option_files.any(|file| fs::read_to_string(file).unwrap().contains("partition_filters=true")) {
         formats.push(Feature::SplitFilters);
@@ -107,7 +104,6 @@ fn a_log_server_writes_only_enabled_formats() {
 
 #[test]
 fn a_partition_writes_only_enabled_formats() {
-    assert_eq!(partition_formats(None), [Feature::BlobFiles, Feature::SplitFilters]);
-    assert_eq!(partition_formats(Some(Feature::SplitFilters)), [Feature::BlobFiles]);
-    assert_eq!(partition_formats(Some(Feature::BlobFiles)), [Feature::SplitFilters]);
+    assert_eq!(partition_formats(None), [Feature::SplitFilters]);
+    assert_eq!(partition_formats(Some(Feature::SplitFilters)), []);
 }
