@@ -24,6 +24,8 @@ const RETRY_AFTER: Duration = Duration::from_secs(60);
 const CHECK_AFTER: Duration = Duration::from_secs(60 * 60);
 /// The number of damaged backups that the document names.
 const DAMAGED_MAX: usize = 8;
+/// The failure of a run that has lost its claim.
+const INTERRUPTED: &str = "the run was interrupted, because its node stopped, stalled or could not reach the metadata";
 
 /// The metadata document [`keys::BACKUPS`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -252,11 +254,19 @@ impl Schedule {
 
     /// Claims a run. Returns the claim of the last one, if that was interrupted.
     pub fn begin(&mut self, id: &str, url: &str) -> Option<Claim> {
+        self.note_interruption();
         self.is_run_wanted = false;
         if !self.is_listed && self.unlisted_run.is_none() {
             self.unlisted_run = self.claim.as_ref().map(|claim| claim.id.clone());
         }
         self.claim.replace(Claim { id: id.to_owned(), url: url.to_owned(), renewals: 0 })
+    }
+
+    /// Counts the run that has the claim as failed. The claim stays, because its requests can still be on their way.
+    pub fn note_interruption(&mut self) {
+        if self.claim.as_ref().is_some_and(|claim| Some(&claim.url) == self.url()) {
+            INTERRUPTED.clone_into(&mut self.failure);
+        }
     }
 
     /// Notes the backup of the current run.
@@ -353,6 +363,23 @@ mod tests {
         schedule.begin("interrupted", "a");
         schedule.backed_up(2 * HOUR);
         assert_eq!(next(&schedule, 2 * HOUR + 1), (true, false));
+    }
+
+    #[test]
+    fn an_interrupted_run_counts_as_failed_until_another_one_succeeds() {
+        let mut schedule = Schedule::default();
+        schedule.set(hourly("a"), Timestamp(0));
+        schedule.begin("first", "a");
+        assert_eq!(schedule.failure, "");
+        schedule.begin("second", "a");
+        assert_eq!(schedule.failure, INTERRUPTED);
+        run(&mut schedule, "a", 1, None);
+        assert_eq!(schedule.failure, "");
+
+        schedule.begin("at the former destination", "a");
+        schedule.set(hourly("b"), Timestamp(2));
+        schedule.begin("third", "b");
+        assert_eq!(schedule.failure, "");
     }
 
     #[test]

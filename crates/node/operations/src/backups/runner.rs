@@ -74,7 +74,11 @@ impl Runner<'_> {
             Run { state: self.state, repository: self.repository, lease, schedule: &schedule, settings, abandoned };
         tokio::select! {
             biased;
-            () = lease.keep(claimed_at).boxed() => tracing::warn!(id, "a scheduled backup has lost its claim"),
+            () = lease.keep(claimed_at).boxed() => {
+                tracing::warn!(id, "a scheduled backup has lost its claim");
+                // If this fails, the next run notes it.
+                lease.change(Schedule::note_interruption).await;
+            }
             outcome = run.carry_out().boxed() => {
                 lease.change(|schedule| schedule.finish(begun, &outcome)).await;
             }
