@@ -71,13 +71,13 @@ impl Run<'_> {
             latest = id;
         }
         let history = outcome.history.insert(self.check(&backups, &known, latest).await?);
-        // A deletion whose marker stayed would block all backups for two hours.
+        // Each attempt to delete in a bucket that refuses it would leave another marker.
         backups.abandon(&known).await.map_err(failed("remove markers, so no old backups are deleted"))?;
         // After a recovery during the run, all backups that it has found are from before that recovery.
         if recovered == recoveries(&metadata.view()) {
             self.prune(&backups, &known, history).await?;
         }
-        // Fails the run if one of its markers has stayed, so that it does not block operators for an hour.
+        // Fails the run if one of its markers has stayed, so that the next run removes it.
         backups.abandon(&known).await.map_err(failed("remove markers"))?;
         // Damage to an older backup is a problem of its own, and a retry would not repair it.
         match history.problems.iter().find(|(other, error)| *other == id || !error.is_damage()) {

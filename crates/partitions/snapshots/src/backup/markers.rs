@@ -3,6 +3,9 @@
 //! A new backup reuses stored files, so no files may be deleted meanwhile. Both operations first write a marker and
 //! then look for markers of the other one, so that at least one of them aborts. A marker that was left by a crash
 //! expires after twice the time limit of its operation. Start at [`Marker::write`].
+//!
+//! A bucket can refuse to delete or to overwrite a marker. The operation then adds a second object, which says that it
+//! has ended.
 
 use std::time::Duration;
 
@@ -23,6 +26,8 @@ const MARKS: &str = "backup-marks";
 /// In the name of a marker, these precede the two parts of its [`Owner`].
 const SCHEDULE: &str = "-schedule-";
 const FOR: &str = "-for-";
+/// Precedes the name of a marker in that of the object which ends it.
+const ENDED: &str = "ended-";
 
 /// An operation on backups. Operations of different kinds exclude each other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -112,8 +117,8 @@ impl Marker {
         }
     }
 
-    /// Ends the operation by removing its marker. If the store fails, the removal is left to a background task or to
-    /// the next run of the schedule.
+    /// Ends the operation by removing its marker. If the store fails, the marker is declared ended, and its removal is
+    /// left to a background task or to the next run of the schedule.
     pub async fn remove(self) {
         if let Err(error) = self.delete().await {
             tracing::warn!(
@@ -121,6 +126,8 @@ impl Marker {
                 error = error_chain(&error),
                 "cannot remove the marker of a backup; retrying"
             );
+            // If this fails too, the store is probably unreachable, and the removal succeeds when it is back.
+            let _ = self.destination.put(&end_of(&self.path), Vec::new()).await;
             self.remove_later();
         }
     }
@@ -134,7 +141,7 @@ impl Marker {
         tokio::spawn(async move {
             while abide_clock::now() < expiry {
                 abide_clock::sleep(REMOVAL_INTERVAL).await;
-                if self.delete().await.is_ok() {
+                if self.delete().await.is_ok() && self.destination.delete(vec![end_of(&self.path)]).await.is_ok() {
                     break;
                 }
             }
@@ -174,6 +181,11 @@ pub(super) async fn ids(destination: &Destination) -> Result<Vec<String>, Reposi
     Ok(markers.keys().filter_map(|path| id_in(path)).map(str::to_owned).collect())
 }
 
+/// The path of the object which says that the operation of a marker has ended.
+fn end_of(marker: &str) -> String {
+    marker.replacen('/', &format!("/{ENDED}"), 1)
+}
+
 fn id_in(path: &str) -> Option<&str> {
     path.split_once(FOR)?.1.strip_suffix(".json")
 }
@@ -184,23 +196,24 @@ async fn refuse_if_running(
     now: Timestamp,
 ) -> Result<(), RepositoryError> {
     let prefix = format!("{MARKS}/{}-", operation.name());
-    for (path, object) in destination.list(MARKS).await? {
-        if !path.starts_with(&prefix) {
+    let objects = destination.list(MARKS).await?;
+    for (path, object) in &objects {
+        if !path.starts_with(&prefix) || objects.contains_key(&end_of(path)) {
             continue;
         }
         // The operation ended after the markers were listed.
-        let Some(stored) = destination.document(&path).await.transpose() else {
+        let Some(stored) = destination.document(path).await.transpose() else {
             continue;
         };
         // A damaged marker can still belong to a running operation.
-        let marker = stored.and_then(|stored| decode::<MarkerDocument>(&path, &stored.bytes));
+        let marker = stored.and_then(|stored| decode::<MarkerDocument>(path, &stored.bytes));
         let age = now.since(marker.map_or(object.modified_at, |marker| Timestamp(marker.at)));
         if age < operation.expires_after() {
             return Err(RepositoryError::Busy {
                 what: operation.name(),
                 seconds: age.as_secs(),
                 url: destination.url().to_owned(),
-                marker: path,
+                marker: path.clone(),
             });
         }
     }

@@ -44,8 +44,7 @@ async fn answer(
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn scheduled_backups_go_on_and_status_says_that_none_is_deleted() {
+async fn cluster_with_bucket() -> (Cluster, Objects) {
     let objects = Objects::default();
     let bucket = Router::new().fallback(answer).layer(DefaultBodyLimit::disable()).with_state(Arc::clone(&objects));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -55,7 +54,24 @@ async fn scheduled_backups_go_on_and_status_says_that_none_is_deleted() {
         listener.local_addr().unwrap()
     );
     tokio::spawn(async move { axum::serve(listener, bucket).await });
-    let cluster = Cluster::start(1, Options::small().with_partitions(1).with_config(config)).await;
+    (Cluster::start(1, Options::small().with_partitions(1).with_config(config)).await, objects)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refused_deletion_blocks_neither_backups_nor_the_next_deletion() {
+    let (cluster, objects) = cluster_with_bucket().await;
+    for _ in 0..2 {
+        cluster.operator("backup create --to s3://vault/shop").await;
+        let manifest = objects.lock().unwrap().keys().find(|key| key.starts_with("shop/backups/")).cloned().unwrap();
+        let id = manifest.split('/').nth(2).unwrap();
+        let refused = cluster.tool(0, &["backup", "delete", id, "--at", "s3://vault/shop", "--yes"]).await;
+        assert!(refused.stderr.contains("AccessDenied"), "{refused:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn scheduled_backups_go_on_and_status_says_that_none_is_deleted() {
+    let (cluster, objects) = cluster_with_bucket().await;
     cluster.operator("backup schedule --every 2s --keep 1 --to s3://vault/shop").await;
 
     let count = |prefix: &str| objects.lock().unwrap().keys().filter(|key| key.starts_with(prefix)).count();
