@@ -156,8 +156,7 @@ impl Retained {
             }
         }
         batch.map_or(Ok(()), |batch| self.db.write(batch))?;
-        let end = frame.position + frame.payload.len() as u64;
-        self.unsealed.lock().last_frame = Some((frame.file, end));
+        self.unsealed.lock().note_frame(frame);
         Ok(trims)
     }
 

@@ -17,6 +17,7 @@ use crate::index::{RecordRange, SegmentId};
 use crate::repair::{ChainOf, Repair};
 use crate::server::LogServer;
 use crate::span::Span;
+use crate::unsealed::FileUse;
 use crate::wal::FrameCheck;
 
 /// The rate at which the scrubber reads. At this rate, a check of 100 GiB takes seven hours.
@@ -127,8 +128,8 @@ impl Scrubber {
     }
 
     async fn check_file(&mut self, file: u32, speed: ReadSpeed) {
-        if self.current_file() == Some(file) {
-            if self.has_intact_frames(file, speed).await {
+        if let Some((used, end)) = self.last_frame().filter(|(used, _)| used.file == file) {
+            if self.has_intact_frames(used, end, speed).await {
                 return;
             }
             tracing::error!(file, "the current file of the write-ahead log is damaged; continuing in another one");
@@ -156,19 +157,18 @@ impl Scrubber {
         }
     }
 
-    /// Checks the frames of the file that is being written. Returns false if one is damaged, so that a restart would
-    /// fail. Returns true without finishing if the writer leaves the file during the check.
-    async fn has_intact_frames(&self, file: u32, speed: ReadSpeed) -> bool {
+    /// Checks the frames of the file that is being written, up to byte `end`. Returns false if one is damaged, so that a
+    /// restart would fail. Returns true without finishing if the writer leaves the file during the check.
+    async fn has_intact_frames(&self, used: FileUse, end: u64, speed: ReadSpeed) -> bool {
         let begin = move |server: &LogServer| {
             let retained = &server.reader.retained;
-            let (_, end) = retained.unsealed.lock().last_frame?;
-            let path = retained.sealed.lock().path(file);
-            FrameCheck::begin(&*retained.disk, file, path, end)
+            let path = retained.sealed.lock().path(used.file);
+            FrameCheck::begin(&*retained.disk, used.file, path, end)
         };
         let mut state = self.server.blocking(begin).await;
         loop {
             let mut check = match state {
-                _ if self.current_file() != Some(file) => return true,
+                _ if self.last_frame().is_none_or(|(current, _)| current != used) => return true,
                 Some(Some(check)) if !check.is_done() => check,
                 Some(None) => return false,
                 _ => return true,
@@ -206,7 +206,11 @@ impl Scrubber {
     }
 
     fn current_file(&self) -> Option<u32> {
-        Some(self.server.reader.retained.unsealed.lock().last_frame?.0)
+        self.last_frame().map(|(used, _)| used.file)
+    }
+
+    fn last_frame(&self) -> Option<(FileUse, u64)> {
+        self.server.reader.retained.unsealed.lock().last_frame
     }
 
     /// The records in files of the write-ahead log, with the number of their file.

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use abide_types::{Epoch, Lsn, PartitionId};
 
 use crate::index::{Location, Run, SegmentId};
-use crate::wal::FullFile;
+use crate::wal::{Frame, FullFile};
 
 /// The positions of the records that the database neither stores nor indexes yet.
 #[derive(Default)]
@@ -16,12 +16,27 @@ pub(crate) struct Unsealed {
     runs: BTreeMap<(SegmentId, u32), Run>,
     /// The full files that wait to be sealed or copied, the oldest first.
     pub full: VecDeque<FullFile>,
-    /// The number of the file with the last frame, and the byte position at which that frame ends. `None` once that
-    /// file has been sealed or copied.
-    pub last_frame: Option<(u32, u64)>,
+    /// The file with the last frame, and the byte position at which that frame ends. `None` once that file has been
+    /// sealed or copied.
+    pub last_frame: Option<(FileUse, u64)>,
+}
+
+/// One use of a file. A file that was copied is written again from its beginning, under the same number.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct FileUse {
+    pub file: u32,
+    /// The number of the first frame that was noted in this use.
+    since: u64,
 }
 
 impl Unsealed {
+    /// Notes the frame that was written last.
+    pub(crate) fn note_frame(&mut self, frame: &Frame<'_>) {
+        let continued = self.last_frame.map(|(used, _)| used).filter(|used| used.file == frame.file);
+        let used = continued.unwrap_or(FileUse { file: frame.file, since: frame.number });
+        self.last_frame = Some((used, frame.position + frame.payload.len() as u64));
+    }
+
     /// Adds a record at the end of its segment. `committed` is the commit position that was stored with it.
     pub(crate) fn add(&mut self, record: Location, committed: Lsn) {
         let empty =
@@ -49,7 +64,7 @@ impl Unsealed {
     pub(crate) fn pop(&mut self) -> Option<FullFile> {
         let full = self.full.pop_front()?;
         self.runs.retain(|_, run| run.file != full.file.number());
-        self.last_frame.take_if(|(file, _)| *file == full.file.number());
+        self.last_frame.take_if(|(used, _)| used.file == full.file.number());
         Some(full)
     }
 

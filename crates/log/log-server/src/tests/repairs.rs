@@ -7,6 +7,7 @@ use std::time::Duration;
 use abide_clock::timeout;
 use abide_log::{LocalLog as _, LogClient, Segment, SegmentReplica};
 use abide_types::{Lsn, NodeId};
+use futures::FutureExt as _;
 
 use super::harness::{FIRST, LOG, Leader, Mode, OTHER, Operation, Peers, SECOND, Server, chain};
 use crate::{Disk as _, Scrubber};
@@ -187,6 +188,32 @@ fn a_frame_that_exceeds_one_read_is_not_taken_for_damage() {
     let (mut scrubber, _) = scrubber(&server, &[FIRST]);
     server.run(scrubber.check_all());
     assert_eq!(server.disk.files("journal"), files);
+}
+
+#[test]
+fn a_file_that_is_used_again_during_its_check_is_not_taken_for_damage() {
+    // Two records fill a file, and each needs a step of the check.
+    let leader = Leader { record_bytes: 1 << 20, ..FIRST };
+    let server = Server::with_options(Mode::EarlierFormat, |options| options.wal_file_bytes = 5 << 19);
+    let mut lsns = 1..;
+    let mut append = || {
+        let lsn = lsns.next().unwrap();
+        server.send(leader.append(lsn..lsn + 1));
+        server.log.reader.retained.unsealed.lock().last_frame.unwrap().0.file
+    };
+    append();
+    let checked = append();
+    let (mut scrubber, _) = scrubber(&server, &[FIRST]);
+    let mut check = pin!(scrubber.check_all());
+    // It pauses after its first step.
+    assert_eq!(check.as_mut().now_or_never(), None);
+
+    assert_ne!(append(), checked);
+    assert!((0..20).any(|_| append() == checked), "the file is used again");
+    let files = server.disk.files("journal");
+    server.run(check);
+    assert_eq!(server.disk.files("journal"), files);
+    assert_eq!(append(), checked);
 }
 
 #[test]
