@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use abide_partition_client::api::{NewInvocation, Produced};
 use abide_schema::Schema;
-use abide_types::{ConcurrencyScope, HandlerKind, ServiceKeys, Timestamp, check_name, parse_limit_key};
+use abide_types::{ConcurrencyScope, HandlerKind, ServiceKeys, Timestamp, call_limits, check_name, parse_limit_key};
 
 use crate::proto::{IngestionDefaults, IngestionInvocation};
 use crate::rejection::RecordError;
@@ -50,12 +50,15 @@ pub(crate) fn invocation(
         or_default(record.limit_key, &defaults.limit_key),
     )?;
     let scope = concurrency_scope.as_ref().map(|scoped| scoped.scope.as_str());
+    let headers = headers(&defaults.headers, record.additional_headers);
+    call_limits::check_key(key.as_deref().unwrap_or_default())?;
+    call_limits::check_headers(idempotency_key.as_deref(), headers.iter().map(|(name, value)| (name, value)))?;
     let target = handler.target(key);
     let invocation = NewInvocation {
         id: target.id(keys, scope, idempotency_key.as_deref(), unique),
         target,
         concurrency_scope,
-        headers: headers(&defaults.headers, record.additional_headers),
+        headers,
         input: record.payload,
         retention: handler.retention(idempotency_key.is_some()),
         idempotency_key,

@@ -2,7 +2,7 @@
 
 use abide_access::Denied;
 use abide_schema::ResolveError;
-use abide_types::{LimitKeyError, NameError};
+use abide_types::{LimitKeyError, NameError, call_limits};
 
 use crate::proto;
 
@@ -29,6 +29,8 @@ pub(crate) enum RecordError {
     Missing(&'static str),
     #[error("a service has no `key`")]
     KeyOfService,
+    #[error(transparent)]
+    TooLong(#[from] call_limits::TooLong),
     #[error("the service is not public")]
     NotPublic,
     #[error("the deployment of the service only supports removed protocol versions")]

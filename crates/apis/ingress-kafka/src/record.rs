@@ -2,7 +2,7 @@
 
 use abide_partition_client::api::{NewInvocation, Produced};
 use abide_schema::{ResolveError, Schema, Subscription};
-use abide_types::{DeploymentId, ServiceKeys};
+use abide_types::{DeploymentId, ServiceKeys, call_limits};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE;
 use bytes::Bytes;
@@ -30,6 +30,8 @@ pub(crate) struct Record {
 pub(crate) enum RecordError {
     #[error("invalid key, expected UTF-8: {0}")]
     Key(std::str::Utf8Error),
+    #[error(transparent)]
+    TooLong(#[from] call_limits::TooLong),
     #[error(transparent)]
     Resolve(#[from] ResolveError),
     #[error("service '{service}' runs only at deployment {deployment}, whose protocol version is no longer supported")]
@@ -85,7 +87,9 @@ impl Record {
         }
         let key = if handler.service_kind.is_keyed() {
             let key = self.key.as_deref().unwrap_or_default();
-            Some(std::str::from_utf8(key).map_err(RecordError::Key)?.to_owned())
+            let key = std::str::from_utf8(key).map_err(RecordError::Key)?;
+            call_limits::check_key(key)?;
+            Some(key.to_owned())
         } else {
             None
         };

@@ -118,6 +118,7 @@ fn only_keyed_services_need_a_valid_key() {
     };
     assert_eq!(target(&cart, None).unwrap(), "Cart//add");
     assert!(matches!(target(&cart, Some(b"\xff\xfe")), Err(RecordError::Key(_))));
+    assert!(matches!(target(&cart, Some(&[b'k'; 65_537])), Err(RecordError::TooLong(_))));
     let mail = subscription("Mail", "send");
     assert_eq!(target(&mail, Some(b"\xff\xfe")).unwrap(), "Mail/send");
     let gone = subscription("Mail", "gone");

@@ -3,6 +3,7 @@
 //! These are plain values. Except for the parsers, nothing here can fail, wait or log. Start at
 //! [`InvocationId`] for the IDs that clients see, and at [`Lsn`] for log positions.
 
+pub mod call_limits;
 mod code_version;
 mod codec;
 pub mod concurrency;

@@ -12,7 +12,7 @@ use abide_partition_client::api::{NewInvocation, ScheduleOutcome};
 use abide_partition_client::schedules::{
     BACKFILL_MAX, Backfill, Change, Empty, Pair, Run, Schedule, ScheduleDefinition, handler_of,
 };
-use abide_types::{Feature, Timestamp, check_name};
+use abide_types::{Feature, Timestamp, call_limits, check_name};
 use axum::extract::{Extension, Path, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
@@ -254,6 +254,9 @@ fn check(
             _ => {}
         }
     }
+    let headers = definition.headers.iter().map(|header| (&header.name, &header.value));
+    call_limits::check_headers(None, headers).map_err(|error| error.to_string())?;
+    call_limits::check_key(definition.key.as_deref().unwrap_or_default()).map_err(|error| error.to_string())?;
     let schema = context.schema();
     let handler = handler_of(&schema, definition).map_err(|error| error.to_string())?;
     let input = handler.input.check(content_type, &definition.payload);

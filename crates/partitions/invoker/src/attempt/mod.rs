@@ -11,6 +11,7 @@ pub(crate) mod head;
 pub(crate) mod hold;
 pub(crate) mod idle_limits;
 mod interruptions;
+mod lengths;
 mod overlap;
 mod plan;
 mod replay;

@@ -16,6 +16,7 @@ use prost::Message;
 use tokio::sync::watch;
 
 use crate::api::{Attempt, Effect, LargeValue, PinnedDeployment, RelatedCommand, ResolvedTarget, Retry, ToAttempt};
+use crate::attempt::lengths::check_lengths;
 use crate::attempt::plan::Plan;
 use crate::attempt::shared::Shared;
 use crate::attempt::waits::{Awaited, Waits};
@@ -275,6 +276,8 @@ impl Session {
             .and_then(|command| {
                 self.check_permission(ty)?;
                 self.check_awakeable(&command)?;
+                check_lengths(&command)
+                    .map_err(|error| AttemptError::coded(ErrorCode::Rt0017, format!("{ty}: {error}")))?;
                 Ok((self.callee(&command)?, wakes_up_at(&command)))
             })
             .map_err(|error| error.related_to(related(entry.command_name())))?;

@@ -411,6 +411,22 @@ async fn a_call_to_a_plain_service_with_a_key_is_rejected() {
 }
 
 #[tokio::test]
+async fn a_call_of_a_handler_has_the_limits_of_the_ingress() {
+    let call = proto::CallCommand { service_name: "Flow".into(), handler_name: "run".into(), ..Default::default() };
+    let long_key = proto::CallCommand { key: "k".repeat(65_537), ..call.clone() };
+    let refusal = expect![[r#"
+        failed RT0017 [500] Call: too long: 65537 bytes in the key, the limit is 65536 RelatedCommand { index: Some(1), name: None, ty: Some(1037) }
+    "#]];
+    check("Plain", "h", 6, message(MessageType::Call, &long_key), refusal).await;
+    let header = proto::Header { key: "a".into(), value: "v".repeat(300_000) };
+    let long_head = proto::CallCommand { headers: vec![header], idempotency_key: Some("k".repeat(300_000)), ..call };
+    let refusal = expect![[r#"
+        failed RT0017 [500] Call: too long: 600001 bytes in the headers and the idempotency key, the limit is 417792 RelatedCommand { index: Some(1), name: None, ty: Some(1037) }
+    "#]];
+    check("Plain", "h", 6, message(MessageType::Call, &long_head), refusal).await;
+}
+
+#[tokio::test]
 async fn the_second_proposal_for_a_run_is_ignored() {
     let frames = join([run(1), proposal(1, "a"), proposal(1, "b"), output("1"), end()]);
     check(
