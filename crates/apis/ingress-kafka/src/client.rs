@@ -130,10 +130,14 @@ pub(crate) fn limit_prefetch(properties: &mut KafkaProperties, share_bytes: usiz
     properties.entry("queued.max.messages.kbytes".to_owned()).or_insert_with(|| kib.to_string());
 }
 
+/// Whether the group has the protocol of Kafka 4, in which the broker assigns the partitions. The client ignores case.
+pub(crate) fn has_consumer_protocol(properties: &KafkaProperties) -> bool {
+    properties.get("group.protocol").is_some_and(|protocol| protocol.eq_ignore_ascii_case("consumer"))
+}
+
 fn config(properties: &KafkaProperties, environment_has_authorities: bool) -> ClientConfig {
     let mut config = ClientConfig::new();
-    let broker_decides = properties.get("group.protocol").is_some_and(|protocol| protocol == "consumer");
-    let sessions = if broker_decides { &[][..] } else { &SESSIONS[..] };
+    let sessions = if has_consumer_protocol(properties) { &[][..] } else { &SESSIONS[..] };
     for (name, value) in DEFAULTS.iter().chain(sessions) {
         config.set(*name, *value);
     }

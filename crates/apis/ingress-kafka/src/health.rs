@@ -10,6 +10,7 @@ use abide_schema::KafkaProperties;
 use rdkafka::Statistics;
 use tokio::time::Instant;
 
+use crate::client::has_consumer_protocol;
 use crate::position::Extent;
 
 /// Good samples in a row that prove a recovery. One could fall between joining and a failing fetch.
@@ -33,9 +34,19 @@ pub(crate) struct Sample {
     /// The number of all partitions of the topic; 0 if the client does not know them.
     pub(crate) partitions: u32,
     has_coordinator: bool,
-    is_member: bool,
+    membership: Membership,
     /// For each partition whose broker is connected: how long a request has had no response.
     silence: BTreeMap<i32, Duration>,
+}
+
+/// How far the client has joined its group.
+#[derive(Debug, Default, Clone, Copy)]
+enum Membership {
+    /// It has never had an assignment. In the protocol `consumer`, a member stays so until it gets a partition.
+    #[default]
+    Unassigned,
+    Rebalancing,
+    Steady,
 }
 
 impl Sample {
@@ -43,7 +54,11 @@ impl Sample {
         let group = statistics.cgrp.as_ref();
         let mut sample = Self {
             has_coordinator: group.is_some_and(|group| group.state == "up"),
-            is_member: group.is_some_and(|group| group.join_state == "steady"),
+            membership: match group.map(|group| group.join_state.as_str()) {
+                None | Some("init") => Membership::Unassigned,
+                Some("steady") => Membership::Steady,
+                Some(_) => Membership::Rebalancing,
+            },
             ..Self::default()
         };
         let topic = statistics.topics.get(topic);
@@ -84,6 +99,7 @@ pub(crate) enum Verdict {
 /// The history of one client's samples.
 pub(crate) struct Health {
     max_silence: Duration,
+    has_consumer_protocol: bool,
     good_samples: u32,
     rebalancing_since: Option<Instant>,
     cut_off_since: Option<Instant>,
@@ -95,6 +111,7 @@ impl Health {
         let wait = wait.and_then(|millis| millis.parse().ok());
         Self {
             max_silence: wait.map_or(DEFAULT_FETCH_WAIT, Duration::from_millis) + MAX_SILENCE,
+            has_consumer_protocol: has_consumer_protocol(properties),
             good_samples: 0,
             rebalancing_since: None,
             cut_off_since: None,
@@ -126,7 +143,13 @@ impl Health {
                 return Verdict::Failing(format!("cannot reach the broker of partition {partition}"));
             }
         }
-        if !sample.is_member {
+        let is_member = match sample.membership {
+            // If the coordinator refuses the member, the client reports an error, which ends the session.
+            Membership::Unassigned => self.has_consumer_protocol,
+            Membership::Rebalancing => false,
+            Membership::Steady => true,
+        };
+        if !is_member {
             let since = *self.rebalancing_since.insert(rebalancing_since.unwrap_or(now));
             if now - since >= MAX_REBALANCE {
                 return Verdict::Failing("cannot join the consumer group".to_owned());
@@ -146,7 +169,7 @@ mod tests {
         let silence = silence.iter();
         Sample {
             has_coordinator: true,
-            is_member: true,
+            membership: Membership::Steady,
             silence: silence.map(|(broker, seconds)| (*broker, Duration::from_secs(*seconds))).collect(),
             ..Sample::default()
         }
@@ -182,10 +205,21 @@ mod tests {
     }
 
     #[test]
+    fn a_member_that_never_got_a_partition_works_only_in_the_protocol_consumer() {
+        let now = Instant::now();
+        let idle = Sample { membership: Membership::Unassigned, ..member(&[]) };
+        for (protocol, works) in [("classic", false), ("consumer", true), ("CONSUMER", true)] {
+            let mut health = Health::new(&[("group.protocol".to_owned(), protocol.to_owned())].into());
+            health.judge(&idle, [], now);
+            assert_eq!(health.judge(&idle, [], now + MAX_REBALANCE) == Verdict::Working, works, "{protocol}");
+        }
+    }
+
+    #[test]
     fn only_a_long_rebalance_is_a_failure() {
         let mut health = Health::new(&KafkaProperties::new());
         let now = Instant::now();
-        let joining = Sample { is_member: false, ..member(&[]) };
+        let joining = Sample { membership: Membership::Rebalancing, ..member(&[]) };
         assert_eq!(health.judge(&joining, [], now), Verdict::Unknown);
         assert!(is_failing(&health.judge(&joining, [], now + MAX_REBALANCE)));
     }

@@ -72,11 +72,13 @@ impl Reader {
         let Some(with_files) = self.with_files.clone() else {
             return self.session(self.properties.clone(), end).await;
         };
-        let properties = with_files.get()?;
-        let mut session = std::pin::pin!(self.session(KafkaProperties::clone(&properties), end));
+        let usable = with_files.get()?;
+        let reads_files = usable.can_be_read && with_files.problem().is_none();
+        let properties = if reads_files { &self.properties } else { &usable.with_contents };
+        let mut session = std::pin::pin!(self.session(properties.clone(), end));
         tokio::select! {
             ended = &mut session => return ended,
-            () = with_files.replacement_of(&properties) => end.cancel(),
+            () = with_files.replacement_of(&usable) => end.cancel(),
         }
         session.await
     }

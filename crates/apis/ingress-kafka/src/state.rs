@@ -14,6 +14,7 @@ use crate::continuity::Continuity;
 use crate::options::KafkaOptions;
 use crate::outages::Reporter;
 use crate::start;
+use crate::tls_files::Usable;
 
 /// The first and the longest pause before a session or a conversion is retried.
 pub(crate) const RETRY_AFTER: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(10));
@@ -23,8 +24,8 @@ pub(crate) struct Reader {
     pub(crate) subscription: Subscription,
     /// Client properties of the cluster and the subscription.
     pub(crate) properties: KafkaProperties,
-    /// The same with the contents of their files, if they name any. Set when the reader runs.
-    pub(crate) with_files: Option<Renewable<KafkaProperties>>,
+    /// The files that they name, if any. Set when the reader runs.
+    pub(crate) with_files: Option<Renewable<Usable>>,
     pub(crate) options: KafkaOptions,
     pub(crate) partitions: PartitionClient,
     pub(crate) schema: watch::Receiver<Arc<Schema>>,

@@ -1,7 +1,8 @@
 //! Follows the files that the TLS properties of a client name. Start at [`follow`].
 //!
-//! The Kafka client reads them only when it is created, so a reader creates a new one when they change. The client gets
-//! their last usable contents instead of their paths, so that it can also be created while a file is broken.
+//! The Kafka client reads them only when it is created, so a reader creates a new one when they change. It understands
+//! more formats in a file than in a property, so it gets their paths. While it cannot read a file, it gets their last
+//! usable contents instead.
 
 use std::path::{Path, PathBuf};
 
@@ -25,8 +26,16 @@ const FILES: [(&str, Option<&str>); 5] = [
 /// It can also name a folder, or be the word `probe`.
 const AUTHORITY: &str = "ssl.ca.location";
 
-/// The properties with the contents of their files. `None` if the client reads no file. Blocks.
-pub(crate) fn follow(cluster: &str, properties: &KafkaProperties) -> Option<Renewable<KafkaProperties>> {
+/// The files when they were last usable.
+pub(crate) struct Usable {
+    /// The properties with the contents in place of the paths.
+    pub(crate) with_contents: KafkaProperties,
+    /// Whether the client could read the files themselves. It cannot read UTF-16, for example.
+    pub(crate) can_be_read: bool,
+}
+
+/// Returns `None` if the client reads no file. Blocks.
+pub(crate) fn follow(cluster: &str, properties: &KafkaProperties) -> Option<Renewable<Usable>> {
     properties.get("security.protocol").filter(|protocol| protocol.to_lowercase().ends_with("ssl"))?;
     let is_read = |(location, content): &(&str, Option<&str>)| {
         let is_named = |path: &String| *location != AUTHORITY || Path::new(path).is_file();
@@ -49,7 +58,11 @@ pub(crate) fn follow(cluster: &str, properties: &KafkaProperties) -> Option<Rene
             }
         }
         check_lifetime(&properties)?;
-        check(&properties).map(|()| properties)
+        let can_be_read = check(&original).is_ok();
+        if !can_be_read {
+            check(&properties)?;
+        }
+        Ok(Usable { with_contents: properties, can_be_read })
     };
     let renewable = Renewable::expect(&format!("the TLS files of the Kafka cluster '{cluster}'"), paths, parse);
     if has_only_a_path {
@@ -86,6 +99,22 @@ fn check(properties: &KafkaProperties) -> Result<(), String> {
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_client_reads_each_authority_that_it_can() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let properties = [("security.protocol", "SSL"), (AUTHORITY, file.path().to_str().unwrap())];
+        let properties = properties.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+        let plain = rcgen::generate_simple_self_signed(["ca".to_owned()]).unwrap().cert.pem();
+        let trusted = plain.replace("CERTIFICATE", "TRUSTED CERTIFICATE");
+        let utf_16 = format!("\u{feff}{plain}").encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for (content, can_be_read) in
+            [(trusted.clone().into(), true), ((plain + &trusted).into(), true), (utf_16, false)]
+        {
+            std::fs::write::<_, Vec<u8>>(&file, content).unwrap();
+            assert_eq!(follow("formats", &properties).unwrap().get().unwrap().can_be_read, can_be_read);
+        }
+    }
 
     #[test]
     fn a_broken_file_that_the_client_reads_itself_has_no_former_content() {
