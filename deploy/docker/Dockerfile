@@ -36,12 +36,12 @@ LABEL org.opencontainers.image.title="Abide" \
       org.opencontainers.image.licenses="Apache-2.0"
 COPY --from=build /out/usr/local/ /usr/local/
 COPY --from=build --chown=1000:1000 /out/abide-data/ /abide-data/
-# An empty folder. A volume that is mounted there gets its owner.
+# Empty folders. A volume that is mounted there gets their owner.
+COPY --from=build --chown=1000:1000 /out/abide-data/ /restate-data/
 COPY --from=build --chown=1000:1000 /out/abide-data/ /certificates/
 # The log of a container is not a terminal. Test harnesses of the SDKs configure the server with `RESTATE_` variables.
-# ABIDE_CONTAINER changes the defaults of `bind-ip` and `trusted-networks`. Their own variables would override the user's file.
-ENV ABIDE_BASE_DIR=/abide-data \
-    ABIDE_CONTAINER=true \
+# ABIDE_CONTAINER changes the defaults of `base-dir`, `bind-ip` and `trusted-networks`. Their own variables would override the user's file.
+ENV ABIDE_CONTAINER=true \
     ABIDE_LOG_DISABLE_ANSI_CODES=true \
     ABIDE_RESTATE_VARIABLES=true
 # Kubernetes needs a numeric user to check `runAsNonRoot`.

@@ -5,7 +5,7 @@
 
 use std::error::Error;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use abide_config::{Config, LogFormat, RESTATE_FILE_VARIABLE, Warning, adopt_restate_variables, host_name};
@@ -13,6 +13,8 @@ use abide_input::network::CONTAINER_HOST;
 use abide_input::{duration, number};
 use abide_types::{ReplicationSpec, Role};
 use clap::{ArgAction, Parser, ValueEnum};
+
+use crate::volumes::{self, DataElsewhere};
 
 /// Run a node of an Abide cluster.
 #[derive(Debug, Parser)]
@@ -24,8 +26,8 @@ pub(crate) struct Arguments {
     /// Accept `RESTATE_` environment variables, which test harnesses set for containers
     #[arg(long, env = RESTATE_VARIABLE, hide_env_values = true)]
     restate_variables: bool,
-    /// Use the defaults for a container, as the image does: bind all addresses, and trust the container's host unless
-    /// a configuration file or an advertised address is given
+    /// Use the defaults for a container, as the image does: store data on its volume, bind all addresses, and trust
+    /// the container's host unless a configuration file or an advertised address is given
     #[arg(long, env = CONTAINER_VARIABLE, hide_env_values = true)]
     container: bool,
     /// Print the effective configuration and exit
@@ -139,7 +141,7 @@ impl Arguments {
         warnings.extend(warning);
         self.apply(&mut config);
         if self.container {
-            self.apply_container_defaults(&mut config);
+            self.apply_container_defaults(&mut config)?;
         }
         if let Some(home) = std::env::home_dir() {
             config.expand_home(&home);
@@ -190,13 +192,18 @@ impl Arguments {
     }
 
     /// Variables in the image would override the user's file, so these are defaults instead.
-    fn apply_container_defaults(&self, config: &mut Config) {
+    fn apply_container_defaults(&self, config: &mut Config) -> Result<(), DataElsewhere> {
+        if self.base_dir.is_none() {
+            let configured = Some(config.base_dir.clone()).filter(|folder| *folder != Config::default().base_dir);
+            config.base_dir = volumes::base_dir(Path::new("/"), configured)?;
+        }
         config.bind_ip.get_or_insert(Ipv6Addr::UNSPECIFIED.into());
         // The test harnesses of the SDKs register their services through a published port, and cannot set variables.
         let has_file = self.config_file.is_some() || std::env::var_os(RESTATE_FILE_VARIABLE).is_some();
         if !has_file && config.advertised_address.is_none() {
             config.trusted_networks.get_or_insert_with(|| vec![CONTAINER_HOST.to_owned()]);
         }
+        Ok(())
     }
 }
 

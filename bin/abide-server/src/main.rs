@@ -7,6 +7,7 @@ mod allocators;
 mod arguments;
 mod logging;
 mod restart;
+mod volumes;
 
 use std::error::Error;
 use std::process::ExitCode;

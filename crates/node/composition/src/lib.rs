@@ -19,7 +19,7 @@ pub use crate::listen::listeners::SocketError;
 pub use crate::node::Node;
 pub use crate::reload::LoadConfig;
 pub use crate::storage::data_dir::DataDirError;
-pub use crate::storage::node_name::{AmbiguousName, name_from_data};
+pub use crate::storage::node_name::{AmbiguousName, name_from_data, stored_names};
 pub use abide_node_status::log_filter::{ApplyFilter, LogFilter};
 pub use abide_node_status::machine::sizing;
 pub use abide_node_status::metrics::catalogue;

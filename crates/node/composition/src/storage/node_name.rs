@@ -68,7 +68,7 @@ pub(crate) fn log_empty_start(config: &Config) {
 }
 
 /// The names of the nodes that have a directory in `base_dir`, in order.
-fn stored_names(base_dir: &Path) -> Vec<String> {
+pub fn stored_names(base_dir: &Path) -> Vec<String> {
     // If the directory is unusable, the start reports that when it creates the directory of the node.
     let entries = fs::read_dir(base_dir).into_iter().flatten().flatten();
     let of_nodes = entries.filter(|entry| data_dir::is_prepared(&entry.path()));
