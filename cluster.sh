@@ -12,7 +12,9 @@ usage: cluster.sh COMMAND
   start --secure [nodes] [ingress base port] [node base port]
                   the same with TLS, and tokens for clients
   stop [node]     stop all nodes, or one (2 or node2)
-  restart [node]  stop, then start with the same data
+  restart [nodes] [ingress base port] [node base port]
+                  stop all nodes, then start with the same data
+  restart node2   the same for one node
   kill node       kill a node without warning, like a crash
   pause node      suspend a node, like a stall; `resume node` continues it
   wipe node [--yes]
@@ -33,7 +35,7 @@ To start fewer nodes than before, first drain and remove the others with `abidec
 
 Each node accepts runners at port 61000 + (node port modulo 4500), or else at a free one.
 
-Configuration, logs, pids and data are in .cluster beside this script.
+Logs, pids and data are in .cluster beside this script. To configure a node, edit its file in .cluster/config.
 
 Environment:
   ABIDE_BIN                run the released programs in this folder, and build nothing
@@ -175,7 +177,6 @@ base_ports() { echo "ingress from $ingress_base_port, admin from $admin_base_por
 
 # Sets the shape from the arguments of `start`. Missing arguments keep their last values.
 set_shape() {
-    local was_ports
     load_shape
     ! is_started_once || was_nodes=$nodes
     was_ports=$(base_ports)
@@ -185,9 +186,6 @@ set_shape() {
     ingress_base_port=$(number "ingress base port" "${2:-$ingress_base_port}" 1024 65000)
     node_base_port=$(number "node base port" "${3:-$node_base_port}" 1024 65000)
     admin_base_port=$(number ABIDE_ADMIN_BASE_PORT "${ABIDE_ADMIN_BASE_PORT:-$admin_base_port}" 1024 65000)
-    if [[ -n $(running_nodes "$was_nodes") && $(base_ports) != "$was_ports" ]]; then
-        die "a cluster of $was_nodes nodes with $was_ports is running; stop it first"
-    fi
 }
 
 warn_if_ignored() {
@@ -204,7 +202,8 @@ hint: move the data to the remaining nodes first:
   cluster.sh start $was_nodes
   $ctl nodes drain$names --wait
   $ctl nodes remove$names
-  cluster.sh start $nodes"
+  cluster.sh start $nodes
+hint: to restart only one node, name it: cluster.sh restart node$nodes"
 }
 
 # Stops the nodes that are left out, and fails unless they were drained. Only a running cluster knows that.
@@ -347,49 +346,62 @@ others_have_joined() {
     return 1
 }
 
-write_config() {
-    local i=$1 j addresses=""
+config_file() { echo "$state/config/node$1.toml"; }
+
+# Far from the ports that a second cluster would choose, and above those that Linux takes for outgoing connections.
+runner_port() { echo $((61000 + $(node_port "$1") % 4500)); }
+
+# The file belongs to the user, so it has nothing that a later start would have to change.
+create_config() {
+    [[ -f $(config_file "$1") ]] || cat >"$(config_file "$1")" <<CONFIG
+# Your options for node$1. cluster.sh never changes this file; to apply it, run: cluster.sh restart node$1
+# The script sets the name, the data folder, the ports, the peers and TLS itself. cluster.sh status shows the nodes.
+
+bind-ip = "127.0.0.1"
+# location = "region.zone"
+CONFIG
+}
+
+# The script would look for the node at other ports than the file names.
+refuse_other_ports() {
+    local file own port
+    file=$(config_file "$1")
+    [[ -f $file ]] || return 0
+    own="$(ingress_port "$1") $(admin_port "$1") $(node_port "$1")"
+    while read -r port; do
+        [[ " $own " == *" $port "* ]] || die "$file sets port $port, but node$1 has the ports $own
+hint: remove that line, or choose the ports with: cluster.sh restart NODES INGRESS_BASE_PORT NODE_BASE_PORT"
+    done < <(sed -nE '/^\[(metrics|dial-in)\]/,/^\[/d; s/^ *([a-z_.-]*port|[a-z_.-]*bind.address|listen.addr) *=([^#]*[^0-9#])?([0-9]{4,5})[^0-9#]*(#.*)?$/\3/p' "$file")
+}
+
+# Exports the options that follow from the shape of the cluster. They override the node's file.
+export_options() {
+    local i=$1 j addresses=''
     for ((j = 1; j <= nodes; j++)); do
         addresses+="${addresses:+, }\"http://127.0.0.1:$(advertised_port "$j")\""
     done
-    cat >"$state/config/node$i.toml" <<CONFIG
-# Written by cluster.sh at every start.
-node-name = "node$i"
-cluster-name = "local"
-# Relative to .cluster, where the nodes are started.
-base-dir = "data"
-
-# Exactly one node of a cluster may form it; the others join. After it was wiped, it joins too.
-auto-provision = $( ((i == 1)) && ! others_have_joined && echo true || echo false)
-
-bind-ip = "127.0.0.1"
-bind-port = $(node_port "$i")
-advertised-address = "http://127.0.0.1:$(advertised_port "$i")"
-
-[ingress]
-bind-ip = "127.0.0.1"
-bind-port = $(ingress_port "$i")
-advertised-address = "$(scheme)://127.0.0.1:$(ingress_port "$i")"
-
-[admin]
-bind-ip = "127.0.0.1"
-bind-port = $(admin_port "$i")
-advertised-address = "$(scheme)://127.0.0.1:$(admin_port "$i")"
-
-[metadata-client]
-addresses = [$addresses]
-CONFIG
-    ! is_secure || cat >>"$state/config/node$i.toml" <<CONFIG
-
-[tls]
-mode = "required"
-certificate-file = "certificates/node$i.pem"
-key-file = "certificates/node$i.key"
-authority-file = "certificates/ca.pem"
-
-[access]
-mode = "required"
-CONFIG
+    # The data folder is relative to .cluster, where the nodes are started.
+    export ABIDE_NODE_NAME=node$i ABIDE_CLUSTER_NAME=${ABIDE_CLUSTER_NAME:-local} ABIDE_BASE_DIR=data
+    export ABIDE_METADATA_CLIENT__ADDRESSES="[$addresses]" ABIDE_NODES_PER_MACHINE=${ABIDE_NODES_PER_MACHINE:-$nodes}
+    # Exactly one node of a cluster may form it; the others join. After it was wiped, it joins too.
+    if ((i > 1)) || others_have_joined; then
+        export ABIDE_AUTO_PROVISION=false
+    else
+        export ABIDE_AUTO_PROVISION=${ABIDE_AUTO_PROVISION:-true}
+    fi
+    export ABIDE_ACCEPT_NEW_ADDRESS=true ABIDE_DIAL_IN__BIND_IP=${ABIDE_DIAL_IN__BIND_IP:-127.0.0.1}
+    ABIDE_BIND_PORT=$(node_port "$i")
+    ABIDE_ADVERTISED_ADDRESS=http://127.0.0.1:$(advertised_port "$i")
+    export ABIDE_BIND_PORT ABIDE_ADVERTISED_ADDRESS
+    ABIDE_INGRESS__BIND_PORT=$(ingress_port "$i")
+    ABIDE_INGRESS__ADVERTISED_ADDRESS=${ABIDE_INGRESS__ADVERTISED_ADDRESS:-$(scheme)://127.0.0.1:$ABIDE_INGRESS__BIND_PORT}
+    ABIDE_ADMIN__BIND_PORT=$(admin_port "$i")
+    ABIDE_ADMIN__ADVERTISED_ADDRESS=${ABIDE_ADMIN__ADVERTISED_ADDRESS:-$(scheme)://127.0.0.1:$ABIDE_ADMIN__BIND_PORT}
+    export ABIDE_INGRESS__BIND_PORT ABIDE_INGRESS__ADVERTISED_ADDRESS ABIDE_ADMIN__BIND_PORT ABIDE_ADMIN__ADVERTISED_ADDRESS
+    is_secure || return 0
+    export ABIDE_TLS__MODE=${ABIDE_TLS__MODE:-required} ABIDE_ACCESS__MODE=${ABIDE_ACCESS__MODE:-required}
+    export ABIDE_TLS__CERTIFICATE_FILE=certificates/node$i.pem ABIDE_TLS__KEY_FILE=certificates/node$i.key
+    export ABIDE_TLS__AUTHORITY_FILE=certificates/ca.pem
 }
 
 # Creates an authority, and a certificate for each node that has none.
@@ -413,16 +425,14 @@ admin_token() {
     cat "$file"
 }
 
-launch_node() {
-    # Far from the ports that a second cluster would choose, and above those that Linux takes for outgoing connections.
-    local port=$((61000 + $(node_port "$1") % 4500))
+launch_node() (
+    local port
+    port=$(runner_port "$1")
     ! port_is_taken "$port" || { say "warning: another program uses port $port, so node$1 accepts runners at another one until its next start"; port=0; }
-    write_config "$1"
-    # Not in the file, because earlier versions would reject the options there.
-    ABIDE_NODES_PER_MACHINE=${ABIDE_NODES_PER_MACHINE:-$nodes} ABIDE_DIAL_IN__BIND_PORT=$port \
-        ABIDE_DIAL_IN__BIND_IP=${ABIDE_DIAL_IN__BIND_IP:-127.0.0.1} ABIDE_ACCEPT_NEW_ADDRESS=true \
-        launch "node$1" "$binaries/abide-server" --config-file "$state/config/node$1.toml"
-}
+    create_config "$1"
+    export_options "$1"
+    ABIDE_DIAL_IN__BIND_PORT=$port launch "node$1" "$binaries/abide-server" --config-file "$(config_file "$1")"
+)
 
 # A node that was removed exits as long as it has its data. This keeps the data elsewhere, and starts a new node.
 replace_if_removed() {
@@ -446,6 +456,7 @@ start_nodes() {
         if pid_of "node$i" >/dev/null; then
             say "node$i is running"
         else
+            refuse_other_ports "$i"
             refuse_taken_ports "$i"
             missing+=("$i")
         fi
@@ -493,18 +504,31 @@ hint: if several nodes were wiped, run cluster.sh recover"
     done
 }
 
-start() {
-    local secure='' argument
+# Reads the arguments of `start` and `restart`, and finds the programs. Sets the shape, `was_ports` and `secure`.
+prepare_start() {
+    local argument
+    secure=''
     for argument in "$@"; do
         shift
         if [[ $argument == --secure ]]; then secure=1; else set -- "$@" "$argument"; fi
     done
-    (($# <= 3)) || misused "start takes at most three arguments"
+    (($# <= 3)) || misused "$command takes at most three arguments"
     set_shape "$@"
     if [[ -n $secure ]] && ! is_secure && is_started_once; then
         die "a cluster without TLS exists; run cluster.sh clean first"
     fi
     find_binaries
+}
+
+start() {
+    prepare_start "$@"
+    if [[ -n $(running_nodes "$was_nodes") && $(base_ports) != "$was_ports" ]]; then
+        die "a cluster of $was_nodes nodes with $was_ports is running; stop it first, or use restart"
+    fi
+    finish_start
+}
+
+finish_start() {
     if [[ -n $secure ]] || is_secure; then create_certificates; fi
     start_nodes
     status
@@ -542,9 +566,25 @@ stop() {
     say "stopped"
 }
 
+shrink_at_former_ports() {
+    local node_base_port
+    read -r _ _ node_base_port _ <"$state/shape"
+    shrink
+}
+
+# Stops no node before the arguments and the files are checked, and the programs are built.
 restart() {
-    stop "$@"
-    start
+    local i one=()
+    if [[ ${1:-} == node* ]]; then
+        (($# == 1)) || misused "restart takes one node, or the arguments of start"
+        one=("$(node_named "$1")")
+        shift
+    fi
+    prepare_start "$@"
+    for ((i = 1; i <= nodes; i++)); do refuse_other_ports "$i"; done
+    if ((nodes < was_nodes)) && pid_of node1 >/dev/null; then shrink_at_former_ports; fi
+    (stop ${one[@]+"${one[@]}"})
+    finish_start
 }
 
 # Simulate crashes and stalls.

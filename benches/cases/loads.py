@@ -119,7 +119,7 @@ def measure_restart(measuring: Round) -> None:
         time.sleep(5)
         with bench.start_load("counter", rate_of(100), 15, 1, bench.cluster.nodes[1:]) as load:
             time.sleep(1 + 2)
-            bench.cluster.script("restart", "1").wait()
+            bench.cluster.script("restart", "node1").wait()
             line = without_errors(result_of(load))
         note_speed(measuring, "restart", line)
         bench.note("restart slowest call", "ms", line["max_ms"])

@@ -162,14 +162,47 @@ async fn without_a_terminal_only_yes_deletes_data() {
 
 #[tokio::test]
 async fn a_wiped_first_node_forms_no_second_cluster() {
-    let provisions = "grep auto-provision .cluster/config/node1.toml";
+    let provisions = r"tr '\0' '\n' </proc/$(cat .cluster/pids/node1.pid)/environ | grep AUTO_PROVISION";
     run(&[
         ("./cluster.sh start 3", 0, ""),
-        (provisions, 0, "auto-provision = true"),
+        (provisions, 0, "ABIDE_AUTO_PROVISION=true"),
         ("./cluster.sh stop", 0, ""),
         ("./cluster.sh wipe node1 --yes", 0, ""),
         ("./cluster.sh start", 1, "... 'node1' belongs to N1, ..."),
-        (provisions, 0, "auto-provision = false"),
+        ("grep -c fingerprint .cluster/data/node1/node.json", 1, "0"),
+    ])
+    .await;
+}
+
+#[tokio::test]
+async fn restart_takes_the_arguments_of_start_or_one_node() {
+    let note = "cat .cluster/pids/node[12].pid >before";
+    let kept = "cat .cluster/pids/node[12].pid | grep -cxFf before";
+    run(&[
+        ("./cluster.sh start 2", 0, ""),
+        (note, 0, ""),
+        ("./cluster.sh restart 2 80", 2, "error: invalid ingress base port '80': ..."),
+        ("./cluster.sh restart 1", 1, "... cluster.sh restart node1"),
+        (kept, 0, "2"),
+        ("./cluster.sh restart node2", 0, ""),
+        (kept, 0, "1"),
+        (note, 0, ""),
+        ("./cluster.sh restart 3 $ABIDE_INGRESS_BASE_PORT $ABIDE_NODE_BASE_PORT", 0, "node3 ... serving ..."),
+        (kept, 1, "0"),
+    ])
+    .await;
+}
+
+#[tokio::test]
+async fn edits_of_a_configuration_file_stay_and_take_effect() {
+    run(&[
+        ("./cluster.sh start 1 && ./cluster.sh stop", 0, ""),
+        (r#"printf '[server]\r\nregion = "us-east"\r\nzone = "a"\r\n' >.cluster/config/node1.toml"#, 0, ""),
+        ("./cluster.sh start && ./cluster.sh restart", 0, ""),
+        ("$ABIDE_BIN/abidectl nodes list", 0, "... us-east.a ..."),
+        (r"printf 'peer_port = 1234 # mine\r\n' >>.cluster/config/node1.toml", 0, ""),
+        ("./cluster.sh restart", 1, "error: .../node1.toml sets port 1234, ..."),
+        ("./cluster.sh status", 0, "node1 ... serving ..."),
     ])
     .await;
 }
