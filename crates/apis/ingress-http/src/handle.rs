@@ -421,8 +421,13 @@ impl IngressService {
         sender: &Sender,
         route: registry::Route,
     ) -> Result<Response, IngressError> {
-        let registry =
-            Registry { partitions: &self.partitions, instances: &self.instances, access: &self.options.access, sender };
+        let registry = Registry {
+            partitions: &self.partitions,
+            instances: &self.instances,
+            access: &self.options.access,
+            sender,
+            lease: self.options.instance_lease,
+        };
         if let registry::Route::Subscription { service } = route {
             return registry.subscribe(parts, service);
         }

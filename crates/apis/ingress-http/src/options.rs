@@ -29,6 +29,8 @@ pub struct IngressOptions {
     pub http2_streams_max: Option<NonZeroU32>,
     /// Maximum number of calls and attachments in streams of HTTP/2.
     pub waiting_streams_max: usize,
+    /// How long an instance stays listed without a heartbeat.
+    pub instance_lease: Duration,
     /// The longest lifetime that a writer can request for a durable stream.
     pub stream_ttl_max: Option<Duration>,
     /// The number of partitions of each node that receive calls without a key at the same time.
@@ -61,6 +63,7 @@ impl Default for IngressOptions {
             admin_port: None,
             http2_streams_max: None,
             waiting_streams_max: 65_536,
+            instance_lease: Duration::from_secs(30),
             stream_ttl_max: None,
             turn_width: NonZeroUsize::MIN,
             used_slots: Arc::new(|| 0.0),

@@ -6,11 +6,12 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::num::NonZeroU16;
 use std::sync::Arc;
+use std::time::Duration;
 
 use abide_access::{AccessControl, Action, Handler, Sender, Target};
 use abide_partition_client::PartitionClient;
 use abide_partition_client::instance_directory::InstanceDirectory;
-use abide_partition_client::instances::{Instance, LEASE, Pair};
+use abide_partition_client::instances::{Instance, Pair};
 use bytes::Bytes;
 use http::request::Parts;
 use http::{Method, StatusCode};
@@ -128,6 +129,7 @@ pub(crate) struct Registry<'a> {
     pub(crate) instances: &'a InstanceDirectory,
     pub(crate) access: &'a Arc<AccessControl>,
     pub(crate) sender: &'a Sender,
+    pub(crate) lease: Duration,
 }
 
 impl Registry<'_> {
@@ -152,7 +154,7 @@ impl Registry<'_> {
             (Route::Instance { service, instance }, &Method::PUT) => {
                 let renewed = self.partitions.renew_instance(&service, &instance);
                 if renewed.await.map_err(failed)? {
-                    Ok(lease(StatusCode::OK, &service, &instance))
+                    Ok(lease(StatusCode::OK, &service, &instance, self.lease))
                 } else {
                     Err(IngressError::UnknownInstance)
                 }
@@ -196,7 +198,7 @@ impl Registry<'_> {
         };
         let registered = self.partitions.register_instance(&wanted.service_id, instance);
         registered.await.map_err(failed)?;
-        Ok(self.changed(lease(StatusCode::CREATED, &wanted.service_id, &wanted.instance_id)))
+        Ok(self.changed(lease(StatusCode::CREATED, &wanted.service_id, &wanted.instance_id, self.lease)))
     }
 
     /// Records a change for operators.
@@ -235,8 +237,8 @@ fn failed(cause: abide_partition_client::api::RouteError) -> IngressError {
     IngressError::Routing { attempted, cause }
 }
 
-fn lease(status: StatusCode, service_id: &str, instance_id: &str) -> Response {
-    response::json(status, &LeaseBody { service_id, instance_id, lease_seconds: LEASE.as_secs() })
+fn lease(status: StatusCode, service_id: &str, instance_id: &str, term: Duration) -> Response {
+    response::json(status, &LeaseBody { service_id, instance_id, lease_seconds: term.as_secs() })
 }
 
 #[cfg(test)]

@@ -24,6 +24,9 @@ const fn converted(names: &'static [&'static str], option: &'static str, convert
     Key { names, option, convert }
 }
 
+const PEERS: &[&str] = &["peers", "nodes", "members", "seeds", "seed-nodes"];
+const RATE: &[&str] = &["requests-per-second", "rps", "rate", "limit"];
+
 const SECTIONS: [Section; 7] = [
     (
         "server",
@@ -31,7 +34,8 @@ const SECTIONS: [Section; 7] = [
             key(&["node-id", "node-name", "id", "name"], "node-name"),
             key(&["host", "bind-ip", "ip"], "ingress.bind-ip"),
             key(&["port", "http-port"], "ingress.bind-port"),
-            key(&["address", "bind", "bind-address", "listen", "http-address"], "ingress.bind-address"),
+            key(&["address", "bind", "bind-address", "listen", "listen-addr", "http-address"], "ingress.bind-address"),
+            key(&["peer-port"], "bind-port"),
             key(&["admin-port"], "admin.bind-port"),
             key(&["data-dir", "data-path"], "base-dir"),
             key(&["location"], "location"),
@@ -46,7 +50,7 @@ const SECTIONS: [Section; 7] = [
             key(&["port", "peer-port"], "bind-port"),
             key(&["address", "bind", "bind-address", "listen"], "bind-address"),
             key(&["advertise-address", "advertised-address"], "advertised-address"),
-            key(&["peers", "nodes", "members", "seeds", "seed-nodes"], "metadata-client.addresses"),
+            key(PEERS, "metadata-client.addresses"),
             key(&["bootstrap"], "auto-provision"),
             key(&["partitions"], "default-num-partitions"),
         ],
@@ -58,17 +62,17 @@ const SECTIONS: [Section; 7] = [
             key(&["quorum", "write-quorum"], "default-replication"),
         ],
     ),
-    // The duration of leases is fixed.
-    ("lease", &[]),
+    ("lease", &[converted(&["ttl-secs", "ttl", "default-ttl"], "worker.instance-lease", seconds)]),
     ("cache", &[key(&["memory", "max-memory", "memory-limit"], "rocksdb-total-memory-size")]),
     (
         "ratelimit",
         &[
-            key(&["requests-per-second", "rps", "rate", "limit"], "ingress.rate-limit.requests-per-second"),
+            key(RATE, "ingress.rate-limit.requests-per-second"),
             key(
                 &["client-requests-per-second", "per-client", "per-ip"],
                 "ingress.rate-limit.client-requests-per-second",
             ),
+            key(&["burst-duration"], "ingress.rate-limit.burst"),
         ],
     ),
     ("logging", &[key(&["level", "filter"], "log-filter"), converted(&["format"], "log-format", log_format)]),
@@ -78,11 +82,12 @@ const SECTIONS: [Section; 7] = [
 pub(crate) fn translate(config: &mut Table) -> Vec<String> {
     let mut unknown = Vec::new();
     for (section, keys) in SECTIONS {
-        let Some(Value::Table(values)) = config.remove(section) else {
+        let Some(Value::Table(mut values)) = config.remove(section) else {
             continue;
         };
+        combine(section, &mut values);
         for (name, value) in values {
-            let wanted = name.to_ascii_lowercase().replace('_', "-");
+            let wanted = normalized(&name);
             let key = keys.iter().find(|key| key.names.contains(&wanted.as_str()));
             let translated = key.and_then(|key| Some((key.option, (key.convert)(value)?)));
             let is_set = translated.is_some_and(|(option, value)| set(config, option, value));
@@ -92,6 +97,63 @@ pub(crate) fn translate(config: &mut Table) -> Vec<String> {
         }
     }
     unknown
+}
+
+fn normalized(name: &str) -> String {
+    name.to_ascii_lowercase().replace('_', "-")
+}
+
+/// The name with which a section has one of these keys.
+fn find(values: &Table, names: &[&str]) -> Option<String> {
+    values.keys().find(|name| names.contains(&normalized(name).as_str())).cloned()
+}
+
+/// Replaces the keys whose meaning depends on others in their section.
+fn combine(section: &str, values: &mut Table) {
+    if let Some(name) = find(values, &["enabled"]) {
+        match (section, values[&name].as_bool()) {
+            (_, Some(true)) => _ = values.remove(&name),
+            ("cluster", Some(false)) => {
+                values.retain(|other, _| other != name && !PEERS.contains(&&*normalized(other)))
+            }
+            ("replication", Some(false)) => *values = Table::from_iter([("quorum".to_owned(), 1.into())]),
+            ("ratelimit", Some(false)) => values.clear(),
+            _ => {}
+        }
+    }
+    match section {
+        "server" => combine_location(values),
+        "ratelimit" => _ = combine_burst(values),
+        _ => {}
+    }
+}
+
+fn combine_location(values: &mut Table) {
+    let names = ["region", "zone"].into_iter().filter_map(|name| find(values, &[name]));
+    let names: Vec<_> = names.filter(|name| values[name].is_str()).collect();
+    let parts: Vec<_> = names.iter().filter_map(|name| values.remove(name)).collect();
+    let parts: Vec<_> = parts.iter().filter_map(Value::as_str).filter(|part| !part.is_empty()).collect();
+    if !parts.is_empty() {
+        values.entry("location").or_insert(parts.join(".").into());
+    }
+}
+
+/// Turns a number of requests into the time that they take at the rate.
+fn combine_burst(values: &mut Table) -> Option<()> {
+    let name = find(values, &["burst-size", "burst"])?;
+    let rate = integer(&values[&find(values, RATE)?])?;
+    let millis = integer(&values[&name])?.checked_mul(1000)?.checked_div(rate)?;
+    values.remove(&name);
+    values.insert("burst-duration".to_owned(), format!("{}ms", millis.max(1)).into());
+    Some(())
+}
+
+fn integer(value: &Value) -> Option<i64> {
+    value.as_integer().or_else(|| value.as_str()?.trim().parse().ok())
+}
+
+fn seconds(value: Value) -> Option<Value> {
+    Some(integer(&value).map_or(value, |seconds| format!("{seconds}s").into()))
 }
 
 /// Sets an option unless the file has it. Returns false if its section is not a table.
@@ -111,8 +173,7 @@ fn set(config: &mut Table, option: &str, value: Value) -> bool {
 
 /// The number of copies that a record needs, from the number of replicas.
 fn quorum(replicas: Value) -> Option<Value> {
-    let quoted = || replicas.as_str()?.trim().parse().ok();
-    Some(Value::Integer(replicas.as_integer().or_else(quoted)? / 2 + 1))
+    Some(Value::Integer(integer(&replicas)? / 2 + 1))
 }
 
 fn log_format(format: Value) -> Option<Value> {
@@ -197,10 +258,29 @@ mod tests {
                 "node1:9091",
                 "node2:9091",
             node1.toml: ignoring `replication.batch_size`, which has no equivalent
-            node1.toml: ignoring `lease.default_ttl`, which has no equivalent
             node1.toml: ignoring `logging.file`, which has no equivalent
         "#]]
         .assert_eq(&changed);
+    }
+
+    /// A file whose sections are all enabled, or all disabled.
+    fn with_switches(is_enabled: bool) -> String {
+        format!(
+            r#"
+            server = {{ listen_addr = "127.0.0.1:8081", peer_port = 9091, region = "west", zone = "b" }}
+            cluster = {{ enabled = {is_enabled}, peers = ["127.0.0.1:9090"] }}
+            replication = {{ enabled = {is_enabled}, factor = 5 }}
+            lease = {{ ttl_secs = 90 }}
+            cache = {{ enabled = {is_enabled} }}
+            ratelimit = {{ enabled = {is_enabled}, requests_per_second = 400, burst_size = 100 }}
+            "#
+        )
+    }
+
+    #[test]
+    fn keys_that_depend_on_each_other_take_effect_together() {
+        expect![[r#""#]].assert_eq(&load(&with_switches(true)));
+        expect![[r#""#]].assert_eq(&load(&with_switches(false)));
     }
 
     #[test]

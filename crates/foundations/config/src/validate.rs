@@ -394,6 +394,7 @@ impl Config {
     }
 
     fn validate_worker(&self) -> Result<(), InvalidValue> {
+        at_least("worker.instance-lease", self.worker.instance_lease, Duration::from_secs(1))?;
         at_least("worker.cleanup-interval", self.worker.cleanup_interval, Duration::from_secs(1))?;
         at_least("worker.replacement-delay", self.worker.replacement_delay, Duration::from_secs(1))?;
         // Each trim writes a small record, which must not cause the next one.

@@ -19,6 +19,10 @@ pub struct WorkerConfig {
     /// deleted seconds after their retention. Higher values read less. Lower values free disk space sooner.
     #[serde(with = "duration")]
     pub cleanup_interval: Duration,
+    /// How long the registry lists an instance after its last heartbeat. Use the same value on all nodes. Higher values
+    /// allow rarer heartbeats. Lower values remove a dead instance sooner.
+    #[serde(with = "duration")]
+    pub instance_lease: Duration,
     /// Maximum number of timers that a partition keeps in memory. Later timers are read from disk
     /// before they are due. Higher values read less. Lower values save memory.
     pub num_timers_in_memory_limit: NonZeroU32,
@@ -65,6 +69,7 @@ impl Default for WorkerConfig {
     fn default() -> Self {
         Self {
             cleanup_interval: Duration::from_secs(60 * 60),
+            instance_lease: Duration::from_secs(30),
             num_timers_in_memory_limit: NonZeroU32::new(10_000).expect("not zero"),
             durability_mode: None,
             trim_delay_interval: Duration::from_secs(10 * 60),

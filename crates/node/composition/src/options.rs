@@ -106,6 +106,7 @@ pub(crate) fn processors(config: &Config) -> ProcessorOptions {
         timers_in_memory_max: worker.num_timers_in_memory_limit.get() as usize,
         scheduler: scheduler(config),
         cleanup_interval: worker.cleanup_interval,
+        instance_lease: worker.instance_lease,
         copies_max: worker.concurrent_copies_limit.get() as usize,
         copy_bytes_per_second: worker.copy_bandwidth_limit.0,
         message_bytes_max: config.networking.frame_bytes_max(),
@@ -209,6 +210,7 @@ pub(crate) fn ingress(config: &Config) -> IngressOptions {
             .concurrent_api_requests_limit
             .and_then(|limit| NonZeroUsize::try_from(limit).ok()),
         http2_streams_max: ingress.http2_max_concurrent_streams,
+        instance_lease: config.worker.instance_lease,
         // A low limit on connections, or on files, says nothing about memory.
         waiting_streams_max: Sizing::of(sizing(config).machine).files.clients.max(sizing(config).files.clients),
         turn_width: NonZeroUsize::new(sizing(config).turn_width).unwrap_or(NonZeroUsize::MIN),

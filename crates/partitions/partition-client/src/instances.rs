@@ -18,9 +18,6 @@ use crate::protocol::{Request, Response};
 use crate::rows::page_of;
 use crate::scan::ScanError;
 
-/// How long an instance stays listed without a heartbeat.
-pub const LEASE: Duration = Duration::from_secs(30);
-
 impl PartitionClient {
     /// Registers an instance. Replaces the one with the same id.
     pub async fn register_instance(&self, service: &str, instance: Instance) -> Result<(), RouteError> {

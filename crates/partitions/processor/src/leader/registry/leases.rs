@@ -8,7 +8,6 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 
 use abide_clock::Instant;
-use abide_partition_client::instances::LEASE;
 use abide_state_machine::keys::{self, Table};
 use abide_state_machine::proto::{self as state, ChangeInstances, RemovedInstance};
 use abide_state_machine::{Store, StoreError};
@@ -19,15 +18,14 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// If most instances of a service are silent, the network is a likelier cause than the instances. They then stay listed
 /// for this time after the end of their leases.
 const PRESERVED: Duration = Duration::from_secs(600);
-/// An instance counts as silent after this time, in which it has missed a heartbeat.
+/// An instance counts as silent after this share of a lease, in which it has missed a heartbeat.
 ///
-/// The time is shorter than a lease, so that a common outage is recognized before the first lease ends. Instances that
-/// fall silent together reach the ends of their leases one by one, because their last heartbeats were up to ten seconds
-/// apart.
-const SILENT_AFTER: Duration = Duration::from_secs(15);
-/// After a common outage, instances also return one by one. The remaining ones stay listed for this time after most
-/// have returned.
-const RETURN_TIME: Duration = Duration::from_secs(12);
+/// A common outage is thus recognized before the first lease ends. Instances that fall silent together reach the ends of
+/// their leases one by one, because their last heartbeats were up to a third of a lease apart.
+const SILENT_AFTER: f64 = 0.5;
+/// After a common outage, instances also return one by one. The remaining ones stay listed for this share of a lease
+/// after most have returned.
+const RETURN_TIME: f64 = 0.4;
 /// The minimum number of instances for which a service keeps its silent ones listed. A smaller service loses them when
 /// their leases end, because two instances can well fail together.
 const PRESERVED_MIN: usize = 3;
@@ -110,12 +108,12 @@ impl Leases {
     }
 
     /// Returns the commands that remove the instances whose leases have ended, if a check is due.
-    pub(crate) fn expire(&mut self, now: Instant) -> Vec<ChangeInstances> {
+    pub(crate) fn expire(&mut self, term: Duration, now: Instant) -> Vec<ChangeInstances> {
         if self.next_check.is_none_or(|next| now < next) {
             return Vec::new();
         }
         let services = self.services.iter_mut();
-        let expired = services.filter_map(|(name, service)| service.expire(name, now));
+        let expired = services.filter_map(|(name, service)| service.expire(name, term, now));
         let expired = expired.collect();
         self.next_check = (!self.services.is_empty()).then_some(now + CHECK_INTERVAL);
         expired
@@ -123,22 +121,22 @@ impl Leases {
 }
 
 impl Service {
-    fn expire(&mut self, name: &str, now: Instant) -> Option<ChangeInstances> {
+    fn expire(&mut self, name: &str, term: Duration, now: Instant) -> Option<ChangeInstances> {
         let silent_for = |lease: &Lease, time: Duration| lease.heartbeat + time < now;
         let silent = self.instances.values();
-        let silent = silent.filter(|lease| silent_for(lease, SILENT_AFTER)).count();
+        let silent = silent.filter(|lease| silent_for(lease, term.mul_f64(SILENT_AFTER))).count();
         let all = self.instances.len();
-        let has_expired = self.instances.values().any(|instance| silent_for(instance, LEASE));
+        let has_expired = self.instances.values().any(|instance| silent_for(instance, term));
         let most_are_silent = has_expired && all >= PRESERVED_MIN && all < 2 * silent;
         let preserved = self.preserves_until.is_some_and(|until| now < until);
         if most_are_silent && !preserved {
             tracing::warn!(service = name, silent, all, "keeps silent instances, because most of them are silent");
         }
         if most_are_silent {
-            self.preserves_until = Some(now + RETURN_TIME);
+            self.preserves_until = Some(now + term.mul_f64(RETURN_TIME));
         }
         let preserves = most_are_silent || preserved;
-        let patience = LEASE + if preserves { PRESERVED } else { Duration::ZERO };
+        let patience = term + if preserves { PRESERVED } else { Duration::ZERO };
         let expired = self.instances.iter();
         let expired = expired.filter(|(_, lease)| silent_for(lease, patience));
         let expired: Vec<_> = expired.map(|(id, lease)| (id.as_str(), lease.position)).collect();
@@ -167,7 +165,7 @@ mod tests {
 
     /// The instances that expire at a second.
     fn expired(leases: &mut Leases, start: Instant, second: u64) -> Vec<String> {
-        let commands = leases.expire(start + Duration::from_secs(second));
+        let commands = leases.expire(Duration::from_secs(30), start + Duration::from_secs(second));
         let removed = commands.into_iter().flat_map(|command| command.remove);
         removed.map(|removed| removed.id).collect()
     }
