@@ -10,6 +10,7 @@ mod damage;
 mod export;
 mod filters;
 mod full_disk;
+mod lifetime;
 mod load;
 mod model;
 mod store;
