@@ -2,13 +2,12 @@
 //!
 //! - After the same record, replicas contain the same rows.
 //! - At most one node reports that it leads an epoch, and no replica reports that it has stopped. The exception is
-//!   a replica that has lost its data, while the scenario [expects that](Replicas::expect_recovery).
+//!   one on a node whose data the scenario has [taken](Replicas::note_loss), until the recovery.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hasher as _};
 use std::ops::ControlFlow;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use abide_clock::{now, sleep, time_of_day};
@@ -21,11 +20,13 @@ use abide_state_machine::proto::{Invocation, Status};
 use abide_state_machine::{StoreError, expires_at};
 use abide_types::{NodeId, PartitionId, Timestamp};
 use bytes::Bytes;
+use parking_lot::Mutex;
 use prost::Message as _;
 
 use super::node::engine::Engine;
 use super::settings::Settings;
 use crate::control::checks::Checks;
+use crate::control::hosts::HostId;
 
 /// How often the statuses are read.
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -43,17 +44,22 @@ const END: &[u8] = &[u8::MAX; 64];
 pub(super) struct Replicas {
     settings: Arc<Settings>,
     engines: Vec<Engine>,
-    expects_recovery: Arc<AtomicBool>,
+    losses: Arc<Mutex<BTreeSet<HostId>>>,
 }
 
 impl Replicas {
     pub(super) fn new(settings: Arc<Settings>, engines: Vec<Engine>) -> Self {
-        Self { settings, engines, expects_recovery: Arc::default() }
+        Self { settings, engines, losses: Arc::default() }
     }
 
-    /// Sets whether a replica may stop with the advice to run `abidectl recover`.
-    pub(super) fn expect_recovery(&self, is_expected: bool) {
-        self.expects_recovery.store(is_expected, Ordering::Relaxed);
+    /// Notes that a host has lost data. Where it has the only replica, that may stop and advise `abidectl recover`.
+    pub(super) fn note_loss(&self, host: HostId) {
+        self.losses.lock().insert(host);
+    }
+
+    /// Notes that the cluster was recovered or restored.
+    pub(super) fn forget_losses(&self) {
+        self.losses.lock().clear();
     }
 
     /// Checks the rules again and again.
@@ -184,11 +190,11 @@ impl Replicas {
 
     fn check_statuses(&self) -> Result<(), String> {
         let mut leaders = BTreeMap::new();
-        for engine in &self.engines {
+        for (host, engine) in self.engines.iter().enumerate() {
             for (partition, status) in engine.statuses() {
                 if status.role == PartitionRole::Stopped {
                     let reason = status.stopped.unwrap_or_default();
-                    if reason.contains("`abidectl recover`") && self.expects_recovery.load(Ordering::Relaxed) {
+                    if reason.contains("there is no other replica") && self.losses.lock().contains(&host) {
                         continue;
                     }
                     return Err(format!("partition {partition} has stopped: {reason}"));

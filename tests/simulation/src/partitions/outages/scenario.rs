@@ -1,12 +1,14 @@
 //! Fails any nodes of a cluster whose logs have been trimmed, and returns them in any order. Start at [`run`].
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use abide_metadata::View;
 use abide_rpc::proto::operations::change_node::Change;
 use abide_types::Lsn;
+use parking_lot::Mutex;
 
-use super::watch::Watch;
+use super::watch::{Watch, Withdrawals};
 use crate::control::cluster::ControlPlane;
 use crate::control::hosts::HostId;
 use crate::control::node::node_name;
@@ -29,7 +31,7 @@ pub fn run(seed: u64) -> Result<(), Violation> {
     let shape = Shape::new(seed);
     parts::run(shape.settings(seed), |cluster, parts| {
         tracing::info!(?shape, "the cluster");
-        let mut outage = Outage { cluster, parts, shape: &shape, failed: Vec::new() };
+        let mut outage = Outage { cluster, parts, shape: &shape, failed: Vec::new(), withdrawals: Arc::default() };
         outage.prepare()?;
         if outage.cluster.random().chance(0.3) {
             outage.replace_one_node()?;
@@ -45,6 +47,7 @@ struct Outage<'a> {
     parts: &'a Parts,
     shape: &'a Shape,
     failed: Vec<HostId>,
+    withdrawals: Arc<Mutex<Withdrawals>>,
 }
 
 impl Outage<'_> {
@@ -56,7 +59,7 @@ impl Outage<'_> {
         self.parts.clients.set_traffic(Traffic::Slow);
         wait_for_replication(self.cluster, 0)?;
         wait_until_trimmed(self.cluster, self.parts)?;
-        let watch = Watch::new(self.parts, self.cluster.checks().clone(), self.shape);
+        let watch = Watch::new(self.parts, self.cluster.checks().clone(), self.shape, Arc::clone(&self.withdrawals));
         self.cluster.begin(watch.run());
         Ok(())
     }
@@ -88,6 +91,7 @@ impl Outage<'_> {
         let workers = self.shape.workers();
         if workers.len() > self.shape.replicas && self.cluster.random().chance(0.3) {
             let host = workers[self.cluster.random().index(workers.len())];
+            self.withdrawals.lock().drained.insert(host);
             self.cluster.send_command(Command::node(Change::Drain, host).send(&self.cluster.ctl(0)));
         }
         self.cluster.run_for(self.cluster.random().millis(0..5000))
@@ -135,6 +139,7 @@ impl Outage<'_> {
             6 => self.cluster.set_isolated(host, true),
             _ => {
                 self.cluster.kill(host);
+                self.withdrawals.lock().without_roles.insert(host);
                 self.cluster.set_roles(host, self.shape.wrong_roles(host));
                 self.cluster.start(host);
             }

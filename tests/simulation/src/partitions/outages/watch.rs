@@ -1,19 +1,22 @@
 //! Reads the disks of all nodes, running or not, during an outage. Start at [`Watch::run`].
 //!
-//! - No failure lowers the write quorum.
+//! - No failure lowers the write quorum. Only the operator's [`Withdrawals`] can.
 //! - A node deletes a moved store only when all voters have its records' effects on their disks.
 //! - The effects of a trimmed record are on as many disks as the write quorum says, or in a snapshot.
 //! - A log server has the records that its leader counts as stored there.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use abide_clock::{now, sleep};
 use abide_log::LocalLog as _;
 use abide_metadata::{PartitionEntry, View};
-use abide_types::{Lsn, NodeId, PartitionId, Role};
+use abide_types::{Lsn, NodeId, PartitionId};
+use parking_lot::Mutex;
 
 use crate::control::checks::Checks;
+use crate::control::hosts::HostId;
 use crate::partitions::durability::Durability;
 use crate::partitions::node::engine::Engine;
 use crate::partitions::parts::Parts;
@@ -21,12 +24,21 @@ use crate::partitions::shape::Shape;
 
 const INTERVAL: Duration = Duration::from_millis(100);
 
+/// The workers that the scenario has withdrawn, as an operator would.
+#[derive(Default)]
+pub(super) struct Withdrawals {
+    pub(super) drained: BTreeSet<HostId>,
+    /// Those that were ever restarted without their roles.
+    pub(super) without_roles: BTreeSet<HostId>,
+}
+
 pub(super) struct Watch {
     engines: Vec<Engine>,
     durability: Durability,
     checks: Checks,
-    /// Whether the write quorum is a majority of the replicas, instead of a configured number.
-    is_majority: bool,
+    /// The workers at the beginning, if the write quorum is a majority instead of a configured number.
+    workers: Option<Vec<HostId>>,
+    withdrawals: Arc<Mutex<Withdrawals>>,
     /// The lowest write quorum that each partition may have.
     quorums: BTreeMap<PartitionId, usize>,
     /// The stores on nodes that their partitions have left.
@@ -44,12 +56,13 @@ struct MovedStore {
 type Disks = BTreeMap<NodeId, Lsn>;
 
 impl Watch {
-    pub(super) fn new(parts: &Parts, checks: Checks, shape: &Shape) -> Self {
+    pub(super) fn new(parts: &Parts, checks: Checks, shape: &Shape, withdrawals: Arc<Mutex<Withdrawals>>) -> Self {
         Self {
             engines: parts.engines.clone(),
             durability: parts.durability.clone(),
             checks,
-            is_majority: shape.write_quorum.is_none(),
+            workers: shape.write_quorum.is_none().then(|| shape.workers()),
+            withdrawals,
             quorums: parts.settings().partition_ids().map(|partition| (partition, shape.quorum())).collect(),
             moved: BTreeMap::new(),
         }
@@ -69,7 +82,7 @@ impl Watch {
     }
 
     fn check(&mut self, view: &View, partition: PartitionId, entry: &PartitionEntry) -> Result<(), String> {
-        self.follow_roles(view, partition, entry);
+        self.allow_for_withdrawals(view, partition, entry);
         let quorum = self.quorums[&partition];
         if usize::from(entry.write_quorum) < quorum {
             return Err(format!("the write quorum has fallen from {quorum} to {}", entry.write_quorum));
@@ -81,15 +94,20 @@ impl Watch {
         self.overestimate(view, partition, entry).map_or(Ok(()), Err)
     }
 
-    /// An operator who takes the roles from a node without a vote has made the cluster smaller, and its majority too.
-    fn follow_roles(&mut self, view: &View, partition: PartitionId, entry: &PartitionEntry) {
-        if !self.is_majority {
+    /// The exception of `docs/reference/guarantees.md`. It rests on what the scenario has done, and not on the roles and
+    /// states that the controller reads.
+    fn allow_for_withdrawals(&mut self, view: &View, partition: PartitionId, entry: &PartitionEntry) {
+        let Some(workers) = &self.workers else {
             return;
-        }
-        let members = view.nodes.members();
-        let homes =
-            members.filter(|(node, member)| member.roles.contains(&Role::Worker) || entry.replicas.contains(node));
-        let majority = homes.count() / 2 + 1;
+        };
+        let voters: Vec<_> =
+            entry.replicas.iter().filter_map(|node| self.engine(view, *node)).map(Engine::name).collect();
+        let withdrawals = self.withdrawals.lock();
+        let is_withdrawn = |host: &HostId| {
+            let has_vote = voters.contains(&self.engines[*host].name());
+            withdrawals.drained.contains(host) || withdrawals.without_roles.contains(host) && !has_vote
+        };
+        let majority = workers.iter().filter(|host| !is_withdrawn(host)).count() / 2 + 1;
         self.quorums.entry(partition).and_modify(|quorum| *quorum = majority.min(*quorum));
     }
 

@@ -41,6 +41,10 @@ impl Remains {
 
     pub(super) fn lose(&mut self, host: HostId) {
         self.stores.remove(&host);
+        self.lose_log(host);
+    }
+
+    pub(super) fn lose_log(&mut self, host: HostId) {
         self.records.remove(&host);
     }
 

@@ -106,7 +106,6 @@ impl Loss<'_> {
     fn run(mut self) -> Result<(), Violation> {
         let load = self.cluster.begin(self.orders.clone().run());
         self.prepare()?;
-        self.parts.replicas.expect_recovery(true);
         let before = match self.day.cause {
             Cause::OldCopies => self.put_copies_back()?,
             Cause::LostDisks | Cause::Absence => self.lose_nodes()?,
@@ -126,7 +125,7 @@ impl Loss<'_> {
                 (kept, Vec::new())
             }
         };
-        self.parts.replicas.expect_recovery(false);
+        self.parts.replicas.forget_losses();
         wait_for_replication(self.cluster, self.keeper)?;
         self.cluster.run_for(Duration::from_secs(1))?;
         load.abort();
@@ -180,12 +179,13 @@ impl Loss<'_> {
         }
         self.cluster.run_for(self.cluster.random().millis(0..4000))?;
         let before = self.orders.take_acknowledged();
+        (0..self.cluster.count()).for_each(|host| self.parts.replicas.note_loss(host));
         self.remains = copies.put_back(self.cluster, self.parts)?;
         self.unknown_markers = self.archive.markers();
         if has_one_voter && is_keeper_voter {
-            // The voter serves, so the other servers move their older copies aside. No plan uses those.
+            // The voter serves, so the other servers move their older logs aside. Their stores still count.
             for host in servers.into_iter().filter(|host| *host != self.keeper) {
-                self.remains.values_mut().for_each(|remains| remains.lose(host));
+                self.remains.values_mut().for_each(|remains| remains.lose_log(host));
             }
         }
         if self.day.moves_before {
@@ -276,6 +276,7 @@ impl Loss<'_> {
 
     fn lose(&mut self, host: HostId) -> Result<(), Violation> {
         tracing::info!(host, "lose the disks");
+        self.parts.replicas.note_loss(host);
         coverage::count_fault();
         if host == self.keeper {
             self.parts.durability.check_all().map_err(Violation)?;
