@@ -24,8 +24,6 @@ use datafusion::physical_plan::execute_stream;
 use datafusion::prelude::SessionConfig;
 use datafusion::sql::parser::Statement;
 use datafusion::sql::sqlparser::ast;
-use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
-use datafusion::sql::sqlparser::tokenizer::{Token, Tokenizer};
 use futures::StreamExt as _;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -37,6 +35,7 @@ use crate::functions;
 use crate::indexes;
 use crate::joins;
 use crate::output::{Answer, Encoder, Format};
+use crate::size;
 use crate::source::Sources;
 use crate::tables;
 use crate::threads::QueryThreads;
@@ -44,10 +43,6 @@ use crate::threads::QueryThreads;
 const CATALOG: &str = "restate";
 const SCHEMA: &str = "public";
 
-/// Maximum length of a query. Sufficient for lists of thousands of ids.
-const QUERY_BYTES_MAX: usize = 256 << 10;
-/// Maximum number of operators in a query. The stack is large enough for them in debug builds, too.
-const OPERATORS_MAX: usize = 2_000;
 /// Number of batches that are buffered for the client.
 const BATCHES_BUFFERED: usize = 2;
 
@@ -117,7 +112,7 @@ impl QueryEngine {
     pub async fn query(&self, text: String, format: Format, visible: Visible) -> Result<Answer, QueryError> {
         let permit = self.permits.clone().try_acquire_owned();
         let permit = permit.map_err(|_| QueryError::Overloaded(self.options.concurrent_max))?;
-        check_size(&text)?;
+        size::check_text(&text)?;
         let threads = self.threads.responsive().await?;
         let (sender, mut pieces) = mpsc::channel(BATCHES_BUFFERED);
         let ended = CancellationToken::new();
@@ -250,61 +245,6 @@ async fn supervise(
     let _ = sender.send(Err(error)).await;
 }
 
-/// Rejects queries that could overflow the stack of the planner.
-fn check_size(text: &str) -> Result<(), QueryError> {
-    if text.len() > QUERY_BYTES_MAX {
-        let length = text.len();
-        let max = QUERY_BYTES_MAX;
-        return Err(QueryError::Refused(format!("the query has {length} bytes, the limit is {max}")));
-    }
-    // The parser reports invalid tokens.
-    let tokens = Tokenizer::new(&PostgreSqlDialect {}, text).tokenize();
-    let operators = tokens.iter().flatten().filter(|token| is_operator(token));
-    match operators.count() {
-        count if count > OPERATORS_MAX => Err(QueryError::Refused(format!(
-            "the query has {count} operators, the limit is {OPERATORS_MAX}; use IN for long lists"
-        ))),
-        _ => Ok(()),
-    }
-}
-
-/// Whether the token can add a level of recursion. Values, commas and identifiers cannot.
-fn is_operator(token: &Token) -> bool {
-    match token {
-        Token::Word(word) => {
-            use datafusion::sql::sqlparser::keywords::Keyword;
-            word.quote_style.is_none()
-                && matches!(
-                    word.keyword,
-                    Keyword::AND
-                        | Keyword::OR
-                        | Keyword::NOT
-                        | Keyword::LIKE
-                        | Keyword::ILIKE
-                        | Keyword::IS
-                        | Keyword::UNION
-                        | Keyword::EXCEPT
-                        | Keyword::INTERSECT
-                        | Keyword::JOIN
-                        | Keyword::SELECT
-                        | Keyword::CASE
-                        | Keyword::WHEN
-                        | Keyword::AT
-                        | Keyword::COLLATE
-                )
-        }
-        Token::Number(..)
-        | Token::SingleQuotedString(_)
-        | Token::Whitespace(_)
-        | Token::Comma
-        | Token::SemiColon
-        | Token::EOF
-        | Token::Period
-        | Token::RParen => false,
-        _ => true,
-    }
-}
-
 /// An error of the encoder is never the fault of the query.
 fn cannot_encode(error: ArrowError) -> QueryError {
     QueryError::Failed(error.to_string())
@@ -317,10 +257,12 @@ async fn plan(context: &SessionContext, text: &str) -> Result<LogicalPlan, Query
     if is_write(&statement) {
         return Err(QueryError::ReadOnly);
     }
+    size::check_statement(&statement)?;
     let plan = state.statement_to_plan(statement).await?;
     let read_only = SQLOptions::new().with_allow_ddl(false).with_allow_dml(false);
     let verified = read_only.verify_plan(&plan);
     verified.map_err(|_| QueryError::ReadOnly)?;
+    size::check_plan(&plan)?;
     Ok(plan)
 }
 
@@ -334,7 +276,8 @@ fn is_write(statement: &Statement) -> bool {
                 | ast::Statement::Delete(_)
                 | ast::Statement::Truncate { .. }
         ),
-        Statement::CreateExternalTable(_) => true,
+        Statement::CreateExternalTable(_) | Statement::CopyTo(_) => true,
+        Statement::Explain(explain) => is_write(&explain.statement),
         _ => false,
     }
 }

@@ -22,6 +22,7 @@ mod lookup;
 mod output;
 mod patterns;
 mod provider;
+mod size;
 mod source;
 mod tables;
 mod threads;

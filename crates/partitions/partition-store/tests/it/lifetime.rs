@@ -27,7 +27,10 @@ const WRITE_BYTES: usize = 600_000;
 #[derive(Debug, Clone, Copy)]
 enum Step {
     /// Adds rows with values of this size.
-    Write { bytes: usize, is_compressible: bool },
+    Write {
+        bytes: usize,
+        is_compressible: bool,
+    },
     /// Deletes one in so many rows.
     Purge(usize),
     Restart,
@@ -156,7 +159,8 @@ impl Life<'_> {
     }
 
     fn purge(&mut self, every: usize) {
-        let keys: Vec<_> = self.rows.keys().filter(|key| (xxh3_64(key) ^ self.bound).is_multiple_of(every as u64)).cloned().collect();
+        let keys: Vec<_> =
+            self.rows.keys().filter(|key| (xxh3_64(key) ^ self.bound).is_multiple_of(every as u64)).cloned().collect();
         for key in keys {
             self.bound += ROW_BYTES;
             self.rows.remove(&key);
@@ -190,7 +194,8 @@ impl Life<'_> {
     fn heal(&mut self, before: u64, reserve: u64) {
         let capacity = before + reserve;
         self.stores.set_disk_full(true);
-        let (healed, peak) = with_peak(self.dir, || self.stores.reclaim(&|| capacity.saturating_sub(file_bytes(self.dir))));
+        let (healed, peak) =
+            with_peak(self.dir, || self.stores.reclaim(&|| capacity.saturating_sub(file_bytes(self.dir))));
         self.stores.set_disk_full(false);
         assert!(peak <= capacity + SLACK_BYTES, "{peak} bytes were written to a disk of {capacity}");
         assert!(healed.is_ok() || reserve < before, "a reserve for all files is enough");
