@@ -11,7 +11,7 @@ ROOT = Path(__file__).resolve().parents[2]
 WORK = ROOT / ".bench"
 PEER_PACKAGE = ("@restatedev/restate-server", "1.8.1")
 DBOS_PACKAGE = ("@dbos-inc/dbos-sdk", "5.3.0")
-HONO_PACKAGES = [("hono", "5.0.7"), ("@hono/node-server", "2.2.0"), ("@restatedev/restate-sdk", "1.17.2")]
+HONO_PACKAGES = [("hono", "5.0.9"), ("@hono/node-server", "2.2.0"), ("@restatedev/restate-sdk", "1.18.4")]
 FASTAPI_PACKAGES = ["fastapi==0.170.9", "uvicorn==0.58.0", "restate-sdk==1.5.5"]
 
 
