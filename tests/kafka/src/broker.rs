@@ -73,6 +73,10 @@ impl Broker {
              transaction.state.log.num.partitions=1\n\
              transaction.state.log.min.isr=1\n\
              group.initial.rebalance.delay.ms=0\n\
+             group.consumer.min.session.timeout.ms=6000\n\
+             group.consumer.session.timeout.ms=6000\n\
+             group.consumer.min.heartbeat.interval.ms=1000\n\
+             group.consumer.heartbeat.interval.ms=1000\n\
              auto.create.topics.enable=false\n",
             data = data.display(),
         );
@@ -215,6 +219,11 @@ impl Broker {
         for result in created.unwrap() {
             result.unwrap_or_else(|(topic, error)| panic!("{topic}: {error}"));
         }
+    }
+
+    /// The properties of a Kafka cluster with this broker.
+    pub fn properties(&self) -> serde_json::Value {
+        serde_json::json!({ "bootstrap.servers": self.address(), "group.protocol": crate::protocol::group_protocol() })
     }
 
     /// Waits until all members have left a consumer group.

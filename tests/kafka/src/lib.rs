@@ -10,10 +10,12 @@ mod broker;
 mod endpoint;
 mod identity;
 mod producer;
+mod protocol;
 mod raw;
 
 pub use broker::{Broker, PASSWORD, USER};
 pub use endpoint::{Endpoint, Received};
 pub use identity::IdentityProvider;
 pub use producer::{Producer, Record};
+pub use protocol::with_short_sessions;
 pub use raw::write_raw;

@@ -36,7 +36,7 @@ async fn write_rounds(producer: Producer, stop: Arc<AtomicBool>) -> u64 {
 /// Subscribes the object `Counter` with the default options, and returns the consumer group.
 async fn subscribe(cluster: &Cluster, broker: &Broker) -> String {
     let admin = cluster.admin(0);
-    let kafka = json!({ "name": "k", "properties": { "bootstrap.servers": broker.address() } });
+    let kafka = json!({ "name": "k", "properties": broker.properties() });
     cluster.api().post(&format!("{admin}/kafka-clusters"), &kafka).await.expect_success();
     let subscription = json!({ "source": format!("kafka://k/{TOPIC}"), "sink": "service://Counter/add" });
     let created = cluster.api().post(&format!("{admin}/subscriptions"), &subscription).await.expect_success();

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use abide_test_cluster::observe::{eventually, require, until};
 use abide_test_cluster::{Cluster, Options};
-use abide_test_kafka::{Broker, Endpoint, Producer, Record};
+use abide_test_kafka::{Broker, Endpoint, Producer, Record, with_short_sessions};
 use serde_json::{Value, json};
 use tokio::task::JoinHandle;
 
@@ -88,18 +88,14 @@ async fn killed_nodes_and_brokers_lose_no_record_and_repeat_none() {
         tokio::join!(Broker::start(), Endpoint::start(), Cluster::start(3, options));
     broker.create_topic("counted", 6).await;
     cluster.register(&endpoint.uri()).await;
-    let properties = json!({ "bootstrap.servers": broker.address() });
+    let properties = broker.properties();
     let body = json!({ "name": "k", "properties": properties });
     create(&cluster, "kafka-clusters", body).await;
     // Offsets are committed rarely, so that many records are read again after a kill.
     let body = json!({
         "source": "kafka://k/counted",
         "sink": "service://Counter/add",
-        "options": {
-            "auto.offset.reset": "earliest",
-            "session.timeout.ms": "6000",
-            "auto.commit.interval.ms": "60000",
-        },
+        "options": with_short_sessions(json!({ "auto.offset.reset": "earliest", "auto.commit.interval.ms": "60000" })),
     });
     create(&cluster, "subscriptions", body).await;
 

@@ -21,9 +21,12 @@ async fn wait_for_problem(setup: &Setup, words: Option<&str>) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_blocked_partition_continues_after_rebalances() {
     let mut setup = Setup::start().await;
-    for (round, strategy) in (1..).zip(["range", "cooperative-sticky"]) {
+    for (round, strategy) in (1..).zip(["range", "cooperative-sticky", "of-the-broker"]) {
         setup.broker.create_topic(strategy, 1).await;
-        let options = json!({ "partition.assignment.strategy": strategy });
+        let options = match strategy {
+            "of-the-broker" => json!({ "group.protocol": "consumer" }),
+            _ => json!({ "group.protocol": "classic", "partition.assignment.strategy": strategy }),
+        };
         setup.subscribe(&format!("k/{strategy}"), options).await;
         let poison = setup.write(strategy, 0, b"\xff", "poison").await;
         setup.write(strategy, 0, b"a", "behind").await;
@@ -40,6 +43,20 @@ async fn a_blocked_partition_continues_after_rebalances() {
         wait_for(&setup.endpoint, "behind", round).await;
     }
     setup.cluster.assert_running();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_without_a_partition_is_healthy_in_the_protocol_of_kafka_4() {
+    let mut setup = Setup::start_nodes(2, abide_test_cluster::Options::small()).await;
+    setup.broker.create_topic("orders", 1).await;
+    setup.subscribe("k/orders", json!({ "group.protocol": "CONSUMER" })).await;
+    setup.write("orders", 0, b"a", "first").await;
+    wait_for(&setup.endpoint, "first", 1).await;
+    // Only a client that works ends the problem.
+    setup.broker.kill();
+    wait_for_problem(&setup, Some("cannot reach")).await;
+    setup.broker.restart();
+    wait_for_problem(&setup, None).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use abide_test_cluster::observe::until;
 use abide_test_cluster::{Cluster, Options};
-use abide_test_kafka::{Broker, Endpoint, IdentityProvider, PASSWORD, Producer, Record, USER};
+use abide_test_kafka::{Broker, Endpoint, IdentityProvider, PASSWORD, Producer, Record, USER, with_short_sessions};
 use serde_json::json;
 
 use crate::setup::{metric, wait_for};
@@ -23,7 +23,7 @@ async fn subscribe(cluster: &Cluster, source: &str, sink: &str) -> String {
     let body = json!({
         "source": format!("kafka://{source}"),
         "sink": format!("service://{sink}"),
-        "options": { "auto.offset.reset": "earliest", "session.timeout.ms": "6000" },
+        "options": with_short_sessions(json!({ "auto.offset.reset": "earliest" })),
     });
     let answer = cluster.api().post(&url, &body).await.expect_success();
     answer["id"].as_str().unwrap().to_owned()
@@ -45,7 +45,7 @@ async fn records_become_invocations_of_every_kind_of_handler() {
     let cluster = Cluster::start(1, config).await;
     cluster.register(&endpoint.uri()).await;
     let clusters = format!("{}/kafka-clusters", cluster.admin(0));
-    let properties = json!({ "bootstrap.servers": one.address() });
+    let properties = one.properties();
     let body = json!({ "name": "registered", "properties": properties });
     cluster.api().post(&clusters, &body).await.expect_success();
 
@@ -181,7 +181,7 @@ async fn an_invalid_record_blocks_its_partition_and_is_reported() {
     broker.create_topic("mixed", 2).await;
     let mut cluster = Cluster::start(1, Options::small()).await;
     cluster.register(&endpoint.uri()).await;
-    let body = json!({ "name": "k", "properties": { "bootstrap.servers": broker.address() } });
+    let body = json!({ "name": "k", "properties": broker.properties() });
     let url = format!("{}/kafka-clusters", cluster.admin(0));
     cluster.api().post(&url, &body).await.expect_success();
     subscribe(&cluster, "k/mixed", "Keyed/take").await;

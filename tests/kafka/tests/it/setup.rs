@@ -56,7 +56,7 @@ impl Setup {
         let cluster = Cluster::start(nodes, options).await;
         cluster.register(&endpoint.uri()).await;
         let setup = Setup { broker, endpoint, cluster };
-        let properties = json!({ "bootstrap.servers": setup.broker.address() });
+        let properties = setup.broker.properties();
         setup.add_cluster("k", properties).await;
         setup
     }
