@@ -186,7 +186,7 @@ async fn closed_loop(shared: &Arc<Shared>, in_flight: usize) {
         callers.spawn(async move {
             let take = |left: u64| left.checked_sub(1);
             while Instant::now() < shared.stop_at
-                && shared.left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok()
+                && shared.left.try_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok()
             {
                 if shared.call_and_count(Instant::now()).await == Some(Answer::Refused) {
                     shared.left.fetch_add(1, Ordering::Relaxed);

@@ -3,7 +3,6 @@
 //! A service belongs to the partition of its name. Reads do not need the leader's task.
 
 use std::ops::ControlFlow;
-use std::time::Duration;
 
 use abide_rpc::proto::partition::instance_request::Kind;
 use abide_rpc::proto::partition::{Empty, InstanceChanges, InstanceRequest, InstancesPosition};

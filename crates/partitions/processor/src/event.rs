@@ -110,8 +110,9 @@ impl Incoming {
                 Some(event) = self.events.recv() => event.refuse(response.clone()),
                 Some(_) = self.notices.recv() => {}
                 Some((_, responder)) = self.snapshot_requests.recv() => responder.answer(response.clone()),
-                else => return std::future::pending().await,
+                else => break,
             }
         }
+        std::future::pending().await
     }
 }

@@ -254,7 +254,7 @@ fn check(
             _ => {}
         }
     }
-    let headers = definition.headers.iter().map(|header| (&header.name, &header.value));
+    let headers = definition.headers.iter().map(|header| (&header.key, &header.value));
     call_limits::check_headers(None, headers).map_err(|error| error.to_string())?;
     call_limits::check_key(definition.key.as_deref().unwrap_or_default()).map_err(|error| error.to_string())?;
     let schema = context.schema();

@@ -36,7 +36,7 @@ impl TraceService for Receiver {
         request: Request<ExportTraceServiceRequest>,
     ) -> Result<Response<ExportTraceServiceResponse>, Status> {
         let left = |left: usize| left.checked_sub(1);
-        let refused = self.refusals.fetch_update(Ordering::Relaxed, Ordering::Relaxed, left);
+        let refused = self.refusals.try_update(Ordering::Relaxed, Ordering::Relaxed, left);
         if refused.is_ok() {
             return Err(Status::unavailable("not now"));
         }

@@ -322,9 +322,10 @@ async fn follow_runner(sender: &Sender, member: &PoolEntry) -> Infallible {
                 member.rename(&change);
             }
         };
-        return futures::future::join(follow_limits(sender, member), follow_names).await.0;
+        futures::future::join(follow_limits(sender, member), follow_names).await.0
+    } else {
+        follow_limits(sender, member).await
     }
-    follow_limits(sender, member).await
 }
 
 /// Follows the limits of a runner: the slots that its earlier tunnels still use, and the state of its program.
