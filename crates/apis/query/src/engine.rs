@@ -35,8 +35,10 @@ use crate::functions;
 use crate::indexes;
 use crate::joins;
 use crate::output::{Answer, Encoder, Format};
+use crate::provider::PAGE_ROWS;
 use crate::size;
 use crate::source::Sources;
+use crate::stopping::{self, ENDED};
 use crate::tables;
 use crate::threads::QueryThreads;
 
@@ -116,18 +118,15 @@ impl QueryEngine {
         let threads = self.threads.responsive().await?;
         let (sender, mut pieces) = mpsc::channel(BATCHES_BUFFERED);
         let ended = CancellationToken::new();
-        let task = threads.spawn(
-            QueryTask {
-                all_partitions: visible.needs_everything().is_ok().then(|| self.sources.partitions.clone()),
-                state: self.state_for(visible)?,
-                text,
-                format,
-                sender: sender.clone(),
-                ended: ended.clone(),
-                _permit: permit,
-            }
-            .run(),
-        );
+        let task = QueryTask {
+            all_partitions: visible.needs_everything().is_ok().then(|| self.sources.partitions.clone()),
+            state: self.state_for(visible)?,
+            text,
+            format,
+            sender: sender.clone(),
+            _permit: permit,
+        };
+        let task = threads.spawn(ENDED.scope(ended.clone(), task.run()));
         // Not on the threads of the queries: their timers are late while they compute.
         tokio::spawn(supervise(AbortOnDropHandle::new(task), ended.drop_guard(), self.options.timeout, sender));
         // Wait for the first rows, so that an early failure is returned as an error.
@@ -159,6 +158,7 @@ impl QueryEngine {
             .with_default_catalog_and_schema(CATALOG, SCHEMA)
             .with_create_default_catalog_and_schema(false)
             .with_information_schema(true)
+            .with_batch_size(PAGE_ROWS)
             // Scans have several streams already. Spreading their rows again would collect thousands of them, whatever
             // their size.
             .with_round_robin_repartition(false)
@@ -172,7 +172,7 @@ impl QueryEngine {
             .with_memory_pool(Arc::new(GreedyMemoryPool::new(self.options.memory_bytes)))
             .with_disk_manager_builder(DiskManagerBuilder::default().with_mode(disk))
             .build_arc()?;
-        let mut state = SessionStateBuilder::new()
+        let mut state = stopping::with_checkpoints(SessionStateBuilder::new())
             .with_config(config)
             .with_runtime_env(runtime)
             .with_catalog_list(Arc::new(catalogs))
@@ -192,8 +192,6 @@ struct QueryTask {
     text: String,
     format: Format,
     sender: mpsc::Sender<Result<Bytes, QueryError>>,
-    /// Cancelled when the client has left, or the time is over.
-    ended: CancellationToken,
     /// Released when the query has stopped, which can be later than its timeout.
     _permit: OwnedSemaphorePermit,
 }
@@ -207,7 +205,11 @@ impl QueryTask {
         }
         let frame = context.execute_logical_plan(plan).await?;
         let task = Arc::new(frame.task_ctx());
-        let plan = joins::stoppable(frame.create_physical_plan().await?, &self.ended)?;
+        let (state, plan) = frame.into_parts();
+        let plan = state.optimize(&plan)?;
+        size::check_constants(&plan)?;
+        let plan = state.query_planner().create_physical_plan(&plan, &state).await?;
+        let plan = joins::stoppable(plan, &ENDED.get())?;
         let mut batches = execute_stream(plan, task)?;
         let mut encoder = Encoder::new(self.format, &batches.schema()).map_err(cannot_encode)?;
         while let Some(batch) = batches.next().await {

@@ -2,7 +2,7 @@
 //!
 //! A query ends where its task waits, usually for the next batch of a table. A join can work for minutes on batches
 //! that it has already. Its condition therefore checks whether the query has ended, and its output lets the task pause.
-//! Start at [`stoppable`].
+//! So does the output of `unnest`. Start at [`stoppable`].
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -16,6 +16,7 @@ use datafusion::logical_expr::ColumnarValue;
 use datafusion::physical_plan::coop::CooperativeExec;
 use datafusion::physical_plan::joins::utils::JoinFilter;
 use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, NestedLoopJoinExec, NestedLoopJoinExecBuilder};
+use datafusion::physical_plan::unnest::UnnestExec;
 use datafusion::physical_plan::{ExecutionPlan, PhysicalExpr};
 use tokio_util::sync::CancellationToken;
 
@@ -34,7 +35,7 @@ pub(crate) fn stoppable(plan: Arc<dyn ExecutionPlan>, ended: &CancellationToken)
         } else if let Some(join) = node.downcast_ref::<NestedLoopJoinExec>() {
             let builder = NestedLoopJoinExecBuilder::from(join);
             Arc::new(builder.with_filter(checked(join.filter())).build()?)
-        } else if node.downcast_ref::<CrossJoinExec>().is_some() {
+        } else if node.downcast_ref::<CrossJoinExec>().is_some() || node.downcast_ref::<UnnestExec>().is_some() {
             node
         } else {
             return Ok(Transformed::no(node));

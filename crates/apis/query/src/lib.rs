@@ -24,6 +24,7 @@ mod patterns;
 mod provider;
 mod size;
 mod source;
+mod stopping;
 mod tables;
 mod threads;
 

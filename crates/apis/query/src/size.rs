@@ -5,10 +5,12 @@
 //! replacement: [`check_statement`] does it for the names of `WITH`, and [`check_plan`] for those of columns.
 
 mod columns;
+mod constants;
 mod statement;
 mod text;
 
 pub(crate) use self::columns::check_plan;
+pub(crate) use self::constants::check_constants;
 pub(crate) use self::statement::check_statement;
 pub(crate) use self::text::check_text;
 use crate::error::QueryError;

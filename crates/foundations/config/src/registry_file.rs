@@ -267,7 +267,7 @@ mod tests {
     fn with_switches(is_enabled: bool) -> String {
         format!(
             r#"
-            server = {{ listen_addr = "127.0.0.1:8081", peer_port = 9091, region = "west", zone = "b" }}
+            server = {{ node_id = "a", listen_addr = "127.0.0.1:8081", peer_port = 9091, region = "west", zone = "b" }}
             cluster = {{ enabled = {is_enabled}, peers = ["127.0.0.1:9090"] }}
             replication = {{ enabled = {is_enabled}, factor = 5 }}
             lease = {{ ttl_secs = 90 }}
@@ -279,8 +279,28 @@ mod tests {
 
     #[test]
     fn keys_that_depend_on_each_other_take_effect_together() {
-        expect![[r#""#]].assert_eq(&load(&with_switches(true)));
-        expect![[r#""#]].assert_eq(&load(&with_switches(false)));
+        expect![[r#"
+            node-name = "a"
+            location = "west.b"
+            default-replication = 3
+            bind-port = 9091
+            bind-address = "127.0.0.1:8081"
+            requests-per-second = 400
+            burst = "250ms"
+            addresses = ["127.0.0.1:9090"]
+            instance-lease = "1m 30s"
+        "#]]
+        .assert_eq(&load(&with_switches(true)));
+        expect![[r#"
+            node-name = "a"
+            location = "west.b"
+            default-replication = 1
+            bind-port = 9091
+            bind-address = "127.0.0.1:8081"
+            instance-lease = "1m 30s"
+            node1.toml: ignoring `cache.enabled`, which has no equivalent
+        "#]]
+        .assert_eq(&load(&with_switches(false)));
     }
 
     #[test]

@@ -37,10 +37,10 @@ fn count(plan: &LogicalPlan, total: &mut u64) -> Columns {
         count(subquery, total);
         Ok(TreeNodeRecursion::Continue)
     });
+    let is_moved = matches!(plan, LogicalPlan::Filter(_) | LogicalPlan::Join(_));
+    let copied = if is_moved { &columns } else { &Columns::new() };
     let _ = plan.apply_expressions(|expr| {
-        // Passing a column on copies nothing.
-        let is_column = matches!(expr, Expr::Column(_));
-        *total = total.saturating_add(if is_column { 1 } else { terms(expr, &columns) });
+        *total = total.saturating_add(terms(expr, copied));
         Ok(TreeNodeRecursion::Continue)
     });
     let computed = match plan {

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::ops::ControlFlow;
 
 use datafusion::sql::parser::Statement;
-use datafusion::sql::sqlparser::ast::{Expr, ObjectName, Query, Select, Visit as _, Visitor};
+use datafusion::sql::sqlparser::ast::{Expr, FunctionArguments, ObjectName, Query, Select, Visit as _, Visitor};
 
 use super::{TERMS_MAX, check};
 use crate::error::QueryError;
@@ -12,6 +12,13 @@ use crate::error::QueryError;
 /// Each read of a table has pages of rows in memory.
 const TABLES_MAX: u64 = 100;
 const SELECTS_MAX: u64 = 1_000;
+/// Planning takes as long as the square of the columns and of the windows.
+const COLUMNS_MAX: u64 = 500;
+const WINDOWS_MAX: u64 = 50;
+/// The planner copies the operand of `IN`, `BETWEEN`, `ANY` and `ALL` several times.
+const NESTED_TESTS_MAX: u32 = 3;
+/// The functions whose result has the types of all arguments.
+const STRUCTS: [&str; 3] = ["struct", "named_struct", "row"];
 
 pub(crate) fn check_statement(statement: &Statement) -> Result<(), QueryError> {
     match statement {
@@ -26,6 +33,9 @@ struct Size {
     tables: u64,
     selects: u64,
     terms: u64,
+    windows: u64,
+    /// An upper bound for the fields of a nested struct in the result.
+    fields: u64,
 }
 
 impl Size {
@@ -34,6 +44,8 @@ impl Size {
             tables: self.tables + other.tables,
             selects: self.selects + other.selects,
             terms: self.terms.saturating_add(other.terms),
+            windows: self.windows + other.windows,
+            fields: self.fields.max(other.fields),
         }
     }
 
@@ -42,32 +54,68 @@ impl Size {
             tables: self.tables.max(other.tables),
             selects: self.selects.max(other.selects),
             terms: self.terms.max(other.terms),
+            windows: self.windows.max(other.windows),
+            fields: self.fields.max(other.fields),
         }
     }
 
     fn check(self) -> Result<(), QueryError> {
         check("reads of tables", self.tables, TABLES_MAX)?;
         check("SELECTs", self.selects, SELECTS_MAX)?;
-        check("terms", self.terms, TERMS_MAX)
+        check("window functions", self.windows, WINDOWS_MAX)?;
+        check("terms", self.terms.max(self.fields), TERMS_MAX)
     }
 }
 
 #[derive(Default)]
 struct Counter {
-    /// The size so far of the query that is being visited.
-    size: Size,
-    /// The same for the queries around it.
-    outer: Vec<Size>,
+    /// The query that is being visited.
+    current: Level,
+    /// The queries around it.
+    outer: Vec<Level>,
     /// The names of the common table expressions, by the address of their query.
     names: HashMap<*const Query, String>,
     /// By name. Of several with one name, the largest counts.
     definitions: HashMap<String, Size>,
 }
 
+/// What was found in one query so far.
+#[derive(Default)]
+struct Level {
+    size: Size,
+    /// The arguments of its own structs. Each can be the largest struct of its inputs.
+    struct_arguments: u64,
+    /// The [tests](is_test) around the current expression.
+    tests: u32,
+}
+
 impl Counter {
     fn add(&mut self, size: Size) -> ControlFlow<QueryError> {
-        self.size = self.size.plus(size);
-        self.size.check().map_or_else(ControlFlow::Break, ControlFlow::Continue)
+        self.current.size = self.current.size.plus(size);
+        flow(self.current.size.check())
+    }
+}
+
+fn flow(checked: Result<(), QueryError>) -> ControlFlow<QueryError> {
+    checked.map_or_else(ControlFlow::Break, ControlFlow::Continue)
+}
+
+fn is_test(expr: &Expr) -> bool {
+    matches!(expr, Expr::InList { .. } | Expr::Between { .. } | Expr::AnyOp { .. } | Expr::AllOp { .. })
+}
+
+fn struct_arguments(expr: &Expr) -> usize {
+    match expr {
+        Expr::Tuple(values) | Expr::Struct { values, .. } => values.len(),
+        Expr::Function(function) => {
+            let name = function.name.0.last().and_then(|part| part.as_ident());
+            let is_struct = name.is_some_and(|name| STRUCTS.contains(&name.value.to_lowercase().as_str()));
+            match &function.args {
+                FunctionArguments::List(list) if is_struct => list.args.len(),
+                _ => 0,
+            }
+        }
+        _ => 0,
     }
 }
 
@@ -78,12 +126,15 @@ impl Visitor for Counter {
         for table in query.with.iter().flat_map(|with| &with.cte_tables) {
             self.names.insert(&raw const *table.query, table.alias.name.value.to_lowercase());
         }
-        self.outer.push(std::mem::take(&mut self.size));
+        self.outer.push(std::mem::take(&mut self.current));
         ControlFlow::Continue(())
     }
 
     fn post_visit_query(&mut self, query: &Query) -> ControlFlow<QueryError> {
-        let size = std::mem::replace(&mut self.size, self.outer.pop().unwrap_or_default());
+        let outer = self.outer.pop().unwrap_or_default();
+        let Level { mut size, struct_arguments, .. } = std::mem::replace(&mut self.current, outer);
+        size.fields = size.fields.max(1) * struct_arguments.max(1);
+        flow(size.check())?;
         let Some(name) = self.names.remove(&std::ptr::from_ref(query)) else {
             return self.add(size);
         };
@@ -92,7 +143,10 @@ impl Visitor for Counter {
         ControlFlow::Continue(())
     }
 
-    fn pre_visit_select(&mut self, _: &Select) -> ControlFlow<QueryError> {
+    fn pre_visit_select(&mut self, select: &Select) -> ControlFlow<QueryError> {
+        if select.projection.len() as u64 > COLUMNS_MAX {
+            return ControlFlow::Break(QueryError::Refused(format!("a SELECT has more than {COLUMNS_MAX} columns")));
+        }
         self.add(Size { selects: 1, ..Size::default() })
     }
 
@@ -110,6 +164,18 @@ impl Visitor for Counter {
             Expr::Cube(columns) => u32::try_from(columns.len()).map_or(u64::MAX, |count| 3_u64.saturating_pow(count)),
             _ => 1,
         };
-        self.add(Size { terms, ..Size::default() })
+        self.current.struct_arguments += struct_arguments(expr) as u64;
+        self.current.tests += u32::from(is_test(expr));
+        if self.current.tests > NESTED_TESTS_MAX {
+            let reason = format!("IN, BETWEEN, ANY and ALL are nested more than {NESTED_TESTS_MAX} times");
+            return ControlFlow::Break(QueryError::Refused(reason));
+        }
+        let windows = u64::from(matches!(expr, Expr::Function(function) if function.over.is_some()));
+        self.add(Size { terms, windows, ..Size::default() })
+    }
+
+    fn post_visit_expr(&mut self, expr: &Expr) -> ControlFlow<QueryError> {
+        self.current.tests -= u32::from(is_test(expr));
+        ControlFlow::Continue(())
     }
 }

@@ -11,6 +11,7 @@ mod grants;
 mod indexes;
 mod instances;
 mod schedules;
+mod sizes;
 mod scoped;
 mod ui;
 

@@ -209,15 +209,15 @@ fn partitions_are_isolated_and_dropped_separately() {
 #[test]
 fn blocks_of_deleted_files_are_evicted_from_the_cache() {
     const ROUNDS: u64 = 20;
-    const KEYS: u64 = 100;
+    const KEYS: u64 = 1250;
     let dir = dir();
     let stores = open(dir.path());
     let mut store = stores.partition(P1).unwrap();
     let used = || stores.cache_bytes();
-    // Incompressible values.
+    // Incompressible values that are too small for blob files.
     let value = |round: u64, key: u64| -> String {
         let mut state = (round * KEYS + key + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        let letters = (0..5000).map(|_| {
+        let letters = (0..400).map(|_| {
             state ^= state << 13;
             state ^= state >> 7;
             state ^= state << 17;
