@@ -3,6 +3,7 @@
 //! The session is the state of the response's body, so that a client that disconnects frees it.
 //! Start at [`Session::next_response`].
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use abide_access::{AccessControl, Action, Denied, Handler, Sender, Target};
@@ -39,6 +40,8 @@ const FIRST_WINDOW: i64 = 32 * 1024;
 const WINDOW: i64 = 256 * 1024;
 /// Maximum size of the records that a leader proposes together.
 const BATCH_BYTES_MAX: usize = 1024 * 1024;
+/// A stream receives nothing while its records take this much. The window does not count their copies of the defaults.
+const HELD_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// What all streams share.
 pub(crate) struct Context {
@@ -72,6 +75,10 @@ pub(crate) struct Session<R> {
     defaults: IngestionDefaults,
     source: Source<Produced>,
     deliveries: FuturesUnordered<BoxFuture<'static, Accepted>>,
+    /// The size of the records that are not accepted yet, with their defaults.
+    held_bytes: usize,
+    /// What each of them has taken from the window, by offset.
+    sent_bytes: BTreeMap<i64, usize>,
     /// The bytes that the client may still send.
     window: i64,
     /// By how much the window grows with the next response.
@@ -112,6 +119,8 @@ where
             defaults: IngestionDefaults::default(),
             source: Source::default(),
             deliveries: FuturesUnordered::new(),
+            held_bytes: 0,
+            sent_bytes: BTreeMap::new(),
             window: FIRST_WINDOW,
             growth: WINDOW - FIRST_WINDOW,
             last_offset: None,
@@ -130,7 +139,7 @@ where
                 biased;
                 Some(accepted) = self.deliveries.next() => return Some(self.on_accepted(&accepted)),
                 () = self.client.shutdown.cancelled(), if receives => Err(Rejection::ShuttingDown),
-                request = self.requests.next(), if receives => self.on_request(request),
+                request = self.requests.next(), if receives && self.held_bytes < HELD_BYTES_MAX => self.on_request(request),
             };
             if let Err(rejection) = received {
                 self.phase = Phase::Ending;
@@ -228,7 +237,10 @@ where
         let secret_headers = &self.context.secret_headers;
         secret_headers.encrypt(&mut produced.invocation.headers);
         let to = self.context.partitions.partition_of(&produced.invocation.id);
-        self.source.push(position, to, bytes, produced);
+        let held_bytes = bytes + self.defaults.encoded_len();
+        self.held_bytes += held_bytes;
+        self.sent_bytes.insert(position, bytes);
+        self.source.push(position, to, held_bytes, produced);
         self.deliver(to);
         Ok(())
     }
@@ -264,7 +276,9 @@ where
         let committed = self.source.accepted(accepted.by, &accepted.offsets);
         self.committed = committed.map(i64::unsigned_abs).or(self.committed);
         self.deliver(accepted.by);
-        let increment = signed(accepted.bytes) + std::mem::take(&mut self.growth);
+        self.held_bytes -= accepted.bytes;
+        let sent_bytes = accepted.offsets.iter().filter_map(|offset| self.sent_bytes.remove(offset)).sum();
+        let increment = signed(sent_bytes) + std::mem::take(&mut self.growth);
         self.window += increment;
         IngestionResponse {
             last_committed: self.committed,

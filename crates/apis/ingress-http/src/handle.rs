@@ -437,8 +437,11 @@ impl IngressService {
 
     /// Reads the body of a request that names no invocation in its head. All of these are one party.
     async fn read_other(&self, parts: &Parts, body: &mut RequestBody) -> Result<(Bytes, BodyMemory), IngressError> {
+        // It is parsed, which can take forty times its size.
+        const OTHER_BYTES_MAX: usize = 1 << 20;
         let _permit = self.permit(parts, Kind::Brief, |_| Parties::only("other"))?;
-        self.read(body, || Parties::only("other")).await
+        let bytes_max = OTHER_BYTES_MAX.min(self.options.request_bytes_max);
+        Ok(read_body(body, bytes_max, &self.budget, || Parties::only("other")).await?)
     }
 
     async fn read(

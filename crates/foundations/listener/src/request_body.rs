@@ -49,6 +49,9 @@ where
 {
     let mut start = Instant::now();
     let announced = body.size_hint().exact();
+    if announced.is_some_and(|length| length > bytes_max as u64) {
+        return Err(BodyError::TooLong);
+    }
     let mut reservation = BodyMemory::default();
     let mut first = Bytes::new();
     let mut rest = BytesMut::new();

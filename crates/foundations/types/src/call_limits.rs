@@ -17,12 +17,12 @@ pub struct TooLong {
     max: usize,
 }
 
-/// Checks the key of an object or a workflow.
+/// Checks the key of an object, a workflow, a state entry or a promise.
 ///
 /// # Errors
 /// It is too long.
-pub fn check_key(key: &str) -> Result<(), TooLong> {
-    check("the key", key.len(), KEY_BYTES_MAX)
+pub fn check_key(key: impl AsRef<[u8]>) -> Result<(), TooLong> {
+    check("the key", key.as_ref().len(), KEY_BYTES_MAX)
 }
 
 /// Checks the headers of a call, of which the idempotency key is one.

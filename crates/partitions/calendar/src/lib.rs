@@ -9,4 +9,4 @@
 mod calendar;
 mod local_time;
 
-pub use calendar::{Calendar, CalendarError, text_of};
+pub use calendar::{Calendar, CalendarError, HORIZON_YEARS, has_time_soon, text_of};

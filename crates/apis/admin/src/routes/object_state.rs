@@ -113,6 +113,10 @@ async fn change(
     Extension(sender): Extension<Sender>,
     Json(body): Json<ChangeBody>,
 ) -> Result<StatusCode, AdminError> {
+    // The state of a longer key can still be cleared.
+    for key in body.new_state.keys().flat_map(|name| [name, &body.object_key]) {
+        abide_types::call_limits::check_key(key).map_err(|error| AdminError::Body(error.to_string()))?;
+    }
     let object = ObjectId { scope: body.scope, service, key: body.object_key };
     let object = allow_object(&context, &sender, Action::Operate, object)?;
     let service_kind = keyed_kind(&context, &object, body.new_state.is_empty())?;

@@ -131,6 +131,10 @@ fn zone_of(times: &ScheduleTimes) -> TimeZone {
     zone(&times.time_zone).unwrap_or(TimeZone::UTC)
 }
 
+/// Each run searches the next time of each expression, on the thread of its partition.
+const EXPRESSIONS_MAX: usize = 100;
+const EXPRESSION_BYTES_MAX: usize = 1024;
+
 impl DefinitionBody {
     /// The times in the stored form. Expressions in `former` remain valid.
     fn times(&self, former: &[String]) -> Result<ScheduleTimes, String> {
@@ -142,6 +146,9 @@ impl DefinitionBody {
             jitter_ms: span(self.jitter),
             ..ScheduleTimes::default()
         };
+        if self.cron.len() > EXPRESSIONS_MAX || self.cron.iter().any(|text| text.len() > EXPRESSION_BYTES_MAX) {
+            return Err(format!("`cron` can have {EXPRESSIONS_MAX} expressions of {EXPRESSION_BYTES_MAX} bytes each"));
+        }
         for text in &self.cron {
             let invalid = |reason: &str| format!("invalid cron expression '{text}': {reason}");
             match cron::parse(text) {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use abide_access::{Handler, Visible};
 use abide_admin_types::Time;
 use abide_admin_types::schedules::{ScheduleTimesResponse, TriggerScheduleResponse};
-use abide_calendar::{Calendar, text_of};
+use abide_calendar::{Calendar, HORIZON_YEARS, has_time_soon, text_of};
 use abide_encryption::{is_hidden, shown};
 use abide_partition_client::api::{NewInvocation, ScheduleOutcome};
 use abide_partition_client::schedules::{
@@ -238,6 +238,12 @@ fn check(
     let calendar = Calendar::new(name, &times).map_err(|error| error.to_string())?;
     // A schedule that has ended can be declared again.
     let former = existing.and_then(|schedule| schedule.definition.as_ref()?.times.as_ref());
+    let from = now().max(Timestamp(times.start));
+    let mut added =
+        times.cron.iter().filter(|expression| former.is_none_or(|former| !former.cron.contains(expression)));
+    if let Some(expression) = added.find(|expression| !has_time_soon(expression, from)) {
+        return Err(format!("'{expression}' has no time in the future, or none within {HORIZON_YEARS} years"));
+    }
     if former != Some(&times) && calendar.next(now()).is_none() {
         return Err("it has no time in the future".to_owned());
     }

@@ -233,6 +233,14 @@ async fn a_monitor_with_the_headers_of_a_browser_gets_only_the_health() {
 }
 
 #[tokio::test]
+async fn a_body_that_is_parsed_has_a_lower_limit_than_that_of_a_call() {
+    let running = start(&FakePartitions::new(1), IngressOptions::default()).await;
+    let head = "POST /restate/lookup HTTP/1.1\nhost: x\nconnection: close\ncontent-length: 1048577\n\n";
+    let refused = running.exchange(&format!("{head}{}", " ".repeat(1_048_577))).await;
+    assert!(refused.starts_with("HTTP/1.1 413"), "{refused}");
+}
+
+#[tokio::test]
 async fn large_bodies_are_rejected_with_and_without_content_length() {
     let options = IngressOptions { request_bytes_max: 4, ..IngressOptions::default() };
     let running = start(&FakePartitions::new(4), options).await;

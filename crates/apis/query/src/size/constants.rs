@@ -30,5 +30,7 @@ pub(crate) fn check_constants(optimized: &LogicalPlan) -> Result<(), QueryError>
     if most <= CONSTANT_BYTES_MAX {
         return Ok(());
     }
-    Err(QueryError::Refused(format!("the constant columns are too large: {most} bytes, the limit is {CONSTANT_BYTES_MAX}")))
+    Err(QueryError::Refused(format!(
+        "the constant columns are too large: {most} bytes, the limit is {CONSTANT_BYTES_MAX}"
+    )))
 }

@@ -11,8 +11,8 @@ mod grants;
 mod indexes;
 mod instances;
 mod schedules;
-mod sizes;
 mod scoped;
+mod sizes;
 mod ui;
 
 use std::time::Duration;

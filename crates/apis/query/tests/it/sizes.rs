@@ -34,7 +34,10 @@ async fn a_query_that_doubles_is_refused_unless_it_stays_small() {
         (&|count| chain("select a + a a from T", count, "select * from T where a > 0"), "terms"),
         (&|count| chain("select a + a a from T group by 1", count, "select * from T where a > 0"), "terms"),
         (&|count| chain("select struct(a, a) a from T", count, all), "terms"),
-        (&|count| format!("select 1 from sys_journal group by cube({})", list(count, |at| format!("index+{at}"))), "terms"),
+        (
+            &|count| format!("select 1 from sys_journal group by cube({})", list(count, |at| format!("index+{at}"))),
+            "terms",
+        ),
         (&|depth| nested("coalesce(X, 1)", depth), "terms"),
         (&|depth| nested("(X in (1, 2, 3))::int", depth), "nested"),
         (&|depth| nested("(X between 1 and 2)::int", depth), "nested"),
@@ -43,7 +46,11 @@ async fn a_query_that_doubles_is_refused_unless_it_stays_small() {
     for (query, reason) in queries {
         sql.rows(&query(2)).await;
         let refused = sql.ask(&query(22)).await;
-        assert!(matches!(&refused, Err(QueryError::Refused(text)) if text.contains(reason)), "{}: {refused:?}", query(2));
+        assert!(
+            matches!(&refused, Err(QueryError::Refused(text)) if text.contains(reason)),
+            "{}: {refused:?}",
+            query(2)
+        );
     }
 }
 

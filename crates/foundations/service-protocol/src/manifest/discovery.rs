@@ -32,10 +32,22 @@ pub struct Response<'a> {
     pub body: &'a [u8],
 }
 
+/// The sign by which each kind of part is counted, its name, and its limit. A parsed object takes over a kilobyte.
+const PARTS_MAX: [(u8, &str, usize); 3] =
+    [(b'{', "objects", 100_000), (b'[', "arrays", 100_000), (b',', "fields and items", 1_000_000)];
+
 /// Validates and decodes the response to `GET /discover`.
 pub fn read(response: Response<'_>) -> Result<Manifest, ManifestError> {
     if !response.content_type.is_some_and(|content_type| MEDIA_TYPES.contains(&content_type)) {
         return Err(ManifestError::ContentType { content_type: response.content_type.map(Into::into) });
+    }
+    for (sign, parts, max) in PARTS_MAX {
+        if response.body.iter().filter(|byte| **byte == sign).nth(max).is_some() {
+            return Err(undecodable(
+                &format!("it has more than {max} {parts}; use smaller JSON schemas"),
+                response.body,
+            ));
+        }
     }
     let mut endpoint: wire::Endpoint =
         serde_json::from_slice(response.body).map_err(|error| undecodable(&error, response.body))?;

@@ -282,3 +282,12 @@ proptest! {
         prop_assert_eq!(is_handler_name(&name), head && !name.contains(['.', '-']));
     }
 }
+
+#[test]
+fn a_manifest_with_too_many_parts_is_refused_before_it_is_parsed() {
+    for (part, count, reason) in [("{},", 100_001, "100000 objects"), ("0,", 1_000_001, "1000000 fields and items")] {
+        let body = format!("[{}", part.repeat(count));
+        let error = read(Response { content_type: Some(V4), server: None, body: body.as_bytes() }).unwrap_err();
+        assert!(error.to_string().contains(reason), "{error}");
+    }
+}

@@ -1,14 +1,18 @@
-//! Applies the [limits of the ingress](call_limits) to the calls of a handler.
+//! Applies the [limits of the ingress](abide_types::call_limits) to the calls and the keys of a handler.
 
 use abide_service_protocol::{Call, Command, OneWayCall};
-use abide_types::call_limits::{self, TooLong};
+use abide_types::call_limits::{TooLong, check_headers, check_key};
 
+/// A state entry with a longer key can still be read and cleared, because earlier releases have stored such keys.
 pub(super) fn check_lengths(command: &Command) -> Result<(), TooLong> {
-    let (Command::Call(Call { key, idempotency_key, headers, .. })
-    | Command::OneWayCall(OneWayCall { key, idempotency_key, headers, .. })) = command
-    else {
-        return Ok(());
-    };
-    call_limits::check_key(key)?;
-    call_limits::check_headers(idempotency_key.as_deref(), headers.iter().map(|(name, value)| (name, value)))
+    match command {
+        Command::Call(Call { key, idempotency_key, headers, .. })
+        | Command::OneWayCall(OneWayCall { key, idempotency_key, headers, .. }) => {
+            check_key(key)?;
+            check_headers(idempotency_key.as_deref(), headers.iter().map(|(name, value)| (name, value)))
+        }
+        Command::SetState { key, .. } => check_key(key),
+        Command::GetPromise { key, .. } | Command::CompletePromise { key, .. } => check_key(key),
+        _ => Ok(()),
+    }
 }

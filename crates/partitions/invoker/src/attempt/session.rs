@@ -9,7 +9,7 @@ use abide_pacing::LimitedPlace;
 use abide_schema::Schema;
 use abide_service_protocol::{
     AttachTarget, Await, AwaitError, Command, ErrorCode, Failure, Frame, FrameError, MessageClass, MessageType,
-    Notification, NotificationId, Outcome, ProtocolVersion, RawEntry, invocation_code, proto,
+    Notification, NotificationId, Outcome, ProtocolVersion, RawEntry, awaiting, invocation_code, proto,
 };
 use abide_types::{DeploymentId, Feature, HandlerKind, STREAMS_SERVICE, ServiceKind, Timestamp};
 use prost::Message;
@@ -416,6 +416,10 @@ impl Session {
     }
 
     fn on_suspension(&self, frame: Frame) -> Result<Effect, AttemptError> {
+        // Decoding a packed list takes many times its size.
+        if frame.payload.len() > 2 * awaiting::LENGTH_MAX {
+            return Err(await_error("Suspension", &AwaitError::TooLong(frame.payload.len())));
+        }
         let suspension: proto::Suspension = decode(&frame)?;
         let awaiting = if self.version.has_await_trees() {
             Await::decode_within(suspension.awaiting_on, self.limits.await_depth_max)

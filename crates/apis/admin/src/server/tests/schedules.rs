@@ -153,6 +153,8 @@ async fn invalid_schedules_are_rejected_with_the_reason() {
     for change in [
         json!({"cron": ["0 0 * * *"]}),
         json!({"interval": null, "cron": ["0 0 30 2 *"]}),
+        json!({"interval": null, "cron": ["* * * * *", "0 30 2 1 1 * 4999"]}),
+        json!({"interval": null, "cron": vec!["* * * * *"; 101]}),
         json!({"end": "2020-01-01T00:00:00Z"}),
         json!({"key": "k"}),
         json!({"handler": "other"}),
@@ -163,7 +165,9 @@ async fn invalid_schedules_are_rejected_with_the_reason() {
     }
     expect![[r#"
         400 invalid schedule 'x': set either `cron` or `interval`
-        400 invalid schedule 'x': it has no time in the future
+        400 invalid schedule 'x': '0 0 30 2 *' has no time in the future, or none within 50 years
+        400 invalid schedule 'x': '0 30 2 1 1 * 4999' has no time in the future, or none within 50 years
+        400 invalid schedule 'x': `cron` can have 100 expressions of 1024 bytes each
         400 invalid schedule 'x': it has no time in the future
         400 invalid schedule 'x': service 'greeter' has no keys: remove `key`
         400 invalid schedule 'x': the service 'greeter' exists, but the handler 'other' was not found, check that the handler exists in the latest registered service version.

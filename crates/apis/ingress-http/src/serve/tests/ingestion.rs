@@ -244,6 +244,27 @@ async fn a_client_can_send_as_much_as_its_window_allows() {
 }
 
 #[tokio::test]
+async fn large_defaults_let_few_records_wait_and_do_not_change_the_window() {
+    let fake = FakePartitions::new(1);
+    let running = start_ingress(&fake).await;
+    let mut producer = Producer::start(&running, DeduplicationMode::OffsetBased).await;
+    producer.send(Payload::Defaults(IngestionDefaults {
+        service: Some("greeter".to_owned()),
+        handler: Some("greet".to_owned()),
+        headers: [("large".to_owned(), "x".repeat(400_000))].into(),
+        ..IngestionDefaults::default()
+    }));
+    (1..=30).for_each(|offset| producer.send(Payload::Invocation(record(offset))));
+    let mut committed = 0;
+    while committed < 30 {
+        let response = producer.responses.message().await.unwrap().unwrap();
+        assert!(response.last_committed.unwrap() - committed <= 3, "a batch has about a megabyte");
+        assert!(matches!(response.response, Some(Kind::WindowUpdate(update)) if update.increment_bytes < 400_000));
+        committed = response.last_committed.unwrap();
+    }
+}
+
+#[tokio::test]
 async fn a_node_that_stops_sends_its_clients_to_another_one() {
     let fake = FakePartitions::new(1);
     let running = start_ingress(&fake).await;
