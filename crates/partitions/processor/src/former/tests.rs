@@ -376,7 +376,7 @@ async fn a_store_that_lacks_a_file_is_set_aside_with_its_other_files() {
 
 #[tokio::test]
 async fn a_damaged_replacement_is_not_offered_and_is_set_aside() {
-    for offset in [4, 12_000] {
+    for offset in [4, 6_000] {
         let mut moved = Moved::on(Disk::with_damaged_replacement(offset), History::Unknown);
         let table = moved.disk.file("sst");
         let bytes = fs::read(&table).unwrap();

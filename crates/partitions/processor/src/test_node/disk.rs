@@ -53,13 +53,13 @@ impl Disk {
     }
 
     /// A disk that has stopped before it installed the state after record 7. Each of the rows `a`, `b` and `c` has a
-    /// block of 8 kB, and the first block also has the position. The byte at `offset` is damaged.
+    /// block of 4 kB, and the first block also has the position. The byte at `offset` is damaged.
     pub(crate) fn with_damaged_replacement(offset: usize) -> Self {
         let disk = Self::new();
         let mut store = disk.store();
         write(&mut store, Lsn(5), "own");
         store.begin_load().unwrap();
-        store.load([b"a", b"b", b"c"].map(|key| (&key[..], &[7; 8000][..]))).unwrap();
+        store.load([b"a", b"b", b"c"].map(|key| (&key[..], &[7; 4000][..]))).unwrap();
         store.finish_load(Lsn(7), Epoch(0)).unwrap();
         drop(store);
         disk.invert_byte("sst", offset);

@@ -18,7 +18,7 @@ use crate::test_node::{Disk, PARTITION, invert_byte, pass, write};
 
 /// Offsets for [`Disk::with_damaged_replacement`].
 const IN_POSITION: usize = 4;
-const IN_ROW_B: usize = 12_000;
+const IN_ROW_B: usize = 6_000;
 
 /// Longer than the pauses between a few repairs.
 const A_WHILE: Duration = Duration::from_secs(120);
@@ -47,17 +47,17 @@ fn rows(test: &Following) -> Vec<&'static str> {
 /// Lets the disk damage the next `count` copies while they are loaded.
 fn damage_copies(test: &mut Following, disk: &Disk, count: usize) {
     let stores = disk.stores.clone();
-    let seen = Mutex::new(BTreeSet::from([disk.file("sst")]));
+    let seen = Mutex::new(BTreeSet::new());
     // A replica asks for room before it loads a piece.
     Arc::get_mut(&mut test.node.context).unwrap().disk_full = Arc::new(move || {
         // The copy flushes the loaded rows, as a large load does by itself.
         stores.copy(&tempfile::tempdir().unwrap().path().join("copy")).unwrap();
         let paths = fs::read_dir(stores.dir()).unwrap().map(|entry| entry.unwrap().path());
-        let is_table = |path: &PathBuf| path.extension().is_some_and(|extension| extension == "sst");
+        let has_large_row = |path: &PathBuf| path.extension().is_some_and(|extension| extension == "blob");
         let mut seen = seen.lock();
-        for table in paths.filter(is_table) {
-            if seen.len() <= count && seen.insert(table.clone()) {
-                invert_byte(&table, 1000);
+        for file in paths.filter(has_large_row) {
+            if seen.len() < count && seen.insert(file.clone()) {
+                invert_byte(&file, 1000);
             }
         }
         false

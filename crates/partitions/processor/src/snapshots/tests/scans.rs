@@ -11,13 +11,13 @@ use abide_types::Lsn;
 use crate::snapshots::scans::ExportChecks;
 use crate::test_node::{Disk, PARTITION, TestNode, pass};
 
-/// Exports `rows` rows of 50 kB, and lets their scan take two seconds. Passes the checks and the export to `test`.
+/// Exports `rows` times 50 kB in table files, and lets their scan take two seconds. Passes the checks and the export to `test`.
 async fn after_slow_scan(rows: u8, test: impl AsyncFnOnce(&ExportChecks, &Export)) {
     let node = TestNode::new();
     let disk = Disk::new();
     let mut store = disk.store();
     for row in 0..rows {
-        store.put(vec![b'a', row], vec![row; 50_000]);
+        (0..20).for_each(|part| store.put(vec![b'a', row, part], vec![row; 2500]));
     }
     store.set_applied(Lsn(1));
     let (_, exporting) = node.context.snapshots.begin_export(&mut store, 1).unwrap();
