@@ -158,6 +158,8 @@ features! {
     Routes = Version(13),
     /// A failure can be retained for longer than its key, so that it can still be repaired.
     FailureRetention = Version(13),
+    /// A handler gets no second result from a callee that a recovery has made run again.
+    SingleResults = Version(13),
     /// Metadata servers store their values with bincode.
     MetadataBincode = Announced("metadata-format-2"),
     /// The write-ahead logs of log servers have salted checksums.

@@ -42,7 +42,7 @@ pub enum Table {
     /// `partition(2) 255(1) term(8) lsn(8) index(4)`, which sorts after the older ones.
     Outbox = 9,
     /// `partition(2)` → lsn(8) index(4): the last message received from that partition; followed by
-    /// term(8) if that is not 0.
+    /// term(8) if that is not 0, and since version 13 by the own record(8) in which that term has replaced another.
     Inbound = 10,
     /// `id(24) number(4)` → `JournalEvent`.
     Event = 11,

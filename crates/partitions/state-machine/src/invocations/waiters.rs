@@ -5,11 +5,13 @@
 
 use std::ops::ControlFlow;
 
+use abide_service_protocol::NotificationId;
 use abide_types::{Feature, InvocationId};
 use bytes::Bytes;
 use prost::Message as _;
 
 use crate::apply::Transaction;
+use crate::journal::notification_index::has_arrived;
 use crate::keys::{self, Table};
 use crate::lineage::Lineage;
 use crate::proto::{self, Invocation, Status};
@@ -51,6 +53,20 @@ impl Transaction<'_> {
             return Ok(false);
         }
         Ok(Lineage::read(self.store)?.has_lost(sink))
+    }
+
+    /// Whether the handler behind `sink` has a result for it already. It reads the journal.
+    pub(crate) fn is_answered(&mut self, sink: &proto::Sink) -> Result<bool, StoreError> {
+        let is_handler = !matches!(sink.kind(), proto::SinkKind::Schedule | proto::SinkKind::Stream);
+        let Some(id) = InvocationId::from_bytes(&sink.invocation).filter(|_| is_handler) else {
+            return Ok(false);
+        };
+        match self.load(&id)? {
+            Some(invocation) if invocation.status() != Status::Completed => {
+                has_arrived(self.store, &id, &invocation, &NotificationId::Completion(sink.completion_id))
+            }
+            _ => Ok(false),
+        }
     }
 
     /// Sends the outcome to the partition of the waiting invocation.

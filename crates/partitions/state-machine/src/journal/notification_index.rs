@@ -12,8 +12,9 @@ use abide_types::InvocationId;
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::journal::reads::StoredEntry;
+use crate::journal::reads::{StoredEntry, visit_journal};
 use crate::keys;
+use crate::proto::Invocation;
 use crate::store::{Store, StoreError};
 
 /// The first journal index from which notifications are indexed. Most journals are shorter, and reading them is cheap.
@@ -34,6 +35,25 @@ pub(crate) fn row_of(id: &InvocationId, index: u32, entry: &StoredEntry) -> Opti
     let key = keys::notification(id, hash_of(&notification.id), index);
     let value: &[u8] = if notification.is_failure() { &[1] } else { &[0] };
     Some((key, Bytes::from_static(value)))
+}
+
+/// Whether the journal of an invocation has a notification with this id.
+pub(crate) fn has_arrived(
+    store: &dyn Store,
+    id: &InvocationId,
+    invocation: &Invocation,
+    notification: &NotificationId,
+) -> Result<bool, StoreError> {
+    let indexed_from = Some(invocation.indexed_from).filter(|from| *from > 0);
+    let mut is_found = false;
+    visit_journal(store, id, invocation, 0..indexed_from.unwrap_or(invocation.journal_length), &mut |entry| {
+        is_found |= entry.rest.is_notification()
+            && Notification::decode(&entry.outline()).is_ok_and(|found| found.id == *notification);
+    })?;
+    match indexed_from {
+        Some(from) if !is_found => Ok(first_arrival(store, id, notification, from)?.is_some()),
+        _ => Ok(is_found),
+    }
 }
 
 /// Finds the first notification with this id in the indexed part of a journal, from the index `from` on. Returns its

@@ -5,14 +5,14 @@
 //! the result in a response, or else the whole encoded message. The leader puts the message together with
 //! [`whole_message`] before it sends it.
 
-use abide_types::{InvocationId, PartitionId, partition_of};
+use abide_types::{Feature, InvocationId, PartitionId, partition_of};
 use bytes::Bytes;
 use prost::Message as _;
 
 use crate::action::Action;
 use crate::apply::{LocalMessage, Transaction};
 use crate::keys;
-use crate::messages::position::OutboxPosition;
+use crate::messages::position::{OutboxPosition, Received};
 use crate::proto::{self, message::Kind};
 use crate::store::{Lookup, StoreError};
 use crate::values::outcomes::HasOutcome as _;
@@ -165,13 +165,26 @@ impl Transaction<'_> {
         let from = PartitionId(from);
         let position = OutboxPosition::from(delivery.position.unwrap_or_default());
         let key = keys::inbound(from);
-        let last = self.store.get(&key)?.and_then(|value| OutboxPosition::from_bytes(&value));
-        if last.is_none_or(|last| last < position) {
-            self.store.put(key, position.to_bytes());
+        let last = self.store.get(&key)?.and_then(|value| Received::from_bytes(&value));
+        if last.is_none_or(|last| last.position < position) {
+            let term_changed_at = match last {
+                Some(last) if last.position.term < position.term && self.has(Feature::SingleResults) => {
+                    Some(self.lsn.0)
+                }
+                _ => last.and_then(|last| last.term_changed_at),
+            };
+            self.store.put(key, Received { position, term_changed_at }.to_bytes());
             let mut message = delivery.message.unwrap_or_default();
             if let Some(Kind::Response(response)) = &mut message.kind {
                 // A reference would point into the sender's store. Leaders never send one, so ignore it.
                 response.shared_outcome = None;
+                // A recovery of the sender can have lost the end of the callee, which then answers again in a later term.
+                if let Some(sink) = &response.sink
+                    && term_changed_at.is_some_and(|changed_at| sink.lsn <= changed_at)
+                    && self.is_answered(sink)?
+                {
+                    message.kind = None;
+                }
             }
             self.message(message)?;
         }

@@ -4,6 +4,9 @@ use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 
 use crate::proto;
 
+/// The size of a stored position with a term.
+const POSITION_BYTES: usize = 20;
+
 /// The position of a message in an outbox. Positions are ordered and never reused.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct OutboxPosition {
@@ -18,7 +21,7 @@ pub struct OutboxPosition {
 impl OutboxPosition {
     /// Encodes the position as a value of [`crate::keys::Table::Inbound`].
     pub fn to_bytes(self) -> Bytes {
-        let mut value = BytesMut::with_capacity(20);
+        let mut value = BytesMut::with_capacity(POSITION_BYTES);
         value.put_u64(self.lsn);
         value.put_u32(self.index);
         if self.term > 0 {
@@ -37,6 +40,29 @@ impl OutboxPosition {
                 mut term => term.try_get_u64().ok()?,
             },
         })
+    }
+}
+
+/// A value of [`crate::keys::Table::Inbound`].
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Received {
+    /// The position of the last message.
+    pub(crate) position: OutboxPosition,
+    /// The receiver's record with the first message of the sender's term, if it had received an earlier term.
+    pub(crate) term_changed_at: Option<u64>,
+}
+
+impl Received {
+    pub(crate) fn to_bytes(self) -> Bytes {
+        match self.term_changed_at {
+            Some(lsn) => [&self.position.to_bytes()[..], &lsn.to_be_bytes()].concat().into(),
+            None => self.position.to_bytes(),
+        }
+    }
+
+    pub(crate) fn from_bytes(value: &[u8]) -> Option<Self> {
+        let term_changed_at = value.get(POSITION_BYTES..).and_then(|mut rest| rest.try_get_u64().ok());
+        Some(Self { position: OutboxPosition::from_bytes(value)?, term_changed_at })
     }
 }
 

@@ -134,6 +134,23 @@ fn a_lost_call_that_is_repeated_joins_its_callee_and_gets_one_result() {
 }
 
 #[test]
+fn a_callee_that_runs_again_after_a_recovery_gives_no_second_result() {
+    for (version, steps, expected) in [(12, 0, 2), (13, 0, 1), (13, 200, 1)] {
+        let mut world = World::at_version(64, version);
+        let (caller, callee) = call_object(&mut world);
+        // A long journal has an index of its notifications.
+        world.effects(&caller, (10..10 + steps).map(|completion| ran(completion, "x")).collect());
+        world.effects(&callee, vec![output("first"), end()]);
+        world.deliver(1);
+        // The end and its acknowledgement.
+        world.recover(world.partition(&callee), 2);
+        world.effects(&callee, vec![output("second"), end()]);
+        world.deliver(1);
+        assert_eq!(results(&world, &caller), expected, "version {version}, {steps} steps");
+    }
+}
+
+#[test]
 fn a_kept_call_gets_its_result_after_any_number_of_leaders_with_any_clocks() {
     for (leaders, step) in [(1, 1000), (1, -1), (3, 1000), (300, 1000)] {
         let mut world = World::new(64);
