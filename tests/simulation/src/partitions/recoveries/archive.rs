@@ -39,16 +39,11 @@ impl Archive {
         backups
     }
 
-    /// The markers of the backups and deletions that run or were interrupted.
-    pub(super) fn markers(&self) -> Vec<PathBuf> {
-        let files = fs::read_dir(self.folder.join("backup-marks")).into_iter().flatten().flatten();
-        files.map(|file| file.path()).collect()
-    }
-
-    /// Deletes those of `markers` that still exist.
-    pub(super) fn delete_markers(&self, markers: &[PathBuf]) {
-        for marker in self.markers().iter().filter(|marker| markers.contains(marker)) {
-            fs::remove_file(marker).expect("the directory belongs to this run");
+    /// Deletes the markers of backups and deletions whose names are chosen.
+    pub(super) fn delete_markers(&self, is_chosen: impl Fn(&str) -> bool) {
+        let markers = fs::read_dir(self.folder.join("backup-marks")).into_iter().flatten().flatten();
+        for marker in markers.filter(|marker| is_chosen(&marker.file_name().to_string_lossy())) {
+            fs::remove_file(marker.path()).expect("the directory belongs to this run");
         }
     }
 

@@ -44,7 +44,9 @@ pub(super) struct Notes {
     names_destination: bool,
     /// The number of further nodes for which the current run has asked.
     pub(super) lacking_nodes: usize,
-    /// The nodes that were restarted with their disks at new addresses, while the command was interrupted.
+    /// The nodes whose restart a command has reported that it waits for.
+    pub(super) awaited: BTreeSet<String>,
+    /// The nodes that were restarted with their disks, while the command was interrupted.
     pub(super) restarted: BTreeSet<String>,
     /// Since when the plans miss one of those nodes.
     pub(super) misses_since: Option<Instant>,
@@ -198,8 +200,12 @@ impl Operator for Terminal {
 
     fn report(&mut self, progress: &Progress) {
         tracing::info!(?progress, "the recovery reports");
-        if let Progress::NeedsNodes { running, needed } = progress {
-            self.notes().lacking_nodes = (*needed as usize).saturating_sub(*running).max(1);
+        match progress {
+            Progress::NeedsNodes { running, needed } => {
+                self.notes().lacking_nodes = (*needed as usize).saturating_sub(*running).max(1);
+            }
+            Progress::Restarting(names) => self.notes().awaited.extend(names.iter().cloned()),
+            _ => {}
         }
     }
 }

@@ -1,7 +1,6 @@
 //! Causes a loss under load, and follows the advice of the cluster. Start at [`run`].
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
 use std::time::Duration;
 
 use abide_clock::{Instant, now};
@@ -69,7 +68,6 @@ pub fn run(seed: u64) -> Result<(), Violation> {
             absent: Absent { hosts: BTreeSet::new(), spares },
             remains: BTreeMap::new(),
             has_latest_metadata: true,
-            unknown_markers: Vec::new(),
         };
         loss.run()
     })
@@ -91,9 +89,6 @@ struct Loss<'a> {
     remains: BTreeMap<PartitionId, Remains>,
     /// Whether a voter of the metadata has the latest one of the copies that were put back.
     has_latest_metadata: bool,
-    /// The markers of the backups that were interrupted when the copies were put back. The copies do not know those
-    /// runs, so only an operator deletes them.
-    unknown_markers: Vec<PathBuf>,
 }
 
 /// How the operator has ended the outage.
@@ -130,7 +125,8 @@ impl Loss<'_> {
         self.cluster.run_for(Duration::from_secs(1))?;
         load.abort();
         if !kept.backups.is_empty() {
-            self.archive.delete_markers(&self.unknown_markers);
+            let view = self.cluster.checks().newest_view();
+            self.archive.delete_markers(|marker| !schedule::is_listed(&view, marker));
             schedule::expect_kept(self.cluster, &self.archive, self.keeper, &kept.backups)?;
         }
         wait_until_idle(self.cluster, self.parts)?;
@@ -181,7 +177,6 @@ impl Loss<'_> {
         let before = self.orders.take_acknowledged();
         (0..self.cluster.count()).for_each(|host| self.parts.replicas.note_loss(host));
         self.remains = copies.put_back(self.cluster, self.parts)?;
-        self.unknown_markers = self.archive.markers();
         if has_one_voter && is_keeper_voter {
             // The voter serves, so the other servers move their older logs aside. Their stores still count.
             for host in servers.into_iter().filter(|host| *host != self.keeper) {
@@ -337,14 +332,14 @@ impl Loss<'_> {
             if !command.is_finished() && move_at.take_if(|at| now() >= *at).is_some() {
                 command.abort();
                 coverage::reach(Situation::MovedDuring);
-                let mut moved = self.move_nodes();
-                moved.retain(|host| self.cluster.is_started(*host) && !self.lost.contains(host));
-                self.terminal.notes().restarted = moved.into_iter().map(node_name).collect();
+                let moved = self.move_nodes();
+                self.remember_restarts(&moved);
                 self.cluster.run_for(Duration::from_secs(1))?;
                 continue;
             }
             if failure_at.take().is_some() {
                 command.abort();
+                self.remember_restarts(&[]);
                 self.fail_again()?;
                 continue;
             }
@@ -361,6 +356,17 @@ impl Loss<'_> {
             }
         }
         Err(Violation("the recovery does not end".to_owned()))
+    }
+
+    /// The next command cannot know which nodes are about to return with their disks: those that were `moved`, and those
+    /// for which the interrupted one has waited. The operator does.
+    fn remember_restarts(&self, moved: &[HostId]) {
+        let mut notes = self.terminal.notes();
+        let awaited = std::mem::take(&mut notes.awaited);
+        let restarting =
+            (0..self.cluster.count()).filter(|host| moved.contains(host) || awaited.contains(&node_name(*host)));
+        let with_disks = restarting.filter(|host| self.cluster.is_started(*host) && !self.lost.contains(host));
+        notes.restarted.extend(with_disks.map(node_name));
     }
 
     /// Starts further nodes if the command has asked for them.
@@ -422,7 +428,7 @@ impl Loss<'_> {
         replace_all_machines(self.cluster, self.parts)?;
         self.orders.forget_begun();
         // The restored cluster cannot know that the former one has stopped, and would ask for this.
-        self.archive.delete_markers(&self.archive.markers());
+        self.archive.delete_markers(|_| true);
         self.cluster.list_all_addresses();
         restore(self.cluster, self.parts, self.keeper, backup.id.clone())
     }

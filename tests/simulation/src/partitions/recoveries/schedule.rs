@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use abide_clock::now;
+use abide_metadata::View;
 use abide_node_status::backup_schedule::Schedule;
 use abide_rpc::proto::snapshots::snapshots_client::SnapshotsClient;
 use abide_rpc::proto::snapshots::{SetBackupScheduleRequest, VerifyBackupRequest};
@@ -30,6 +31,13 @@ pub(super) fn set(cluster: &mut ControlPlane, archive: &Archive, via: HostId) ->
     let reply = cluster.ask(reply)?;
     tracing::info!(keep, is_accepted = reply.is_ok(), "set the schedule of backups");
     Ok(reply.is_ok())
+}
+
+/// Whether the metadata knows the run that has written a marker. Old or recovered metadata can lack one that was
+/// interrupted, whose marker only an operator may delete.
+pub(super) fn is_listed(view: &View, marker: &str) -> bool {
+    let id = marker.trim_end_matches(".json").rsplit('-').next().unwrap_or_default();
+    view.raw("own-backups").is_some_and(|list| String::from_utf8_lossy(&list.value).contains(id))
 }
 
 /// Lets the schedule run several times, and checks that the `precious` backups are intact afterwards. Sets the schedule
