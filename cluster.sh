@@ -272,6 +272,14 @@ running_nodes() {
     done
 }
 
+# Prepares a subshell for running a program.
+enter_state() {
+    cd "$state"
+    # The server would read the variables of this script as its own options.
+    unset ABIDE_PROFILE ABIDE_BIN ABIDE_BINARIES ABIDE_START_SECONDS ABIDE_ADMIN_URL ABIDE_INGRESS_URL
+    unset ABIDE_INGRESS_BASE_PORT ABIDE_ADMIN_BASE_PORT ABIDE_NODE_BASE_PORT ABIDE_RELAY_BASE_PORT ABIDE_SERVICES_PORT
+}
+
 # Starts a command in the background, detached from the terminal, with its output in a log file.
 launch() {
     local name=$1 pid detach='setsid'
@@ -279,10 +287,7 @@ launch() {
     # macOS has no setsid. Job control gives the process its own group, so that Ctrl-C does not reach it.
     type setsid >/dev/null 2>&1 || { detach='nohup' && set -m; }
     (
-        cd "$state"
-        # The server would read the variables of this script as its own options.
-        unset ABIDE_PROFILE ABIDE_BIN ABIDE_BINARIES ABIDE_START_SECONDS ABIDE_ADMIN_URL ABIDE_INGRESS_URL
-        unset ABIDE_INGRESS_BASE_PORT ABIDE_ADMIN_BASE_PORT ABIDE_NODE_BASE_PORT ABIDE_RELAY_BASE_PORT ABIDE_SERVICES_PORT
+        enter_state
         exec "$detach" "$@" >>"$state/logs/$name.log" 2>&1 </dev/null
     ) &
     pid=$!
@@ -348,9 +353,6 @@ others_have_joined() {
 
 config_file() { echo "$state/config/node$1.toml"; }
 
-# Far from the ports that a second cluster would choose, and above those that Linux takes for outgoing connections.
-runner_port() { echo $((61000 + $(node_port "$1") % 4500)); }
-
 # The file belongs to the user, so it has nothing that a later start would have to change.
 create_config() {
     [[ -f $(config_file "$1") ]] || cat >"$(config_file "$1")" <<CONFIG
@@ -362,17 +364,31 @@ bind-ip = "127.0.0.1"
 CONFIG
 }
 
-# The script would look for the node at other ports than the file names.
-refuse_other_ports() {
-    local file own port
+# Fails if the file of a node is invalid, or names a port at which the script would not look for the node.
+check_config() {
+    local file dump kind port
     file=$(config_file "$1")
     [[ -f $file ]] || return 0
-    own="$(ingress_port "$1") $(admin_port "$1") $(node_port "$1")"
-    while read -r port; do
-        [[ " $own " == *" $port "* ]] || die "$file sets port $port, but node$1 has the ports $own
-hint: remove that line, or choose the ports with: cluster.sh restart NODES INGRESS_BASE_PORT NODE_BASE_PORT"
-    done < <(sed -nE '/^\[(metrics|dial-in)\]/,/^\[/d; s/^ *([a-z_.-]*port|[a-z_.-]*bind.address|listen.addr) *=([^#]*[^0-9#])?([0-9]{4,5})[^0-9#]*(#.*)?$/\3/p' "$file")
+    dump=$(options_of_file "$1" 2>&1) || die "cannot start node$1: ${dump#error: }"
+    # The ports that differ from the server's defaults.
+    while read -r kind port; do
+        [[ $port == "$("${kind}_port" "$1")" ]] || die "$file sets the $kind port $port, but that of node$1 is $("${kind}_port" "$1")
+hint: remove that line; the ports come from the arguments of start"
+    done < <(awk 'BEGIN { kind = "node"; usual["node"] = 5122; usual["ingress"] = 8080; usual["admin"] = 9070 }
+        /^\[/ { kind = substr($0, 2, length($0) - 2) }
+        /^bind-(port|address) / && kind in usual {
+            port = $3; gsub(/.*:|"/, "", port)
+            if ($1 == "bind-address" || port != usual[kind]) print kind, port
+        }' <<<"$dump")
 }
+
+# Prints the configuration that a node would have without the ports of this script.
+options_of_file() (
+    export_options "$1"
+    unset ABIDE_BIND_PORT ABIDE_INGRESS__BIND_PORT ABIDE_ADMIN__BIND_PORT
+    enter_state
+    "$binaries/abide-server" --config-file "$(config_file "$1")" --dump-config
+)
 
 # Exports the options that follow from the shape of the cluster. They override the node's file.
 export_options() {
@@ -426,8 +442,8 @@ admin_token() {
 }
 
 launch_node() (
-    local port
-    port=$(runner_port "$1")
+    # Far from the ports that a second cluster would choose, and above those that Linux takes for outgoing connections.
+    local port=$((61000 + $(node_port "$1") % 4500))
     ! port_is_taken "$port" || { say "warning: another program uses port $port, so node$1 accepts runners at another one until its next start"; port=0; }
     create_config "$1"
     export_options "$1"
@@ -456,7 +472,7 @@ start_nodes() {
         if pid_of "node$i" >/dev/null; then
             say "node$i is running"
         else
-            refuse_other_ports "$i"
+            check_config "$i"
             refuse_taken_ports "$i"
             missing+=("$i")
         fi
@@ -581,7 +597,7 @@ restart() {
         shift
     fi
     prepare_start "$@"
-    for ((i = 1; i <= nodes; i++)); do refuse_other_ports "$i"; done
+    for ((i = 1; i <= nodes; i++)); do check_config "$i"; done
     if ((nodes < was_nodes)) && pid_of node1 >/dev/null; then shrink_at_former_ports; fi
     (stop ${one[@]+"${one[@]}"})
     finish_start

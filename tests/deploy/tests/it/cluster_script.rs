@@ -201,7 +201,9 @@ async fn edits_of_a_configuration_file_stay_and_take_effect() {
         ("./cluster.sh start && ./cluster.sh restart", 0, ""),
         ("$ABIDE_BIN/abidectl nodes list", 0, "... us-east.a ..."),
         (r"printf 'peer_port = 1234 # mine\r\n' >>.cluster/config/node1.toml", 0, ""),
-        ("./cluster.sh restart", 1, "error: .../node1.toml sets port 1234, ..."),
+        ("./cluster.sh restart", 1, "error: .../node1.toml sets the node port 1234, ..."),
+        ("echo 'region = us east' >.cluster/config/node1.toml", 0, ""),
+        ("./cluster.sh restart node1", 1, "error: cannot start node1: ..."),
         ("./cluster.sh status", 0, "node1 ... serving ..."),
     ])
     .await;

@@ -4,7 +4,8 @@ use std::collections::HashMap;
 use std::ops::ControlFlow;
 
 use datafusion::sql::parser::Statement;
-use datafusion::sql::sqlparser::ast::{Expr, FunctionArguments, ObjectName, Query, Select, Visit as _, Visitor};
+use datafusion::sql::planner::IdentNormalizer;
+use datafusion::sql::sqlparser::ast::{Expr, FunctionArguments, Ident, ObjectName, Query, Select, Visit as _, Visitor};
 
 use super::{TERMS_MAX, check};
 use crate::error::QueryError;
@@ -49,16 +50,6 @@ impl Size {
         }
     }
 
-    fn max(self, other: Self) -> Self {
-        Self {
-            tables: self.tables.max(other.tables),
-            selects: self.selects.max(other.selects),
-            terms: self.terms.max(other.terms),
-            windows: self.windows.max(other.windows),
-            fields: self.fields.max(other.fields),
-        }
-    }
-
     fn check(self) -> Result<(), QueryError> {
         check("reads of tables", self.tables, TABLES_MAX)?;
         check("SELECTs", self.selects, SELECTS_MAX)?;
@@ -75,8 +66,8 @@ struct Counter {
     outer: Vec<Level>,
     /// The names of the common table expressions, by the address of their query.
     names: HashMap<*const Query, String>,
-    /// By name. Of several with one name, the largest counts.
-    definitions: HashMap<String, Size>,
+    /// The common table expressions that are in scope, the innermost last.
+    definitions: Vec<(String, Size)>,
 }
 
 /// What was found in one query so far.
@@ -98,6 +89,10 @@ impl Counter {
 
 fn flow(checked: Result<(), QueryError>) -> ControlFlow<QueryError> {
     checked.map_or_else(ControlFlow::Break, ControlFlow::Continue)
+}
+
+fn normalized(name: &Ident) -> String {
+    IdentNormalizer::default().normalize(name.clone())
 }
 
 fn is_test(expr: &Expr) -> bool {
@@ -124,7 +119,7 @@ impl Visitor for Counter {
 
     fn pre_visit_query(&mut self, query: &Query) -> ControlFlow<QueryError> {
         for table in query.with.iter().flat_map(|with| &with.cte_tables) {
-            self.names.insert(&raw const *table.query, table.alias.name.value.to_lowercase());
+            self.names.insert(&raw const *table.query, normalized(&table.alias.name));
         }
         self.outer.push(std::mem::take(&mut self.current));
         ControlFlow::Continue(())
@@ -135,11 +130,12 @@ impl Visitor for Counter {
         let Level { mut size, struct_arguments, .. } = std::mem::replace(&mut self.current, outer);
         size.fields = size.fields.max(1) * struct_arguments.max(1);
         flow(size.check())?;
+        let own = query.with.as_ref().map_or(0, |with| with.cte_tables.len());
+        self.definitions.truncate(self.definitions.len() - own);
         let Some(name) = self.names.remove(&std::ptr::from_ref(query)) else {
             return self.add(size);
         };
-        let definition = self.definitions.entry(name).or_default();
-        *definition = definition.max(size);
+        self.definitions.push((name, size));
         ControlFlow::Continue(())
     }
 
@@ -152,10 +148,10 @@ impl Visitor for Counter {
 
     fn pre_visit_relation(&mut self, relation: &ObjectName) -> ControlFlow<QueryError> {
         // The planner compares the whole name, so `"a.b"` can define `a.b`.
-        let parts = relation.0.iter().filter_map(|part| Some(part.as_ident()?.value.to_lowercase()));
-        let defined = self.definitions.get(&Vec::from_iter(parts).join(".")).copied().unwrap_or_default();
-        // Outside of its query, a name can stand for a table again.
-        self.add(defined.max(Size { tables: 1, ..Size::default() }))
+        let parts = relation.0.iter().filter_map(|part| part.as_ident().map(normalized));
+        let name = Vec::from_iter(parts).join(".");
+        let defined = self.definitions.iter().rfind(|(defined, _)| *defined == name);
+        self.add(defined.map_or(Size { tables: 1, ..Size::default() }, |(_, size)| *size))
     }
 
     fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<QueryError> {

@@ -55,6 +55,15 @@ async fn a_query_that_doubles_is_refused_unless_it_stays_small() {
 }
 
 #[tokio::test]
+async fn a_name_counts_as_its_definition_only_in_its_scope() {
+    let sql = sql_with(Rows::default(), QueryOptions::default());
+    let uses = list(101, |at| format!("(select count(*) from state) a{at}"));
+    assert_eq!(sql.rows(&format!("with state as (select 1) select {uses}")).await.len(), 1);
+    let outside = sql.ask(&format!("select (with state as (select 1) select * from state), {uses}")).await;
+    assert!(matches!(&outside, Err(QueryError::Refused(text)) if text.contains("reads of tables")), "{outside:?}");
+}
+
+#[tokio::test]
 async fn a_wide_query_is_refused() {
     let sql = sql_with(Rows::default(), QueryOptions::default());
     for (columns, reason) in [
