@@ -164,6 +164,8 @@ impl QueryEngine {
             .with_round_robin_repartition(false)
             .with_target_partitions(self.options.parallelism.max(1));
         config.options_mut().sql_parser.dialect = Dialect::PostgreSQL;
+        // No table uses these filters, and moving them through computed columns can double their size at each step.
+        config.options_mut().set("datafusion.optimizer.enable_dynamic_filter_pushdown", "false")?;
         let disk = match &self.options.spill_dir {
             Some(dir) => DiskManagerMode::Directories(vec![dir.clone()]),
             None => DiskManagerMode::Disabled,

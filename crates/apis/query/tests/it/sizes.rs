@@ -55,6 +55,15 @@ async fn a_query_that_doubles_is_refused_unless_it_stays_small() {
 }
 
 #[tokio::test]
+async fn computed_columns_are_not_copied_without_a_filter() {
+    let sql = sql_with(Rows::default(), QueryOptions::default());
+    for (last, rows) in [("select max(a) from T", 1), ("select a from T order by a limit 1", 0), ("select a from T", 0)]
+    {
+        assert_eq!(sql.rows(&chain("select a + a a from T", 40, last)).await.len(), rows);
+    }
+}
+
+#[tokio::test]
 async fn a_name_counts_as_its_definition_only_in_its_scope() {
     let sql = sql_with(Rows::default(), QueryOptions::default());
     let uses = list(101, |at| format!("(select count(*) from state) a{at}"));

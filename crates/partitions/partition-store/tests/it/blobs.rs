@@ -118,6 +118,34 @@ fn tiny_blob_files_whose_values_stay_are_merged() {
 }
 
 #[test]
+fn compactions_copy_the_values_that_stay_out_of_files_with_much_garbage() {
+    const FLUSHES: u32 = 112;
+    const LARGE_BYTES: u64 = 5000;
+    let mut partition = Partition::new();
+    for flush in 0..FLUSHES {
+        let rows = flush * 8..flush * 8 + 8;
+        rows.clone().for_each(|row| partition.store.put(key(row), value(row, LARGE_BYTES)));
+        // One row of each flush stays.
+        partition.flush(0..0, rows.start.saturating_sub(7)..rows.start);
+    }
+    let written = u64::from(FLUSHES) * 8 * LARGE_BYTES;
+    assert!(partition.number("live-blob-file-size") < written / 4 * 3, "{}", partition.number("live-blob-file-size"));
+}
+
+/// A partition that has shrunk can have compressed files in the level that is otherwise not compressed.
+#[test]
+fn a_full_disk_compresses_the_tables_of_a_small_partition() {
+    let mut partition = Partition::new();
+    for flush in 0..2 {
+        rows_of(flush).for_each(|row| partition.store.put(key(row), vec![7; 400]));
+        partition.flush(0..0, 0..0);
+    }
+    let before = partition.number("live-sst-files-size");
+    assert_eq!(partition.stores.reclaim(&|| before), Ok(()));
+    assert!(partition.number("live-sst-files-size") < before / 4);
+}
+
+#[test]
 fn the_regular_search_does_not_rewrite_a_history_of_small_values() {
     let mut partition = Partition::with_blobs();
     partition.flush(rows_of(0), 0..0);

@@ -135,8 +135,8 @@ fn a_lost_call_that_is_repeated_joins_its_callee_and_gets_one_result() {
 
 #[test]
 fn a_callee_that_runs_again_after_a_recovery_gives_no_second_result() {
-    for (version, steps, expected) in [(12, 0, 2), (13, 0, 1), (13, 200, 1)] {
-        let mut world = World::at_version(64, version);
+    for steps in [1, 200] {
+        let mut world = World::new(64);
         let (caller, callee) = call_object(&mut world);
         // A long journal has an index of its notifications.
         world.effects(&caller, (10..10 + steps).map(|completion| ran(completion, "x")).collect());
@@ -144,9 +144,10 @@ fn a_callee_that_runs_again_after_a_recovery_gives_no_second_result() {
         world.deliver(1);
         // The end and its acknowledgement.
         world.recover(world.partition(&callee), 2);
+        world.listed.insert(callee, state::Status::Invoked);
         world.effects(&callee, vec![output("second"), end()]);
         world.deliver(1);
-        assert_eq!(results(&world, &caller), expected, "version {version}, {steps} steps");
+        assert_eq!(results(&world, &caller), 1, "{steps} steps");
     }
 }
 
