@@ -369,6 +369,11 @@ check_config() {
     local file dump kind port
     file=$(config_file "$1")
     [[ -f $file ]] || return 0
+    ! grep -q '^# Written by cluster.sh at every start' "$file" || remove_generated_lines "$file"
+    if grep -E '^ *node[_-](id|name) *=' "$file" | grep -qv "[\"']node$1[\"']"; then
+        die "$file sets another name than node$1
+hint: remove that line"
+    fi
     dump=$(options_of_file "$1" 2>&1) || die "cannot start node$1: ${dump#error: }"
     # The ports that differ from the server's defaults.
     while read -r kind port; do
@@ -382,10 +387,19 @@ hint: remove that line; the ports come from the arguments of start"
         }' <<<"$dump")
 }
 
+# In a folder of release 0.8.0 or earlier, the files have what `export_options` now sets.
+remove_generated_lines() {
+    local kept
+    kept=$(grep -vE '^(# Written by|# Exactly one node|(auto-provision|bind-port|advertised-address|addresses) = )' "$1")
+    echo "$kept" >"$1"
+}
+
 # Prints the configuration that a node would have without the ports of this script.
 options_of_file() (
     export_options "$1"
-    unset ABIDE_BIND_PORT ABIDE_INGRESS__BIND_PORT ABIDE_ADMIN__BIND_PORT
+    unset ABIDE_BIND_PORT ABIDE_INGRESS__BIND_PORT
+    # Otherwise the server could derive an admin port from `peer_port`.
+    ! grep -qi admin "$(config_file "$1")" || unset ABIDE_ADMIN__BIND_PORT
     enter_state
     "$binaries/abide-server" --config-file "$(config_file "$1")" --dump-config
 )

@@ -34,7 +34,11 @@ const SECTIONS: [Section; 7] = [
             key(&["node-id", "node-name", "id", "name"], "node-name"),
             key(&["host", "bind-ip", "ip"], "ingress.bind-ip"),
             key(&["port", "http-port"], "ingress.bind-port"),
-            key(&["address", "bind", "bind-address", "listen", "listen-addr", "http-address"], "ingress.bind-address"),
+            converted(
+                &["address", "bind", "bind-address", "listen", "listen-addr", "http-address"],
+                "ingress.bind-address",
+                socket_address,
+            ),
             key(&["peer-port"], "bind-port"),
             key(&["admin-port"], "admin.bind-port"),
             key(&["data-dir", "data-path"], "base-dir"),
@@ -122,7 +126,10 @@ fn combine(section: &str, values: &mut Table) {
         }
     }
     match section {
-        "server" => combine_location(values),
+        "server" => {
+            combine_location(values);
+            add_admin_port(values);
+        }
         "ratelimit" => _ = combine_burst(values),
         _ => {}
     }
@@ -136,6 +143,20 @@ fn combine_location(values: &mut Table) {
     if !parts.is_empty() {
         values.entry("location").or_insert(parts.join(".").into());
     }
+}
+
+/// Such files have no port for the admin API, so the nodes of one machine would all take the same. The last digit of
+/// their peer ports tells them apart.
+fn add_admin_port(values: &mut Table) {
+    const FIRST_ADMIN_PORT: i64 = 9070;
+    let peer_port = find(values, &["peer-port"]).and_then(|name| integer(&values[&name]));
+    if let Some(peer_port) = peer_port.filter(|_| find(values, &["admin-port"]).is_none()) {
+        values.insert("admin-port".to_owned(), (FIRST_ADMIN_PORT + peer_port % 10).into());
+    }
+}
+
+fn socket_address(address: Value) -> Option<Value> {
+    Some(address.as_str()?.replacen("localhost:", "127.0.0.1:", 1).into())
 }
 
 /// Turns a number of requests into the time that they take at the rate.
@@ -267,7 +288,7 @@ mod tests {
     fn with_switches(is_enabled: bool) -> String {
         format!(
             r#"
-            server = {{ node_id = "a", listen_addr = "127.0.0.1:8081", peer_port = 9091, region = "west", zone = "b" }}
+            server = {{ node_id = "a", listen_addr = "localhost:8081", peer_port = 9091, region = "west", zone = "b" }}
             cluster = {{ enabled = {is_enabled}, peers = ["127.0.0.1:9090"] }}
             replication = {{ enabled = {is_enabled}, factor = 5 }}
             lease = {{ ttl_secs = 90 }}
@@ -287,6 +308,7 @@ mod tests {
             bind-address = "127.0.0.1:8081"
             requests-per-second = 400
             burst = "250ms"
+            bind-port = 9071
             addresses = ["127.0.0.1:9090"]
             instance-lease = "1m 30s"
         "#]]
@@ -297,6 +319,7 @@ mod tests {
             default-replication = 1
             bind-port = 9091
             bind-address = "127.0.0.1:8081"
+            bind-port = 9071
             instance-lease = "1m 30s"
             node1.toml: ignoring `cache.enabled`, which has no equivalent
         "#]]

@@ -22,6 +22,9 @@ use super::list::{self, Recorded};
 /// A check may take one interval, or this time if that is longer. The next one skips the files that it has read.
 const CHECKED_WITHIN: Duration = Duration::from_secs(10 * 60);
 
+/// The metadata stores a failure, and the error of a bucket can list a thousand objects.
+const FAILURE_CHARACTERS_MAX: usize = 1000;
+
 /// A run that has claimed the schedule.
 pub(super) struct Run<'a> {
     pub state: &'a NodeState,
@@ -43,7 +46,8 @@ impl Run<'_> {
     /// Returns what the run has found, also if it has failed.
     pub async fn carry_out(&self) -> Outcome {
         let mut outcome = Outcome { history: None, census: None, failure: None };
-        outcome.failure = self.take_steps(&mut outcome).await.err();
+        let failure = self.take_steps(&mut outcome).await.err();
+        outcome.failure = failure.map(|error| error.chars().take(FAILURE_CHARACTERS_MAX).collect());
         if let Some(error) = &outcome.failure {
             tracing::warn!(id = self.lease.id, error, "a scheduled backup has failed");
         }

@@ -85,6 +85,8 @@ pub struct Marker {
     operation: Operation,
     path: String,
     is_scheduled: bool,
+    /// The markers of earlier operations that have ended, but could not be removed.
+    ended: Vec<String>,
 }
 
 impl Marker {
@@ -96,11 +98,12 @@ impl Marker {
         now: u64,
     ) -> Result<Self, RepositoryError> {
         // Each marker has a unique name, so that a delayed removal cannot delete the marker of the next operation.
-        let marker = Self {
+        let mut marker = Self {
             destination: destination.clone(),
             operation,
             path: format!("{MARKS}/{}-{}{}.json", operation.name(), new_id(), owner.suffix()),
             is_scheduled: owner.schedule.is_some(),
+            ended: Vec::new(),
         };
         let document = encode(&MarkerDocument { format: FORMAT, at: now });
         if let Err(error) = destination.put(&marker.path, document).await {
@@ -109,7 +112,10 @@ impl Marker {
             return Err(error);
         }
         match refuse_if_running(destination, operation.other(), Timestamp(now)).await {
-            Ok(()) => Ok(marker),
+            Ok(ended) => {
+                marker.ended = ended;
+                Ok(marker)
+            }
             Err(error) => {
                 marker.remove().await;
                 Err(error)
@@ -128,7 +134,11 @@ impl Marker {
             );
             // If this fails too, the store is probably unreachable, and the removal succeeds when it is back.
             let _ = self.destination.put(&end_of(&self.path), Vec::new()).await;
-            self.remove_later();
+            return self.remove_later();
+        }
+        // The store accepts deletions again. If not, the next operation tries again.
+        if !self.ended.is_empty() && self.destination.delete(self.ended.clone()).await.is_ok() {
+            let _ = self.destination.delete(self.ended.iter().map(|path| end_of(path)).collect()).await;
         }
     }
 
@@ -190,15 +200,17 @@ fn id_in(path: &str) -> Option<&str> {
     path.split_once(FOR)?.1.strip_suffix(".json")
 }
 
+/// Returns the markers of both kinds that have ended.
 async fn refuse_if_running(
     destination: &Destination,
     operation: Operation,
     now: Timestamp,
-) -> Result<(), RepositoryError> {
+) -> Result<Vec<String>, RepositoryError> {
     let prefix = format!("{MARKS}/{}-", operation.name());
     let objects = destination.list(MARKS).await?;
+    let has_ended = |path: &str| objects.contains_key(&end_of(path));
     for (path, object) in &objects {
-        if !path.starts_with(&prefix) || objects.contains_key(&end_of(path)) {
+        if !path.starts_with(&prefix) || has_ended(path) {
             continue;
         }
         // The operation ended after the markers were listed.
@@ -217,5 +229,5 @@ async fn refuse_if_running(
             });
         }
     }
-    Ok(())
+    Ok(objects.keys().filter(|path| has_ended(path)).cloned().collect())
 }
