@@ -197,7 +197,7 @@ impl Registry {
 /// Sends the heartbeats of all instances, spread evenly.
 async fn send_heartbeats(registry: Arc<Registry>, instances: usize, interval: Duration) {
     let begun = Instant::now();
-    for number in 0u32.. {
+    for number in 0..u32::MAX {
         let due = begun + interval.mul_f64(f64::from(number) / instances as f64);
         tokio::time::sleep_until(due.into()).await;
         let registry = Arc::clone(&registry);

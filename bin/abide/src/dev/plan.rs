@@ -28,7 +28,7 @@ impl Plan {
         let port = std::env::var(PORT_VARIABLE).ok().and_then(|port| port.parse().ok());
         let port = port.unwrap_or(DEFAULT_PORT);
         let first = Endpoint::parse(options.services.first().unwrap_or(&port.to_string()))?.below(&options.path);
-        ports::check(options, Some(&first).filter(|_| !options.command.is_empty())).await?;
+        ports::check(options, (!options.command.is_empty()).then_some(&first)).await?;
         if options.services.is_empty() && options.command.is_empty() {
             let listed = listed_services(&options.path)?;
             if !listed.is_empty() {

@@ -58,7 +58,7 @@ impl Rate {
             let scaled = count.numerator.checked_mul(period.as_nanos())?;
             let count = u32::try_from(scaled.checked_div(nanos)?).ok()?;
             let count = NonZeroU32::new(count).filter(|_| scaled.is_multiple_of(nanos))?;
-            Some(Self { count, period }).filter(|_| period <= PERIOD_MAX)
+            (period <= PERIOD_MAX).then_some(Self { count, period })
         };
         let longer = period.checked_mul(u32::try_from(count.denominator).ok()?)?;
         within(period)

@@ -118,7 +118,7 @@ fn an_empty_file_can_be_replaced() {
         let (mut wal, _) = open(directory.path(), 0).unwrap();
         append(&mut wal, b"one");
         let first = block_on(wal.rotate(None, 1)).unwrap().file;
-        block_on(wal.rotate(Some(first).filter(|_| reuses_first), 1)).unwrap();
+        block_on(wal.rotate(reuses_first.then_some(first), 1)).unwrap();
         append(&mut wal, b"two");
         drop(wal);
         for (applied, left) in [(1, vec![b"two".to_vec()]), (2, Vec::new())] {

@@ -92,7 +92,7 @@ impl PartitionStores {
             let keys = if is_due || is_half_deleted(&files, partition) {
                 Some(&EVERYTHING)
             } else {
-                Some(&pieces).filter(|_| all / 4 < most)
+                (all / 4 < most).then_some(&pieces)
             };
             match (keys.map(|keys| reclaim_family(&family, keys, room)), deleted) {
                 (Some(Ok(())), _) => {}

@@ -56,7 +56,7 @@ impl Lineage {
 
     fn announcements(&self) -> impl DoubleEndedIterator<Item = Announcement> {
         let decode = |mut bytes: &[u8]| Announcement { lsn: Lsn(bytes.get_u64()), at: Timestamp(bytes.get_u64()) };
-        self.0.chunks_exact(ANNOUNCEMENT_BYTES).map(decode)
+        self.0.as_chunks::<ANNOUNCEMENT_BYTES>().0.iter().map(move |bytes| decode(bytes))
     }
 
     fn with(&self, announcement: Announcement) -> Self {

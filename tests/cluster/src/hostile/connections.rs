@@ -86,7 +86,7 @@ impl Attacker {
         let mut connection = self.connect(port).await?;
         connection.stream.write_all(&request.as_bytes()[..fast]).await?;
         let until = Instant::now() + self.patience;
-        for byte in request.as_bytes()[fast..].iter().chain([b'x'].iter().cycle()) {
+        for byte in request.as_bytes()[fast..].iter().chain(b"x".iter().cycle()) {
             if until < Instant::now() {
                 return Ok("still reads".to_owned());
             }

@@ -212,7 +212,7 @@ async fn attack(targets: Arc<Targets>, seen: Arc<Seen>, settings: Settings, mut 
     let start = Instant::now();
     let used_before = used();
     let mut attacks = JoinSet::new();
-    for seed in settings.seed.. {
+    for seed in settings.seed..u64::MAX {
         let allowed = || BURST_SECONDS + start.elapsed().as_secs_f64() * settings.cores;
         while attacks.len() >= IN_PROGRESS_MAX || allowed() < used() - used_before {
             while attacks.try_join_next().is_some() {}

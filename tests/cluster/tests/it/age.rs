@@ -139,7 +139,7 @@ async fn shop(ingress: String) {
     let api = Api::default();
     let mut ticks = tokio::time::interval(Duration::from_millis(100));
     let mut calls = tokio::task::JoinSet::new();
-    for number in 0_u64.. {
+    for number in 0..u64::MAX {
         ticks.tick().await;
         while let Some(called) = calls.try_join_next() {
             called.unwrap();

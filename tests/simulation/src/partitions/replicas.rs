@@ -66,7 +66,7 @@ impl Replicas {
     pub(super) async fn watch(self, checks: Checks) {
         let count = self.settings.partitions;
         let mut partitions = (0..count).map(PartitionId).cycle();
-        for round in 1_u32.. {
+        for round in 1..u32::MAX {
             sleep(INTERVAL).await;
             let mut checked = self.check_statuses();
             if round.is_multiple_of(COMPARE_AFTER) {

@@ -19,8 +19,7 @@ const ROWS: u32 = 2_000;
 /// Stores that check their files at each opportunity.
 fn open(dir: &Path) -> Arc<PartitionStores> {
     let options = StoreOptions { flush_interval: Duration::from_millis(1), ..StoreOptions::default() };
-    let stores = PartitionStores::open(dir, options).unwrap();
-    stores
+    PartitionStores::open(dir, options).unwrap()
 }
 
 fn key(number: u32) -> Bytes {
