@@ -7,7 +7,7 @@ use abide_processor::DurabilityMode;
 use abide_types::PartitionId;
 use tempfile::TempDir;
 
-use super::remains::Remains;
+use super::remains::{Remains, chain};
 use crate::control::cluster::ControlPlane;
 use crate::control::disk::MetadataCopy;
 use crate::control::hosts::HostId;
@@ -48,6 +48,8 @@ impl Copies {
                 remains.entry(partition).or_default().read_host(parts, &view, partition, host);
             }
         }
+        let view = cluster.checks().newest_view();
+        remains.iter_mut().for_each(|(partition, remains)| remains.forget_trimmed(&chain(&view, *partition)));
         parts.durability.check_all().map_err(Violation)?;
         let needs_snapshots = parts.settings().snapshot_options.durability == DurabilityMode::SnapshotOnly;
         let snapshots = needs_snapshots.then(|| parts.durability.repository.copy());

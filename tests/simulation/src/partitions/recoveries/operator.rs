@@ -102,6 +102,14 @@ impl Terminal {
         }
     }
 
+    /// Each plan says to start the missing nodes that have their disks first, also one that recommends a restore.
+    fn misses_restarted_node(&self, plan: &RecoveryPlan) -> bool {
+        let mut notes = self.notes();
+        let misses = plan.missing.iter().any(|node| notes.restarted.contains(&node.name));
+        notes.misses_since = misses.then(|| notes.misses_since.unwrap_or_else(now));
+        misses
+    }
+
     /// Whether a plan that recommends no restore is confirmed, instead of being repeated.
     fn accepts(&self, plan: &RecoveryPlan, backups: &BackupsSurvey) -> bool {
         let mut notes = self.notes();
@@ -111,12 +119,6 @@ impl Terminal {
             notes.accepts_unproven = true;
             return false;
         }
-        // The plan says to start the missing nodes that have their disks.
-        if plan.missing.iter().any(|node| notes.restarted.contains(&node.name)) {
-            notes.misses_since.get_or_insert_with(now);
-            return false;
-        }
-        notes.misses_since = None;
         // The plan says to make the backups readable first.
         if !backups.problems.is_empty() && changes(plan).any(|change| !change.is_lossless) {
             return false;
@@ -183,6 +185,9 @@ impl Operator for Terminal {
             } else if plan.backup.as_ref().is_none_or(|recorded| recorded.created_at < latest.created_at) {
                 coverage::reach(Situation::UnrecordedBackup);
             }
+        }
+        if self.misses_restarted_node(plan) {
+            return false;
         }
         let recommended = match advice {
             Advice::Restore(found) => Some(found),

@@ -39,6 +39,12 @@ impl Remains {
         self.records.insert(host, committed_records(engine, partition, &chain(view, partition)));
     }
 
+    /// Forgets the records of the segments that a trim has removed from `chain`. An old copy can still have them.
+    pub(super) fn forget_trimmed(&mut self, chain: &LogChain) {
+        let first = chain.segments().first().map_or(Lsn::ZERO, |segment| segment.base());
+        self.records.values_mut().for_each(|ranges| ranges.retain(|records| first < records.end));
+    }
+
     pub(super) fn lose(&mut self, host: HostId) {
         self.stores.remove(&host);
         self.lose_log(host);
