@@ -7,7 +7,7 @@ use abide_processor::DurabilityMode;
 use abide_types::PartitionId;
 use tempfile::TempDir;
 
-use super::remains::{Remains, chain};
+use super::remains::Remains;
 use crate::control::cluster::ControlPlane;
 use crate::control::disk::MetadataCopy;
 use crate::control::hosts::HostId;
@@ -49,7 +49,7 @@ impl Copies {
             }
         }
         let view = cluster.checks().newest_view();
-        remains.iter_mut().for_each(|(partition, remains)| remains.forget_trimmed(&chain(&view, *partition)));
+        remains.iter_mut().for_each(|(partition, remains)| remains.compare_with(&view, *partition));
         parts.durability.check_all().map_err(Violation)?;
         let needs_snapshots = parts.settings().snapshot_options.durability == DurabilityMode::SnapshotOnly;
         let snapshots = needs_snapshots.then(|| parts.durability.repository.copy());

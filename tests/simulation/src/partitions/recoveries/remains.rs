@@ -1,6 +1,6 @@
 //! Reads how far the disks and the repository can take each partition. Start at [`Remains::read`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use abide_log::{LocalLog as _, LogChain};
@@ -8,6 +8,7 @@ use abide_metadata::{View, keys};
 use abide_types::{Lsn, PartitionId};
 
 use crate::control::hosts::HostId;
+use crate::control::node::node_name;
 use crate::partitions::node::engine::Engine;
 use crate::partitions::parts::Parts;
 
@@ -16,6 +17,8 @@ use crate::partitions::parts::Parts;
 pub(super) struct Remains {
     snapshot: Lsn,
     stores: BTreeMap<HostId, Lsn>,
+    /// The hosts whose replica the latest metadata has moved away. Only a store that is as recent proves theirs.
+    former: BTreeSet<HostId>,
     /// The committed records on each running log server.
     records: BTreeMap<HostId, Vec<Range<Lsn>>>,
 }
@@ -39,9 +42,14 @@ impl Remains {
         self.records.insert(host, committed_records(engine, partition, &chain(view, partition)));
     }
 
-    /// Forgets the records of the segments that a trim has removed from `chain`. An old copy can still have them.
-    pub(super) fn forget_trimmed(&mut self, chain: &LogChain) {
-        let first = chain.segments().first().map_or(Lsn::ZERO, |segment| segment.base());
+    /// Relates old copies to the latest metadata. They can have records of segments that a trim has removed since then,
+    /// which do not count.
+    pub(super) fn compare_with(&mut self, view: &View, partition: PartitionId) {
+        let entry = &view.partition_table.partitions[&partition];
+        let is_replica =
+            |host: &HostId| view.nodes.by_name(&node_name(*host)).is_some_and(|(node, _)| entry.holds(node));
+        self.former = self.stores.keys().copied().filter(|host| !is_replica(host)).collect();
+        let first = chain(view, partition).segments().first().map_or(Lsn::ZERO, |segment| segment.base());
         self.records.values_mut().for_each(|ranges| ranges.retain(|records| first < records.end));
     }
 
@@ -62,7 +70,16 @@ impl Remains {
 
     /// The first record that no state reaches with the records that continue it.
     pub(super) fn end(&self) -> Lsn {
-        let mut next = self.stores.values().copied().fold(self.snapshot, Lsn::max).next();
+        self.end_of(self.stores.values())
+    }
+
+    /// The same without the former stores.
+    pub(super) fn end_of_replicas(&self) -> Lsn {
+        self.end_of(self.stores.iter().filter(|(host, _)| !self.former.contains(host)).map(|(_, applied)| applied))
+    }
+
+    fn end_of<'a>(&self, stores: impl Iterator<Item = &'a Lsn>) -> Lsn {
+        let mut next = stores.copied().fold(self.snapshot, Lsn::max).next();
         while let Some(records) = self.records.values().flatten().find(|records| records.contains(&next)) {
             next = records.end;
         }

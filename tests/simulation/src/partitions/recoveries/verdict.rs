@@ -47,7 +47,8 @@ impl Verdict<'_> {
                 None if self.day.cause == Cause::OldCopies => remains.end(),
                 None => continue,
             };
-            let is_announced = !self.has_latest_metadata && self.notes.rejected_offers.contains(partition);
+            let may_lack_proof = !self.has_latest_metadata || remains.end_of_replicas() <= kept;
+            let is_announced = may_lack_proof && self.notes.rejected_offers.contains(partition);
             if kept < remains.end() && !is_announced {
                 return Err(Violation(format!(
                     "partition {partition} has kept the records below {kept} of {remains:?}"
