@@ -426,7 +426,7 @@ impl IngressService {
             instances: &self.instances,
             access: &self.options.access,
             sender,
-            lease: self.options.instance_lease,
+            lease: Feature::InstanceLeases.is_in(self.status.state_machine()).then_some(self.options.instance_lease),
         };
         if let registry::Route::Subscription { service } = route {
             return registry.subscribe(parts, service);

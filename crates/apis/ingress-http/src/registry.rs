@@ -129,7 +129,8 @@ pub(crate) struct Registry<'a> {
     pub(crate) instances: &'a InstanceDirectory,
     pub(crate) access: &'a Arc<AccessControl>,
     pub(crate) sender: &'a Sender,
-    pub(crate) lease: Duration,
+    /// The lease of new instances. `None` while the cluster supports only the usual one.
+    pub(crate) lease: Option<Duration>,
 }
 
 impl Registry<'_> {
@@ -153,11 +154,8 @@ impl Registry<'_> {
             (Route::Instances, &Method::POST) => self.register(body).await,
             (Route::Instance { service, instance }, &Method::PUT) => {
                 let renewed = self.partitions.renew_instance(&service, &instance);
-                if renewed.await.map_err(failed)? {
-                    Ok(lease(StatusCode::OK, &service, &instance, self.lease))
-                } else {
-                    Err(IngressError::UnknownInstance)
-                }
+                let term = renewed.await.map_err(failed)?.ok_or(IngressError::UnknownInstance)?;
+                Ok(lease(StatusCode::OK, &service, &instance, term))
             }
             (Route::Instance { service, instance }, &Method::DELETE) => {
                 let removed = self.partitions.remove_instance(&service, &instance);
@@ -194,11 +192,13 @@ impl Registry<'_> {
             region: wanted.region.unwrap_or_default(),
             zone: wanted.zone.unwrap_or_default(),
             metadata: metadata.map(|(key, value)| Pair { key, value }).collect(),
+            lease_seconds: self.lease.map(|lease| lease.as_secs()),
             ..Default::default()
         };
+        let term = instance.lease();
         let registered = self.partitions.register_instance(&wanted.service_id, instance);
         registered.await.map_err(failed)?;
-        Ok(self.changed(lease(StatusCode::CREATED, &wanted.service_id, &wanted.instance_id, self.lease)))
+        Ok(self.changed(lease(StatusCode::CREATED, &wanted.service_id, &wanted.instance_id, term)))
     }
 
     /// Records a change for operators.

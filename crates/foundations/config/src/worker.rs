@@ -19,7 +19,7 @@ pub struct WorkerConfig {
     /// deleted seconds after their retention. Higher values read less. Lower values free disk space sooner.
     #[serde(with = "duration")]
     pub cleanup_interval: Duration,
-    /// How long the registry lists an instance after its last heartbeat. Use the same value on all nodes. Higher values
+    /// How long an instance that registers at this node stays listed after its last heartbeat. Higher values
     /// allow rarer heartbeats. Lower values remove a dead instance sooner.
     #[serde(with = "duration")]
     pub instance_lease: Duration,

@@ -160,6 +160,8 @@ features! {
     FailureRetention = Version(13),
     /// A handler gets no second result from a callee that a recovery has made run again.
     SingleResults = Version(13),
+    /// An instance has the lease that its registration was promised.
+    InstanceLeases = Version(13),
     /// Metadata servers store their values with bincode.
     MetadataBincode = Announced("metadata-format-2"),
     /// The write-ahead logs of log servers have salted checksums.

@@ -106,7 +106,6 @@ pub(crate) fn processors(config: &Config) -> ProcessorOptions {
         timers_in_memory_max: worker.num_timers_in_memory_limit.get() as usize,
         scheduler: scheduler(config),
         cleanup_interval: worker.cleanup_interval,
-        instance_lease: worker.instance_lease,
         copies_max: worker.concurrent_copies_limit.get() as usize,
         copy_bytes_per_second: worker.copy_bandwidth_limit.0,
         message_bytes_max: config.networking.frame_bytes_max(),

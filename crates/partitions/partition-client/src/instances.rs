@@ -3,6 +3,7 @@
 //! A service belongs to the partition of its name. Reads do not need the leader's task.
 
 use std::ops::ControlFlow;
+use std::time::Duration;
 
 use abide_rpc::proto::partition::instance_request::Kind;
 use abide_rpc::proto::partition::{Empty, InstanceChanges, InstanceRequest, InstancesPosition};
@@ -25,8 +26,8 @@ impl PartitionClient {
         self.change_instance(service, &id, register).await.map(drop)
     }
 
-    /// Extends the lease of an instance. Returns false if it is not registered.
-    pub async fn renew_instance(&self, service: &str, id: &str) -> Result<bool, RouteError> {
+    /// Extends the lease of an instance, and returns it. `None` if the instance is not registered.
+    pub async fn renew_instance(&self, service: &str, id: &str) -> Result<Option<Duration>, RouteError> {
         let renew = Kind::Renew(Empty {});
         self.change_instance(service, id, renew).await
     }
@@ -34,10 +35,11 @@ impl PartitionClient {
     /// Removes an instance. Returns false if it is not registered.
     pub async fn remove_instance(&self, service: &str, id: &str) -> Result<bool, RouteError> {
         let remove = Kind::Remove(Empty {});
-        self.change_instance(service, id, remove).await
+        Ok(self.change_instance(service, id, remove).await?.is_some())
     }
 
-    async fn change_instance(&self, service: &str, id: &str, kind: Kind) -> Result<bool, RouteError> {
+    /// Returns `None` if the instance is not registered, and for a heartbeat its lease.
+    async fn change_instance(&self, service: &str, id: &str, kind: Kind) -> Result<Option<Duration>, RouteError> {
         let partition = self.partition_of_key(service);
         let request = Request::ChangeInstance(InstanceRequest {
             service: service.to_owned(),
@@ -45,8 +47,9 @@ impl PartitionClient {
             kind: Some(kind),
         });
         match self.ask(partition, request).await? {
-            Response::Done => Ok(true),
-            Response::NotFound => Ok(false),
+            Response::Done => Ok(Some(Instance::USUAL_LEASE)),
+            Response::Leased(lease) => Ok(Some(lease)),
+            Response::NotFound => Ok(None),
             other => Err(unexpected(partition, &other)),
         }
     }

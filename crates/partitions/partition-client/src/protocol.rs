@@ -134,6 +134,8 @@ pub enum Response {
     ConcurrencyState(ConcurrencyState),
     /// What has changed among the instances of a service.
     InstanceChanges(wire::InstanceChanges),
+    /// The renewed lease of an instance. The usual one is answered with [`Response::Done`].
+    Leased(Duration),
     /// The result of the change of a stream.
     StreamReply(Box<state::StreamReply>),
     /// The result of [`Request::ReadStream`].

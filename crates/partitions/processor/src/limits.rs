@@ -67,8 +67,6 @@ pub struct ProcessorOptions {
     pub client_results_bytes_max: usize,
     /// The memory for large results on their way to other nodes and partitions.
     pub peer_results_bytes_max: usize,
-    /// How long an instance stays listed without a heartbeat.
-    pub instance_lease: Duration,
     /// The pause between two searches for expired state.
     pub cleanup_interval: Duration,
     /// The pause between two steps of a search for expired state, and between two commands that delete expired
@@ -123,7 +121,6 @@ impl Default for ProcessorOptions {
             outbox_resend_after: Duration::from_secs(1),
             client_results_bytes_max: 256 << 20,
             peer_results_bytes_max: 32 << 20,
-            instance_lease: Duration::from_secs(30),
             cleanup_interval: Duration::from_secs(3600),
             cleanup_step_interval: Duration::from_millis(100),
             cleanup_rows_max: 500,

@@ -3,6 +3,9 @@
 //! The state machine only stores which instances exist. Their leases are in the memory of the leader, which proposes to
 //! remove an instance when its heartbeats stop. Start at [`Transaction::change_instances`].
 
+use std::time::Duration;
+
+use abide_types::Feature;
 use bytes::Bytes;
 use prost::Message as _;
 
@@ -11,6 +14,16 @@ use crate::apply::Transaction;
 use crate::keys;
 use crate::proto;
 use crate::store::StoreError;
+
+impl proto::Instance {
+    /// The lease of an instance that has none of its own.
+    pub const USUAL_LEASE: Duration = Duration::from_secs(30);
+
+    /// How long the instance stays listed without a heartbeat.
+    pub fn lease(&self) -> Duration {
+        self.lease_seconds.map_or(Self::USUAL_LEASE, Duration::from_secs)
+    }
+}
 
 impl Transaction<'_> {
     pub(crate) fn change_instances(&mut self, change: proto::ChangeInstances) -> Result<(), StoreError> {
@@ -29,6 +42,9 @@ impl Transaction<'_> {
         if let Some(mut instance) = change.register {
             instance.registered_at = self.at.0;
             instance.position = self.incarnation();
+            if !self.has(Feature::InstanceLeases) {
+                instance.lease_seconds = None;
+            }
             let key = keys::instance(&service, &instance.id);
             self.store.put(key, instance.encode_to_vec().into());
             registered = Some(Box::new(instance));

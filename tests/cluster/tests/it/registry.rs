@@ -78,6 +78,24 @@ async fn instances_are_found_at_all_nodes_until_their_leases_end() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_lease_of_a_registration_holds_at_nodes_with_another_option() {
+    let mut cluster = start().await;
+    cluster.kill(0);
+    cluster.set_environment(0, vec![("ABIDE_WORKER__INSTANCE_LEASE".to_owned(), "90s".to_owned())]);
+    cluster.start_node(0);
+    cluster.wait_until_serving().await;
+    let services = Vec::from_iter((0..SERVICES).map(|number| format!("s{number}")));
+    for service in &services {
+        assert_eq!(register(&cluster, service, "a").await, StatusCode::CREATED, "{service}");
+    }
+    cluster.kill(0);
+    for service in &services {
+        let renewed = ask(&cluster, 1, Method::PUT, &format!("{INSTANCES}/{service}/a"), Value::Null).await;
+        assert_eq!(renewed.expect_success()["leaseSeconds"], 90, "{service}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_killed_node_loses_no_registration() {
     let mut cluster = start().await;
     let services: Vec<_> = (0..SERVICES).map(|number| format!("s{number}")).collect();

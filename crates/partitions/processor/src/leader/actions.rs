@@ -100,9 +100,7 @@ pub(crate) fn act(partition: &mut Partition<'_>, parts: &mut Parts<'_>, action: 
                 parts.registry.leases.remove(&service, id);
             }
             if let Some(instance) = &registered {
-                let service = service.clone();
-                let id = instance.id.clone();
-                parts.registry.leases.register(service, id, instance.position, abide_clock::now());
+                parts.registry.leases.register(service.clone(), instance, abide_clock::now());
             }
             parts.registry.changes.add(&service, registered.as_deref(), removed);
         }

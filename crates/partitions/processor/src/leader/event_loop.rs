@@ -487,7 +487,7 @@ impl<'a> Leader<'a> {
             Deadline::InstanceFollowers => parts.registry.changes.expire(now),
             Deadline::StreamReaders => parts.stream_readers.expire(partition, now),
             Deadline::Leases => {
-                for removal in parts.registry.leases.expire(context.options.instance_lease, now) {
+                for removal in parts.registry.leases.expire(now) {
                     let command = Kind::ChangeInstances(Box::new(removal));
                     partition.proposals.propose(command, Callback::None);
                 }

@@ -42,10 +42,10 @@ impl Registry {
                 return responder.answer(Response::Stopped(reason.to_owned()));
             }
             Some(InstanceRequestKind::Renew(_)) => {
-                return responder.answer(if self.leases.renew(service, id, abide_clock::now()) {
-                    Response::Done
-                } else {
-                    Response::NotFound
+                return responder.answer(match self.leases.renew(service, id, abide_clock::now()) {
+                    Some(state::Instance::USUAL_LEASE) => Response::Done,
+                    Some(lease) => Response::Leased(lease),
+                    None => Response::NotFound,
                 });
             }
             Some(InstanceRequestKind::Follow(known)) => {

@@ -47,7 +47,14 @@ struct Service {
 struct Lease {
     /// Identifies the registration, so that a removal does not affect a later registration with the same ID.
     position: u64,
+    term: Duration,
     heartbeat: Instant,
+}
+
+impl Lease {
+    fn is_silent_for(&self, time: Duration, now: Instant) -> bool {
+        time < now.saturating_duration_since(self.heartbeat)
+    }
 }
 
 impl Leases {
@@ -56,10 +63,10 @@ impl Leases {
         let mut leases = Self::default();
         let range = (keys::table_start(Table::Instance), keys::table_end(Table::Instance));
         store.scan(&range.0, &range.1, &mut |key, value| {
-            if let Some((service, id)) = keys::parse_instance(key)
+            if let Some((service, _)) = keys::parse_instance(key)
                 && let Ok(instance) = state::Instance::decode(value.clone())
             {
-                leases.register(service.to_owned(), id.to_owned(), instance.position, now);
+                leases.register(service.to_owned(), &instance, now);
             }
             ControlFlow::Continue(())
         })?;
@@ -67,10 +74,10 @@ impl Leases {
     }
 
     /// Starts the lease of an instance.
-    pub(crate) fn register(&mut self, service: String, id: String, position: u64, now: Instant) {
-        let lease = Lease { position, heartbeat: now };
+    pub(crate) fn register(&mut self, service: String, instance: &state::Instance, now: Instant) {
+        let lease = Lease { position: instance.position, term: instance.lease(), heartbeat: now };
         let service = self.services.entry(service).or_default();
-        service.instances.insert(id, lease);
+        service.instances.insert(instance.id.clone(), lease);
         self.next_check.get_or_insert(now + CHECK_INTERVAL);
     }
 
@@ -83,11 +90,11 @@ impl Leases {
         }
     }
 
-    /// Records a heartbeat. Returns false if the instance is not registered.
-    pub(crate) fn renew(&mut self, service: &str, id: &str, now: Instant) -> bool {
-        let service = self.services.get_mut(service);
-        let lease = service.and_then(|service| service.instances.get_mut(id));
-        lease.map(|lease| lease.heartbeat = now).is_some()
+    /// Records a heartbeat, and returns the term of the lease. `None` if the instance is not registered.
+    pub(crate) fn renew(&mut self, service: &str, id: &str, now: Instant) -> Option<Duration> {
+        let lease = self.services.get_mut(service)?.instances.get_mut(id)?;
+        lease.heartbeat = now;
+        Some(lease.term)
     }
 
     /// The time since the last heartbeat of an instance. `None` if it is not registered.
@@ -108,12 +115,12 @@ impl Leases {
     }
 
     /// Returns the commands that remove the instances whose leases have ended, if a check is due.
-    pub(crate) fn expire(&mut self, term: Duration, now: Instant) -> Vec<ChangeInstances> {
+    pub(crate) fn expire(&mut self, now: Instant) -> Vec<ChangeInstances> {
         if self.next_check.is_none_or(|next| now < next) {
             return Vec::new();
         }
         let services = self.services.iter_mut();
-        let expired = services.filter_map(|(name, service)| service.expire(name, term, now));
+        let expired = services.filter_map(|(name, service)| service.expire(name, now));
         let expired = expired.collect();
         self.next_check = (!self.services.is_empty()).then_some(now + CHECK_INTERVAL);
         expired
@@ -121,24 +128,24 @@ impl Leases {
 }
 
 impl Service {
-    fn expire(&mut self, name: &str, term: Duration, now: Instant) -> Option<ChangeInstances> {
-        let silent_for = |lease: &Lease, time: Duration| lease.heartbeat + time < now;
+    fn expire(&mut self, name: &str, now: Instant) -> Option<ChangeInstances> {
         let silent = self.instances.values();
-        let silent = silent.filter(|lease| silent_for(lease, term.mul_f64(SILENT_AFTER))).count();
+        let silent = silent.filter(|lease| lease.is_silent_for(lease.term.mul_f64(SILENT_AFTER), now)).count();
         let all = self.instances.len();
-        let has_expired = self.instances.values().any(|instance| silent_for(instance, term));
+        let has_expired = self.instances.values().any(|lease| lease.is_silent_for(lease.term, now));
         let most_are_silent = has_expired && all >= PRESERVED_MIN && all < 2 * silent;
         let preserved = self.preserves_until.is_some_and(|until| now < until);
         if most_are_silent && !preserved {
             tracing::warn!(service = name, silent, all, "keeps silent instances, because most of them are silent");
         }
         if most_are_silent {
-            self.preserves_until = Some(now + term.mul_f64(RETURN_TIME));
+            let longest = self.instances.values().map(|lease| lease.term).max();
+            self.preserves_until = longest.map(|term| now + term.mul_f64(RETURN_TIME));
         }
         let preserves = most_are_silent || preserved;
-        let patience = term + if preserves { PRESERVED } else { Duration::ZERO };
+        let patience = if preserves { PRESERVED } else { Duration::ZERO };
         let expired = self.instances.iter();
-        let expired = expired.filter(|(_, lease)| silent_for(lease, patience));
+        let expired = expired.filter(|(_, lease)| lease.is_silent_for(lease.term + patience, now));
         let expired: Vec<_> = expired.map(|(id, lease)| (id.as_str(), lease.position)).collect();
         (!expired.is_empty()).then(|| removal(name, expired))
     }
@@ -158,14 +165,15 @@ mod tests {
         let mut leases = Leases::default();
         for (index, second) in heartbeats.iter().enumerate() {
             let at = start + Duration::from_secs(*second);
-            leases.register("s".to_owned(), index.to_string(), 7, at);
+            let instance = state::Instance { id: index.to_string(), position: 7, ..Default::default() };
+            leases.register("s".to_owned(), &instance, at);
         }
         leases
     }
 
     /// The instances that expire at a second.
     fn expired(leases: &mut Leases, start: Instant, second: u64) -> Vec<String> {
-        let commands = leases.expire(Duration::from_secs(30), start + Duration::from_secs(second));
+        let commands = leases.expire(start + Duration::from_secs(second));
         let removed = commands.into_iter().flat_map(|command| command.remove);
         removed.map(|removed| removed.id).collect()
     }
@@ -174,8 +182,8 @@ mod tests {
     fn a_silent_instance_is_removed_after_its_lease() {
         let start = abide_clock::now();
         let mut leases = leases(start, &[0, 0]);
-        assert!(leases.renew("s", "1", start + Duration::from_secs(20)));
-        assert!(!leases.renew("s", "2", start));
+        assert_eq!(leases.renew("s", "1", start + Duration::from_secs(20)), Some(Duration::from_secs(30)));
+        assert_eq!(leases.renew("s", "2", start), None);
         let silence = leases.silence("s", "1", start + Duration::from_secs(25));
         assert_eq!(silence, Some(Duration::from_secs(5)));
         assert!(expired(&mut leases, start, 30).is_empty());
@@ -184,6 +192,17 @@ mod tests {
         leases.remove("s", "1");
         assert!(expired(&mut leases, start, 60).is_empty());
         assert_eq!(leases.next_check(), None);
+    }
+
+    #[test]
+    fn each_instance_has_the_lease_of_its_registration() {
+        let start = abide_clock::now();
+        let mut leases = leases(start, &[0]);
+        let instance = state::Instance { id: "long".to_owned(), lease_seconds: Some(90), ..Default::default() };
+        leases.register("s".to_owned(), &instance, start);
+        assert_eq!(leases.renew("s", "long", start), Some(Duration::from_secs(90)));
+        assert_eq!(expired(&mut leases, start, 89), ["0"]);
+        assert_eq!(expired(&mut leases, start, 91), ["0", "long"]);
     }
 
     #[test]
