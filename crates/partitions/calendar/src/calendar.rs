@@ -16,7 +16,8 @@ use crate::local_time::LocalTime;
 /// The shortest allowed interval: one second, which is also the resolution of cron expressions.
 const INTERVAL_MIN_MS: u64 = 1_000;
 /// The rarest times without a year, such as February 29 on a Monday, are up to 40 years apart.
-pub const HORIZON_YEARS: i64 = 50;
+pub const HORIZON_YEARS: u64 = 50;
+const YEAR_MS: u64 = 366 * 24 * 3_600_000;
 
 /// Why the times of a schedule are invalid. The messages use the field names of the admin API.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -164,13 +165,11 @@ fn skipped_before(expression: &Cron, after: &LocalTime, found: jiff::Timestamp) 
 
 /// Whether a cron expression has a time in the [`HORIZON_YEARS`] after `after`. Each search for the next time of any
 /// other one would go through thousands of years.
-pub fn has_time_soon(expression: &str, after: Timestamp) -> bool {
-    let years_until_next = || {
-        let at = jiff::Timestamp::from_millisecond(i64::try_from(after.0).ok()?).ok()?;
-        let next = parser().parse(expression).ok()?.find_next_occurrence(&LocalTime { at, zone: TimeZone::UTC }, false);
-        Some(next.ok()?.at.duration_since(at).as_hours() / (366 * 24))
-    };
-    years_until_next().is_some_and(|years| years < HORIZON_YEARS)
+pub fn has_time_soon(expression: &str, time_zone: &str, after: Timestamp) -> bool {
+    let times =
+        ScheduleTimes { cron: vec![expression.to_owned()], time_zone: time_zone.to_owned(), ..Default::default() };
+    let next = Calendar::new("", &times).ok().and_then(|calendar| calendar.next(after));
+    next.is_some_and(|next| (next.0 - after.0) / YEAR_MS < HORIZON_YEARS)
 }
 
 /// A job at fixed hours runs once on each day, also when the clocks change. Others run at regular intervals.

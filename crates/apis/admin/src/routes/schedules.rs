@@ -241,7 +241,7 @@ fn check(
     let from = now().max(Timestamp(times.start));
     let mut added =
         times.cron.iter().filter(|expression| former.is_none_or(|former| !former.cron.contains(expression)));
-    if let Some(expression) = added.find(|expression| !has_time_soon(expression, from)) {
+    if let Some(expression) = added.find(|expression| !has_time_soon(expression, &times.time_zone, from)) {
         return Err(format!("'{expression}' has no time in the future, or none within {HORIZON_YEARS} years"));
     }
     if former != Some(&times) && calendar.next(now()).is_none() {

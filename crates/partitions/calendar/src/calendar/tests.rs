@@ -30,6 +30,13 @@ fn runs(calendar: &Calendar, from: &str, to: &str) -> Vec<String> {
 }
 
 #[test]
+fn the_time_zone_decides_whether_an_expression_still_has_a_time() {
+    let now = millis("2027-01-08T11:00:00Z");
+    assert!(has_time_soon("0 0 8 8 1 * 2027", "America/Los_Angeles", now));
+    assert!(!has_time_soon("0 0 8 8 1 * 2027", "", now));
+}
+
+#[test]
 fn a_daily_run_happens_once_when_the_clocks_change() {
     // On 30 March 2025 the clocks of Berlin went from 2:00 to 3:00, on 26 October from 3:00 to 2:00.
     let daily = calendar("30 2 * * *", "Europe/Berlin");
