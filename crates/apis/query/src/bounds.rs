@@ -72,10 +72,14 @@ impl AnalyzerRule for BoundedValues {
     }
 }
 
+fn literal_bytes(value: &ScalarValue) -> usize {
+    value.try_as_str().flatten().map_or_else(|| value.size() - size_of::<ScalarValue>(), str::len)
+}
+
 fn bound(expr: Expr) -> Result<Transformed<Expr>> {
     check_pattern(&expr)?;
     Ok(match expr {
-        Expr::Literal(value, _) if value.size() > LITERAL_BYTES_MAX => {
+        Expr::Literal(value, _) if literal_bytes(&value) > LITERAL_BYTES_MAX => {
             return plan_err!("a value in the query exceeds {LITERAL_BYTES_MAX} bytes");
         }
         Expr::BinaryExpr(BinaryExpr { left, op: Operator::StringConcat, right }) => {

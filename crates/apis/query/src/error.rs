@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use abide_access::Denied;
 use datafusion::common::DataFusionError;
+use datafusion::sql::sqlparser::parser::ParserError;
 
 /// Why a query failed.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -40,8 +41,12 @@ impl From<DataFusionError> for QueryError {
             return Self::Denied(denied.clone());
         }
         match error.find_root() {
+            DataFusionError::SQL(cause, _) if **cause == ParserError::RecursionLimitExceeded => {
+                Self::Refused("the query is nested too deeply".to_owned())
+            }
+            // Without the name of the planner's rule.
+            root @ DataFusionError::Plan(_) => Self::Refused(root.strip_backtrace()),
             DataFusionError::SQL(..)
-            | DataFusionError::Plan(_)
             | DataFusionError::SchemaError(..)
             | DataFusionError::NotImplemented(_)
             | DataFusionError::Configuration(_)

@@ -76,6 +76,8 @@ struct Level {
     size: Size,
     /// The arguments of its own structs. Each can be the largest struct of its inputs.
     struct_arguments: u64,
+    /// The arguments of the structs in its tests, which do not reach the result.
+    compared_arguments: u64,
     /// The [tests](is_test) around the current expression.
     tests: u32,
 }
@@ -127,7 +129,8 @@ impl Visitor for Counter {
 
     fn post_visit_query(&mut self, query: &Query) -> ControlFlow<QueryError> {
         let outer = self.outer.pop().unwrap_or_default();
-        let Level { mut size, struct_arguments, .. } = std::mem::replace(&mut self.current, outer);
+        let Level { mut size, struct_arguments, compared_arguments, .. } = std::mem::replace(&mut self.current, outer);
+        flow(check("terms", size.fields.max(1) * compared_arguments, TERMS_MAX))?;
         size.fields = size.fields.max(1) * struct_arguments.max(1);
         flow(size.check())?;
         let own = query.with.as_ref().map_or(0, |with| with.cte_tables.len());
@@ -160,7 +163,11 @@ impl Visitor for Counter {
             Expr::Cube(columns) => u32::try_from(columns.len()).map_or(u64::MAX, |count| 3_u64.saturating_pow(count)),
             _ => 1,
         };
-        self.current.struct_arguments += struct_arguments(expr) as u64;
+        if self.current.tests == 0 {
+            self.current.struct_arguments += struct_arguments(expr) as u64;
+        } else {
+            self.current.compared_arguments += struct_arguments(expr) as u64;
+        }
         self.current.tests += u32::from(is_test(expr));
         if self.current.tests > NESTED_TESTS_MAX {
             let reason = format!("IN, BETWEEN, ANY and ALL are nested more than {NESTED_TESTS_MAX} times");

@@ -73,6 +73,17 @@ async fn a_name_counts_as_its_definition_only_in_its_scope() {
 }
 
 #[tokio::test]
+async fn lists_of_tuples_and_values_at_the_limit_are_accepted() {
+    let sql = sql_with(Rows::default(), QueryOptions::default());
+    let step = format!("select a from T where (a, a) not in ({})", list(160, |at| format!("({at}, 1)")));
+    assert_eq!(sql.rows(&chain(&step, 3, "select count(*) from T")).await.len(), 1);
+    let value = |bytes: usize| format!("select count(*) from state where value_utf8 = '{}'", "x".repeat(bytes));
+    assert_eq!(sql.rows(&value(16 << 10)).await.len(), 1);
+    let refused = sql.ask(&value((16 << 10) + 1)).await;
+    assert!(matches!(&refused, Err(QueryError::Refused(text)) if text.contains("16384 bytes")), "{refused:?}");
+}
+
+#[tokio::test]
 async fn a_wide_query_is_refused() {
     let sql = sql_with(Rows::default(), QueryOptions::default());
     for (columns, reason) in [
