@@ -162,7 +162,7 @@ impl Clients {
     async fn register_instances(self) {
         let api = &self.0.tools.api;
         let keep = |client: PartitionClient, (id, port): (&'static str, u16)| async move {
-            if client.renew_instance(REGISTERED_AS, id).await.ok()? {
+            if client.renew_instance(REGISTERED_AS, id).await.ok()?.is_some() {
                 return Some(());
             }
             let instance =
