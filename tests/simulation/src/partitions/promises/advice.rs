@@ -6,6 +6,7 @@ use abide_rpc::proto::operations::GetHoldings;
 use abide_rpc::proto::operations::change_node::Change;
 use abide_rpc::proto::operations::operations_client::OperationsClient;
 use abide_rpc::proto::recovery::PlanOptions;
+use abide_types::ReplicationSpec;
 
 use super::commands::{command, return_to_defaults};
 use super::operator::{NOTICED_AFTER, Operator};
@@ -43,9 +44,9 @@ fn advised(problem: &Problem) -> Vec<Advised> {
             ["nodes", "drain", node, "--wait"] => Some(Advised::Drain(node.to_owned())),
             ["metadata-server", "add-node", node] => change(Change::GiveVote, node, false),
             ["metadata-server", "remove-node", node] => change(Change::TakeVote, node, false),
-            ["config", "set", "--replication", quorum] => {
-                let quorum: u32 = quorum.parse().ok()?;
-                Some(Advised::Command(Command::Replication(2 * quorum - 1, quorum)))
+            ["config", "set", "--replication", text] => {
+                let wanted: ReplicationSpec = text.parse().ok()?;
+                Some(Advised::Command(Command::Replication(wanted.replicas.into(), wanted.write_quorum.into())))
             }
             ["recover"] => Some(Advised::Recover),
             _ => None,
