@@ -4,14 +4,16 @@
 //! interrupted. Patterns in columns would be compiled for each row.
 
 use datafusion::common::{Result, plan_err};
-use datafusion::logical_expr::expr::{Cast, Like, TryCast};
+use datafusion::logical_expr::expr::Like;
+use datafusion::logical_expr::simplify::SimplifyContext;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
+use datafusion::optimizer::simplify_expressions::ExprSimplifier;
 use regex::{Error, RegexBuilder};
 
 /// Maximum length of a pattern.
 const PATTERN_BYTES_MAX: usize = 1_000;
-/// Maximum size of a compiled regular expression. The character class `\w` needs about a tenth of it.
-const COMPILED_BYTES_MAX: usize = 256 << 10;
+/// Maximum size of a compiled regular expression. The character class `\w` needs about 50 KB.
+const COMPILED_BYTES_MAX: usize = 2 << 20;
 
 /// Rejects an operator whose pattern is not a short constant.
 pub(crate) fn check_pattern(expr: &Expr) -> Result<()> {
@@ -34,28 +36,26 @@ pub(crate) fn check_pattern(expr: &Expr) -> Result<()> {
 /// Checks a regular expression. The operator reports syntax errors.
 fn check_expression(pattern: &Expr) -> Result<()> {
     let pattern = constant(pattern)?;
-    let compiled = RegexBuilder::new(pattern).size_limit(COMPILED_BYTES_MAX).build();
+    let compiled = RegexBuilder::new(&pattern).size_limit(COMPILED_BYTES_MAX).build();
     match compiled {
         Err(Error::CompiledTooBig(_)) => {
-            plan_err!("the regular expression '{pattern}' is too large; use fewer repetitions")
+            plan_err!(r"the regular expression '{pattern}' is too large; use fewer repetitions, or [[:word:]] for \w")
         }
         _ => Ok(()),
     }
 }
 
 /// The text of a constant pattern. That of NULL is empty.
-fn constant(pattern: &Expr) -> Result<&str> {
-    let mut value = pattern;
-    while let Expr::Cast(Cast { expr, .. }) | Expr::TryCast(TryCast { expr, .. }) = value {
-        value = expr;
-    }
-    let Expr::Literal(value, _) = value else {
+fn constant(pattern: &Expr) -> Result<String> {
+    let simplifier = ExprSimplifier::new(SimplifyContext::builder().build());
+    let computed = (!pattern.any_column_refs()).then(|| simplifier.simplify(pattern.clone()));
+    let Some(Expr::Literal(value, _)) = computed.transpose()? else {
         return plan_err!("a pattern must be a constant text; to find other texts, use strpos");
     };
     match value.try_as_str().flatten().unwrap_or_default() {
         pattern if pattern.len() > PATTERN_BYTES_MAX => {
             plan_err!("a pattern exceeds {PATTERN_BYTES_MAX} bytes")
         }
-        pattern => Ok(pattern),
+        pattern => Ok(pattern.to_owned()),
     }
 }

@@ -1,5 +1,5 @@
 //! The size of a plan, with a copy of a computed column for each of its uses. The optimizer makes these copies when it
-//! moves a filter to a table.
+//! moves a filter, or an order with a limit, to a table.
 
 use std::collections::HashMap;
 
@@ -17,15 +17,16 @@ type Columns = HashMap<String, u64>;
 
 pub(crate) fn check_plan(plan: &LogicalPlan) -> Result<(), QueryError> {
     let mut terms = 0;
-    count(plan, &mut terms);
+    count(plan, false, &mut terms);
     check("terms", terms, TERMS_MAX)
 }
 
 /// Adds the terms of a plan to `total`, and returns the columns of its result.
-fn count(plan: &LogicalPlan, total: &mut u64) -> Columns {
+fn count(plan: &LogicalPlan, is_below_limit: bool, total: &mut u64) -> Columns {
+    let is_limited = is_below_limit || matches!(plan, LogicalPlan::Limit(_));
     let mut columns = Columns::new();
     for input in plan.inputs() {
-        let mut of_input = count(input, total);
+        let mut of_input = count(input, is_limited, total);
         if let LogicalPlan::Union(_) = plan {
             let terms = input.schema().fields().iter().map(|field| of_input.get(field.name()).copied().unwrap_or(1));
             of_input = named(plan, terms);
@@ -34,10 +35,14 @@ fn count(plan: &LogicalPlan, total: &mut u64) -> Columns {
     }
     // Neither closure fails.
     let _ = plan.apply_subqueries(|subquery| {
-        count(subquery, total);
+        count(subquery, is_limited, total);
         Ok(TreeNodeRecursion::Continue)
     });
-    let is_moved = matches!(plan, LogicalPlan::Filter(_) | LogicalPlan::Join(_));
+    let is_moved = match plan {
+        LogicalPlan::Filter(_) | LogicalPlan::Join(_) => true,
+        LogicalPlan::Sort(_) => is_limited,
+        _ => false,
+    };
     let copied = if is_moved { &columns } else { &Columns::new() };
     let _ = plan.apply_expressions(|expr| {
         *total = total.saturating_add(terms(expr, copied));

@@ -338,6 +338,11 @@ async fn no_operator_or_function_takes_long_for_one_batch() {
           and 0 < strpos(target, 'eter') and target !~* '(a|b)x+'",
     );
     assert_eq!(found.await, 5);
+    let found = sql.count(
+        r"select count(*) from sys_invocation where target like 'Gre' || '%' and target like lower('%/GREET')
+          and target !~ '^\w{8}-\w{4}-\w{4}-\w{4}-\w{12}$' and target !~ '[[:word:]]{200}'",
+    );
+    assert_eq!(found.await, 5);
 }
 
 /// Each join would compute for minutes.

@@ -27,12 +27,13 @@ fn list(count: usize, item: impl Fn(usize) -> String) -> String {
 async fn a_query_that_doubles_is_refused_unless_it_stays_small() {
     let sql = sql_with(Rows::default(), QueryOptions::default());
     let all = "select * from T";
-    let queries: [(&dyn Fn(usize) -> String, &str); 11] = [
+    let queries: [(&dyn Fn(usize) -> String, &str); 12] = [
         (&|count| chain("select a from T union all select a from T", count, all), "reads of tables"),
         (&|count| chain("select a from T where a in (select a from T)", count, all), "reads of tables"),
         (&|count| format!("explain {}", chain("select x.a from T x, T y", count, all)), "reads of tables"),
         (&|count| chain("select a + a a from T", count, "select * from T where a > 0"), "terms"),
         (&|count| chain("select a + a a from T group by 1", count, "select * from T where a > 0"), "terms"),
+        (&|count| chain("select a + a a from T", count, "select * from T order by a limit 1"), "terms"),
         (&|count| chain("select struct(a, a) a from T", count, all), "terms"),
         (
             &|count| format!("select 1 from sys_journal group by cube({})", list(count, |at| format!("index+{at}"))),
@@ -57,7 +58,7 @@ async fn a_query_that_doubles_is_refused_unless_it_stays_small() {
 #[tokio::test]
 async fn computed_columns_are_not_copied_without_a_filter() {
     let sql = sql_with(Rows::default(), QueryOptions::default());
-    for (last, rows) in [("select max(a) from T", 1), ("select a from T order by a limit 1", 0), ("select a from T", 0)]
+    for (last, rows) in [("select max(a) from T", 1), ("select a from T order by a", 0), ("select a from T limit 1", 0)]
     {
         assert_eq!(sql.rows(&chain("select a + a a from T", 40, last)).await.len(), rows);
     }
