@@ -693,42 +693,6 @@ wipe_node() {
     say "removed the data of $name"
 }
 
-has_joined() { grep -qs '"fingerprint"' "$state/data/node$1/node.json"; }
-
-# Starts the nodes that a recovery needs, as a service manager would. A node that was killed with its data stays down.
-revive_nodes() {
-    local i
-    for ((i = 1; i <= nodes; i++)); do
-        pid_of "node$i" >/dev/null || restart_if_required "$i" || has_joined "$i" || launch_node "$i"
-    done
-}
-
-recover() {
-    local i survivor='' supervisor code=0
-    load_shape
-    is_started_once || die "no cluster was started here: run cluster.sh start"
-    find_binaries
-    for ((i = nodes; i >= 1; i--)); do
-        if pid_of "node$i" >/dev/null && has_joined "$i"; then survivor=$i; fi
-    done
-    [[ -n $survivor ]] || die "no node with data is running: run cluster.sh start, and then this command"
-    [[ " $* " != *" --dry-run "* ]] || { abidectl recover "$@"; return; }
-    revive_nodes
-    # A node that appears while the plan is shown would void the confirmation.
-    sleep 2
-    (
-        # It must not end between the launch of a node and the record of its process.
-        trap 'is_done=1' TERM
-        while sleep 1 && [[ -z ${is_done:-} ]] && kill -0 $$ 2>/dev/null; do revive_nodes; done
-    ) &
-    supervisor=$!
-    abidectl recover "$@" || code=$?
-    kill "$supervisor"
-    wait "$supervisor" || true
-    ((code != 0)) || revive_nodes
-    return "$code"
-}
-
 # `node2` for `2` and `node2`.
 node_named() {
     local i=${1#node}
@@ -786,14 +750,6 @@ clean() {
     say "removed $state"
 }
 
-bench() {
-    (($# == 0)) || misused "bench takes no arguments"
-    [[ -f $root/scripts/cluster-bench.sh ]] || die "cannot find the load generator: run cluster.sh in a clone of the repository"
-    # shellcheck source=scripts/cluster-bench.sh
-    source "$root/scripts/cluster-bench.sh"
-    run_bench
-}
-
 # The value of a string or number in one line of JSON. Enough for what abidectl prints.
 field() { sed -n "s/.*\"$1\":[ ]*\"\{0,1\}\([^\",}]*\)\"\{0,1\}.*/\1/p" | head -n 1; }
 
@@ -802,37 +758,13 @@ abidectl() {
     "$binaries/abidectl" --address "http://127.0.0.1:$(node_port "${survivor:-1}")" "$@"
 }
 
-# Sets `services_port`.
-start_services() {
-    local ledger=$1 pause_ms=$2 deadline=$((SECONDS + 10))
-    services_port=$(cat "$state/services-port" 2>/dev/null) || services_port=9080
-    services_port=$(number ABIDE_SERVICES_PORT "${ABIDE_SERVICES_PORT:-$services_port}" 1024 65535)
-    stop_process services
-    [[ -x $binaries/abide-example ]] || die "cannot find abide-example, the sample services, in $binaries"
-    ! port_is_taken "$services_port" || die "cannot start the sample services: another program uses port $services_port"
-    echo "$services_port" >"$state/services-port"
-    launch services "$binaries/abide-example" --listen "127.0.0.1:$services_port" --ledger "$ledger" --pause-ms "$pause_ms"
-    until port_is_taken "$services_port"; do
-        ((SECONDS < deadline)) || die "the sample services did not start; see $state/logs/services.log"
-        sleep 0.05
-    done
-}
-
-services() {
-    load_shape
-    find_binaries
-    mkdir -p "$state"/{logs,pids}
-    start_services "$state/ledger" 2000
-    say "the sample services listen at http://127.0.0.1:$services_port"
-    [[ ! -x $binaries/abide ]] ||
-        say "to register them, run $binaries/abide services register http://127.0.0.1:$services_port"
-}
-
-demo() {
-    [[ -f $root/scripts/cluster-demo.sh ]] || die "cannot find the demo: run cluster.sh in a clone of the repository, or in a release"
-    # shellcheck source=scripts/cluster-demo.sh
-    source "$root/scripts/cluster-demo.sh"
-    run_demo
+# Runs a command that has its own file.
+run_from_file() {
+    local file=$root/scripts/cluster-$1.sh
+    [[ -f $file ]] || die "cannot find $file: run cluster.sh in a clone of the repository"
+    # shellcheck source=/dev/null
+    source "$file"
+    "run_$1" "${@:2}"
 }
 
 # -------------------------------------------------------------------------------------------------
@@ -847,13 +779,13 @@ case $command in
     pause) pause_node "$@" ;;
     resume) resume_node "$@" ;;
     wipe) destructive wipe_node "$@" ;;
-    recover) recover "$@" ;;
+    recover) run_from_file recover "$@" ;;
     status) status ;;
-    services) services ;;
+    services) run_from_file services ;;
     logs) logs "$@" ;;
     clean) destructive clean "$@" ;;
-    demo) demo ;;
-    bench) bench "$@" ;;
+    demo) run_from_file demo ;;
+    bench) run_from_file bench "$@" ;;
     help | -h | --help) usage ;;
     *) misused "invalid command '$command'" ;;
 esac

@@ -8,6 +8,7 @@ bench_in_flight=256
 bench_path=/cluster-sh-bench
 
 run_bench() {
+    (($# == 0)) || misused "bench takes no arguments"
     local i programs result options=()
     load_shape
     find_serving_nodes || die "cannot find a node that serves: run cluster.sh start"

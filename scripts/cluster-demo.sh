@@ -2,6 +2,9 @@
 # The command `cluster.sh demo`, which sources this file. It kills the leader of a running handler, and shows that each
 # step still runs once. Start at `run_demo`.
 
+# shellcheck source=scripts/cluster-services.sh
+source "$root/scripts/cluster-services.sh"
+
 headline() { printf '\n%s== %s%s\n' "$bold" "$*" "$plain"; }
 
 post_json() { curl --silent --show-error --fail-with-body --max-time "${3:-30}" --header 'content-type: application/json' --data "$2" "$1"; }
