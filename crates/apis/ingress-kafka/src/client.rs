@@ -15,7 +15,7 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
 use crate::checkpoints::Checkpoints;
-use crate::health::Sample;
+use crate::health::{Sample, has_consumer_protocol};
 use crate::oauth::Tokens;
 use crate::requests::{REQUEST_TIMEOUT, offsets, partition_list};
 use crate::start::{self, StartOffsets};
@@ -128,11 +128,6 @@ pub(crate) fn check_brokers(properties: &KafkaProperties) -> Result<(), String> 
 pub(crate) fn limit_prefetch(properties: &mut KafkaProperties, share_bytes: usize) {
     let kib = (share_bytes / 1024).clamp(PREFETCH_KIB_MIN, PREFETCH_KIB_MAX);
     properties.entry("queued.max.messages.kbytes".to_owned()).or_insert_with(|| kib.to_string());
-}
-
-/// Whether the group has the protocol of Kafka 4, in which the broker assigns the partitions. The client ignores case.
-pub(crate) fn has_consumer_protocol(properties: &KafkaProperties) -> bool {
-    properties.get("group.protocol").is_some_and(|protocol| protocol.eq_ignore_ascii_case("consumer"))
 }
 
 fn config(properties: &KafkaProperties, environment_has_authorities: bool) -> ClientConfig {

@@ -10,7 +10,6 @@ use abide_schema::KafkaProperties;
 use rdkafka::Statistics;
 use tokio::time::Instant;
 
-use crate::client::has_consumer_protocol;
 use crate::position::Extent;
 
 /// Good samples in a row that prove a recovery. One could fall between joining and a failing fetch.
@@ -103,6 +102,11 @@ pub(crate) struct Health {
     good_samples: u32,
     rebalancing_since: Option<Instant>,
     cut_off_since: Option<Instant>,
+}
+
+/// Whether the group has the protocol of Kafka 4, in which the broker assigns the partitions. The client ignores case.
+pub(crate) fn has_consumer_protocol(properties: &KafkaProperties) -> bool {
+    properties.get("group.protocol").is_some_and(|protocol| protocol.eq_ignore_ascii_case("consumer"))
 }
 
 impl Health {

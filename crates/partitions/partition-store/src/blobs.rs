@@ -15,7 +15,6 @@
 //! not compressed. Only [`Blobs::wanted`] therefore chooses these options, also for the compactions that Abide starts.
 
 use crate::engine::{BASE_LEVEL_BYTES, LARGE_BYTES_MIN};
-use crate::family::Family;
 
 /// A partition can have this many blob files of any size, and one more for each [`BYTES_A_FILE`] in them. Higher: fewer
 /// values are copied. Lower: fewer files are open, and fewer are uploaded with a snapshot.
@@ -36,6 +35,15 @@ pub(crate) struct Blobs {
     /// Whether the next flush should write a blob file.
     flushes_blobs: bool,
     manual: Option<Manual>,
+}
+
+/// The state of a column family from which its options follow.
+pub(crate) struct Condition {
+    pub(crate) table_bytes: u64,
+    pub(crate) blob_bytes: u64,
+    pub(crate) blob_files: u64,
+    pub(crate) has_much_garbage: bool,
+    pub(crate) is_disk_full: bool,
 }
 
 /// A running compaction that Abide has started to free space.
@@ -120,30 +128,28 @@ impl Blobs {
         self.written.large_bytes += written.large_bytes;
     }
 
-    /// Adapts the options to the rows that were noted since the last call.
-    pub(crate) fn adjust(&mut self, family: &Family<'_>, occasion: Occasion) {
+    /// Takes account of the rows that were noted since the last call.
+    pub(crate) fn adjust(&mut self, occasion: Occasion) {
         let written = std::mem::take(&mut self.written);
         self.has_large_values |= written.large_bytes > 0;
         self.flushes_blobs = occasion == Occasion::Load || written.large_bytes > written.bytes / 2;
-        self.apply(family);
     }
 
-    /// Sets the options for the beginning or the end of a manual compaction.
-    pub(crate) fn set_manual(&mut self, family: &Family<'_>, manual: Option<Manual>) {
+    /// Notes the beginning or the end of a manual compaction.
+    pub(crate) fn set_manual(&mut self, manual: Option<Manual>) {
         self.manual = manual;
-        self.apply(family);
     }
 
-    fn wanted(&self, family: &Family<'_>) -> FileOptions {
-        let blob_bytes = family.blob_bytes();
-        let is_enabled = self.has_large_values || blob_bytes > 0 || family.table_bytes() >= BASE_LEVEL_BYTES;
-        let has_too_many_files = family.number("rocksdb.num-blob-files") > FILES_MAX + blob_bytes / BYTES_A_FILE;
-        let saves_space = self.manual.is_some() || family.stores.full_disk.is_full();
+    fn wanted(&self, family: &Condition) -> FileOptions {
+        let blob_bytes = family.blob_bytes;
+        let is_enabled = self.has_large_values || blob_bytes > 0 || family.table_bytes >= BASE_LEVEL_BYTES;
+        let has_too_many_files = family.blob_files > FILES_MAX + blob_bytes / BYTES_A_FILE;
+        let saves_space = self.manual.is_some() || family.is_disk_full;
         let collects = match self.manual {
             Some(Manual::OldestBlobs { share }) => Some(share),
             // RocksDB would not check whether there is room for the copies.
             _ if saves_space => None,
-            _ => (family.has_much_garbage() || has_too_many_files).then_some(COLLECTED_SHARE),
+            _ => (family.has_much_garbage || has_too_many_files).then_some(COLLECTED_SHARE),
         };
         // RocksDB also compacts within level 0, and would collect the values into table files there.
         let is_rewriting = matches!(self.manual, Some(Manual::OldestBlobs { .. }));
@@ -151,14 +157,19 @@ impl Blobs {
         FileOptions { is_enabled, waits_for_compaction, collects, saves_space }
     }
 
-    fn apply(&mut self, family: &Family<'_>) {
+    /// Sets the options, if they have to change.
+    pub(crate) fn apply(
+        &mut self,
+        family: &Condition,
+        set: impl FnOnce(&[(&str, &str)]) -> Result<(), rocksdb::Error>,
+    ) {
         let wanted = self.wanted(family);
         if self.options == Some(wanted) {
             return;
         }
         let values = wanted.values();
         let values = values.each_ref().map(|(name, value)| (*name, value.as_str()));
-        let set = family.stores.db().set_options_cf(&family.handle, &values);
+        let set = set(&values);
         // Flushes and compactions succeed with the old options as well.
         let set = set.inspect_err(|error| tracing::warn!(%error, "cannot change the options for blob files"));
         self.options = set.is_ok().then_some(wanted);

@@ -8,8 +8,9 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use rocksdb::{BottommostLevelCompaction, BoundColumnFamily, CompactOptions};
 
-use crate::blobs::{BlobFile, Blobs, FILES_PROPERTY, Manual, Occasion, Written};
-use crate::stores::PartitionStores;
+use crate::blobs::{BlobFile, Blobs, Condition, FILES_PROPERTY, Manual, Occasion, Written};
+use crate::engine::Db;
+use crate::full_disk::FullDisk;
 
 /// The space that one step of a [manual](Manual) compaction can need: one file and the files below it.
 const STEP_BYTES_MAX: u64 = 384 << 20;
@@ -19,7 +20,8 @@ pub(crate) static EVERYTHING: Range<Bytes> = Bytes::new()..Bytes::from_static(&[
 
 /// A column family, with the state of its options.
 pub(crate) struct Family<'a> {
-    pub(crate) stores: &'a PartitionStores,
+    pub(crate) db: &'a Db,
+    pub(crate) full_disk: &'a FullDisk,
     pub(crate) handle: Arc<BoundColumnFamily<'a>>,
     pub(crate) blobs: Arc<Mutex<Blobs>>,
 }
@@ -32,7 +34,20 @@ impl Family<'_> {
 
     /// Decides how the next flush and the compactions use blob files.
     pub(crate) fn adjust(&self, occasion: Occasion) {
-        self.blobs.lock().adjust(self, occasion);
+        self.change_options(|blobs| blobs.adjust(occasion));
+    }
+
+    fn change_options(&self, change: impl FnOnce(&mut Blobs)) {
+        let mut blobs = self.blobs.lock();
+        change(&mut blobs);
+        let condition = Condition {
+            table_bytes: self.table_bytes(),
+            blob_bytes: self.blob_bytes(),
+            blob_files: self.number("rocksdb.num-blob-files"),
+            has_much_garbage: self.has_much_garbage(),
+            is_disk_full: self.full_disk.is_full(),
+        };
+        blobs.apply(&condition, |values| self.db.set_options_cf(&self.handle, values));
     }
 
     /// Compacts the table files. That also deletes the blob files without live values, and counts the garbage in the others.
@@ -84,9 +99,9 @@ impl Family<'_> {
     }
 
     fn compact(&self, keys: &Range<Bytes>, manual: Manual, options: &CompactOptions) {
-        self.blobs.lock().set_manual(self, Some(manual));
-        self.stores.db().compact_range_cf_opt(&self.handle, Some(&keys.start), Some(&keys.end), options);
-        self.blobs.lock().set_manual(self, None);
+        self.change_options(|blobs| blobs.set_manual(Some(manual)));
+        self.db.compact_range_cf_opt(&self.handle, Some(&keys.start), Some(&keys.end), options);
+        self.change_options(|blobs| blobs.set_manual(None));
     }
 
     pub(crate) fn newest_blob_file_with_garbage(&self) -> Option<u64> {
@@ -94,7 +109,7 @@ impl Family<'_> {
     }
 
     pub(crate) fn blob_files(&self) -> Vec<BlobFile> {
-        BlobFile::all_in(self.stores.db().property_value_cf(&self.handle, FILES_PROPERTY).ok().flatten())
+        BlobFile::all_in(self.db.property_value_cf(&self.handle, FILES_PROPERTY).ok().flatten())
     }
 
     /// The size of the blob files that consist mainly of large values.
@@ -130,7 +145,7 @@ impl Family<'_> {
     }
 
     pub(crate) fn number(&self, property: &str) -> u64 {
-        let value = self.stores.db().property_int_value_cf(&self.handle, property);
+        let value = self.db.property_int_value_cf(&self.handle, property);
         value.ok().flatten().unwrap_or(0)
     }
 }

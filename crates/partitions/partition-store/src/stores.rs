@@ -354,7 +354,7 @@ impl PartitionStores {
         let mut blobs = self.blobs.lock();
         let handle = self.db.cf_handle(name)?;
         let blobs = blobs.entry(name.to_owned()).or_insert_with(|| Arc::new(Mutex::new(Blobs::new())));
-        Some(Family { stores: self, handle, blobs: Arc::clone(blobs) })
+        Some(Family { db: &self.db, full_disk: &self.full_disk, handle, blobs: Arc::clone(blobs) })
     }
 
     /// Fails if few file descriptors are left. Call it before RocksDB creates files, because RocksDB handles that
