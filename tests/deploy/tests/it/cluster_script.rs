@@ -105,7 +105,11 @@ async fn all_ports_are_remembered() {
     run(&[
         ("./cluster.sh start 1", 0, node),
         ("./cluster.sh services", 0, services),
-        ("ABIDE_ADMIN_BASE_PORT=$((ABIDE_ADMIN_BASE_PORT + 1)) ./cluster.sh start", 1, "... is running; stop it first"),
+        (
+            "ABIDE_ADMIN_BASE_PORT=$((ABIDE_ADMIN_BASE_PORT + 1)) ./cluster.sh start",
+            1,
+            "... is running; stop it first, or use restart",
+        ),
         ("ABIDE_ADMIN_BASE_PORT=http ./cluster.sh start", 2, "error: invalid ABIDE_ADMIN_BASE_PORT 'http': ..."),
         (
             "ABIDE_NODE_BASE_PORT=$((ABIDE_NODE_BASE_PORT + 1)) ./cluster.sh start",
@@ -199,7 +203,7 @@ async fn edits_of_a_configuration_file_stay_and_take_effect() {
         ("./cluster.sh start 1 && ./cluster.sh stop", 0, ""),
         (r#"printf '[server]\r\nregion = "us-east"\r\nzone = "a"\r\n' >.cluster/config/node1.toml"#, 0, ""),
         ("./cluster.sh start && ./cluster.sh restart", 0, ""),
-        ("$ABIDE_BIN/abidectl nodes list", 0, "... us-east.a ..."),
+        ("$ABIDE_BIN/abidectl nodes list --extra", 0, "... us-east.a ..."),
         (r"printf 'peer_port = 1234 # mine\r\n' >>.cluster/config/node1.toml", 0, ""),
         ("./cluster.sh restart", 1, "error: .../node1.toml sets the node port 1234, ..."),
         ("echo 'node-name = \"other\"' >.cluster/config/node1.toml", 0, ""),
