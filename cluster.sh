@@ -65,6 +65,7 @@ node_base_port=${ABIDE_NODE_BASE_PORT:-9090}
 # The number of nodes before this `start`.
 was_nodes=0
 
+# shellcheck disable=SC2034 # The demo uses bold.
 if [[ -t 1 && -z ${NO_COLOR:-} ]]; then
     bold=$'\e[1m' green=$'\e[32m' red=$'\e[31m' plain=$'\e[0m'
 else
