@@ -197,7 +197,7 @@ async function replay(url: string, batch: Match[], options: object = {}): Promis
 
 /** Replays the journals of some services against a deployment. */
 export function startCheck(deployment: string, services: string[], only?: SearchStatus): Promise<void> {
-    return run(checkOf(deployment), {
+    return run<Match>(checkOf(deployment), {
         kind: "check",
         find: (signal) =>
             matchesOf(
@@ -226,7 +226,7 @@ export interface MoveOptions {
 /** Moves the unfinished invocations of a deployment whose journals pass the check. */
 export function startMove(from: string, to: string, { dryRun, force, resume }: MoveOptions): Promise<void> {
     const url = route("api", "v1", "deployments", to, "moves");
-    return run(moveFrom(from), {
+    return run<Match>(moveFrom(from), {
         kind: dryRun ? "dry-run" : "move",
         find: (signal) => matchesOf([{ deployment: from, statuses: ["unfinished"] }], signal),
         batchSize: replayBatch,
