@@ -228,12 +228,10 @@ impl Broker {
 
     /// Waits until all members have left a consumer group.
     pub async fn wait_until_group_is_empty(&self, group: &str) {
-        let is_empty = async || {
-            let admin = self.admin();
-            let list = admin.inner().fetch_group_list(Some(group), Duration::from_secs(5));
-            list.is_ok_and(|list| list.groups().iter().all(|group| group.state() == "Empty"))
-        };
-        until(&format!("{group} has no members"), is_empty).await;
+        // The client can describe only classic groups. With both protocols, only an empty one takes a stranger's commit.
+        let topic = format!("probe-{group}");
+        self.create_topic(&topic, 1).await;
+        self.reset_group(group, &topic, 0).await;
     }
 
     /// The file with the first records of a partition.
