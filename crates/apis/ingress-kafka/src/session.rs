@@ -18,7 +18,7 @@ use abide_types::PartitionId;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use rdkafka::consumer::Consumer as _;
-use rdkafka::error::{KafkaError, KafkaResult};
+use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode};
 use rdkafka::message::BorrowedMessage;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
@@ -26,12 +26,12 @@ use tokio_util::sync::CancellationToken;
 
 use crate::client::{self, Begin, ClientEvent, Consumer};
 use crate::continuity::{Findings, ReusedOffsets};
-use crate::health::{Health, NO_COORDINATOR, Sample, Verdict};
+use crate::health::{Health, NO_COORDINATOR, Sample, Verdict, has_consumer_protocol};
 use crate::metrics::Metrics;
 use crate::outages::{Cause, Share};
 use crate::position::{Position, accepted_ends};
 use crate::record::{Record, producer};
-use crate::requests::{REQUEST_TIMEOUT, offsets, partition_list};
+use crate::requests::{REQUEST_TIMEOUT, offsets, partition_list, partitions};
 use crate::state::{RETRY_AFTER, Reader};
 use crate::trace;
 
@@ -126,6 +126,7 @@ struct Checked {
     findings: Result<Findings, ReusedOffsets>,
     /// The offset after the highest accepted one, by partition, for those whose group has no offset.
     accepted: BTreeMap<i32, i64>,
+    lacks_topic: bool,
 }
 
 /// The state of one client's assignments and deliveries.
@@ -166,6 +167,8 @@ impl<'a> Session<'a> {
         consumer: Arc<Consumer>,
         events: mpsc::UnboundedReceiver<ClientEvent>,
     ) -> Self {
+        // The first check finds a missing topic before the client counts as working.
+        let first_pause = if has_consumer_protocol(&reader.properties) { Duration::ZERO } else { CHECK_INTERVAL };
         Self {
             health: Health::new(&reader.properties),
             reader,
@@ -178,7 +181,7 @@ impl<'a> Session<'a> {
             back_pressure: BackPressure::Off,
             low_watermarks: FuturesUnordered::new(),
             checks: FuturesUnordered::new(),
-            next_check: Instant::now() + CHECK_INTERVAL,
+            next_check: Instant::now() + first_pause,
             unchecked_bytes: 0,
             progress: false,
         }
@@ -263,14 +266,29 @@ impl<'a> Session<'a> {
         let accepted = accepted_ends(self.reader.partitions.clone(), producers.collect());
         let done = self.assigned.iter().filter_map(|(partition, assigned)| Some((*partition, assigned.done?)));
         let renewal = self.reader.checkpoints().renew(done.collect());
-        let all = futures::future::join3(check, accepted, renewal);
-        self.checks.push(Box::pin(all.map(|(findings, accepted, ())| Checked { assignments, findings, accepted })));
+        let lacks_topic = self.lacks_topic();
+        self.checks.push(Box::pin(async move {
+            let (findings, accepted, (), lacks_topic) = tokio::join!(check, accepted, renewal, lacks_topic);
+            Checked { assignments, findings, accepted, lacks_topic }
+        }));
+    }
+
+    /// Whether the broker says that the topic does not exist. Only in the classic protocol does the client report that.
+    fn lacks_topic(&self) -> impl Future<Output = bool> + use<> {
+        let is_possible = self.assigned.is_empty() && has_consumer_protocol(&self.reader.properties);
+        let consumer = Arc::clone(&self.consumer);
+        let topic = self.reader.subscription.topic.clone();
+        let ask = move || partitions(&consumer, &topic).is_ok_and(|found| found.is_empty());
+        async move { is_possible && tokio::task::spawn_blocking(ask).await.unwrap_or(false) }
     }
 
     /// Releases the partitions that the check has covered. An empty one has no mark yet, so its first record needs
     /// another check.
     fn on_checked(&mut self, checked: Checked) -> Result<(), SessionError> {
         let Findings { marked, ends } = checked.findings?;
+        if checked.lacks_topic {
+            return Err(KafkaError::MessageConsumption(RDKafkaErrorCode::UnknownTopicOrPartition).into());
+        }
         for (partition, end) in ends {
             self.assigned.entry(partition).and_modify(|assigned| assigned.position.on_end(end));
         }
