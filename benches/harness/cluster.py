@@ -22,6 +22,15 @@ from harness.usage import Metrics
 
 # Otherwise busy servers starve the load generator, which then cannot offer an overload and measures its own delay.
 BELOW_THE_LOAD = ["nice", "-n", "10"]
+# cluster.sh passes these options in variables with the prefix of Abide. The peer has the same ones under its own prefix.
+SHAPE_OPTIONS = [
+    "NODE_NAME",
+    "CLUSTER_NAME",
+    "BASE_DIR",
+    "AUTO_PROVISION",
+    "METADATA_CLIENT__ADDRESSES",
+    *(f"{section}{option}" for section in ("", "INGRESS__", "ADMIN__") for option in ("BIND_PORT", "ADVERTISED_ADDRESS")),
+]
 
 
 class Side(NamedTuple):
@@ -65,7 +74,7 @@ class Cluster:
         (folder / "bin").mkdir()
         shutil.copy(ROOT / "cluster.sh", folder)
         server = folder / "bin/abide-server"
-        server.write_text(f'#!/bin/sh\nexec {shlex.join([*setup.wrapper, str(side.server)])} "$@"\n')
+        server.write_text(launcher(side, setup.wrapper))
         server.chmod(0o755)
         # The script requires the file, and runs it only for a secure side.
         (folder / "bin/abidectl").symlink_to(side.ctl if side.is_secure else shutil.which("false") or "/bin/false")
@@ -199,6 +208,16 @@ class Cluster:
                 return
             time.sleep(0.01)
         raise Failure(f"timed out after {seconds} s waiting for {what}")
+
+
+def launcher(side: Side, wrapper: list[str]) -> str:
+    """The script that cluster.sh runs in place of abide-server."""
+    lines = ["#!/bin/sh"]
+    if not side.is_abide:
+        lines += [f'[ -z "$ABIDE_{option}" ] || export RESTATE_{option}="$ABIDE_{option}"' for option in SHAPE_OPTIONS]
+        lines.append("export RESTATE_INGRESS__BIND_IP=127.0.0.1 RESTATE_ADMIN__BIND_IP=127.0.0.1")
+    lines.append(f'exec {shlex.join([*wrapper, str(side.server)])} "$@"')
+    return "\n".join(lines) + "\n"
 
 
 def require(program: str) -> str:
