@@ -10,14 +10,11 @@ from harness.bench import IN_FLIGHT, UNLIMITED, WARMUP, Round
 from harness.cluster import Setup, require
 from harness.figures import Failure
 from harness.programs import WORK
-from harness.usage import processor_seconds, written_until_quiet
 
 from cases.loads import in_flight
 
 COUNTED_CALLS = 1500
 SYSTEM_CALLS = "raw_syscalls:sys_enter"
-SCANNED_ROWS = 80_000
-SCANS = 10
 
 
 def measure_instructions(measuring: Round) -> None:
@@ -54,22 +51,6 @@ def measure_system_calls(measuring: Round) -> None:
                     counting.send_signal(signal.SIGINT)
                 count = find_count(rf"^(\d+),,{SYSTEM_CALLS}", counting.communicate()[1])
             bench.note(f"{name} system calls", "per call", count / calls)
-
-
-def measure_scan(measuring: Round) -> None:
-    """Measures the CPU of a query that reads all invocations."""
-    query = {"query": "select target_handler_name, count(*), max(completed_at - created_at) from sys_invocation group by 1"}
-    with measuring.bench() as bench:
-        # With a key, both servers keep each invocation.
-        bench.load("echo", [*IN_FLIGHT, "--idempotent", "--count", str(SCANNED_ROWS)], UNLIMITED, 0)
-        # Flushes and compactions of these rows are not part of a query.
-        written_until_quiet(bench.cluster.running)
-        bench.admin("POST", "/query", query)
-        before = processor_seconds(bench.cluster.running)
-        for _ in range(SCANS):
-            bench.admin("POST", "/query", query)
-        seconds = processor_seconds(bench.cluster.running) - before
-        bench.note("scan CPU", "µs per row", seconds / SCANS / SCANNED_ROWS * 1e6)
 
 
 def find_count(pattern: str, output: str) -> int:

@@ -91,7 +91,7 @@ def measure_load(bench: Bench, name: str, load: Load, warmup: float) -> None:
     size = ["--bytes", str(load.value_bytes)] if load.value_bytes else []
     written = written_until_quiet(pids) if size else 0
     before = bench.cluster.metrics()
-    line = bench.load(load.workload, [*load.options, *size], bench.round.arguments.duration, warmup)
+    line = bench.compared_load(name, load.workload, [*load.options, *size], bench.round.arguments.duration, warmup)
     memory = resident_mib(pids)
     after = bench.cluster.metrics()
     note_speed(bench.round, name, line)

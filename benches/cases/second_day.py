@@ -55,17 +55,17 @@ def measure_second_day(measuring: Round) -> None:
     seconds = measuring.arguments.duration
     settings = partition_settings(measuring)
     with measuring.bench(Setup(settings=settings)) as bench:
-        empty = bench.load("order", ORDERS, seconds, WARMUP)
+        empty = bench.compared_load(f"{CASE}: empty store,", "order", ORDERS, seconds, WARMUP)
     measuring.note(f"{CASE}: rate with an empty store", "per s", empty["rate"])
 
     with measuring.bench(Setup(settings=settings | cache_settings(measuring), wrapper=slow_reads(measuring))) as bench:
         stored = STORED if measuring.side.is_abide else STORED_BY_PEER
-        bench.load("order", [*ORDERS, "--count", str(stored)], UNLIMITED, 0)
+        bench.compared_load(f"{CASE}: filling,", "order", [*ORDERS, "--count", str(stored)], UNLIMITED, 0)
         if measuring.side.is_abide:
             measure_creation(bench)
         bench.admin("PATCH", "/services/BenchOrder", dict.fromkeys(RETENTIONS, f"{RETENTION_SECONDS}s"))
         # What a fast minute has begun slows the next one by its expiry, so the rate swings. Two retentions cover a whole swing.
-        steady = bench.load("order", ORDERS, 2 * RETENTION_SECONDS, RETENTION_SECONDS)
+        steady = bench.compared_load(f"{CASE}:", "order", ORDERS, 2 * RETENTION_SECONDS, RETENTION_SECONDS)
         bench.note(f"{CASE}: rate", "per s", steady["rate"])
         bench.note(f"{CASE}: rate / that with an empty store", "", steady["rate"] / empty["rate"])
         bench.note(f"{CASE}: CPU / that with an empty store", "", steady["cpu_s_per_1000"] / empty["cpu_s_per_1000"])

@@ -56,13 +56,19 @@ class Round:
             command: list[str | Path] = [self.programs.endpoint, "--listen", f"127.0.0.1:{port}"]
             if setup.typescript or self.arguments.typescript:
                 command = node_command("services.js", typescript_packages(), folder)
-            with service(command, {**os.environ, "PORT": str(port), "RESTATE_LOGGING": "ERROR"}):
-                round_trip_ms = setup.round_trip_ms or self.arguments.round_trip
-                cluster = Cluster(self.side, folder, replace(setup, settings=self.settings(setup, folder), round_trip_ms=round_trip_ms))
-                try:
-                    yield Bench(self, cluster, cluster.start(f"http://127.0.0.1:{port}"))
-                finally:
-                    cluster.stop()
+            environment = {**os.environ, "PORT": str(port), "RESTATE_LOGGING": "ERROR"}
+            with service(command, environment), self.cluster(setup, folder) as cluster:
+                yield Bench(self, cluster, cluster.start(f"http://127.0.0.1:{port}"))
+
+    @contextmanager
+    def cluster(self, setup: Setup, folder: Path) -> Iterator[Cluster]:
+        """A new cluster that the caller starts."""
+        round_trip_ms = setup.round_trip_ms or self.arguments.round_trip
+        cluster = Cluster(self.side, folder, replace(setup, settings=self.settings(setup, folder), round_trip_ms=round_trip_ms))
+        try:
+            yield cluster
+        finally:
+            cluster.stop()
 
     def settings(self, setup: Setup, folder: Path) -> dict[str, str]:
         settings = {"ABIDE_MEMORY_LIMIT": self.arguments.memory, "ABIDE_DEFAULT_NUM_PARTITIONS": self.arguments.partitions}
@@ -126,6 +132,14 @@ class Bench:
         with self.start_load(workload, options, seconds, warmup) as load:
             return result_of(load)
 
+    def compared_load(self, name: str, workload: str, options: list[str], seconds: float, warmup: float) -> Line:
+        """The same for a load that all sides run. An error of Abide fails the case, and the errors of the peer are a figure."""
+        if self.round.side.is_abide:
+            return self.load(workload, options, seconds, warmup)
+        line = self.load_with_errors(workload, options, seconds, warmup)
+        self.note(f"{name} errors", "calls", line["errors"])
+        return with_calls(line)
+
     def load_with_kill(self, workload: str, options: list[str]) -> Line:
         """Kills the first node, under a load through the others."""
         with self.start_load(workload, options, 10, 1, self.cluster.nodes[1:]) as load:
@@ -188,14 +202,18 @@ def result_of(load: subprocess.Popen[bytes]) -> Line:
 def without_errors(line: Line) -> Line:
     if line["errors"]:
         raise Failure(f"{line['errors']} calls of {line['workload']} failed or had a wrong result")
+    return with_calls(line)
+
+
+def with_calls(line: Line) -> Line:
     if not line["requests"]:
         raise Failure(f"no call of {line['workload']} completed in time")
     return line
 
 
-def wait_for(what: str, is_done: Callable[[], object], seconds: float) -> None:
+def wait_for(what: str, is_done: Callable[[], object], seconds: float, pause: float = 0.5) -> None:
     deadline = time.monotonic() + seconds
     while not is_done():
         if time.monotonic() > deadline:
             raise Failure(f"timed out after {seconds} s waiting for {what}")
-        time.sleep(0.5)
+        time.sleep(pause)

@@ -10,6 +10,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 WORK = ROOT / ".bench"
 PEER_PACKAGE = ("@restatedev/restate-server", "1.8.1")
+PEER_COMMANDS_VERSION = "1.7.12"
 DBOS_PACKAGE = ("@dbos-inc/dbos-sdk", "5.3.0")
 HONO_PACKAGES = [("hono", "5.0.9"), ("@hono/node-server", "2.2.0"), ("@restatedev/restate-sdk", "1.18.4")]
 FASTAPI_PACKAGES = ["fastapi==0.170.9", "uvicorn==0.58.0", "restate-sdk==1.5.5"]
@@ -38,9 +39,20 @@ def build(needs_server: bool, needs_cli: bool) -> Path:
 
 
 def peer_server() -> Path:
-    found = sorted(install(WORK / "peer", *PEER_PACKAGE).glob("@restatedev/restate-server-*/bin/restate-server"))
+    return peer_program(*PEER_PACKAGE)
+
+
+@functools.cache
+def peer_commands() -> dict[str, Path]:
+    """The official command lines by their names."""
+    return {name: peer_program(f"@restatedev/{name}", PEER_COMMANDS_VERSION) for name in ("restate", "restatectl")}
+
+
+def peer_program(package: str, version: str) -> Path:
+    """The native program, which is in a package for this platform."""
+    found = sorted(install(WORK / "peer", package, version).glob(f"{package}-*/bin/{Path(package).name}"))
     if not found:
-        raise SystemExit(f"{PEER_PACKAGE[0]} does not support this platform")
+        raise SystemExit(f"{package} does not support this platform")
     return found[0]
 
 

@@ -51,6 +51,12 @@ def processor_seconds(pids: list[int]) -> float:
     return ticks / os.sysconf("SC_CLK_TCK")
 
 
+def exact_processor_seconds(pids: list[int]) -> float:
+    """The same to the nanosecond, instead of in ticks of 10 ms."""
+    # Python lacks clock_getcpuclockid(3), which returns this id on Linux.
+    return sum(time.clock_gettime(~pid << 3 | 2) for pid in pids)
+
+
 def written_bytes(pids: list[int]) -> int:
     return sum(int(Path(f"/proc/{pid}/io").read_text().split("\nwrite_bytes:")[1].split()[0]) for pid in pids)
 
