@@ -162,6 +162,8 @@ features! {
     SingleResults = Version(13),
     /// An instance has the lease that its registration was promised.
     InstanceLeases = Version(13),
+    /// Failed invocations have an index, so that a search for them reads no others.
+    FailureIndex = Version(13),
     /// Metadata servers store their values with bincode.
     MetadataBincode = Announced("metadata-format-2"),
     /// The write-ahead logs of log servers have salted checksums.

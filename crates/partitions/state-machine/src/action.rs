@@ -8,6 +8,7 @@ use abide_types::{
 };
 use bytes::Bytes;
 
+use crate::invocations::ended::Ended;
 use crate::invocations::lane::LaneId;
 use crate::journal::reads::StoredEntry;
 use crate::messages::position::OutboxPosition;
@@ -148,6 +149,8 @@ pub enum Action {
         /// The new status; `None` if it is no longer listed.
         to: Option<proto::Status>,
     },
+    /// A listed invocation has completed, or was modified after its completion.
+    EndedChanged(Ended),
     /// The [`Trouble`] of the invocation has begun, changed or ended.
     TroubleChanged {
         /// The invocation.

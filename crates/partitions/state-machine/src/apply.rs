@@ -369,6 +369,7 @@ impl Transaction<'_> {
             lineage::extend(self.store, self.lsn, self.at)?;
         }
         self.begin_names()?;
+        self.begin_failures()?;
         self.begin_index()
     }
 

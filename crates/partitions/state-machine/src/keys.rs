@@ -113,6 +113,9 @@ pub enum Table {
     Notification = 36,
     /// Empty key → lsn(8) time(8) of each of the last announcements; see [`crate::lineage`]. Since version 10.
     Lineage = 37,
+    /// `id(24)` → empty: the invocations that have completed with a failure. Empty key → time(8) from which the table
+    /// has all retained ones. Since version 13.
+    Failed = 38,
 }
 
 /// The purpose of a timer.
@@ -201,7 +204,7 @@ pub fn invocation(id: &InvocationId) -> Bytes {
     with_id(Table::Invocation, id, 0).into()
 }
 
-/// Reads a key of [`Table::Invocation`], [`Table::Invoked`] or [`Table::Unfinished`].
+/// Reads a key of [`Table::Invocation`], [`Table::Invoked`], [`Table::Unfinished`] or [`Table::Failed`].
 pub fn parse_invocation(key: &[u8]) -> Option<InvocationId> {
     InvocationId::from_bytes(key.get(1..)?)
 }
@@ -293,6 +296,11 @@ pub fn invoked(id: &InvocationId) -> Bytes {
 /// Key of [`Table::Unfinished`].
 pub fn unfinished(id: &InvocationId) -> Bytes {
     with_id(Table::Unfinished, id, 0).into()
+}
+
+/// Key of [`Table::Failed`].
+pub fn failed(id: &InvocationId) -> Bytes {
+    with_id(Table::Failed, id, 0).into()
 }
 
 fn with_number(table: Table, number: u64, extra: usize) -> Vec<u8> {
@@ -465,15 +473,27 @@ pub struct ObjectKey<'a> {
 
 /// Parses a key that starts with an object.
 pub fn parse_object(key: &[u8]) -> Option<ObjectKey<'_>> {
-    let (object_key, rest) = take_text(key.get(1..)?)?;
-    let (service, rest) = take_text(rest)?;
-    Some(ObjectKey { key: object_key, service, rest })
+    let [object_key, service, rest] = split_object(key)?;
+    Some(ObjectKey { key: str::from_utf8(object_key).ok()?, service: str::from_utf8(service).ok()?, rest })
+}
+
+/// The fields of an [`ObjectKey`] in their order, without the cost of checking that they are text.
+#[inline]
+pub fn split_object(key: &[u8]) -> Option<[&[u8]; 3]> {
+    let (object_key, rest) = take_bytes(key.get(1..)?)?;
+    let (service, rest) = take_bytes(rest)?;
+    Some([object_key, service, rest])
 }
 
 fn take_text(bytes: &[u8]) -> Option<(&str, &[u8])> {
+    let (text, rest) = take_bytes(bytes)?;
+    Some((str::from_utf8(text).ok()?, rest))
+}
+
+#[inline]
+fn take_bytes(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let (length, rest) = bytes.split_first_chunk::<4>()?;
-    let (text, rest) = rest.split_at_checked(u32::from_be_bytes(*length) as usize)?;
-    Some((std::str::from_utf8(text).ok()?, rest))
+    rest.split_at_checked(u32::from_be_bytes(*length) as usize)
 }
 
 /// Prefix of the rows of all objects with this key, in a table whose keys start with an object.

@@ -91,7 +91,8 @@ impl RowList {
             let (table, rest) = row.split_at_checked(1)?;
             Some(Bytes::from([table, &self.workflow, rest].concat()))
         });
-        journal.chain(events).chain(names).chain(workflow).chain([keys::invocation(id)])
+        let failure = self.is_indexed_failure.then(|| keys::failed(id));
+        journal.chain(events).chain(names).chain(workflow).chain(failure).chain([keys::invocation(id)])
     }
 
     /// How much of a record's allowance the deletion uses. As without a list, events and names are free.

@@ -103,6 +103,7 @@ impl Transaction<'_> {
         }
         self.store.delete(keys::unfinished(id));
         let list = if self.has(Feature::RowLists) { RowList::of(self.store, id, row)? } else { None };
+        let list = list.map(|list| RowList { is_indexed_failure: self.is_indexed_failure(row), ..list });
         let has_list = list.is_some();
         let page = self.add_to_tally(id, row, list)?;
         row.row_list_page = has_list.then_some(page.number);
@@ -163,6 +164,7 @@ impl Transaction<'_> {
         }
         let page = self.enqueue(id, row, list, (tally_id, &mut tally))?;
         self.save_tally(tally_id, &tally);
+        self.add_failure(id, row);
         Ok(page)
     }
 
@@ -173,6 +175,7 @@ impl Transaction<'_> {
             let (tally_id, mut tally) = self.tally_with(id, row)?;
             tally.count = tally.count.saturating_sub(1);
             self.save_tally(tally_id, &tally);
+            self.remove_failure(id, row);
         }
         Ok(())
     }

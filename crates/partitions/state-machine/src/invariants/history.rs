@@ -1,8 +1,9 @@
-//! Checks that the list of unfinished invocations, the tallies and the expiry pages agree with the invocations.
+//! Checks that the indexes of unfinished and of failed invocations, the tallies and the expiry pages agree with the
+//! invocations.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use abide_types::InvocationId;
+use abide_types::{InvocationId, Timestamp};
 
 use super::{Check, CheckError, ensure};
 use crate::action::Trouble;
@@ -10,7 +11,9 @@ use crate::deletion::expiry::{decode_page, page_time};
 use crate::deletion::retention::journal_expires_at;
 use crate::deletion::row_lists::page_with_list;
 use crate::deletion::tallies::decode_tally;
-use crate::invocations::retention::expires_at;
+use crate::invocations::failures::has_all_failures;
+use crate::invocations::lifecycle::listed_status;
+use crate::invocations::retention::{counted_until, expires_at};
 use crate::keys::{self, Table, TallyId};
 use crate::legacy::indexed::Indexed;
 use crate::proto::{ExpiryPage, RowList, Status};
@@ -49,6 +52,22 @@ impl Check<'_> {
             found.insert(id, tally.count);
         }
         ensure!(found == counts, "the tallies are {found:?} instead of {counts:?}");
+        self.failures(indexed)
+    }
+
+    /// Checks that the index of failures has only failures, and all that outlast the time from which it is complete.
+    fn failures(&mut self, indexed: Indexed) -> Result<(), CheckError> {
+        let mut found = self.rows(Table::Failed)?;
+        let is_begun = found.remove(&keys::table_start(Table::Failed)).is_some();
+        for (id, row) in
+            self.invocations.iter().filter(|(id, row)| is_begun && indexed.contains(id) && row.has_failed())
+        {
+            let is_found = found.remove(&keys::failed(id)).is_some();
+            let last_moment = Timestamp(counted_until(row).0.saturating_sub(1));
+            let is_needed = listed_status(row).is_some() && has_all_failures(self.store, last_moment)?;
+            ensure!(is_found || !is_needed, "the index of failures lacks {id}");
+        }
+        ensure!(found.is_empty(), "the index of failures has the other rows {found:x?}");
         Ok(())
     }
 
@@ -65,6 +84,8 @@ impl Check<'_> {
             let is_linked = page_with_list(row)
                 .is_some_and(|(tally, link)| keys::expiry(tally, &link) == key && tally.until.0 == page.counted_until);
             ensure!(is_linked && list.created_at == row.created_at, "{id} does not link to its row list {list:?}");
+            let is_indexed_failure = self.store.get(&keys::failed(id))?.is_some();
+            ensure!(list.is_indexed_failure == is_indexed_failure, "{id} has the wrong row list {list:?}");
             let listed: BTreeSet<_> = list.keys(id).collect();
             let present = RowList::of(self.store, id, row)?;
             ensure!(

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use prost::Message as _;
 
 use super::code_version;
+use super::ended::Ended;
 use super::retention::{counted_until, is_forgotten, is_key_free, key_expires_at, retain_failure};
 use crate::action::{Action, Finished, Invoked, Queue, Reply};
 use crate::apply::Transaction;
@@ -41,7 +42,7 @@ impl Transaction<'_> {
     }
 
     pub(crate) fn save(&mut self, id: &InvocationId, invocation: &mut Invocation) -> Result<(), StoreError> {
-        invocation.modified_at = self.at.0;
+        self.modify(id, invocation);
         self.save_unmodified(id, invocation)
     }
 
@@ -55,8 +56,13 @@ impl Transaction<'_> {
     /// Like [`Self::save`], but keeps the [row list](crate::deletion::row_lists). The invocation must have gained no row
     /// since that list was written.
     pub(crate) fn save_with_row_list(&mut self, id: &InvocationId, invocation: &mut Invocation) {
-        invocation.modified_at = self.at.0;
+        self.modify(id, invocation);
         self.write_row(id, invocation);
+    }
+
+    fn modify(&mut self, id: &InvocationId, invocation: &mut Invocation) {
+        invocation.modified_at = self.at.0;
+        self.actions.extend(Ended::of(*id, invocation).map(Action::EndedChanged));
     }
 
     fn write_row(&mut self, id: &InvocationId, invocation: &Invocation) {

@@ -10,6 +10,8 @@
 //! | `code_version` | the version of its service's code with which it began |
 //! | `decoded`, `running` | the cache of the rows of running invocations |
 //! | `names` | the index by idempotency keys and labels |
+//! | `failures` | the index of the invocations that have failed |
+//! | `brief`, `ended` | what scans read of a row, and what leaders rank completed invocations by |
 //! | `backlog`, `lane` | invocations that wait on disk, because the leader has no room for them |
 //! | `retries`, `events` | failed attempts, pauses and suspensions |
 //! | `trouble` | which invocations are stuck or have failed, and why |
@@ -20,12 +22,14 @@
 
 pub(crate) mod awakeables;
 pub(crate) mod backlog;
-mod brief;
+pub(crate) mod brief;
 pub(crate) mod cancellation;
 pub(crate) mod code_version;
 mod continuation;
 pub(crate) mod decoded;
+pub(crate) mod ended;
 pub(crate) mod events;
+pub(crate) mod failures;
 pub(crate) mod identity;
 pub(crate) mod lane;
 pub(crate) mod lifecycle;

@@ -73,9 +73,14 @@ pub(crate) fn first_deletion_at(invocation: &Invocation) -> Timestamp {
 /// A retention starts at the completion, or at the later `retained_from` if the clock was in doubt then. A retention of
 /// 0 always ends at the completion, because there is nothing to protect from a wrong clock.
 pub(crate) fn retained_until(invocation: &Invocation, retention_ms: u64) -> Timestamp {
+    end_of_retention(invocation.completed_at, invocation.retained_from, retention_ms)
+}
+
+/// [`retained_until`] for the fields of a row.
+pub(crate) fn end_of_retention(completed_at: u64, retained_from: u64, retention_ms: u64) -> Timestamp {
     let from = match retention_ms {
-        0 => invocation.completed_at,
-        _ => invocation.completed_at.max(invocation.retained_from),
+        0 => completed_at,
+        _ => completed_at.max(retained_from),
     };
     Timestamp(from.saturating_add(retention_ms))
 }

@@ -6,10 +6,14 @@ use abide_service_protocol::RawEntry;
 use abide_types::InvocationId;
 use bytes::Bytes;
 
+use crate::fields::{Fields, InvalidRow, Span, Value};
 use crate::keys;
 use crate::proto::{Invocation, JournalEntry, SharedValue};
 use crate::store::{Lookup, Store, StoreError, decode_row};
 use crate::values::pieces::splice_value;
+
+/// The tag of `JournalEntry.packed`.
+const PACKED_TAG: u32 = 4;
 
 /// A journal entry in the form in which its row stores it.
 #[derive(Debug, Clone, PartialEq)]
@@ -67,6 +71,58 @@ pub fn unpack_entries(id: &InvocationId, row: Bytes) -> Result<impl Iterator<Ite
     let mut first: JournalEntry = decode_row("decode journal entry", id, row)?;
     let packed = std::mem::take(&mut first.packed);
     Ok(std::iter::once(first).chain(packed))
+}
+
+/// Splits a row of a journal into its encoded entries, which [`unpack_entries`] would decode. Appends them to `entries`.
+///
+/// # Errors
+/// The row is damaged.
+pub fn split_entries(row: &[u8], entries: &mut Vec<Range<usize>>) -> Result<(), InvalidRow> {
+    let first = entries.len();
+    entries.push(0..0);
+    let mut fields = Fields::new(row, Span::all_of(row)?);
+    while let Some(field) = fields.next()? {
+        match field {
+            (PACKED_TAG, Value::Bytes(entry)) => entries.push(entry.range()),
+            // Entries are packed by appending them, so the first one ends where the second begins.
+            _ => entries[first].end = fields.position() as usize,
+        }
+    }
+    Ok(())
+}
+
+/// The fields of an encoded [`JournalEntry`], read without an allocation.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct BriefEntry {
+    /// The type of its message.
+    pub ty: u32,
+    /// The position of its payload.
+    pub payload: Range<usize>,
+    /// When it was appended.
+    pub at: u64,
+    /// Whether it refers to a shared value.
+    pub is_shared: bool,
+}
+
+impl BriefEntry {
+    /// Reads an entry.
+    ///
+    /// # Errors
+    /// The entry is damaged.
+    pub fn read(entry: &[u8]) -> Result<Self, InvalidRow> {
+        let mut brief = Self::default();
+        let mut fields = Fields::new(entry, Span::all_of(entry)?);
+        while let Some(field) = fields.next()? {
+            match field {
+                (1, Value::Number(ty)) => brief.ty = ty as u32,
+                (2, Value::Bytes(payload)) => brief.payload = payload.range(),
+                (3, Value::Number(at)) => brief.at = at,
+                (5, _) => brief.is_shared = true,
+                _ => {}
+            }
+        }
+        Ok(brief)
+    }
 }
 
 /// Passes the entries with these indexes to `visit`.

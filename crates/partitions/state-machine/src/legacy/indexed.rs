@@ -3,7 +3,7 @@
 use abide_types::InvocationId;
 
 use crate::keys::{self, Table};
-use crate::store::{Store, StoreError};
+use crate::store::{Lookup, StoreError};
 
 /// Which invocations the index of unfinished invocations and the tallies cover. Stored under the empty key of
 /// [`Table::Unfinished`].
@@ -17,8 +17,8 @@ pub(crate) enum Indexed {
 }
 
 impl Indexed {
-    pub(crate) fn read(store: &dyn Store) -> Result<Self, StoreError> {
-        match store.get(&keys::table_start(Table::Unfinished))? {
+    pub(crate) fn read(store: &(impl Lookup + ?Sized)) -> Result<Self, StoreError> {
+        match store.row(&keys::table_start(Table::Unfinished))? {
             None => Ok(Self::None),
             Some(row) if row.is_empty() => Ok(Self::All),
             Some(row) => InvocationId::from_bytes(&row)
@@ -40,6 +40,6 @@ impl Indexed {
 ///
 /// # Errors
 /// The row cannot be read.
-pub fn is_indexed(store: &dyn Store) -> Result<bool, StoreError> {
+pub fn is_indexed(store: &(impl Lookup + ?Sized)) -> Result<bool, StoreError> {
     Ok(Indexed::read(store)? == Indexed::All)
 }

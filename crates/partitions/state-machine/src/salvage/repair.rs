@@ -19,8 +19,8 @@ use crate::streams::{check, decode_stream};
 use crate::term::Term;
 
 /// The tables that can be derived from the invocations. After the next leader's announcement, the upkeep fills the last
-/// three again, as after an upgrade from a version without them; see `legacy::backfill`.
-const DERIVED: [Table; 8] = [
+/// four again, as after an upgrade from a version without them; see `legacy::backfill`.
+const DERIVED: [Table; 9] = [
     Table::Notification,
     Table::Invoked,
     Table::Backlog,
@@ -29,6 +29,7 @@ const DERIVED: [Table; 8] = [
     Table::Unfinished,
     Table::Tally,
     Table::Expiry,
+    Table::Failed,
 ];
 
 /// What a salvage needs to know besides the remaining rows.

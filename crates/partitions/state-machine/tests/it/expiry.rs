@@ -20,7 +20,10 @@ fn complete(world: &mut World, number: u128, retention: u64) -> InvocationId {
 /// Only the rows that mark the tables are left.
 fn assert_empty(world: &World) {
     let tables: Vec<_> = world.stores[0].0.keys().map(|key| key.to_vec()).collect();
-    assert_eq!(tables, [Table::Term, Table::Name, Table::Unfinished, Table::Lineage].map(|table| vec![table as u8]));
+    assert_eq!(
+        tables,
+        [Table::Term, Table::Name, Table::Unfinished, Table::Lineage, Table::Failed].map(|table| vec![table as u8])
+    );
 }
 
 #[test]

@@ -418,7 +418,10 @@ impl Model {
         self.settle();
         self.world.upkeep(u32::MAX);
         let left = Vec::from_iter(self.world.stores[0].0.keys().map(|key| key.to_vec()));
-        assert_eq!(left, [Table::Term, Table::Name, Table::Unfinished, Table::Lineage].map(|table| vec![table as u8]));
+        assert_eq!(
+            left,
+            [Table::Term, Table::Name, Table::Unfinished, Table::Lineage, Table::Failed].map(|table| vec![table as u8])
+        );
         assert_eq!(self.world.listed, BTreeMap::new());
     }
 }

@@ -1,8 +1,9 @@
 //! A failure outlasts its key, so that it can be repaired after a weekend.
 
+use abide_state_machine::keys::Table;
 use abide_state_machine::proto::{self as state, Operation, command::Kind};
-use abide_state_machine::{Invoked, Reply, RestartOutcome};
-use abide_types::InvocationId;
+use abide_state_machine::{Invoked, Reply, RestartOutcome, has_all_failures};
+use abide_types::{InvocationId, PartitionId, Timestamp};
 use bytes::Bytes;
 
 use crate::harness::effect::*;
@@ -119,4 +120,39 @@ fn a_restart_on_monday_has_the_ordinary_retention_unless_it_fails_too() {
         let row = world.invocation(&repair).unwrap();
         assert_eq!([row.completion_retention_ms, row.journal_retention_ms], [retention; 2]);
     }
+}
+
+/// The number of invocations in the index of failures, and whether that is complete now.
+fn index_of(world: &World) -> (usize, bool) {
+    let is_complete = has_all_failures(&world.stores[0], Timestamp(world.now)).unwrap();
+    // One row has the time from which it is complete.
+    (world.rows(Table::Failed) - 1, is_complete)
+}
+
+#[test]
+fn the_index_has_a_failure_or_a_kill_until_its_row_is_deleted() {
+    let mut world = World::new(1);
+    let (id, _) = request(&mut world);
+    assert_eq!(index_of(&world), (0, true));
+    world.operate(&id, Operation::Kill);
+    assert_eq!(index_of(&world), (1, true));
+    pass(&mut world, 2 * DAY);
+    assert_eq!(index_of(&world), (0, true));
+    let id = failed(&mut world);
+    assert_eq!(index_of(&world), (1, true));
+    world.operate(&id, Operation::Purge);
+    assert_eq!(index_of(&world), (0, true));
+}
+
+#[test]
+fn the_index_is_complete_when_the_failures_of_earlier_versions_have_expired() {
+    let mut world = World::at_version(1, 12);
+    failed(&mut world);
+    assert_eq!(world.rows(Table::Failed), 0);
+    world.announce(PartitionId(0), 13);
+    assert_eq!(index_of(&world), (0, false));
+    pass(&mut world, DAY - 1000);
+    assert_eq!(index_of(&world), (0, false));
+    pass(&mut world, DAY / 100);
+    assert_eq!(index_of(&world), (0, true));
 }

@@ -244,7 +244,7 @@ impl World {
                 return;
             }
             Action::InstancesChanged { service, .. } => format!("instances of {service}"),
-            Action::StreamChanged { .. } => return,
+            Action::EndedChanged(_) | Action::StreamChanged { .. } => return,
             Action::StreamSendRejected { code } => format!("rejected a send with {code}"),
             Action::Stop { id } => format!("stop {}", self.name(&id)),
             Action::RetryNow { id } => format!("retry {}", self.name(&id)),
