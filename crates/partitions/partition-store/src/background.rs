@@ -95,6 +95,8 @@ impl Store for Scratch<'_> {
         }
         let tables = self.shared.current.lock().tables;
         let base = self.shared.rows_between(tables, from, to);
-        merge::scan(&[&self.changes], base, from, to, visit).map_err(|source| self.shared.error("scan rows", source))
+        let changes = std::iter::once(self.changes.changes(from, to));
+        merge::scan(changes, base, from, |key, value| visit(key, &value.to_bytes()))
+            .map_err(|source| self.shared.error("scan rows", source))
     }
 }

@@ -14,6 +14,7 @@
 
 mod aside;
 mod background;
+mod base;
 mod blobs;
 mod compacted_rows;
 mod current;
@@ -55,6 +56,6 @@ pub use error::{OpenError, is_corruption, is_damaged_copy, needs_reopening};
 pub use export::{Export, ExportError, Exported};
 pub use health::Health;
 pub use partition::PartitionStore;
-pub use reader::{PartitionReader, RowRange, View};
+pub use reader::{PartitionReader, RowRange, View, VisitRow};
 pub use salvage::{LoadedRows, Unreadable};
 pub use stores::{PartitionStores, Simulation, StoreOptions};

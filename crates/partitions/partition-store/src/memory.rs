@@ -33,6 +33,11 @@ impl Memory {
         self.cache.clone().set_capacity(left.max(self.bytes / 100 * CACHE_PERCENT_MIN));
     }
 
+    /// Whether less than half of the memory is used.
+    pub fn has_spare_room(&self) -> bool {
+        self.used() < self.bytes / 2
+    }
+
     pub fn used(&self) -> usize {
         self.cache.get_usage() + self.memtables.get_usage()
     }

@@ -8,6 +8,8 @@ use ahash::HashMap;
 use bytes::Bytes;
 use smallvec::SmallVec;
 
+use crate::merge::Change;
+
 /// The approximate memory overhead per row: its slots in the map and in the tree, and the header of
 /// its buffer.
 const ROW_OVERHEAD_BYTES: usize = 200;
@@ -26,6 +28,16 @@ pub(crate) struct Overlay {
     order: BTreeSet<Key>,
     bytes: usize,
     tables: Tables,
+}
+
+/// Consecutive rows of an overlay.
+pub(crate) struct Copied(Vec<(Key, Option<Bytes>)>);
+
+impl Copied {
+    /// The rows before `to`.
+    pub fn changes<'a>(&'a self, to: &'a [u8]) -> impl Iterator<Item = Change<'a>> {
+        self.0.iter().map(|(key, value)| (&key[..], value.as_ref())).take_while(move |(key, _)| *key < to)
+    }
 }
 
 /// A set of tables, which are identified by the first byte of their keys.
@@ -130,17 +142,17 @@ impl Overlay {
         keys.map(|key| (&key[..], &self.rows[key]))
     }
 
-    /// Copies the first `rows_max` rows in `[from, to)`. Also returns the first key that was not
-    /// copied, if any.
-    pub fn copy_range(&self, from: &[u8], to: &[u8], rows_max: usize) -> (Self, Option<Bytes>) {
-        let mut copy = Self::default();
-        for (key, row) in self.range(from, to) {
-            if copy.rows.len() >= rows_max {
-                return (copy, Some(Bytes::copy_from_slice(key)));
-            }
-            copy.set(key, row.value.clone(), row.below);
-        }
-        (copy, None)
+    /// The same rows, as a [merge](crate::merge) reads them.
+    pub fn changes<'a>(&'a self, from: &[u8], to: &[u8]) -> impl Iterator<Item = Change<'a>> + use<'a> {
+        self.range(from, to).map(|(key, row)| (key, row.value.as_ref()))
+    }
+
+    /// Copies the first `rows_max` rows in `[from, to)`. Also returns the first key that was not copied, if any.
+    pub fn copy_range(&self, from: &[u8], to: &[u8], rows_max: usize) -> (Copied, Option<Bytes>) {
+        let mut changes = self.changes(from, to);
+        let copied = changes.by_ref().take(rows_max).map(|(key, value)| (Key::from_slice(key), value.cloned()));
+        let copied = Copied(copied.collect());
+        (copied, changes.next().map(|(key, _)| Bytes::copy_from_slice(key)))
     }
 
     /// All rows, in order.

@@ -223,10 +223,11 @@ impl PartitionStore {
             let frozen = current.frozen.clone();
             (Arc::clone(&current.active), frozen, current.tables)
         };
-        let mut overlays = vec![&*active];
-        overlays.extend(frozen.as_ref().map(|frozen| &*frozen.overlay));
+        let overlays = std::iter::once(&active).chain(frozen.as_ref().map(|frozen| &frozen.overlay));
+        let changes = overlays.map(|overlay| overlay.changes(from, to));
         let base = self.shared.rows_between(tables, from, to);
-        merge::scan(&overlays, base, from, to, visit).map_err(|source| self.shared.error("scan rows", source))
+        let scanned = merge::scan(changes, base, from, |key, value| visit(key, &value.to_bytes()));
+        scanned.map_err(|source| self.shared.error("scan rows", source))
     }
 
     /// Marks all changes of the records up to `lsn` as complete. Readers see no state in between.

@@ -8,16 +8,18 @@ use abide_state_machine::{Lookup, StoreError};
 use abide_types::{Epoch, Lsn};
 use bytes::Bytes;
 use parking_lot::MutexGuard;
-use rocksdb::{BoundColumnFamily, ReadOptions, SnapshotWithThreadMode};
 
-use crate::engine::Db;
-use crate::filters::bounds;
+use crate::base::Base;
 use crate::health::Health;
 use crate::layout::ROWS_START;
-use crate::merge;
-use crate::overlay::Overlay;
+use crate::overlay::{Copied, Overlay};
 use crate::shared::{Content, Current, Shared};
 
+/// Receives the key and the value of a row, which are valid only during the call.
+pub type VisitRow<'a> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'a;
+
+/// The number of keys that RocksDB looks up together. Their rows are in memory at the same time.
+const KEYS_AT_ONCE: usize = 32;
 /// How long a view waits for the record that is being applied.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -78,19 +80,8 @@ impl PartitionReader {
     /// partition is being rebuilt.
     pub fn view(&self) -> Result<View<'_>, StoreError> {
         let current = self.settled()?;
-        let mut overlays = vec![Arc::clone(&current.active)];
-        overlays.extend(current.frozen.as_ref().map(|f| Arc::clone(&f.overlay)));
-        Ok(View {
-            shared: &self.shared,
-            overlays,
-            applied: current.applied,
-            history: current.history,
-            // A column family that is created later contains no row that the overlays lack. One
-            // that is dropped later keeps its rows while this handle exists.
-            family: self.shared.family(),
-            // Still under the lock, so that no changes move between the overlays and the snapshot.
-            snapshot: self.shared.stores.db().snapshot(),
-        })
+        let overlays = current.overlays().cloned().collect();
+        Ok(View { overlays, applied: current.applied, history: current.history, base: self.base(&current) })
     }
 
     /// Returns the rows in `[from, to)` as of the last applied record, or a prefix of that range. The changed rows in
@@ -103,30 +94,57 @@ impl PartitionReader {
     /// # Errors
     /// See [`PartitionReader::view`].
     pub fn range(&self, from: &[u8], to: &[u8], changed_max: usize) -> Result<RowRange<'_>, StoreError> {
+        let from = from.max(ROWS_START);
         let current = self.settled()?;
-        let (active, mut end) = current.active.copy_range(from, to, changed_max);
-        let mut overlays = vec![Arc::new(active)];
-        if let Some(frozen) = &current.frozen {
-            let to = end.as_deref().unwrap_or(to);
-            let (frozen, nearer) = frozen.overlay.copy_range(from, to, changed_max);
-            overlays.push(Arc::new(frozen));
+        let mut overlays = Vec::new();
+        let mut end = None;
+        for overlay in current.overlays() {
+            let (copied, nearer) = overlay.copy_range(from, end.as_deref().unwrap_or(to), changed_max);
+            overlays.push(copied);
             end = nearer.or(end);
         }
-        let view = View {
+        let to = end.clone().unwrap_or_else(|| Bytes::copy_from_slice(to));
+        let base = self.base(&current);
+        Ok(RowRange { overlays, base, from: Bytes::copy_from_slice(from), to, end })
+    }
+
+    /// Passes those of the ascending `keys` that exist to `visit`, with their rows as of the last applied record, until
+    /// it returns `Break`. The processor waits only while the keys are looked up in the overlays. Blocks like
+    /// [`PartitionReader::view`].
+    ///
+    /// # Errors
+    /// See [`PartitionReader::view`]. Or RocksDB cannot read a row; `visit` has received the rows before it.
+    pub fn rows(&self, keys: &[Bytes], visit: &mut VisitRow<'_>) -> Result<(), StoreError> {
+        let current = self.settled()?;
+        let change_of = |key: &Bytes| Some(current.overlays().find_map(|overlay| overlay.get(key))?.value.clone());
+        let changes: Vec<Option<Option<Bytes>>> = keys.iter().map(change_of).collect();
+        let base = self.base(&current);
+        drop(current);
+        for (keys, changes) in keys.chunks(KEYS_AT_ONCE).zip(changes.chunks(KEYS_AT_ONCE)) {
+            let unchanged = keys.iter().zip(changes).filter(|(_, change)| change.is_none());
+            let mut stored = base.rows(unchanged.map(|(key, _)| key));
+            for (key, change) in keys.iter().zip(changes) {
+                let flow = match change {
+                    Some(value) => value.as_ref().map(|value| visit(key, value)),
+                    None => stored.next().transpose()?.flatten().map(|value| visit(key, &value)),
+                };
+                if flow.is_some_and(|flow| flow.is_break()) {
+                    return Ok(());
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The rows below the overlays. The lock keeps changes from moving between those and the snapshot.
+    fn base(&self, _: &MutexGuard<'_, Current>) -> Base<'_> {
+        Base {
             shared: &self.shared,
-            overlays,
-            applied: current.applied,
-            history: current.history,
+            // A column family that is created later contains no row that the overlays lack. One that is dropped later
+            // keeps its rows while this handle exists.
             family: self.shared.family(),
-            // Still under the lock, see `view`.
             snapshot: self.shared.stores.db().snapshot(),
-        };
-        Ok(RowRange {
-            view,
-            from: Bytes::copy_from_slice(from),
-            to: end.clone().unwrap_or_else(|| Bytes::copy_from_slice(to)),
-            end,
-        })
+        }
     }
 
     /// Waits until no record is being applied and returns the state.
@@ -156,7 +174,8 @@ impl Lookup for PartitionReader {
 
 /// A range of rows of a partition after one record.
 pub struct RowRange<'a> {
-    view: View<'a>,
+    overlays: Vec<Copied>,
+    base: Base<'a>,
     from: Bytes,
     to: Bytes,
     end: Option<Bytes>,
@@ -172,20 +191,19 @@ impl RowRange<'_> {
     ///
     /// # Errors
     /// RocksDB cannot read the next row. `visit` has received the rows before it.
-    pub fn scan(&self, visit: &mut dyn FnMut(&[u8], &Bytes) -> ControlFlow<()>) -> Result<(), StoreError> {
-        self.view.scan(&self.from, &self.to, visit)
+    pub fn scan(&self, visit: &mut VisitRow<'_>) -> Result<(), StoreError> {
+        let changes = self.overlays.iter().map(|overlay| overlay.changes(&self.to));
+        self.base.merge(changes, &self.from[..]..&self.to[..], |key, value| visit(key, value.as_slice()))
     }
 }
 
 /// The state of a partition after one record.
 pub struct View<'a> {
-    shared: &'a Shared,
     /// The active overlay, followed by the frozen one if there is one.
     overlays: Vec<Arc<Overlay>>,
     applied: Lsn,
     history: Epoch,
-    family: Option<Arc<BoundColumnFamily<'a>>>,
-    snapshot: SnapshotWithThreadMode<'a, Db>,
+    base: Base<'a>,
 }
 
 impl View<'_> {
@@ -207,14 +225,7 @@ impl View<'_> {
         if let Some(row) = self.overlays.iter().find_map(|overlay| overlay.get(key)) {
             return Ok(row.value.clone());
         }
-        let Some(family) = &self.family else {
-            return Ok(None);
-        };
-        let value = self
-            .snapshot
-            .get_pinned_cf_opt(family, key, ReadOptions::default())
-            .map_err(|source| self.shared.error("read a row", source))?;
-        Ok(value.map(|value| Bytes::copy_from_slice(&value)))
+        self.base.get(key)
     }
 
     /// Passes the rows in `[from, to)` to `visit` in order until it returns `Break`.
@@ -228,17 +239,8 @@ impl View<'_> {
         visit: &mut dyn FnMut(&[u8], &Bytes) -> ControlFlow<()>,
     ) -> Result<(), StoreError> {
         let from = from.max(ROWS_START);
-        if to <= from {
-            return Ok(());
-        }
-        let base = self.family.as_ref().map(|family| {
-            let mut options = bounds(from, to);
-            // Listings must not evict the blocks that the processor needs.
-            options.fill_cache(false);
-            self.snapshot.raw_iterator_cf_opt(family, options)
-        });
-        let overlays: Vec<_> = self.overlays.iter().map(|overlay| &**overlay).collect();
-        merge::scan(&overlays, base, from, to, visit).map_err(|source| self.shared.error("scan rows", source))
+        let changes = self.overlays.iter().map(|overlay| overlay.changes(from, to));
+        self.base.merge(changes, from..to, |key, value| visit(key, &value.to_bytes()))
     }
 }
 

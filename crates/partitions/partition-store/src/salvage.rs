@@ -211,7 +211,8 @@ impl Store for LoadedRows<'_> {
         let family = stores.family(self.shared.spare_name());
         let scanned = family.and_then(|family| {
             let rows = stores.db().raw_iterator_cf_opt(&family.handle, bounds(from, to));
-            merge::scan(&[], Some(rows), from, to, visit)
+            let no_overlays = std::iter::empty::<std::iter::Empty<_>>();
+            merge::scan(no_overlays, Some(rows), from, |key, value| visit(key, &value.to_bytes()))
         });
         scanned.map_err(|source| self.shared.other_error("read a replacement", source))
     }

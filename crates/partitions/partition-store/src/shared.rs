@@ -66,6 +66,13 @@ pub(crate) struct Current {
     pub tables: Tables,
 }
 
+impl Current {
+    /// The active overlay, followed by the frozen one if there is one.
+    pub fn overlays(&self) -> impl Iterator<Item = &Arc<Overlay>> {
+        std::iter::once(&self.active).chain(self.frozen.as_ref().map(|frozen| &frozen.overlay))
+    }
+}
+
 /// The column family that has the rows of a store. A load beside these rows fills the other one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Content {

@@ -153,7 +153,13 @@ fn check_scan(store: &PartitionStore, model: &Model, from: &[u8], to: &[u8]) {
     let reader = store.reader();
     assert_eq!(collect(|visit| store.scan(from, to, visit)), expected, "{from:?} to {to:?}");
     assert_eq!(collect(|visit| reader.view()?.scan(from, to, visit)), expected, "{from:?} to {to:?}");
-    assert_eq!(collect(|visit| reader.range(from, to, usize::MAX)?.scan(visit)), expected, "{from:?} to {to:?}");
+    assert_eq!(
+        collect(|visit| reader
+            .range(from, to, usize::MAX)?
+            .scan(&mut |key, value| visit(key, &Bytes::copy_from_slice(value)))),
+        expected,
+        "{from:?} to {to:?}"
+    );
 }
 
 /// Reads each row of a flushed store: by its key, by its owner, and with all others.

@@ -161,7 +161,9 @@ fn read_in_ranges(reader: &PartitionReader) -> Vec<(Vec<u8>, Vec<u8>)> {
     let mut from = Bytes::new();
     loop {
         let rows = reader.range(&from, &[9], 2).unwrap();
-        seen.extend(collect(usize::MAX, |visit| rows.scan(visit).unwrap()));
+        seen.extend(collect(usize::MAX, |visit| {
+            rows.scan(&mut |key, value| visit(key, &Bytes::copy_from_slice(value))).unwrap()
+        }));
         match rows.end() {
             Some(end) => from = end.clone(),
             None => return seen,
