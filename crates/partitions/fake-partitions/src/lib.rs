@@ -13,6 +13,7 @@ use abide_partition_client::api::{
     Accepted, Finished, HeldMemory, IngestOutcome, InvocationInfo, InvocationStatus, Outcome,
 };
 use abide_partition_client::protocol::{Mode, Request, Response};
+use abide_partition_client::ranking::{Candidate, Candidates, Ranking, RankingRequest};
 use abide_partition_client::scan::{AttemptInfo, ScanPage, ScanRequest, ScanRow};
 use abide_partition_client::summary::{Listed, PartitionSummary, StatusCount, SummaryFilter};
 use abide_partition_client::troubles::{Part, Trouble, TroubleCounts, TroubleSum};
@@ -22,7 +23,7 @@ use abide_rpc::proto::partition::{InstanceChange, InstanceChanges, InstanceReque
 use abide_rpc::{Fabric, FabricOptions, Identity};
 use abide_service_protocol::{Command, MessageType, NotificationId, RawEntry};
 use abide_state_machine::keys::{self, Table};
-use abide_state_machine::{outcome_from_stored, proto as state};
+use abide_state_machine::{Ended, outcome_from_stored, proto as state};
 use abide_types::{Epoch, Generation, InvocationId, InvocationTarget, NodeId, PartitionId, Timestamp};
 use bytes::Bytes;
 use prost::Message as _;
@@ -41,6 +42,9 @@ const HEARTBEAT: Timestamp = Timestamp(2_000);
 
 /// Maximum number of rows per page. Low, so that tests read several pages.
 const PAGE_ROWS_MAX: usize = 2;
+
+/// How many invocations a leader remembers of each ranking. Low, so that tests reach the end.
+const RANKED_MAX: usize = 40;
 
 /// Longer than a successful test waits.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -62,6 +66,7 @@ struct Shared {
 #[derive(Default)]
 struct State {
     rows: BTreeMap<(PartitionId, Bytes), (Bytes, Option<AttemptInfo>)>,
+    is_expiring: bool,
     scans: Vec<(PartitionId, ScanRequest)>,
     /// Scans that wait for their answer; `None` if scans are answered.
     held: Option<Vec<(PartitionId, ScanRequest, Responder)>>,
@@ -189,6 +194,11 @@ impl FakePartitions {
     /// Adds attempt information to the row of an invocation. The row must exist.
     pub fn insert_attempt(&self, partition: PartitionId, key: Bytes, attempt: AttemptInfo) {
         self.state().rows.get_mut(&(partition, key)).unwrap().1 = Some(attempt);
+    }
+
+    /// Makes summaries say that their counts can include expired invocations.
+    pub fn begin_expiry(&self) {
+        self.state().is_expiring = true;
     }
 
     /// Stops answering scans.
@@ -347,7 +357,7 @@ impl State {
                     key: key.clone(),
                     value: value.clone(),
                     omitted_bytes: 0,
-                    attempt: attempt.clone().filter(|_| request.attempts),
+                    attempt: attempt.clone().filter(|_| request.attempts).map(Box::new),
                     last_heartbeat_at: (request.attempts && is_instance).then_some(HEARTBEAT),
                 });
             }
@@ -355,18 +365,39 @@ impl State {
         page
     }
 
+    fn invocations(&self, partition: PartitionId) -> impl Iterator<Item = (InvocationId, state::Invocation)> {
+        let table = Table::Invocation;
+        let rows = self.rows.range((partition, keys::table_start(table))..(partition, keys::table_end(table)));
+        rows.filter_map(|((_, key), (value, _))| {
+            Some((keys::parse_invocation(key)?, state::Invocation::decode(value.clone()).ok()?))
+        })
+    }
+
+    fn candidates(&self, partition: PartitionId, request: &RankingRequest) -> Candidates {
+        let mut candidates = Candidates::default();
+        for (id, row) in self.invocations(partition) {
+            let service = &row.target.clone().unwrap_or_default().service;
+            let is_wanted = (request.services.is_empty() || request.services.contains(service))
+                && (request.statuses.is_empty() || request.statuses.contains(&row.status()));
+            let rank = match request.ranking {
+                Ranking::Newest => Some(row.created_at),
+                Ranking::Oldest => Some(!row.created_at),
+                ranking => Ended::of(id, &row).and_then(|ended| ranking.of_completed(&ended)),
+            };
+            candidates.listed.extend(rank.filter(|_| is_wanted).map(|rank| Candidate { rank, id }));
+            candidates.rows_of_scan += 1;
+        }
+        candidates.truncate(request.limit.min(RANKED_MAX));
+        candidates
+    }
+
     /// The counts, and the first invocations in the order of the filter.
     fn summary(&self, partition: PartitionId, filter: &SummaryFilter) -> PartitionSummary {
-        let table = Table::Invocation;
-        let rows = (partition, keys::table_start(table))..(partition, keys::table_end(table));
         let mut latest = Vec::new();
         let mut counts = Vec::new();
         let mut invoked = Vec::new();
         let mut troubles = BTreeMap::<Part, TroubleSum>::new();
-        for ((_, key), (value, _)) in self.rows.range(rows) {
-            let (Some(id), Ok(row)) = (keys::parse_invocation(key), state::Invocation::decode(value.clone())) else {
-                continue;
-            };
+        for (id, row) in self.invocations(partition) {
             let created_at = Timestamp(row.created_at);
             latest.push(Listed { created_at, id });
             invoked.extend((row.status() == state::Status::Invoked).then_some(id));
@@ -389,6 +420,8 @@ impl State {
             counts,
             latest,
             forgotten: None,
+            candidates: filter.ranking.as_ref().map(|request| self.candidates(partition, request)),
+            is_expiring: self.is_expiring,
             invoked: filter.lists_invoked.then_some(invoked),
             troubles: filter
                 .counts_troubles

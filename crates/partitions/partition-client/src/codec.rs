@@ -2,6 +2,7 @@
 //! machine.
 
 mod concurrency;
+mod ranking;
 mod scan;
 mod schedule;
 mod summary;

@@ -4,7 +4,7 @@
 //! [`PartitionClient::list`].
 
 use std::collections::{BTreeMap, HashMap};
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 use std::time::Duration;
 
 use abide_service_protocol::Failure;
@@ -133,6 +133,11 @@ impl PartitionClient {
         }
     }
 
+    /// The ranges of the rows of invocations in each partition, in the order that a scan needs.
+    pub fn ranges_of(&self, ids: &[InvocationId]) -> impl Iterator<Item = (PartitionId, Vec<Range<Bytes>>)> + use<> {
+        self.by_partition(ids).into_iter().map(|(partition, ids)| (partition, ranges_of(ids)))
+    }
+
     fn by_partition(&self, ids: &[InvocationId]) -> BTreeMap<PartitionId, Vec<InvocationId>> {
         let mut partitions: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for id in ids {
@@ -145,22 +150,35 @@ impl PartitionClient {
     async fn describe_in(
         &self,
         partition: PartitionId,
-        mut ids: Vec<InvocationId>,
+        ids: Vec<InvocationId>,
     ) -> Result<Vec<InvocationInfo>, ScanError> {
-        // The ranges of a scan are ascending and disjoint.
-        ids.sort_unstable();
-        ids.dedup();
-        let keys = ids.iter().map(|id| only_key(keys::invocation(id)));
-        let request = described_page_of(keys.collect());
         let now = Timestamp::from_system(abide_clock::times().expiry);
-        let mut found = Vec::with_capacity(ids.len());
+        let found = self.stored(partition, described_page_of(ranges_of(ids)), now).await?;
+        Ok(found.into_iter().map(|stored| stored.info).collect())
+    }
+
+    /// Reads all invocations of a request that are retained `at` this time. Its ranges must keep them few.
+    pub async fn stored(
+        &self,
+        partition: PartitionId,
+        request: ScanRequest,
+        at: Timestamp,
+    ) -> Result<Vec<Stored>, ScanError> {
+        let mut found = Vec::new();
         self.for_each_row(partition, request, |row| {
-            found.extend(read(partition, row, now)?);
+            found.extend(Stored::read(partition, row, at)?);
             Ok(ControlFlow::Continue(()))
         })
         .await?;
         Ok(found)
     }
+}
+
+/// The ranges of a scan are ascending and disjoint.
+fn ranges_of(mut ids: Vec<InvocationId>) -> Vec<Range<Bytes>> {
+    ids.sort_unstable();
+    ids.dedup();
+    ids.iter().map(|id| only_key(keys::invocation(id))).collect()
 }
 
 /// Describes the invocation of a row, unless its retention has passed.
@@ -185,8 +203,9 @@ impl Stored {
         let damaged =
             |what: &str| ScanError::Unreadable { partition, reason: format!("the {what} of an invocation is damaged") };
         let id = keys::parse_invocation(&row.key).ok_or_else(|| damaged("key"))?;
-        let invocation = state::Invocation::decode(row.value).map_err(|_| damaged("row"))?;
-        let attempt = row.attempt.unwrap_or_default();
+        // Copy the row: a search keeps only a few rows of each page, and a slice would keep the whole page in memory.
+        let invocation = state::Invocation::decode(Bytes::copy_from_slice(&row.value)).map_err(|_| damaged("row"))?;
+        let attempt = row.attempt.map(|attempt| *attempt).unwrap_or_default();
         Ok((!is_forgotten(&invocation, now)).then(|| Self {
             info: describe_attempted(id, partition, &invocation, &attempt),
             row: invocation,

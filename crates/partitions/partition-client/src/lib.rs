@@ -6,6 +6,7 @@
 //! - [`api`], [`scan`], [`summary`], [`troubles`] and [`concurrency`] define the types that callers use.
 //! - [`protocol`] defines what a leader receives and returns.
 //! - [`rows`], [`entries`] and `invocations` read rows with scans, which do not occupy the leader's task.
+//! - [`ranking`] finds the first invocations of an order.
 //! - [`schedules`] changes and reads schedules.
 //! - [`instances`] changes and reads the instances of services, and [`instance_directory`] follows their changes.
 //! - [`streams`] changes, reads and follows streams.
@@ -25,6 +26,7 @@ mod metrics;
 mod names;
 mod object_id;
 pub mod protocol;
+pub mod ranking;
 mod responder;
 pub mod rows;
 pub mod scan;

@@ -20,6 +20,8 @@ pub struct ScanRequest {
     pub services: Vec<String>,
     /// Only invocations in these states; all if empty.
     pub statuses: Vec<Status>,
+    /// Of the completed invocations, only those with a failure. A leader of an older version returns the others as well.
+    pub only_failures: bool,
     /// Only invocations with a scope. A leader of an older version returns the others as well.
     pub scoped: bool,
     /// The leader may leave out values above this size, which saves reading them. The value of a journal entry, a state
@@ -32,6 +34,11 @@ pub struct ScanRequest {
 }
 
 impl ScanRequest {
+    /// Whether invocations with this status are requested.
+    pub fn has_status(&self, status: Status) -> bool {
+        self.statuses.is_empty() || self.statuses.contains(&status)
+    }
+
     /// Continues the scan at `next`, the key at which the last page ended.
     pub fn continue_at(&mut self, next: &Bytes) {
         self.ranges.retain(|range| *next < range.end);
@@ -50,7 +57,7 @@ pub struct ScanPage {
     pub next: Option<Bytes>,
 }
 
-/// One row.
+/// One row. Its key and its value are slices of the page, which stays in memory with them.
 #[derive(Debug, Clone)]
 pub struct ScanRow {
     /// The key in the store.
@@ -61,7 +68,7 @@ pub struct ScanRow {
     /// [`ScanRequest::value_bytes_max`].
     pub omitted_bytes: u64,
     /// The attempts of an invocation in the state `invoked`, if the leader knows them.
-    pub attempt: Option<AttemptInfo>,
+    pub attempt: Option<Box<AttemptInfo>>,
     /// When an instance of a service sent its last heartbeat, if the leader knows it.
     pub last_heartbeat_at: Option<Timestamp>,
 }

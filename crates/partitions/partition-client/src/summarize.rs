@@ -151,9 +151,8 @@ mod tests {
             counts: vec![StatusCount { service: "S".to_owned(), status: InvocationStatus::Paused, count }],
             latest: latest.iter().copied().map(listed).collect(),
             forgotten: forgotten.map(listed),
-            invoked: None,
-            troubles: None,
             complete: true,
+            ..PartitionSummary::default()
         }
     }
 

@@ -6,6 +6,7 @@ use std::cmp::Ordering;
 use abide_types::{InvocationId, Timestamp};
 
 use crate::api::{InvocationInfo, InvocationStatus};
+use crate::ranking::{Candidates, RankingRequest};
 use crate::troubles::TroubleCounts;
 
 /// Which invocations a summary includes. Empty fields do not filter.
@@ -25,6 +26,8 @@ pub struct SummaryFilter {
     pub lists_invoked: bool,
     /// Requests [`PartitionSummary::troubles`].
     pub counts_troubles: bool,
+    /// Requests [`PartitionSummary::candidates`] in place of everything else.
+    pub ranking: Option<RankingRequest>,
 }
 
 impl SummaryFilter {
@@ -76,6 +79,10 @@ pub struct PartitionSummary {
     pub invoked: Option<Vec<InvocationId>>,
     /// The counts of stuck and failed invocations, for all services regardless of the filter.
     pub troubles: Option<TroubleCounts>,
+    /// The answer to [`SummaryFilter::ranking`]. `None` if the leader has not ranked all invocations.
+    pub candidates: Option<Candidates>,
+    /// With `invoked`: whether the counts can include invocations whose retention has ended in the last seconds.
+    pub is_expiring: bool,
     /// Whether the leader has counted all invocations.
     pub complete: bool,
 }

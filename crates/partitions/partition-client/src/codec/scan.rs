@@ -19,27 +19,30 @@ impl ScanRequest {
             statuses: self.statuses.into_iter().map(|status| status as u32).collect(),
             rows_max: u32::try_from(self.rows_max).unwrap_or(u32::MAX),
             bytes_max: u32::try_from(self.bytes_max).unwrap_or(u32::MAX),
+            only_failures: self.only_failures,
             scoped: self.scoped,
             value_bytes_max: self.value_bytes_max,
         }
     }
 
     pub(crate) fn from_wire(scan: wire::Scan) -> Result<Self, Malformed> {
-        let status = |status: u32| {
-            let status = i32::try_from(status).ok();
-            status.and_then(|status| Status::try_from(status).ok())
-        };
         Ok(Self {
             ranges: scan.ranges.into_iter().map(|range| range.from..range.to).collect(),
             attempts: scan.attempts,
             services: scan.services,
-            statuses: scan.statuses.into_iter().map(status).collect::<Option<_>>().ok_or(Malformed("status"))?,
+            statuses: stored_statuses(scan.statuses)?,
             rows_max: scan.rows_max as usize,
             bytes_max: scan.bytes_max as usize,
+            only_failures: scan.only_failures,
             scoped: scan.scoped,
             value_bytes_max: scan.value_bytes_max,
         })
     }
+}
+
+pub(super) fn stored_statuses(numbers: Vec<u32>) -> Result<Vec<Status>, Malformed> {
+    let status = |number: u32| Status::try_from(i32::try_from(number).ok()?).ok();
+    numbers.into_iter().map(status).collect::<Option<_>>().ok_or(Malformed("status"))
 }
 
 impl ScanPage {
@@ -48,7 +51,7 @@ impl ScanPage {
             key: row.key,
             value: row.value,
             omitted_bytes: row.omitted_bytes,
-            attempt: row.attempt.map(AttemptInfo::into_wire),
+            attempt: row.attempt.map(|attempt| attempt.into_wire()),
             last_heartbeat_at: row.last_heartbeat_at.map_or(0, |at| at.0),
         };
         wire::ScanPage { rows: self.rows.into_iter().map(row).collect(), next: self.next.unwrap_or_default() }
@@ -58,11 +61,9 @@ impl ScanPage {
         let row = |row: wire::ScanRow| {
             Ok(ScanRow {
                 key: row.key,
-                // Copy the value: a search keeps only a few rows of each page, and a slice would keep the whole page in
-                // memory.
-                value: Bytes::copy_from_slice(&row.value),
+                value: row.value,
                 omitted_bytes: row.omitted_bytes,
-                attempt: row.attempt.map(AttemptInfo::from_wire).transpose()?,
+                attempt: row.attempt.map(AttemptInfo::from_wire).transpose()?.map(Box::new),
                 last_heartbeat_at: Some(row.last_heartbeat_at).filter(|at| *at > 0).map(Timestamp),
             })
         };

@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use super::{at_index, deployment_id, index_of, status_from_wire, status_to_wire};
 use crate::protocol::Malformed;
+use crate::ranking::{Candidates, RankingRequest};
 use crate::summary::{Listed, PartitionSummary, StatusCount, SummaryFilter};
 use crate::troubles::{Part, Signature, TroubleCounts, TroubleKind, TroubleSum};
 
@@ -21,6 +22,7 @@ impl SummaryFilter {
             oldest_first: self.oldest_first,
             lists_invoked: self.lists_invoked,
             counts_troubles: self.counts_troubles,
+            ranking: self.ranking.map(RankingRequest::into_wire),
         }
     }
 
@@ -34,6 +36,7 @@ impl SummaryFilter {
             oldest_first: filter.oldest_first,
             lists_invoked: filter.lists_invoked,
             counts_troubles: filter.counts_troubles,
+            ranking: filter.ranking.map(RankingRequest::from_wire).transpose()?,
         })
     }
 }
@@ -64,6 +67,8 @@ impl PartitionSummary {
             forgotten: self.forgotten.map(Listed::into_wire),
             invoked: self.invoked.map(|ids| wire::InvokedIds { ids: ids.into_iter().map(Into::into).collect() }),
             troubles: self.troubles.map(TroubleCounts::into_wire),
+            candidates: self.candidates.map(Candidates::into_wire),
+            is_expiring: self.is_expiring,
             complete: self.complete,
         }
     }
@@ -87,6 +92,8 @@ impl PartitionSummary {
             forgotten: summary.forgotten.map(Listed::from_wire).transpose()?,
             invoked: summary.invoked.map(invoked).transpose()?,
             troubles: summary.troubles.map(TroubleCounts::from_wire).transpose()?,
+            candidates: summary.candidates.map(Candidates::from_wire).transpose()?,
+            is_expiring: summary.is_expiring,
             complete: summary.complete,
         })
     }

@@ -88,6 +88,7 @@ pub(crate) fn act(partition: &mut Partition<'_>, parts: &mut Parts<'_>, action: 
         Action::StatusChanged { id, service, created_at, counted_until, from, to } => {
             parts.index.change(service, Listed { created_at, id }, counted_until, from, to)
         }
+        Action::EndedChanged(ended) => parts.index.rank(ended, partition.context.expiry()),
         Action::TroubleChanged { id, from, to } => {
             parts.index.change_trouble(&id, from.as_deref(), to.as_deref());
         }
@@ -131,6 +132,7 @@ fn touched_by(action: &Action) -> Option<Deadline> {
         Action::ArmTimer { .. } | Action::DisarmTimer { .. } => None,
         Action::Created { .. }
         | Action::StatusChanged { .. }
+        | Action::EndedChanged(_)
         | Action::TroubleChanged { .. }
         | Action::StateExpired
         | Action::StreamChanged { .. }

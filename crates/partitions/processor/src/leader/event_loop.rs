@@ -297,7 +297,7 @@ impl<'a> Leader<'a> {
                 event.refuse(Response::Overloaded);
             }
             Event::Request(request, responder) => {
-                requests::on_request(partition, parts, request, responder)?;
+                requests::on_request(partition, parts, &mut self.machine, request, responder)?;
             }
             Event::Deliveries(deliveries) => {
                 parts.inbound.receive(deliveries, partition.store, &mut partition.proposals)?;
@@ -494,9 +494,7 @@ impl<'a> Leader<'a> {
             }
             Deadline::StatusIndex => {
                 context.metrics.counted(parts.index.step(partition.store, now)?);
-                let attempts = &parts.attempts;
-                let store = &*partition.store;
-                parts.index.answer_waiting(Known { attempts, store }, now);
+                parts.index.answer_waiting(Known::of(&parts.attempts, partition.store, &mut self.machine)?, now);
             }
             Deadline::Retention => self.maintenance.clean_up(now, partition, &mut self.machine, &mut self.pages)?,
             Deadline::StateExpiry => self.maintenance.expire_state(now, partition)?,

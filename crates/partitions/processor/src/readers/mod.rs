@@ -1,7 +1,10 @@
 //! Reads the stores of partitions outside of their tasks: pages of rows for queries, and whole states for other
 //! replicas.
 
+mod indexes;
+mod page;
 mod scan;
+mod selection;
 mod transfer;
 mod unpacked;
 mod whole;

@@ -5,12 +5,9 @@ use std::ops::{ControlFlow, Range};
 
 use abide_partition_store::PartitionReader;
 use abide_state_machine::keys::{self, Table};
-use abide_state_machine::{PACKED_ENTRIES_MAX, StoreError, unpack_entries};
+use abide_state_machine::{PACKED_ENTRIES_MAX, StoreError, split_entries};
 use abide_types::InvocationId;
 use bytes::Bytes;
-use prost::Message as _;
-
-type Visit<'a> = dyn FnMut(&[u8], &Bytes) -> ControlFlow<()> + 'a;
 
 /// Passes the rows of a [range](PartitionReader::range) to `visit` until it breaks, with packed journal entries as
 /// separate rows. Returns the key at which to continue if the result ends before `range` does. Returns `None` if the
@@ -19,17 +16,25 @@ pub(super) fn scan(
     reader: &PartitionReader,
     range: &Range<Bytes>,
     changed_max: usize,
-    visit: &mut Visit<'_>,
+    mut visit: impl FnMut(&[u8], &[u8]) -> ControlFlow<()>,
 ) -> Result<Option<Bytes>, StoreError> {
     let first_row = journal_key(&range.start)
         .filter(|(_, index)| (1..=PACKED_ENTRIES_MAX).contains(index))
         .map(|(id, _)| keys::journal(&id, 0)..keys::journal(&id, 1));
     let mut end = None;
+    let mut entries = Vec::new();
     for part in first_row.iter().chain([range]) {
         let rows = reader.range(&part.start, &part.end, changed_max)?;
         let mut flow = ControlFlow::Continue(());
         rows.scan(&mut |key, row| {
-            flow = visit_entries(key, row, range, visit);
+            entries.clear();
+            let is_first_row = journal_key(key).is_some_and(|(_, index)| index == 0);
+            // A row that cannot be split is passed on unchanged, and the client reports the damage.
+            flow = if is_first_row && split_entries(row, &mut entries).is_ok() {
+                visit_entries(key, entries.iter().map(|entry| &row[entry.clone()]), range, &mut visit)
+            } else {
+                visit(key, row)
+            };
             flow
         })?;
         if flow.is_break() {
@@ -40,22 +45,24 @@ pub(super) fn scan(
     Ok(end)
 }
 
-fn visit_entries(key: &[u8], row: &Bytes, range: &Range<Bytes>, visit: &mut Visit<'_>) -> ControlFlow<()> {
-    let first = journal_key(key).filter(|(_, index)| *index == 0);
-    // A row that cannot be unpacked is passed on unchanged, and the client reports the damage.
-    let unpack = |(id, _)| Some((id, unpack_entries(&id, row.clone()).ok()?));
-    let Some((id, entries)) = first.and_then(unpack) else {
-        return visit(key, row);
-    };
-    for (index, entry) in (0..).zip(entries) {
-        let key = keys::journal(&id, index);
-        if range.contains(&key) {
-            visit(&key, &entry.encode_to_vec().into())?;
+/// Visits those entries of the row with `first_key` that are in `range`.
+fn visit_entries<'a>(
+    first_key: &[u8],
+    entries: impl Iterator<Item = &'a [u8]>,
+    range: &Range<Bytes>,
+    visit: &mut impl FnMut(&[u8], &[u8]) -> ControlFlow<()>,
+) -> ControlFlow<()> {
+    let mut key = [0; 1 + InvocationId::LENGTH + size_of::<u32>()];
+    key.copy_from_slice(first_key);
+    for (index, entry) in (0_u32..).zip(entries) {
+        key[1 + InvocationId::LENGTH..].copy_from_slice(&index.to_be_bytes());
+        if range.start[..] <= key[..] && key[..] < range.end[..] {
+            visit(&key, entry)?;
         }
     }
     ControlFlow::Continue(())
 }
 
 fn journal_key(key: &[u8]) -> Option<(InvocationId, u32)> {
-    keys::parse_journal(key).filter(|_| key[0] == Table::Journal as u8)
+    key.starts_with(&[Table::Journal as u8]).then(|| keys::parse_journal(key))?
 }

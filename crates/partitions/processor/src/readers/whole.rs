@@ -11,13 +11,6 @@ use abide_state_machine::{HasOutcome, StateValue, StoreError, StoredEntry};
 use bytes::Bytes;
 use prost::Message;
 
-/// The field `Invocation.shared_outcome` alone, which is quicker to decode than the whole row.
-#[derive(Message)]
-struct SharedOutcome {
-    #[prost(message, optional, tag = "53")]
-    value: Option<SharedValue>,
-}
-
 /// A row as a scan returns it.
 pub(super) struct Shown {
     pub(super) value: Bytes,
@@ -63,11 +56,8 @@ impl<'a> WholeRows<'a> {
         if is(Table::State) && row.is_empty() {
             return self.state(key);
         }
-        // Only failures are resolved, because no SQL table shows the result of a successful invocation.
         if is(Table::Invocation)
-            && bytes_max > 0
-            && decode::<SharedOutcome>(&row).is_some_and(|outcome| is_wanted(outcome.value.as_ref()))
-            && has_failed(&row)
+            && decode::<Invocation>(&row).is_some_and(|row| is_wanted(row.shared_outcome.as_deref()))
         {
             return self.read_again::<Invocation>(key);
         }
@@ -117,10 +107,6 @@ impl<'a> WholeRows<'a> {
 
 fn decode<Row: Message + Default>(row: &Bytes) -> Option<Row> {
     Row::decode(row.clone()).ok()
-}
-
-fn has_failed(row: &Bytes) -> bool {
-    decode::<Invocation>(row).and_then(|mut row| row.take_outcome()).is_some_and(|outcome| outcome.is_failure())
 }
 
 /// Returns a journal entry with an empty value in place of its shared one, and counts the omitted bytes.

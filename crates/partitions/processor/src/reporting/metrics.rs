@@ -61,7 +61,7 @@ struct PartitionMetrics {
 }
 
 /// The names of [`Action`]s, indexed by [`place_of`].
-const ACTIONS: [&str; 20] = [
+const ACTIONS: [&str; 21] = [
     "invocation-created",
     "invoke",
     "pause-queue",
@@ -82,6 +82,7 @@ const ACTIONS: [&str; 20] = [
     "trouble-changed",
     "stream-changed",
     "stream-send-rejected",
+    "ended-changed",
 ];
 
 fn place_of(action: &Action) -> usize {
@@ -106,6 +107,7 @@ fn place_of(action: &Action) -> usize {
         Action::TroubleChanged { .. } => 17,
         Action::StreamChanged { .. } => 18,
         Action::StreamSendRejected { .. } => 19,
+        Action::EndedChanged(_) => 20,
     }
 }
 

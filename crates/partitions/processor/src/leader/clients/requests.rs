@@ -12,9 +12,9 @@ use abide_partition_client::protocol::{Mode, Request, Response};
 use abide_partition_client::scan::AttemptInfo;
 use abide_probe::flaw::{self, Flaw};
 use abide_scheduler::{Admitted, Call, Refusal, Scheduler};
-use abide_state_machine::StoreError;
 use abide_state_machine::keys::{self, TimerKind};
 use abide_state_machine::proto::{self as state, command::Kind};
+use abide_state_machine::{StateMachine, StoreError};
 use abide_types::{Feature, InvocationId, InvocationTarget};
 
 use super::queries::{self, LeaderCertainty};
@@ -33,6 +33,7 @@ use crate::leader::rows::read_invocation;
 pub(crate) fn on_request(
     partition: &mut Partition<'_>,
     parts: &mut Parts<'_>,
+    machine: &mut StateMachine,
     request: Request,
     responder: Responder,
 ) -> Result<(), StoreError> {
@@ -71,9 +72,8 @@ pub(crate) fn on_request(
         Request::Summarize(filter) => {
             let time = partition.context.expiry();
             let now = abide_clock::now();
-            let attempts = &parts.attempts;
-            let store = &*partition.store;
-            parts.index.ask(filter, responder, Known { attempts, store }, time, now);
+            let known = Known::of(&parts.attempts, partition.store, machine)?;
+            parts.index.ask(filter, responder, known, time, now);
             // The request may have moved the next step of the count forward, or started a new count.
             partition.deadlines.touch(Deadline::StatusIndex);
         }

@@ -1,9 +1,11 @@
 //! Counts the invocations of the partition by service and status, and remembers the latest and the oldest of each.
+//! It also [ranks](rankings) the completed ones.
 //!
 //! The index is only in memory, and every change of a status updates it. A new leader builds it with a [`Walk`], which
 //! reads the store in small steps. Start at [`StatusIndex::change`] and [`StatusIndex::ask`].
 
 mod lists;
+mod rankings;
 mod walk;
 
 use std::collections::BTreeMap;
@@ -13,13 +15,15 @@ use abide_clock::Instant;
 use abide_partition_client::Responder;
 use abide_partition_client::api::InvocationStatus;
 use abide_partition_client::protocol::Response;
+use abide_partition_client::ranking::{Candidates, Ranking, RankingRequest};
 use abide_partition_client::summary::{Listed, PartitionSummary, SummaryFilter};
 use abide_partition_client::troubles::TroubleSum;
 use abide_state_machine::proto::Status;
-use abide_state_machine::{Store, StoreError, Trouble, TroubleKind};
+use abide_state_machine::{Ended, StateMachine, Store, StoreError, Trouble, TroubleKind};
 use abide_types::{InvocationId, Timestamp};
 
-use self::lists::{Failing, Services};
+use self::lists::{Failing, OLDEST_MAX, Services};
+use self::rankings::Rankings;
 use self::walk::{Source, Walk};
 use super::troubles::Troubles;
 use crate::leader::attempts::invoked::Attempts;
@@ -34,6 +38,8 @@ const WAIT_MAX: Duration = Duration::from_millis(500);
 const WAITING_MAX: usize = 256;
 /// The minimum pause between two walks that only refill the lists of remembered invocations.
 const WALK_AFTER: Duration = Duration::from_secs(60);
+/// How long after the end of a short retention its deletion is due.
+const DELETION_DELAY_MAX: Duration = Duration::from_secs(61);
 
 /// The invocations of the partition by service and status.
 pub(crate) struct StatusIndex {
@@ -41,6 +47,10 @@ pub(crate) struct StatusIndex {
     counted: Option<Services>,
     /// The counts of stuck and failed invocations. Empty until the first walk ends.
     troubles: Troubles,
+    /// Has each invocation that this leader has completed, and each that a walk has read.
+    rankings: Rankings,
+    /// Whether those are all completed invocations.
+    has_ranked_all: bool,
     walk: Option<Walk>,
     /// When the walk continues, or when the next one may start.
     next_step: Instant,
@@ -54,6 +64,18 @@ pub(crate) struct StatusIndex {
 pub(crate) struct Known<'a> {
     pub(crate) attempts: &'a Attempts,
     pub(crate) store: &'a dyn Store,
+    /// When the next invocations or journals are due for their deletion.
+    pub(crate) next_deletion: Option<Timestamp>,
+}
+
+impl<'a> Known<'a> {
+    pub(crate) fn of(
+        attempts: &'a Attempts,
+        store: &'a dyn Store,
+        machine: &mut StateMachine,
+    ) -> Result<Self, StoreError> {
+        Ok(Self { attempts, store, next_deletion: machine.upkeep(store)?.expires_at })
+    }
 }
 
 /// A request that waits for the first walk.
@@ -70,6 +92,8 @@ impl StatusIndex {
         Self {
             counted: None,
             troubles: Troubles::default(),
+            rankings: Rankings::default(),
+            has_ranked_all: false,
             walk: Some(Walk::new(Source::Undecided)),
             next_step: now + FIRST_STEP_AFTER,
             waiting: Vec::new(),
@@ -114,6 +138,11 @@ impl StatusIndex {
         }
     }
 
+    /// Ranks a completed invocation. `time` is that by which retentions end.
+    pub(crate) fn rank(&mut self, ended: Ended, time: Timestamp) {
+        self.rankings.add(ended, time);
+    }
+
     /// Returns when the next [`Self::step`] is due, or `None` if no walk is in progress.
     pub(crate) fn next_step(&self) -> Option<Instant> {
         self.walk.as_ref().map(|_| self.next_step)
@@ -125,8 +154,13 @@ impl StatusIndex {
             return Ok(0);
         };
         let rows = walk.step(store)?;
+        for ended in walk.completed.drain(..) {
+            // No list needs to be pruned for this.
+            self.rankings.add(ended, Timestamp::default());
+        }
         self.next_step = now + STEP_AFTER;
         if let Some(walk) = self.walk.take_if(|walk| walk.has_ended()) {
+            self.has_ranked_all |= walk.has_read_all();
             self.troubles = walk.troubles;
             if self.counted.replace(walk.counted).is_some() {
                 self.next_step = now + WALK_AFTER;
@@ -169,10 +203,13 @@ impl StatusIndex {
     fn summarize(
         &mut self,
         filter: &SummaryFilter,
-        Known { attempts, store }: Known<'_>,
+        Known { attempts, store, next_deletion }: Known<'_>,
         time: Timestamp,
         now: Instant,
     ) -> PartitionSummary {
+        if let Some(request) = &filter.ranking {
+            return PartitionSummary { candidates: self.candidates(request, time, now), ..PartitionSummary::default() };
+        }
         let walk = self.walk.as_ref().map(|walk| &walk.counted);
         let Some(counted) = self.counted.as_ref().or(walk) else {
             return PartitionSummary::default();
@@ -194,6 +231,7 @@ impl StatusIndex {
         let mut summary = PartitionSummary {
             invoked: with_invoked.and_then(Services::invoked),
             troubles,
+            is_expiring: next_deletion.is_some_and(|at| at <= time.plus(DELETION_DELAY_MAX)),
             complete: self.counted.is_some(),
             ..counted.summarize(filter, &failing, time)
         };
@@ -201,17 +239,43 @@ impl StatusIndex {
         // counted. A new walk then refills the lists.
         let is_short = summary.latest.len() < filter.limit && summary.forgotten.is_some();
         if is_short && filter.before.is_none() {
-            if self.walk.is_none() && self.next_step <= now + STEP_AFTER {
-                // The state machine's index yields only the latest completed invocations, so a list that can include
-                // others needs all rows.
-                self.walk = Some(Walk::new(match filter.status {
-                    None | Some(InvocationStatus::Completed) => Source::Rows,
-                    Some(_) => Source::Undecided,
-                }));
-            }
+            // The state machine's index yields only the latest completed invocations, so a list that can include
+            // others needs all rows.
+            let source = match filter.status {
+                None | Some(InvocationStatus::Completed) => Source::Rows,
+                Some(_) => Source::Undecided,
+            };
+            self.walk_again(source, now);
             summary.complete &= self.walk.is_none();
         }
         summary
+    }
+
+    /// `None` if the index lacks invocations. A walk through all rows then adds them for later requests.
+    fn candidates(&mut self, request: &RankingRequest, time: Timestamp, now: Instant) -> Option<Candidates> {
+        let counted = self.counted.as_ref()?;
+        let mut candidates = if request.ranking.has_unfinished() {
+            counted.candidates(request)
+        } else if self.has_ranked_all {
+            self.rankings.candidates(request, time)
+        } else {
+            self.walk_again(Source::Rows, now);
+            return None;
+        };
+        candidates.rows_of_scan = counted.rows_of_scan(&request.statuses);
+        let is_drained = candidates.bound.is_some() && candidates.listed.len() < request.limit.min(OLDEST_MAX);
+        if request.ranking == Ranking::Oldest && is_drained {
+            self.walk_again(Source::Rows, now);
+        }
+        candidates.truncate(request.limit);
+        Some(candidates)
+    }
+
+    /// Begins another walk, unless one is in progress or has ended a moment ago.
+    fn walk_again(&mut self, source: Source, now: Instant) {
+        if self.walk.is_none() && self.next_step <= now + STEP_AFTER {
+            self.walk = Some(Walk::new(source));
+        }
     }
 }
 

@@ -1,6 +1,12 @@
 //! Walks over the index of a real state machine.
 
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
+
+use abide_partition_client::ranking::Candidate;
 use abide_service_protocol::RawEntry;
+use abide_state_machine::is_forgotten;
+use abide_state_machine::keys::Table;
 use abide_state_machine::proto::{self as state, Operation, command::Kind};
 use abide_state_machine::{Action, StateMachine, VERSION, keys};
 use abide_types::{Lsn, PartitionId, PartitionKey};
@@ -59,6 +65,7 @@ impl World {
                     Action::TroubleChanged { id, from, to } => {
                         index.change_trouble(&id, from.as_deref(), to.as_deref())
                     }
+                    Action::EndedChanged(ended) => index.rank(ended, Timestamp(self.time)),
                     _ => {}
                 }
             }
@@ -116,7 +123,8 @@ impl World {
         [&mut self.old, &mut self.new].map(|index| {
             let store = &self.rows;
             let now = index.next_step;
-            let mut summary = index.summarize(filter, Known { attempts, store }, Timestamp(self.time), now);
+            let mut summary =
+                index.summarize(filter, Known { attempts, store, next_deletion: None }, Timestamp(self.time), now);
             summary.counts.sort_by_key(|counted| (counted.service.clone(), counted.status.name()));
             let last = summary.latest.last().zip(summary.forgotten.take());
             assert!(last.is_none_or(|(last, forgotten)| filter.compare(last, &forgotten).is_lt()));
@@ -221,4 +229,74 @@ fn the_oldest_of_a_long_history_are_found_on_request() {
     while step(&mut world.new, &world.rows).is_some() {}
     let [old, new] = world.summaries(5, true);
     assert_eq!(old, new);
+}
+
+impl World {
+    fn candidates(&mut self, ranking: Ranking, limit: usize) -> [Option<Candidates>; 2] {
+        let request = RankingRequest { ranking, services: vec!["A".to_owned()], statuses: Vec::new(), limit };
+        let filter = SummaryFilter { ranking: Some(request), ..SummaryFilter::default() };
+        self.summaries_of(&filter).map(|summary| summary.candidates)
+    }
+
+    /// Checks that each retained invocation of `A` is a candidate, or has no rank above the bound.
+    fn check(&self, ranking: Ranking, candidates: &Candidates) {
+        let table = Table::Invocation;
+        let visit = &mut |key: &[u8], row: &Bytes| {
+            let id = keys::parse_invocation(key).unwrap();
+            let row = state::Invocation::decode(row.clone()).unwrap();
+            let ended = Ended::of(id, &row).filter(|ended| ended.service == "A");
+            let retained = ended.filter(|_| !is_forgotten(&row, Timestamp(self.time)));
+            if let Some(rank) = retained.and_then(|ended| ranking.of_completed(&ended)) {
+                let is_listed = candidates.listed.contains(&Candidate { rank, id });
+                assert!(is_listed || Some(rank) <= candidates.bound, "{ranking:?} lacks {id} with the rank {rank}");
+            }
+            ControlFlow::Continue(())
+        };
+        self.rows.scan(&keys::table_start(table), &keys::table_end(table), visit).unwrap();
+    }
+}
+
+#[test]
+fn a_new_leader_ranks_a_long_history_after_the_first_request() {
+    let mut world = World::new();
+    for number in 0..2600 {
+        world.call(number, true);
+    }
+    while step(&mut world.new, &world.rows).is_some() {}
+    let [old, new] = world.candidates(Ranking::LastFailed, 10);
+    assert_eq!((old.as_ref().map(|old| old.listed.len()), new), (Some(10), None));
+    while step(&mut world.new, &world.rows).is_some() {}
+    let [old, new] = world.candidates(Ranking::LastFailed, 10).map(|candidates| {
+        let Candidates { listed, bound, .. } = candidates.unwrap();
+        (BTreeSet::from_iter(listed), bound)
+    });
+    assert_eq!(new, old);
+}
+
+#[test]
+fn candidates_and_their_bound_cover_all_invocations_while_others_expire() {
+    let mut world = World::new();
+    world.journal_retention_ms = DAY_MS / 2;
+    let mut unfinished = Vec::new();
+    let mut number = 0;
+    // Early invocations take longest, so their expiry has to make room in the lists, and to lower the bounds.
+    for (hours, wait_ms) in [(0, 5000), (13, 300), (13, 10), (13, 1)] {
+        world.time += hours * DAY_MS / 24;
+        for _ in 0..600 {
+            number += 1;
+            unfinished.push(world.call(number, false));
+            world.time += number * 7919 % wait_ms;
+            if unfinished.len() > 3 {
+                let id = unfinished.swap_remove(number as usize % 3);
+                world.operate(&id, Operation::Kill);
+            }
+        }
+        unfinished.drain(..).for_each(|id| world.operate(&id, Operation::Kill));
+        for (ranking, limit) in Ranking::ALL.into_iter().flat_map(|ranking| [(ranking, 5), (ranking, 1000)]) {
+            let [candidates, _] = world.candidates(ranking, limit);
+            world.check(ranking, &candidates.unwrap());
+        }
+    }
+    let [slowest, _] = world.candidates(Ranking::Slowest, 1000);
+    assert!(slowest.unwrap().bound < Some(300), "the bound is that of the last two groups");
 }

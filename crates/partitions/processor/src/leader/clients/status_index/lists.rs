@@ -9,6 +9,7 @@ use std::ops::Bound;
 
 use abide_clock::random::HashMap;
 use abide_partition_client::api::InvocationStatus;
+use abide_partition_client::ranking::{Candidate, Candidates, Ranking, RankingRequest};
 use abide_partition_client::summary::{Listed, PartitionSummary, StatusCount, SummaryFilter};
 use abide_state_machine::STATUSES;
 use abide_state_machine::proto::Status;
@@ -91,7 +92,7 @@ impl Services {
     /// lists have gaps up to that time, so they keep only later invocations. Does nothing if all are listed.
     pub(super) fn forget_completed(&mut self, service: &str, until: Timestamp) {
         let completed = self.completed(service);
-        if completed.count == (completed.latest.len() + completed.oldest.len()) as u64 {
+        if completed.lists_all() {
             return;
         }
         let first_at = |created_at| Listed { created_at, id: InvocationId::new(PartitionKey(0), [0; 16]) };
@@ -120,6 +121,31 @@ impl Services {
         (ids.len() as u64 == count).then_some(ids)
     }
 
+    /// Whether the lists have all completed invocations.
+    pub(super) fn lists_all_completed(&self) -> bool {
+        self.0.values().all(|by_status| by_status[Status::Completed as usize].lists_all())
+    }
+
+    /// The number of rows that a scan for invocations with these statuses reads. All statuses if there are none.
+    pub(super) fn rows_of_scan(&self, statuses: &[Status]) -> u64 {
+        let reads_completed = statuses.is_empty() || statuses.contains(&Status::Completed);
+        let lists = self.0.values().flat_map(|by_status| STATUSES.into_iter().zip(by_status));
+        let read = lists.filter(|(status, _)| reads_completed || *status != Status::Completed);
+        read.map(|(_, invocations)| invocations.count).sum()
+    }
+
+    /// The newest or the oldest invocations, up to the limit for each service and status.
+    pub(super) fn candidates(&self, request: &RankingRequest) -> Candidates {
+        let mut all = Candidates::default();
+        let services = self.0.iter().filter(|(name, _)| request.services.is_empty() || request.services.contains(name));
+        for (status, invocations) in services.flat_map(|(_, by_status)| STATUSES.into_iter().zip(by_status)) {
+            if request.statuses.is_empty() || request.statuses.contains(&status) {
+                all.add(invocations.candidates(request.ranking == Ranking::Oldest, request.limit));
+            }
+        }
+        all
+    }
+
     pub(super) fn summarize(&self, filter: &SummaryFilter, failing: &Failing<'_>, time: Timestamp) -> PartitionSummary {
         let wants_failing = filter.status == Some(InvocationStatus::BackingOff);
         let wants_running = matches!(filter.status, Some(InvocationStatus::Running | InvocationStatus::Ready));
@@ -145,10 +171,10 @@ impl Services {
                 let left = invocations.count.saturating_sub(elsewhere + expired);
                 count(status, left);
                 if filter.status.is_none_or(|wanted| wanted == status) || runs && wants_running {
-                    let forgotten = invocations.forgotten(filter);
+                    let forgotten = invocations.forgotten(filter.oldest_first);
                     summary.forgotten =
                         summary.forgotten.into_iter().chain(forgotten).min_by(|one, other| filter.compare(one, other));
-                    lists.extend(invocations.remembered(filter));
+                    lists.extend(invocations.remembered(filter.oldest_first));
                 }
             }
             count(InvocationStatus::BackingOff, retrying_count);
@@ -189,7 +215,7 @@ impl Invocations {
             self.oldest.remove(listed);
         }
         // If all remaining invocations are listed, the gap between the two lists has closed.
-        if self.count == (self.latest.len() + self.oldest.len()) as u64 {
+        if self.lists_all() {
             self.ahead = None;
             if self.oldest.is_empty() {
                 self.behind = None;
@@ -197,10 +223,14 @@ impl Invocations {
         }
     }
 
-    /// Returns the first position, in the order of `filter`, at which [`Self::remembered`] may lack invocations. `None`
-    /// if it lacks none.
-    fn forgotten(&self, filter: &SummaryFilter) -> Option<Listed> {
-        match (self.ahead, filter.oldest_first) {
+    fn lists_all(&self) -> bool {
+        self.count == (self.latest.len() + self.oldest.len()) as u64
+    }
+
+    /// Returns the first position from one end at which [`Self::remembered`] may lack invocations. `None` if it lacks
+    /// none.
+    fn forgotten(&self, oldest_first: bool) -> Option<Listed> {
+        match (self.ahead, oldest_first) {
             // Nothing is missing in between.
             (None, _) => None,
             (ahead, true) => ahead,
@@ -208,11 +238,30 @@ impl Invocations {
         }
     }
 
-    fn remembered(&self, filter: &SummaryFilter) -> impl Iterator<Item = &BTreeSet<Listed>> {
+    fn remembered(&self, oldest_first: bool) -> impl Iterator<Item = &BTreeSet<Listed>> {
         let is_whole = self.ahead.is_none();
-        let latest = (is_whole || !filter.oldest_first).then_some(&self.latest);
-        let oldest = (is_whole || filter.oldest_first).then_some(&self.oldest);
+        let latest = (is_whole || !oldest_first).then_some(&self.latest);
+        let oldest = (is_whole || oldest_first).then_some(&self.oldest);
         latest.into_iter().chain(oldest)
+    }
+
+    fn candidates(&self, oldest_first: bool, limit: usize) -> Candidates {
+        let candidate = |listed: &Listed| {
+            let rank = if oldest_first { !listed.created_at.0 } else { listed.created_at.0 };
+            Candidate { rank, id: listed.id }
+        };
+        // The additional one becomes the bound when the list is cut.
+        let count = limit.saturating_add(1);
+        let mut listed = Vec::new();
+        for list in self.remembered(oldest_first) {
+            if oldest_first {
+                listed.extend(list.iter().take(count).map(candidate));
+            } else {
+                listed.extend(list.iter().rev().take(count).map(candidate));
+            }
+        }
+        let bound = self.forgotten(oldest_first).map(|forgotten| candidate(&forgotten).rank);
+        Candidates { listed, bound, rows_of_scan: 0 }
     }
 }
 

@@ -60,7 +60,7 @@ impl World {
         };
         self.now = next;
         self.index.step(&self.rows, next).unwrap();
-        self.index.answer_waiting(Known { attempts: &self.attempts, store: &self.rows }, next);
+        self.index.answer_waiting(Known { attempts: &self.attempts, store: &self.rows, next_deletion: None }, next);
         self.index.next_step().is_some()
     }
 
@@ -72,7 +72,7 @@ impl World {
         self.index.ask(
             filter,
             Responder::Local(sender),
-            Known { attempts: &self.attempts, store: &self.rows },
+            Known { attempts: &self.attempts, store: &self.rows, next_deletion: None },
             self.time,
             asked,
         );
@@ -86,7 +86,12 @@ impl World {
     }
 
     fn summarize(&mut self, filter: &SummaryFilter) -> PartitionSummary {
-        self.index.summarize(filter, Known { attempts: &self.attempts, store: &self.rows }, self.time, self.now)
+        self.index.summarize(
+            filter,
+            Known { attempts: &self.attempts, store: &self.rows, next_deletion: None },
+            self.time,
+            self.now,
+        )
     }
 
     /// The counts, the most frequent first.

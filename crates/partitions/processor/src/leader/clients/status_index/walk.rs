@@ -11,7 +11,7 @@ use abide_partition_client::summary::Listed;
 use abide_state_machine::keys::{self, Table, TallyId};
 use abide_state_machine::proto::{self as state, PageLink, Status};
 use abide_state_machine::{
-    Store, StoreError, Trouble, counted_until, decode_tally, is_indexed, listed_status, read_page,
+    Ended, Store, StoreError, Trouble, counted_until, decode_tally, is_indexed, listed_status, read_page,
 };
 use abide_types::{InvocationId, PartitionKey, Timestamp};
 use bytes::Bytes;
@@ -39,6 +39,8 @@ pub(super) enum Source {
 pub(super) struct Walk {
     pub(super) counted: Services,
     pub(super) troubles: Troubles,
+    /// The completed invocations that were read, until the index takes them.
+    pub(super) completed: Vec<Ended>,
     source: Source,
     /// The expiry time of the first tallies that are not read yet. `None` if no tallies remain to be read.
     next_tallies: Option<Timestamp>,
@@ -84,6 +86,7 @@ impl Walk {
         Self {
             counted: Services::default(),
             troubles: Troubles::default(),
+            completed: Vec::new(),
             source,
             next_tallies: None,
             next: Some(InvocationId::new(PartitionKey(0), [0; 16])),
@@ -102,6 +105,11 @@ impl Walk {
 
     pub(super) fn has_ended(&self) -> bool {
         self.next.is_none() && self.pages.is_empty()
+    }
+
+    /// Whether a walk that has ended has seen each completed invocation.
+    pub(super) fn has_read_all(&self) -> bool {
+        self.source == Source::Rows || self.counted.lists_all_completed()
     }
 
     /// Reads the next rows, and returns their number.
@@ -182,6 +190,7 @@ impl Walk {
 
     fn count(&mut self, id: InvocationId, row: state::Invocation) {
         self.troubles.change(None, Trouble::of(&row).as_ref());
+        self.completed.extend(Ended::of(id, &row));
         let created_at = Timestamp(row.created_at);
         let status = listed_status(&row);
         let until = counted_until(&row);
@@ -216,6 +225,7 @@ impl Walk {
                     if let Some(row) = read_row(store, &id, cost)?.filter(is_listed) {
                         let created_at = Timestamp(row.created_at);
                         self.counted.remember_completed(&service, Listed { created_at, id });
+                        self.completed.extend(Ended::of(id, &row));
                         missing = missing.saturating_sub(1);
                     }
                 }
