@@ -1,23 +1,26 @@
 //! Columns of tables: name, type, and a function that reads the value from a row.
 
 use std::borrow::Cow;
+use std::fmt::Write as _;
 use std::sync::Arc;
 
-use abide_types::Timestamp;
+use abide_types::{InvocationId, Timestamp};
 use datafusion::arrow::array::{
     ArrayRef, BooleanBuilder, DurationMillisecondBuilder, LargeBinaryBuilder, LargeStringBuilder, ListBuilder,
     RecordBatch, RecordBatchOptions, TimestampMillisecondBuilder, UInt32Builder, UInt64Builder,
 };
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef, TimeUnit};
-use datafusion::arrow::error::ArrowError;
+use datafusion::common::{DataFusionError, Result};
 
 /// The time zone of all timestamps.
-const ZONE: &str = "+00:00";
+pub(crate) const ZONE: &str = "+00:00";
 /// The latest time in a column, 2262-01-01. Expressions such as `x - now()` and `date_trunc` compute
 /// with nanoseconds, which overflow in that year, and one such row would fail the whole query.
-const MAX_TIME_MS: u64 = 9_214_646_400_000;
+pub(crate) const MAX_TIME_MS: u64 = 9_214_646_400_000;
 /// The longest duration in a column, 200 years, for the same reason.
 const MAX_DURATION_MS: u64 = 200 * 365 * 86_400_000;
+/// The most memory that an array reserves because its first cell is large.
+const RESERVED_BYTES_MAX: usize = 256 << 10;
 
 /// The type of a column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,6 +63,12 @@ pub(crate) enum Cell<'a> {
     Bool(bool),
     Numbers(Vec<u32>),
     Texts(Vec<String>),
+    /// Becomes one text, without an allocation.
+    Joined(&'a str, &'a str),
+    /// Becomes a text. Consecutive rows with the same id encode it once.
+    Id(InvocationId),
+    /// The row cannot be decoded, which fails the query with this message.
+    Damaged(&'a str),
 }
 
 /// One column of rows `R`.
@@ -122,42 +131,105 @@ pub(crate) fn batch<R>(
     columns: &[Column<R>],
     projection: &[usize],
     rows: &[R],
-) -> Result<RecordBatch, ArrowError> {
-    let arrays = projection.iter().map(|index| array(&columns[*index], rows)).collect();
+) -> Result<RecordBatch> {
+    let arrays = projection.iter().map(|index| array(&columns[*index], rows)).collect::<Result<_>>()?;
     // `COUNT(*)` reads no columns, so the number of rows must be set.
     let options = RecordBatchOptions::new().with_row_count(Some(rows.len()));
-    RecordBatch::try_new_with_options(schema.clone(), arrays, &options)
+    Ok(RecordBatch::try_new_with_options(schema.clone(), arrays, &options)?)
 }
 
-fn array<R>(column: &Column<R>, rows: &[R]) -> ArrayRef {
-    let cells = rows.iter().map(column.cell);
+fn array<R>(column: &Column<R>, rows: &[R]) -> Result<ArrayRef> {
+    let count = rows.len();
+    let mut cells = rows.iter().map(column.cell).peekable();
+    let bytes = cells.peek().map_or(0, Cell::bytes).saturating_mul(count).min(RESERVED_BYTES_MAX);
     macro_rules! build {
         ($builder:expr, $($pattern:pat => $value:expr),+) => {{
             let mut builder = $builder;
             for cell in cells {
                 match cell {
                     $($pattern => builder.append_value($value),)+
+                    Cell::Damaged(message) => return Err(DataFusionError::External(message.into())),
                     _ => builder.append_null(),
                 }
             }
-            Arc::new(builder.finish())
+            Ok(Arc::new(builder.finish()))
         }};
     }
+    let mut last_id = LastId::default();
+    let mut joined = Joined::default();
     match column.ty {
-        Ty::Text => build!(LargeStringBuilder::new(), Cell::Text(text) => text),
-        Ty::Bytes => build!(LargeBinaryBuilder::new(), Cell::Bytes(bytes) => bytes),
-        Ty::U32 => build!(UInt32Builder::new(),
+        Ty::Text => build!(LargeStringBuilder::with_capacity(count, bytes),
+            Cell::Text(text) => text,
+            Cell::Joined(start, end) => joined.of(start, end),
+            Cell::Id(id) => last_id.text_of(id)),
+        Ty::Bytes => build!(LargeBinaryBuilder::with_capacity(count, bytes), Cell::Bytes(bytes) => bytes),
+        Ty::U32 => build!(UInt32Builder::with_capacity(count),
             Cell::Number(number) => u32::try_from(number).unwrap_or(u32::MAX)),
-        Ty::U64 => build!(UInt64Builder::new(), Cell::Number(number) => number),
-        Ty::Bool => build!(BooleanBuilder::new(), Cell::Bool(is) => is),
-        Ty::Time => build!(TimestampMillisecondBuilder::new().with_timezone(ZONE),
+        Ty::U64 => build!(UInt64Builder::with_capacity(count), Cell::Number(number) => number),
+        Ty::Bool => build!(BooleanBuilder::with_capacity(count), Cell::Bool(is) => is),
+        Ty::Time => build!(TimestampMillisecondBuilder::with_capacity(count).with_timezone(ZONE),
             Cell::Number(millis) => millis.min(MAX_TIME_MS).cast_signed()),
-        Ty::Duration => build!(DurationMillisecondBuilder::new(),
+        Ty::Duration => build!(DurationMillisecondBuilder::with_capacity(count),
             Cell::Number(millis) => millis.min(MAX_DURATION_MS).cast_signed()),
         Ty::U32s => build!(ListBuilder::new(UInt32Builder::new()),
             Cell::Numbers(numbers) => numbers.into_iter().map(Some)),
         Ty::Texts => build!(ListBuilder::new(LargeStringBuilder::new()),
             Cell::Texts(texts) => texts.into_iter().map(Some)),
+    }
+}
+
+impl Cell<'_> {
+    /// Its size in an array of texts or bytes.
+    fn bytes(&self) -> usize {
+        match self {
+            Self::Text(text) => text.len(),
+            Self::Bytes(bytes) => bytes.len(),
+            Self::Joined(start, end) => start.len() + end.len(),
+            Self::Id(id) => id.to_string().len(),
+            _ => 0,
+        }
+    }
+}
+
+/// A buffer for joining texts.
+#[derive(Default)]
+struct Joined(String);
+
+impl Joined {
+    fn of(&mut self, start: &str, end: &str) -> &str {
+        self.0.clear();
+        self.0.push_str(start);
+        self.0.push_str(end);
+        &self.0
+    }
+}
+
+/// The last id of a column, and its text.
+#[derive(Default)]
+struct LastId {
+    id: Option<InvocationId>,
+    text: String,
+}
+
+impl LastId {
+    fn text_of(&mut self, id: InvocationId) -> &str {
+        if self.id.replace(id) != Some(id) {
+            self.text.clear();
+            write!(self.text, "{id}").expect("a string grows");
+        }
+        &self.text
+    }
+}
+
+impl From<InvocationId> for Cell<'_> {
+    fn from(id: InvocationId) -> Self {
+        Self::Id(id)
+    }
+}
+
+impl<'a> From<Cow<'a, str>> for Cell<'a> {
+    fn from(text: Cow<'a, str>) -> Self {
+        Self::Text(text)
     }
 }
 

@@ -8,10 +8,9 @@ use std::sync::Arc;
 use abide_partition_client::PartitionClient;
 use abide_partition_client::api::InvocationStatus;
 use abide_partition_client::summary::{StatusCount, SummaryFilter};
-use abide_state_machine::keys::{self, Table};
 use abide_state_machine::proto::Status;
 use datafusion::arrow::array::{ArrayRef, LargeStringArray, RecordBatch, RecordBatchOptions};
-use datafusion::arrow::datatypes::SchemaRef;
+use datafusion::arrow::datatypes::{FieldRef, SchemaRef};
 use datafusion::common::Result;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
@@ -20,10 +19,14 @@ use futures::{StreamExt as _, stream};
 
 use crate::indexes::range_of;
 use crate::lookup::{Lookup, ScanPlan};
+use crate::row_expr::RowExpr;
 
 const STATUS: &str = "status";
-/// A partition with fewer invocations is read. That is fast, and omits each one as soon as its retention ends.
+/// A partition with fewer invocations is read, which is as fast.
 const INVOCATIONS_MIN: u64 = 1000;
+/// The same while invocations expire, because a leader counts them until it deletes them a few seconds later. A scan of
+/// larger partitions takes as long as that, so its result would be no more current.
+const EXPIRING_INVOCATIONS_MIN: u64 = 200_000;
 const BATCH_ROWS: u64 = 8192;
 
 /// Rows that have the same status and service.
@@ -35,27 +38,27 @@ pub(crate) struct Counted {
 }
 
 /// Limits the scans of whole partitions to their invoked invocations, and returns the other rows. Does nothing if the
-/// query needs more of these than their status and service.
-pub(crate) async fn replace_scans(
+/// query needs other `columns` of these than their status and service.
+pub(crate) async fn replace_scans<'a>(
     plan: &mut ScanPlan,
     lookup: &Lookup,
-    columns: &SchemaRef,
+    mut columns: impl Iterator<Item = &'a str>,
     partitions: &PartitionClient,
 ) -> Vec<Counted> {
     let (Some(statuses_of), Some(service)) = (lookup.status, lookup.service) else {
         return Vec::new();
     };
-    let mut names = columns.fields().iter().map(|field| field.name());
-    if plan.statuses != [Status::Invoked] && names.any(|name| name != STATUS && name != service) {
+    if plan.statuses != [Status::Invoked] && columns.any(|name| name != STATUS && name != service) {
         return Vec::new();
     }
-    let all = keys::table_start(Table::Invocation)..keys::table_end(Table::Invocation);
-    let whole = plan.ranges.iter_mut().filter(|(rows, ranges)| !rows.scoped && ranges.contains(&all));
-    let replaced = whole.map(|(rows, ranges)| async {
+    let has_completed = plan.statuses.is_empty() || plan.statuses.contains(&Status::Completed);
+    let whole = plan.ranges.iter_mut().filter(|(rows, ranges)| rows.is_whole(ranges));
+    let replaced = whole.map(|(rows, ranges)| async move {
         let filter = SummaryFilter { lists_invoked: true, ..SummaryFilter::default() };
         let summary = partitions.summarize(rows.partition, filter).await.ok()?;
         let invocations: u64 = summary.counts.iter().map(|count| count.count).sum();
-        let invoked = summary.invoked.filter(|_| invocations >= INVOCATIONS_MIN)?;
+        let least = if has_completed && summary.is_expiring { EXPIRING_INVOCATIONS_MIN } else { INVOCATIONS_MIN };
+        let invoked = summary.invoked.filter(|_| invocations >= least)?;
         *ranges = invoked.iter().map(range_of).collect();
         Some(summary.counts)
     });
@@ -79,6 +82,25 @@ pub(crate) async fn replace_scans(
     counts.filter_map(counted).collect()
 }
 
+/// Removes the rows for which a condition does not hold.
+pub(crate) fn filter(mut counted: Vec<Counted>, conditions: &[RowExpr]) -> Result<Vec<Counted>> {
+    for condition in conditions {
+        // Without rows, the condition can be about any column.
+        if counted.is_empty() {
+            break;
+        }
+        let column = |field: &FieldRef| {
+            let texts = counted.iter().map(|counted| counted.text_of(field));
+            Arc::new(LargeStringArray::from_iter_values(texts)) as ArrayRef
+        };
+        let columns = condition.schema().fields().iter().map(column).collect();
+        let options = RecordBatchOptions::new().with_row_count(Some(counted.len()));
+        let batch = RecordBatch::try_new_with_options(condition.schema().clone(), columns, &options)?;
+        condition.retain(&batch, &mut counted)?;
+    }
+    Ok(counted)
+}
+
 /// Distributes counted rows over at most `streams` streams.
 pub(crate) fn streams(
     counted: &[Counted],
@@ -100,17 +122,15 @@ struct CountedRows {
 }
 
 impl Counted {
+    fn text_of(&self, column: &FieldRef) -> &str {
+        if column.name() == STATUS { self.status } else { &self.service }
+    }
+
     /// Slices of one batch, so that a row costs almost nothing.
     fn batches(self, schema: &SchemaRef) -> impl Iterator<Item = Result<RecordBatch>> + use<> {
         let rows = self.count.min(BATCH_ROWS) as usize;
-        let columns: Vec<_> = schema
-            .fields()
-            .iter()
-            .map(|field| match field.name().as_str() {
-                STATUS => LargeStringArray::new_repeated(self.status, rows),
-                _ => LargeStringArray::new_repeated(&self.service, rows),
-            })
-            .collect();
+        let column = |field: &FieldRef| LargeStringArray::new_repeated(self.text_of(field), rows);
+        let columns: Vec<_> = schema.fields().iter().map(column).collect();
         let schema = schema.clone();
         (0..self.count.div_ceil(BATCH_ROWS)).map(move |index| {
             let rows = (self.count - index * BATCH_ROWS).min(BATCH_ROWS) as usize;

@@ -6,7 +6,6 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use abide_access::Visible;
-use abide_partition_client::PartitionClient;
 use bytes::Bytes;
 use datafusion::arrow::error::ArrowError;
 use datafusion::catalog::{
@@ -18,7 +17,7 @@ use datafusion::execution::context::{SQLOptions, SessionContext};
 use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
 use datafusion::execution::memory_pool::GreedyMemoryPool;
 use datafusion::execution::runtime_env::RuntimeEnvBuilder;
-use datafusion::execution::{SessionState, SessionStateBuilder};
+use datafusion::execution::{SessionState, SessionStateBuilder, TaskContext};
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::execute_stream;
 use datafusion::prelude::SessionConfig;
@@ -31,11 +30,12 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::bounds::BoundedValues;
 use crate::error::QueryError;
+use crate::first;
 use crate::functions;
-use crate::indexes;
+use crate::guard::VISIBLE;
 use crate::joins;
 use crate::output::{Answer, Encoder, Format};
-use crate::provider::PAGE_ROWS;
+use crate::reader::BATCH_ROWS;
 use crate::size;
 use crate::source::Sources;
 use crate::stopping::{self, ENDED};
@@ -88,7 +88,7 @@ pub struct QueryEngine {
 
 /// Copies the state of the engine for one query. With the state itself as a field, the compiler would need seconds to
 /// prove `Send` in each async trait method that uses the engine.
-type NewState = Box<dyn Fn() -> SessionState + Send + Sync>;
+type NewState = Box<dyn Fn() -> (SessionState, Arc<TaskContext>) + Send + Sync>;
 
 impl QueryEngine {
     /// Creates an engine that reads from `sources`.
@@ -118,15 +118,9 @@ impl QueryEngine {
         let threads = self.threads.responsive().await?;
         let (sender, mut pieces) = mpsc::channel(BATCHES_BUFFERED);
         let ended = CancellationToken::new();
-        let task = QueryTask {
-            all_partitions: visible.needs_everything().is_ok().then(|| self.sources.partitions.clone()),
-            state: self.state_for(visible)?,
-            text,
-            format,
-            sender: sender.clone(),
-            _permit: permit,
-        };
-        let task = threads.spawn(ENDED.scope(ended.clone(), task.run()));
+        let (state, context) = self.state()?;
+        let task = QueryTask { state, context, text, format, sender: sender.clone(), _permit: permit };
+        let task = threads.spawn(ENDED.scope(ended.clone(), VISIBLE.scope(Arc::new(visible), task.run())));
         // Not on the threads of the queries: their timers are late while they compute.
         tokio::spawn(supervise(AbortOnDropHandle::new(task), ended.drop_guard(), self.options.timeout, sender));
         // Wait for the first rows, so that an early failure is returned as an error.
@@ -134,14 +128,13 @@ impl QueryEngine {
         Ok(Answer::new(first, pieces))
     }
 
-    fn state_for(&self, visible: Visible) -> Result<SessionState, QueryError> {
+    fn state(&self) -> Result<(SessionState, Arc<TaskContext>), QueryError> {
         let new_state = self.new_state.get_or_init(|| {
             let state = self.create_state().map_err(|error| error.to_string())?;
-            Ok(Box::new(move || state.clone()))
+            let context = state.task_ctx();
+            Ok(Box::new(move || (state.clone(), context.clone())))
         });
-        let mut state = new_state.as_ref().map_err(|error| QueryError::Unavailable(error.clone()))?();
-        state.config_mut().set_extension(Arc::new(visible));
-        Ok(state)
+        Ok(new_state.as_ref().map_err(|error| QueryError::Unavailable(error.clone()))?())
     }
 
     fn create_state(&self) -> SqlResult<SessionState> {
@@ -158,7 +151,7 @@ impl QueryEngine {
             .with_default_catalog_and_schema(CATALOG, SCHEMA)
             .with_create_default_catalog_and_schema(false)
             .with_information_schema(true)
-            .with_batch_size(PAGE_ROWS)
+            .with_batch_size(BATCH_ROWS)
             // Scans have several streams already. Spreading their rows again would collect thousands of them, whatever
             // their size.
             .with_round_robin_repartition(false)
@@ -188,9 +181,8 @@ impl QueryEngine {
 
 /// One running query.
 struct QueryTask {
-    /// Set if the client may read all invocations.
-    all_partitions: Option<PartitionClient>,
     state: SessionState,
+    context: Arc<TaskContext>,
     text: String,
     format: Format,
     sender: mpsc::Sender<Result<Bytes, QueryError>>,
@@ -201,18 +193,14 @@ struct QueryTask {
 impl QueryTask {
     async fn run(self) -> Result<(), QueryError> {
         let context = SessionContext::new_with_state(self.state);
-        let mut plan = plan(&context, &self.text).await?;
-        if let Some(partitions) = &self.all_partitions {
-            plan = indexes::narrow_to_ends(plan, partitions).await?;
-        }
-        let frame = context.execute_logical_plan(plan).await?;
-        let task = Arc::new(frame.task_ctx());
-        let (state, plan) = frame.into_parts();
+        let plan = plan(&context, &self.text).await?;
+        let (state, plan) = context.execute_logical_plan(plan).await?.into_parts();
         let plan = state.optimize(&plan)?;
         size::check_constants(&plan)?;
+        let plan = first::tell_tables(plan)?;
         let plan = state.query_planner().create_physical_plan(&plan, &state).await?;
         let plan = joins::stoppable(plan, &ENDED.get())?;
-        let mut batches = execute_stream(plan, task)?;
+        let mut batches = execute_stream(plan, self.context)?;
         let mut encoder = Encoder::new(self.format, &batches.schema()).map_err(cannot_encode)?;
         while let Some(batch) = batches.next().await {
             let piece = encoder.write(&batch?).map_err(cannot_encode)?;

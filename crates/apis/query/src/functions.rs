@@ -17,6 +17,8 @@ use datafusion::logical_expr::{ColumnarValue, ScalarFunctionArgs, ScalarUDF, Sca
 use datafusion::sql::sqlparser::ast::BinaryOperator;
 use serde_json::Value;
 
+use crate::json::part_of;
+
 /// What a function returns for the value at a path.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 enum Kind {
@@ -165,22 +167,14 @@ fn find(texts: &[&LargeStringArray], row: usize) -> Option<Value> {
     if json.is_null(row) {
         return None;
     }
-    let mut value: Value = serde_json::from_str(json.value(row)).ok()?;
+    let mut text = json.value(row);
     for step in path {
         if step.is_null(row) {
             return None;
         }
-        let step = step.value(row);
-        value = match value {
-            Value::Object(mut members) => members.remove(step)?,
-            Value::Array(mut items) => {
-                let index = step.parse::<usize>().ok()?;
-                (index < items.len()).then(|| items.swap_remove(index))?
-            }
-            _ => return None,
-        };
+        text = part_of(text, step.value(row))?;
     }
-    Some(value)
+    serde_json::from_str(text).ok()
 }
 
 /// Plans the operators `->` and `->>` as function calls.

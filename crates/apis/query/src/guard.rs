@@ -11,7 +11,6 @@ use abide_access::{Denied, Visible};
 use abide_partition_client::PartitionClient;
 use abide_types::InvocationId;
 use datafusion::common::{DataFusionError, Result, internal_datafusion_err};
-use datafusion::prelude::SessionConfig;
 
 /// How long to wait for the handlers of invocations. The query has its own timeout.
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -30,10 +29,14 @@ pub(crate) enum Guard<R: 'static> {
     Invocation(fn(&R) -> InvocationId),
 }
 
-/// What the client of a query may read.
-pub(crate) fn visible(config: &SessionConfig) -> Result<Arc<Visible>> {
-    let visible = config.get_extension::<Visible>();
-    visible.ok_or_else(|| internal_datafusion_err!("the query has no client"))
+tokio::task_local! {
+    /// What the client of the task's query may read. In the state of the engine, it would make each query copy that.
+    pub(crate) static VISIBLE: Arc<Visible>;
+}
+
+/// What the client of the query that is being planned may read.
+pub(crate) fn visible() -> Result<Arc<Visible>> {
+    VISIBLE.try_get().map_err(|_| internal_datafusion_err!("the query has no client"))
 }
 
 fn external(error: Denied) -> DataFusionError {
@@ -58,8 +61,8 @@ pub(crate) struct Gate {
 }
 
 impl Gate {
-    pub(crate) fn new(config: &SessionConfig) -> Result<Self> {
-        Ok(Self { visible: visible(config)?, known: HashMap::new() })
+    pub(crate) fn new(visible: Arc<Visible>) -> Self {
+        Self { visible, known: HashMap::new() }
     }
 
     /// Removes the rows that the client may not read.

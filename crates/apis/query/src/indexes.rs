@@ -1,28 +1,17 @@
 //! Lets queries of invocations use the indexes of the partitions instead of reading all rows.
 //!
-//! An index only narrows what is read. Whenever it may lack a row, the query reads all. Start at [`narrow_to_keys`] and
-//! [`narrow_to_ends`].
+//! An index only narrows what is read. Whenever it may lack a row, the query reads all. Start at [`narrow_to_keys`].
 
 use std::ops::Range;
-use std::sync::Arc;
 
 use abide_partition_client::PartitionClient;
-use abide_partition_client::summary::SummaryFilter;
 use abide_state_machine::keys::{self, Table};
 use abide_types::InvocationId;
 use bytes::Bytes;
-use datafusion::common::tree_node::{Transformed, TreeNode as _};
-use datafusion::common::{Column, DataFusionError, Result};
-use datafusion::logical_expr::{Expr, FetchType, Filter, LogicalPlan, SkipType, lit};
+use datafusion::common::{DataFusionError, Result};
+use datafusion::logical_expr::{Expr, col, lit};
 
 use crate::lookup::{ScanPlan, texts_of};
-
-/// The tables that have a row for each invocation.
-const TABLES: [&str; 2] = ["sys_invocation", "sys_invocation_status"];
-/// The largest limit for which the ends of the list are used. Leaders remember few of the oldest invocations.
-const ROWS_MAX: usize = 500;
-/// Further invocations that are listed, because several can have the same time.
-const TIES_MAX: usize = 100;
 
 /// Limits a scan of invocations to those that may have the idempotency keys or the keys of objects in `filters`.
 pub(crate) async fn narrow_to_keys(plan: &mut ScanPlan, filters: &[Expr], partitions: &PartitionClient) -> Result<()> {
@@ -62,64 +51,17 @@ pub(crate) fn range_of(id: &InvocationId) -> Range<Bytes> {
     row..end
 }
 
-/// Limits a query for the newest or oldest of all invocations to those that the leaders remember.
-pub(crate) async fn narrow_to_ends(plan: LogicalPlan, partitions: &PartitionClient) -> Result<LogicalPlan> {
-    let Some((rows, oldest_first)) = wanted_end(&plan) else {
-        return Ok(plan);
+/// The conditions on the service and the key that follow from those on `target`.
+pub(crate) fn parts_of_targets(filters: &[Expr]) -> Vec<Expr> {
+    let Some(targets) = texts_of(filters, "target") else {
+        return Vec::new();
     };
-    let Some(ids) = end_of_list(partitions, rows, oldest_first).await else {
-        return Ok(plan);
+    let part = |column: &str, part_of: fn(&str) -> Option<&str>| {
+        let parts: Option<Vec<Expr>> = targets.iter().map(|target| part_of(target).map(lit)).collect();
+        parts.map(|parts| col(column).in_list(parts, false))
     };
-    let ids: Vec<Expr> = ids.iter().map(|id| lit(id.to_string())).collect();
-    let narrowed = plan.transform_up(|node| {
-        let LogicalPlan::TableScan(scan) = &node else {
-            return Ok(Transformed::no(node));
-        };
-        let id = Expr::Column(Column::new(Some(scan.table_name.clone()), "id"));
-        let filter = Filter::try_new(id.in_list(ids.clone(), false), Arc::new(node))?;
-        Ok(Transformed::yes(LogicalPlan::Filter(filter)))
-    })?;
-    Ok(narrowed.data)
-}
-
-/// The number of rows and whether they are the oldest, if the query is `SELECT … ORDER BY created_at … LIMIT …`.
-fn wanted_end(plan: &LogicalPlan) -> Option<(usize, bool)> {
-    let LogicalPlan::Limit(limit) = plan else {
-        return None;
-    };
-    let (SkipType::Literal(skip), FetchType::Literal(Some(fetch))) =
-        (limit.get_skip_type().ok()?, limit.get_fetch_type().ok()?)
-    else {
-        return None;
-    };
-    let LogicalPlan::Sort(sort) = below_projections(&limit.input) else {
-        return None;
-    };
-    let LogicalPlan::TableScan(scan) = below_projections(&sort.input) else {
-        return None;
-    };
-    // An alias has no table.
-    let first = sort.expr.first()?;
-    let time = Column::new(Some(scan.table_name.clone()), "created_at");
-    let rows = skip.saturating_add(fetch);
-    let is_end =
-        TABLES.contains(&scan.table_name.table()) && first.expr == Expr::Column(time) && (1..=ROWS_MAX).contains(&rows);
-    is_end.then_some((rows, first.asc))
-}
-
-fn below_projections(mut plan: &LogicalPlan) -> &LogicalPlan {
-    while let LogicalPlan::Projection(projection) = plan {
-        plan = &projection.input;
-    }
-    plan
-}
-
-/// Invocations that include the first `rows` and all that have the same time as one of them.
-async fn end_of_list(partitions: &PartitionClient, rows: usize, oldest_first: bool) -> Option<Vec<InvocationId>> {
-    let filter = SummaryFilter { limit: rows + TIES_MAX, oldest_first, ..SummaryFilter::default() };
-    let summary = partitions.summary(filter).await.ok()?;
-    let time = summary.latest.get(rows - 1)?.created_at;
-    let end = rows + summary.latest[rows..].iter().position(|info| info.created_at != time)?;
-    let ids = summary.latest[..end].iter().map(|info| info.id);
-    summary.complete.then(|| ids.collect())
+    // Only a key can contain a slash.
+    let service = part("target_service_name", |target| Some(target.split_once('/')?.0));
+    let key = part("target_service_key", |target| Some(target.split_once('/')?.1.rsplit_once('/')?.0));
+    service.into_iter().chain(key).collect()
 }

@@ -8,9 +8,11 @@ use bytes::Bytes;
 use prost::Message as _;
 
 mod entry;
+mod part;
 mod writer;
 
 pub(crate) use entry::{Callee, callee_completion, entry, entry_type, invoked_target, lite};
+pub(crate) use part::part_of;
 pub(crate) use writer::object;
 use writer::{Object, put_text};
 

@@ -60,9 +60,24 @@ pub(crate) struct ScanPlan {
     pub(crate) ranges: BTreeMap<PartitionRows, Vec<Range<Bytes>>>,
     pub(crate) services: Vec<String>,
     pub(crate) statuses: Vec<Status>,
+    /// Whether only invocations that have completed with a failure match.
+    pub(crate) only_failures: bool,
+}
+
+impl ScanPlan {
+    /// Whether it reads all invocations of each of the `partitions`.
+    pub(crate) fn has_all_invocations(&self, partitions: u16) -> bool {
+        let whole = self.ranges.iter().filter(|(rows, ranges)| rows.is_whole(ranges));
+        whole.count() == usize::from(partitions)
+    }
 }
 
 impl PartitionRows {
+    /// Whether these `ranges` have all invocations of the partition.
+    pub(crate) fn is_whole(self, ranges: &[Range<Bytes>]) -> bool {
+        !self.scoped && ranges.contains(&(keys::table_start(Table::Invocation)..keys::table_end(Table::Invocation)))
+    }
+
     fn all_of(partition: PartitionId) -> Self {
         let scoped = false;
         Self { partition, scoped }
@@ -102,6 +117,7 @@ impl Lookup {
                 plan.ranges.clear();
             }
             plan.statuses = statuses;
+            plan.only_failures = has_only_failures(filters.all);
         }
         if let Some(services) = filters.services {
             if services.is_empty() {
@@ -319,6 +335,22 @@ fn is_null(filters: &[Expr], name: &str) -> bool {
     filters.iter().any(is_null)
 }
 
+/// Whether no row matches in which this column is null.
+fn has_value(filters: &[Expr], name: &str) -> bool {
+    let needs_value = |filter: &Expr| match filter {
+        Expr::IsNotNull(of) => is_column(of, name),
+        Expr::Like(like) => is_column(&like.expr, name),
+        Expr::BinaryExpr(BinaryExpr { left, op: Operator::NotEq, .. }) => is_column(left, name),
+        _ => values(filter, name).is_some(),
+    };
+    filters.iter().any(needs_value)
+}
+
+fn has_only_failures(filters: &[Expr]) -> bool {
+    has_value(filters, "completion_failure")
+        || texts_of(filters, "completion_result").is_some_and(|results| !results.contains("success"))
+}
+
 /// The stored states that match the filters on `status`; `None` if all do.
 fn statuses(filters: &[Expr], statuses_of: fn(&str) -> &'static [Status]) -> Option<Vec<Status>> {
     let mut left: Vec<Status> = STATUSES.to_vec();
@@ -326,6 +358,9 @@ fn statuses(filters: &[Expr], statuses_of: fn(&str) -> &'static [Status]) -> Opt
         let plan: BTreeSet<i32> =
             values.iter().filter_map(text).flat_map(|name| statuses_of(&name)).map(|status| *status as i32).collect();
         left.retain(|status| plan.contains(&(*status as i32)));
+    }
+    if has_value(filters, "completion_result") || has_value(filters, "completion_failure") {
+        left.retain(|status| *status == Status::Completed);
     }
     for filter in filters {
         // `Invoked` has several values of `status`, so excluding one of them does not exclude it.

@@ -1,7 +1,10 @@
 //! Encodes batches of rows as JSON or as an Arrow IPC stream.
 
+mod encoders;
+
 use std::io::{self, Write};
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
@@ -13,7 +16,11 @@ use datafusion::arrow::json::writer::{JsonFormat, Writer, WriterBuilder};
 use futures::Stream;
 use tokio::sync::mpsc;
 
+use self::encoders::Encoders;
 use crate::error::QueryError;
+
+/// The most memory that is reserved for the next piece of the output.
+const PIECE_BYTES_USUAL: usize = 1 << 20;
 
 /// The output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,7 +67,9 @@ pub(crate) enum Encoder {
 impl Encoder {
     pub(crate) fn new(format: Format, schema: &SchemaRef) -> Result<Self, ArrowError> {
         Ok(match format {
-            Format::Json => Self::Json(Box::new(WriterBuilder::new().build(Vec::new()))),
+            Format::Json => {
+                Self::Json(Box::new(WriterBuilder::new().with_encoder_factory(Arc::new(Encoders)).build(Vec::new())))
+            }
             Format::Arrow => Self::Arrow(Box::new(StreamWriter::try_new(Vec::new(), schema)?)),
         })
     }
@@ -86,7 +95,9 @@ impl Encoder {
             Self::Json(writer) => writer.get_mut(),
             Self::Arrow(writer) => writer.get_mut(),
         };
-        Bytes::from(std::mem::take(written))
+        // The next piece is probably as large.
+        let next = Vec::with_capacity(written.len().min(PIECE_BYTES_USUAL));
+        Bytes::from(std::mem::replace(written, next))
     }
 }
 

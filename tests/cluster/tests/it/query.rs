@@ -1,5 +1,7 @@
 //! SQL queries on three nodes. Every node returns the rows of all partitions, wherever their leaders are.
 
+mod tuned;
+
 use abide_test_cluster::observe::{eventually, require};
 use abide_test_cluster::{Cluster, Language, Options, Services};
 use http::Method;

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use prost::Message;
 
 use super::writer::{Object, object, put_list, put_text};
+use crate::column::Cell;
 
 /// Information about a callee that the entry of the call does not contain.
 #[derive(Debug, Default)]
@@ -27,14 +28,14 @@ fn short_name(ty: MessageType) -> &'static str {
 }
 
 /// The type in the form `Command: Run` or `Notification: Run`.
-pub(crate) fn entry_type(entry: &RawEntry) -> String {
+pub(crate) fn entry_type(entry: &RawEntry) -> Cell<'static> {
     let class = match MessageClass::of(entry.ty) {
-        MessageClass::Notification => "Notification",
-        MessageClass::Command | MessageClass::CustomCommand | MessageClass::Control => "Command",
+        MessageClass::Notification => "Notification: ",
+        MessageClass::Command | MessageClass::CustomCommand | MessageClass::Control => "Command: ",
     };
     match entry.message_type() {
-        Some(ty) => format!("{class}: {}", short_name(ty)),
-        None => format!("{class}: {:#06x}", entry.ty),
+        Some(ty) => Cell::Joined(class, short_name(ty)),
+        None => format!("{class}{:#06x}", entry.ty).into(),
     }
 }
 

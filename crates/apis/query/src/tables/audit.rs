@@ -6,7 +6,8 @@ use abide_rpc::proto::cluster::AuditEntry;
 use abide_types::Timestamp;
 
 use crate::column::{Column, Ty};
-use crate::provider::{LocalTable, Tables};
+use crate::local::LocalTable;
+use crate::provider::Tables;
 use crate::source::Sources;
 use crate::tables::cluster::{node_name, not_empty, rows};
 

@@ -13,7 +13,8 @@ use abide_types::{PartitionId, partition_range};
 use futures::future::BoxFuture;
 
 use crate::column::{Cell, Column, Ty};
-use crate::provider::{LocalTable, ReadAll, Tables};
+use crate::local::{LocalTable, ReadAll};
+use crate::provider::Tables;
 use crate::source::Sources;
 
 struct Node {

@@ -12,7 +12,8 @@ use prost::Message as _;
 use crate::column::{Column, Ty};
 use crate::guard::Guard;
 use crate::lookup::{KeyShape, Lookup};
-use crate::provider::{Definition, PartitionTable, Tables, malformed};
+use crate::provider::{PartitionTable, Tables, malformed};
+use crate::reader::Definition;
 use crate::source::Sources;
 
 struct Row {
@@ -28,6 +29,7 @@ pub(super) fn add(tables: &mut Tables, sources: &Sources) {
         read,
         guard: Guard::Row(|row, visible| visible.covers_service(&row.service)),
         is_view: false,
+        ranked_id: None,
     };
     let table = PartitionTable::new(definition, sources.clone());
     tables.insert("sys_instances", Arc::new(table));

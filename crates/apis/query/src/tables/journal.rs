@@ -7,15 +7,17 @@ use abide_partition_client::scan::{ScanPage, ScanRow};
 use abide_schema::Schema;
 use abide_service_protocol::{MessageType, Notification, NotificationId, NotificationResult, RawEntry};
 use abide_state_machine::keys::{self, Table};
-use abide_state_machine::proto as state;
+use abide_state_machine::{BriefEntry, proto as state};
 use abide_types::InvocationId;
+use bytes::Buf as _;
 use prost::Message as _;
 
 use crate::column::{Cell, Column, Ty};
 use crate::guard::Guard;
 use crate::json::{self, Callee};
 use crate::lookup::{KeyShape, Lookup};
-use crate::provider::{Definition, PartitionTable, Tables, malformed};
+use crate::provider::{PartitionTable, Tables, malformed};
+use crate::reader::Definition;
 use crate::source::Sources;
 
 /// The journal format of all supported protocol versions.
@@ -29,7 +31,11 @@ struct Entry {
     /// What the scan has left out of the entry.
     omitted_bytes: u64,
     callee: Callee,
-    schema: Arc<Schema>,
+    #[expect(
+        clippy::redundant_allocation,
+        reason = "with a pointer for each page, threads do not compete for a count"
+    )]
+    schema: Arc<Arc<Schema>>,
 }
 
 struct Event {
@@ -51,6 +57,7 @@ pub(super) fn add(tables: &mut Tables, sources: &Sources) {
         read: read_entries,
         guard: Guard::Invocation(|entry| entry.id),
         is_view: false,
+        ranked_id: None,
     };
     let table = PartitionTable::new(definition, sources.clone());
     tables.insert("sys_journal", Arc::new(table));
@@ -60,6 +67,7 @@ pub(super) fn add(tables: &mut Tables, sources: &Sources) {
         read: read_events,
         guard: Guard::Invocation(|event| event.id),
         is_view: false,
+        ranked_id: None,
     };
     let table = PartitionTable::new(definition, sources.clone());
     tables.insert("sys_journal_events", Arc::new(table));
@@ -73,12 +81,16 @@ fn key_of(row: &ScanRow) -> Result<(InvocationId, u32), String> {
 /// notification that follows, if that is on the same page.
 fn read_entries(page: ScanPage, schema: &Arc<Schema>) -> Result<Vec<Entry>, String> {
     let mut entries = Vec::with_capacity(page.rows.len());
+    let schema = Arc::new(schema.clone());
     let mut callees: HashMap<(InvocationId, u32), String> = HashMap::new();
     for row in page.rows {
         let (id, index) = key_of(&row)?;
-        let stored = state::JournalEntry::decode(row.value)
-            .map_err(|error| malformed(&format!("entry {index} of {id} ({error})")))?;
-        let entry = RawEntry { ty: u16::try_from(stored.ty).unwrap_or(u16::MAX), payload: stored.payload };
+        let stored =
+            BriefEntry::read(&row.value).map_err(|error| malformed(&format!("entry {index} of {id} ({error})")))?;
+        let mut payload = row.value;
+        payload.truncate(stored.payload.end);
+        payload.advance(stored.payload.start);
+        let entry = RawEntry { ty: u16::try_from(stored.ty).unwrap_or(u16::MAX), payload };
         if entry.message_type() == Some(MessageType::CallInvocationIdCompletion)
             && let Ok(Notification {
                 id: NotificationId::Completion(completion),
@@ -123,9 +135,9 @@ fn read_events(page: ScanPage, _: &Arc<Schema>) -> Result<Vec<Event>, String> {
 fn sys_journal() -> Vec<Column<Entry>> {
     vec![
         Column::new("partition_key", Ty::U64, |row| row.id.partition_key().0.into()),
-        Column::new("id", Ty::Text, |row| row.id.to_string().into()),
+        Column::new("id", Ty::Text, |row| row.id.into()),
         Column::new("index", Ty::U32, |row| row.index.into()),
-        Column::new("entry_type", Ty::Text, |row| json::entry_type(&row.entry).into()),
+        Column::new("entry_type", Ty::Text, |row| json::entry_type(&row.entry)),
         Column::new("name", Ty::Text, |row| {
             if row.entry.is_command() { row.entry.command_name().into() } else { Cell::Null }
         }),
@@ -147,7 +159,7 @@ fn sys_journal() -> Vec<Column<Entry>> {
 fn sys_journal_events() -> Vec<Column<Event>> {
     vec![
         Column::new("partition_key", Ty::U64, |row| row.id.partition_key().0.into()),
-        Column::new("id", Ty::Text, |row| row.id.to_string().into()),
+        Column::new("id", Ty::Text, |row| row.id.into()),
         Column::new("after_journal_entry_index", Ty::U32, |row| row.event.after_index.into()),
         Column::new("appended_at", Ty::Time, |row| row.event.at.into()),
         Column::new("event_type", Ty::Text, |row| json::event(&row.event).0.into()),

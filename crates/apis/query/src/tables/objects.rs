@@ -15,44 +15,76 @@ use prost::Message as _;
 use crate::column::{Cell, Column, Ty};
 use crate::guard::Guard;
 use crate::lookup::{KeyShape, Lookup};
-use crate::provider::{Definition, PartitionTable, Tables, malformed};
+use crate::provider::{PartitionTable, Tables, malformed};
+use crate::reader::Definition;
 use crate::source::Sources;
 use crate::tables::invocations::failure_text;
 
 /// A row whose key starts with an object.
 struct Row<V> {
-    scope: Option<String>,
-    service: String,
-    key: String,
-    rest: Vec<u8>,
+    /// [`read`] has checked that it can be split.
+    stored_key: Bytes,
     value: V,
     /// What the scan has left out of the value.
     omitted_bytes: u64,
 }
 
 impl<V> Row<V> {
+    fn parts(&self) -> [&[u8]; 3] {
+        keys::split_object(&self.stored_key).expect("the key was split before")
+    }
+
+    fn key(&self) -> &str {
+        let [key, _, _] = self.parts();
+        text_in_key(key)
+    }
+
+    fn scope_and_service(&self) -> (Option<&str>, &str) {
+        let [_, service, _] = self.parts();
+        keys::scope_and_service(text_in_key(service))
+    }
+
+    fn scope(&self) -> Option<&str> {
+        self.scope_and_service().0
+    }
+
+    fn service(&self) -> &str {
+        self.scope_and_service().1
+    }
+
+    /// What follows the object in the key.
+    fn rest(&self) -> &[u8] {
+        let [_, _, rest] = self.parts();
+        rest
+    }
+
     fn partition_key(&self) -> u64 {
-        match &self.scope {
+        match self.scope() {
             Some(scope) => PartitionKey::of_scope(scope).0,
-            None => PartitionKey::of_key(&self.key).0,
+            None => PartitionKey::of_key(self.key()).0,
         }
     }
 
     /// The name of a state entry or promise.
     fn name(&self) -> Cell<'_> {
-        String::from_utf8_lossy(&self.rest).into_owned().into()
+        String::from_utf8_lossy(self.rest()).into()
     }
 
     /// The position in an inbox: the LSN of the record that enqueued the invocation.
     fn position(&self) -> Option<u64> {
-        let (lsn, _) = self.rest.split_first_chunk::<8>()?;
+        let (lsn, _) = self.rest().split_first_chunk::<8>()?;
         Some(u64::from_be_bytes(*lsn))
     }
 }
 
+/// The text was written from a `String`, and the row has passed its checksum.
+fn text_in_key(bytes: &[u8]) -> &str {
+    str::from_utf8(bytes).unwrap_or_default()
+}
+
 /// State and promises belong to no single handler.
 fn is_visible<V>(row: &mut Row<V>, visible: &Visible) -> bool {
-    visible.covers(Handler { service: &row.service, handler: None, scope: row.scope.as_deref() })
+    visible.covers(Handler { service: row.service(), handler: None, scope: row.scope() })
 }
 
 pub(super) fn add(tables: &mut Tables, sources: &Sources) {
@@ -64,6 +96,7 @@ pub(super) fn add(tables: &mut Tables, sources: &Sources) {
         read: read_bytes,
         guard: Guard::Row(is_visible),
         is_view: false,
+        ranked_id: None,
     };
     tables.insert("state", Arc::new(PartitionTable::new(definition, sources.clone())));
     let definition = Definition {
@@ -72,6 +105,7 @@ pub(super) fn add(tables: &mut Tables, sources: &Sources) {
         read: read_promises,
         guard: Guard::Row(is_visible),
         is_view: false,
+        ranked_id: None,
     };
     tables.insert("sys_promise", Arc::new(PartitionTable::new(definition, sources.clone())));
     let definition = Definition {
@@ -80,6 +114,7 @@ pub(super) fn add(tables: &mut Tables, sources: &Sources) {
         read: read_waiting,
         guard: Guard::Row(is_visible),
         is_view: false,
+        ranked_id: None,
     };
     tables.insert("sys_inbox", Arc::new(PartitionTable::new(definition, sources.clone())));
     let definition = Definition {
@@ -88,6 +123,7 @@ pub(super) fn add(tables: &mut Tables, sources: &Sources) {
         read: read_holders,
         guard: Guard::Row(is_visible),
         is_view: false,
+        ranked_id: None,
     };
     let table = PartitionTable::new(definition, sources.clone());
     tables.insert("sys_keyed_service_status", Arc::new(table));
@@ -98,6 +134,7 @@ pub(super) fn add(tables: &mut Tables, sources: &Sources) {
         read: read_holders,
         guard: Guard::Row(is_visible),
         is_view: false,
+        ranked_id: None,
     };
     let table = PartitionTable::new(definition, sources.clone());
     tables.insert("sys_locks", Arc::new(table));
@@ -105,16 +142,8 @@ pub(super) fn add(tables: &mut Tables, sources: &Sources) {
 
 fn read<V>(page: ScanPage, value: impl Fn(Bytes) -> Result<V, String>) -> Result<Vec<Row<V>>, String> {
     let row = |row: abide_partition_client::scan::ScanRow| {
-        let object = keys::parse_object(&row.key).ok_or_else(|| malformed("key of an object"))?;
-        let (scope, service) = keys::scope_and_service(object.service);
-        Ok(Row {
-            scope: scope.map(str::to_owned),
-            service: service.to_owned(),
-            key: object.key.to_owned(),
-            rest: object.rest.to_vec(),
-            value: value(row.value)?,
-            omitted_bytes: row.omitted_bytes,
-        })
+        keys::split_object(&row.key).ok_or_else(|| malformed("key of an object"))?;
+        Ok(Row { stored_key: row.key, value: value(row.value)?, omitted_bytes: row.omitted_bytes })
     };
     page.rows.into_iter().map(row).collect()
 }
@@ -145,13 +174,13 @@ fn partition_key<V>() -> Column<Row<V>> {
 }
 
 fn scope<V>() -> Column<Row<V>> {
-    Column::new("scope", Ty::Text, |row: &Row<V>| row.scope.as_ref().into())
+    Column::new("scope", Ty::Text, |row: &Row<V>| row.scope().into())
 }
 
 fn object<V>() -> [Column<Row<V>>; 2] {
     [
-        Column::new("service_name", Ty::Text, |row| (&row.service).into()),
-        Column::new("service_key", Ty::Text, |row| (&row.key).into()),
+        Column::new("service_name", Ty::Text, |row| row.service().into()),
+        Column::new("service_key", Ty::Text, |row| row.key().into()),
     ]
 }
 
@@ -169,7 +198,7 @@ fn utf8(bytes: &[u8]) -> Cell<'_> {
 fn state_columns() -> Vec<Column<Row<Bytes>>> {
     let mut columns = scoped_object();
     columns.extend([
-        Column::new("key_length", Ty::U64, |row: &Row<Bytes>| (row.rest.len() as u64).into()),
+        Column::new("key_length", Ty::U64, |row: &Row<Bytes>| (row.rest().len() as u64).into()),
         Column::new("value_utf8", Ty::Text, |row: &Row<Bytes>| utf8(&row.value)).reading_values(),
         Column::new("value", Ty::Bytes, |row: &Row<Bytes>| row.value.as_ref().into()).reading_values(),
         Column::new("value_length", Ty::U64, |row: &Row<Bytes>| (row.value.len() as u64 + row.omitted_bytes).into()),
@@ -211,7 +240,7 @@ fn inbox_columns() -> Vec<Column<Row<InvocationId>>> {
     let mut columns = vec![partition_key()];
     columns.extend(object());
     columns.extend([
-        Column::new("id", Ty::Text, |row: &Row<InvocationId>| row.value.to_string().into()),
+        Column::new("id", Ty::Text, |row: &Row<InvocationId>| row.value.into()),
         Column::new("sequence_number", Ty::U64, |row| row.position().into()),
         Column::null("created_at", Ty::Time),
         scope(),
@@ -222,7 +251,7 @@ fn inbox_columns() -> Vec<Column<Row<InvocationId>>> {
 fn status_columns() -> Vec<Column<Row<InvocationId>>> {
     let mut columns = vec![partition_key()];
     columns.extend(object());
-    columns.push(Column::new("invocation_id", Ty::Text, |row: &Row<InvocationId>| row.value.to_string().into()));
+    columns.push(Column::new("invocation_id", Ty::Text, |row: &Row<InvocationId>| row.value.into()));
     columns.push(scope());
     columns
 }
@@ -231,9 +260,9 @@ fn lock_columns() -> Vec<Column<Row<InvocationId>>> {
     vec![
         partition_key(),
         scope(),
-        Column::new("lock_name", Ty::Text, |row| format!("{}/{}", row.service, row.key).into()),
+        Column::new("lock_name", Ty::Text, |row| format!("{}/{}", row.service(), row.key()).into()),
         // Not stored; `running_at` of the holder is the same.
         Column::null("acquired_at", Ty::Time),
-        Column::new("acquired_by", Ty::Text, |row| row.value.to_string().into()),
+        Column::new("acquired_by", Ty::Text, |row| row.value.into()),
     ]
 }

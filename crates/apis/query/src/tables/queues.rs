@@ -9,7 +9,8 @@ use abide_partition_client::concurrency::{FullLevel, QueueState};
 use crate::column::{Column, Ty};
 use crate::guard::Guard;
 use crate::json;
-use crate::provider::{LocalTable, Tables};
+use crate::local::LocalTable;
+use crate::provider::Tables;
 use crate::source::{Sources, UserLimit};
 
 pub(super) fn add(tables: &mut Tables, sources: &Sources) {

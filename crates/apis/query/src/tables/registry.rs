@@ -8,7 +8,8 @@ use abide_types::{DeploymentId, ServiceKind};
 
 use crate::column::{Column, Ty};
 use crate::guard::Guard;
-use crate::provider::{LocalTable, Tables};
+use crate::local::LocalTable;
+use crate::provider::Tables;
 use crate::source::{Rule, Sources};
 
 struct Service {

@@ -8,7 +8,8 @@ use abide_types::{InvocationId, PartitionKey};
 
 use crate::column::{Column, Ty, at};
 use crate::guard::Guard;
-use crate::provider::{LocalTable, Tables};
+use crate::local::LocalTable;
+use crate::provider::Tables;
 use crate::source::Sources;
 use crate::tables::cluster::rows;
 use crate::tables::invocations::failure_text;

@@ -13,7 +13,8 @@ use prost::Message as _;
 use crate::column::{Column, Ty};
 use crate::guard::Guard;
 use crate::lookup::{KeyShape, Lookup};
-use crate::provider::{Definition, PartitionTable, Tables, malformed};
+use crate::provider::{PartitionTable, Tables, malformed};
+use crate::reader::Definition;
 use crate::source::Sources;
 
 /// The end of the year 9999. Later times cannot be shown, and mean "never".
@@ -37,6 +38,7 @@ pub(super) fn add(tables: &mut Tables, sources: &Sources) {
         read,
         guard: Guard::Row(is_visible),
         is_view: false,
+        ranked_id: None,
     };
     let table = PartitionTable::new(definition, sources.clone());
     tables.insert("sys_stream", Arc::new(table));

@@ -9,16 +9,19 @@ use abide_access::{Handler, Visible};
 use abide_partition_client::scan::{ScanPage, ScanRequest};
 use abide_schema::Schema;
 use abide_service_protocol::legacy;
+use abide_state_machine::Ending;
 use abide_state_machine::keys::{self, Table};
-use abide_state_machine::proto::{Status, outcome::Outcome};
-use abide_types::{HandlerKind, PartitionId, QueueId};
+use abide_state_machine::proto::{Failure, HandlerKind, Status};
+use abide_types::{PartitionId, QueueId};
 
 use crate::column::{Cell, Column, Ty, at};
 use crate::guard::Guard;
+use crate::local::LocalTable;
 use crate::lookup::{KeyShape, Lookup};
-use crate::provider::{Definition, LocalTable, PAGE_BYTES, PAGE_ROWS, PartitionTable, Tables};
+use crate::provider::{PartitionTable, Tables};
+use crate::reader::{Definition, PAGE_BYTES, PAGE_ROWS};
 use crate::source::Sources;
-use crate::tables::invocations::{self, Row, canonical_id, partition_key, pinned};
+use crate::tables::invocations::{self, Row, canonical_id, failure_of, partition_key, pinned};
 
 pub(super) fn add(tables: &mut Tables, sources: &Sources) {
     let lookup = |id, queue| Lookup {
@@ -34,6 +37,7 @@ pub(super) fn add(tables: &mut Tables, sources: &Sources) {
         read,
         guard: Guard::Row(invocations::is_visible),
         is_view: false,
+        ranked_id: None,
     };
     let table = PartitionTable::new(definition, sources.clone());
     tables.insert("sys_vqueues", Arc::new(table));
@@ -43,6 +47,7 @@ pub(super) fn add(tables: &mut Tables, sources: &Sources) {
         read,
         guard: Guard::Row(invocations::is_visible),
         is_view: false,
+        ranked_id: None,
     };
     let table = PartitionTable::new(definition, sources.clone());
     tables.insert("sys_vqueue_entry_status", Arc::new(table));
@@ -53,7 +58,7 @@ pub(super) fn add(tables: &mut Tables, sources: &Sources) {
 
 fn read(page: ScanPage, schema: &Arc<Schema>) -> Result<Vec<Row>, String> {
     let mut rows = invocations::read(page, schema)?;
-    rows.retain(|row| row.invocation.concurrency_scope.is_some());
+    rows.retain(|row| row.invocation.scope().is_some());
     Ok(rows)
 }
 
@@ -62,7 +67,7 @@ fn is_running(row: &Row) -> bool {
 }
 
 fn stage(row: &Row) -> &'static str {
-    match row.invocation.status() {
+    match row.invocation.status {
         Status::Invoked if is_running(row) => "running",
         Status::Invoked | Status::Scheduled | Status::Inboxed => "inbox",
         Status::Suspended => "suspended",
@@ -71,19 +76,23 @@ fn stage(row: &Row) -> &'static str {
     }
 }
 
-fn status(row: &Row) -> &'static str {
-    match (row.invocation.status(), row.completed()) {
-        (Status::Completed, Some(Outcome::Success(_))) => "succeeded",
-        (Status::Completed, Some(Outcome::Failure(failure))) => match (failure.code, failure.message.as_str()) {
-            legacy::KILLED => "killed",
-            legacy::CANCELED => "cancelled",
-            _ => "failed",
-        },
-        (Status::Completed, None) => "unknown",
-        (Status::Scheduled, _) => "scheduled",
-        _ if next_retry(row).is_some() => "backing-off",
-        _ if row.first_attempt_at() > 0 => "started",
-        _ => "new",
+fn status(row: &Row) -> Cell<'_> {
+    match (row.invocation.status, row.invocation.ending) {
+        (Status::Completed, Some(Ending::Success)) => "succeeded".into(),
+        (Status::Completed, Some(Ending::Failure)) => row.cell(|whole| failure_of(whole).map(status_after)),
+        (Status::Completed, None) => "unknown".into(),
+        (Status::Scheduled, _) => "scheduled".into(),
+        _ if next_retry(row).is_some() => "backing-off".into(),
+        _ if row.first_attempt_at() > 0 => "started".into(),
+        _ => "new".into(),
+    }
+}
+
+fn status_after(failure: &Failure) -> &str {
+    match (failure.code, failure.message.as_str()) {
+        legacy::KILLED => "killed",
+        legacy::CANCELED => "cancelled",
+        _ => "failed",
     }
 }
 
@@ -120,20 +129,20 @@ fn queue(name: &'static str) -> Column<Row> {
 }
 
 fn entry_id() -> Column<Row> {
-    Column::new("entry_id", Ty::Text, |row| row.id.to_string().into())
+    Column::new("entry_id", Ty::Text, |row| row.id.into())
 }
 
 fn stage_columns() -> [Column<Row>; 3] {
     [
         Column::live("stage", Ty::Text, |row| stage(row).into()),
-        Column::live("status", Ty::Text, |row| status(row).into()),
+        Column::live("status", Ty::Text, status),
         Column::new("has_lock", Ty::Bool, |row| has_lock(row).into()),
     ]
 }
 
 fn has_lock(row: &Row) -> bool {
-    row.target.handler_kind == HandlerKind::Exclusive
-        && matches!(row.invocation.status(), Status::Invoked | Status::Suspended | Status::Paused)
+    row.invocation.handler_kind == HandlerKind::Exclusive
+        && matches!(row.invocation.status, Status::Invoked | Status::Suspended | Status::Paused)
 }
 
 fn sequence_number() -> Column<Row> {
@@ -264,10 +273,9 @@ impl Queue {
     fn add(&mut self, row: &Row) {
         let invocation = &row.invocation;
         if self.service.is_none() {
-            let concurrency_scope = invocation.concurrency_scope.as_deref();
-            self.service = Some(row.target.service.clone());
-            self.scope = concurrency_scope.map(|scoped| scoped.scope.clone());
-            self.limit_key = concurrency_scope.and_then(|scoped| scoped.limit_key.clone());
+            self.service = Some(invocation.service().to_owned());
+            self.scope = invocation.scope().map(str::to_owned);
+            self.limit_key = invocation.limit_key().map(str::to_owned);
             self.created_at = invocation.created_at;
         }
         self.created_at = self.created_at.min(invocation.created_at);

@@ -7,6 +7,13 @@ use crate::fixture::{Sql, sql};
 
 /// The rows of the fixture for the owner of a token with one grant.
 async fn sql_for(grant: &str) -> Sql {
+    let mut sql = sql();
+    sql.visible = visible_to(grant).await;
+    sql
+}
+
+/// What the owner of a token with one grant may read.
+pub(crate) async fn visible_to(grant: &str) -> Visible {
     let grant: Grant = grant.parse().unwrap();
     let mut tokens = Tokens::default();
     let secret = tokens.create("alice", [grant], 0, None).unwrap();
@@ -15,9 +22,7 @@ async fn sql_for(grant: &str) -> Sql {
     let request = http::Request::builder().header("authorization", format!("Bearer {secret}"));
     let (request, ()) = request.body(()).unwrap().into_parts();
     let sender = access.identify(&request, abide_access::PortKind::Control, None, None).await;
-    let mut sql = sql();
-    sql.visible = access.visible_to(&sender);
-    sql
+    access.visible_to(&sender)
 }
 
 #[tokio::test]

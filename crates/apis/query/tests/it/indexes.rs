@@ -116,6 +116,24 @@ async fn counts_of_a_large_partition_need_no_scan() {
 }
 
 #[tokio::test]
+async fn counts_that_could_include_expired_invocations_are_not_used() {
+    let sql = sql_with_a_large_partition();
+    sql.partitions.begin_expiry();
+    let all = usize::from(PARTITIONS);
+    assert_eq!(ask(&sql, "select count(*) as k from sys_invocation").await, (json!([9000]), all));
+    let unfinished = "select count(*) as k from sys_invocation where status != 'completed'";
+    assert_eq!(ask(&sql, unfinished).await, (json!([100]), all - 1));
+}
+
+#[tokio::test]
+async fn a_target_is_looked_up_by_its_key() {
+    let sql = crate::fixture::sql();
+    let text = "select count(*) as k from sys_invocation where target = 'Counter/k1/add' and scope is null";
+    assert_eq!(ask(&sql, text).await, (json!([2]), 0));
+    assert_eq!(sql.partitions(text).await, 1);
+}
+
+#[tokio::test]
 async fn only_queries_that_use_large_values_read_them() {
     let sql = crate::fixture::sql();
     for (text, value_bytes_max) in [

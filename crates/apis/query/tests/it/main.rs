@@ -13,6 +13,7 @@ mod instances;
 mod schedules;
 mod scoped;
 mod sizes;
+mod tuned;
 mod ui;
 
 use std::time::Duration;

@@ -1,0 +1,181 @@
+//! Random queries and lists return the same with the indexes of real leaders as with a plain scan, also while
+//! invocations expire, after a failover, and with the token of a tenant.
+
+use std::time::Duration;
+
+use abide_test_cluster::observe::{eventually, require};
+use abide_test_cluster::{Cluster, Language, Options, Services};
+use futures::{StreamExt as _, stream};
+use http::Method;
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom as _;
+use rand::{RngExt as _, SeedableRng as _};
+use serde_json::{Value, json};
+
+const SEED: u64 = 1;
+const CALLS: usize = 2400;
+/// That of the object. Its calls expire at the pace at which they were made.
+const RETENTION: &str = "6s";
+const COMPARISONS_MIN: usize = 20;
+
+const CONDITIONS: [&str; 9] = [
+    "true",
+    "target_service_name = 'RustStore'",
+    "target_handler_name = 'echo'",
+    "target = 'RustStore/k7/add'",
+    "status = 'completed'",
+    "status != 'completed'",
+    "completion_result = 'failure'",
+    "completion_failure like '%7'",
+    "scope = 'acme'",
+];
+const ORDERS: [&str; 6] = [
+    "created_at desc",
+    "created_at",
+    "modified_at desc",
+    "completed_at desc nulls last",
+    "completed_at - created_at desc",
+    "completed_at - coalesce(scheduled_start_at, created_at) desc nulls last",
+];
+/// Neither a condition nor an order can be moved below a limit.
+const PLAIN: &str = "(select id, target, target_service_name, target_handler_name, scope, status, completion_result, \
+    completion_failure, created_at, modified_at, scheduled_start_at, completed_at from sys_invocation limit 1000000)";
+
+struct Trial {
+    cluster: Cluster,
+    random: StdRng,
+    tenant_token: String,
+}
+
+impl Trial {
+    async fn make_calls(&mut self) {
+        let call = |number: usize| {
+            let scope = if self.random.random_ratio(1, 4) { "restate/scope/acme" } else { "restate" };
+            match self.random.random_range(0..40) {
+                0 => (format!("{scope}/send/RustBasics/nap?delay=1h"), json!(1)),
+                1..3 => (
+                    format!("{scope}/call/RustBasics/fail_terminal"),
+                    json!({"code": 500, "message": number.to_string()}),
+                ),
+                3..16 => (format!("{scope}/call/RustBasics/echo"), json!("text")),
+                _ => (format!("RustStore/k{}/add", number % 200), json!(1)),
+            }
+        };
+        let calls: Vec<_> = (0..CALLS).map(call).collect();
+        let cluster = &self.cluster;
+        let answers = stream::iter(calls).enumerate().for_each_concurrent(32, async |(number, (path, input))| {
+            let answer = cluster.call(number % 3, &path, &input).await;
+            assert_eq!(answer.status.is_success(), !path.ends_with("fail_terminal"), "{path}: {}", answer.text());
+        });
+        answers.await;
+    }
+
+    async fn ask(&self, method: Method, path: &str, body: String, as_tenant: bool) -> Value {
+        let authorization = format!("Bearer {}", self.tenant_token);
+        let mut headers = vec![("accept", "application/json"), ("content-type", "application/json")];
+        headers.extend(as_tenant.then_some(("authorization", &*authorization)));
+        let url = format!("{}{path}", self.cluster.admin(0));
+        self.cluster.api().request(method, &url, &headers, body).await.unwrap().expect_success()
+    }
+
+    async fn rows(&self, query: String, as_tenant: bool) -> Value {
+        let mut answer = self.ask(Method::POST, "/query", json!({ "query": query }).to_string(), as_tenant).await;
+        assert_eq!(answer["error"], Value::Null, "{query}");
+        answer["rows"].take()
+    }
+
+    async fn count(&self, condition: &str) -> u64 {
+        let query = format!("select count(*) as n from {PLAIN} where {condition}");
+        self.rows(query, false).await[0]["n"].as_u64().unwrap()
+    }
+
+    /// Compares one random query with a plain scan. Returns `false` if its right result has changed meanwhile. No
+    /// invocation begins, so two equal results of scans are also the result at each time between them.
+    async fn compare_query(&mut self) -> bool {
+        let as_tenant = self.random.random_ratio(1, 3);
+        let condition = *CONDITIONS.choose(&mut self.random).unwrap();
+        let order = *ORDERS.choose(&mut self.random).unwrap();
+        let limit = *[1, 5, 40, 10_000].choose(&mut self.random).unwrap();
+        let query =
+            |from| format!("select id, status from {from} where {condition} order by {order}, id limit {limit}");
+        let before = self.rows(query(PLAIN), as_tenant).await;
+        let tuned = self.rows(query("sys_invocation"), as_tenant).await;
+        let is_steady = before == self.rows(query(PLAIN), as_tenant).await;
+        assert!(
+            !is_steady || tuned == before,
+            "{}, as a tenant: {as_tenant}\n{tuned}\n{before}",
+            query("sys_invocation")
+        );
+        is_steady
+    }
+
+    /// The same for a list of the admin API, which uses the rankings only if it need not count.
+    async fn compare_list(&mut self) -> bool {
+        let as_tenant = self.random.random_ratio(1, 3);
+        let filter = *["status=failed", "handler=echo", "status=unfinished", "service=RustStore"]
+            .choose(&mut self.random)
+            .unwrap();
+        let list = async |counts: bool| {
+            let path = format!("/api/v1/invocations?{filter}&limit=5&count={counts}");
+            self.ask(Method::GET, &path, String::new(), as_tenant).await["invocations"].take()
+        };
+        let before = list(true).await;
+        let tuned = list(false).await;
+        let is_steady = before == list(true).await;
+        assert!(!is_steady || tuned == before, "{filter}, as a tenant: {as_tenant}\n{tuned}\n{before}");
+        is_steady
+    }
+
+    /// A count lies between those of the scans before and after it.
+    async fn compare_count(&self) {
+        let before = self.count("true").await;
+        let counted = self.rows("select count(*) as n from sys_invocation".to_owned(), false).await;
+        let counted = counted[0]["n"].as_u64().unwrap();
+        assert!((self.count("true").await..=before).contains(&counted), "{counted} after {before}");
+    }
+
+    async fn compare_some(&mut self) -> usize {
+        self.compare_count().await;
+        usize::from(self.compare_query().await) + usize::from(self.compare_list().await)
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn indexes_return_the_rows_of_a_plain_scan() {
+    let services = Services::start(Language::Rust).await;
+    let cluster = Cluster::start(3, Options::small().with_partitions(1)).await;
+    cluster.register(&services.uri()).await;
+    for (service, retention) in [("RustStore", RETENTION), ("RustBasics", "1h")] {
+        let settings = json!({ "idempotency_retention": retention, "journal_retention": retention });
+        cluster.configure(Method::PATCH, &format!("/services/{service}"), &settings).await;
+    }
+    let created = cluster.tool(0, &["access", "token", "create", "acme", "--grant", "viewer in acme"]).await;
+    let mut trial =
+        Trial { cluster, random: StdRng::seed_from_u64(SEED), tenant_token: created.stdout.trim().to_owned() };
+    eventually("the token", async || {
+        let url = format!("{}/api/v1/invocations", trial.cluster.admin(0));
+        let authorization = format!("Bearer {}", trial.tenant_token);
+        let answer = trial.cluster.api().request(Method::GET, &url, &[("authorization", &authorization)], "").await;
+        require(answer.is_ok_and(|answer| answer.status.is_success()), "the token is unknown")
+    })
+    .await;
+    trial.make_calls().await;
+
+    let mut compared = 0;
+    while compared < COMPARISONS_MIN || trial.count("target_service_name = 'RustStore'").await > 0 {
+        compared += trial.compare_some().await;
+    }
+    let of_tenant = trial.rows("select distinct scope from sys_invocation".to_owned(), true).await;
+    assert_eq!(of_tenant, json!([{ "scope": "acme" }]));
+
+    // A new leader has to rank what its predecessor has completed.
+    let leader = trial.cluster.leader_of(0).await.node;
+    trial.cluster.kill_and_restart(leader).await;
+    let comparisons = async {
+        let mut compared = 0;
+        while compared < COMPARISONS_MIN {
+            compared += trial.compare_some().await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(120), comparisons).await.unwrap();
+}
