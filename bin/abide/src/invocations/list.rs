@@ -90,17 +90,20 @@ async fn holds(server: &Server, found: &[SummarizedInvocation]) -> BTreeMap<Stri
 
 /// Notes if there are more than `limit`.
 async fn find(server: &Server, filter: &cli::Filter, limit: usize) -> Result<Vec<SummarizedInvocation>, Failure> {
-    let (found, count) = match remembered(server, filter, limit).await? {
+    let remembered = remembered(server, filter, limit).await?;
+    let is_incomplete = remembered.as_ref().is_some_and(|(_, count)| count.is_none());
+    let (found, count) = match remembered {
         Some(found) => found,
         None => search::newest(server, filter, limit).await?,
     };
     let shown = found.len();
     match count {
-        None => note!("the list is incomplete: the server has just started, or a partition is down"),
+        _ if is_incomplete => note!("the list is incomplete: the server has just started, or a partition is down"),
         Some(count) if (shown as u64) < count => {
             note!("showing {shown} of {count} invocations; use `--limit` or more conditions")
         }
-        Some(_) => {}
+        None if shown == limit => note!("showing the newest {shown}; for others, use `--limit` or more conditions"),
+        _ => {}
     }
     Ok(found)
 }

@@ -47,14 +47,15 @@ async fn get(server: &Server, filter: &Filter, more: &[(&str, Option<&str>)]) ->
     Ok(found)
 }
 
-/// The newest matches, and the number of all.
+/// The newest matches, and the number of all if the server has had to read them.
 pub(super) async fn newest(
     server: &Server,
     filter: &Filter,
     limit: usize,
 ) -> Result<(Vec<SummarizedInvocation>, Option<u64>), Failure> {
     let size = limit.min(PAGE).to_string();
-    let mut found = get(server, filter, &[("limit", Some(&size))]).await?;
+    let counts = (limit > PAGE).to_string();
+    let mut found = get(server, filter, &[("limit", Some(&size)), ("count", Some(&counts))]).await?;
     if limit > PAGE && found.count > Some(PAGE as u64) {
         // Only the order of the ids has pages.
         found.invocations.clear();

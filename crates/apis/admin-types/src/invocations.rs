@@ -68,7 +68,7 @@ pub struct SummarizedInvocation {
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct InvocationSearch {
     pub invocations: Vec<FoundInvocation>,
-    /// The number of all matches. Null with the order `id`.
+    /// The number of all matches. Null with the order `id`, and if they were not counted.
     #[schema(required = true)]
     pub count: Option<u64>,
     /// Always true: a search that cannot read all partitions fails.

@@ -1,12 +1,13 @@
 //! Finds invocations by a name, a status, a handler or a deployment.
 //!
-//! A name is looked up in the indexes of each partition. Without one, all rows are read. Start at
-//! [`search_newest`].
+//! A name is looked up in the indexes of each partition, and so are unfinished and failed invocations. Otherwise all
+//! rows are read, unless [`newest_ranked`] finds the first matches. Start at [`search_newest`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{ControlFlow, Range};
 
 use abide_partition_client::api::{InvocationStatus, MayRead, Outcome};
+use abide_partition_client::ranking::{Ranked, Ranking, RankingRequest};
 use abide_partition_client::rows::{described_page_of, only_key, page_of};
 use abide_partition_client::scan::{ScanError, ScanRequest, ScanRow};
 use abide_partition_client::summary::Listed;
@@ -106,6 +107,39 @@ pub async fn search_newest(
     Ok(all)
 }
 
+/// The newest `limit` matches that `may_read` allows, from the [rankings](abide_partition_client::ranking) of the
+/// leaders. It does not count the others. `None` if only [`search_newest`] can find them, or is faster.
+pub async fn newest_ranked(
+    client: &PartitionClient,
+    search: &Search,
+    may_read: MayRead<'_>,
+    limit: usize,
+) -> Result<Option<BTreeMap<Listed, Stored>>, ScanError> {
+    if search.name.is_some() || search.key.is_some() || search.scope.is_some() {
+        return Ok(None);
+    }
+    let ScanRequest { services, statuses, .. } = search.request(Vec::new());
+    let ranking = if search.status == Some(StatusFilter::Failed) { Ranking::LastFailed } else { Ranking::Newest };
+    let mut ranked = Ranked::new(client.clone(), RankingRequest { ranking, services, statuses, limit });
+    let now = Timestamp::from_system(abide_clock::times().expiry);
+    let mut newest = Newest::default();
+    while let Some(round) = ranked.next().await {
+        let reads = client
+            .ranges_of(&round.ids)
+            .map(|(partition, ranges)| client.stored(partition, search.request(ranges), now));
+        for stored in try_join_all(reads).await?.into_iter().flatten() {
+            if search.matches(&stored) && may_read(&stored.info) {
+                newest.add(stored, limit);
+            }
+        }
+        let last = newest.found.keys().next().filter(|_| newest.found.len() == limit);
+        if round.bound.is_none_or(|bound| last.is_some_and(|last| last.created_at.0 > bound)) {
+            return Ok(Some(newest.found));
+        }
+    }
+    Ok(None)
+}
+
 /// The first `limit` matches whose ids follow `after`, in the order of their ids.
 pub async fn search_page(
     client: &PartitionClient,
@@ -173,11 +207,7 @@ pub(crate) async fn visit_matches(
             None => None,
         };
         let (ranges, until) = indexed.unwrap_or_else(|| (vec![table.clone()], None));
-        let request = ScanRequest {
-            services: search.service.iter().cloned().collect(),
-            statuses: search.status.map(StatusFilter::stored).unwrap_or_default(),
-            ..described_page_of(between(ranges, from, until))
-        };
+        let request = search.request(between(ranges, from, until));
         let mut flow = ControlFlow::Continue(());
         if !request.ranges.is_empty() {
             client
@@ -264,6 +294,16 @@ fn between(ranges: Vec<Range<Bytes>>, after: Option<InvocationId>, until: Option
 }
 
 impl Search {
+    /// A request for the rows in `ranges` that can match.
+    fn request(&self, ranges: Vec<Range<Bytes>>) -> ScanRequest {
+        ScanRequest {
+            services: self.service.iter().cloned().collect(),
+            statuses: self.status.map(StatusFilter::stored).unwrap_or_default(),
+            only_failures: self.status == Some(StatusFilter::Failed) || self.incident.is_some(),
+            ..described_page_of(ranges)
+        }
+    }
+
     /// Whether an invocation meets all conditions.
     pub fn matches(&self, stored: &Stored) -> bool {
         let info = &stored.info;

@@ -19,7 +19,7 @@ use axum::Extension;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
-use futures::{StreamExt as _, TryStreamExt as _, stream};
+use futures::{StreamExt as _, stream};
 use http::StatusCode;
 use serde::de::{Error, Visitor};
 use serde::{Deserialize, Deserializer};
@@ -40,8 +40,10 @@ use crate::openapi::responses::{BadRequest, Conflict, InvalidJson};
 use crate::permission::{Policy, Subject};
 use crate::request::{Json, Warnings};
 
-/// Concurrent operations of one batch.
-const BATCH_CONCURRENCY: usize = 32;
+/// Concurrent operations of one batch. Those of one partition share a record and its sync.
+const BATCH_CONCURRENCY: usize = 512;
+/// The same for operations that read a whole journal.
+const JOURNAL_CONCURRENCY: usize = 32;
 
 #[derive(OpenApi)]
 #[openapi(paths(batch))]
@@ -143,7 +145,7 @@ async fn batch(
         BatchOperation::Purge => operate(context, sender, ids, Operation::Purge).await,
         BatchOperation::PurgeJournal => operate(context, sender, ids, Operation::PurgeJournal).await,
         BatchOperation::Dismiss => {
-            let dismissed = each(vec![ids], |id| async move {
+            let dismissed = each(vec![ids], BATCH_CONCURRENCY, |id| async move {
                 check(context, sender, id).await?;
                 dismiss_one(context, sender, id).await?;
                 Ok(Some(Succeeded::Id(id.to_string())))
@@ -152,7 +154,7 @@ async fn batch(
         }
         BatchOperation::RestartAsNew => {
             let deployment = in_body(deployment, DeploymentChoice::Latest)?;
-            let restarted = each(vec![ids], |id| async move {
+            let restarted = each(vec![ids], JOURNAL_CONCURRENCY, |id| async move {
                 check(context, sender, id).await?;
                 let new = restart_one(context, id, RestartOptions::on(deployment)).await?;
                 audit(context, sender, id, accepted);
@@ -225,7 +227,7 @@ async fn operate(
     for id in ids {
         waves.entry(ranks.get(&id).copied()).or_default().push(id);
     }
-    let operated = each(waves.into_values().collect(), |id| async move {
+    let operated = each(waves.into_values().collect(), BATCH_CONCURRENCY, |id| async move {
         check(context, sender, id).await?;
         planner.let_callees_end(ranks.get(&id).copied().unwrap_or(0)).await;
         let outcome = context.engine.operate(id, operation).await?;
@@ -240,7 +242,11 @@ async fn operate(
 
 /// Applies `operate` to each invocation, one wave after the other, and reports which succeeded. `None` means that it
 /// has spared the invocation.
-async fn each<F>(waves: Vec<Vec<InvocationId>>, operate: impl Fn(InvocationId) -> F) -> BatchOperationResult
+async fn each<F>(
+    waves: Vec<Vec<InvocationId>>,
+    concurrency: usize,
+    operate: impl Fn(InvocationId) -> F,
+) -> BatchOperationResult
 where
     F: Future<Output = Result<Option<Succeeded>, AdminError>>,
 {
@@ -250,7 +256,7 @@ where
             let done = operate(id);
             async move { (id, done.await) }
         });
-        results.extend(wave.buffered(BATCH_CONCURRENCY).collect::<Vec<_>>().await);
+        results.extend(wave.buffered(concurrency).collect::<Vec<_>>().await);
     }
     report(results)
 }
@@ -274,8 +280,7 @@ fn report(results: Results) -> BatchOperationResult {
 /// The order in which invocations have to end.
 async fn rank(planner: &Planner<'_>, ids: &[InvocationId]) -> Result<BTreeMap<InvocationId, u64>, AdminError> {
     let named: BTreeSet<_> = ids.iter().copied().collect();
-    let rows = stream::iter(named.clone()).map(|id| planner.read(id)).buffered(BATCH_CONCURRENCY);
-    let found = rows.try_collect::<Vec<_>>().await?.into_iter().flatten().collect();
+    let found = planner.read_all(ids).await?;
     Ok(planner.order(found, &|stored: &Stored| named.contains(&stored.info.id)).await?)
 }
 
@@ -341,7 +346,8 @@ async fn resume(
     replays: Option<&PlannedReplays<'_>>,
 ) -> BatchOperationResult {
     let planner = &planner_for(context, &|_| true, asked.clone());
-    let resumed = each(vec![ids], |id| async move {
+    let concurrency = if replays.is_some() { JOURNAL_CONCURRENCY } else { BATCH_CONCURRENCY };
+    let resumed = each(vec![ids], concurrency, |id| async move {
         check(context, sender, id).await?;
         if let Some(replays) = replays {
             check_journal(context, planner, replays, id).await?;

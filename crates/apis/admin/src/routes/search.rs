@@ -7,7 +7,7 @@ use std::sync::Arc;
 use abide_admin_types::invocations::{FoundInvocation, InvocationSearch};
 use abide_input::time::Direction;
 use abide_inspection::incidents::incident_of;
-use abide_inspection::search::{Search, StatusFilter, search_newest, search_page};
+use abide_inspection::search::{Search, StatusFilter, newest_ranked, search_newest, search_page};
 use abide_partition_client::Stored;
 use abide_partition_client::api::InvocationInfo;
 use abide_types::{InvocationId, Timestamp};
@@ -70,6 +70,9 @@ pub(super) struct SearchQuery {
     #[serde(default)]
     #[param(inline)]
     order: Order,
+    /// With `false`, the order `newest` counts the matches only if it has to read all of them.
+    #[param(default = true)]
+    count: Option<bool>,
     /// With the order `id`: `next` of the last response.
     after: Option<String>,
     /// Has no effect: each search is exact.
@@ -111,7 +114,8 @@ enum Order {
 
 /// Search invocations
 ///
-/// `q`, `key` and `scope` use indexes. Without them, a search reads all stored invocations.
+/// `q`, `key`, `scope`, `incident`, and each status except `succeeded` and `completed` use indexes. Without them, a search
+/// reads all stored invocations, unless `count` is false.
 #[utoipa::path(
     get, path = "/api/v1/invocations", operation_id = "search_invocations", tag = "invocation",
     params(SearchQuery),
@@ -131,6 +135,10 @@ async fn search(
         let last = page.last().filter(|_| page.len() == limit);
         let next = last.map(|last| last.info.id.to_string());
         (page, None, next)
+    } else if query.count == Some(false)
+        && let Some(found) = newest_ranked(partitions, &search, &may_read, limit).await?
+    {
+        (found.into_values().rev().collect(), None, None)
     } else {
         let newest = search_newest(partitions, &search, &may_read, limit).await?;
         let page = newest.found.into_values().rev().collect();

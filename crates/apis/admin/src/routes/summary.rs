@@ -92,8 +92,7 @@ async fn summary(
         before: query.before.as_deref().filter(|before| !before.is_empty()).map(parse_position).transpose()?,
         limit: query.limit.unwrap_or(LIMIT_DEFAULT).min(LIMIT_MAX),
         oldest_first: query.order == Order::Oldest,
-        lists_invoked: false,
-        counts_troubles: false,
+        ..SummaryFilter::default()
     };
     let summary = if visible.is_limited() {
         summarize_visible(&context, &filter, &visible).await?

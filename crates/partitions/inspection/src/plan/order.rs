@@ -5,6 +5,7 @@
 //! - A caller ends before the callee that it awaits. It would otherwise take the callee's end for a failure, and react.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use abide_partition_client::Stored;
@@ -13,10 +14,13 @@ use abide_partition_client::scan::ScanError;
 use abide_types::{HandlerKind, InvocationId};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
+use super::member::TreeMember;
 use super::obstacle::DEPTH_MAX;
 use super::planner::{CONCURRENCY, IsMatch, Planner};
 use super::steps::Kind;
 
+/// The most partitions whose journals are read at a time.
+const PARTITIONS_MAX: usize = 4;
 /// The ranks of one wave.
 const RANKS: u64 = 1 + DEPTH_MAX as u64;
 /// The wave of the invocations that neither wait nor have a callee that waits. No chain holds enough keys to reach it.
@@ -50,7 +54,13 @@ impl Planner<'_> {
         matches: Vec<Stored>,
         is_match: IsMatch<'_>,
     ) -> Result<BTreeMap<InvocationId, u64>, ScanError> {
-        let mut chains = stream::iter(matches).map(|stored| self.chain(stored, is_match)).buffered(CONCURRENCY);
+        let mut by_partition = BTreeMap::<_, Vec<_>>::new();
+        for stored in matches {
+            by_partition.entry(stored.info.partition).or_default().push(stored);
+        }
+        let members = stream::iter(by_partition).map(|(partition, found)| self.members(partition, found));
+        let members = members.buffered(PARTITIONS_MAX).map_ok(|members| stream::iter(members).map(Ok)).try_flatten();
+        let mut chains = members.map_ok(|member| self.chain(member, is_match)).try_buffered(CONCURRENCY);
         let mut ranks = BTreeMap::new();
         while let Some((wave, chain)) = chains.try_next().await? {
             for (rank, id) in (wave * RANKS..).zip(chain.into_iter().rev()) {
@@ -62,12 +72,12 @@ impl Planner<'_> {
 
     /// The most urgent wave among an invocation and its callees, which end with it even if they do not match.
     /// `keys` is the number of keys that it and its callers hold.
-    async fn wave(&self, found: &Stored, keys: u64, has_callers: bool) -> Result<u64, ScanError> {
-        let mut wave = wave_of(found, keys, has_callers);
-        let mut open = vec![(found.clone(), keys)];
+    async fn wave(&self, found: TreeMember, keys: u64, has_callers: bool) -> Result<u64, ScanError> {
+        let mut wave = wave_of(&found.stored, keys, has_callers);
+        let mut open = vec![(Arc::new(found), keys)];
         let mut reads = 0..DEPTH_MAX;
         while let Some((caller, keys)) = open.pop().filter(|_| wave > 1) {
-            for step in self.member(caller).await?.steps.unfinished.values() {
+            for step in caller.steps.unfinished.values() {
                 if let Kind::Call(id) = step.kind
                     && step.failure.is_none()
                     && reads.next().is_some()
@@ -78,7 +88,7 @@ impl Planner<'_> {
                         wave = wave.min(wave_of(&callee, keys, true));
                         self.waiting.lock().await.entry(wave).or_default().push(id);
                     }
-                    open.push((callee, keys));
+                    open.push((self.member(callee).await?, keys));
                 }
             }
         }
@@ -86,10 +96,10 @@ impl Planner<'_> {
     }
 
     /// The wave of an invocation, and its id followed by those of the matches that wait for it.
-    async fn chain(&self, found: Stored, is_match: IsMatch<'_>) -> Result<(u64, Vec<InvocationId>), ScanError> {
-        let mut callee = found.clone();
-        let mut chain = vec![found.info.id];
-        let mut keys = keys_of(&found);
+    async fn chain(&self, found: TreeMember, is_match: IsMatch<'_>) -> Result<(u64, Vec<InvocationId>), ScanError> {
+        let mut callee = found.stored.clone();
+        let mut chain = vec![callee.info.id];
+        let mut keys = keys_of(&callee);
         for _ in 0..DEPTH_MAX {
             let Some(caller) = self.caller_of(&callee).await?.filter(|caller| caller.awaits(&callee)) else {
                 break;
@@ -100,7 +110,7 @@ impl Planner<'_> {
                 chain.push(callee.info.id);
             }
         }
-        Ok((self.wave(&found, keys, chain.len() > 1).await?, chain))
+        Ok((self.wave(found, keys, chain.len() > 1).await?, chain))
     }
 }
 

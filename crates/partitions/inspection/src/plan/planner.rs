@@ -9,7 +9,8 @@ use abide_partition_client::scan::{ScanError, ScanRequest};
 use abide_partition_client::{PartitionClient, Stored};
 use abide_state_machine::proto::Status;
 use abide_state_machine::{journal_expires_at, keys};
-use abide_types::{InvocationId, Timestamp};
+use abide_types::{InvocationId, PartitionId, Timestamp};
+use futures::future::try_join_all;
 use futures::lock::Mutex;
 
 use super::member::{TreeMember, repair_id};
@@ -52,6 +53,13 @@ impl<'a> Planner<'a> {
         row.map_or(Ok(None), |row| Stored::read(partition, row, now()))
     }
 
+    /// Reads the rows of those of the invocations that exist, with one request for each partition.
+    pub async fn read_all(&self, ids: &[InvocationId]) -> Result<Vec<Stored>, ScanError> {
+        let read = |(partition, ranges)| self.client.stored(partition, described_page_of(ranges), now());
+        let found = try_join_all(self.client.ranges_of(ids).map(read)).await?;
+        Ok(found.into_iter().flatten().collect())
+    }
+
     /// Reads an invocation, or its last restart if it has any. Before version 10, only repairs can be found.
     pub async fn latest(&self, id: InvocationId) -> Result<Option<Stored>, ScanError> {
         self.follow(id, |old| InvocationId::from_bytes(&old.row.restarted_as).unwrap_or_else(|| repair_id(old))).await
@@ -69,22 +77,38 @@ impl<'a> Planner<'a> {
 
     /// Reads the journal of an invocation.
     pub(super) async fn member(&self, stored: Stored) -> Result<Arc<TreeMember>, ScanError> {
-        let id = stored.info.id;
-        let partition = stored.info.partition;
-        let row = &stored.row;
-        let mut steps = Steps::default();
-        let mut count = 0;
-        if row.journal_length > 0 && (row.status() != Status::Completed || now() < journal_expires_at(row)) {
-            let range = keys::journal(&id, 0)..keys::journal(&id, row.journal_length);
-            let request = ScanRequest { value_bytes_max: Some(0), ..page_of(vec![range]) };
+        let mut members = self.members(stored.info.partition, vec![stored]).await?;
+        Ok(Arc::new(members.pop().expect("each invocation becomes a member")))
+    }
+
+    /// Reads the journals of invocations of one partition together. Returns them in the order of their ids.
+    pub(super) async fn members(
+        &self,
+        partition: PartitionId,
+        invocations: Vec<Stored>,
+    ) -> Result<Vec<TreeMember>, ScanError> {
+        let unread = invocations.into_iter().map(|stored| (stored.info.id, (stored, Steps::default(), 0)));
+        let mut journals: BTreeMap<_, _> = unread.collect();
+        let kept = journals.iter().filter(|(_, (stored, ..))| has_entries(stored));
+        let ranges = kept.map(|(id, (stored, ..))| keys::journal(id, 0)..keys::journal(id, stored.row.journal_length));
+        let request = ScanRequest { value_bytes_max: Some(0), ..page_of(ranges.collect()) };
+        if !request.ranges.is_empty() {
             let visited = self.client.for_each_row(partition, request, |row| {
-                steps.add(&decode_entry(partition, row.value)?, self.client.service_keys());
-                count += 1;
+                if let Some((_, steps, count)) = keys::parse_journal(&row.key).and_then(|(id, _)| journals.get_mut(&id))
+                {
+                    steps.add(&decode_entry(partition, row.value)?, self.client.service_keys());
+                    *count += 1;
+                }
                 Ok(ControlFlow::Continue(()))
             });
             visited.await?;
         }
-        Ok(Arc::new(TreeMember { has_journal: count > 0 && count == row.journal_length, stored, steps }))
+        let member = |(stored, steps, count): (Stored, Steps, u32)| TreeMember {
+            has_journal: count > 0 && count == stored.row.journal_length,
+            stored,
+            steps,
+        };
+        Ok(journals.into_values().map(member).collect())
     }
 
     /// The invocation that has called or sent `callee`, or its last repair. `None` if there is none, or it has expired.
@@ -101,6 +125,10 @@ impl<'a> Planner<'a> {
         }
         Ok(caller.clone())
     }
+}
+
+fn has_entries(Stored { row, .. }: &Stored) -> bool {
+    row.journal_length > 0 && (row.status() != Status::Completed || now() < journal_expires_at(row))
 }
 
 pub(super) fn now() -> Timestamp {

@@ -25,6 +25,7 @@ async fn a_page_leads_to_the_next_one() {
         oldest_first: true,
         lists_invoked: false,
         counts_troubles: false,
+        ranking: None,
     };
     assert_eq!(asked, format!("{expected:?}"));
     for invalid in ["status=odd", "before=5", "before=x.y", "limit=x", "order=x"] {
