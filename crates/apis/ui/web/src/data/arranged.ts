@@ -7,15 +7,16 @@ import { type Summary, withBlockers } from "./invocations";
 import { type Among, andAmong, findCandidates, usePreviewed } from "./previewed";
 import { findNewest } from "./search";
 
-const epoch = (time: string) => `date_part('epoch', ${time})`;
-/** From when an invocation was due until its end, or until now. */
-const length = `${epoch("coalesce(completed_at, now())")} - ${epoch("coalesce(scheduled_start_at, created_at)")}`;
+const dueAt = "coalesce(scheduled_start_at, created_at)";
+const slowest = `and status = 'completed' order by completed_at - ${dueAt} desc`;
+const longestWaiting = `and status <> 'completed' order by ${dueAt}`;
 
+/** The ends of the queries whose rows follow each other. The server has an index for each of these simple orders. */
 const orders = {
-    newest: "created_at desc",
-    oldest: "created_at",
-    slowest: `status <> 'completed', ${length} desc`,
-    waiting: `status = 'completed', ${length} desc`,
+    newest: ["order by created_at desc"],
+    oldest: ["order by created_at"],
+    slowest: [slowest, longestWaiting],
+    waiting: [longestWaiting, slowest],
 };
 
 export type Sort = keyof typeof orders;
@@ -68,12 +69,19 @@ export async function findArranged(
 ): Promise<Arranged> {
     const search = needsSearch(selection) && (await findNewest(criteriaOf(selection), maxRows, { signal, timeout }));
     const ids = search ? search.rows.map(({ id }) => id) : among;
-    const found = await rows<Summary>(
-        `select id, target, scope, status, created_at, modified_at, scheduled_start_at, completed_at, retry_count, next_retry_at,
+    const byId = new Map<string, Summary>();
+    for (const order of orders[sort]) {
+        if (byId.size > maxRows) break;
+        const part = await rows<Summary>(
+            `select id, target, scope, status, created_at, modified_at, scheduled_start_at, completed_at, retry_count, next_retry_at,
  last_failure, completion_result, completion_failure, restarted_as from sys_invocation
- where ${conditionOf(selection)}${andAmong(ids)} order by ${orders[sort]} limit ${maxRows + 1}`,
-        { signal, timeout },
-    );
+ where ${conditionOf(selection)}${andAmong(ids)} ${order} limit ${maxRows + 1}`,
+            { signal, timeout },
+        );
+        // An invocation that completes between two queries is in both.
+        for (const row of part) byId.set(row.id, row);
+    }
+    const found = [...byId.values()];
     return {
         rows: await withBlockers(found.slice(0, maxRows), signal),
         isCut: found.length > maxRows,
