@@ -10,6 +10,8 @@ mod service;
 mod session;
 mod slots;
 
+use std::convert::Infallible;
+use std::future::pending;
 use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,8 +19,10 @@ use std::time::Duration;
 use abide_clock::{random, timeout};
 use abide_pacing::Backoff;
 use abide_rpc::Dialer;
-use futures::future::BoxFuture;
-use tokio::sync::Notify;
+use futures::FutureExt as _;
+use futures::future::{BoxFuture, join_all};
+use parking_lot::Mutex;
+use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -65,7 +69,7 @@ pub enum Event<'a> {
     Disconnected(&'a str, String),
 }
 
-/// Keeps a tunnel to the cluster open, and passes its requests to a program.
+/// Keeps a tunnel to the cluster open, or one to each node while it is busy, and passes their requests to a program.
 pub struct Runner {
     cluster: Arc<dyn Dialer>,
     service: Arc<Service>,
@@ -86,6 +90,8 @@ impl Runner {
             stopping,
             offers: Offers::new(),
             named: Notify::new(),
+            serving: Mutex::default(),
+            busy: Notify::new(),
             attempts: TaskTracker::new(),
             tasks: TaskTracker::new(),
         };
@@ -94,7 +100,24 @@ impl Runner {
 
     /// Connects, and connects again whenever the tunnel ends. Returns only if the cluster rejects the runner for good,
     /// with the reason. Open tunnels outlive this future.
-    pub async fn run(&self, mut on_event: impl FnMut(Event<'_>)) -> String {
+    pub async fn run(&self, on_event: impl FnMut(Event<'_>)) -> String {
+        let first_tunnel = watch::Sender::new(None);
+        // Only one holder can count the slots of a runner with a limit.
+        let addresses = self.service.key.addresses.iter().filter(|_| self.service.slots.is_none());
+        let shortcuts = join_all(addresses.map(|address| self.keep_shortcut(address, &first_tunnel)));
+        tokio::select! {
+            biased;
+            reason = self.keep_first_tunnel(on_event, &first_tunnel) => reason,
+            never = shortcuts.then(|_| pending::<Infallible>()) => match never {},
+        }
+    }
+
+    /// Keeps one tunnel open to any node, and sets `connected` to its address.
+    async fn keep_first_tunnel<'a>(
+        &'a self,
+        mut on_event: impl FnMut(Event<'_>),
+        connected: &watch::Sender<Option<&'a str>>,
+    ) -> String {
         let addresses = &self.service.key.addresses;
         let mut pauses = RETRY_AFTER;
         // Runners begin at different nodes, and one that is down delays no connection to the others.
@@ -103,12 +126,14 @@ impl Runner {
             for _ in 0..addresses.len() {
                 next = (next + 1) % addresses.len();
                 let address = &addresses[next];
-                let timed_out = |_| Err(Rejection::Temporary(format!("no answer within {CONNECT_TIMEOUT:?}")));
-                let reason = match timeout(CONNECT_TIMEOUT, self.connect(address)).await.unwrap_or_else(timed_out) {
+                let reason = match self.connect(address).await {
                     Ok(session) => {
                         on_event(Event::Connected(address));
                         pauses.reset();
-                        session.serve().await
+                        connected.send_replace(Some(address));
+                        let reason = session.serve().await;
+                        connected.send_replace(None);
+                        reason
                     }
                     Err(Rejection::Temporary(reason)) => reason,
                     Err(Rejection::Final(reason)) => return reason,
@@ -119,13 +144,30 @@ impl Runner {
         }
     }
 
+    /// Opens a further tunnel to `address` when the runner is busy, so that the attempts of that node pass through no
+    /// other. The first tunnel serves them meanwhile, so a failure is not reported.
+    async fn keep_shortcut(&self, address: &str, first_tunnel: &watch::Sender<Option<&str>>) -> Infallible {
+        let mut pauses = RETRY_AFTER;
+        loop {
+            self.service.busy.notified().await;
+            let is_useful = first_tunnel.borrow().is_some_and(|first| first != address);
+            if is_useful && let Ok(session) = self.connect(address).await {
+                pauses.reset();
+                session.serve().await;
+            }
+            pauses.wait().await;
+        }
+    }
+
     /// The future is boxed, so that the relay is compiled in this crate. The crate of the caller is not optimized.
     #[inline(never)]
     fn connect<'a>(&'a self, address: &'a str) -> BoxFuture<'a, Result<Session, Rejection>> {
-        Box::pin(async move {
+        let opened = async move {
             let stream = self.cluster.dial(address).await.map_err(|error| Rejection::Temporary(error.to_string()))?;
             Session::open(stream, Arc::clone(&self.service)).await
-        })
+        };
+        let timed_out = |_| Err(Rejection::Temporary(format!("no answer within {CONNECT_TIMEOUT:?}")));
+        Box::pin(async move { timeout(CONNECT_TIMEOUT, opened).await.unwrap_or_else(timed_out) })
     }
 
     /// Takes no further attempts, and waits for the running steps. The future of [`Self::run`] must be dropped first.

@@ -1,6 +1,7 @@
 //! Passes an attempt to the program, and looks after it if its leader or its tunnel is lost. Start at
 //! [`Service::forward`].
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::future::{pending, poll_fn};
 use std::pin::pin;
@@ -14,6 +15,7 @@ use futures::future::OptionFuture;
 use h2::RecvStream;
 use h2::server::SendResponse;
 use http::{Method, Request, StatusCode};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -36,6 +38,9 @@ const STOPPING_KEPT_FOR: Duration = Duration::from_secs(5);
 /// How long an unconfirmed result stays after it was sent. Its tunnel may have been silent, or its leader may die.
 const SENT_KEPT_FOR: Duration = Duration::from_secs(60);
 
+/// With fewer attempts at a time, a runner keeps one tunnel, because each tunnel takes memory of a node.
+const BUSY_ATTEMPTS: usize = 32;
+
 /// What the tunnels of a runner share.
 pub(super) struct Service {
     pub(super) key: ConnectKey,
@@ -48,6 +53,10 @@ pub(super) struct Service {
     pub(super) offers: Offers,
     /// Notified when the holder of a new tunnel knows the offers.
     pub(super) named: Notify,
+    /// The ids of the tunnels whose holders know the offers, and have not asked for another tunnel.
+    pub(super) serving: Mutex<BTreeSet<u64>>,
+    /// Notified when an attempt arrives beside [`BUSY_ATTEMPTS`] others.
+    pub(super) busy: Notify,
     /// The requests for the program, until their tails are no longer needed.
     pub(super) attempts: TaskTracker,
     /// The tunnels. Each ends after its last stream once the runner stops.
@@ -63,6 +72,9 @@ impl Service {
         request: Request<RecvStream>,
         respond: SendResponse<Bytes>,
     ) {
+        if self.attempts.len() >= BUSY_ATTEMPTS {
+            self.busy.notify_waiters();
+        }
         let _counted = self.attempts.token();
         let (mut head, body) = request.into_parts();
         let needs_slot = head.headers.remove(wire::CONTROL).is_none();

@@ -142,7 +142,12 @@ impl Tunnel {
         // Nodes up to 0.6 send no reason, because they have only one.
         let reason = if reason.is_empty() { "the node is stopping" } else { reason };
         let _ = self.replaced.try_send(reason.to_owned());
-        if !self.service.offers.is_empty() {
+        let has_other_tunnel = {
+            let mut serving = self.service.serving.lock();
+            serving.remove(&self.id);
+            !serving.is_empty()
+        };
+        if !self.service.offers.is_empty() && !has_other_tunnel {
             tokio::select! {
                 biased;
                 () = named => {}
@@ -167,6 +172,7 @@ impl Tunnel {
 
     async fn send_limits(&self, mut respond: SendResponse<Bytes>) -> Option<()> {
         // A holder asks for the limits after it has read the names of the attempts.
+        let _serving = Serving::begin(self);
         self.service.named.notify_waiters();
         let slots = self.service.slots.as_ref();
         let mut health = self.service.program.health();
@@ -182,5 +188,21 @@ impl Tunnel {
                 _ = health.changed() => {}
             }
         }
+    }
+}
+
+/// Keeps a tunnel in [`Service::serving`] until this is dropped.
+struct Serving<'a>(&'a Tunnel);
+
+impl<'a> Serving<'a> {
+    fn begin(tunnel: &'a Tunnel) -> Self {
+        tunnel.service.serving.lock().insert(tunnel.id);
+        Self(tunnel)
+    }
+}
+
+impl Drop for Serving<'_> {
+    fn drop(&mut self) {
+        self.0.service.serving.lock().remove(&self.0.id);
     }
 }

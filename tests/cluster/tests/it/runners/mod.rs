@@ -288,3 +288,29 @@ async fn calls_wait_for_a_runner_without_using_attempts() {
     assert!(runner.output().contains("rejects this runner: the token is not valid"), "{}", runner.output());
     farm.tunnels("ready", 0).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_busy_runner_has_a_tunnel_to_each_node_and_repeats_no_step_when_nodes_end() {
+    let mut farm = Farm::start(3, "").await;
+    let runner = farm.spawn("runner", &mut farm.run_command("render-v1", "http2 v1"));
+    farm.register(1).await;
+    let hold = farm.hold();
+    let mut jobs = farm.send(10, &hold.input()).await;
+    until_started(&runner, jobs.len()).await;
+    farm.tunnels("ready", 1).await;
+
+    jobs.extend(farm.send(50, &hold.input()).await);
+    farm.tunnels("ready", 3).await;
+    jobs.extend(farm.send(30, &hold.input()).await);
+    until_started(&runner, jobs.len()).await;
+    // The runner names its attempts to the holders after half a second.
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    farm.cluster.terminate(1).await;
+    farm.cluster.start_node(1);
+    farm.cluster.wait_until_node_serves(1).await;
+    observe::healthy(&farm.cluster).await;
+    farm.cluster.kill(2);
+    hold.release();
+    farm.expect_results(&jobs, "v1").await;
+    assert_each_ran_once(&jobs, &[runner]);
+}
