@@ -17,8 +17,7 @@ use abide_types::{Feature, InvocationId, Timestamp};
 use bytes::Bytes;
 
 use crate::apply::Transaction;
-use crate::invocations::lifecycle::listed_status;
-use crate::invocations::retention::{expires_at, retained_until};
+use crate::invocations::retention::{expires_at, listed_status, retained_until};
 use crate::keys::{self, Table, TimerKey, TimerKind};
 use crate::proto::{self, Invocation, Status};
 use crate::store::StoreError;

@@ -2,8 +2,7 @@
 
 use abide_types::{InvocationId, Timestamp};
 
-use super::lifecycle::listed_status;
-use super::retention::counted_until;
+use super::retention::{counted_until, listed_status};
 use crate::proto::{Invocation, Status};
 
 /// The times and the result of a completed invocation.

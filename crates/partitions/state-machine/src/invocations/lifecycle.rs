@@ -12,7 +12,7 @@ use prost::Message as _;
 
 use super::code_version;
 use super::ended::Ended;
-use super::retention::{counted_until, is_forgotten, is_key_free, key_expires_at, retain_failure};
+use super::retention::{counted_until, is_forgotten, is_key_free, key_expires_at, listed_status, retain_failure};
 use crate::action::{Action, Finished, Invoked, Queue, Reply};
 use crate::apply::Transaction;
 use crate::journal::reads::StoredEntry;
@@ -419,14 +419,6 @@ impl Transaction<'_> {
             completion_id: 0,
         });
     }
-}
-
-/// Returns the status under which an invocation is counted and listed. Returns `None` for a completed invocation
-/// without a retention, whose row is only kept to recognize retries of its request.
-pub fn listed_status(invocation: &Invocation) -> Option<Status> {
-    let status = invocation.status();
-    let is_kept = status != Status::Completed || invocation.completion_retention_ms > 0;
-    is_kept.then_some(status)
 }
 
 /// Whether the failure is the result of a cancellation or a kill.

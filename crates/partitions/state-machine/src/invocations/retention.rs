@@ -11,6 +11,14 @@ use crate::proto::{Invocation, Retentions, Status};
 /// still receives the result.
 const COMPLETION_RETENTION_MIN_MS: u64 = 60_000;
 
+/// Returns the status under which an invocation is counted and listed. Returns `None` for a completed invocation
+/// without a retention, whose row is only kept to recognize retries of its request.
+pub fn listed_status(invocation: &Invocation) -> Option<Status> {
+    let status = invocation.status();
+    let is_kept = status != Status::Completed || invocation.completion_retention_ms > 0;
+    is_kept.then_some(status)
+}
+
 /// Returns the end of a completed invocation's retention, rounded up so that many invocations share one tally.
 ///
 /// The time is rounded to a multiple of a thousandth of the retention, or of a second if that is more. For example, a

@@ -7,8 +7,8 @@ use abide_types::{DeploymentId, Feature, InvocationId, Timestamp};
 
 use crate::action::{Action, OperateOutcome, Trouble, TroubleKind};
 use crate::apply::Transaction;
-use crate::invocations::lifecycle::{is_interruption, listed_status};
-use crate::invocations::retention::counted_until;
+use crate::invocations::lifecycle::is_interruption;
+use crate::invocations::retention::{counted_until, listed_status};
 use crate::proto::{AttemptFailure, Failure, Invocation, Status, Tally, outcome::Outcome};
 use crate::store::StoreError;
 

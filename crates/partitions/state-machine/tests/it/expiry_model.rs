@@ -418,10 +418,9 @@ impl Model {
         self.settle();
         self.world.upkeep(u32::MAX);
         let left = Vec::from_iter(self.world.stores[0].0.keys().map(|key| key.to_vec()));
-        assert_eq!(
-            left,
-            [Table::Term, Table::Name, Table::Unfinished, Table::Lineage, Table::Failed].map(|table| vec![table as u8])
-        );
+        let mut marked = vec![Table::Term, Table::Name, Table::Unfinished, Table::Lineage];
+        marked.extend((self.version >= 13).then_some(Table::Failed));
+        assert_eq!(left, Vec::from_iter(marked.into_iter().map(|table| vec![table as u8])));
         assert_eq!(self.world.listed, BTreeMap::new());
     }
 }
