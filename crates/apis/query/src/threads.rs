@@ -72,11 +72,6 @@ impl ThreadSet {
     /// Returns the handle if a thread is free.
     async fn respond(&self) -> Option<&Handle> {
         let handle = self.runtime.as_ref()?.handle();
-        let metrics = handle.metrics();
-        // The count is odd while a thread waits for work.
-        if (0..metrics.num_workers()).any(|thread| metrics.worker_park_unpark_count(thread) % 2 == 1) {
-            return Some(handle);
-        }
         let is_late = |task: &JoinHandle<()>| !task.is_finished();
         if self.late.lock().as_ref().is_some_and(is_late) {
             return None;
