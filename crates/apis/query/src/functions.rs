@@ -163,18 +163,10 @@ impl JsonFunction {
 
 /// The value at the path in a row; `None` if the path does not exist or the text is not valid JSON.
 fn find(texts: &[&LargeStringArray], row: usize) -> Option<Value> {
-    let (json, path) = texts.split_first()?;
-    if json.is_null(row) {
-        return None;
-    }
-    let mut text = json.value(row);
-    for step in path {
-        if step.is_null(row) {
-            return None;
-        }
-        text = part_of(text, step.value(row))?;
-    }
-    serde_json::from_str(text).ok()
+    let cells = texts.iter().map(|column| column.is_valid(row).then(|| column.value(row)));
+    let cells: Vec<_> = cells.collect::<Option<_>>()?;
+    let (json, path) = cells.split_first()?;
+    serde_json::from_str(part_of(json, path)?).ok()
 }
 
 /// Plans the operators `->` and `->>` as function calls.
