@@ -7,7 +7,7 @@ mod lists;
 mod nested_calls;
 mod pauses;
 mod scoped_objects;
-mod tokens;
+pub(crate) mod tokens;
 mod values;
 mod warnings;
 

@@ -75,7 +75,7 @@ async fn a_tenant_lists_only_its_own_things_and_repairs_them_only_as_an_operator
 }
 
 /// Restarts the only node with access control. Returns a token for each grant.
-pub(super) async fn require_tokens(cluster: &mut Cluster, certificates: &Certificates, grants: &[&str]) -> Vec<String> {
+pub(crate) async fn require_tokens(cluster: &mut Cluster, certificates: &Certificates, grants: &[&str]) -> Vec<String> {
     let mut tokens = Vec::new();
     for grant in grants {
         let name = format!("t{}", tokens.len());
