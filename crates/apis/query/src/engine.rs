@@ -30,13 +30,13 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::bounds::BoundedValues;
 use crate::error::QueryError;
-use crate::first;
 use crate::functions;
 use crate::guard::VISIBLE;
 use crate::joins;
 use crate::output::{Answer, Encoder, Format};
 use crate::reader::BATCH_ROWS;
 use crate::size;
+use crate::sorts;
 use crate::source::Sources;
 use crate::stopping::{self, ENDED};
 use crate::tables;
@@ -197,7 +197,7 @@ impl QueryTask {
         let (state, plan) = context.execute_logical_plan(plan).await?.into_parts();
         let plan = state.optimize(&plan)?;
         size::check_constants(&plan)?;
-        let plan = first::tell_tables(plan)?;
+        let plan = sorts::tell_tables(plan)?;
         let plan = state.query_planner().create_physical_plan(&plan, &state).await?;
         let plan = joins::stoppable(plan, &ENDED.get())?;
         let mut batches = execute_stream(plan, self.context)?;

@@ -21,7 +21,8 @@ use crate::column::schema_of;
 use crate::first::{First, Threshold};
 use crate::lookup::{ScanPlan, value_bytes_max};
 use crate::ranked::RankedScan;
-use crate::reader::{Definition, PAGE_BYTES, PAGE_ROWS, PartitionScan, Requests, Selection, Work, requests_for};
+use crate::reader::{Definition, PAGE_BYTES, PAGE_ROWS, PartitionScan, Selection, Work};
+use crate::requests::{Requests, requests_for};
 use crate::row_expr::RowExpr;
 use crate::source::Sources;
 use crate::{counts, guard, indexes};
@@ -165,7 +166,7 @@ impl<R: Send + Sync + 'static> PlanScan for Rows<R> {
         };
         let is_ranked = self.definition.ranked_id.is_some() && plan.has_all_invocations(partitions.partition_count());
         let threshold = selection.threshold.as_ref().filter(|_| is_ranked);
-        let work = match threshold.and_then(|threshold| RankedScan::plan(threshold.first(), &template)) {
+        let work = match threshold.and_then(|threshold| RankedScan::plan(threshold.first(), filters, &template)) {
             Some(ranked) => vec![Work::Ranked(ranked)],
             None => split_requests(&plan, &template, streams).into_iter().map(Work::Requests).collect(),
         };

@@ -5,17 +5,18 @@
 //! [`RankedScan::plan`].
 
 use abide_partition_client::PartitionClient;
-use abide_partition_client::ranking::{Ranked, Ranking, RankingRequest};
+use abide_partition_client::ranked::Ranked;
+use abide_partition_client::ranking::{Ranking, RankingRequest};
 use abide_partition_client::scan::ScanRequest;
 use abide_state_machine::STATUSES;
 use abide_state_machine::keys::{self, Table};
 use abide_state_machine::proto::Status;
 use abide_types::PartitionId;
-use datafusion::common::Result;
-use datafusion::logical_expr::{Expr, col, when};
+use datafusion::common::{Result, ScalarValue};
+use datafusion::logical_expr::{BinaryExpr, Expr, Operator, col, when};
 
 use crate::first::{Best, First, Threshold};
-use crate::reader::{Requests, requests_for};
+use crate::requests::{Requests, requests_for};
 
 /// A scan of all invocations for which a ranking has the first ones.
 #[derive(Clone)]
@@ -27,12 +28,13 @@ pub(crate) struct RankedScan {
 
 impl RankedScan {
     /// `None` if no ranking fits the order.
-    pub(crate) fn plan(first: &First, template: &ScanRequest) -> Option<Self> {
+    pub(crate) fn plan(first: &First, filters: &[Expr], template: &ScanRequest) -> Option<Self> {
         let ranking = ranking_for(first, template.only_failures)?;
         let request = RankingRequest {
             ranking,
             services: template.services.clone(),
             statuses: template.statuses.clone(),
+            rank_max: filters.iter().filter_map(|filter| rank_max(ranking, filter)).min(),
             limit: first.rows,
         };
         let has_candidates = ranking.has_unfinished() || template.has_status(Status::Completed);
@@ -66,6 +68,22 @@ fn ranking_for(first: &First, only_failures: bool) -> Option<Ranking> {
         Some(if only_failures { Ranking::LastFailed } else { Ranking::LastChanged })
     } else {
         None
+    }
+}
+
+/// The highest rank that a condition allows, if it continues a list after some time of creation.
+fn rank_max(ranking: Ranking, filter: &Expr) -> Option<u64> {
+    let Expr::BinaryExpr(BinaryExpr { left, op, right }) = filter else {
+        return None;
+    };
+    let Expr::Literal(ScalarValue::TimestampMillisecond(Some(millis), _), _) = **right else {
+        return None;
+    };
+    let millis = u64::try_from(millis).ok()?;
+    match (ranking, left.try_as_col()?.name(), op) {
+        (Ranking::Newest, "created_at", Operator::Lt | Operator::LtEq) => Some(millis),
+        (Ranking::Oldest, "created_at", Operator::Gt | Operator::GtEq) => Some(!millis),
+        _ => None,
     }
 }
 

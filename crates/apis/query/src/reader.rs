@@ -2,14 +2,12 @@
 
 use std::collections::{BTreeSet, HashSet, VecDeque};
 use std::fmt;
-use std::ops::Range;
 use std::sync::Arc;
 
 use abide_access::Visible;
-use abide_partition_client::scan::{ScanPage, ScanRequest, ScanRow};
+use abide_partition_client::scan::{ScanPage, ScanRow};
 use abide_schema::Schema;
-use abide_types::{InvocationId, PartitionId};
-use bytes::Bytes;
+use abide_types::InvocationId;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::common::{DataFusionError, Result};
@@ -25,6 +23,7 @@ use crate::first::{Best, Threshold};
 use crate::guard::{Gate, Guard};
 use crate::lookup::Lookup;
 use crate::ranked::{RankedScan, Rounds};
+use crate::requests::Requests;
 use crate::row_expr::RowExpr;
 use crate::source::Sources;
 
@@ -34,8 +33,6 @@ pub(crate) const BATCH_ROWS: usize = 1024;
 pub(crate) const PAGE_ROWS: usize = 4096;
 /// Approximate maximum size of a page.
 pub(crate) const PAGE_BYTES: usize = 1 << 20;
-/// Maximum number of key ranges per request.
-const PAGE_RANGES: usize = 256;
 /// The number of pages that a ranked scan reads at a time, because it is the only stream of its table.
 const RANKED_PAGES: usize = 4;
 
@@ -69,14 +66,6 @@ impl Selection {
         let tested = self.conditions.iter().flat_map(RowExpr::columns);
         BTreeSet::from_iter(self.projection.iter().chain(tested).copied()).into_iter()
     }
-}
-
-pub(crate) type Requests = VecDeque<(PartitionId, ScanRequest)>;
-
-/// The requests for some ranges of a partition.
-pub(crate) fn requests_for(partition: PartitionId, ranges: &[Range<Bytes>], template: &ScanRequest) -> Requests {
-    let request = |ranges: &[_]| (partition, ScanRequest { ranges: ranges.to_vec(), ..template.clone() });
-    ranges.chunks(PAGE_RANGES).map(request).collect()
 }
 
 /// What one stream reads.

@@ -384,7 +384,9 @@ impl State {
                 Ranking::Oldest => Some(!row.created_at),
                 ranking => Ended::of(id, &row).and_then(|ended| ranking.of_completed(&ended)),
             };
-            candidates.listed.extend(rank.filter(|_| is_wanted).map(|rank| Candidate { rank, id }));
+            candidates
+                .listed
+                .extend(rank.filter(|rank| is_wanted && request.has_rank(*rank)).map(|rank| Candidate { rank, id }));
             candidates.rows_of_scan += 1;
         }
         candidates.truncate(request.limit.min(RANKED_MAX));

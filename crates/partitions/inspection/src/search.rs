@@ -7,7 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{ControlFlow, Range};
 
 use abide_partition_client::api::{InvocationStatus, MayRead, Outcome};
-use abide_partition_client::ranking::{Ranked, Ranking, RankingRequest};
+use abide_partition_client::ranked::Ranked;
+use abide_partition_client::ranking::{Ranking, RankingRequest};
 use abide_partition_client::rows::{described_page_of, only_key, page_of};
 use abide_partition_client::scan::{ScanError, ScanRequest, ScanRow};
 use abide_partition_client::summary::Listed;
@@ -120,7 +121,7 @@ pub async fn newest_ranked(
     }
     let ScanRequest { services, statuses, .. } = search.request(Vec::new());
     let ranking = if search.status == Some(StatusFilter::Failed) { Ranking::LastFailed } else { Ranking::Newest };
-    let mut ranked = Ranked::new(client.clone(), RankingRequest { ranking, services, statuses, limit });
+    let mut ranked = Ranked::new(client.clone(), RankingRequest { ranking, services, statuses, rank_max: None, limit });
     let now = Timestamp::from_system(abide_clock::times().expiry);
     let mut newest = Newest::default();
     while let Some(round) = ranked.next().await {

@@ -26,6 +26,7 @@ mod metrics;
 mod names;
 mod object_id;
 pub mod protocol;
+pub mod ranked;
 pub mod ranking;
 mod responder;
 pub mod rows;

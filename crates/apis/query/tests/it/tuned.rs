@@ -16,7 +16,7 @@ const INVOCATIONS: u128 = 1500;
 const SEEDS: u64 = 4;
 const QUERIES_A_SEED: usize = 30;
 
-const CONDITIONS: [&str; 18] = [
+const CONDITIONS: [&str; 21] = [
     "true",
     "target_service_name = 'A'",
     "target_service_name in ('A', 'B')",
@@ -35,6 +35,9 @@ const CONDITIONS: [&str; 18] = [
     "scope is null",
     "completed_at - created_at < interval '1 second'",
     "created_at < to_timestamp_millis(1795000000700)",
+    "created_at <= to_timestamp_millis(1795000000900)",
+    "created_at > to_timestamp_millis(1795000000300)",
+    "created_at >= to_timestamp_millis(1795000000100)",
 ];
 const KEYS: [&str; 11] = [
     "created_at desc",
@@ -176,6 +179,8 @@ async fn each_ranked_order_needs_no_scan() {
     for rest in [
         "order by created_at desc",
         "order by created_at",
+        "where created_at < to_timestamp_millis(1795000000500) order by created_at desc",
+        "where created_at >= to_timestamp_millis(1795000000500) order by created_at",
         "order by modified_at desc",
         "where target_service_name = 'B' and target_handler_name = 'usual' order by created_at desc",
         "where completion_result = 'failure' order by completed_at desc",

@@ -15,6 +15,7 @@ impl RankingRequest {
             services: self.services,
             statuses: self.statuses.into_iter().map(|status| status as u32).collect(),
             limit: u32::try_from(self.limit).unwrap_or(u32::MAX),
+            rank_max: self.rank_max,
         }
     }
 
@@ -24,6 +25,7 @@ impl RankingRequest {
             services: request.services,
             statuses: stored_statuses(request.statuses)?,
             limit: request.limit as usize,
+            rank_max: request.rank_max,
         })
     }
 }

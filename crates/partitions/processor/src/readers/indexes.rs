@@ -14,7 +14,7 @@ use abide_state_machine::{Brief, Ending, StoreError, has_all_failures, is_indexe
 use abide_types::Timestamp;
 use bytes::Bytes;
 
-use super::page::CHANGED_ROWS_MAX;
+use super::unpacked::CHANGED_ROWS_MAX;
 
 /// The most ids that one page takes from an index.
 const IDS_MAX: usize = 512;

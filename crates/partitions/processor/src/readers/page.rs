@@ -16,11 +16,9 @@ use bytes::Bytes;
 
 use super::indexes::{self, Sample};
 use super::selection::{Selected, select};
-use super::unpacked;
+use super::unpacked::{self, CHANGED_ROWS_MAX};
 use super::whole::WholeRows;
 
-/// Changed rows that are copied at a time. The partition's task may have to wait for the copy.
-pub(super) const CHANGED_ROWS_MAX: usize = 1024;
 /// Rows that are examined for one page.
 const EXAMINED_ROWS_MAX: usize = 16 * 1024;
 /// The maximum number of rows in a page, even if the request asks for more.

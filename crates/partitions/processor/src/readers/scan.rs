@@ -1,7 +1,7 @@
 //! Reads the rows of a partition for queries, in pages and outside of the leader's task.
 //!
 //! A page is read from a short [`RowRange`] of the store on a blocking thread. The leader's task waits only while up to
-//! [`CHANGED_ROWS_MAX`](super::page::CHANGED_ROWS_MAX) changed rows are copied, which takes some tens of
+//! [`CHANGED_ROWS_MAX`](super::unpacked::CHANGED_ROWS_MAX) changed rows are copied, which takes some tens of
 //! microseconds. It never waits for the disk.
 //!
 //! The task is asked two things: whether it leads, and what it knows of the invoked invocations or the instances on the

@@ -9,6 +9,9 @@ use abide_state_machine::{PACKED_ENTRIES_MAX, StoreError, split_entries};
 use abide_types::InvocationId;
 use bytes::Bytes;
 
+/// Changed rows that are copied at a time. The partition's task may have to wait for the copy.
+pub(super) const CHANGED_ROWS_MAX: usize = 1024;
+
 /// Passes the rows of a [range](PartitionReader::range) to `visit` until it breaks, with packed journal entries as
 /// separate rows. Returns the key at which to continue if the result ends before `range` does. Returns `None` if the
 /// range is complete or `visit` has ended the scan.

@@ -233,7 +233,8 @@ fn the_oldest_of_a_long_history_are_found_on_request() {
 
 impl World {
     fn candidates(&mut self, ranking: Ranking, limit: usize) -> [Option<Candidates>; 2] {
-        let request = RankingRequest { ranking, services: vec!["A".to_owned()], statuses: Vec::new(), limit };
+        let request =
+            RankingRequest { ranking, services: vec!["A".to_owned()], statuses: Vec::new(), rank_max: None, limit };
         let filter = SummaryFilter { ranking: Some(request), ..SummaryFilter::default() };
         self.summaries_of(&filter).map(|summary| summary.candidates)
     }
@@ -271,6 +272,26 @@ fn a_new_leader_ranks_a_long_history_after_the_first_request() {
         (BTreeSet::from_iter(listed), bound)
     });
     assert_eq!(new, old);
+}
+
+#[test]
+fn candidates_continue_below_a_rank() {
+    let mut world = World::new();
+    for number in 0..100 {
+        world.time += 1;
+        world.call(number, true);
+    }
+    while step(&mut world.new, &world.rows).is_some() {}
+    for ranking in [Ranking::Newest, Ranking::Oldest, Ranking::LastChanged] {
+        let [all, _] = world.candidates(ranking, 100);
+        let all = Vec::from_iter(BTreeSet::from_iter(all.unwrap().listed));
+        let services = vec!["A".to_owned()];
+        let request = RankingRequest { ranking, services, statuses: vec![], rank_max: Some(all[20].rank), limit: 3 };
+        let [page, _] = world.summaries_of(&SummaryFilter { ranking: Some(request), ..SummaryFilter::default() });
+        let Candidates { listed, bound, .. } = page.candidates.unwrap();
+        assert_eq!(Vec::from_iter(BTreeSet::from_iter(listed)), all[18..=20], "{ranking:?}");
+        assert_eq!(bound, Some(all[17].rank), "{ranking:?}");
+    }
 }
 
 #[test]

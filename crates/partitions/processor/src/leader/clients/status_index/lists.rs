@@ -140,7 +140,7 @@ impl Services {
         let services = self.0.iter().filter(|(name, _)| request.services.is_empty() || request.services.contains(name));
         for (status, invocations) in services.flat_map(|(_, by_status)| STATUSES.into_iter().zip(by_status)) {
             if request.statuses.is_empty() || request.statuses.contains(&status) {
-                all.add(invocations.candidates(request.ranking == Ranking::Oldest, request.limit));
+                all.add(invocations.candidates(request));
             }
         }
         all
@@ -245,19 +245,21 @@ impl Invocations {
         latest.into_iter().chain(oldest)
     }
 
-    fn candidates(&self, oldest_first: bool, limit: usize) -> Candidates {
+    fn candidates(&self, request: &RankingRequest) -> Candidates {
+        let oldest_first = request.ranking == Ranking::Oldest;
+        let is_wanted = |candidate: &Candidate| request.has_rank(candidate.rank);
         let candidate = |listed: &Listed| {
             let rank = if oldest_first { !listed.created_at.0 } else { listed.created_at.0 };
             Candidate { rank, id: listed.id }
         };
         // The additional one becomes the bound when the list is cut.
-        let count = limit.saturating_add(1);
+        let count = request.limit.saturating_add(1);
         let mut listed = Vec::new();
         for list in self.remembered(oldest_first) {
             if oldest_first {
-                listed.extend(list.iter().take(count).map(candidate));
+                listed.extend(list.iter().map(candidate).filter(is_wanted).take(count));
             } else {
-                listed.extend(list.iter().rev().take(count).map(candidate));
+                listed.extend(list.iter().rev().map(candidate).filter(is_wanted).take(count));
             }
         }
         let bound = self.forgotten(oldest_first).map(|forgotten| candidate(&forgotten).rank);

@@ -59,7 +59,7 @@ impl Rankings {
         let services = self.0.iter().filter(|(name, _)| request.services.is_empty() || request.services.contains(name));
         for (ranking, list) in services.flat_map(|(_, lists)| RANKINGS.into_iter().zip(&lists.highest)) {
             if ranking == request.ranking {
-                all.add(list.candidates(request.limit, time));
+                all.add(list.candidates(request, time));
             }
         }
         all
@@ -91,12 +91,13 @@ impl Highest {
         self.forgotten = self.forgotten.split_off(&time);
     }
 
-    fn candidates(&self, limit: usize, time: Timestamp) -> Candidates {
+    fn candidates(&self, request: &RankingRequest, time: Timestamp) -> Candidates {
         let retained = self.listed.iter().rev().filter(|(_, until)| **until > time);
+        let wanted = retained.map(|(candidate, _)| *candidate).filter(|candidate| request.has_rank(candidate.rank));
         let forgotten = self.forgotten.iter().filter(|(until, _)| **until > time);
         Candidates {
             // The additional one becomes the bound when the list is cut.
-            listed: retained.map(|(candidate, _)| *candidate).take(limit.saturating_add(1)).collect(),
+            listed: wanted.take(request.limit.saturating_add(1)).collect(),
             bound: forgotten.map(|(_, rank)| *rank).max(),
             rows_of_scan: 0,
         }
