@@ -593,8 +593,16 @@ impl Sequencer {
     }
 
     /// The replicas to record in the chain.
+    ///
+    /// Voters that have not replied keep their votes only if the others are a fence quorum without them. Their disks
+    /// may be lost already, and the next takeover would then wait for them for ever.
     pub fn members(&self) -> Vec<SegmentReplica> {
-        let member = |replica: &Replica| SegmentReplica { node: replica.node, storage: replica.voter };
+        let is_silent_voter = |replica: &&Replica| replica.voter.is_some() && replica.last_storage.is_none();
+        let keeps_silent_voters = self.replicas.iter().filter(is_silent_voter).count() < self.write_quorum();
+        let member = |replica: &Replica| {
+            let storage = if keeps_silent_voters { replica.voter } else { replica.last_storage };
+            SegmentReplica { node: replica.node, storage }
+        };
         self.replicas.iter().map(member).collect()
     }
 
@@ -602,6 +610,10 @@ impl Sequencer {
     /// now on.
     pub fn on_published(&mut self) {
         assert!(self.is_safe_to_publish(), "the suffix must be on a write quorum before it is published");
+        let members = self.members();
+        for (replica, member) in self.replicas.iter_mut().zip(members) {
+            replica.voter = member.storage;
+        }
         self.published = true;
         self.advance();
         assert!(self.committed == self.next(), "publishing commits the suffix");

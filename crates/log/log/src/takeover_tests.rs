@@ -130,11 +130,11 @@ fn run(script: &str) -> String {
                 chain = chain.promoted(chain.epoch(), &[replica(words[1])]).unwrap();
                 continue;
             }
-            // take <epoch> <replicas>
+            // take <epoch> <replicas> [write quorum]
             "take" => {
                 let nodes: Vec<NodeId> = words[2].split(',').map(|word| replica(word).0).collect();
                 let epoch = Epoch(words[1].parse().unwrap());
-                let quorum = nodes.len() / 2 + 1;
+                let quorum = words.get(3).map_or(nodes.len() / 2 + 1, |word| word.parse().unwrap());
                 let limits = SequencerLimits::default();
                 let begun = Takeover::new(LOG, epoch, 1, chain.clone(), nodes, quorum, limits);
                 begun.map(|begun| takeover = Some(begun))
@@ -228,6 +228,28 @@ fn run(script: &str) -> String {
         }
     }
     out
+}
+
+#[test]
+fn no_silent_replica_becomes_a_voter_that_the_next_takeover_needs() {
+    // The disk of node 2 may be lost. With a write quorum of one, a takeover needs each voter.
+    check_steps(
+        "segment 1 1 2,3 2
+         take 2 2,3 1
+         promised 3 1 1
+         stored 3 1 -> publish on 1: e2[1..]@2?,3
+         stored 2 1 -> publish on 1: e2[1..]@2,3",
+    );
+    // Three of the four voters are a fence quorum.
+    check_steps(
+        "segment 1 1 1,2,3,4 3
+         take 2 1,2,3,4 2
+         promised 1 1 1
+         promised 2 1 1
+         stored 1 1
+         stored 2 1 -> publish on 1: e2[1..]@1,2,3?,4?
+         stored 3 1 -> publish on 1: e2[1..]@1,2,3,4",
+    );
 }
 
 #[test]
