@@ -10,6 +10,8 @@ use crate::situation::Situation;
 thread_local! {
     /// Of the run on this thread.
     static CURRENT: RefCell<Coverage> = RefCell::default();
+    /// Of the earlier runs on this thread, since the last [`take`].
+    static EARLIER: RefCell<Coverage> = RefCell::default();
 }
 
 /// What one or more runs have done.
@@ -49,8 +51,14 @@ impl Coverage {
 
 /// Returns the counts of this thread, and begins again at zero.
 pub fn take() -> Coverage {
+    begin_run();
+    EARLIER.take()
+}
+
+/// Sets the counts of the last run aside, so that [`count`] does not include them.
+pub(crate) fn begin_run() {
     collect();
-    CURRENT.take()
+    EARLIER.with_borrow_mut(|earlier| earlier.add(CURRENT.take()));
 }
 
 /// Counts a fault.

@@ -113,6 +113,7 @@ pub fn run<F: Future<Output = Result<(), Violation>>>(
     scenario: impl FnOnce(World) -> F,
 ) -> Result<(), Violation> {
     panics::record();
+    crate::coverage::begin_run();
     let _clock = Simulated::begin();
     abide_clock::random::seed(seed);
     let runtime = Builder::new_current_thread()

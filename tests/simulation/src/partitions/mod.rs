@@ -37,4 +37,4 @@ mod visits;
 mod workload;
 
 pub use parts::Parts;
-pub use workload::failovers::{cancel_during_failover, read_at_deposed_leader};
+pub use workload::failovers::{cancel_during_failover, read_at_deposed_leader, read_behind_cache};

@@ -7,7 +7,7 @@ use abide_probe::flaw::{self, Flaw};
 use abide_simulation::partitions::promises::scenario::{Step, run_steps};
 use abide_simulation::partitions::scenario::run_settled;
 use abide_simulation::partitions::settings::Settings;
-use abide_simulation::partitions::{cancel_during_failover, read_at_deposed_leader};
+use abide_simulation::partitions::{cancel_during_failover, read_at_deposed_leader, read_behind_cache};
 use abide_simulation::runner::Scenario;
 use abide_simulation::trace;
 use abide_simulation::world::Violation;
@@ -114,7 +114,9 @@ fn a_deposed_leader_calls_no_page_of_a_stream_up_to_date() {
 
 #[test]
 fn a_cached_page_is_up_to_date_only_at_the_end_of_its_stream() {
-    check(Flaw::PartialPageIsUpToDate, &["not up to date"], |seed| Scenario::Partitions.run(seed));
+    check(Flaw::PartialPageIsUpToDate, &["not up to date"], |seed| {
+        run_settled(Settings::sized(seed, 3, 1), read_behind_cache)
+    });
 }
 
 #[test]

@@ -1,5 +1,5 @@
-//! Requests that meet a failover at the worst moment, which random faults rarely hit. Both cases need three nodes and
-//! one partition.
+//! Requests that come at the worst moment, mostly of a failover, which random faults rarely hit. All cases need three
+//! nodes and one partition.
 
 use std::time::Duration;
 
@@ -51,6 +51,15 @@ pub fn read_at_deposed_leader(cluster: &mut ControlPlane, parts: &Parts) -> Resu
     cluster.set_isolated(leader, false);
     let mut answered = pages.iter().flatten().flatten().flatten();
     answered.try_for_each(|page| check_up_to_date(page, second)).map_err(Violation)
+}
+
+/// Reads a stream more than a page behind the cache of its node. That page is not up to date.
+///
+/// # Errors
+/// A rule did not hold.
+pub fn read_behind_cache(cluster: &mut ControlPlane, parts: &Parts) -> Result<(), Violation> {
+    calm_leader(cluster, parts)?;
+    ask(cluster, parts, |tools| tools.lag_on_stream().boxed())?.map_err(Violation)
 }
 
 /// Cancels an invocation once, through a node that gets no answer before the leader fails. That node repeats the
