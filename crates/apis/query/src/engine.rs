@@ -192,9 +192,13 @@ struct QueryTask {
 
 impl QueryTask {
     async fn run(self) -> Result<(), QueryError> {
-        let context = SessionContext::new_with_state(self.state);
-        let plan = plan(&context, &self.text).await?;
-        let (state, plan) = context.execute_logical_plan(plan).await?.into_parts();
+        let mut state = self.state;
+        state.mark_start_execution();
+        let mut plan = plan(&state, &self.text).await?;
+        // Only statements such as `SET` need a context, which copies the state twice.
+        if matches!(plan, LogicalPlan::Statement(_)) {
+            (state, plan) = SessionContext::new_with_state(state).execute_logical_plan(plan).await?.into_parts();
+        }
         let plan = state.optimize(&plan)?;
         size::check_constants(&plan)?;
         let plan = sorts::tell_tables(plan)?;
@@ -242,8 +246,7 @@ fn cannot_encode(error: ArrowError) -> QueryError {
     QueryError::Failed(error.to_string())
 }
 
-async fn plan(context: &SessionContext, text: &str) -> Result<LogicalPlan, QueryError> {
-    let state = context.state();
+async fn plan(state: &SessionState, text: &str) -> Result<LogicalPlan, QueryError> {
     let dialect = state.config_options().sql_parser.dialect;
     let statement = state.sql_to_statement(text, &dialect)?;
     if is_write(&statement) {
