@@ -140,17 +140,28 @@ pub(crate) fn batch<R>(
 
 fn array<R>(column: &Column<R>, rows: &[R]) -> Result<ArrayRef> {
     let count = rows.len();
-    let mut cells = rows.iter().map(column.cell).peekable();
-    let bytes = cells.peek().map_or(0, Cell::bytes).saturating_mul(count).min(RESERVED_BYTES_MAX);
+    let cells = rows.iter().map(column.cell);
+    let first_bytes = rows.first().map_or(0, |row| (column.cell)(row).bytes());
+    let bytes = first_bytes.saturating_mul(count).min(RESERVED_BYTES_MAX);
     macro_rules! build {
         ($builder:expr, $($pattern:pat => $value:expr),+) => {{
             let mut builder = $builder;
+            // Most columns of most rows are null, and a run of nulls costs as much as one.
+            let mut nulls = 0;
             for cell in cells {
                 match cell {
-                    $($pattern => builder.append_value($value),)+
+                    $($pattern => {
+                        if nulls > 0 {
+                            builder.append_nulls(std::mem::take(&mut nulls));
+                        }
+                        builder.append_value($value);
+                    })+
                     Cell::Damaged(message) => return Err(DataFusionError::External(message.into())),
-                    _ => builder.append_null(),
+                    _ => nulls += 1,
                 }
+            }
+            if nulls > 0 {
+                builder.append_nulls(nulls);
             }
             Ok(Arc::new(builder.finish()))
         }};
