@@ -53,7 +53,7 @@ QUERIES = {
     "ui-handler": f"{UI_LIST} where target_service_name = 'Order' and target_handler_name = 'put' order by created_at desc limit 501",
     "ui-failed": f"{UI_LIST} where status in ('completed') and completion_result = 'failure' order by created_at desc limit 501",
     "ui-slowest": f"{UI_LIST} where status = 'completed' order by completed_at - coalesce(scheduled_start_at, created_at) desc limit 501",
-    "ui-waiting": f"{UI_LIST} where status <> 'completed' order by coalesce(scheduled_start_at, created_at) limit 501",
+    "ui-waiting": f"{UI_LIST} where status <> 'completed' order by greatest(created_at, scheduled_start_at) limit 501",
 }
 
 

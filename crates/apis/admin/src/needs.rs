@@ -47,16 +47,28 @@ pub(crate) struct Survey {
 }
 
 impl Survey {
-    /// Reads the schedules, and the stored invocations of the services that `deployments` have.
+    /// Reads the schedules, and counts the invocations of the services that `deployments` have.
     pub(crate) async fn read(context: &Context, deployments: &[&Deployment]) -> Result<Self, AdminError> {
+        let schedules = Self::schedules(context).await?;
+        let invocations = Dependents::counted(context.engine.partitions(), deployments).await?;
+        Ok(Self { schedules, invocations })
+    }
+
+    /// Like [`Self::read`], but reads each invocation. The counts of a deposed leader must not allow a removal.
+    async fn read_rows(context: &Context, deployments: &[&Deployment]) -> Result<Self, AdminError> {
+        let schedules = Self::schedules(context).await?;
+        let invocations = Dependents::stored(context.engine.partitions(), deployments).await?;
+        Ok(Self { schedules, invocations })
+    }
+
+    async fn schedules(context: &Context) -> Result<BTreeMap<HandlerName, Vec<String>>, AdminError> {
         let mut schedules = BTreeMap::<_, Vec<_>>::new();
         for schedule in context.engine.schedules().await? {
             if let Some(definition) = schedule.definition {
                 schedules.entry((definition.service, definition.handler)).or_default().push(schedule.name);
             }
         }
-        let invocations = Dependents::stored(context.engine.partitions(), deployments).await?;
-        Ok(Self { schedules, invocations })
+        Ok(schedules)
     }
 
     /// What needs each deployment of `schema`. The result is complete only for the surveyed deployments.
@@ -116,7 +128,7 @@ impl Context {
         for _ in 0..SURVEYS_MAX {
             let before = self.stored_schema().await?;
             let surveyed: Vec<_> = wanted.iter().filter_map(|id| before.deployment(*id)).collect();
-            let mut survey = Survey::read(self, &surveyed).await?;
+            let mut survey = Survey::read_rows(self, &surveyed).await?;
             let chosen_before = wanted & &may_block(|| choose(&before, &survey.needs(&before)))?;
             survey.invocations.add_calls_in_transit(self.engine.partitions(), &surveyed).await?;
 

@@ -13,6 +13,7 @@ use abide_state_machine::keys::{self, Table};
 use abide_state_machine::proto::Status;
 use abide_types::PartitionId;
 use datafusion::common::{Result, ScalarValue};
+use datafusion::functions::core::expr_fn::greatest;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator, col, when};
 
 use crate::first::{Best, First, Threshold};
@@ -53,19 +54,22 @@ fn ranking_for(first: &First, only_failures: bool) -> Option<Ranking> {
     let completed = col("completed_at");
     let scheduled = col("scheduled_start_at");
     // The optimizer writes `coalesce` like this.
-    let due = when(scheduled.clone().is_not_null(), scheduled).otherwise(created.clone()).ok()?;
+    let due = when(scheduled.clone().is_not_null(), scheduled.clone()).otherwise(created.clone()).ok()?;
     let is = |expr: Expr| first.key == expr;
     if !first.options.descending {
-        return is(created).then_some(Ranking::Oldest);
+        let waiting_since = greatest(vec![created.clone(), scheduled]);
+        return (is(created) || is(waiting_since)).then_some(Ranking::Oldest);
     }
     if is(completed.clone() - created.clone()) {
         Some(Ranking::Longest)
     } else if is(completed.clone() - due) {
         Some(Ranking::Slowest)
     } else if is(created) {
-        Some(if only_failures { Ranking::LastFailed } else { Ranking::Newest })
-    } else if is(completed) || is(col("modified_at")) {
+        Some(if only_failures { Ranking::NewestFailed } else { Ranking::Newest })
+    } else if is(completed) {
         Some(if only_failures { Ranking::LastFailed } else { Ranking::LastChanged })
+    } else if is(col("modified_at")) {
+        Some(if only_failures { Ranking::LastFailed } else { Ranking::LastModified })
     } else {
         None
     }
@@ -81,7 +85,7 @@ fn rank_max(ranking: Ranking, filter: &Expr) -> Option<u64> {
     };
     let millis = u64::try_from(millis).ok()?;
     match (ranking, left.try_as_col()?.name(), op) {
-        (Ranking::Newest, "created_at", Operator::Lt | Operator::LtEq) => Some(millis),
+        (Ranking::Newest | Ranking::NewestFailed, "created_at", Operator::Lt | Operator::LtEq) => Some(millis),
         (Ranking::Oldest, "created_at", Operator::Gt | Operator::GtEq) => Some(!millis),
         _ => None,
     }

@@ -377,11 +377,13 @@ impl State {
         let mut candidates = Candidates::default();
         for (id, row) in self.invocations(partition) {
             let service = &row.target.clone().unwrap_or_default().service;
-            let is_wanted = (request.services.is_empty() || request.services.contains(service))
-                && (request.statuses.is_empty() || request.statuses.contains(&row.status()));
+            let is_wanted =
+                (request.services.is_empty() || request.services.contains(service)) && request.has_status(row.status());
             let rank = match request.ranking {
                 Ranking::Newest => Some(row.created_at),
                 Ranking::Oldest => Some(!row.created_at),
+                Ranking::LastModified if row.status() == state::Status::Invoked => Some(Candidate::UNKNOWN_RANK),
+                Ranking::LastModified if row.status() != state::Status::Completed => Some(row.modified_at),
                 ranking => Ended::of(id, &row).and_then(|ended| ranking.of_completed(&ended)),
             };
             candidates
@@ -398,11 +400,13 @@ impl State {
         let mut latest = Vec::new();
         let mut counts = Vec::new();
         let mut invoked = Vec::new();
+        let mut resting = Vec::new();
         let mut troubles = BTreeMap::<Part, TroubleSum>::new();
         for (id, row) in self.invocations(partition) {
             let created_at = Timestamp(row.created_at);
             latest.push(Listed { created_at, id });
             invoked.extend((row.status() == state::Status::Invoked).then_some(id));
+            resting.extend(abide_state_machine::Resting::of(&row).map(|resting| (resting.destination, 1)));
             if let Some(trouble) = Trouble::of(&row) {
                 let known = troubles.entry(Part::of(&trouble));
                 let one = TroubleSum::of(&trouble);
@@ -425,6 +429,7 @@ impl State {
             candidates: filter.ranking.as_ref().map(|request| self.candidates(partition, request)),
             is_expiring: self.is_expiring,
             invoked: filter.lists_invoked.then_some(invoked),
+            resting: filter.counts_resting.then_some(resting),
             troubles: filter
                 .counts_troubles
                 .then(|| TroubleCounts { counts: troubles.into_iter().collect(), complete: true }),

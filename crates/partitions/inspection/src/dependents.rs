@@ -1,16 +1,18 @@
-//! Finds the invocations that need deployments. Start at [`Dependents::stored`].
+//! Finds the invocations that need deployments. Start at [`Dependents::counted`] for a list, and at
+//! [`Dependents::stored`] for a removal.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::ControlFlow;
 
 use abide_partition_client::rows::{described_page_of, page_of};
 use abide_partition_client::scan::{ScanError, ScanRequest};
-use abide_partition_client::{PartitionClient, Stored, caller_of};
+use abide_partition_client::summary::{PartitionSummary, SummaryFilter};
+use abide_partition_client::{PartitionClient, Stored};
 use abide_schema::{Caller, Deployment, Schema};
-use abide_state_machine::STATUSES;
 use abide_state_machine::keys::{self, Table};
 use abide_state_machine::proto::{self as state, Status, message::Kind};
-use abide_types::{DeploymentId, InvocationId, InvocationTarget, PartitionId, Timestamp};
+use abide_state_machine::{Destination, STATUSES};
+use abide_types::{DeploymentId, InvocationId, InvocationTarget, PartitionId, PartitionKey, Timestamp};
 use prost::Message as _;
 
 /// The counts of unfinished invocations. They do not depend on a schema, so one count serves all deployments, also
@@ -21,13 +23,7 @@ pub struct Dependents {
     started: BTreeMap<DeploymentId, BTreeMap<String, u64>>,
     /// The invocations that are not pinned, by their target without its key, the deployment of their last attempt, and
     /// their caller.
-    unpinned: HashMap<(InvocationTarget, Option<DeploymentId>, Caller), Unpinned>,
-}
-
-#[derive(Debug)]
-struct Unpinned {
-    example: InvocationId,
-    count: u64,
+    unpinned: HashMap<(InvocationTarget, Option<DeploymentId>, Caller), u64>,
 }
 
 impl Dependents {
@@ -40,18 +36,31 @@ impl Dependents {
         }
         let services = services.into_iter().cloned().collect();
         let unfinished = STATUSES.into_iter().filter(|status| *status != Status::Completed);
-        for_each_invocation(client, services, unfinished.collect(), |stored| {
-            if let Some(id) = stored.deployment() {
-                *found.started.entry(id).or_default().entry(stored.info.target.service.clone()).or_default() += 1;
+        for_each_invocation(client, services, unfinished.collect(), |stored| found.add_stored(&stored)).await?;
+        Ok(found)
+    }
+
+    /// Like [`Self::stored`], but takes the counts of the leaders, and reads only the invocations that run.
+    pub async fn counted(client: &PartitionClient, deployments: &[&Deployment]) -> Result<Self, ScanError> {
+        let filter = SummaryFilter { lists_invoked: true, counts_resting: true, ..SummaryFilter::default() };
+        let partitions = (0..client.partition_count()).map(PartitionId);
+        let asked = partitions.map(|partition| client.summarize(partition, filter.clone()));
+        let mut found = Self::default();
+        let mut running = Vec::new();
+        for summary in futures::future::join_all(asked).await {
+            let Ok(PartitionSummary { invoked: Some(invoked), resting: Some(resting), .. }) = summary else {
+                return Self::stored(client, deployments).await;
+            };
+            running.extend(invoked);
+            for (destination, count) in resting {
+                found.add(destination, None, count);
             }
-            // Until an invocation is pinned, its next attempt can go to another deployment than its last one.
-            if stored.info.deployment.is_none() {
-                // A scan does not show the version of a partition, so any call of a handler may need a standby.
-                let caller = caller_of(&stored.row, false);
-                found.add_unpinned(stored.info.id, stored.info.target, stored.attempt.deployment, caller);
-            }
-        })
-        .await?;
+        }
+        for (partition, ranges) in client.ranges_of(&running) {
+            let rows = client.stored(partition, described_page_of(ranges), Timestamp::default()).await?;
+            let unfinished = rows.iter().filter(|stored| stored.row.status() != Status::Completed);
+            unfinished.for_each(|stored| found.add_stored(stored));
+        }
         Ok(found)
     }
 
@@ -78,9 +87,10 @@ impl Dependents {
     /// The numbers of invocations that will begin at a deployment, by handler. During a ramp, all invocations of a
     /// handler count for one of its two sides.
     pub fn waiting(&self, schema: &Schema) -> impl Iterator<Item = (DeploymentId, &InvocationTarget, u64)> {
-        self.unpinned.iter().filter_map(|((target, attempted_at, caller), unpinned)| {
-            let deployment = schema.deployment_for(&unpinned.example, target, *caller)?;
-            (*attempted_at != Some(deployment)).then_some((deployment, target, unpinned.count))
+        let any_id = InvocationId::new(PartitionKey(0), [0; 16]);
+        self.unpinned.iter().filter_map(move |((target, attempted_at, caller), count)| {
+            let deployment = schema.deployment_for(&any_id, target, *caller)?;
+            (*attempted_at != Some(deployment)).then_some((deployment, target, *count))
         })
     }
 
@@ -95,11 +105,11 @@ impl Dependents {
                         reason: format!("a message in the outbox is damaged: {error}"),
                     })?;
                     if let Some(Kind::Invoke(invoke)) = message.kind
-                        && let Some(id) = InvocationId::from_bytes(&invoke.id)
                         && let Some(target) = invoke.target.as_ref().map(InvocationTarget::from)
                     {
                         let standby = invoke.standby.and_then(|standby| DeploymentId::from_bytes(&standby.deployment));
-                        found.add_unpinned(id, target, None, standby.map_or(Caller::Unknown, Caller::Standby));
+                        let handler = InvocationTarget { key: None, ..target };
+                        found.add(Destination { handler, pinned: None, standby, has_caller: true }, None, 1);
                     }
                     Ok(ControlFlow::Continue(()))
                 })
@@ -108,15 +118,26 @@ impl Dependents {
         Ok(found)
     }
 
-    fn add_unpinned(
-        &mut self,
-        id: InvocationId,
-        target: InvocationTarget,
-        attempted_at: Option<DeploymentId>,
-        caller: Caller,
-    ) {
-        let handler = InvocationTarget { key: None, ..target };
-        self.unpinned.entry((handler, attempted_at, caller)).or_insert(Unpinned { example: id, count: 0 }).count += 1;
+    fn add_stored(&mut self, stored: &Stored) {
+        self.add(Destination::of(&stored.row), stored.attempt.deployment, 1);
+    }
+
+    /// Adds invocations whose last attempts went to `attempted_at`.
+    fn add(&mut self, destination: Destination, attempted_at: Option<DeploymentId>, count: u64) {
+        let Destination { handler, pinned, standby, has_caller } = destination;
+        if let Some(id) = pinned.or(attempted_at) {
+            *self.started.entry(id).or_default().entry(handler.service.clone()).or_default() += count;
+        }
+        // Until an invocation is pinned, its next attempt can go to another deployment than its last one.
+        if pinned.is_none() {
+            let caller = match standby {
+                Some(standby) => Caller::Standby(standby),
+                // The call may be older than the recording of standbys, so it may need one.
+                None if has_caller => Caller::Unknown,
+                None => Caller::Released,
+            };
+            *self.unpinned.entry((handler, attempted_at, caller)).or_default() += count;
+        }
     }
 
     /// Keeps the higher of each two counts, because both can include the same invocations.
@@ -127,9 +148,9 @@ impl Dependents {
                 *known = count.max(*known);
             }
         }
-        for (group, Unpinned { example, count }) in other.unpinned {
-            let known = self.unpinned.entry(group).or_insert(Unpinned { example, count });
-            known.count = known.count.max(count);
+        for (group, count) in other.unpinned {
+            let known = self.unpinned.entry(group).or_default();
+            *known = count.max(*known);
         }
     }
 }

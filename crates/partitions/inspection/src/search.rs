@@ -120,7 +120,7 @@ pub async fn newest_ranked(
         return Ok(None);
     }
     let ScanRequest { services, statuses, .. } = search.request(Vec::new());
-    let ranking = if search.status == Some(StatusFilter::Failed) { Ranking::LastFailed } else { Ranking::Newest };
+    let ranking = if search.status == Some(StatusFilter::Failed) { Ranking::NewestFailed } else { Ranking::Newest };
     let mut ranked = Ranked::new(client.clone(), RankingRequest { ranking, services, statuses, rank_max: None, limit });
     let now = Timestamp::from_system(abide_clock::times().expiry);
     let mut newest = Newest::default();

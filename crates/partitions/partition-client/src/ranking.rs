@@ -16,10 +16,15 @@ pub enum Ranking {
     Newest,
     /// The rank is that time with its bits inverted.
     Oldest,
+    /// The rank is the time of the last modification, or later. That of an invocation with the status `Invoked` is
+    /// [unknown](Candidate::UNKNOWN_RANK).
+    LastModified,
     /// Only completed invocations. The rank is the latest of their times of creation, completion and modification.
     LastChanged,
     /// The same for those with a failure.
     LastFailed,
+    /// Only those with a failure. The rank is the time of creation.
+    NewestFailed,
     /// Only completed invocations. The rank is the milliseconds from their creation to their completion.
     Longest,
     /// The same, but a delayed invocation counts from the time at which it was to start.
@@ -28,12 +33,20 @@ pub enum Ranking {
 
 impl Ranking {
     /// All rankings. Their positions are their numbers between nodes.
-    pub const ALL: [Self; 6] =
-        [Self::Newest, Self::Oldest, Self::LastChanged, Self::LastFailed, Self::Longest, Self::Slowest];
+    pub const ALL: [Self; 8] = [
+        Self::Newest,
+        Self::Oldest,
+        Self::LastModified,
+        Self::LastChanged,
+        Self::LastFailed,
+        Self::NewestFailed,
+        Self::Longest,
+        Self::Slowest,
+    ];
 
     /// Whether the ranking has unfinished invocations too.
     pub fn has_unfinished(self) -> bool {
-        matches!(self, Self::Newest | Self::Oldest)
+        matches!(self, Self::Newest | Self::Oldest | Self::LastModified)
     }
 
     /// The rank of a completed invocation. `None` if the ranking leaves it out.
@@ -42,8 +55,9 @@ impl Ranking {
         match self {
             Self::Newest => Some(ended.created_at.0),
             Self::Oldest => Some(!ended.created_at.0),
-            Self::LastChanged => Some(changed_at.0),
+            Self::LastModified | Self::LastChanged => Some(changed_at.0),
             Self::LastFailed => ended.has_failed.then_some(changed_at.0),
+            Self::NewestFailed => ended.has_failed.then_some(ended.created_at.0),
             Self::Longest => Some(ended.completed_at.0.saturating_sub(ended.created_at.0)),
             Self::Slowest => Some(ended.completed_at.0.saturating_sub(ended.due_at.0)),
         }
@@ -66,6 +80,11 @@ pub struct RankingRequest {
 }
 
 impl RankingRequest {
+    /// Whether invocations with this status are requested.
+    pub fn has_status(&self, status: Status) -> bool {
+        self.statuses.is_empty() || self.statuses.contains(&status)
+    }
+
     /// Whether invocations with this rank are requested.
     pub fn has_rank(&self, rank: u64) -> bool {
         self.rank_max.is_none_or(|rank_max| rank <= rank_max)
@@ -79,6 +98,11 @@ pub struct Candidate {
     pub rank: u64,
     /// The invocation.
     pub id: InvocationId,
+}
+
+impl Candidate {
+    /// The rank of an invocation that can be anywhere in the order, so that it is always read.
+    pub const UNKNOWN_RANK: u64 = u64::MAX;
 }
 
 /// The answer of one leader.

@@ -3,6 +3,7 @@
 
 use std::cmp::Ordering;
 
+use abide_state_machine::Destination;
 use abide_types::{InvocationId, Timestamp};
 
 use crate::api::{InvocationInfo, InvocationStatus};
@@ -24,6 +25,8 @@ pub struct SummaryFilter {
     pub oldest_first: bool,
     /// Requests [`PartitionSummary::invoked`].
     pub lists_invoked: bool,
+    /// Requests [`PartitionSummary::resting`].
+    pub counts_resting: bool,
     /// Requests [`PartitionSummary::troubles`].
     pub counts_troubles: bool,
     /// Requests [`PartitionSummary::candidates`] in place of everything else.
@@ -77,6 +80,9 @@ pub struct PartitionSummary {
     /// The sorted ids of all invocations that are counted as running or backing off. `None` if they are too many, or if
     /// the leader has not counted all of them.
     pub invoked: Option<Vec<InvocationId>>,
+    /// The numbers of the other unfinished invocations, for all services regardless of the filter. `None` if the leader
+    /// has not counted all of them.
+    pub resting: Option<Vec<(Destination, u64)>>,
     /// The counts of stuck and failed invocations, for all services regardless of the filter.
     pub troubles: Option<TroubleCounts>,
     /// The answer to [`SummaryFilter::ranking`]. `None` if the leader has not ranked all invocations.

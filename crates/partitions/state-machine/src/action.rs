@@ -10,6 +10,7 @@ use bytes::Bytes;
 
 use crate::invocations::ended::Ended;
 use crate::invocations::lane::LaneId;
+use crate::invocations::resting::Resting;
 use crate::journal::reads::StoredEntry;
 use crate::messages::position::OutboxPosition;
 use crate::proto;
@@ -159,6 +160,15 @@ pub enum Action {
         from: Option<Box<Trouble>>,
         /// The new trouble; `None` if it has none now, or was deleted.
         to: Option<Box<Trouble>>,
+    },
+    /// The invocation has begun or ceased to rest, or was modified while it rests.
+    RestingChanged {
+        /// The invocation.
+        id: InvocationId,
+        /// `None` if it did not rest.
+        from: Option<Box<Resting>>,
+        /// `None` if it does not rest now.
+        to: Option<Box<Resting>>,
     },
     /// The state of an unused object was deleted.
     StateExpired,

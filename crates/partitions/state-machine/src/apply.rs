@@ -11,14 +11,15 @@
 //! commands of a record together process at most [`JOURNAL_ROWS_MAX`] rows of journals.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
-use abide_types::{Feature, InvocationId, Lsn, PartitionId, Timestamp};
+use abide_types::{Feature, Lsn, PartitionId, Timestamp};
 use bytes::Bytes;
 
-use crate::action::{Action, Reply, Trouble};
+use crate::action::{Action, Reply};
 use crate::deletion::heads::Heads;
 use crate::invocations::decoded::DecodedRows;
+use crate::invocations::reports::Reported;
 use crate::journal::waits::Waits;
 use crate::keys::{self, Table};
 use crate::legacy::indexed::Indexed;
@@ -273,7 +274,7 @@ impl StateMachine {
             state_limits: proto::StateLimits::default(),
             state_excess: None,
             actions: Vec::with_capacity(batch.commands.len() * 2),
-            troubles: RefCell::default(),
+            reported: RefCell::default(),
             local: VecDeque::new(),
         })
     }
@@ -316,9 +317,7 @@ pub(crate) struct Transaction<'a> {
     pub(crate) state_limits: proto::StateLimits,
     /// Set if the handler's last command was refused because of the size limit: the size that the state would have had.
     pub(crate) state_excess: Option<u64>,
-    /// The last known trouble of each invocation that this record has loaded or saved; see
-    /// [`crate::invocations::trouble`].
-    pub(crate) troubles: RefCell<BTreeMap<InvocationId, Trouble>>,
+    pub(crate) reported: RefCell<Reported>,
     pub(crate) actions: Vec<Action>,
     /// Messages to this partition. They are delivered after the command that sent them, so that no
     /// command sees the partial effects of another.

@@ -76,6 +76,7 @@ pub use invocations::failures::has_all_failures;
 pub use invocations::lane::LaneId;
 pub use invocations::lifecycle::{STATUSES, is_interruption};
 pub use invocations::names::{NAMES_COMPLETE, NAMES_INCOMPLETE, is_name};
+pub use invocations::resting::{Destination, Resting};
 pub use invocations::retention::{counted_until, expires_at, is_forgotten, key_expires_at, listed_status};
 pub use invocations::trace::context_of;
 pub use journal::commands::attach_target_id;

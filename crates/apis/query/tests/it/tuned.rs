@@ -39,7 +39,7 @@ const CONDITIONS: [&str; 21] = [
     "created_at > to_timestamp_millis(1795000000300)",
     "created_at >= to_timestamp_millis(1795000000100)",
 ];
-const KEYS: [&str; 11] = [
+const KEYS: [&str; 12] = [
     "created_at desc",
     "created_at",
     "modified_at desc",
@@ -50,6 +50,7 @@ const KEYS: [&str; 11] = [
     "completed_at - created_at desc nulls last",
     "completed_at - coalesce(scheduled_start_at, created_at) desc",
     "coalesce(scheduled_start_at, created_at)",
+    "greatest(created_at, scheduled_start_at)",
     "journal_size desc",
 ];
 const GRANTS: [&str; 3] = ["viewer on A", "viewer on B/rare", "viewer in acme"];
@@ -174,6 +175,19 @@ async fn random_queries_return_the_rows_of_a_plain_scan() {
 }
 
 #[tokio::test]
+async fn the_first_unfinished_invocations_are_found_without_reading_the_others() {
+    let sql = random_sql(&mut Random(0));
+    let start = keys::table_start(Table::Invocation);
+    for rest in
+        ["order by modified_at desc", "where status <> 'completed' order by greatest(created_at, scheduled_start_at)"]
+    {
+        sql.partitions.forget_scans();
+        assert_eq!(sql.rows(&format!("select id from sys_invocation {rest} limit 5")).await.len(), 5);
+        assert!(sql.partitions.scans().iter().all(|(_, scan)| scan.ranges[0].start != start), "{rest}");
+    }
+}
+
+#[tokio::test]
 async fn each_ranked_order_needs_no_scan() {
     let sql = random_sql(&mut Random(0));
     for rest in [
@@ -182,6 +196,8 @@ async fn each_ranked_order_needs_no_scan() {
         "where created_at < to_timestamp_millis(1795000000500) order by created_at desc",
         "where created_at >= to_timestamp_millis(1795000000500) order by created_at",
         "order by modified_at desc",
+        "where completion_result = 'failure' order by created_at desc",
+        "order by greatest(created_at, scheduled_start_at)",
         "where target_service_name = 'B' and target_handler_name = 'usual' order by created_at desc",
         "where completion_result = 'failure' order by completed_at desc",
         "where status = 'completed' order by completed_at - created_at desc",

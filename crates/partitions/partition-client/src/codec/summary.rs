@@ -1,8 +1,10 @@
 //! Encodes summaries of invocations.
 
 use abide_rpc::proto::partition as wire;
-use abide_types::{InvocationId, Timestamp};
+use abide_state_machine::{Destination, proto as state};
+use abide_types::{DeploymentId, InvocationId, InvocationTarget, Timestamp};
 use bytes::Bytes;
+use prost::Message as _;
 
 use super::{at_index, deployment_id, index_of, status_from_wire, status_to_wire};
 use crate::protocol::Malformed;
@@ -21,6 +23,7 @@ impl SummaryFilter {
             limit: u32::try_from(self.limit).unwrap_or(u32::MAX),
             oldest_first: self.oldest_first,
             lists_invoked: self.lists_invoked,
+            counts_resting: self.counts_resting,
             counts_troubles: self.counts_troubles,
             ranking: self.ranking.map(RankingRequest::into_wire),
         }
@@ -35,6 +38,7 @@ impl SummaryFilter {
             limit: filter.limit as usize,
             oldest_first: filter.oldest_first,
             lists_invoked: filter.lists_invoked,
+            counts_resting: filter.counts_resting,
             counts_troubles: filter.counts_troubles,
             ranking: filter.ranking.map(RankingRequest::from_wire).transpose()?,
         })
@@ -66,6 +70,7 @@ impl PartitionSummary {
             latest: self.latest.into_iter().map(Listed::into_wire).collect(),
             forgotten: self.forgotten.map(Listed::into_wire),
             invoked: self.invoked.map(|ids| wire::InvokedIds { ids: ids.into_iter().map(Into::into).collect() }),
+            resting: self.resting.map(resting_into_wire),
             troubles: self.troubles.map(TroubleCounts::into_wire),
             candidates: self.candidates.map(Candidates::into_wire),
             is_expiring: self.is_expiring,
@@ -91,12 +96,43 @@ impl PartitionSummary {
             latest: latest.collect::<Result<_, _>>()?,
             forgotten: summary.forgotten.map(Listed::from_wire).transpose()?,
             invoked: summary.invoked.map(invoked).transpose()?,
+            resting: summary.resting.map(resting_from_wire).transpose()?,
             troubles: summary.troubles.map(TroubleCounts::from_wire).transpose()?,
             candidates: summary.candidates.map(Candidates::from_wire).transpose()?,
             is_expiring: summary.is_expiring,
             complete: summary.complete,
         })
     }
+}
+
+fn resting_into_wire(counts: Vec<(Destination, u64)>) -> wire::RestingCounts {
+    let count = |(destination, count): (Destination, u64)| wire::RestingCount {
+        handler: state::Target::from(&destination.handler).encode_to_vec().into(),
+        pinned: deployment_bytes(destination.pinned),
+        standby: deployment_bytes(destination.standby),
+        has_caller: destination.has_caller,
+        count,
+    };
+    wire::RestingCounts { counts: counts.into_iter().map(count).collect() }
+}
+
+fn resting_from_wire(resting: wire::RestingCounts) -> Result<Vec<(Destination, u64)>, Malformed> {
+    let count = |count: wire::RestingCount| {
+        let handler = state::Target::decode(count.handler).map_err(|_| Malformed("target"))?;
+        let destination = Destination {
+            handler: InvocationTarget::from(&handler),
+            pinned: deployment_id(&count.pinned).ok(),
+            standby: deployment_id(&count.standby).ok(),
+            has_caller: count.has_caller,
+        };
+        Ok((destination, count.count))
+    };
+    resting.counts.into_iter().map(count).collect()
+}
+
+/// Empty for `None`.
+fn deployment_bytes(deployment: Option<DeploymentId>) -> Bytes {
+    deployment.map_or_else(Bytes::new, |id| Bytes::copy_from_slice(&id.0.to_be_bytes()))
 }
 
 impl TroubleCounts {
@@ -107,7 +143,7 @@ impl TroubleCounts {
             kind: index_of(&KINDS, part.kind),
             cause: part.signature.cause,
             documented_code: part.signature.documented_code,
-            deployment: part.deployment.map_or_else(Bytes::new, |id| Bytes::copy_from_slice(&id.0.to_be_bytes())),
+            deployment: deployment_bytes(part.deployment),
             count: trouble_sum.count,
             since: trouble_sum.since.0,
             latest: trouble_sum.latest.0,

@@ -92,6 +92,7 @@ pub(crate) fn act(partition: &mut Partition<'_>, parts: &mut Parts<'_>, action: 
         Action::TroubleChanged { id, from, to } => {
             parts.index.change_trouble(&id, from.as_deref(), to.as_deref());
         }
+        Action::RestingChanged { id, from, to } => parts.index.change_resting(id, from.as_deref(), to.as_deref()),
         Action::StateExpired => probe::reached(Probe::StateExpired),
         Action::ArmTimer { key, .. } => parts.timers.arm(key),
         Action::DisarmTimer { key, .. } => parts.timers.disarm(&key),
@@ -134,6 +135,7 @@ fn touched_by(action: &Action) -> Option<Deadline> {
         | Action::StatusChanged { .. }
         | Action::EndedChanged(_)
         | Action::TroubleChanged { .. }
+        | Action::RestingChanged { .. }
         | Action::StateExpired
         | Action::StreamChanged { .. }
         | Action::StreamSendRejected { .. } => None,

@@ -61,7 +61,7 @@ struct PartitionMetrics {
 }
 
 /// The names of [`Action`]s, indexed by [`place_of`].
-const ACTIONS: [&str; 21] = [
+const ACTIONS: [&str; 22] = [
     "invocation-created",
     "invoke",
     "pause-queue",
@@ -83,6 +83,7 @@ const ACTIONS: [&str; 21] = [
     "stream-changed",
     "stream-send-rejected",
     "ended-changed",
+    "resting-changed",
 ];
 
 fn place_of(action: &Action) -> usize {
@@ -108,6 +109,7 @@ fn place_of(action: &Action) -> usize {
         Action::StreamChanged { .. } => 18,
         Action::StreamSendRejected { .. } => 19,
         Action::EndedChanged(_) => 20,
+        Action::RestingChanged { .. } => 21,
     }
 }
 

@@ -98,7 +98,7 @@ impl Transaction<'_> {
             self.disarm_timer(&timer);
         }
         self.report_status(id, &invocation, listed_status(&invocation), None);
-        self.report_trouble(id, None);
+        self.report_row(id, None);
         self.remove_names(id, &invocation);
         self.release_awakeables(id, &invocation);
         self.uncount(id, &invocation)?;

@@ -30,7 +30,7 @@ impl Transaction<'_> {
             return Ok(None);
         };
         let invocation = decode_row("decode invocation", id, value)?;
-        self.note_trouble(id, &invocation);
+        self.note_row(id, &invocation);
         Ok(Some(invocation))
     }
 
@@ -66,7 +66,7 @@ impl Transaction<'_> {
     }
 
     fn write_row(&mut self, id: &InvocationId, invocation: &Invocation) {
-        self.report_trouble(id, Some(invocation));
+        self.report_row(id, Some(invocation));
         self.store.put(keys::invocation(id), invocation.encode_to_vec().into());
     }
 

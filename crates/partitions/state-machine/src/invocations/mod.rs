@@ -11,7 +11,8 @@
 //! | `decoded`, `running` | the cache of the rows of running invocations |
 //! | `names` | the index by idempotency keys and labels |
 //! | `failures` | the index of the invocations that have failed |
-//! | `brief`, `ended` | what scans read of a row, and what leaders rank completed invocations by |
+//! | `brief` | what scans read of a row |
+//! | `ended`, `resting`, `reports` | what leaders count and rank invocations by, and how they learn of changes |
 //! | `backlog`, `lane` | invocations that wait on disk, because the leader has no room for them |
 //! | `retries`, `events` | failed attempts, pauses and suspensions |
 //! | `trouble` | which invocations are stuck or have failed, and why |
@@ -37,7 +38,9 @@ pub(crate) mod locks;
 pub(crate) mod names;
 pub(crate) mod operations;
 pub(crate) mod repeats;
+pub(crate) mod reports;
 pub(crate) mod restart;
+pub(crate) mod resting;
 pub(crate) mod retention;
 pub(crate) mod retries;
 mod running;

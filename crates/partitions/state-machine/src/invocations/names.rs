@@ -58,7 +58,7 @@ impl Transaction<'_> {
         mut invocation: Invocation,
     ) -> Result<(), StoreError> {
         if lacks_name(&invocation) {
-            self.note_trouble(id, &invocation);
+            self.note_row(id, &invocation);
             self.store_names(id, &mut invocation);
             self.save_unmodified(id, &invocation)?;
         }

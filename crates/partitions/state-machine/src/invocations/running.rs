@@ -22,7 +22,7 @@ impl Transaction<'_> {
             Some((_, invocation)) => invocation,
             None => decode_row("decode invocation", id, row)?,
         };
-        self.note_trouble(id, &invocation);
+        self.note_row(id, &invocation);
         Ok(Some(invocation))
     }
 
@@ -30,7 +30,7 @@ impl Transaction<'_> {
     /// except in its outcome or in what it awaits: the cache would keep the whole record in memory.
     pub(crate) fn save_running(&mut self, id: &InvocationId, mut invocation: Box<Invocation>) {
         invocation.modified_at = self.at.0;
-        self.report_trouble(id, Some(&*invocation));
+        self.report_row(id, Some(&*invocation));
         let row = Bytes::from(invocation.encode_to_vec());
         let continues =
             invocation.status() == Status::Invoked && invocation.outcome.is_none() && invocation.awaiting.is_empty();

@@ -1,11 +1,10 @@
 //! Tells the leader which invocations are stuck or have failed, so that it can count them without reading their rows.
 //!
-//! A [`Trouble`] is derived from a row. A transaction remembers it when it loads the row, and reports the
-//! difference when it saves or deletes the row. Start at [`Trouble::of`].
+//! A [`Trouble`] is derived from a row, and [`super::reports`] tells its changes. Start at [`Trouble::of`].
 
 use abide_types::{DeploymentId, Feature, InvocationId, Timestamp};
 
-use crate::action::{Action, OperateOutcome, Trouble, TroubleKind};
+use crate::action::{OperateOutcome, Trouble, TroubleKind};
 use crate::apply::Transaction;
 use crate::invocations::lifecycle::is_interruption;
 use crate::invocations::retention::{counted_until, listed_status};
@@ -112,27 +111,6 @@ impl Transaction<'_> {
         self.count(id, &row)?;
         self.save_unmodified(id, &row)?;
         Ok(OperateOutcome::Done)
-    }
-
-    /// Remembers the trouble of a loaded row.
-    pub(crate) fn note_trouble(&self, id: &InvocationId, row: &Invocation) {
-        if let Some(trouble) = Trouble::of(row) {
-            self.troubles.borrow_mut().insert(*id, trouble);
-        }
-    }
-
-    /// Reports an action if the trouble of an invocation has changed since its row was last loaded or saved. `row` is
-    /// `None` if the invocation is being deleted.
-    pub(crate) fn report_trouble(&mut self, id: &InvocationId, row: Option<&Invocation>) {
-        let known = self.troubles.get_mut();
-        let to = row.and_then(Trouble::of);
-        let from = match &to {
-            Some(trouble) => known.insert(*id, trouble.clone()),
-            None => known.remove(id),
-        };
-        if from != to {
-            self.actions.push(Action::TroubleChanged { id: *id, from: from.map(Box::new), to: to.map(Box::new) });
-        }
     }
 }
 

@@ -39,6 +39,8 @@ pub struct World {
     pub listed: BTreeMap<InvocationId, state::Status>,
     /// The same for their troubles.
     troubles: BTreeMap<InvocationId, Trouble>,
+    /// The same for those that rest.
+    resting: BTreeMap<InvocationId, abide_state_machine::Resting>,
     undelivered: Vec<(PartitionId, state::Delivery)>,
     timers: BTreeMap<Bytes, PartitionId>,
     pub transcript: String,
@@ -100,6 +102,7 @@ impl World {
             starts: BTreeMap::new(),
             listed: BTreeMap::new(),
             troubles: BTreeMap::new(),
+            resting: BTreeMap::new(),
             undelivered: Vec::new(),
             timers: BTreeMap::new(),
             transcript: String::new(),
@@ -241,6 +244,14 @@ impl World {
                     None => self.troubles.remove(&id),
                 };
                 assert_eq!(known.as_ref(), from.as_deref(), "the trouble of {id}");
+                return;
+            }
+            Action::RestingChanged { id, from, to } => {
+                let known = match to {
+                    Some(resting) => self.resting.insert(id, *resting),
+                    None => self.resting.remove(&id),
+                };
+                assert_eq!(known.as_ref(), from.as_deref(), "how {id} rests");
                 return;
             }
             Action::InstancesChanged { service, .. } => format!("instances of {service}"),

@@ -31,12 +31,13 @@ const CONDITIONS: [&str; 9] = [
     "completion_failure like '%7'",
     "scope = 'acme'",
 ];
-const ORDERS: [&str; 6] = [
+const ORDERS: [&str; 7] = [
     "created_at desc",
     "created_at",
     "modified_at desc",
     "completed_at desc nulls last",
     "completed_at - created_at desc",
+    "greatest(created_at, scheduled_start_at)",
     "completed_at - coalesce(scheduled_start_at, created_at) desc nulls last",
 ];
 /// Neither a condition nor an order can be moved below a limit.

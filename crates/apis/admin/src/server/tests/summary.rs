@@ -24,6 +24,7 @@ async fn a_page_leads_to_the_next_one() {
         limit: 200,
         oldest_first: true,
         lists_invoked: false,
+        counts_resting: false,
         counts_troubles: false,
         ranking: None,
     };

@@ -7,9 +7,8 @@ import { type Summary, withBlockers } from "./invocations";
 import { type Among, andAmong, findCandidates, usePreviewed } from "./previewed";
 import { findNewest } from "./search";
 
-const dueAt = "coalesce(scheduled_start_at, created_at)";
-const slowest = `and status = 'completed' order by completed_at - ${dueAt} desc`;
-const longestWaiting = `and status <> 'completed' order by ${dueAt}`;
+const slowest = "and status = 'completed' order by completed_at - coalesce(scheduled_start_at, created_at) desc";
+const longestWaiting = "and status <> 'completed' order by greatest(created_at, scheduled_start_at)";
 
 /** The ends of the queries whose rows follow each other. The server has an index for each of these simple orders. */
 const orders = {

@@ -1,9 +1,10 @@
 //! Counts the invocations of the partition by service and status, and remembers the latest and the oldest of each.
-//! It also [ranks](rankings) the completed ones.
+//! It also [ranks](rankings) the completed and the resting ones, and counts the [destinations] of the latter.
 //!
 //! The index is only in memory, and every change of a status updates it. A new leader builds it with a [`Walk`], which
 //! reads the store in small steps. Start at [`StatusIndex::change`] and [`StatusIndex::ask`].
 
+mod destinations;
 mod lists;
 mod rankings;
 mod walk;
@@ -15,13 +16,14 @@ use abide_clock::Instant;
 use abide_partition_client::Responder;
 use abide_partition_client::api::InvocationStatus;
 use abide_partition_client::protocol::Response;
-use abide_partition_client::ranking::{Candidates, Ranking, RankingRequest};
+use abide_partition_client::ranking::{Candidate, Candidates, Ranking, RankingRequest};
 use abide_partition_client::summary::{Listed, PartitionSummary, SummaryFilter};
 use abide_partition_client::troubles::TroubleSum;
 use abide_state_machine::proto::Status;
-use abide_state_machine::{Ended, StateMachine, Store, StoreError, Trouble, TroubleKind};
+use abide_state_machine::{Ended, Resting, StateMachine, Store, StoreError, Trouble, TroubleKind};
 use abide_types::{InvocationId, Timestamp};
 
+use self::destinations::Destinations;
 use self::lists::{Failing, OLDEST_MAX, Services};
 use self::rankings::Rankings;
 use self::walk::{Source, Walk};
@@ -47,9 +49,11 @@ pub(crate) struct StatusIndex {
     counted: Option<Services>,
     /// The counts of stuck and failed invocations. Empty until the first walk ends.
     troubles: Troubles,
-    /// Has each invocation that this leader has completed, and each that a walk has read.
+    /// Empty until the first walk ends.
+    destinations: Destinations,
+    /// Has each invocation that has completed or begun to rest under this leader, and each that a walk has read.
     rankings: Rankings,
-    /// Whether those are all completed invocations.
+    /// Whether those include all completed invocations. Each walk reads all resting ones.
     has_ranked_all: bool,
     walk: Option<Walk>,
     /// When the walk continues, or when the next one may start.
@@ -92,6 +96,7 @@ impl StatusIndex {
         Self {
             counted: None,
             troubles: Troubles::default(),
+            destinations: Destinations::default(),
             rankings: Rankings::default(),
             has_ranked_all: false,
             walk: Some(Walk::new(Source::Undecided)),
@@ -138,6 +143,17 @@ impl StatusIndex {
         }
     }
 
+    /// Updates the counts and the ranking of resting invocations. `None` means that the invocation does not rest.
+    pub(crate) fn change_resting(&mut self, id: InvocationId, from: Option<&Resting>, to: Option<&Resting>) {
+        if let Some(walk) = self.walk.as_mut().filter(|walk| walk.has_passed(&id, None)) {
+            walk.destinations.change(from, to);
+        }
+        if self.counted.is_some() {
+            self.destinations.change(from, to);
+        }
+        self.rankings.change_resting(id, from, to);
+    }
+
     /// Ranks a completed invocation. `time` is that by which retentions end.
     pub(crate) fn rank(&mut self, ended: Ended, time: Timestamp) {
         self.rankings.add(ended, time);
@@ -158,10 +174,14 @@ impl StatusIndex {
             // No list needs to be pruned for this.
             self.rankings.add(ended, Timestamp::default());
         }
+        for (id, resting) in walk.resting.drain(..) {
+            self.rankings.change_resting(id, None, Some(&resting));
+        }
         self.next_step = now + STEP_AFTER;
         if let Some(walk) = self.walk.take_if(|walk| walk.has_ended()) {
             self.has_ranked_all |= walk.has_read_all();
             self.troubles = walk.troubles;
+            self.destinations = walk.destinations;
             if self.counted.replace(walk.counted).is_some() {
                 self.next_step = now + WALK_AFTER;
             }
@@ -230,6 +250,7 @@ impl StatusIndex {
         });
         let mut summary = PartitionSummary {
             invoked: with_invoked.and_then(Services::invoked),
+            resting: (filter.counts_resting && self.counted.is_some()).then(|| self.destinations.counts()),
             troubles,
             is_expiring: next_deletion.is_some_and(|at| at <= time.plus(DELETION_DELAY_MAX)),
             complete: self.counted.is_some(),
@@ -254,14 +275,18 @@ impl StatusIndex {
     /// `None` if the index lacks invocations. A walk through all rows then adds them for later requests.
     fn candidates(&mut self, request: &RankingRequest, time: Timestamp, now: Instant) -> Option<Candidates> {
         let counted = self.counted.as_ref()?;
-        let mut candidates = if request.ranking.has_unfinished() {
+        let mut candidates = if matches!(request.ranking, Ranking::Newest | Ranking::Oldest) {
             counted.candidates(request)
-        } else if self.has_ranked_all {
+        } else if self.has_ranked_all || !request.has_status(Status::Completed) {
             self.rankings.candidates(request, time)
         } else {
             self.walk_again(Source::Rows, now);
             return None;
         };
+        if request.ranking == Ranking::LastModified && request.has_status(Status::Invoked) {
+            let invoked = counted.invoked()?.into_iter();
+            candidates.listed.extend(invoked.map(|id| Candidate { rank: Candidate::UNKNOWN_RANK, id }));
+        }
         candidates.rows_of_scan = counted.rows_of_scan(&request.statuses);
         let is_drained = candidates.bound.is_some() && candidates.listed.len() < request.limit.min(OLDEST_MAX);
         if request.ranking == Ranking::Oldest && is_drained {

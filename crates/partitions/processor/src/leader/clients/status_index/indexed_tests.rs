@@ -65,6 +65,7 @@ impl World {
                     Action::TroubleChanged { id, from, to } => {
                         index.change_trouble(&id, from.as_deref(), to.as_deref())
                     }
+                    Action::RestingChanged { id, from, to } => index.change_resting(id, from.as_deref(), to.as_deref()),
                     Action::EndedChanged(ended) => index.rank(ended, Timestamp(self.time)),
                     _ => {}
                 }
@@ -217,6 +218,12 @@ fn changes_during_a_walk_over_the_index_count_once() {
     };
     assert_eq!(troubles(&old), troubles(&new));
     assert_eq!((old.counts, old.latest), (new.counts, new.latest));
+    let paused = world.rows().iter().filter(|(_, row)| row.status() == Status::Paused).count() as u64;
+    assert!(paused > 100, "{paused}");
+    let filter = SummaryFilter { counts_resting: true, ..SummaryFilter::default() };
+    for summary in world.summaries_of(&filter) {
+        assert_eq!(summary.resting.unwrap().iter().map(|(_, count)| count).sum::<u64>(), paused);
+    }
 }
 
 #[test]
@@ -239,21 +246,48 @@ impl World {
         self.summaries_of(&filter).map(|summary| summary.candidates)
     }
 
+    fn rows(&self) -> Vec<(InvocationId, state::Invocation)> {
+        let mut rows = Vec::new();
+        let visit = &mut |key: &[u8], row: &Bytes| {
+            rows.push((keys::parse_invocation(key).unwrap(), state::Invocation::decode(row.clone()).unwrap()));
+            ControlFlow::Continue(())
+        };
+        let table = Table::Invocation;
+        self.rows.scan(&keys::table_start(table), &keys::table_end(table), visit).unwrap();
+        rows
+    }
+
     /// Checks that each retained invocation of `A` is a candidate, or has no rank above the bound.
     fn check(&self, ranking: Ranking, candidates: &Candidates) {
-        let table = Table::Invocation;
-        let visit = &mut |key: &[u8], row: &Bytes| {
-            let id = keys::parse_invocation(key).unwrap();
-            let row = state::Invocation::decode(row.clone()).unwrap();
-            let ended = Ended::of(id, &row).filter(|ended| ended.service == "A");
-            let retained = ended.filter(|_| !is_forgotten(&row, Timestamp(self.time)));
-            if let Some(rank) = retained.and_then(|ended| ranking.of_completed(&ended)) {
+        for (id, row) in self.rows() {
+            let rank = match row.status() {
+                Status::Completed => Ended::of(id, &row).and_then(|ended| ranking.of_completed(&ended)),
+                _ if ranking != Ranking::LastModified => None,
+                Status::Invoked => Some(Candidate::UNKNOWN_RANK),
+                _ => Some(row.modified_at),
+            };
+            let is_wanted = row.target.as_ref().unwrap().service == "A" && !is_forgotten(&row, Timestamp(self.time));
+            if let Some(rank) = rank.filter(|_| is_wanted) {
                 let is_listed = candidates.listed.contains(&Candidate { rank, id });
                 assert!(is_listed || Some(rank) <= candidates.bound, "{ranking:?} lacks {id} with the rank {rank}");
             }
-            ControlFlow::Continue(())
-        };
-        self.rows.scan(&keys::table_start(table), &keys::table_end(table), visit).unwrap();
+        }
+    }
+}
+
+#[test]
+fn the_last_modified_include_running_and_resting_invocations() {
+    let mut world = World::new();
+    let ids = Vec::from_iter((0..1400).map(|number| world.call(2 * number, false)));
+    ids[3..].iter().for_each(|id| world.operate(id, Operation::Pause));
+    while step(&mut world.new, &world.rows).is_some() {}
+    ids[1395..].iter().for_each(|id| world.operate(id, Operation::Kill));
+    world.operate(&ids[1394], Operation::Resume);
+    for candidates in world.candidates(Ranking::LastModified, 12) {
+        let candidates = candidates.unwrap();
+        world.check(Ranking::LastModified, &candidates);
+        let listed = BTreeSet::from_iter(candidates.listed.iter().map(|candidate| &candidate.id));
+        assert_eq!(listed, ids[..3].iter().chain(&ids[1391..]).collect());
     }
 }
 

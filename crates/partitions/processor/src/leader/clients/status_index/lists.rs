@@ -139,7 +139,7 @@ impl Services {
         let mut all = Candidates::default();
         let services = self.0.iter().filter(|(name, _)| request.services.is_empty() || request.services.contains(name));
         for (status, invocations) in services.flat_map(|(_, by_status)| STATUSES.into_iter().zip(by_status)) {
-            if request.statuses.is_empty() || request.statuses.contains(&status) {
+            if request.has_status(status) {
                 all.add(invocations.candidates(request));
             }
         }

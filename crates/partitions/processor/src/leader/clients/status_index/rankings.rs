@@ -1,4 +1,5 @@
-//! The completed invocations of each service that have changed last, have failed last, or have taken longest.
+//! The completed invocations of each service that have changed last, have failed last, or have taken longest, and the
+//! resting ones that have changed last.
 //!
 //! These lists only name [candidates](abide_partition_client::ranking), so a purge need not update them. Start at
 //! [`Rankings::add`].
@@ -8,17 +9,21 @@ use std::time::Duration;
 
 use abide_clock::random::HashMap;
 use abide_partition_client::ranking::{Candidate, Candidates, Ranking, RankingRequest};
-use abide_state_machine::Ended;
-use abide_types::Timestamp;
+use abide_state_machine::proto::Status;
+use abide_state_machine::{Ended, Resting, STATUSES};
+use abide_types::{InvocationId, Timestamp};
 
 /// The rankings that have only completed invocations.
-const RANKINGS: [Ranking; 4] = [Ranking::LastChanged, Ranking::LastFailed, Ranking::Longest, Ranking::Slowest];
-/// How many invocations a list remembers.
-const RANKED_MAX: usize = 200;
+const RANKINGS: [Ranking; 5] =
+    [Ranking::LastChanged, Ranking::LastFailed, Ranking::NewestFailed, Ranking::Longest, Ranking::Slowest];
+/// How many invocations a list remembers. A list of the web UI has 500, and all of them can be in one partition.
+const RANKED_MAX: usize = 512;
+/// The end of the retention of an invocation that has not completed.
+const NEVER: Timestamp = Timestamp(u64::MAX);
 /// How long expired invocations can keep others out of a list.
 const PRUNE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The rankings of completed invocations, by service.
+/// The rankings, by service.
 #[derive(Default)]
 pub(super) struct Rankings(HashMap<String, Lists>);
 
@@ -26,6 +31,8 @@ pub(super) struct Rankings(HashMap<String, Lists>);
 struct Lists {
     /// One for each of [`RANKINGS`].
     highest: [Highest; RANKINGS.len()],
+    /// The resting invocations by their last modification.
+    resting: Highest,
     pruned_at: Timestamp,
 }
 
@@ -53,12 +60,35 @@ impl Rankings {
         }
     }
 
+    /// Ranks a resting invocation again. `None` means that it does not rest.
+    pub(super) fn change_resting(&mut self, id: InvocationId, from: Option<&Resting>, to: Option<&Resting>) {
+        let Some(Resting { destination, .. }) = to.or(from) else {
+            return;
+        };
+        let list = &mut self.0.entry(destination.handler.service.clone()).or_default().resting;
+        let candidate = |resting: &Resting| Candidate { rank: resting.modified_at.0, id };
+        if let Some(from) = from {
+            list.listed.remove(&candidate(from));
+        }
+        if let Some(to) = to {
+            list.add(candidate(to), NEVER);
+        }
+    }
+
     /// The candidates that have not expired by `time`, up to the limit for each service.
     pub(super) fn candidates(&self, request: &RankingRequest, time: Timestamp) -> Candidates {
+        let has_resting = STATUSES.into_iter().any(|status| Resting::includes(status) && request.has_status(status));
+        let (of_completed, wants_resting) = match request.ranking {
+            Ranking::LastModified => (Ranking::LastChanged, has_resting),
+            ranking => (ranking, false),
+        };
+        let position = RANKINGS.iter().position(|ranking| *ranking == of_completed);
+        let position = position.filter(|_| request.has_status(Status::Completed));
         let mut all = Candidates::default();
         let services = self.0.iter().filter(|(name, _)| request.services.is_empty() || request.services.contains(name));
-        for (ranking, list) in services.flat_map(|(_, lists)| RANKINGS.into_iter().zip(&lists.highest)) {
-            if ranking == request.ranking {
+        for (_, lists) in services {
+            let completed = position.map(|position| &lists.highest[position]);
+            for list in completed.into_iter().chain(wants_resting.then_some(&lists.resting)) {
                 all.add(list.candidates(request, time));
             }
         }

@@ -11,12 +11,13 @@ use abide_partition_client::summary::Listed;
 use abide_state_machine::keys::{self, Table, TallyId};
 use abide_state_machine::proto::{self as state, PageLink, Status};
 use abide_state_machine::{
-    Ended, Store, StoreError, Trouble, counted_until, decode_tally, is_indexed, listed_status, read_page,
+    Ended, Resting, Store, StoreError, Trouble, counted_until, decode_tally, is_indexed, listed_status, read_page,
 };
 use abide_types::{InvocationId, PartitionKey, Timestamp};
 use bytes::Bytes;
 use prost::Message as _;
 
+use super::destinations::Destinations;
 use super::lists::{LATEST_MAX, Services};
 use crate::leader::clients::troubles::Troubles;
 
@@ -39,8 +40,11 @@ pub(super) enum Source {
 pub(super) struct Walk {
     pub(super) counted: Services,
     pub(super) troubles: Troubles,
+    pub(super) destinations: Destinations,
     /// The completed invocations that were read, until the index takes them.
     pub(super) completed: Vec<Ended>,
+    /// The same for the resting ones.
+    pub(super) resting: Vec<(InvocationId, Resting)>,
     source: Source,
     /// The expiry time of the first tallies that are not read yet. `None` if no tallies remain to be read.
     next_tallies: Option<Timestamp>,
@@ -86,7 +90,9 @@ impl Walk {
         Self {
             counted: Services::default(),
             troubles: Troubles::default(),
+            destinations: Destinations::default(),
             completed: Vec::new(),
+            resting: Vec::new(),
             source,
             next_tallies: None,
             next: Some(InvocationId::new(PartitionKey(0), [0; 16])),
@@ -191,6 +197,10 @@ impl Walk {
     fn count(&mut self, id: InvocationId, row: state::Invocation) {
         self.troubles.change(None, Trouble::of(&row).as_ref());
         self.completed.extend(Ended::of(id, &row));
+        if let Some(resting) = Resting::of(&row) {
+            self.destinations.change(None, Some(&resting));
+            self.resting.push((id, resting));
+        }
         let created_at = Timestamp(row.created_at);
         let status = listed_status(&row);
         let until = counted_until(&row);
