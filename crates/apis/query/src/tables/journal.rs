@@ -153,7 +153,14 @@ fn sys_journal() -> Vec<Column<Entry>> {
             .listing_bytes(),
         Column::new("entry_lite_json", Ty::Text, |row| json::lite(&row.entry, &row.schema, &row.callee).into()),
         Column::new("appended_at", Ty::Time, |row| row.at.into()),
+        Column::new("value_utf8", Ty::Text, |row: &Entry| value_as_text(&row.entry).into()).reading_values(),
     ]
+}
+
+/// The input, the result or the state in an entry. `None` if it has none, or if that is not UTF-8.
+fn value_as_text(entry: &RawEntry) -> Option<String> {
+    let value = entry.input_payload().or_else(|| entry.output_payload())?;
+    String::from_utf8(value.into()).ok()
 }
 
 fn sys_journal_events() -> Vec<Column<Event>> {

@@ -105,6 +105,8 @@ async fn objects_journals_and_promises_are_shown() {
         journal[1]["entry_lite_json"],
         r#"{"Notification":{"ty":{"Completion":"Run"},"id":{"CompletionId":3},"result":"Success"}}"#
     );
+    let values = sql.rows("select value_utf8 from sys_journal order by index").await;
+    assert_eq!(values, [json!({"value_utf8": "1"}), json!({"value_utf8": "2"})]);
     let events = sql.rows("select event_type, event_json, after_journal_entry_index from sys_journal_events").await;
     assert_eq!(
         events,
