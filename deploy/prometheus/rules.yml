@@ -35,6 +35,14 @@ groups:
           summary: "work in cluster {{ $labels.cluster_name }} may wait because of {{ $labels.code }}"
           description: "Next step: {{ $labels.advice }}. `abidectl status` has the details."
 
+      # While a partition changes its leader, its counts are missing for a moment.
+      - alert: AbideOpenFailures
+        expr: max by (cluster_name, service, handler, state) (max_over_time(abide_handler_open_failures[1m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.service }}/{{ $labels.handler }} has {{ $labels.state }} invocations in cluster {{ $labels.cluster_name }}"
+          description: "Run `abide incidents --service {{ $labels.service }}` to see the causes and the repairs."
+
       - alert: AbideToleranceFell
         expr: >-
           max by (cluster_name, unit) (abide_cluster_tolerance)

@@ -172,12 +172,12 @@ impl Figures {
     }
 
     /// The totals as metrics. `labels` are those of the node, as `name="value"` with commas between them.
-    pub fn to_prometheus(&self, labels: &str) -> String {
+    pub fn to_prometheus(&self, schema: &Schema, labels: &str) -> String {
         let book = self.book();
         let totals = book.series.iter().map(|(names, series)| (names.clone(), series.total.clone()));
         let totals: Vec<_> = totals.collect();
         drop(book);
-        prometheus::write(&totals, labels)
+        prometheus::write(&totals, schema, labels)
     }
 
     fn report(&self, query: &Query) -> Report {
@@ -287,7 +287,8 @@ mod tests {
     fn the_number_of_series_is_limited_and_idle_ones_make_room() {
         let figures = Figures::default();
         (0..1000).for_each(|deployment| complete(&figures, deployment, NOW));
-        let has = |deployment| figures.to_prometheus("").contains(&DeploymentId(deployment).to_string());
+        let has =
+            |deployment| figures.to_prometheus(&Schema::default(), "").contains(&DeploymentId(deployment).to_string());
         assert_eq!(figures.book().series.len(), SERIES_MAX + 1);
         assert_eq!(figures.book().series[0].1.total.succeeded, 700, "the shared one");
         assert!(has(0) && !has(999));

@@ -43,7 +43,7 @@ pub use replica::MAX_SETTLED_LAG_RECORDS;
 pub use reporting::describe;
 pub use reporting::refusals::RefusedDeletion;
 pub use reporting::status::{
-    HotSpot, LogCopies, LogCopy, PartitionLoad, PartitionRole, PartitionStatus, SnapshotHealth, Throughput,
-    UnreadableMessage,
+    HotSpot, LogCopies, LogCopy, OpenFailures, PartitionLoad, PartitionRole, PartitionStatus, SnapshotHealth,
+    Throughput, UnreadableMessage,
 };
 pub use snapshots::{RestoreSource, SnapshotOptions, SnapshotRepository, own_snapshots};

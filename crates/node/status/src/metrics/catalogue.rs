@@ -116,7 +116,7 @@ pub const FAMILIES: &[Family] = &[
     counter("abide_invocations_routed_total", &["leader"], "Calls and sends that this node has passed to a leader: local, or remote if it forwarded them. Retries count again."),
     // Invoker.
     counter("abide_handler_completions_total", &["service", "handler", "deployment", "outcome"], "Completed invocations by outcome: succeeded or failed. Cancelled and killed ones count as failed.").when(INVOKED),
-    counter("abide_handler_failures_total", &["service", "handler", "deployment"], "Invocations that have failed, without those that were cancelled or killed.").when(INVOKED),
+    counter("abide_handler_failures_total", &["service", "handler", "deployment"], "Invocations that have failed, without those that were cancelled or killed.").when("after the first registration"),
     counter("abide_handler_cancellations_total", &["service", "handler", "deployment"], "Invocations that a cancellation or a kill has ended.").when(INVOKED),
     counter("abide_handler_failed_attempts_total", &["service", "handler", "deployment"], "Failed attempts.").when(INVOKED),
     counter("abide_handler_attempts_total", &["service", "handler", "deployment"], "Attempts that have reached their service.").when(INVOKED),
@@ -181,6 +181,7 @@ pub const FAMILIES: &[Family] = &[
     gauge("abide_invocations_backing_off", &[], "Invocations that wait for their next attempt after a failure.").when(WORKER),
     gauge("abide_invocations_on_disk", &[], "Invocations that wait for a retry, a limit or a slot, and use no memory meanwhile.").when(WORKER),
     gauge("abide_invocations_blocked", &["reason"], "Invocations that wait for an attempt, by the [reason](scheduling.md#why-an-invocation-waits).").when(WORKER),
+    gauge("abide_handler_open_failures", &["service", "handler", "state"], "Invocations on this node's leaders that are [incidents](../guide/incidents.md) and wait for a person: `failed` or `paused`.").when("while a handler has such invocations"),
     gauge("abide_service_backlog", &["service", "state"], "Invocations that [need their service](../guide/runners.md#scale-from-the-backlog): `ready` ones could start now, and the others are `retrying` or `running`.").when("while a service has such invocations"),
     counter("abide_calls_refused_total", &["reason"], "[Refused](scheduling.md#what-is-refused) calls: by a leader for their `key` or their `handler`, or by the ingress for a lack of `room`.").when("role worker or http-ingress"),
     counter("abide_stream_sends_rejected_total", &["code"], "Sends from handlers to streams that were rejected, by HTTP status. The handler does not see these errors.").when("after the first rejected send"),

@@ -7,6 +7,7 @@ mod backlogs;
 pub mod catalogue;
 mod gauges;
 pub mod leader_changes;
+mod open_failures;
 mod partitions;
 pub mod recorder;
 mod storage;

@@ -11,7 +11,7 @@ use metrics_exporter_prometheus::{BuildError, PrometheusBuilder, PrometheusHandl
 use tokio_util::sync::CancellationToken;
 
 use super::gauges::Gauges;
-use super::{backlogs, catalogue};
+use super::{backlogs, catalogue, open_failures};
 use crate::problems::report::Severity;
 use crate::state::NodeState;
 
@@ -67,8 +67,10 @@ fn of_services(state: &NodeState) -> Option<String> {
     let processors = state.member.get()?.processors.get()?;
     let [cluster, node] = [&state.config.cluster_name, &state.config.node_name].map(|name| sanitize_label_value(name));
     let labels = format!("cluster_name=\"{cluster}\",node_name=\"{node}\"");
-    let backlogs = backlogs::write(processors.statuses().values(), &labels);
-    Some(processors.figures().to_prometheus(&labels) + &backlogs)
+    let statuses = processors.statuses();
+    let backlogs = backlogs::write(statuses.values(), &labels);
+    let open_failures = open_failures::write(statuses.values(), &labels);
+    Some(processors.figures().to_prometheus(&processors.schema(), &labels) + &backlogs + &open_failures)
 }
 
 /// Condenses samples at regular intervals. Without it they would pile up while no client reads the metrics.

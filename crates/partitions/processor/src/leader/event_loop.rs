@@ -589,9 +589,9 @@ impl<'a> Leader<'a> {
         let partition = &self.partition;
         let parts = &self.parts;
         let scheduler = &parts.attempts.scheduler;
-        let mut backlogs = None;
+        let mut recounted = None;
         if self.blocked.0 <= now {
-            backlogs = Some(Arc::new(scheduler.backlogs()));
+            recounted = Some((scheduler.backlogs(), parts.index.open_failures(partition.context.expiry())));
             self.blocked = (now + RECOUNT_AFTER, scheduler.waiting());
         }
         let (proposals, proposals_bytes, records) = partition.proposals.counts();
@@ -617,8 +617,9 @@ impl<'a> Leader<'a> {
         partition.context.statuses.report(partition.id, |status| {
             status.load = load;
             status.unreadable_messages = unreadable.collect();
-            if let Some(backlogs) = backlogs {
-                status.backlogs = backlogs;
+            if let Some((backlogs, open_failures)) = recounted {
+                status.backlogs = Arc::new(backlogs);
+                status.open_failures = Arc::new(open_failures);
             }
             if let Some(throughput) = throughput {
                 status.throughput = throughput;

@@ -159,6 +159,7 @@ pub(super) fn end_term(context: &Context, partition: PartitionId) {
         status.snapshot_bytes_set_aside = 0;
         status.load = PartitionLoad::default();
         status.backlogs = Arc::default();
+        status.open_failures = Arc::default();
     });
     context.metrics.term_ended(partition);
 }

@@ -9,6 +9,15 @@ use abide_scheduler::{Backlog, Blocked};
 use abide_types::{Epoch, Lsn, NodeId, PartitionId};
 use parking_lot::Mutex;
 
+/// The invocations of one handler that belong to incidents, and do not continue by themselves.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct OpenFailures {
+    /// Those that have completed with a failure.
+    pub failed: u64,
+    /// Those that are paused.
+    pub paused: u64,
+}
+
 /// The state of a partition on this node.
 #[derive(Debug, Clone)]
 pub struct PartitionStatus {
@@ -50,6 +59,8 @@ pub struct PartitionStatus {
     pub load: PartitionLoad,
     /// The backlog of each service, if the replica leads. A few seconds old at most.
     pub backlogs: Arc<BTreeMap<String, Backlog>>,
+    /// For a leader: the invocations that wait for a person, by service and handler.
+    pub open_failures: Arc<BTreeMap<(String, String), OpenFailures>>,
     /// On a leader: its recent work.
     pub throughput: Throughput,
     /// When the replica learned of its current epoch.
@@ -83,6 +94,7 @@ impl PartitionStatus {
             learner: None,
             load: PartitionLoad::default(),
             backlogs: Arc::default(),
+            open_failures: Arc::default(),
             throughput: Throughput::default(),
             epoch_since: now,
             advanced_at: now,

@@ -10,10 +10,11 @@ use super::*;
 
 const RECIPE: &str = include_str!("../../../../../deploy/keda/scaled-object.yaml");
 
-fn start_prometheus(cluster: &Cluster, address: &str) -> Process {
+pub(super) fn start_prometheus(cluster: &Cluster, address: &str, rule_files: &[&str]) -> Process {
     let targets = Vec::from_iter((0..3).map(|node| cluster.node_address(node)));
     let config = json!({
-        "global": {"scrape_interval": "1s"},
+        "global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
+        "rule_files": rule_files,
         "scrape_configs": [{"job_name": "abide", "static_configs": [{"targets": targets}]}],
     });
     let folder = cluster.folder();
@@ -31,7 +32,7 @@ fn start_prometheus(cluster: &Cluster, address: &str) -> Process {
 async fn the_recipe_counts_what_needs_a_service_while_leaders_move() {
     let mut world = World::start(2, "").await;
     let address = format!("127.0.0.1:{}", free_port());
-    let _prometheus = start_prometheus(&world.cluster, &address);
+    let _prometheus = start_prometheus(&world.cluster, &address, &[]);
     let recipe = RECIPE.lines().find_map(|line| line.trim().strip_prefix("query: "));
     let recipe = recipe.unwrap().replace("Orders", "Job");
     // KEDA needs exactly one value.

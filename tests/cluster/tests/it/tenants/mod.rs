@@ -1,5 +1,6 @@
 //! One tenant cannot hurt another, on three nodes with 24 partitions and with the SDK for TypeScript.
 
+mod alerts;
 mod autoscaling;
 mod isolation;
 mod order;

@@ -29,6 +29,7 @@ use self::rankings::Rankings;
 use self::walk::{Source, Walk};
 use super::troubles::Troubles;
 use crate::leader::attempts::invoked::Attempts;
+use crate::reporting::status::OpenFailures;
 
 /// The pause between two steps of a walk.
 const STEP_AFTER: Duration = Duration::from_millis(20);
@@ -157,6 +158,11 @@ impl StatusIndex {
     /// Ranks a completed invocation. `time` is that by which retentions end.
     pub(crate) fn rank(&mut self, ended: Ended, time: Timestamp) {
         self.rankings.add(ended, time);
+    }
+
+    /// The failed and the paused invocations at `time`, by service and handler.
+    pub(crate) fn open_failures(&self, time: Timestamp) -> BTreeMap<(String, String), OpenFailures> {
+        self.troubles.open_failures(time)
     }
 
     /// Returns when the next [`Self::step`] is due, or `None` if no walk is in progress.

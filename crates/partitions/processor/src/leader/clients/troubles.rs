@@ -9,11 +9,12 @@ use std::collections::btree_map::Entry;
 
 use abide_partition_client::troubles::{Part, Signature, TroubleCounts, TroubleSum};
 use abide_state_machine::proto as state;
-use abide_state_machine::{CAUSES_MAX, Store, Trouble, keys};
+use abide_state_machine::{CAUSES_MAX, Store, Trouble, TroubleKind, keys};
 use abide_types::Timestamp;
 use prost::Message as _;
 
 use crate::leader::attempts::invoked::Retried;
+use crate::reporting::status::OpenFailures;
 
 /// The most parts for stuck invocations, and separately for failed ones. Beyond this limit, the further causes of each
 /// handler are counted together.
@@ -35,6 +36,8 @@ struct Counted {
     example: Option<String>,
     /// The counts by [`Trouble::until`], without their messages. Invariant: not empty.
     sums: BTreeMap<Timestamp, TroubleSum>,
+    /// The total of their counts.
+    count: u64,
 }
 
 impl Troubles {
@@ -65,6 +68,21 @@ impl Troubles {
         TroubleCounts { counts: counts.collect(), complete: complete && retried.next().is_none() }
     }
 
+    /// The failed and the paused invocations at `time`, by service and handler.
+    pub(super) fn open_failures(&self, time: Timestamp) -> BTreeMap<(String, String), OpenFailures> {
+        let mut all = BTreeMap::<_, OpenFailures>::new();
+        for (Part { signature, kind, .. }, counted) in &self.0 {
+            let expired: u64 = counted.sums.range(..=time).map(|(_, trouble_sum)| trouble_sum.count).sum();
+            let count = counted.count - expired;
+            if count > 0 && *kind != TroubleKind::Retrying {
+                let open = all.entry((signature.service.clone(), signature.handler.clone())).or_default();
+                let of_kind = if *kind == TroubleKind::Failed { &mut open.failed } else { &mut open.paused };
+                *of_kind += count;
+            }
+        }
+        all
+    }
+
     /// Moves an invocation from one trouble to another.
     pub(super) fn change(&mut self, from: Option<&Trouble>, to: Option<&Trouble>) {
         // Add before removing. Otherwise a part with one invocation would be deleted, and lose the time since which it
@@ -88,6 +106,7 @@ impl Troubles {
             let counted = Counted {
                 message: counted.message.clone(),
                 example: counted.example.clone(),
+                count: trouble_sum.count,
                 sums: [(Timestamp(u64::MAX), trouble_sum)].into(),
             };
             Some((part.clone(), counted))
@@ -121,8 +140,13 @@ impl Troubles {
             part = shared(part);
             message = None;
         }
-        let counted =
-            self.0.entry(part).or_insert_with(|| Counted { message: message.clone(), example, sums: BTreeMap::new() });
+        let counted = self.0.entry(part).or_insert_with(|| Counted {
+            message: message.clone(),
+            example,
+            sums: BTreeMap::new(),
+            count: 0,
+        });
+        counted.count += one.count;
         if counted.message != message {
             counted.message = None;
         }
@@ -150,6 +174,7 @@ impl Troubles {
         if trouble_sum.get().count == 0 {
             trouble_sum.remove();
         }
+        counted.get_mut().count -= 1;
         if counted.get().sums.is_empty() {
             counted.remove();
         }
@@ -178,7 +203,7 @@ mod tests {
     use std::cell::Cell;
     use std::ops::ControlFlow;
 
-    use abide_state_machine::{StoreError, TroubleKind};
+    use abide_state_machine::StoreError;
     use abide_types::{InvocationId, PartitionKey};
     use bytes::Bytes;
 
