@@ -23,7 +23,8 @@ use clap::{Args, CommandFactory as _, Parser, Subcommand};
 pub(crate) use self::deployments::{Check, Deployments, DeploymentsCommand, Move, Prune, Ramp};
 pub(crate) use self::dev::{Dev, Init, Language};
 pub(crate) use self::invocations::{
-    Complete, Filter, Incidents, Invocations, InvocationsCommand, List, Replay, Restart, Selection,
+    Complete, Filter, Incidents, IncidentsCommand, Invocations, InvocationsCommand, List, Notify, Replay, Restart,
+    RestartAnswer, Selection,
 };
 pub(crate) use self::limits::{Limits, LimitsCommand, SetLimit, Subject};
 pub(crate) use self::path::mount_path;

@@ -24,3 +24,13 @@ pub(crate) fn field_lines(fields: &[(&str, Option<String>)]) -> String {
         |(name, value): &(&str, Option<String>)| Some(format!("{:<17}{}\n", format!("{name}:"), value.as_ref()?));
     fields.iter().filter_map(line).collect()
 }
+
+/// How many items a list shows; `None` means all. A program would not notice that its list is cut.
+pub(crate) fn limit_of_list(given: Option<usize>, for_people: usize, json: bool) -> Option<usize> {
+    given.or((!json).then_some(for_people))
+}
+
+/// The end of a query with this limit.
+pub(crate) fn limit_clause(limit: Option<usize>) -> String {
+    limit.map(|limit| format!(" limit {limit}")).unwrap_or_default()
+}

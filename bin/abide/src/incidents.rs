@@ -1,6 +1,7 @@
 //! `abide incidents`: stuck, stranded and failed invocations by handler and cause, with the command that repairs each
 //! group.
 
+mod notify;
 mod trees;
 
 use abide_admin_types::incidents::{Advice, Incident, Incidents, Kind};
@@ -9,13 +10,16 @@ use abide_journal_check::rescue_advice;
 use abide_terminal::{count, json_lines, note, or_dash};
 
 use self::trees::Trees;
-use crate::cli::{Cli, Incidents as Options, Target};
+use crate::cli::{Cli, Incidents as Options, IncidentsCommand, Target};
 use crate::failure::Failure;
-use crate::format::ago;
+use crate::format::{ago, limit_of_list};
 use crate::json::{WithJson, items, with_short_times};
 use crate::legacy::is_mismatch;
 use crate::server::{Server, parameters};
 use crate::services::check_names;
+
+/// How many incidents a person sees without a limit.
+const SHOWN_DEFAULT: usize = 10;
 
 /// A move checks each journal, and says which invocations need `--force`.
 const MOVE_ADVICE: &str = "to check and move them, run";
@@ -29,6 +33,9 @@ pub(crate) const KEEP_ALIVE_ADVICE: &str = "if a step blocks the service, make i
 
 /// Runs `abide incidents`.
 pub(crate) async fn run(server: &Server, options: &Options, cli: &Cli) -> Result<String, Failure> {
+    if let Some(IncidentsCommand::Notify(notify)) = &options.command {
+        return notify::run(server, notify, cli.json).await;
+    }
     let service = options.service.as_deref();
     let path = format!("/api/v1/incidents{}", parameters(&[("service", service)]));
     let found = server.get(&path).await;
@@ -47,7 +54,7 @@ pub(crate) async fn run(server: &Server, options: &Options, cli: &Cli) -> Result
         }
     }
     let all = incidents.len() + body.more;
-    incidents.truncate(options.limit);
+    incidents.truncate(limit_of_list(options.limit, SHOWN_DEFAULT, cli.json).unwrap_or(all));
     if incidents.len() < all {
         let shown = incidents.len();
         let all = count(all, "incident");
@@ -68,20 +75,29 @@ pub(crate) async fn run(server: &Server, options: &Options, cli: &Cli) -> Result
             with_short_times(line, &["/since"])
         })));
     }
-    let blocks = incidents.iter().zip(&trees).map(|(incident, trees)| {
-        let example = incident.example.as_ref().map(|example| format!("  for example: {example}\n"));
-        let notes: String = notes(incident, trees, &target).iter().flat_map(|note| ["  ", note, "\n"]).collect();
-        let rescue = rescue(incident, &target).map(|advice| format!("  {advice}\n")).unwrap_or_default();
-        format!(
-            "{}\n  {}\n{}{rescue}  {}: {}{target}\n{notes}",
-            headline(incident),
-            cause(incident),
-            example.unwrap_or_default(),
-            trees.advice(advice),
-            trees.command(command)
-        )
-    });
-    Ok(blocks.collect::<Vec<_>>().join("\n"))
+    let examined = Vec::from_iter(incidents.iter().zip(&trees));
+    let groups = examined
+        .chunk_by(|(one, _), (other, _)| one.kind == other.kind && one.cause.is_some() && one.cause == other.cause);
+    Ok(Vec::from_iter(groups.map(|group| block(group, &target))).join("\n"))
+}
+
+/// The incidents with one cause. What they have in common is said once.
+fn block(group: &[(&Incident, &Trees<'_>)], target: &str) -> String {
+    let members = Vec::from_iter(group.iter().map(|(incident, _)| *incident));
+    let headlines = members.iter().map(|incident| headline(incident) + "\n");
+    let mut details = vec![cause(members[0]).to_owned()];
+    let example = members.iter().find_map(|incident| incident.example.as_ref());
+    details.extend(example.map(|example| format!("for example: {example}")));
+    for (incident, trees) in group {
+        let repair = format!("{}: {}{target}", trees.advice(advice), trees.command(command));
+        let own = trees.note_on_links(&members).into_iter().chain(rescue(incident, target)).chain([repair]);
+        for line in own.chain(notes(incident, trees, target)) {
+            if !details.contains(&line) {
+                details.push(line);
+            }
+        }
+    }
+    headlines.chain(details.into_iter().map(|line| format!("  {line}\n"))).collect()
 }
 
 /// Says how many invocations remain on the deployment `id` after its rollback, and how to move them to one of
@@ -129,7 +145,7 @@ fn headline(incident: &Incident) -> String {
     let counts = [
         (incident.retrying, "retrying"),
         (incident.paused, "paused"),
-        (of_kind(Kind::Stranded), "stranded"),
+        (of_kind(Kind::Stranded), "left on a withdrawn release"),
         (of_kind(Kind::Waiting), "waiting"),
         (of_kind(Kind::Failed), "failed"),
     ];

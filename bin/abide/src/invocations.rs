@@ -15,6 +15,7 @@ mod list;
 mod names;
 mod payload;
 pub(crate) mod plan;
+mod question_texts;
 mod questions;
 mod repair;
 mod replay;
@@ -63,8 +64,9 @@ pub(crate) async fn run(server: &Server, options: &Invocations, cli: &Cli) -> Re
         Command::Wake { id, scope } => return repair::wake(server, id, scope.name(), cli.json).await,
         Command::Complete(options) => return repair::complete(server, options, cli.json).await,
         Command::Restart(options) => return restart::restart(server, options, cli).await,
-        Command::Cancel { selection, abandoned: false } => (selection, Action::Cancel),
-        Command::Cancel { selection, abandoned: true } => {
+        Command::Cancel { selection, interrupt: true, .. } => (selection, Action::Interrupt),
+        Command::Cancel { selection, abandoned: false, .. } => (selection, Action::Cancel),
+        Command::Cancel { selection, abandoned: true, .. } => {
             return change_matches(server, selection.filter.clone(), Action::Cancel, Abandoned::Only, cli).await;
         }
         Command::Kill { selection, as_failure: false } => (selection, Action::Kill),

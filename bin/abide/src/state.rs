@@ -15,6 +15,7 @@ use self::values::{Object, Part, shown};
 use crate::arguments::{bytes_or_stdin, check_json, text_or_stdin};
 use crate::cli::{Cli, State};
 use crate::failure::{Failure, confirm};
+use crate::format::{limit_clause, limit_of_list};
 use crate::json::{members, raw};
 use crate::scope::{checked, qualified};
 use crate::server::{Server, quote};
@@ -90,19 +91,20 @@ async fn keys(
         entries: u64,
         bytes: u64,
     }
-    let limit = part.limit.unwrap_or(KEYS_DEFAULT);
+    let limit = limit_of_list(part.limit, KEYS_DEFAULT, json);
     let prefix = part.prefix.map(|prefix| format!("and starts_with(service_key, {})", quote(prefix)));
     let in_scope = scope.map(|scope| format!("and scope = {}", quote(scope)));
     let query = format!(
         "select scope, service_key, count(*) as entries, sum(value_length) as bytes from state \
          where service_name = {} {} {} group by scope, service_key \
-         order by scope nulls first, service_key limit {limit}",
+         order by scope nulls first, service_key{}",
         quote(service),
         in_scope.unwrap_or_default(),
-        prefix.unwrap_or_default()
+        prefix.unwrap_or_default(),
+        limit_clause(limit)
     );
     let rows: Vec<Row> = server.rows(&query).await?;
-    if rows.len() == limit {
+    if let Some(limit) = limit.filter(|limit| *limit == rows.len()) {
         note!("only the first {limit} keys are shown; use `--prefix` or `--limit` to see others");
     }
     if rows.is_empty() {

@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use crate::cli::{Follow, Streams, StreamsCommand};
 use crate::failure::Failure;
 use crate::format::ago;
+use crate::format::{limit_clause, limit_of_list};
 use crate::json::WithJson;
 use crate::server::{Server, decode, parameters, quote, route};
 use crate::services::check_names;
@@ -36,9 +37,9 @@ struct Listed {
 /// Runs `abide streams`. `follow` prints while it runs.
 pub(crate) async fn run(server: &Server, options: &Streams, json: bool) -> Result<String, Failure> {
     match &options.command {
-        None => list(server, [None, None], LIMIT_DEFAULT, json).await,
+        None => list(server, [None, None], limit_of_list(None, LIMIT_DEFAULT, json), json).await,
         Some(StreamsCommand::List { service, key, limit }) => {
-            list(server, [service.as_deref(), key.as_deref()], limit.unwrap_or(LIMIT_DEFAULT), json).await
+            list(server, [service.as_deref(), key.as_deref()], limit_of_list(*limit, LIMIT_DEFAULT, json), json).await
         }
         Some(StreamsCommand::Follow(options)) => follow(server, options, json).await.map(|()| String::new()),
         Some(StreamsCommand::Enable { service, retention, size_limit }) => {
@@ -73,17 +74,23 @@ async fn configure(server: &Server, service: &str, body: &Value, json: bool) -> 
     })
 }
 
-async fn list(server: &Server, [service, key]: [Option<&str>; 2], limit: usize, json: bool) -> Result<String, Failure> {
+async fn list(
+    server: &Server,
+    [service, key]: [Option<&str>; 2],
+    limit: Option<usize>,
+    json: bool,
+) -> Result<String, Failure> {
     check_names(server, service, None).await?;
     let conditions = [("service_name", service), ("service_key", key)];
     let conditions = conditions
         .map(|(column, value)| value.map(|value| format!(" and {column} = {}", quote(value))).unwrap_or_default());
     let query = format!(
-        "select * from sys_stream where true{} order by modified_at desc, path limit {limit}",
-        conditions.concat()
+        "select * from sys_stream where true{} order by modified_at desc, path{}",
+        conditions.concat(),
+        limit_clause(limit)
     );
     let rows: Vec<WithJson<Listed>> = server.rows(&query).await?;
-    if rows.len() == limit {
+    if Some(rows.len()) == limit {
         note!("there may be more streams; raise `--limit` to see them");
     }
     if json {

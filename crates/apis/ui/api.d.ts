@@ -11,7 +11,7 @@ export type BackfillRequest = {
 };
 export type BatchOperationRequest = {
     accept?: string | null;
-    answer?: "show" | "repair" | "continue" | "start-over" | "from-step" | "dismiss" | null;
+    answer?: "repair" | "continue" | "start-over" | "from-step" | "dismiss" | null;
     deployment?: string | null;
     invocation_ids: Array<string>;
     shape?: string | null;
@@ -37,13 +37,6 @@ export type ChangeTrafficRequest = {
     min_invocations?: number | null;
     percent?: number | null;
     steps?: Array<number> | null;
-};
-export type Choice = {
-    command: string;
-    description: string;
-    id: string;
-    kind: "show" | "repair" | "continue" | "start-over" | "from-step" | "dismiss";
-    step?: number;
 };
 export type ClusterDisk = {
     free_bytes: number | null;
@@ -370,6 +363,15 @@ export type IncidentDeployment = {
     id: string;
     revision: number | null;
 };
+export type IncidentHandlerResponse = {
+    problem: string | null;
+    target: IncidentTarget | null;
+};
+export type IncidentTarget = {
+    handler: string;
+    key?: string | null;
+    service: string;
+};
 export type Incidents = {
     complete: boolean;
     incidents: Array<Incident>;
@@ -437,8 +439,6 @@ export type LeftOut = {
     accept?: Array<string>;
     behind?: string;
     caller_went_on?: boolean;
-    choices?: Array<Choice>;
-    commands?: Array<string>;
     id: string;
     message: string;
     reason: "cancelled" | "restarted" | "caller-restarts" | "part-cancelled" | "part-restarted" | "went-on" | "read-state" | "no-replay" | "retained-failure" | "gone" | "not-failed" | "not-permitted" | "too-large" | "not-finalized" | "not-checked" | "other-steps" | "workflow";
@@ -636,16 +636,14 @@ export type Release = {
     reason: string | null;
 };
 export type RepairAnswer = {
+    attempted?: Array<StepCount>;
     callee?: string;
-    command: string;
-    description: string;
     id: string;
     keeps_state: boolean;
     kept: Array<StepCount>;
     kept_failures: Array<StepCount>;
     keyed_calls: Array<StepCount>;
-    kind: "show" | "repair" | "continue" | "start-over" | "from-step" | "dismiss";
-    label: string;
+    kind: "repair" | "continue" | "start-over" | "from-step" | "dismiss";
     reaction: Array<StepCount>;
     repeated: Array<StepCount>;
     shape?: string;
@@ -663,7 +661,6 @@ export type RepairQuestion = {
     retried: Array<StepCount>;
     shape: string;
     stories: Array<RepairStory>;
-    text: string;
     trees: Array<Selected>;
     undone: Array<StepCount>;
 };
@@ -671,7 +668,6 @@ export type RepairStory = {
     after: StepOutcomes;
     before: StepOutcomes;
     handler: string;
-    text: string;
 };
 export type RepeatedStep = {
     count: number;
@@ -917,6 +913,7 @@ export type StepCount = {
     name: string;
 };
 export type StepOutcomes = {
+    expired?: Array<StepCount>;
     failed: Array<StepCount>;
     finished: Array<StepCount>;
     open: Array<StepCount>;
@@ -1025,6 +1022,7 @@ export type WaitingInvocation = {
     awakeables: Array<string>;
     blocked_by?: string | null;
     can_roll_back?: boolean | null;
+    cancelled?: boolean | null;
     cancelling?: boolean | null;
     deployment?: string | null;
     dismissed?: boolean | null;

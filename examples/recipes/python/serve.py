@@ -2,6 +2,7 @@
 
 import restate
 from agent import agent
+from alerts import alerts
 from approval import order
 from compensation import checkout
 from database import ledger
@@ -22,7 +23,7 @@ from timeouts import timeouts
 from webhook import contracts
 
 app = restate.app([
-    signup, reports, book, timeouts, mailer, renewals, preview, album, support,
+    signup, reports, book, timeouts, mailer, renewals, alerts, preview, album, support,
     cart, order, contracts, checkout, billing, campaign, parcel, agent, ledger, providers,
 ])
 

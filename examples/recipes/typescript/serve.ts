@@ -1,6 +1,7 @@
 // Serves all recipes.
 import "./polyfill.ts";
 import { agent } from "./agent.ts";
+import { alerts } from "./alerts.ts";
 import { order } from "./approval.ts";
 import { checkout } from "./compensation.ts";
 import { ledger } from "./database.ts";
@@ -21,7 +22,7 @@ import { contracts } from "./webhook.ts";
 
 serve({
   services: [
-    signup, reports, book, timeouts, mailer, renewals, preview, album,
+    signup, reports, book, timeouts, mailer, renewals, alerts, preview, album,
     cart, order, contracts, checkout, billing, campaign, parcel, agent, ledger, providers,
   ],
 });

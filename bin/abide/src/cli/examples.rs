@@ -102,7 +102,7 @@ Examples:
   abide invocations resume --incident inc_3fa2c19b07de --deployment latest --check";
 
 pub(super) const RESTART: &str = "\
-Without `--repair` or `--from`, all steps run again.
+With only an id, all steps run again. With a filter, that needs `--answer start-over`.
 
 Examples:
   abide invocations restart --incident inc_3fa2c19b07de --repair --dry-run
@@ -113,6 +113,12 @@ pub(super) const COMPLETE: &str = "\
 Examples:
   abide invocations complete Order/42 '\"approved\"'
   abide invocations complete Order/42 --reject 'out of stock'";
+
+pub(super) const NOTIFY: &str = "\
+Examples:
+  abide incidents notify Alerts/report
+  abide incidents notify
+  abide incidents notify --remove";
 
 pub(super) const INCIDENTS: &str = "\
 Examples:

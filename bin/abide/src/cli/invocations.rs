@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use abide_input::number;
 use abide_input::text::shell_word;
 use abide_input::time::{self, Direction, TimeError};
-use clap::{Args, Subcommand};
+use clap::{Args, Subcommand, ValueEnum};
 use jiff::Timestamp;
 
 use super::examples;
@@ -46,6 +46,9 @@ pub(crate) enum InvocationsCommand {
         /// Cancel only the matches whose callers have awaited them and have stopped waiting
         #[arg(long, conflicts_with = "ids")]
         abandoned: bool,
+        /// Also interrupt a compensation, such as a refund after an earlier cancellation
+        #[arg(long, requires = "ids", conflicts_with = "abandoned")]
+        interrupt: bool,
     },
     /// End invocations and the invocations that they have called at once, without cleaning up
     #[command(after_help = examples::KILL)]
@@ -83,10 +86,10 @@ pub(crate) enum InvocationsCommand {
     Dismiss {
         #[command(flatten)]
         selection: Selection,
-        /// Dismiss the whole trees of calls that have this shape, as the plan of a repair names it
+        /// Dismiss the failures of this question from the plan of a repair, with their callers and callees
         #[arg(long)]
         shape: Option<String>,
-        /// Plan the repair for this deployment, to find the same shapes as `restart --deployment`
+        /// Plan the repair for this deployment, to get the same questions as `restart --deployment`
         #[arg(long, value_name = "DEPLOYMENT", requires = "shape")]
         deployment: Option<String>,
     },
@@ -119,7 +122,7 @@ pub(crate) struct List {
     pub(crate) name: Option<String>,
     #[command(flatten)]
     pub(crate) filter: Filter,
-    /// List at most this number of invocations [default: 50]
+    /// List at most this number of invocations [default: 50, or all with `--json`]
     #[arg(long, value_name = "COUNT", value_parser = number::parse::<usize>)]
     pub(crate) limit: Option<usize>,
 }
@@ -133,7 +136,8 @@ pub(crate) struct Filter {
     /// Select invocations of this handler
     #[arg(long)]
     pub(crate) handler: Option<String>,
-    /// Select invocations with this status, such as `backing-off`, `paused`, `held`, `unfinished`, `succeeded` or `failed`
+    /// Select invocations with this status, such as `backing-off`, `paused`, `unfinished`, `succeeded` or `failed`;
+    /// `held` selects those that wait for a pause or a rule
     #[arg(long)]
     pub(crate) status: Option<String>,
     /// Select invocations on the deployment with this id or URL
@@ -237,18 +241,29 @@ pub(crate) struct Restart {
     /// Continue from the failed steps, together with the failed callers and callees, and repeat no finished step
     #[arg(long, conflicts_with = "from")]
     pub(crate) repair: bool,
-    /// Restart in spite of the doubts with this reason, as the plan names it; `cancelled` includes cancelled and killed
-    /// invocations
+    /// Restart although the plan has left the invocations out for this reason; `cancelled` includes killed ones
     #[arg(long, value_name = "REASON", value_delimiter = ',')]
     pub(crate) accept: Vec<String>,
-    /// Restart only the trees of calls that have this shape, as the plan of a repair names it
+    /// Restart only the failures of this question from the plan of a repair
     #[arg(long, conflicts_with = "force")]
     pub(crate) shape: Option<String>,
+    /// Answer that question; with a filter, only `start-over` runs all steps again
+    #[arg(long, value_enum, conflicts_with_all = ["repair", "from"], requires_if("continue", "shape"))]
+    pub(crate) answer: Option<RestartAnswer>,
     /// Only show which steps would be kept, which would run again, and what would be left out
     #[arg(long)]
     pub(crate) dry_run: bool,
     #[command(flatten)]
     pub(crate) deployment: Deployment,
+}
+
+/// What a person has decided for failed invocations.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum RestartAnswer {
+    /// Keep the earlier steps, and retry the failed ones with the same payment keys
+    Continue,
+    /// Run all steps again, with new values of `ctx.rand`
+    StartOver,
 }
 
 /// Where an invocation continues.
@@ -262,10 +277,28 @@ pub(crate) struct Deployment {
 /// Which incidents to show.
 #[derive(Debug, Args)]
 pub(crate) struct Incidents {
+    #[command(subcommand)]
+    pub(crate) command: Option<IncidentsCommand>,
     /// Show only the incidents of this service
     #[arg(long)]
     pub(crate) service: Option<String>,
-    /// Show at most this number of incidents
-    #[arg(long, value_name = "COUNT", default_value_t = 10, value_parser = number::parse::<usize>)]
-    pub(crate) limit: usize,
+    /// Show at most this number of incidents [default: 10, or all with `--json`]
+    #[arg(long, value_name = "COUNT", value_parser = number::parse::<usize>)]
+    pub(crate) limit: Option<usize>,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum IncidentsCommand {
+    /// Set, show or remove the handler that is told of new incidents
+    #[command(after_help = examples::NOTIFY)]
+    Notify(Notify),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Notify {
+    /// Handler to call, as Service/handler or Service/key/handler [default: show the current one]
+    pub(crate) handler: Option<String>,
+    /// Call no handler any more
+    #[arg(long, conflicts_with = "handler")]
+    pub(crate) remove: bool,
 }

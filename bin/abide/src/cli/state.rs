@@ -70,7 +70,7 @@ pub(crate) struct StateSelection {
     /// Show only keys or entries whose name begins with this text
     #[arg(long, value_name = "TEXT", conflicts_with = "name")]
     pub(crate) prefix: Option<String>,
-    /// Show at most this many [default: 1000 keys, or all entries]
+    /// Show at most this many [default: all, but 1000 keys without `--json`]
     #[arg(long, value_name = "COUNT", conflicts_with = "name", value_parser = number::positive::<usize>)]
     pub(crate) limit: Option<usize>,
 }

@@ -18,7 +18,7 @@ pub(crate) enum StreamsCommand {
         service: Option<String>,
         /// Key of the streams [default: all keys]
         key: Option<String>,
-        /// Show at most this many [default: 100]
+        /// Show at most this many [default: 100, or all with `--json`]
         #[arg(long, value_name = "COUNT", value_parser = number::positive::<usize>)]
         limit: Option<usize>,
     },

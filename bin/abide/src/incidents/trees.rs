@@ -48,10 +48,22 @@ pub(super) async fn examine<'a>(server: &Server, incidents: &'a [Incident]) -> V
     }
     let reached = |plan: &Option<Plan>, other: &Incident| plan.as_ref()?.incidents.get(other.id.as_ref()?).copied();
     let all = || incidents.iter().zip(&plans);
+    // A repair that has questions reaches nothing yet. It still asks about the callers with the same cause.
+    let asks_about = |plan: &Option<Plan>, other: &Incident| {
+        let handler = format!("{}/{}", other.service, other.handler);
+        let questions = plan.iter().flat_map(|plan| plan.questions.iter().flatten());
+        let about_it = questions.filter(|question| question.handler == handler);
+        about_it.map(|question| question.trees.len() as u64).sum::<u64>() == other.count
+    };
+    let planned = Vec::from_iter(all().filter(|(_, plan)| plan.is_some()));
     let trees = all().map(|(incident, plan)| Trees {
-        repaired_by: all()
-            .find(|candidate| reached(candidate.1, incident) == Some(incident.count))
-            .map_or(incident, |candidate| candidate.0),
+        repaired_by: planned
+            .iter()
+            .find(|(candidate, plan)| {
+                reached(plan, incident) == Some(incident.count)
+                    || candidate.cause == incident.cause && asks_about(plan, incident)
+            })
+            .map_or(incident, |(candidate, _)| candidate),
         linked: incidents.iter().filter(|other| other.id != incident.id && reached(plan, other).is_some()).collect(),
         expires_at: plan.as_ref().and_then(|plan| plan.expires_at),
         needs_person: incident.advice == Some(Advice::Restart)
@@ -67,20 +79,19 @@ pub(super) async fn examine<'a>(server: &Server, incidents: &'a [Incident]) -> V
 
 impl Trees<'_> {
     /// `usual` gives the advice for an incident by itself.
-    pub(super) fn advice(&self, usual: fn(&Incident) -> &'static str) -> String {
+    pub(super) fn advice(&self, usual: fn(&Incident) -> &'static str) -> &'static str {
         if self.needs_person {
-            return "a person has to decide, because a repair leaves all of them out; to see why and what you can do, \
-                    run"
-            .to_owned();
+            "a repair cannot tell what is safe, and has questions; to see them, run"
+        } else {
+            usual(self.repaired_by)
         }
-        let advice = usual(self.repaired_by);
-        match Vec::from_iter(self.linked.iter().map(|other| format!("{}/{}", other.service, other.handler))).join(", ")
-        {
-            names if names.is_empty() => advice.to_owned(),
-            names => {
-                format!("they have failed together with {names}, and one repair covers each tree of calls\n  {advice}")
-            }
-        }
+    }
+
+    /// Names the linked incidents, except those that are `shown` beside this one.
+    pub(super) fn note_on_links(&self, shown: &[&Incident]) -> Option<String> {
+        let others = self.linked.iter().filter(|other| shown.iter().all(|shown| shown.id != other.id));
+        let names = Vec::from_iter(others.map(|other| format!("{}/{}", other.service, other.handler))).join(", ");
+        (!names.is_empty()).then(|| format!("they have failed together with {names}, and one repair covers both"))
     }
 
     pub(super) fn command(&self, usual: fn(&Incident) -> String) -> String {
@@ -92,7 +103,7 @@ impl Trees<'_> {
         let at_least = if self.is_whole { "" } else { "at least " };
         (self.abandoned > 0).then(|| {
             format!(
-                "for {at_least}{} of them, a caller has awaited the call and has ended or gone on, and may have \
+                "for {at_least}{} of them, a caller has awaited the call and has ended or continued, and may have \
                  compensated; the command leaves those to you",
                 self.abandoned
             )

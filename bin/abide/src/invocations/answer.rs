@@ -6,14 +6,15 @@ use abide_admin_types::plans::{Answer, ChoiceKind, Question, Reason};
 use abide_terminal::{count, json_lines, note, report};
 use serde_json::json;
 
-use super::change::{Action, ERRORS_MAX, Terms, post_batch, read_plan};
+use super::change::{Action, ERRORS_MAX, post_batch, read_plan};
 use super::conditions::with_ids;
 use super::details::Invocation;
 use super::names::{Purpose, resolve};
-use super::plan::Matches;
-use super::questions::{answers, facts, sentence};
+use super::plan::{Matches, Terms};
+use super::question_texts::{effects, label, text};
+use super::questions::{Questions, facts, sentence};
 use super::restarts::restart_from_step;
-use crate::cli::{Cli, Filter, Restart, Selection};
+use crate::cli::{Cli, Filter, Restart, RestartAnswer, Selection};
 use crate::deployments::names::chosen;
 use crate::failure::{Failure, confirm};
 use crate::progress::Progress;
@@ -29,6 +30,8 @@ struct Given<'a> {
     /// The command line, if it has `--from`.
     from: Option<&'a Restart>,
     terms: Terms<'a>,
+    /// Whether `--answer` accepts all doubts of the question.
+    accepts_all: bool,
     is_dry_run: bool,
 }
 
@@ -40,13 +43,14 @@ pub(super) async fn restart(
     terms: Terms<'_>,
     cli: &Cli,
 ) -> Result<String, Failure> {
-    let kind = match (options.repair, &options.from) {
-        (true, _) => ChoiceKind::Continue,
-        (false, Some(_)) => ChoiceKind::FromStep,
-        (false, None) => ChoiceKind::StartOver,
+    let accepts_all = options.answer == Some(RestartAnswer::Continue);
+    let kind = match &options.from {
+        _ if options.repair || accepts_all => ChoiceKind::Continue,
+        Some(_) => ChoiceKind::FromStep,
+        None => ChoiceKind::StartOver,
     };
-    let given =
-        Given { shape, kind, from: options.from.as_ref().and(Some(options)), terms, is_dry_run: options.dry_run };
+    let from = options.from.as_ref().and(Some(options));
+    let given = Given { shape, kind, from, terms, accepts_all, is_dry_run: options.dry_run };
     answer(server, &matches(server, options.id.as_ref(), &options.filter).await?, &given, cli).await
 }
 
@@ -64,7 +68,7 @@ pub(super) async fn dismiss(
     }
     let deployment = chosen(server, deployment).await?;
     let terms = Terms { deployment: deployment.as_deref(), accept: None };
-    let given = Given { shape, kind: ChoiceKind::Dismiss, from: None, terms, is_dry_run: false };
+    let given = Given { shape, kind: ChoiceKind::Dismiss, from: None, terms, accepts_all: false, is_dry_run: false };
     answer(server, &matches(server, selection.ids.first(), &selection.filter).await?, &given, cli).await
 }
 
@@ -79,15 +83,11 @@ async fn matches(server: &Server, name: Option<&String>, filter: &Filter) -> Res
 async fn answer(server: &Server, matches: &Matches, given: &Given<'_>, cli: &Cli) -> Result<String, Failure> {
     // A plan has no question about the doubts that are accepted, and none about cancelled invocations without that.
     let cancelled = Reason::Cancelled.as_str();
-    let accept = given.accepts(cancelled).then_some(cancelled);
+    let accept = given.terms.accepts(cancelled).then_some(cancelled);
     let plan = read_plan(server, Action::Repair(Terms { accept, ..given.terms }), matches, cli).await?;
-    if !plan.has_shapes {
-        let message = "cannot select a shape: a node runs an older version".to_owned();
-        return Err(Failure::Negative { message, hint: Some("upgrade all nodes of the cluster".to_owned()) });
-    }
     let (shape, _) = given.shape.split_once('-').unwrap_or((given.shape, ""));
     let Some(question) = plan.questions.get(shape) else {
-        let message = format!("no tree of calls has the shape {shape}: they were answered before, or have changed");
+        let message = format!("the question {shape} has no failures: they were answered before, or have changed");
         let rest = plan.questions.lines();
         return Ok(if cli.json {
             json_lines([
@@ -101,9 +101,10 @@ async fn answer(server: &Server, matches: &Matches, given: &Given<'_>, cli: &Cli
     if let Some(options) = given.from.filter(|_| !question.repeated.is_empty()) {
         return restart_from_step(server, options, Some(in_order(question)), given.terms, cli).await;
     }
-    let answer = given.find(question)?;
+    let answer = given.find(question, &plan.questions)?;
     let lines = announce(question, answer);
     if given.is_dry_run && cli.json {
+        let answer = plan.questions.answer_json(question, answer);
         return Ok(json_lines([json!({ "shape": given.shape, "trees": question.trees.len(), "answer": answer })]));
     } else if given.is_dry_run {
         return Ok(lines.join("\n") + "\n");
@@ -113,23 +114,20 @@ async fn answer(server: &Server, matches: &Matches, given: &Given<'_>, cli: &Cli
 }
 
 impl Given<'_> {
-    fn accepts(&self, reason: &str) -> bool {
-        self.terms.accept.is_some_and(|accepted| accepted.split(',').any(|accepted| accepted.trim() == reason))
-    }
-
     /// The choice of the question that this command line stands for.
-    fn find<'q>(&self, question: &'q Question) -> Result<&'q Answer, Failure> {
+    fn find<'q>(&self, question: &'q Question, all: &Questions) -> Result<&'q Answer, Failure> {
         let is_given = |answer: &&Answer| {
             let step = answer.step.map(|step| step.to_string());
             answer.kind == self.kind
                 && answer.shape.as_deref() == Some(self.shape)
                 && step.as_ref() == self.from.and_then(|options| options.from.as_ref())
         };
-        let has_accepted =
-            self.kind != ChoiceKind::Continue || question.accept.iter().all(|reason| self.accepts(reason));
+        let has_accepted = self.kind != ChoiceKind::Continue
+            || self.accepts_all
+            || question.accept.iter().all(|reason| self.terms.accepts(reason));
         question.choices.iter().find(is_given).filter(|_| has_accepted).ok_or_else(|| Failure::Usage {
-            message: format!("this command does not answer the question about the shape {}", question.shape),
-            hint: [facts(question), answers(question)].concat().join("\n"),
+            message: format!("this command does not answer the question {}", question.shape),
+            hint: [facts(question), all.answers(question)].concat().join("\n"),
         })
     }
 
@@ -146,8 +144,8 @@ impl Given<'_> {
 /// What the user has to know before the answer is carried out.
 fn announce(question: &Question, answer: &Answer) -> Vec<String> {
     let mut lines = facts(question);
-    lines.push(sentence(&format!("{} Your answer: {}", question.text, answer.label)));
-    lines.push(format!("This {}.", sentence(&answer.description)));
+    lines.push(sentence(&format!("{} Your answer: {}", text(question), label(question, answer))));
+    lines.push(format!("This {}.", sentence(&effects(question, answer))));
     let repeated = answer.repeated.iter().map(|step| step.count as usize).sum::<usize>() * question.trees.len();
     if repeated > 0 {
         lines.push(format!("In total, {} can run again.", count(repeated, "finished step")));
@@ -164,6 +162,9 @@ fn in_order(question: &Question) -> Vec<String> {
 
 async fn send(server: &Server, question: &Question, given: &Given<'_>, cli: &Cli) -> Result<String, Failure> {
     let trees = in_order(question);
+    let doubts = given.terms.accept.into_iter().chain(question.accept.iter().map(String::as_str));
+    let all_doubts = Vec::from_iter(doubts).join(",");
+    let accept = if given.accepts_all { Some(all_doubts.as_str()) } else { given.terms.accept };
     let mut progress = Progress::of(trees.len() as u64);
     let mut changed = Vec::new();
     let mut failed = Vec::new();
@@ -173,7 +174,7 @@ async fn send(server: &Server, question: &Question, given: &Given<'_>, cli: &Cli
             "shape": given.shape,
             "answer": given.kind,
             "deployment": given.terms.deployment,
-            "accept": given.terms.accept,
+            "accept": accept,
         });
         let result = post_batch(server, BatchOperation::Answer, &body).await?;
         changed.extend(result.succeeded);
@@ -183,18 +184,18 @@ async fn send(server: &Server, question: &Question, given: &Given<'_>, cli: &Cli
     failed.iter().take(ERRORS_MAX).for_each(|failure| report(&failure.error, None));
     let settled_before = trees.len() - changed.len() - failed.len();
     if settled_before > 0 {
-        note!("skipped {} that another command had restarted", count(settled_before, "tree"));
+        note!("skipped {} that another command had restarted", count(settled_before, "failed call"));
     }
     let done = if cli.json {
         let new_ids = Vec::from_iter(changed.iter().filter_map(new_id));
         let summary = json!({ "shape": given.shape, "answer": given.kind, "trees": changed.len(), "new_invocation_ids": new_ids });
         json_lines([summary])
     } else {
-        format!("{} of calls {}\n", count(changed.len(), "tree"), given.past_tense())
+        format!("{} {}\n", count(changed.len(), "failed call"), given.past_tense())
     };
     match failed.len() {
         0 => Ok(done),
-        failed => Err(Failure::Partial { done, what: "trees of calls", failed, total: trees.len() }),
+        failed => Err(Failure::Partial { done, what: "failed calls", failed, total: trees.len() }),
     }
 }
 

@@ -6,7 +6,6 @@ use abide_admin_types::batches::BatchOperation;
 use abide_admin_types::error::ErrorCode;
 use abide_admin_types::invocations::{BatchOperationResult, Succeeded};
 use abide_terminal::{count, inline, json_lines, note, report};
-use abide_types::InvocationId;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
@@ -14,8 +13,9 @@ use super::abandoned::Abandoned;
 use super::conditions::{check_spelling, with_ids};
 use super::details::{Invocation, missing};
 use super::names::{Purpose, resolve};
-use super::plan::{Matches, RandomValues, Summary, for_a_person};
+use super::plan::{Matches, RandomValues, Summary, Terms, for_a_person};
 use super::search::Pages;
+use super::waiting::explain;
 use crate::cli::{Cli, Filter, Selection};
 use crate::failure::{Failure, confirm};
 use crate::incidents::target_options;
@@ -26,6 +26,8 @@ use crate::server::{Server, decode, parameters, route};
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Action<'a> {
     Cancel,
+    /// Cancels also if that interrupts a compensation. Only for named invocations.
+    Interrupt,
     Kill,
     /// Ends a stuck invocation with its last error.
     KillAsFailure,
@@ -42,14 +44,6 @@ pub(super) enum Action<'a> {
     Purge,
 }
 
-/// What the user has chosen for a restart.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Terms<'a> {
-    pub(super) deployment: Option<&'a str>,
-    /// The reasons of the accepted doubts, separated by commas.
-    pub(super) accept: Option<&'a str>,
-}
-
 impl Action<'_> {
     /// The name in the path of the admin API.
     pub(super) fn name(self) -> &'static str {
@@ -58,7 +52,7 @@ impl Action<'_> {
 
     fn operation(self) -> BatchOperation {
         match self {
-            Self::Cancel => BatchOperation::Cancel,
+            Self::Cancel | Self::Interrupt => BatchOperation::Cancel,
             Self::Kill => BatchOperation::Kill,
             Self::KillAsFailure => BatchOperation::KillAsFailure,
             Self::Pause => BatchOperation::Pause,
@@ -74,8 +68,8 @@ impl Action<'_> {
     /// What has happened to the invocation, complete or still in progress.
     fn done(self, complete: bool) -> &'static str {
         match (self, complete) {
-            (Self::Cancel, true) => "cancelled",
-            (Self::Cancel, false) => "is being cancelled",
+            (Self::Cancel | Self::Interrupt, true) => "cancelled",
+            (Self::Cancel | Self::Interrupt, false) => "is being cancelled",
             (Self::Kill, _) => "killed",
             (Self::KillAsFailure, _) => "ended with the last error",
             (Self::Pause, true) => "paused",
@@ -91,6 +85,7 @@ impl Action<'_> {
     fn plan(self) -> Option<&'static str> {
         match self {
             Self::Cancel => Some("will be cancelled"),
+            Self::Interrupt => Some("will be cancelled, even if that interrupts a compensation, such as a refund"),
             Self::Kill => Some("will end at once with all invocations that it has called"),
             Self::KillAsFailure => {
                 Some("will fail and stay an incident; its callers get the error, and may compensate")
@@ -110,9 +105,11 @@ impl Action<'_> {
                 "all steps run again; callers get the new results only in a repair; `--repair` repeats only the failed steps",
             ),
             Self::Repair(Terms { accept: None, .. }) => Some("no finished step or call runs again"),
-            Self::Repair(_) => Some("the accepted doubts are recorded in the audit log"),
+            Self::Repair(_) => Some("the audit log records what you have accepted"),
             Self::Dismiss => Some("their results stay, and no repair will restart them"),
-            Self::Cancel | Self::Pause | Self::Resume(_) | Self::ResumeChecked(_) | Self::Purge => None,
+            Self::Cancel | Self::Interrupt | Self::Pause | Self::Resume(_) | Self::ResumeChecked(_) | Self::Purge => {
+                None
+            }
         }
     }
 
@@ -133,7 +130,7 @@ impl Action<'_> {
             Self::Pause | Self::Resume(_) | Self::ResumeChecked(_) | Self::Restart(_) | Self::Repair(_) => {
                 failure.advise(409, format!("run `abide invocations why {id}` to see what it does"))
             }
-            Self::Cancel | Self::Kill | Self::KillAsFailure | Self::Dismiss => {
+            Self::Cancel | Self::Interrupt | Self::Kill | Self::KillAsFailure | Self::Dismiss => {
                 failure.advise(409, format!("run `abide invocations show {id}` to see how it has ended"))
             }
         };
@@ -155,12 +152,11 @@ pub(super) async fn change(
     let mut ids = Vec::new();
     for name in &selection.ids {
         let id = resolve(server, name, selection.filter.scope.as_deref(), Purpose::Change).await?;
-        // A second cancellation would interrupt the cleanup of the handler.
         if !ids.contains(&id) {
             ids.push(id);
         }
     }
-    change_each(server, ids, &selection.ids, action, cli).await
+    change_each(server, ids, action, cli).await
 }
 
 /// The most invocations in one request.
@@ -214,7 +210,7 @@ pub(super) async fn change_matches(
     let (failed, what) = if let Action::Repair(_) = action {
         // The outermost invocation of a tree need not match the filter.
         refused.iter().for_each(|(id, error)| note!("{}", for_a_person(id, error)));
-        (refused.len(), format!("{} of calls", count(changed, "tree")))
+        (refused.len(), count(changed, "failed call"))
     } else {
         (report_refusals(server, filter, refused).await?, count(changed, "invocation"))
     };
@@ -228,13 +224,10 @@ pub(super) async fn read_plan(
     matches: &Matches,
     cli: &Cli,
 ) -> Result<Summary, Failure> {
-    let mut options = Vec::new();
-    if let Action::Restart(terms) | Action::Repair(terms) = action {
-        options.extend([("continue_on", terms.deployment), ("accept", terms.accept)]);
-    }
+    let terms = if let Action::Restart(terms) | Action::Repair(terms) = action { terms } else { Terms::default() };
     // Only the plan of a resume says which matches are abandoned.
     let operation = if matches.abandoned == Abandoned::Only { BatchOperation::Resume.name() } else { action.name() };
-    let mut plan = Summary::read(server, operation, matches, &options, &target_options(&cli.target)).await?;
+    let mut plan = Summary::read(server, operation, matches, terms, &target_options(&cli.target)).await?;
     plan.random_values = action.random_values().filter(|_| !plan.ids.is_empty());
     Ok(plan)
 }
@@ -244,13 +237,11 @@ pub(super) fn announce(plan: &Summary, action: Action<'_>) -> Vec<String> {
     let selected = plan.ids.len();
     let status = &plan.status;
     let headline = match action {
-        Action::Repair(_) => {
-            format!(
-                "{} in {} of calls will continue",
-                count(plan.restarts, "failed invocation"),
-                count(selected, "tree")
-            )
+        Action::Repair(_) if plan.restarts > selected => {
+            let callees = count(plan.restarts - selected, "failed call");
+            format!("{} will continue, together with {callees} that they await", count(selected, "failed call"))
         }
+        Action::Repair(_) => format!("{} will continue", count(selected, "failed call")),
         _ => format!("{} with the status {status} will be {}", count(selected, "invocation"), action.done(true)),
     };
     [headline]
@@ -289,7 +280,7 @@ pub(super) async fn post_batch(
 }
 
 fn how_to_interrupt(id: &str) -> String {
-    format!("to interrupt a compensation, name its id, as in `abide invocations cancel {id}`")
+    format!("to interrupt a compensation, run `abide invocations cancel {id} --interrupt`")
 }
 
 /// Reports the errors of the invocations that still match, and returns their number. The others have recovered or ended
@@ -318,14 +309,12 @@ async fn report_refusals(
     Ok(failed)
 }
 
-/// `names` are the arguments for which `ids` stand.
-async fn change_each(
-    server: &Server,
-    mut ids: Vec<String>,
-    names: &[String],
-    action: Action<'_>,
-    cli: &Cli,
-) -> Result<String, Failure> {
+async fn change_each(server: &Server, mut ids: Vec<String>, action: Action<'_>, cli: &Cli) -> Result<String, Failure> {
+    let total = ids.len();
+    let mut done = String::new();
+    if let Action::Cancel = action {
+        done += &skip_cancelled(server, &mut ids, cli).await?;
+    }
     if let Some(effect) = action.plan() {
         let mut named = Vec::new();
         for id in &ids {
@@ -344,13 +333,13 @@ async fn change_each(
             .map(|invocation| format!("{} ({}) {effect}", inline(&invocation.qualified_target()), invocation.id))
             .collect();
         ids = named.into_iter().map(|invocation| invocation.id).collect();
-        confirm(&plan, cli.yes)?;
+        confirm(&plan, cli.yes || plan.is_empty())?;
     }
-    let mut done = String::new();
     let mut failed = 0;
     for id in &ids {
         let changed = match action {
-            Action::Cancel if !names.iter().any(|name| is_same_id(name, id)) => cancel_by_name(server, id).await,
+            Action::Cancel => cancel_once(server, id).await,
+            Action::Interrupt => interrupt(server, id).await,
             Action::ResumeChecked(_) | Action::Dismiss | Action::KillAsFailure => {
                 batch_of_one(server, id, action).await.map(|_| true)
             }
@@ -366,14 +355,14 @@ async fn change_each(
                 done.push_str(&line);
                 done.push('\n');
             }
-            Err(failure) if ids.len() == 1 => return Err(failure),
+            Err(failure) if total == 1 => return Err(failure),
             Err(failure) => {
                 report(&failure, failure.hint().as_deref());
                 failed += 1;
             }
         }
     }
-    outcome(done, failed, ids.len())
+    outcome(done, failed, total)
 }
 
 pub(super) fn outcome(done: String, failed: usize, total: usize) -> Result<String, Failure> {
@@ -381,10 +370,6 @@ pub(super) fn outcome(done: String, failed: usize, total: usize) -> Result<Strin
         0 => Ok(done),
         _ => Err(Failure::Partial { done, what: "invocations", failed, total }),
     }
-}
-
-fn is_same_id(name: &str, id: &str) -> bool {
-    name.parse::<InvocationId>().is_ok_and(|name| name.to_string() == id)
 }
 
 async fn batch_of_one(server: &Server, id: &str, action: Action<'_>) -> Result<BatchOperationResult, Failure> {
@@ -398,18 +383,57 @@ async fn batch_of_one(server: &Server, id: &str, action: Action<'_>) -> Result<B
     Ok(batch)
 }
 
-/// Cancels like a filter, because a repeated command can find the compensation that the first one has caused. Returns
-/// whether the invocation has ended.
-async fn cancel_by_name(server: &Server, id: &str) -> Result<bool, Failure> {
-    let batch = batch_of_one(server, id, Action::Cancel).await?;
-    if !batch.spared.is_empty() {
+/// Takes the invocations that were cancelled before out of `ids`, and returns the lines that say so.
+async fn skip_cancelled(server: &Server, ids: &mut Vec<String>, cli: &Cli) -> Result<String, Failure> {
+    let mut lines = String::new();
+    for id in std::mem::take(ids) {
+        let link = explain(server, &id).await?.links.into_iter().next();
+        let Some(link) = link.filter(|link| link.cancelled == Some(true)) else {
+            ids.push(id);
+            continue;
+        };
+        let complete = link.waits_for == "completed";
+        if cli.json {
+            lines +=
+                &json_lines([json!({ "id": id, "action": "cancel", "complete": complete, "already_cancelled": true })]);
+        } else {
+            lines += &format!("{id} was already cancelled, so nothing has changed\n");
+        }
+        if !complete {
+            note!("hint: {}", how_to_interrupt(&id));
+        }
+    }
+    Ok(lines)
+}
+
+/// Cancels with the batch operation, which delivers no second cancellation, also if two people send one at the same
+/// moment. Returns whether the invocation has ended.
+async fn cancel_once(server: &Server, id: &str) -> Result<bool, Failure> {
+    let has_ended = async || {
+        let found = Invocation::find(server, id).await?;
+        Ok::<_, Failure>(found.is_none_or(|invocation| invocation.status == "completed"))
+    };
+    if has_ended().await? {
+        // This route also dismisses a failure.
+        return one(server, id, Action::Cancel).await;
+    }
+    if !batch_of_one(server, id, Action::Cancel).await?.spared.is_empty() {
         return Err(Failure::Negative {
-            message: format!("cannot cancel {id} by a name: it is part of a compensation"),
+            message: format!("cannot cancel {id}: it is part of a compensation"),
             hint: Some(how_to_interrupt(id)),
         });
     }
-    let found = Invocation::find(server, id).await?;
-    Ok(found.is_none_or(|invocation| invocation.status == "completed"))
+    has_ended().await
+}
+
+/// Delivers a cancellation in any case. Returns whether the invocation has ended.
+async fn interrupt(server: &Server, id: &str) -> Result<bool, Failure> {
+    let link = explain(server, id).await?.links.into_iter().next();
+    if link.is_some_and(|link| link.cancelled == Some(true)) {
+        // If only its caller has cancelled it so far, the first cancellation by an operator is not delivered.
+        send_batch(server, &[id.to_owned()], Action::Cancel).await?;
+    }
+    one(server, id, Action::Interrupt).await
 }
 
 /// Returns whether the action is complete.

@@ -62,7 +62,7 @@ impl Invocation {
 pub(super) fn missing(id: &str) -> Failure {
     Failure::NotFound {
         what: format!("invocation '{id}'"),
-        hint: "run `abide invocations list` to see the latest invocations".to_owned(),
+        hint: "run `abide invocations list` to see the latest invocations; a token needs the grant 'viewer' for their service".to_owned(),
     }
 }
 

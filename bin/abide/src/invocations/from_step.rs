@@ -45,6 +45,10 @@ impl Preview {
         Ok(steps.iter().filter(|step| kept < step.index).filter_map(repetition).collect())
     }
 
+    fn has_retried_steps(&self) -> bool {
+        self.steps.keys().any(|(fate, _)| *fate == Fate::Retried)
+    }
+
     pub(super) fn lines(&self) -> Vec<String> {
         let mut lines = self.repeated.clone();
         if lines.is_empty() {
@@ -57,7 +61,9 @@ impl Preview {
             lines.push("the state stays as it is now, so the handler can take other steps than before".to_owned());
         }
         let prefix = if self.random_values.len() > 1 { "for some, " } else { "" };
-        lines.extend(self.random_values.iter().map(|values| format!("{prefix}{}", values.sentence())));
+        lines.extend(
+            self.random_values.iter().map(|values| format!("{prefix}{}", values.sentence(self.has_retried_steps()))),
+        );
         lines
     }
 
@@ -77,7 +83,7 @@ impl Preview {
             "kept": steps(Fate::Kept),
             "retried": steps(Fate::Retried),
             "keeps_random_values": random_values.map(|values| values == RandomValues::Same),
-            "random_values": random_values.map(RandomValues::sentence),
+            "random_values": random_values.map(|values| values.sentence(self.has_retried_steps())),
         })])
     }
 }

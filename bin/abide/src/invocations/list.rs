@@ -13,7 +13,7 @@ use super::search;
 use super::waiting::Hold;
 use crate::cli::{self, List};
 use crate::failure::Failure;
-use crate::format::ago;
+use crate::format::{ago, limit_of_list};
 use crate::json::with_short_times;
 use crate::scope::qualified;
 use crate::server::Server;
@@ -36,7 +36,10 @@ pub(super) async fn list(server: &Server, options: &List, json: bool) -> Result<
         });
     }
     filter.search = filter.search.or(options.name.clone());
-    let found = find(server, &filter, options.limit.unwrap_or(LIMIT)).await?;
+    let found = match limit_of_list(options.limit, LIMIT, json) {
+        Some(limit) => find(server, &filter, limit).await?,
+        None => search::all(server, &filter).await?,
+    };
     if found.is_empty() {
         check_spelling(server, &filter).await?;
     }

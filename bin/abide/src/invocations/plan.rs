@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::abandoned::Abandoned;
 use super::details::Invocation;
-use super::questions::{Questions, sentence};
+use super::questions::{Commands, Questions, sentence};
 use super::search::query;
 use crate::cli::Filter;
 use crate::failure::Failure;
@@ -18,8 +18,6 @@ use crate::server::Server;
 
 /// The most steps that are named. Names can contain the ids of orders.
 pub(super) const STEPS_MAX: usize = 40;
-/// The most invocations that are listed for a person.
-const LISTED_MAX: usize = 1000;
 /// The most scopes that are named.
 const SCOPES_MAX: usize = 5;
 
@@ -42,7 +40,21 @@ impl Matches {
     }
 }
 
-/// All pages of a plan. Only the ids and the scopes grow with the number of invocations.
+/// What the user has chosen for a restart.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Terms<'a> {
+    pub(super) deployment: Option<&'a str>,
+    /// The reasons of the accepted doubts, separated by commas.
+    pub(super) accept: Option<&'a str>,
+}
+
+impl Terms<'_> {
+    pub(super) fn accepts(&self, reason: &str) -> bool {
+        self.accept.is_some_and(|accepted| accepted.split(',').any(|accepted| accepted.trim() == reason))
+    }
+}
+
+/// All pages of a plan. Only the ids, the scopes and `for_a_person` grow with the number of invocations.
 #[derive(Default)]
 pub(super) struct Summary {
     pub(super) status: String,
@@ -62,14 +74,14 @@ pub(super) struct Summary {
     /// One of the matches that were cancelled, killed or dismissed.
     pub(super) cancelled: Option<LeftOut>,
     pub(super) questions: Questions,
-    /// Whether each page came from a node that asks questions.
-    pub(super) has_shapes: bool,
     /// The matches for a person that have no question, by their reasons: one example, and their number.
-    without_question: BTreeMap<String, (Vec<String>, usize)>,
+    without_question: BTreeMap<String, (String, usize)>,
     /// What the plan says about the abandoned matches.
     about_abandoned: Vec<String>,
     /// The command that asks the questions about the same matches.
     repair_command: String,
+    /// Whether that command has another plan than this one.
+    repairs_differ: bool,
 }
 
 /// What a restart does with a step.
@@ -98,11 +110,13 @@ pub(super) enum RandomValues {
 }
 
 impl RandomValues {
-    pub(super) fn sentence(self) -> &'static str {
-        match self {
-            Self::Same => "`ctx.rand` stays the same, and so do the payment keys",
-            Self::New => {
-                "no step is kept, and `ctx.rand` changes: payment keys are new, although a failed step may have taken effect"
+    /// `has_retried_steps` says that a step runs again which has failed or has no result.
+    pub(super) fn sentence(self, has_retried_steps: bool) -> &'static str {
+        match (self, has_retried_steps) {
+            (Self::Same, _) => "`ctx.rand` stays the same, and so do the payment keys",
+            (Self::New, false) => "no step is kept, and `ctx.rand` changes: payment keys from it are new",
+            (Self::New, true) => {
+                "no step is kept, and `ctx.rand` changes: payment keys from it are new, although a failed step may have taken effect"
             }
         }
     }
@@ -133,20 +147,10 @@ pub(super) fn for_a_person(id: &str, reason: &str) -> String {
     format!("for a person: {id}: {}", sentence(reason))
 }
 
-/// The lines with the commands between which a person can choose.
-pub(super) fn options(doubt: &LeftOut) -> Vec<String> {
-    let mut lines = Vec::new();
-    // A server before version 0.7.0 sends only the commands.
-    for (index, command) in doubt.commands.iter().enumerate() {
-        lines.push(format!("  option: {command}"));
-        lines.extend(doubt.choices.get(index).map(|choice| format!("          {}", choice.description)));
-    }
-    lines
-}
-
-fn example(doubt: &LeftOut) -> Vec<String> {
-    let headline = format!("{} [{}]", for_a_person(&doubt.id, &doubt.message), doubt.reason.as_str());
-    [vec![headline], options(doubt)].concat()
+/// The advice for an invocation that is left out without a question. `None` if nothing can include it.
+pub(super) fn how_to_include(left_out: &LeftOut) -> Option<String> {
+    let reasons = left_out.accept.join(",");
+    (!reasons.is_empty()).then(|| format!("to restart it all the same, add `--accept {reasons}`"))
 }
 
 /// Returns the abandoned matches of a page, and keeps those of its selected invocations that are `wanted`.
@@ -166,25 +170,26 @@ impl Summary {
         server: &Server,
         operation: &str,
         Matches { filter, selection, abandoned }: &Matches,
-        options: &[(&str, Option<&str>)],
+        terms: Terms<'_>,
         target: &str,
     ) -> Result<Self, Failure> {
         let repair_command = format!("abide invocations restart {selection} --repair --dry-run{target}");
-        let mut summary = Self { has_shapes: true, repair_command, ..Self::default() };
+        let questions = Questions::new(Commands {
+            selection: selection.clone(),
+            accept: if terms.accepts(Reason::Cancelled.as_str()) { " --accept cancelled" } else { "" },
+            deployment: terms.deployment.map(|deployment| format!(" --deployment {deployment}")).unwrap_or_default(),
+            target: target.to_owned(),
+        });
+        let mut summary = Self { questions, repair_command, repairs_differ: operation != "repair", ..Self::default() };
         let mut ranks = BTreeMap::new();
         let mut all_abandoned = Vec::new();
         let mut progress = Progress::of(None);
         let mut after = None;
         loop {
-            let options = [options, &[("after", after.as_deref())]].concat();
+            let options = [("continue_on", terms.deployment), ("accept", terms.accept), ("after", after.as_deref())];
             let mut page = page(server, operation, filter, &options).await?;
-            for doubt in &mut page.left_out {
-                let chosen = doubt.choices.iter_mut().map(|choice| &mut choice.command);
-                doubt.commands.iter_mut().chain(chosen).for_each(|command| command.push_str(target));
-            }
-            summary.has_shapes &= page.questions.is_some();
             for question in page.questions.take().unwrap_or_default() {
-                summary.questions.add(question, selection, target);
+                summary.questions.add(question);
             }
             all_abandoned.extend(take_abandoned(&mut page, *abandoned)?);
             for selected in page.selected.drain(..) {
@@ -235,9 +240,10 @@ impl Summary {
                 _ => {
                     if left_out.shape.is_none() {
                         let known = self.without_question.entry(left_out.reason.as_str().to_owned());
-                        known.or_insert_with(|| (example(&left_out), 0)).1 += 1;
+                        let advice = how_to_include(&left_out).map(|advice| format!("; {advice}")).unwrap_or_default();
+                        known.or_insert_with(|| (for_a_person(&left_out.id, &left_out.message) + &advice, 0)).1 += 1;
                     }
-                    self.for_a_person.extend((self.for_a_person.len() < LISTED_MAX).then_some(left_out));
+                    self.for_a_person.push(left_out);
                     "that a person has to decide on"
                 }
             };
@@ -253,6 +259,11 @@ impl Summary {
         *self.steps.entry(key).or_default() += step.count;
     }
 
+    fn about_random_values(&self) -> Option<&'static str> {
+        let has_retried_steps = self.steps.keys().any(|(fate, _)| *fate == Fate::Retried);
+        self.random_values.map(|values| values.sentence(has_retried_steps))
+    }
+
     /// What is kept, what runs again, and what is left out.
     pub(super) fn lines(&self) -> Vec<String> {
         let mut lines = Vec::new();
@@ -266,7 +277,7 @@ impl Summary {
         if repeated > 1 {
             lines.push(format!("in total, {repeated} finished steps run again"));
         }
-        lines.extend(self.random_values.map(|values| values.sentence().to_owned()));
+        lines.extend(self.about_random_values().map(str::to_owned));
         if !self.scopes.is_empty() {
             let more = (self.scopes.len() > SCOPES_MAX).then_some("…");
             let names = Vec::from_iter(self.scopes.iter().map(String::as_str).take(SCOPES_MAX).chain(more));
@@ -284,14 +295,11 @@ impl Summary {
             ));
         }
         for (example, number) in self.without_question.values() {
-            lines.extend_from_slice(example);
-            if *number > 1 {
-                lines.push(format!(
-                    "  {} more have this reason; to decide for all, run: {}",
-                    number - 1,
-                    self.repair_command
-                ));
-            }
+            lines.push(example.clone());
+            lines.extend((*number > 1).then(|| format!("  {} more have this reason", number - 1)));
+        }
+        if !self.without_question.is_empty() && self.repairs_differ {
+            lines.push(format!("to see the other choices, run: {}", self.repair_command));
         }
         lines.extend_from_slice(&self.about_abandoned);
         lines.extend(self.questions.lines());
@@ -312,7 +320,7 @@ impl Summary {
             "steps": steps,
             "kept": kept,
             "keeps_random_values": self.random_values.map(|values| values == RandomValues::Same),
-            "random_values": self.random_values.map(RandomValues::sentence),
+            "random_values": self.about_random_values(),
             "keeps_state": self.keeps_state,
             "without_key": self.without_key,
             "left_out": self.skipped.values().sum::<usize>(),

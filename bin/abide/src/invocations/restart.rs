@@ -3,16 +3,18 @@
 use std::io::IsTerminal as _;
 
 use abide_admin_types::invocations::Succeeded;
+use abide_admin_types::plans::Reason;
 use abide_terminal::{json_lines, note};
 
 use super::abandoned::Abandoned;
-use super::change::{Action, Terms, announce, change_matches, read_plan, send_batch};
+use super::change::{Action, announce, change_matches, read_plan, send_batch};
 use super::conditions::with_ids;
 use super::details::Invocation;
 use super::names::{Purpose, resolve};
-use super::plan::{Matches, RandomValues, Summary, for_a_person, options, page};
+use super::plan::{Matches, RandomValues, Summary, Terms, for_a_person, how_to_include, page};
+use super::questions::sentence;
 use super::restarts::{AFTER_DRY_RUN, check_successor, dry_run, restart_from_step, send, started};
-use super::{answer, from_step};
+use super::{answer, from_step, journal};
 use crate::cli::{Cli, Filter, Restart};
 use crate::deployments::names::chosen;
 use crate::failure::{Failure, confirm};
@@ -21,6 +23,7 @@ use crate::server::Server;
 
 /// Starts the new invocation and returns its id. With conditions, it restarts all matches.
 pub(super) async fn restart(server: &Server, options: &Restart, cli: &Cli) -> Result<String, Failure> {
+    check_intent(options, cli)?;
     let deployment = chosen(server, options.deployment.deployment.as_deref()).await?;
     let accept = (!options.accept.is_empty()).then(|| options.accept.join(","));
     let terms = Terms { deployment: deployment.as_deref(), accept: accept.as_deref() };
@@ -45,7 +48,7 @@ pub(super) async fn restart(server: &Server, options: &Restart, cli: &Cli) -> Re
         note!("hint: {}", how_to_end(id, cli));
     }
     if !options.repair && invocation.invoked_by_id.is_some() && invocation.completion_failure.is_some() {
-        warn_of_callers(server, id, &only.filter, cli).await;
+        check_callers(server, id, &only.filter, terms, options.dry_run, cli).await?;
     }
     if options.dry_run && options.repair {
         return show_plan(server, &only, action, cli).await;
@@ -66,7 +69,11 @@ pub(super) async fn restart(server: &Server, options: &Restart, cli: &Cli) -> Re
         preview.lines().iter().for_each(|line| note!("{line}"));
         from = preview.restarts.first().map(|(_, kept)| *kept);
     } else if invocation.completion_failure.is_some() {
-        note!("{}", RandomValues::New.sentence());
+        let steps = journal::load(server, id).await?.steps;
+        let is_retried = |step: &journal::Step| {
+            ["Run", "Call"].contains(&&*step.kind) && !matches!(step.outcome, journal::Outcome::Succeeded(_))
+        };
+        note!("{}", RandomValues::New.sentence(steps.iter().any(is_retried)));
     }
     let sent = send(server, id, from, options.force, terms).await;
     let new_invocation_id = sent.map_err(|failure| failure.advise(409, how_to_end(id, cli)))?;
@@ -74,6 +81,22 @@ pub(super) async fn restart(server: &Server, options: &Restart, cli: &Cli) -> Re
         note!("the workflow continues under its key; its state and resolved promises stay as they are");
     }
     Ok(started(new_invocation_id, cli))
+}
+
+/// Fails if a filter would start invocations over although the command line does not say so. That charges again.
+fn check_intent(options: &Restart, cli: &Cli) -> Result<(), Failure> {
+    if options.id.is_some() || options.repair || options.from.is_some() || options.answer.is_some() {
+        return Ok(());
+    }
+    let repair =
+        format!("abide invocations restart {} --repair{}", options.filter.options(), target_options(&cli.target));
+    Err(Failure::Usage {
+        message: "cannot restart by a filter without `--repair` or `--answer`".to_owned(),
+        hint: format!(
+            "to continue from the failed steps, run `{repair}`; to run all steps again, including payments, add \
+             `--answer start-over`"
+        ),
+    })
 }
 
 /// The hint for an invocation that cannot restart because it has not ended. A cancellation or a plain kill would take
@@ -87,14 +110,35 @@ fn how_to_end(id: &str, cli: &Cli) -> String {
     )
 }
 
-/// A restart by id ignores the rest of its tree, so it could deliver what a caller has refunded.
-async fn warn_of_callers(server: &Server, id: &str, only: &Filter, cli: &Cli) {
-    // The restart does not depend on the plan, which an older server lacks.
-    let plan = page(server, "repair", only, &[("replay", Some("false"))]).await.unwrap_or_default();
-    if let Some(doubt) = plan.left_out.iter().find(|doubt| doubt.caller_went_on) {
-        let command = format!("abide invocations restart {id} --repair --dry-run{}", target_options(&cli.target));
-        note!("warning: {}; to see the choices for its whole tree, run `{command}`", for_a_person(id, &doubt.message));
+/// A restart by id ignores the rest of its tree, so it could deliver what a caller has refunded. A dry run only warns.
+async fn check_callers(
+    server: &Server,
+    id: &str,
+    only: &Filter,
+    terms: Terms<'_>,
+    is_dry_run: bool,
+    cli: &Cli,
+) -> Result<(), Failure> {
+    let went_on = Reason::WentOn.as_str();
+    if terms.accepts(went_on) {
+        return Ok(());
     }
+    let options = [("replay", Some("false")), ("accept", Some(Reason::Cancelled.as_str()))];
+    let plan = page(server, "repair", only, &options).await?;
+    let Some(doubt) = plan.left_out.iter().find(|doubt| doubt.caller_went_on) else {
+        return Ok(());
+    };
+    let message = format!("a caller of {id} may have undone its work: {}", sentence(&doubt.message));
+    let hint = format!(
+        "to see the choices, run `abide invocations restart {id} --repair --dry-run{}`; if its work is still wanted, \
+         add `--accept {went_on}`",
+        target_options(&cli.target)
+    );
+    if is_dry_run {
+        note!("warning: {message}; {hint}");
+        return Ok(());
+    }
+    Err(Failure::Negative { message, hint: Some(hint) })
 }
 
 /// What the restart of one invocation from its beginning would do. Unlike a filter, an id overrides what others have
@@ -134,7 +178,8 @@ async fn repair(server: &Server, id: &str, only: &Matches, terms: Terms<'_>, cli
     if let Some(doubt) = plan.for_a_person.pop().or(plan.cancelled.take()) {
         let hint = if plan.status == "completed" {
             let show = format!("run `abide invocations show {id}` to see what it has done");
-            let choices = if plan.questions.is_empty() { options(&doubt) } else { plan.questions.lines() };
+            let choices =
+                if plan.questions.is_empty() { Vec::from_iter(how_to_include(&doubt)) } else { plan.questions.lines() };
             [vec![show], choices].concat().join("\n")
         } else {
             how_to_end(id, cli)

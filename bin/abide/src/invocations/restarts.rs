@@ -7,8 +7,9 @@ use abide_terminal::{json_lines, note, report};
 use futures::TryFutureExt as _;
 use reqwest::Method;
 
-use super::change::{Terms, outcome};
+use super::change::outcome;
 use super::from_step::{self, Preview};
+use super::plan::Terms;
 use super::waiting::explain;
 use crate::cli::{Cli, Restart};
 use crate::failure::{Failure, confirm};

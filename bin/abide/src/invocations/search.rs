@@ -70,6 +70,19 @@ pub(super) async fn newest(
     Ok((newest.collect(), found.count))
 }
 
+/// All matches, the newest first.
+pub(super) async fn all(server: &Server, filter: &Filter) -> Result<Vec<SummarizedInvocation>, Failure> {
+    let mut all = Vec::new();
+    let mut pages = Pages::all(filter.clone());
+    while let Some(page) = pages.next(server).await? {
+        all.extend(page.into_iter().map(|item| item.invocation));
+    }
+    // Of those from the same millisecond, a list with a limit also begins with the last id.
+    all.reverse();
+    all.sort_by_key(|invocation| Reverse(invocation.created_at));
+    Ok(all)
+}
+
 /// All matches, page by page.
 pub(crate) struct Pages {
     filter: Filter,

@@ -187,7 +187,7 @@ fn usual_advice(chain: &Chain) -> Option<String> {
         ),
         Some(Advice::Restart) => format!(
             "remove the cause or register a fix, \
-             then run `abide invocations restart {} --repair` to continue its tree of calls from the failed steps",
+             then run `abide invocations restart {} --repair` to continue it with its callers from the failed steps",
             link.id
         ),
         Some(Advice::StartRunner) => format!(

@@ -52,6 +52,8 @@ enum Kind {
     Json,
     /// An option with a value.
     Option(&'static str),
+    /// The same with a default.
+    OptionOr(&'static str, &'static str),
     /// An option without a value.
     Switch(&'static str),
 }
@@ -70,7 +72,7 @@ const SCOPE: Parameter =
 
 const ACCEPT: Parameter = optional(
     "accept",
-    "Reasons of doubts, separated by commas. Use it only after the user has seen their facts and has accepted them",
+    "Reasons for which a plan leaves invocations out, separated by commas. Use it only after the user has seen their facts and has accepted them",
     Kind::Option("--accept"),
 );
 
@@ -85,9 +87,15 @@ const INCIDENT: Parameter = optional(
 
 const SHAPE: Parameter = optional(
     "shape",
-    "The shape of the choice with which the user has answered a question of plan_repair. Applies to all trees of calls \
-     with that shape",
+    "The shape of the choice with which the user has answered a question of plan_repair. Applies to all failures \
+     of that question",
     Kind::Option("--shape"),
+);
+
+const ANSWER: Parameter = optional(
+    "answer",
+    "The kind of the choice with which the user has answered: continue or start-over",
+    Kind::Option("--answer"),
 );
 
 const FROM: Parameter = optional(
@@ -119,7 +127,7 @@ const TOOLS: [Tool; 20] = [
             ),
             optional("since", "Earliest time of creation, such as 2h ago", Kind::Option("--since")),
             optional("until", "Time before which they were created", Kind::Option("--until")),
-            optional("limit", "Number of invocations", Kind::Option("--limit")),
+            optional("limit", "Number of invocations, by default 50", Kind::OptionOr("--limit", "50")),
             SCOPE,
         ],
     },
@@ -247,9 +255,9 @@ const TOOLS: [Tool; 20] = [
     Tool {
         name: "plan_repair",
         description: "Says which steps repair_invocation would run again, \
-            or asks one question for each shape of failure. A journal cannot answer it, and no choice is a default: \
-            put the question and its choices to the user. Then call repair_invocation for continue, \
-            restart_invocation for start-over and from-step, or dismiss_invocation, with the shape of the choice.",
+            or asks one question for all failures with the same steps. A journal cannot answer it, and no choice is a default: \
+            put the question and its choices to the user. With the shape of the choice, then call restart_invocation \
+            with its kind as answer, or with its step as from; or call dismiss_invocation.",
         command: &["invocations", "restart", "--repair", "--dry-run"],
         effect: Effect::Read,
         parameters: &[ID_OR_NONE, INCIDENT, ACCEPT],
@@ -279,18 +287,26 @@ const TOOLS: [Tool; 20] = [
     },
     Tool {
         name: "restart_invocation",
-        description: "Starts a completed invocation again, from the beginning or from a step. Finished steps, such as \
-            payments, happen twice. After a failure, use it only if the user has chosen it in plan_repair.",
+        description: "Starts a completed invocation again, from the beginning or from a step, or answers a question of \
+            plan_repair. Unless the answer is continue, finished steps, such as payments, can happen twice. After a \
+            failure, use it only if the user has chosen it in plan_repair.",
         command: &["invocations", "restart"],
         effect: Effect::Change,
-        parameters: &[ID_OR_NONE, INCIDENT, SHAPE, FROM, ACCEPT],
+        parameters: &[ID_OR_NONE, INCIDENT, SHAPE, ANSWER, FROM, ACCEPT],
     },
     Tool {
         name: "cancel_invocation",
-        description: "Cancels an invocation. Its handler can clean up.",
+        description: "Cancels an invocation. Its handler can clean up. A second cancellation changes nothing.",
         command: &["invocations", "cancel"],
         effect: Effect::Change,
-        parameters: &[ID],
+        parameters: &[
+            ID,
+            optional(
+                "interrupt",
+                "Also interrupt a clean-up, such as a refund. Use it only if the user has asked for that",
+                Kind::Switch("--interrupt"),
+            ),
+        ],
     },
     Tool {
         name: "kill_invocation",
@@ -371,7 +387,7 @@ impl Tool {
         let properties = self.parameters.iter().map(|parameter| {
             let mut schema = json!({ "description": parameter.description });
             match parameter.kind {
-                Kind::Argument | Kind::Option(_) => schema["type"] = json!("string"),
+                Kind::Argument | Kind::Option(_) | Kind::OptionOr(..) => schema["type"] = json!("string"),
                 Kind::Switch(_) => schema["type"] = json!("boolean"),
                 // Without a type, the schema allows any value.
                 Kind::Json => {}
@@ -411,7 +427,7 @@ impl Tool {
             match (&parameter.kind, value) {
                 (Kind::Json, _) | (_, Value::Null) | (Kind::Switch(_), Value::Bool(_)) => {}
                 // Earlier versions took a number for a text, as in `"limit": 5`.
-                (Kind::Argument | Kind::Option(_), Value::String(_) | Value::Number(_)) => {}
+                (Kind::Argument | Kind::Option(_) | Kind::OptionOr(..), Value::String(_) | Value::Number(_)) => {}
                 (Kind::Switch(_), _) => return Err(format!("the argument '{name}' must be true or false")),
                 _ => return Err(format!("the argument '{name}' must be a string")),
             }
@@ -438,6 +454,10 @@ impl Tool {
                 Value::Null if parameter.is_required => {
                     return Err(format!("the argument '{}' is missing", parameter.name));
                 }
+                Value::Null if let Kind::OptionOr(option, default) = parameter.kind => {
+                    line.push(format!("{option}={default}"));
+                    continue;
+                }
                 Value::Null => {
                     missing = Some(parameter.name);
                     continue;
@@ -449,7 +469,7 @@ impl Tool {
                 other => other.to_string(),
             };
             match parameter.kind {
-                Kind::Option(option) => line.push(format!("{option}={text}")),
+                Kind::Option(option) | Kind::OptionOr(option, _) => line.push(format!("{option}={text}")),
                 Kind::Switch(option) if *value == Value::Bool(true) => line.push(option.to_owned()),
                 Kind::Switch(_) => {}
                 Kind::Argument | Kind::Json => {
@@ -502,7 +522,9 @@ mod tests {
     #[test]
     fn every_tool_is_a_valid_command() {
         for tool in &TOOLS {
-            let given = tool.parameters.iter().filter(|parameter| parameter.name != INCIDENT.name).map(|parameter| {
+            // These exclude other parameters.
+            let is_given = |parameter: &&Parameter| ![INCIDENT.name, ANSWER.name].contains(&parameter.name);
+            let given = tool.parameters.iter().filter(is_given).map(|parameter| {
                 let value = match parameter.kind {
                     Kind::Switch(_) => json!(true),
                     Kind::Json => json!({ "a": 1 }),

@@ -8,9 +8,10 @@ use crate::time::Time;
 
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Incidents {
-    /// The stuck ones, then the stranded ones, then the failed ones. Of each kind, the largest first.
+    /// The stuck ones, then the stranded ones, then the failed ones. Of each kind, the largest first, and behind
+    /// it the others with its cause.
     pub incidents: Vec<Incident>,
-    /// The number of incidents beyond the first 100.
+    /// The number of incidents beyond the `limit`.
     pub more: usize,
     /// False if a leader is missing or still counts, if a handler has too many causes, or if the grants of the client
     /// cover only a part of a service.
@@ -82,6 +83,26 @@ pub struct Action {
     /// True if the journals may not fit that deployment. The operation `resume-checked` then replays them first.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub check: bool,
+}
+
+/// The handler that is told of incidents.
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct IncidentTarget {
+    pub service: String,
+    /// For an object.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key: Option<String>,
+    pub handler: String,
+}
+
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct IncidentHandlerResponse {
+    /// Null if none is set.
+    #[schema(required = true)]
+    pub target: Option<IncidentTarget>,
+    /// Why its calls do not succeed.
+    #[schema(required = true)]
+    pub problem: Option<String>,
 }
 
 names! {

@@ -86,12 +86,6 @@ pub struct LeftOut {
     /// The reasons that a person has to accept so that it is restarted. Empty if that is impossible.
     #[serde(default)]
     pub accept: Vec<String>,
-    /// The commands between which a person can choose.
-    #[serde(default)]
-    pub commands: Vec<String>,
-    /// The same commands with their meanings. The first is `show`, and the order of the others recommends none.
-    #[serde(default)]
-    pub choices: Vec<Choice>,
     /// For a repair: the shape of its tree, which names its question.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -103,22 +97,6 @@ pub struct LeftOut {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub behind: Option<String>,
-}
-
-/// One way to settle a failure that a plan leaves out.
-#[derive(Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
-pub struct Choice {
-    #[schema(inline)]
-    pub kind: ChoiceKind,
-    /// The invocation to change, which can be a caller or a callee of the match.
-    pub id: String,
-    /// For `from-step`: the index of the first step that runs again.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
-    pub step: Option<u32>,
-    pub command: String,
-    /// What the command does, in English.
-    pub description: String,
 }
 
 /// What a person has to decide for the trees of calls with one shape. Names and facts are those of one example.
@@ -146,9 +124,7 @@ pub struct Question {
     pub repeated: Vec<StepCount>,
     /// The failed and unfinished steps that run again.
     pub retried: Vec<StepCount>,
-    /// The question in English. Empty if there is nothing to choose.
-    pub text: String,
-    /// The first is `show`, and the order of the others recommends none.
+    /// Their order recommends none. Empty if there is nothing to choose.
     pub choices: Vec<Answer>,
 }
 
@@ -160,8 +136,6 @@ pub struct Story {
     pub handler: String,
     pub before: Outcomes,
     pub after: Outcomes,
-    /// The same in English.
-    pub text: String,
 }
 
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
@@ -171,6 +145,9 @@ pub struct Outcomes {
     pub failed: Vec<StepCount>,
     /// Those without a result.
     pub open: Vec<StepCount>,
+    /// The one-way calls whose results are no longer stored.
+    #[serde(default)]
+    pub expired: Vec<StepCount>,
 }
 
 #[derive(Debug, Default, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
@@ -189,8 +166,7 @@ pub struct Answer {
     pub kind: ChoiceKind,
     /// The invocation of the example to which it applies.
     pub id: String,
-    /// For `--shape` and the batch operation `answer`. Further ways to start over have a suffix. Absent for `show` and
-    /// `repair`.
+    /// For `--shape` and the batch operation `answer`. Further ways to start over have a suffix. Absent for `repair`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub shape: Option<String>,
@@ -210,6 +186,9 @@ pub struct Answer {
     pub kept: Vec<StepCount>,
     /// The finished steps that run again.
     pub repeated: Vec<StepCount>,
+    /// For `start-over` and `from-step`: the steps that have failed or have no result, and may have taken effect.
+    #[serde(default)]
+    pub attempted: Vec<StepCount>,
     /// For `continue`: the steps that stay failed. The handler then only finishes its reaction to them.
     pub kept_failures: Vec<StepCount>,
     /// The repeated calls that have an idempotency key or start a workflow. If their keys are the same again, they do
@@ -217,19 +196,12 @@ pub struct Answer {
     pub keyed_calls: Vec<StepCount>,
     /// Whether a restarted handler has written state, which stays as it is.
     pub keeps_state: bool,
-    /// The answer in English, such as `no, continue them`.
-    pub label: String,
-    /// Its effects in English.
-    pub description: String,
-    /// The command for the example. A filter in place of its id answers for all trees.
-    pub command: String,
 }
 
 names! {
     /// `continue` is a repair that accepts the doubts, and keeps the random values. `start-over` is a restart from the
-    /// beginning, with new ones. `repair` accepts no further doubt. `show` changes nothing.
+    /// beginning, with new ones. `repair` accepts no further doubt.
     ChoiceKind {
-        Show = "show",
         Repair = "repair",
         Continue = "continue",
         StartOver = "start-over",

@@ -89,6 +89,9 @@ pub struct Link {
     /// It was cancelled, and its handler has not reacted yet. That needs the end of its step, or its next attempt.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cancelling: Option<bool>,
+    /// It was cancelled. Another cancellation by its id would interrupt its compensation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cancelled: Option<bool>,
     /// Where it runs.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub deployment: Option<String>,

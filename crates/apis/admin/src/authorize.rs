@@ -153,11 +153,23 @@ pub(crate) async fn allow_invocation(
         None => None,
     };
     let may_use = |info: &InvocationInfo| sender.may_in(action, &info.target, info.tenant.as_deref());
-    if let Some(info) = found
-        && context.engine.partitions().if_allowed(info, &may_use).await.is_some()
-    {
+    let Some(info) = found else {
+        return context.access.allow(sender, action, &Target::Cluster);
+    };
+    let partitions = context.engine.partitions();
+    if partitions.if_allowed(info.clone(), &may_use).await.is_some() {
         return Ok(());
     }
-    // The error must not reveal whether the invocation exists, or its handler.
-    context.access.allow(sender, action, &Target::Cluster)
+    // The error must not reveal whether a hidden invocation exists, or its handler.
+    let may_see = |info: &InvocationInfo| sender.may_in(Action::View, &info.target, info.tenant.as_deref());
+    let visible = partitions.if_allowed(info, &may_see).await.filter(|info| !may_use(info));
+    let handler = visible.as_ref().map(|info| Handler::of_invocation(&info.target, info.tenant.as_deref()));
+    context.access.allow(sender, action, &handler.map_or(Target::Cluster, Target::Handler))
+}
+
+/// The grant that lets the sender change an invocation. It names the handler only if the sender may see that.
+pub(crate) fn grant_to_change(context: &Context, sender: &Sender, info: &InvocationInfo) -> String {
+    let handler = Handler::of_invocation(&info.target, info.tenant.as_deref());
+    let is_visible = context.access.visible_to(sender).covers(handler);
+    format!("operator{}", if is_visible { Target::Handler(handler) } else { Target::Cluster })
 }

@@ -28,6 +28,8 @@ pub struct AdminOptions {
     pub connections: ConnectionLimit,
     /// The ingress URL that `GET /version` reports to tools.
     pub ingress_endpoint: Option<String>,
+    /// The URL of this API for operators, without a slash at its end. Links to incidents begin with it.
+    pub advertised_url: String,
     /// Whether the paths of the web UI are served.
     pub web_ui: bool,
     /// Names under which browsers reach the API, besides addresses and internal names.
@@ -49,6 +51,7 @@ impl Default for AdminOptions {
             concurrent_requests_max: None,
             connections: ConnectionLimit::default(),
             ingress_endpoint: None,
+            advertised_url: String::new(),
             web_ui: true,
             hosts: Vec::new(),
             require_certificate: false,

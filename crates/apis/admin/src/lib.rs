@@ -17,6 +17,7 @@ mod error;
 mod error_codes;
 mod first_replays;
 mod needs;
+mod notices;
 mod openapi;
 mod permission;
 mod request;

@@ -32,11 +32,11 @@ use crate::error_codes::add_missing_code;
 use crate::permission::{Policy, Subject};
 use crate::routes::table::{ApiVersion, RouteTable};
 use crate::routes::{
-    batches, cluster, deployments, figures, incidents, invocation_events, invocations, kafka_clusters, limits,
-    object_state, openapi, payloads, placement, plans, pruning, query, repairs, replays, runners, schedules, search,
-    services, subscriptions, summary, system, traffic, web_ui, why,
+    batches, cluster, deployments, figures, incident_handler, incidents, invocation_events, invocations,
+    kafka_clusters, limits, object_state, openapi, payloads, placement, plans, pruning, query, repairs, replays,
+    runners, schedules, search, services, subscriptions, summary, system, traffic, web_ui, why,
 };
-use crate::{authorize, browser, request, unknown_names};
+use crate::{authorize, browser, notices, request, unknown_names};
 use abide_admin_ports::{MetricsText, Observer, Operator, Sql};
 
 /// Maximum size of a request body, except for a value of a state.
@@ -134,7 +134,7 @@ impl Admin {
             .with_state(context)
     }
 
-    /// Serves until `shutdown`. Then it accepts no more connections and waits for requests in progress, but no longer
+    /// Serves and reports incidents until `shutdown`. Then it accepts no more connections and waits for requests in progress, but no longer
     /// than [`AdminOptions::drain`].
     pub async fn serve<L: Listen>(self, listener: L, tls: Option<Arc<Tls>>, shutdown: CancellationToken) {
         let closing = Closing::Graceful { drain: self.context.options.drain };
@@ -160,7 +160,7 @@ impl Admin {
         let stopping = shutdown.clone();
         let served = abide_listener::serve(listener, limits, closing, shutdown, on_connection);
         let closed = async {
-            stopping.cancelled().await;
+            stopping.run_until_cancelled(Box::pin(notices::run(&context))).await;
             // These responses would never end, and the shutdown waits for all responses.
             context.watches.close();
         };
@@ -186,6 +186,7 @@ fn routes(version: ApiVersion) -> RouteTable {
         .merge(batches::router())
         .merge(why::router())
         .merge(incidents::router())
+        .merge(incident_handler::router())
         .merge(runners::router())
         .merge(repairs::router())
         .merge(services::router())

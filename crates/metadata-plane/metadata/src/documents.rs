@@ -31,6 +31,8 @@ pub mod keys {
     pub const SCHEMA: &str = "schema";
     /// Concurrency limits of scopes.
     pub const LIMITS: &str = "limits";
+    /// [`IncidentHandler`](crate::IncidentHandler).
+    pub const INCIDENT_HANDLER: &str = "incident-handler";
     /// The tokens of clients and operators.
     pub const ACCESS: &str = "access";
     /// The key that encrypts secret headers in journals, and from which the signing key for runners is derived. It is

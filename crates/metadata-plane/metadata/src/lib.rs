@@ -16,6 +16,7 @@ mod disk;
 mod documents;
 mod errors;
 mod identify;
+mod incident_handler;
 mod json;
 mod metadata_server;
 mod options;
@@ -39,6 +40,7 @@ pub use errors::{
     StartError,
 };
 pub use identify::InquiryOnly;
+pub use incident_handler::{IncidentCall, IncidentHandler, PendingIncidentCall, ReportedIncident};
 pub use metadata_server::MetadataServer;
 pub use options::{MetadataOptions, NodeDescription, ProvisionSettings};
 pub use server::{Conflicts, Directories, Holdings, LogPosition, Quarantine, ServerState, ServerStatus};

@@ -274,8 +274,10 @@ fn trusted_issuer(config: &IssuerConfig) -> Result<TrustedIssuer, NodeError> {
 
 pub(crate) fn admin(config: &Config, ports: &[BoundPort]) -> AdminOptions {
     let ingress = ports.iter().find(|bound| bound.port == Port::Ingress);
+    let own = ports.iter().find(|bound| bound.port == Port::Admin);
     let admin = &config.admin;
     AdminOptions {
+        advertised_url: own.map(|bound| bound.advertised.trim_end_matches('/').to_owned()).unwrap_or_default(),
         deployment_routing_headers: admin
             .deployment_routing_headers
             .iter()

@@ -9,7 +9,8 @@ use abide_types::{NodeId, PartitionId, Timestamp};
 
 use super::moves;
 use super::outline::outline;
-use super::problems::{find, partitions, schedules};
+use super::problems::report::Severity;
+use super::problems::{find, incident_handler, partitions, schedules};
 use super::survival::{self, Layout, Survival};
 use crate::backup_schedule::{FORKED, Schedule, former_of};
 use crate::peer_calls::{self, NodeStatuses};
@@ -46,6 +47,8 @@ pub async fn current(state: &NodeState, member: &Member, with_load: bool) -> Clu
     cluster.problems = find::problems(&cluster, &layout, &survival);
     explain_fork(&mut cluster, member);
     cluster.judged = true;
+    let before_notices = cluster.problems.partition_point(|problem| problem.severity != Severity::Notice.name());
+    cluster.problems.splice(before_notices..before_notices, incident_handler::problems(&member.metadata.view()));
     cluster
 }
 

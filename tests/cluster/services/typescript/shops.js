@@ -66,6 +66,9 @@ function endpoint(isFixed, defineService = restate.service) {
   const pausing = { retryPolicy: { maxAttempts: 1, onMaxAttempts: "pause" } };
   services.push(restate.service({ name: "Pausing", handlers: { run }, options: pausing }));
   services.push(restate.object({ name: "PausingObject", handlers: { run }, options: pausing }));
+  const report = (ctx, input) => ctx.run("post", () => console.log(`note report ${JSON.stringify(input)}`));
+  const broken = () => Promise.reject(new restate.TerminalError("the chat is gone"));
+  services.push(restate.service({ name: "Alerts", handlers: { report, broken } }));
   return restate.createEndpointHandler({ services, logger() {} });
 }
 

@@ -28,6 +28,11 @@ fn users_answer_the_questions_of_repairs_in_a_browser() {
 }
 
 #[test]
+fn the_link_of_a_notice_leads_to_the_repair_in_a_browser() {
+    run_scenarios("test/cluster/notices.mjs");
+}
+
+#[test]
 fn operators_see_what_needs_attention_in_a_browser() {
     run_scenarios("test/cluster/attention.mjs");
 }

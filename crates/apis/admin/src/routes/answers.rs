@@ -10,7 +10,7 @@ use futures::{StreamExt as _, stream};
 
 use super::doubts::Asked;
 use super::invocations::dismiss_one;
-use super::planner::planner_for;
+use super::planner::planner_to_change;
 use super::replays::PlannedReplays;
 use super::tree_results::{Results, may_change, result_of};
 use crate::context::Context;
@@ -60,14 +60,14 @@ impl Answer {
     ) -> Results {
         let may_change = |info: &InvocationInfo| may_change(context, sender, info);
         let replays = PlannedReplays::new(context, sender, warnings);
-        let planner = planner_for(context, &may_change, self.asked.clone());
+        let planner = planner_to_change(context, sender, &may_change, self.asked.clone());
         let answered = planner.answer(ids.clone(), &self.shape, self.decision, &replays).await;
         let callers = answered.iter().filter_map(|answered| answered.waiting_caller).collect();
         let finished = ids.into_iter().zip(answered).map(|(id, answered)| self.finish(context, sender, id, answered));
         let results = stream::iter(finished.collect::<Vec<_>>()).buffered(CONCURRENCY).collect().await;
         // The answer was about their callees. A caller with a doubt of its own stays an incident.
         let without_doubts = Asked { accepted: Vec::new(), ..self.asked };
-        let continued = planner_for(context, &may_change, without_doubts).repair(callers, &replays).await;
+        let continued = planner_to_change(context, sender, &may_change, without_doubts).repair(callers, &replays).await;
         for caller in continued {
             if let Repaired::Done { root, successor, .. } = caller {
                 context.access.record_decision(sender, format!("applied to {root} as {successor}"));

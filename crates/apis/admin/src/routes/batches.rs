@@ -28,7 +28,7 @@ use utoipa::{OpenApi, ToSchema};
 use super::answers::Answer;
 use super::doubts::{Asked, audit, parse_accepted};
 use super::invocations::{changes_deployment, dismiss_one, in_body, operation_status, restart_one, resume_one};
-use super::planner::{planner, planner_for};
+use super::planner::{planner, planner_for, planner_to_change};
 use super::replays::PlannedReplays;
 use super::table::RouteTable;
 use super::tree_results::{Results, may_change, restarted, result_of};
@@ -293,7 +293,7 @@ async fn repair(
 ) -> BatchOperationResult {
     let (allowed, mut results) = permitted(context, sender, ids).await;
     let may_change = |info: &InvocationInfo| may_change(context, sender, info);
-    let planner = planner_for(context, &may_change, asked.clone());
+    let planner = planner_to_change(context, sender, &may_change, asked.clone());
     let repaired = planner.repair(allowed.clone(), replays).await;
     for (id, repaired) in allowed.into_iter().zip(repaired) {
         results.push((id, result_of(context, sender, id, repaired, asked)));

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use abide_access::{Handler, Visible};
 use abide_admin_types::incidents::{Action, Advice, Incident, IncidentDeployment, Incidents, Kind};
 use abide_dial_in::Report;
-use abide_inspection::incidents::Incident as Group;
+use abide_inspection::incidents::{Incident as Group, Incidents as Counted};
 use abide_inspection::search::visit_all;
 use abide_partition_client::Stored;
 use abide_partition_client::troubles::{Signature, TroubleKind, TroubleSum};
@@ -30,9 +30,6 @@ use crate::openapi::responses::{BadRequest, ServerError};
 use crate::permission::{Policy, Subject};
 use crate::request::{Json, Query};
 
-/// The most incidents in a response.
-const INCIDENTS_MAX: usize = 100;
-
 #[derive(OpenApi)]
 #[openapi(paths(incidents))]
 pub(super) struct Api;
@@ -46,6 +43,8 @@ pub(crate) fn router() -> RouteTable {
 struct IncidentQuery {
     /// Only those of this service.
     service: Option<String>,
+    /// The most incidents to return. The default is all.
+    limit: Option<usize>,
 }
 
 /// Group stuck and failed invocations
@@ -82,26 +81,48 @@ async fn incidents(
         }
     };
     visit_all(client, &scopes, count).await?;
-    let found = incidents.found;
-    let has_all_causes = found.keys().all(|signature| signature.cause.is_some());
-    let (waiting, found): (Vec<_>, Vec<_>) = found.into_iter().partition(|(signature, _)| signature.waits_for_runner());
-    let mut all: Vec<_> =
-        found.into_iter().map(|(signature, incident)| body(&schema, &visible, signature, incident)).collect();
-    if !waiting.is_empty() {
-        let report = context.engine.runners().await;
-        all.extend(waiting.into_iter().filter_map(|incident| waiting_body(&schema, &visible, &report, incident)));
-    }
+    let has_all_causes = incidents.found.keys().all(|signature| signature.cause.is_some());
+    let complete = incidents.complete && stranded.is_some() && has_all_causes;
+    let mut all = describe(&context, &visible, incidents).await;
     for ((service, handler, id), trouble_sum) in stranded.iter().flat_map(|sums| sums.iter()) {
         if is_listed(service, handler) {
             all.push(stranded_body(&schema, &visible, [service, handler], *id, trouble_sum));
         }
     }
+    sort(&mut all);
+    let more = all.len().saturating_sub(query.limit.unwrap_or(all.len()));
+    all.truncate(all.len() - more);
+    Ok(Json(Incidents { more, complete, incidents: all }))
+}
+
+/// The incidents that the leaders have counted, in the order of a list.
+pub(crate) async fn describe(context: &Context, visible: &Visible, counted: Counted) -> Vec<Incident> {
+    let schema = context.schema();
+    let (waiting, found): (Vec<_>, Vec<_>) =
+        counted.found.into_iter().partition(|(signature, _)| signature.waits_for_runner());
+    let mut all: Vec<_> =
+        found.into_iter().map(|(signature, incident)| body(&schema, visible, signature, incident)).collect();
+    if !waiting.is_empty() {
+        let report = context.engine.runners().await;
+        all.extend(waiting.into_iter().filter_map(|incident| waiting_body(&schema, visible, &report, incident)));
+    }
+    sort(&mut all);
+    all
+}
+
+/// See [`Incidents::incidents`]. A failure travels to its callers, so incidents with one cause often need one repair.
+fn sort(all: &mut Vec<Incident>) {
     all.sort_by_key(|incident| {
         (incident.kind == Kind::Failed, incident.kind == Kind::Stranded, Reverse(incident.count))
     });
-    let more = all.len().saturating_sub(INCIDENTS_MAX);
-    all.truncate(INCIDENTS_MAX);
-    Ok(Json(Incidents { more, complete: incidents.complete && stranded.is_some() && has_all_causes, incidents: all }))
+    let mut first_with_cause = BTreeMap::new();
+    let mut placed = Vec::new();
+    for (position, incident) in std::mem::take(all).into_iter().enumerate() {
+        let cause = incident.cause.clone().map(|cause| (incident.kind == Kind::Failed, cause));
+        placed.push((cause.map_or(position, |cause| *first_with_cause.entry(cause).or_insert(position)), incident));
+    }
+    placed.sort_by_key(|(position, _)| *position);
+    all.extend(placed.into_iter().map(|(_, incident)| incident));
 }
 
 /// The invocations of a handler that remain on the deployment `id` after its rollback.

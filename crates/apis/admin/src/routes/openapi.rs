@@ -15,9 +15,9 @@ use utoipa::OpenApi;
 
 use super::table::RouteTable;
 use super::{
-    batches, cluster, deployments, figures, incidents, invocation_events, invocations, kafka_clusters, limits,
-    object_state, payloads, placement, plans, pruning, query, repairs, replays, runners, schedules, search, services,
-    subscriptions, summary, system, traffic, why,
+    batches, cluster, deployments, figures, incident_handler, incidents, invocation_events, invocations,
+    kafka_clusters, limits, object_state, payloads, placement, plans, pruning, query, repairs, replays, runners,
+    schedules, search, services, subscriptions, summary, system, traffic, why,
 };
 use crate::openapi::responses;
 use crate::permission::{Policy, Subject};
@@ -88,6 +88,7 @@ pub(crate) fn document() -> Value {
         batches::Api::openapi,
         why::Api::openapi,
         incidents::Api::openapi,
+        incident_handler::Api::openapi,
         runners::Api::openapi,
         repairs::Api::openapi,
         services::Api::openapi,

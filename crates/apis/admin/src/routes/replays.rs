@@ -34,6 +34,7 @@ use super::invocations::parse_id;
 use super::planner::planner;
 use super::table::RouteTable;
 use super::tree_results::may_change;
+use crate::authorize::grant_to_change;
 use crate::context::{Context, REPLAYS_MAX};
 use crate::error::{AdminError, ReleaseError};
 use crate::openapi::responses::{BadRequest, Conflict, Gone, InvalidJson, NotFound, NotImplemented, ServerError};
@@ -250,7 +251,8 @@ impl<'a> PlannedReplays<'a> {
             return None;
         }
         if !may_change(context, self.sender, info) {
-            return unknown("a replay calls the service, so it needs the right to restart");
+            let grant = grant_to_change(context, self.sender, info);
+            return unknown(&format!("a replay calls the service, so the token needs the grant '{grant}'"));
         }
         let _permit = context.replays.running.acquire().await;
         if self.silent.lock().await.contains(&at) {

@@ -39,7 +39,9 @@ pub(super) fn result_of(
         Repaired::Before => Ok(None),
         Repaired::NotFound => Err(AdminError::InvocationNotFound(id)),
         Repaired::LeftOut(obstacles) => Err(AdminError::Obstacle(message(&obstacles))),
-        Repaired::Changed => Err(AdminError::Obstacle(format!("the tree of {id} has changed since the question"))),
+        Repaired::Changed => {
+            Err(AdminError::Obstacle(format!("{id} or a call that belongs to it has changed since the question")))
+        }
         Repaired::Unreadable(error) => Err(error.into()),
         Repaired::Interrupted(at, outcome) => {
             // Its callees may have been restarted.

@@ -131,6 +131,7 @@ fn link(schema: &Schema, inspected: &Inspected, cause: &Cause) -> Link {
         failure: open_failure(inspected),
         actions: actions(schema, inspected),
         dismissed: inspected.stored.row.is_dismissed.then_some(true),
+        cancelled: inspected.stored.row.cancelled.then_some(true),
         held: inspected.stored.attempt.is_held.then_some(true),
         awaits_connection: inspected.stored.attempt.awaits_connection.then_some(true),
         cancelling: (needs_handler(cause) && inspected.has_unanswered_cancellation()).then_some(true),

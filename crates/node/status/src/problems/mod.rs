@@ -11,6 +11,7 @@ mod disks;
 mod documents;
 mod expiry;
 pub(crate) mod find;
+pub(crate) mod incident_handler;
 mod links;
 mod locations;
 mod log_copies;

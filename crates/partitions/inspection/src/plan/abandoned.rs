@@ -39,17 +39,14 @@ impl Planner<'_> {
     /// The abandoned ones among an invocation and the calls that wait for a key that it or one of its callers holds.
     async fn released_by(&self, stored: &Stored) -> Result<Vec<LeftOut>, ScanError> {
         let own = self.abandonment(stored).await?;
-        let mut found = Vec::from_iter(own.map(|doubt| LeftOut::new(stored, vec![doubt], Vec::new())));
+        let mut found = Vec::from_iter(own.map(|doubt| LeftOut::new(stored, vec![doubt])));
         let mut holder = stored.clone();
         for _ in 0..DEPTH_MAX {
             for id in self.queue_behind(&holder).await? {
                 if let Some(queued) = self.read(id).await?.filter(|queued| (self.terms.may_read)(&queued.info))
                     && let Some(doubt) = self.abandonment(&queued).await?
                 {
-                    found.push(LeftOut {
-                        behind: Some(stored.info.id),
-                        ..LeftOut::new(&queued, vec![doubt], Vec::new())
-                    });
+                    found.push(LeftOut { behind: Some(stored.info.id), ..LeftOut::new(&queued, vec![doubt]) });
                 }
             }
             if !has_awaiting_caller(&holder) {
@@ -112,5 +109,5 @@ fn why_it_waits_no_more(caller: &TreeMember, callee: &Stored) -> Option<&'static
     // A caller that has only sent a notice of the delay awaits the call again.
     let result = caller.call_of(callee).and_then(|call| call.completion).map(NotificationId::Completion);
     let is_awaited = await_tree(&caller.stored).is_some_and(|wait| wait.leaves().any(|id| Some(id) == result.as_ref()));
-    (!is_awaited && caller.steps.has_turned_since(called_at)).then_some("went on without its result")
+    (!is_awaited && caller.steps.has_turned_since(called_at)).then_some("has continued without its result")
 }

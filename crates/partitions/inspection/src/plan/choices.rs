@@ -5,8 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use abide_partition_client::Stored;
-use abide_types::{InvocationId, ServiceKind};
+use abide_types::InvocationId;
 
 use super::obstacle::{Obstacle, Reason};
 use super::rules::{Plan, Restart};
@@ -24,7 +23,7 @@ pub enum Choice {
     /// Accept the doubts, and repair the tree.
     Continue,
     /// Restart an invocation of the tree from its beginning, with new random values.
-    StartOver(InvocationId, ServiceKind),
+    StartOver(InvocationId),
     /// Restart an invocation of the tree from this step.
     FromStep(InvocationId, u32),
     /// Take the failure out of its incident.
@@ -46,37 +45,22 @@ pub(super) fn after_repair(root: InvocationId, plan: &Plan) -> Vec<Choice> {
         choices.push(Choice::Continue);
     }
     for alike in beginnings(root, plan) {
-        let stored = &alike[0].member.stored;
+        let first = alike[0].member.stored.info.id;
         // A restart from the first step is the same.
-        choices.retain(|choice| !matches!(choice, Choice::FromStep(id, 0 | 1) if *id == stored.info.id));
-        choices.push(start_over(stored));
+        choices.retain(|choice| !matches!(choice, Choice::FromStep(id, 0 | 1) if *id == first));
+        choices.push(Choice::StartOver(first));
     }
     choices.push(Choice::Dismiss);
     choices
 }
 
-/// The choices for an invocation that a restart from the beginning leaves out.
-pub(super) fn after_restart(stored: &Stored, obstacle: &Obstacle) -> Vec<Choice> {
-    match obstacle.reason {
-        Reason::Cancelled | Reason::Restarted => vec![start_over(stored)],
-        Reason::PartCancelled | Reason::PartRestarted => vec![start_over(stored), Choice::Dismiss],
-        Reason::WentOn => vec![Choice::Repair, start_over(stored), Choice::Dismiss],
-        _ => without_doubt(std::slice::from_ref(obstacle)),
-    }
-}
-
 /// The choices for obstacles that a person cannot accept.
 fn without_doubt(obstacles: &[Obstacle]) -> Vec<Choice> {
     match obstacles[0].reason {
-        Reason::CallerRestarts | Reason::NotFailed => Vec::new(),
+        Reason::NotFailed => Vec::new(),
         Reason::NotFinalized => vec![Choice::Repair],
-        Reason::Workflow => vec![Choice::Repair, Choice::Dismiss],
         _ => from_step(obstacles).into_iter().chain([Choice::Dismiss]).collect(),
     }
-}
-
-fn start_over(Stored { info, .. }: &Stored) -> Choice {
-    Choice::StartOver(info.id, info.target.service_kind)
 }
 
 /// Only the earliest step of an invocation gets around all its obstacles.

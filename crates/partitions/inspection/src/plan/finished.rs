@@ -63,19 +63,24 @@ impl Finished {
 
     /// The steps in a part of the journal, in the order in which they began.
     pub(super) fn all(&self, part: impl RangeBounds<u32>) -> Vec<StepCount> {
-        counts(self.0.iter(), &part)
+        counts(self.0.iter(), |index| part.contains(index))
+    }
+
+    /// The steps whose positions `is_wanted` accepts.
+    pub(super) fn matching(&self, is_wanted: impl Fn(&u32) -> bool) -> Vec<StepCount> {
+        counts(self.0.iter(), is_wanted)
     }
 
     /// The same without the writes of state.
     pub(super) fn outside(&self, part: impl RangeBounds<u32>) -> Vec<StepCount> {
-        counts(self.0.iter().filter(|group| group.effect == Effect::Outside), &part)
+        counts(self.0.iter().filter(|group| group.effect == Effect::Outside), |index| part.contains(index))
     }
 }
 
-fn counts<'a>(groups: impl Iterator<Item = &'a Group>, part: &impl RangeBounds<u32>) -> Vec<StepCount> {
+fn counts<'a>(groups: impl Iterator<Item = &'a Group>, is_wanted: impl Fn(&u32) -> bool) -> Vec<StepCount> {
     let mut found = Vec::new();
     for group in groups {
-        let indexes = || group.indexes.iter().filter(|index| part.contains(index));
+        let indexes = || group.indexes.iter().filter(|index| is_wanted(index));
         if let Some(first) = indexes().min() {
             found.push((first, StepCount { name: group.name.clone(), count: indexes().count() as u64 }));
         }

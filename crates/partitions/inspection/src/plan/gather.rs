@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use abide_partition_client::Stored;
-use abide_partition_client::api::Outcome;
 use abide_partition_client::scan::ScanError;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
@@ -14,7 +13,7 @@ use super::obstacle::{DEPTH_MAX, TREE_MAX};
 use super::planner::{CONCURRENCY, IsMatch, Planner};
 use super::replay::Replayer;
 use super::rules::{Checks, Facts, can_restart};
-use super::steps::{Kind, Steps};
+use super::steps::Kind;
 
 /// The outermost invocation of a tree, and what has started it.
 pub(super) struct Top {
@@ -58,7 +57,13 @@ impl Planner<'_> {
         let root = self.member(top.root).await?;
         let mut own = vec![Arc::clone(&root)];
         let mut open = vec![(Arc::clone(&root), true)];
-        let mut facts = Facts { root, callers: top.callers, callees: BTreeMap::new(), checks: BTreeMap::new() };
+        let mut facts = Facts {
+            root,
+            callers: top.callers,
+            callees: BTreeMap::new(),
+            checks: BTreeMap::new(),
+            unconfirmed: BTreeMap::new(),
+        };
         let mut failures = 1;
         while let Some((caller, is_own)) = open.pop() {
             let calls = caller.steps.unfinished.values().filter_map(|step| match step.kind {
@@ -101,6 +106,11 @@ impl Planner<'_> {
         }
         let members: Vec<_> =
             facts.members().filter(|member| can_restart(member, &self.terms).is_ok()).cloned().collect();
+        let senders = members.iter().chain(&facts.callers).filter(|sender| sender.steps.reaction.is_some());
+        let unconfirmed = stream::iter(Vec::from_iter(senders.cloned())).map(|sender| async move {
+            Ok::<_, ScanError>((sender.stored.info.id, self.unconfirmed_calls(&sender.steps).await?))
+        });
+        facts.unconfirmed = unconfirmed.buffered(CONCURRENCY).try_collect().await?;
         let checks = stream::iter(members).map(|member| async move {
             Ok::<_, ScanError>((member.stored.info.id, self.check_one(&member, replayer).await?))
         });
@@ -118,33 +128,9 @@ impl Planner<'_> {
         if steps.has_peeked || steps.has_read_state {
             checks.changes = self.changes(stored).await?;
         }
-        checks.without_effect = self.without_effect(steps).await?;
         checks.newer_call = self.newer_call(stored).await?;
         checks.outlasts_newer_calls = outlasts_newer_calls(stored);
         Ok(checks)
-    }
-
-    /// A journal shows that a refund was sent, or that a charge was cancelled. Only their rows show what came of it.
-    async fn without_effect(&self, steps: &Steps) -> Result<BTreeSet<String>, ScanError> {
-        let mut found = BTreeSet::new();
-        let Some(reaction) = &steps.reaction else {
-            return Ok(found);
-        };
-        let sent = steps.callees.iter().filter(|(_, call)| call.completion.is_none() && reaction.index <= call.index);
-        for id in sent.map(|(id, _)| id).chain(&steps.cancelled) {
-            let (Some(callee), Some(name)) = (self.latest(*id).await?, steps.name_of_callee(*id)) else {
-                continue;
-            };
-            found.extend(match (steps.cancelled.contains(id), &callee.info.outcome) {
-                (true, Some(Outcome::Value(_))) => {
-                    Some(format!("has cancelled '{name}' too late: that call has succeeded"))
-                }
-                (false, Some(Outcome::Failure(_))) => Some(format!("has sent '{name}', but that call has failed")),
-                (false, None) => Some(format!("has sent '{name}', but that call has not ended")),
-                _ => None,
-            });
-        }
-        Ok(found)
     }
 }
 

@@ -5,7 +5,7 @@
 //!
 //! | module | job |
 //! | --- | --- |
-//! | `gather`, `steps`, `finished`, `reads`, `newer`, `replay` | collect the facts about a tree |
+//! | `gather`, `steps`, `finished`, `reads`, `newer`, `sent`, `replay` | collect the facts about a tree |
 //! | `rules` | a pure function from those facts to the restarts of a repair, and its doubts |
 //! | `names`, `shape`, `question`, `choices` | one question for all trees with the same doubts and steps, and its answers |
 //! | `repair`, `execute`, `answer` | show that plan, and carry out the plan or an answer |
@@ -35,7 +35,9 @@ mod repair;
 mod replay;
 mod restart;
 mod rules;
+mod sent;
 mod shape;
+mod split;
 mod steps;
 #[cfg(test)]
 mod tests;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use abide_partition_client::Stored;
-use abide_partition_client::api::{DeploymentChoice, MayRead};
+use abide_partition_client::api::{DeploymentChoice, InvocationInfo, MayRead};
 use abide_partition_client::scan::ScanError;
 use abide_schema::Schema;
 use abide_types::InvocationId;
@@ -21,6 +21,8 @@ pub(super) const TREE_MAX: usize = 10_000;
 pub struct Terms<'a> {
     /// The invocations that the client may see, or change.
     pub may_read: MayRead<'a>,
+    /// The grant that the client lacks for an invocation, in words that reveal nothing which it may not see.
+    pub missing_grant: Box<dyn Fn(&InvocationInfo) -> String + Send + Sync + 'a>,
     /// Whether `Feature::Repairs` is in force.
     pub can_continue: bool,
     /// Names the deployments, and the handlers that do not replay.
@@ -120,7 +122,15 @@ impl From<Obstacle> for NoPlan {
 impl<'a> Terms<'a> {
     /// For the latest deployments, without accepted doubts.
     pub fn new(may_read: MayRead<'a>, can_continue: bool, schema: Arc<Schema>) -> Self {
-        Self { may_read, can_continue, schema, deployment: DeploymentChoice::Latest, accepted: Vec::new() }
+        let missing_grant = Box::new(|_: &InvocationInfo| "operator".to_owned());
+        Self {
+            may_read,
+            missing_grant,
+            can_continue,
+            schema,
+            deployment: DeploymentChoice::Latest,
+            accepted: Vec::new(),
+        }
     }
 
     /// An obstacle at `stored`, which it names only if the client may see it.
@@ -129,7 +139,8 @@ impl<'a> Terms<'a> {
         let (reason, message) = if (self.may_read)(info) {
             (reason, format!("{} ({}) {text}", info.target, info.id))
         } else {
-            (Reason::NotPermitted, "the token does not cover one of its callers or callees".to_owned())
+            let grant = (self.missing_grant)(info);
+            (Reason::NotPermitted, format!("the token needs the grant '{grant}' for one of its callers or callees"))
         };
         let shape = Shape::default().and_number(reason as u8).and(&handler_of(stored)).and_masked(text);
         Obstacle { reason, message, is_doubt: reason.is_doubt(), restart_from: None, subject: info.id, shape }
@@ -177,7 +188,8 @@ impl<'a> Terms<'a> {
     }
 
     pub(super) fn too_large(&self, stored: &Stored) -> Obstacle {
-        let text = format!("is in a tree with more than {TREE_MAX} failed calls or {DEPTH_MAX} levels");
+        let text =
+            format!("has more than {TREE_MAX} failed callers and callees, or more than {DEPTH_MAX} levels of them");
         self.obstacle(Reason::TooLarge, stored, &text)
     }
 }

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use abide_partition_client::Stored;
 use abide_types::{InvocationId, Timestamp, parse_generated_key};
 
-use super::choices::Choice;
 use super::member::handler_of;
 use super::obstacle::Obstacle;
 use super::question::Question;
@@ -49,8 +48,6 @@ pub struct LeftOut {
     pub target: String,
     /// At least one.
     pub obstacles: Vec<Obstacle>,
-    /// Their order recommends none of them.
-    pub choices: Vec<Choice>,
     /// For a repair: the shape of its tree.
     pub shape: Option<Shape>,
     /// For a repair: whether a caller, at any level, may have compensated for it.
@@ -60,10 +57,10 @@ pub struct LeftOut {
 }
 
 impl LeftOut {
-    pub(super) fn new(Stored { info, .. }: &Stored, obstacles: Vec<Obstacle>, choices: Vec<Choice>) -> Self {
+    pub(super) fn new(Stored { info, .. }: &Stored, obstacles: Vec<Obstacle>) -> Self {
         debug_assert!(!obstacles.is_empty());
         let target = info.target.to_string();
-        Self { id: info.id, target, obstacles, choices, shape: None, has_caller_that_went_on: false, behind: None }
+        Self { id: info.id, target, obstacles, shape: None, has_caller_that_went_on: false, behind: None }
     }
 }
 

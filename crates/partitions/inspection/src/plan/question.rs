@@ -14,8 +14,10 @@ use super::finished::{StepCount, merged};
 use super::member::{TreeMember, handler_of};
 use super::obstacle::{Obstacle, Reason, Terms};
 use super::rules::{Facts, LiveCallee, Plan, Restart};
+use super::sent::Fate;
 use super::shape::Shape;
-use super::steps::Step;
+use super::split::{Entries, Split};
+use super::steps::{Kind, Step};
 
 /// What a person has to decide for the trees of one shape. Names and facts are those of the first tree.
 #[derive(Debug)]
@@ -64,6 +66,8 @@ pub struct Outcomes {
     pub failed: Vec<StepCount>,
     /// Those without a result.
     pub open: Vec<StepCount>,
+    /// The one-way calls whose results are no longer stored.
+    pub expired: Vec<StepCount>,
 }
 
 /// A choice with its effects on one tree.
@@ -81,6 +85,8 @@ pub struct Answer {
     pub kept: Vec<StepCount>,
     /// The finished steps that run again.
     pub repeated: Vec<StepCount>,
+    /// For a restart: the runs that have failed or have no result, and run again. They may have taken effect.
+    pub attempted: Vec<StepCount>,
     /// For continuing: the steps that stay failed, so that the handler only finishes its reaction to them.
     pub kept_failures: Vec<StepCount>,
     /// The repeated calls that have an idempotency key or start a workflow. With the same key, they do not run again.
@@ -97,7 +103,7 @@ pub(super) fn ask(facts: &Facts, plan: &Plan, choices: &[Choice], matched: &Stor
     let alike = if has_only_doubts { beginnings(root.info.id, plan) } else { Vec::new() };
     let mut stories = Vec::new();
     if let Some(caller) = plan.doubtful_caller.as_ref().filter(|_| has_only_doubts) {
-        stories.extend(story_of_caller(caller));
+        stories.extend(story_of_caller(facts, caller));
     }
     let answers: Vec<_> = choices.iter().map(|choice| answer(*choice, facts, plan, &alike, &terms.schema)).collect();
     let can_keep_steps = choices.iter().any(|choice| matches!(choice, Choice::Continue | Choice::FromStep(..)));
@@ -106,7 +112,7 @@ pub(super) fn ask(facts: &Facts, plan: &Plan, choices: &[Choice], matched: &Stor
     if !plan.went_on.is_empty() || !repeated.is_empty() {
         for Restart { member, .. } in alike.iter().map(|alike| alike[0]) {
             // A member that has not gone on is told for its finished steps.
-            stories.push(story(member, plan.went_on.get(&member.stored.info.id).copied().unwrap_or(u32::MAX)));
+            stories.push(story(facts, member, reaction_of(member, plan)));
         }
     }
     let all = subtree(root.info.id, plan);
@@ -117,7 +123,7 @@ pub(super) fn ask(facts: &Facts, plan: &Plan, choices: &[Choice], matched: &Stor
         trees: BTreeMap::new(),
         stories,
         facts: untold(plan, &alike).into_iter().chain(about_live_callees(&all)).collect(),
-        undone: if has_only_doubts { undone(&all, plan) } else { Vec::new() },
+        undone: if has_only_doubts { undone(facts, &all, plan) } else { Vec::new() },
         repeated,
         retried: once_each(all.iter().flat_map(|restart| &restart.retried)),
         obstacles: plan.obstacles.clone(),
@@ -154,44 +160,55 @@ fn about_live_callees(members: &[&Restart]) -> BTreeSet<String> {
     live.map(sentence).collect()
 }
 
-fn story(member: &TreeMember, from: u32) -> Story {
-    let steps = &member.steps;
-    let unfinished = |is_after: bool, has_failed: bool| {
-        let is_wanted = |step: &&Step| (from <= step.index) == is_after && step.failure.is_some() == has_failed;
-        let wanted = steps.unfinished.values().filter(|step| step.has_effect() || has_failed).filter(is_wanted);
-        once_each(wanted.map(|step| &step.name))
-    };
-    let outcomes = |finished, is_after| Outcomes {
-        finished,
-        failed: unfinished(is_after, true),
-        open: unfinished(is_after, false),
-    };
+/// Where a member has begun the steps that may have undone its earlier ones.
+fn reaction_of(member: &TreeMember, plan: &Plan) -> Split {
+    plan.went_on.get(&member.stored.info.id).map_or(Split::End, |index| Split::At(*index))
+}
+
+fn story(facts: &Facts, member: &TreeMember, reaction: Split) -> Story {
     Story {
         handler: handler_of(&member.stored),
-        before: outcomes(steps.finished.all(..from), false),
-        after: outcomes(steps.finished.all(from..), true),
+        before: outcomes(facts, member, reaction.earlier()),
+        after: outcomes(facts, member, reaction.later()),
+    }
+}
+
+/// The steps in a part of a journal. A one-way call counts with its own outcome, if it is part of a reaction.
+fn outcomes(facts: &Facts, member: &TreeMember, part: Entries) -> Outcomes {
+    let steps = &member.steps;
+    let sent = facts.unconfirmed_of(member).iter().filter(|call| call.fate != Fate::CancelledTooLate);
+    let sent = Vec::from_iter(sent.filter(|call| part.contains(&call.index)));
+    let sent_with = |fate: Fate| sent.iter().filter(move |call| call.fate == fate).map(|call| &call.name);
+    let unfinished = || steps.unfinished.values().filter(|step| part.contains(&step.index));
+    let failed = unfinished().filter(|step| step.failure.is_some());
+    let open = unfinished().filter(|step| step.failure.is_none() && step.has_effect());
+    let is_finished = |index: &u32| part.contains(index) && sent.iter().all(|call| call.index != *index);
+    Outcomes {
+        finished: steps.finished.matching(is_finished),
+        failed: once_each(failed.map(|step| &step.name).chain(sent_with(Fate::Failed))),
+        open: once_each(open.map(|step| &step.name).chain(sent_with(Fate::Unfinished))),
+        expired: once_each(sent_with(Fate::Expired)),
     }
 }
 
 /// `None` if the caller has neither reacted to a failure nor left a step without a result.
-fn story_of_caller(caller: &TreeMember) -> Option<Story> {
+fn story_of_caller(facts: &Facts, caller: &TreeMember) -> Option<Story> {
     let steps = &caller.steps;
     let after_open_step = || steps.unfinished.values().find(|step| step.has_effect()).map(|step| step.index + 1);
     let from = steps.reaction.as_ref().map(|reaction| reaction.index).or_else(after_open_step)?;
-    Some(story(caller, from))
+    Some(story(facts, caller, Split::At(from)))
 }
 
 /// The steps of these members that came before a handler went on. Without any, the failed steps, which may have taken
 /// effect. Empty if none of the members went on.
-fn undone(members: &[&Restart], plan: &Plan) -> Vec<StepCount> {
-    let from = |restart: &Restart| plan.went_on.get(&restart.member.stored.info.id).copied();
-    if members.iter().all(|restart| from(restart).is_none()) {
+fn undone(facts: &Facts, members: &[&Restart], plan: &Plan) -> Vec<StepCount> {
+    let reaction = |restart: &Restart| reaction_of(&restart.member, plan);
+    if members.iter().all(|restart| reaction(restart) == Split::End) {
         return Vec::new();
     }
-    let stories = members.iter().map(|restart| story(&restart.member, from(restart).unwrap_or(u32::MAX)).before);
-    let before: Vec<_> = stories.collect();
-    let succeeded_since =
-        members.iter().flat_map(|restart| succeeded_callees(restart, ..from(restart).unwrap_or(u32::MAX)));
+    let before = members.iter().map(|restart| outcomes(facts, &restart.member, reaction(restart).earlier()));
+    let before = Vec::from_iter(before);
+    let succeeded_since = members.iter().flat_map(|restart| succeeded_callees(restart, reaction(restart).earlier()));
     let finished = merged(before.iter().flat_map(|steps| steps.finished.clone()).chain(succeeded_since));
     if !finished.is_empty() {
         return finished;
@@ -209,13 +226,14 @@ fn answer(choice: Choice, facts: &Facts, plan: &Plan, beginnings: &[Vec<&Restart
         reaction: Vec::new(),
         kept: Vec::new(),
         repeated: Vec::new(),
+        attempted: Vec::new(),
         kept_failures: Vec::new(),
         keyed_calls: Vec::new(),
         keeps_state: false,
     };
     let (members, step): (Vec<&TreeMember>, _) = match choice {
         Choice::Continue => return continuing(without_effects, &subtree(root, plan)),
-        Choice::StartOver(id, _) => {
+        Choice::StartOver(id) => {
             let alike = beginnings.iter().filter(|alike| alike[0].member.stored.info.id == id).flatten();
             (alike.map(|restart| &*restart.member).collect(), 0)
         }
@@ -229,7 +247,7 @@ fn answer(choice: Choice, facts: &Facts, plan: &Plan, beginnings: &[Vec<&Restart
     let mut answer = Answer { callee: callee.map(|member| handler_of(&member.stored)), ..without_effects };
     if step == 0 {
         let subtrees = members.iter().flat_map(|member| subtree(member.stored.info.id, plan));
-        answer.undone = undone(&Vec::from_iter(subtrees), plan);
+        answer.undone = undone(facts, &Vec::from_iter(subtrees), plan);
     }
     if let Some(first) = members.first().filter(|_| step == 0) {
         let handlers = beginnings.iter().map(|alike| handler_of(&alike[0].member.stored));
@@ -246,13 +264,18 @@ fn restarting(answer: Answer, members: &[&TreeMember], step: u32, plan: &Plan, s
     let callees = callees.map(|restart| (&*restart.member, 0));
     let parts: Vec<_> = members.iter().map(|member| (*member, step)).chain(callees).collect();
     let mut repeated = Vec::new();
+    let mut attempted = Vec::new();
     let mut keyed_calls = BTreeSet::new();
     for (member, from) in &parts {
+        attempted.extend(unfinished_runs(member).filter(|step| *from <= step.index));
         repeated.extend(member.steps.finished.all(*from..));
         if let Some(restart) = plan.restarts.get(&member.stored.info.id) {
             repeated.extend(succeeded_callees(restart, *from..));
             let passed_over = restart.passed_over.iter().filter(|(index, _)| from <= index);
-            repeated.extend(passed_over.flat_map(|(_, callee)| callee.steps.finished.all(..)));
+            for (_, callee) in passed_over {
+                repeated.extend(callee.steps.finished.all(..));
+                attempted.extend(unfinished_runs(callee));
+            }
         }
         for ((service, handler), last) in &member.steps.last_calls {
             let called = schema.resolve_retained(service, handler);
@@ -265,20 +288,27 @@ fn restarting(answer: Answer, members: &[&TreeMember], step: u32, plan: &Plan, s
     Answer {
         kept: merged(members.iter().flat_map(|member| member.steps.finished.all(..step))),
         repeated: merged(repeated),
+        attempted: once_each(attempted.into_iter().map(|step| &step.name)),
         keyed_calls: once_each(keyed_calls.iter()),
         keeps_state: parts.iter().any(|(member, _)| member.steps.finished.has_written_state()),
         ..answer
     }
 }
 
+fn unfinished_runs(member: &TreeMember) -> impl Iterator<Item = &Step> {
+    member.steps.unfinished.values().filter(|step| step.kind == Kind::Run)
+}
+
 fn continuing(answer: Answer, members: &[&Restart]) -> Answer {
     let kept = members.iter().flat_map(|restart| {
-        let earlier = ..restart.forgets_from;
+        let earlier = restart.forgets_from.earlier();
         [restart.member.steps.finished.all(earlier), succeeded_callees(restart, earlier)].concat()
     });
     Answer {
         kept: merged(kept),
-        repeated: merged(members.iter().flat_map(|restart| restart.member.steps.finished.all(restart.forgets_from..))),
+        repeated: merged(
+            members.iter().flat_map(|restart| restart.member.steps.finished.all(restart.forgets_from.later())),
+        ),
         kept_failures: once_each(members.iter().flat_map(|restart| &restart.kept_failures)),
         ..answer
     }

@@ -8,8 +8,8 @@ use abide_state_machine::journal_expires_at;
 use abide_types::{HandlerKind, InvocationId, ServiceKind};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
-use super::choices::{Choice, after_repair, subtree};
-use super::member::failure;
+use super::choices::{after_repair, subtree};
+use super::member::{TreeMember, failure};
 use super::obstacle::{Obstacle, Reason};
 use super::page::{LeftOut, Page};
 use super::planner::{CONCURRENCY, IsMatch, Planner};
@@ -39,8 +39,7 @@ impl Planner<'_> {
             stream::iter(matches).map(|stored| async { (self.top(&stored).await, stored) }).buffered(CONCURRENCY);
         while let Some((top, found)) = tops.next().await {
             if let Some(obstacle) = self.settled(&found) {
-                let choices = Vec::from_iter(obstacle.is_doubt.then_some(Choice::Continue));
-                page.left_out.push(LeftOut::new(&found, vec![obstacle], choices));
+                page.left_out.push(LeftOut::new(&found, vec![obstacle]));
             } else {
                 let top = top?;
                 let (_, matches) = trees.entry(top.root.info.id).or_insert((top, BTreeMap::new()));
@@ -77,9 +76,12 @@ impl Planner<'_> {
     fn leave_out(&self, page: &mut Page, facts: &Facts, plan: &Plan, matches: &BTreeMap<InvocationId, Stored>) {
         let root = &facts.root.stored;
         let choices = after_repair(root.info.id, plan);
+        let has_compensated = |member: &TreeMember| member.stored.row.cancelled && member.steps.reaction.is_some();
+        let cancelled = plan.restarts.iter().filter(|(_, restart)| has_compensated(&restart.member));
         let below_reactions: BTreeSet<_> = plan
             .went_on
             .keys()
+            .chain(cancelled.map(|(id, _)| id))
             .flat_map(|id| subtree(*id, plan).into_iter().skip(1))
             .map(|restart| restart.member.stored.info.id)
             .collect();
@@ -91,7 +93,7 @@ impl Planner<'_> {
             page.left_out.push(LeftOut {
                 shape: Some(plan.shape),
                 has_caller_that_went_on: has_doubtful_caller || below_reactions.contains(&stored.info.id),
-                ..LeftOut::new(stored, plan.obstacles.clone(), choices.clone())
+                ..LeftOut::new(stored, plan.obstacles.clone())
             });
         }
         let matched = matches.values().next().expect("a tree is found through a match");
@@ -129,10 +131,10 @@ fn add_tree(page: &mut Page, root: &Stored, plan: &Plan) {
             page.add_step(stored, name, false, 1);
         }
         let finished = &restart.member.steps.finished;
-        for forgotten in finished.outside(restart.forgets_from..) {
+        for forgotten in finished.outside(restart.forgets_from.later()) {
             page.add_step(stored, &forgotten.name, true, forgotten.count);
         }
-        for kept in finished.outside(..restart.forgets_from) {
+        for kept in finished.outside(restart.forgets_from.earlier()) {
             page.keep_step(stored, &kept.name, kept.count);
         }
         if let Some(incident) = incident_of(stored) {

@@ -9,7 +9,6 @@ use abide_types::ServiceKind;
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
 
-use super::choices::after_restart;
 use super::member::{TreeMember, failure, is_cancelled};
 use super::obstacle::{DEPTH_MAX, NoPlan, Obstacle, Reason, TREE_MAX};
 use super::page::{LeftOut, Page};
@@ -27,8 +26,7 @@ impl Planner<'_> {
                 Ok(members) => members,
                 Err(NoPlan::Scan(error)) => return Err(error),
                 Err(NoPlan::Obstacle(obstacle)) => {
-                    let choices = after_restart(&found, &obstacle);
-                    page.left_out.push(LeftOut::new(&found, vec![obstacle], choices));
+                    page.left_out.push(LeftOut::new(&found, vec![obstacle]));
                     continue;
                 }
             };

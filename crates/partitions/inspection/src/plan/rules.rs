@@ -10,7 +10,8 @@
 //! Anything else is a *doubt*, on which a person decides. Doubts come from the structure of journals and from stored
 //! facts, never from the wording of an error.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::ops::RangeBounds as _;
 use std::sync::Arc;
 
 use abide_partition_client::Stored;
@@ -26,7 +27,9 @@ use super::newer::NewerCall;
 use super::obstacle::{DEPTH_MAX, Obstacle, Reason, TREE_MAX, Terms};
 use super::reads::Change;
 use super::replay::Replay;
+use super::sent::UnconfirmedCall;
 use super::shape::Shape;
+use super::split::Split;
 use super::steps::{Kind, Reaction, Step};
 
 /// The reasons for an invocation that was ended or restarted.
@@ -44,6 +47,8 @@ pub(super) struct Facts {
     /// The callees that have not returned a value, or their last restarts, by the ids in their callers' journals.
     pub(super) callees: BTreeMap<InvocationId, Arc<TreeMember>>,
     pub(super) checks: BTreeMap<InvocationId, Checks>,
+    /// By the member or the caller that has reacted with them.
+    pub(super) unconfirmed: BTreeMap<InvocationId, Vec<UnconfirmedCall>>,
 }
 
 /// How a failed invocation compares with the present.
@@ -59,8 +64,6 @@ pub(super) struct Checks {
     pub(super) under_new_id: Option<Difference>,
     /// Whether the handler takes the steps that follow a failure also without it.
     pub(super) ignores_failures: bool,
-    /// The cancellations and one-way calls of its reaction that have not had their effect, each as part of a sentence.
-    pub(super) without_effect: BTreeSet<String>,
 }
 
 /// The repair of a tree. It may be carried out only if it has no obstacles.
@@ -95,7 +98,7 @@ pub(super) struct Restart {
     /// The names of the failed and unfinished steps that run again.
     pub(super) retried: Vec<String>,
     /// The finished steps from this entry on are forgotten, and can run again.
-    pub(super) forgets_from: u32,
+    pub(super) forgets_from: Split,
     /// The failed steps that are not retried, because the restart keeps the reactions to them.
     pub(super) kept_failures: Vec<String>,
     /// The failed callees that a repair does not restart, each with the position of its call.
@@ -148,7 +151,7 @@ impl Restart {
             callees: Vec::new(),
             rank: (member.stored.row.completed_at, 0),
             retried: Vec::new(),
-            forgets_from: u32::MAX,
+            forgets_from: Split::End,
             kept_failures: Vec::new(),
             passed_over: Vec::new(),
             live_callees: Vec::new(),
@@ -160,6 +163,10 @@ impl Restart {
 impl Facts {
     pub(super) fn members(&self) -> impl Iterator<Item = &Arc<TreeMember>> {
         [&self.root].into_iter().chain(self.callees.values())
+    }
+
+    pub(super) fn unconfirmed_of(&self, sender: &TreeMember) -> &[UnconfirmedCall] {
+        self.unconfirmed.get(&sender.stored.info.id).map_or(&[], Vec::as_slice)
     }
 
     pub(super) fn is_too_large(&self) -> bool {
@@ -221,6 +228,7 @@ impl<'a> Planning<'a> {
                 // The charge and the refund of one caller can be calls of the same handler.
                 let is_compensation = compensates_for(caller, callee);
                 shape = shape.and_shape(doubt.shape).and_shape(caller.shape()).and_number(is_compensation);
+                shape = facts.unconfirmed_of(caller).iter().fold(shape, |shape, call| shape.and(&call.fact()));
                 self.plan.doubtful_caller.get_or_insert_with(|| Arc::clone(caller));
                 self.raise(doubt);
             }
@@ -244,7 +252,9 @@ impl<'a> Planning<'a> {
         let checks = &self.facts.checks[&stored.info.id];
         let kept = kept_part(member, checks);
         self.find_reactions(member, &kept);
-        checks.without_effect.iter().for_each(|text| self.doubt(Reason::WentOn, member, text));
+        for call in self.facts.unconfirmed_of(member) {
+            self.doubt(Reason::WentOn, member, &call.fact());
+        }
         self.find_changes(member, checks);
         self.judge_replay(member, checks, &kept)?;
 
@@ -252,7 +262,7 @@ impl<'a> Planning<'a> {
         let options =
             RestartOptions { from, new_id: Some(repair_id(stored)), ..RestartOptions::on(self.terms.deployment) };
         let mut restart = Restart {
-            forgets_from: kept.forgotten.map_or(u32::MAX, |reaction| reaction.index),
+            forgets_from: kept.forgotten.map_or(Split::End, |reaction| Split::At(reaction.index)),
             ..Restart::alone(member, options)
         };
         for step in steps.unfinished.values().filter(|step| !kept.retries(step)) {
@@ -322,7 +332,7 @@ impl<'a> Planning<'a> {
 
     /// Notes an unfinished step that gets no new result. Starting over would still repeat its callee.
     fn leave(&self, step: &Step, restart: &mut Restart) {
-        if step.index < restart.forgets_from {
+        if restart.forgets_from.earlier().contains(&step.index) {
             restart.kept_failures.push(step.name.clone());
         }
         if let Kind::Call(id) = step.kind
@@ -353,7 +363,7 @@ impl<'a> Planning<'a> {
         } else if caller.has_failed_itself() && called_at != Some(steps.last_command) {
             (Reason::WentOn, "has failed in its own code after this call, and may have compensated; repair it first")
         } else if called_at.unwrap_or(0) < steps.last_wake {
-            (Reason::WentOn, "went on when a sleep ended after this call, and may have stopped waiting for it")
+            (Reason::WentOn, "has continued when a sleep ended after this call, and may have stopped waiting for it")
         } else {
             return None;
         };
@@ -411,7 +421,7 @@ impl<'a> Planning<'a> {
             let text = format!("has ended while '{name}' was running, which may have had its effect");
             self.went_on(member, &text, step.index + 1);
         } else if runs_again && is_abandoned {
-            self.went_on(member, &format!("may have gone on without the result of '{name}'"), step.index + 1);
+            self.went_on(member, &format!("may have continued without the result of '{name}'"), step.index + 1);
         }
     }
 
@@ -504,7 +514,7 @@ impl<'a> Planning<'a> {
     /// A handler that has passed over a failure cannot get another result for it. Its callee can continue alone.
     fn doubt_of_loop(&mut self, member: &TreeMember, cause: &str) {
         let text = format!(
-            "went on with more steps like '{cause}', so its failure stays; finish that work alone, and dismiss this"
+            "has continued with more steps like '{cause}', so its failure stays; finish that work alone, and dismiss this"
         );
         self.doubt(Reason::RetainedFailure, member, &text);
         let mut callees = member.steps.unfinished.values().filter_map(|step| match step.kind {

@@ -33,6 +33,7 @@ use super::member::TreeMember;
 use super::newer::NewerCall;
 use super::reads::Change;
 use super::rules::{Checks, Facts, Plan, plan};
+use super::sent::{Fate, UnconfirmedCall};
 use super::steps::Steps;
 use super::{Reason, Replay, Terms};
 
@@ -146,7 +147,6 @@ fn checks(journal: &str) -> Checks {
                 checks.newer_call = Some(NewerCall { info, has_effect: kind != "GETTER" });
             }
             ("OUTLASTS", _) => checks.outlasts_newer_calls = true,
-            ("LATE", _) => drop(checks.without_effect.insert("has cancelled too late".to_owned())),
             ("IGNORES", _) => checks.ignores_failures = true,
             ("CHANGED", _) => checks.changes.push(Change { step: 1, what: String::new() }),
             ("DIFFERS", step) => {
@@ -159,6 +159,20 @@ fn checks(journal: &str) -> Checks {
     checks
 }
 
+/// The words `LATE`, `LOST:index` and `GONE:index` say what came of a call.
+fn unconfirmed(journal: &str) -> Vec<UnconfirmedCall> {
+    let call = |word: &str| {
+        let (fate, index) = match word.split_once(':').unwrap_or((word, "0")) {
+            ("LATE", index) => (Fate::CancelledTooLate, index),
+            ("LOST", index) => (Fate::Failed, index),
+            ("GONE", index) => (Fate::Expired, index),
+            _ => return None,
+        };
+        Some(UnconfirmedCall { index: index.parse().unwrap(), name: "/".to_owned(), fate })
+    };
+    journal.split_whitespace().filter_map(call).collect()
+}
+
 fn facts_of(tree: &str) -> Facts {
     let journals: BTreeMap<_, _> = tree.split("; ").map(|pair| pair.split_once(" = ").unwrap()).collect();
     let find = |name| journals.get(name).map(|journal| member(name, journal));
@@ -167,6 +181,7 @@ fn facts_of(tree: &str) -> Facts {
         callers: find("s").into_iter().collect(),
         callees: ["b", "c"].into_iter().filter_map(|name| Some((id_of(name), find(name)?))).collect(),
         checks: journals.iter().map(|(name, journal)| (id_of(name), checks(journal))).collect(),
+        unconfirmed: journals.iter().map(|(name, journal)| (id_of(name), unconfirmed(journal))).collect(),
     }
 }
 
@@ -185,7 +200,7 @@ fn planned(tree: &str, accepted: &[Reason]) -> String {
     let mut parts: Vec<_> = plan.obstacles.iter().map(|obstacle| format!("{:?}", obstacle.reason)).collect();
     parts.dedup();
     for restart in plan.restarts.values().filter(|_| plan.obstacles.is_empty()) {
-        let forgotten = restart.member.steps.finished.outside(restart.forgets_from..);
+        let forgotten = restart.member.steps.finished.outside(restart.forgets_from.later());
         let names = forgotten.iter().map(|step| &step.name).chain(&restart.retried);
         let repeated: String = names.flat_map(|name| [" ", name]).collect();
         parts.push(format!("{}..{}{repeated}", restart.member.stored.info.target.service, restart.options.from));

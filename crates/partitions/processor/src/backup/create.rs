@@ -38,7 +38,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// How often leaders are asked whether their snapshot is uploaded.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The metadata documents in a backup: settings of users, but neither nodes nor placement.
-const DOCUMENTS: [&str; 4] = [keys::CLUSTER, keys::MANY_SERVICE_KEYS, keys::SCHEMA, keys::LIMITS];
+const DOCUMENTS: [&str; 5] =
+    [keys::CLUSTER, keys::MANY_SERVICE_KEYS, keys::SCHEMA, keys::LIMITS, keys::INCIDENT_HANDLER];
 
 /// The metadata documents with secrets. A backup contains them only if it has a key to encrypt them.
 const SECRETS: [&str; 2] = [keys::ACCESS, keys::HEADER_KEY];

@@ -122,12 +122,14 @@ async fn a_bulk_restart_leaves_out_a_callee_whose_caller_has_refunded() {
     node.fix();
     let incident = node.abide.json("incidents --service Object").remove(0);
     let restart = format!("invocations restart --incident {}", incident["id"].as_str().unwrap());
-    assert!(node.confirms(&restart).contains("has awaited it and has ended, and may have compensated [went-on]"));
+    let start_over = format!("{restart} --answer start-over");
+    let said = node.confirms(&start_over);
+    assert!(said.contains("has ended, and may have compensated; to restart it all the same, add `--accept went-on`"));
     assert!(node.confirms(&format!("{restart} --from broken")).contains("skipped without `--accept went-on`"));
     node.settle(0).await;
     assert_eq!(node.notes("done").await, ["refund"]);
 
-    node.confirms(&format!("{restart} --accept went-on"));
+    node.confirms(&format!("{start_over} --accept went-on"));
     node.settle(0).await;
     assert_eq!(node.notes("done").await, ["refund", "ticket"]);
 }

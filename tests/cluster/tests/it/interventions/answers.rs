@@ -10,6 +10,7 @@ use super::Node;
 use super::doubts::service;
 
 const HOUR: u32 = 3_600_000;
+const DISMISS: &str = "it would not take effect, or is not wanted any more";
 
 /// Steps with these names, whose effects belong to `order`. The step `print` fails until the code is fixed.
 fn steps(order: &str, names: &str) -> Vec<Value> {
@@ -124,7 +125,7 @@ async fn starting_over_repeats_each_earlier_step_once() {
         ("unlock", "lock charge unlock lock charge print"),
         ("cancel", "print charge"),
     ];
-    answer_all("yes, start them over", expected).await;
+    answer_all("yes to both, start them over", expected).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -136,22 +137,22 @@ async fn dismissing_runs_nothing() {
         ("unlock", "lock charge unlock"),
         ("cancel", ""),
     ];
-    answer_all("not wanted any more", expected).await;
+    answer_all(DISMISS, expected).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_answer_about_nested_handlers_settles_the_whole_tree() {
-    let inner_over = "only 'charge', start Object/run over";
+    let inner_over = "yes to both, only for 'charge', start Object/run over";
     // The reactions of the caller and of the callee, the answers, and the effects that follow.
     let cases: [(_, _, &[_], _); 8] = [
         ("", "refund", &["no, continue them"], "print receipt"),
         ("", "refund", &[inner_over], "charge print receipt"),
-        ("", "refund", &["yes, all, start them over"], "fee charge print receipt"),
-        ("", "refund", &["not wanted any more"], ""),
+        ("", "refund", &["yes to both, for all, start them over"], "fee charge print receipt"),
+        ("", "refund", &[DISMISS], ""),
         ("mark", "refund", &[inner_over, "no, continue them"], "charge print receipt"),
         ("mark", "alert", &["no, continue them"], "print receipt"),
-        ("refund", "", &["yes, start them over"], "fee charge print receipt"),
-        ("refund", "alert", &["not wanted any more"], ""),
+        ("refund", "", &["yes to both, start them over"], "fee charge print receipt"),
+        ("refund", "alert", &[DISMISS], ""),
     ];
     let node = Node::with(Language::Shops).await;
     let mut ids = Vec::new();
@@ -188,7 +189,7 @@ async fn starting_over_names_the_calls_that_need_a_new_key_and_works_after_their
     }
     node.fix();
     for (service, key, id) in sales {
-        node.answers(&id, &format!("yes, start them over, but only with a new key for '{service}/run'"));
+        node.answers(&id, &format!("yes to both, start them over, but only with a new key for '{service}/run'"));
         node.abide.prints(&["invocations", "purge", &format!("{service}/{key}"), "--yes"]);
         node.result(&node.abide.prints(&["invocations", "restart", &id])).await;
         assert_eq!(node.effects().await[key], "charge refund charge print");
@@ -275,7 +276,7 @@ async fn an_assistant_reads_the_question_of_an_incident_and_answers_it() {
     };
     let plan: Value = serde_json::from_str(&call("plan_repair", json!({ "incident": incident }))).unwrap();
     let question = &plan["questions"][0];
-    assert_eq!(question["text"], "Has that undone 'charge'?");
+    assert_eq!(question["text"], "Has that undone 'charge'? If so, will 'charge' take effect a second time?");
     let mut answer = json!({ "incident": incident, "shape": question["shape"], "accept": "went-on" });
     answer["dry_run"] = true.into();
     assert!(call("repair_invocation", answer.clone()).contains("has no argument 'dry_run'"));

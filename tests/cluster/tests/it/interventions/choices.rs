@@ -14,7 +14,7 @@ impl Node {
     /// Runs the choice of this kind for a failure.
     async fn choose(&self, id: &str, kind: &str) {
         let plan = self.repair_plan(id);
-        let mut choices = plan["for_a_person"][0]["choices"].as_array().unwrap().iter();
+        let mut choices = plan["questions"][0]["choices"].as_array().unwrap().iter();
         let choice = choices.find(|choice| choice["kind"] == kind).unwrap_or_else(|| panic!("{plan}"));
         self.follow(choice["command"].as_str().unwrap());
         self.settle(0).await;
@@ -24,11 +24,6 @@ impl Node {
         let id = self.place(task).await;
         self.has(&id, "status", "completed").await;
         id
-    }
-
-    fn id_in(&self, service: &str, status: &str) -> String {
-        let listed = self.abide.json(&["invocations", "list", "--service", service, "--status", status]);
-        listed[0]["id"].as_str().unwrap().to_owned()
     }
 }
 
@@ -53,8 +48,7 @@ async fn only_the_handler_that_has_refunded_starts_over() {
     let warning = node.abide.run("invocations restart parcel --from broken --dry-run").stderr;
     assert!(warning.contains("may have compensated: 'refund'"), "{warning}");
     node.choose(&order, "start-over").await;
-    node.choose(&node.id_in("Object", "failed"), "dismiss").await;
-    let successor = node.abide.prints(&["invocations", "restart", &order, "--repair"]);
+    let successor = node.abide.json(&["invocations", "show", &order])[0]["restarted_as"].as_str().unwrap().to_owned();
     node.result(&successor).await;
 
     assert_eq!(node.notes("done").await, ["fee", "charge", "refund", "charge", "ship", "receipt"]);
@@ -187,7 +181,7 @@ async fn a_call_that_a_loop_has_passed_over_continues_alone_with_its_payment_key
     let payroll = node.run_to_end(&service(json!([{ "each": payouts }]))).await;
     node.fix();
     let plan = node.repair_plan(&payroll);
-    node.choose(plan["for_a_person"][0]["choices"][1]["id"].as_str().unwrap(), "continue").await;
+    node.choose(plan["questions"][0]["choices"][1]["id"].as_str().unwrap(), "continue").await;
     node.choose(&payroll, "dismiss").await;
     node.ends_with("ada bob").await;
 }

@@ -23,9 +23,10 @@ impl Node {
         let plan = self.abide.json(&["invocations", "restart", name, "--repair", "--dry-run"]);
         let doubt = &plan[0]["for_a_person"][0];
         assert_eq!(doubt["reason"], reason, "{plan:?}");
-        assert_eq!(doubt["choices"][0]["kind"], "show", "{plan:?}");
+        let choices = plan[0]["questions"][0]["choices"].as_array().unwrap();
+        assert_eq!(choices[0]["kind"], "show", "{plan:?}");
         self.abide.rejects(&["invocations", "restart", name, "--repair"], 1, fact);
-        let mut commands = doubt["commands"].as_array().unwrap().iter().filter_map(Value::as_str);
+        let mut commands = choices.iter().filter_map(|choice| choice["command"].as_str());
         self.follow(commands.find(|command| command.contains(choice)).unwrap());
     }
 
@@ -64,13 +65,13 @@ async fn each_doubt_shows_its_facts_and_ends_with_a_command() {
     node.decide(&invalid, "retained-failure", "fails in the same way", "dismiss");
 
     node.fix();
-    assert_eq!(node.abide.prints("invocations restart --status failed --repair --yes"), "1 tree of calls restarted");
+    assert_eq!(node.abide.prints("invocations restart --status failed --repair --yes"), "1 failed call restarted");
     node.decide("hotel", "went-on", "may have stopped waiting", "dismiss");
     node.decide("Workflow/withdrawn", "read-state", "the promise 'stop'", "--from");
-    node.decide("same", "read-state", "the values are unchanged", "--accept");
-    node.decide("changed", "read-state", "the state 'count' in step 3, which differs now", "--accept");
+    node.decide("same", "read-state", "the values are unchanged", "continue");
+    node.decide("changed", "read-state", "the state 'count' in step 3, which differs now", "continue");
     node.abide.rejects(&["invocations", "restart", &order, "--repair", "--accept", "gone"], 1, "cannot accept 'gone'");
-    node.decide(&order, "went-on", "may have compensated: 'refund'", "--accept");
+    node.decide(&order, "went-on", "may have compensated: 'refund'", "continue");
     node.ends_with("alert changed charge invoice same wanted").await;
     let audit = node.cluster.operator(&["sql", "select result from sys_audit"]).await;
     for decision in
@@ -140,6 +141,6 @@ async fn a_replay_that_could_not_run_has_not_passed() {
     let id = node.place(&service(json!([{ "run": "charge" }, broken("ticket")]))).await;
     node.has(&id, "status", "completed").await;
     drop(node.services);
-    node.abide.rejects(&["invocations", "restart", &id, "--repair"], 1, "--accept not-checked");
+    node.abide.rejects(&["invocations", "restart", &id, "--repair"], 1, "could not be replayed");
     assert!(node.abide.prints("incidents").contains("to see the plan and repair them"));
 }

@@ -54,7 +54,7 @@ async fn a_restart_receives_the_approval_that_its_original_has_asked_for() {
     for id in [early, late] {
         assert_eq!(node.result(&id).await, "yes");
     }
-    let repeated = node.abide.run("invocations restart --service Bank --yes");
+    let repeated = node.abide.run("invocations restart --service Bank --answer start-over --yes");
     assert_eq!(repeated.stdout, "0 invocations restarted\n");
     assert!(repeated.stderr.contains("skipped 1 invocation"), "{}", repeated.stderr);
 }

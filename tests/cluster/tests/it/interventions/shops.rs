@@ -260,7 +260,7 @@ async fn bulk_operations_revive_and_start_nothing_and_say_what_they_repeat() {
     assert_eq!(node.ledger().await, ["charge".to_owned()].into());
     let incidents = node.abide.json("incidents");
     assert_eq!((&incidents[0]["command"], &incidents[0]["linked"][0]), (&incidents[1]["command"], &incidents[1]["id"]));
-    let plan = node.abide.prints("invocations restart --status failed --dry-run");
+    let plan = node.abide.prints("invocations restart --status failed --answer start-over --dry-run");
     let expected = [
         "1 invocation with the status failed will be restarted",
         "FINISHED, runs again: 'work' in Object/run, 1 time",
@@ -297,7 +297,7 @@ async fn a_repair_respects_timeouts_refunds_restarts_and_the_order_of_a_key() {
     node.abide.prints("invocations restart again --from 1");
     node.result(&workflow).await;
     let said = node.abide.run("invocations restart --status failed --repair --yes").stderr;
-    assert!(said.contains("may have gone on without") && said.contains("without a name"), "{said}");
+    assert!(said.contains("may have continued without") && said.contains("without a name"), "{said}");
     node.settle(0).await;
     let (writes, mut others): (Vec<_>, Vec<_>) =
         node.notes("done").await.into_iter().partition(|note| note.starts_with("write"));

@@ -41,7 +41,7 @@ async fn a_rollback_counts_what_remains_and_prints_the_command_that_moves_it() {
     // One invocation was paused at the time of the rollback.
     let command = found[0]["command"].as_str().unwrap();
     assert!(said.contains(&format!("{command} --resume")), "{said}");
-    assert!(abide.prints("incidents").contains("Order/run: 3 stranded"));
+    assert!(abide.prints("incidents").contains("Order/run: 3 left on a withdrawn release"));
     assert_eq!(run(&found[0], ""), "3 of 3 moved");
     shop.until("no incident is left", || abide.json("incidents").is_empty()).await;
     for id in &ids {

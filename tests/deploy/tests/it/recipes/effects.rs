@@ -1,6 +1,7 @@
 //! Counts the effects of the recipes for everyday tasks. Both languages have the same handlers.
 
 mod catalog;
+mod chat;
 mod erasure;
 mod incidents;
 mod ports;
@@ -11,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use abide_test_deploy::Session;
 
+use self::chat::Chat;
 use super::{Language, PYTHON, TYPESCRIPT, spawn, start_node};
 use crate::repository::root;
 
@@ -26,7 +28,9 @@ async fn in_python_the_tasks_have_their_effects() {
 
 async fn check_tasks(language: &Language) {
     let session = Session::new(&root()).unwrap();
-    let _service = spawn(&session, language, &format!("{} >\"$TMPDIR/service.log\" 2>&1", language.serve));
+    let chat = Chat::start().await;
+    let serve = format!("env CHAT_WEBHOOK={} {} >\"$TMPDIR/service.log\" 2>&1", chat.url, language.serve);
+    let _service = spawn(&session, language, &serve);
     start_node(&session).await;
 
     a_replayed_handler_logs_once(&session).await;
@@ -37,6 +41,7 @@ async fn check_tasks(language: &Language) {
     a_burst_is_debounced(&session).await;
     a_rule_spaces_requests(&session).await;
     a_failure_is_reported_once(&session).await;
+    the_chat_gets_one_message(&session, &chat).await;
     a_step_times_out(&session, "endless-streamed").await;
     stop_streaming(&session, "Timeouts").await;
     a_step_times_out(&session, "endless-replayed").await;
@@ -123,6 +128,24 @@ async fn a_failure_is_reported_once(session: &Session) {
     assert_alerts(session, "Renewals", 1).await;
 }
 
+async fn the_chat_gets_one_message(session: &Session, chat: &Chat) {
+    let steps = [
+        (r#"abide call Signup/welcome '{"email": "eve@example.com", "address": "nowhere <!channel>"}'"#, 1, ""),
+        ("abide incidents notify Alerts/report", 0, "Alerts/report is told of incidents"),
+    ];
+    session.check(&steps).await;
+    let began = Instant::now();
+    while chat.messages().is_empty() {
+        assert!(began.elapsed() < Duration::from_mins(2), "the chat has no message");
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    session.check(&[("abide incidents notify --remove", 0, "")]).await;
+    let [message] = &chat.messages()[..] else { panic!("{:?}", chat.messages()) };
+    let renewal = message.lines().find(|line| line.starts_with("Renewals/renew: 1 failed: ")).expect(message);
+    assert!(renewal.contains("/ui/invocations?service=Renewals&status=failed&incident=inc_"), "{message}");
+    assert!(message.contains("nowhere &lt;!channel&gt;"), "{message}");
+}
+
 async fn a_step_times_out(session: &Session, name: &str) {
     session.check(&[(&format!(r#"abide call Timeouts/step '"{name}"'"#), 1, "")]).await;
     let begin = format!("begin {name}");
@@ -146,7 +169,7 @@ async fn send_three_together(session: &Session, target: &str) {
     session.check(&steps).await;
 }
 
-/// Compares the metric on which `failures.md` alerts.
+/// Compares the count of failures, which leaves out cancellations.
 async fn assert_alerts(session: &Session, service: &str, count: usize) {
     let sum = format!(r#"/^abide_handler_failures_total.*"{service}"/ {{ sum += $NF }} END {{ print sum + 0 }}"#);
     session.check(&[(&format!("curl localhost:9090/metrics | awk '{sum}'"), 0, &count.to_string())]).await;

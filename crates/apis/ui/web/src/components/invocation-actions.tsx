@@ -2,6 +2,7 @@
 import { signal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
 import { type Action, type Decision, type Deployment } from "../data/invocations";
+import { reactionOfCaller } from "../data/plans";
 import { explain } from "../data/waiting";
 import { messages } from "../i18n";
 import { Option, confirm } from "./dialog";
@@ -56,11 +57,19 @@ export async function askBefore(
     return yes ? { deployment: latest.value || action === "repair" ? "latest" : "keep" } : null;
 }
 
-/** Asks again if a failed invocation has a restart that runs or has succeeded. Resolves to null if the user declines. */
-export async function askIfSuperseded(id: string): Promise<Decision | null> {
-    const [link] = (await explain(id, new AbortController().signal)).links;
-    if (!link?.superseded) return {};
+/**
+ * Asks again if a failed invocation has a restart that runs or has succeeded, or a caller that may have compensated.
+ * Resolves to null if the user declines.
+ */
+export async function askIfUnwanted(id: string): Promise<Decision | null> {
     const t = messages.value.plans;
-    const text = t.superseded(link.restarted_as ?? "");
-    return (await confirm({ title: t.doubt, text, action: t.accept, danger: true })) ? { accept: "restarted" } : null;
+    const [link] = (await explain(id, new AbortController().signal)).links;
+    const reaction = await reactionOfCaller(id);
+    const doubts = new Map<string, string>();
+    if (link?.superseded) doubts.set("restarted", t.superseded(link.restarted_as ?? ""));
+    if (reaction) doubts.set("went-on", t.callerHasReacted(reaction));
+    if (doubts.size === 0) return {};
+    const text = [...doubts.values()].join(" ");
+    const yes = await confirm({ title: t.doubt, text, action: t.accept, danger: true });
+    return yes ? { accept: [...doubts.keys()].join(",") } : null;
 }

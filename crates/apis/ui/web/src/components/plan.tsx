@@ -1,11 +1,11 @@
 /** A plan within a question: what runs again, which other incidents it reaches, and what it leaves out. */
 import { useIncidents } from "../data/incidents";
-import type { Choice, LeftOut, Plan } from "../data/plans";
+import type { LeftOut, Plan } from "../data/plans";
 import { messages } from "../i18n";
 import { formatDateTime, formatNumber } from "../lib/format";
 import { Link } from "../lib/router";
 import { shorten } from "../lib/text";
-import { Badge, Button, CopyButton, Note } from "./basics";
+import { Badge, Button, Note } from "./basics";
 import { Abandoned, type OnAbandoned, type OnAnswer, Questions } from "./questions";
 import { StepPreview } from "./step-preview";
 import "./job.css";
@@ -19,7 +19,8 @@ export const needsDecision = ({ leftOut, questions, abandoned }: Plan): boolean 
 
 /** What happens when the user decides on a part of a plan. */
 export interface Decisions {
-    onChoose: (choice: Choice, left: LeftOut) => void;
+    /** Repairs an invocation that the plan has left out without a question. */
+    onAccept: (left: LeftOut) => void;
     onAnswer: OnAnswer;
 }
 
@@ -31,7 +32,7 @@ interface PlanProps extends Decisions {
     onAbandoned?: OnAbandoned;
 }
 
-export function PlanView({ plan, incident, onChoose, onAnswer, onAbandoned }: PlanProps) {
+export function PlanView({ plan, incident, onAccept, onAnswer, onAbandoned }: PlanProps) {
     const t = messages.value.plans;
     const { restarts, steps, kept, keepsState, leftOut, questions, abandoned } = plan;
     const scopes = [...plan.scopes].sort().slice(0, maxScopes).join(", ") + (plan.scopes.size > maxScopes ? ", …" : "");
@@ -59,7 +60,7 @@ export function PlanView({ plan, incident, onChoose, onAnswer, onAbandoned }: Pl
                                 <Badge tone={harmless.includes(reason) ? "grey" : "amber"}>{formatNumber(count)}</Badge>
                             </summary>
                             {examples.map((left) => (
-                                <LeftOutItem key={left.id} left={left} onChoose={onChoose} />
+                                <LeftOutItem key={left.id} left={left} onAccept={onAccept} />
                             ))}
                             {count > examples.length && <p class="muted">{t.more(count - examples.length)}</p>}
                         </details>
@@ -71,33 +72,23 @@ export function PlanView({ plan, incident, onChoose, onAnswer, onAbandoned }: Pl
     );
 }
 
-function LeftOutItem({ left, onChoose }: { left: LeftOut } & Pick<PlanProps, "onChoose">) {
+function LeftOutItem({ left, onAccept }: { left: LeftOut } & Pick<PlanProps, "onAccept">) {
     const t = messages.value.plans;
-    const { id, target, reason, message, choices = [], commands = [] } = left;
-    const showsCommands = choices.length === 0 && !harmless.includes(reason);
+    const { id, target, message, accept = [] } = left;
     return (
         <div class="left-out">
             <Link class="link" to={["invocations", id]} title={id}>
                 {shorten(target)}
             </Link>
             <small class="muted">{message}</small>
-            {choices.map(
-                (choice) =>
-                    choice.kind !== "show" && (
-                        <div key={choice.command} class="choice">
-                            <Button look="small" onClick={() => onChoose(choice, left)}>
-                                {t.choices[choice.kind]}
-                            </Button>
-                            <small>{t.choiceTexts[choice.kind]}</small>
-                        </div>
-                    ),
+            {accept.length > 0 && (
+                <div class="choice">
+                    <Button look="small" onClick={() => onAccept(left)}>
+                        {t.continue}
+                    </Button>
+                    <small>{t.continueAnyway}</small>
+                </div>
             )}
-            {showsCommands &&
-                commands.map((command) => (
-                    <small key={command}>
-                        <code>{command}</code> <CopyButton text={command} />
-                    </small>
-                ))}
         </div>
     );
 }

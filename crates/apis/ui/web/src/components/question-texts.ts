@@ -27,9 +27,18 @@ const isPartial = (question: Question, { kind, undone }: Answer): boolean =>
 const hasPartialAnswers = (question: Question): boolean =>
     question.choices.some((answer) => isPartial(question, answer));
 
+/** Whether an answer relies on an undone step taking effect again. Otherwise a refunded order is delivered unpaid. */
+const asksForEffect = ({ undone, choices }: Question): boolean =>
+    undone.length > 0 && choices.some(({ kind }) => kind === "start-over");
+
 export function questionText(question: Question): string {
     const t = messages.value.questions;
-    const isUndone = hasPartialAnswers(question) ? t.isAnyUndone : t.isUndone;
+    const isUndone = (steps: string) => {
+        const first = hasPartialAnswers(question) ? t.isAnyUndone(steps) : t.isUndone(steps);
+        return asksForEffect(question)
+            ? t.andTakesEffect(first, question.undone.length > 1 ? t.thoseSteps : steps)
+            : first;
+    };
     return (
         [
             ...about(question.undone, isUndone),
@@ -41,10 +50,11 @@ export function questionText(question: Question): string {
 
 export function storyText({ handler, before, after }: Story, question: Question): string {
     const t = messages.value.questions;
-    const clauses = ({ finished, failed, open }: Story["before"], verb: (steps: string) => string) => [
+    const clauses = ({ finished, failed, open, expired = [] }: Story["before"], verb: (steps: string) => string) => [
         ...about(finished, verb),
         ...about(failed, t.failed),
         ...about(open, t.open),
+        ...about(expired, t.expired),
     ];
     const text = t.story(clauses(before, t.finished), clauses(after, t.ran));
     return handler === question.handler ? text : t.within(handler, text);
@@ -71,27 +81,30 @@ function decisionOf(question: Question, answer: Answer): string {
             if (question.repeated.length > 0) return t.yes(action);
             if (!asksIfUndone) return t.yesBut(action + about(answer.repeated, t.andRepeat).join(""));
             if (isPartial(question, answer)) return t.only(list(answer.undone), action);
-            return hasPartialAnswers(question) ? t.yesAll(action) : t.yes(action);
+            return hasPartialAnswers(question) ? t.yesAll(action) : t.yesBoth(action);
         }
         case "dismiss":
+            if (asksForEffect(question)) return t.noEffect;
             return asksIfUndone || question.repeated.length > 0 ? t.notWanted : t.no(t.dismiss);
         default:
-            return plans.choices.repair;
+            return plans.tryAgain;
     }
 }
 
 /** What an answer does to each tree. */
 export function answerEffects({ retried }: Question, answer: Answer): string {
     const { questions: t, plans } = messages.value;
-    const { kind, kept, repeated, step = 0 } = answer;
+    const { kind, kept, repeated, attempted = [], step = 0 } = answer;
     if (kind === "dismiss") return t.dismisses;
-    if (!answer.shape) return plans.choiceTexts.repair;
+    if (!answer.shape) return plans.tryAgainText;
     const repeats = kind === "continue" ? t.canRepeat : t.repeats;
     const sentences = about(kept, t.keeps);
     if (kind === "continue")
         sentences.push(...about(retried, t.retries), ...about(answer.kept_failures, t.onlyFinishes));
     sentences.push(repeated.length > 0 ? repeats(totalOf(repeated), list(repeated)) : t.repeatsNothing);
-    sentences.push(kind === "continue" || step > 1 ? t.sameKeys : t.newKeys);
+    sentences.push(...about(attempted, t.mayHaveTakenEffect));
+    if (kind === "continue" || step > 1) sentences.push(t.sameKeys);
+    else if (repeated.length + attempted.length > 0) sentences.push(t.newKeys);
     sentences.push(...about(answer.keyed_calls, t.sameCallKey));
     if (answer.keeps_state) sentences.push(t.keepsState);
     if (answer.callee) sentences.push(t.callersContinue);

@@ -29,16 +29,14 @@ export function Questions({ questions, onAnswer }: { questions: Question[]; onAn
                             {t.seeOne}
                         </Link>
                     </div>
-                    {question.choices
-                        .filter(({ kind }) => kind !== "show")
-                        .map((answer) => (
-                            <div key={answer.command} class="choice">
-                                <Button look="small" onClick={() => onAnswer(question, answer)}>
-                                    {answerLabel(question, answer)}
-                                </Button>
-                                <small class="muted">{answerEffects(question, answer)}</small>
-                            </div>
-                        ))}
+                    {question.choices.map((answer) => (
+                        <div key={`${answer.kind} ${answer.shape ?? answer.id}`} class="choice">
+                            <Button look="small" onClick={() => onAnswer(question, answer)}>
+                                {answerLabel(question, answer)}
+                            </Button>
+                            <small class="muted">{answerEffects(question, answer)}</small>
+                        </div>
+                    ))}
                     {question.undone.length > 1 && <small class="muted">{t.ifPartlyUndone}</small>}
                     {question.repeated.length > 0 && <small class="muted">{t.ifNotTwice}</small>}
                 </div>

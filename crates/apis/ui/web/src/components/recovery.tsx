@@ -1,22 +1,13 @@
 /** The ways to settle failed invocations. Each shows what it will do, and asks first. Start at [`repairTree`]. */
 import { type Action, act, actOnAll, getInvocations, refreshInvocations, restart } from "../data/invocations";
 import { startChange } from "../data/jobs";
-import {
-    type Answer,
-    type Choice,
-    type LeftOut,
-    type Plan,
-    type Question,
-    loadPlan,
-    previewRestart,
-    treesOf,
-} from "../data/plans";
+import { type Answer, type Plan, type Question, loadPlan, previewRestart, treesOf } from "../data/plans";
 import { messages } from "../i18n";
 import { invalidate } from "../lib/resource";
 import { Link } from "../lib/router";
 import { Note } from "./basics";
 import { confirm, toast, toastError } from "./dialog";
-import { askBefore, askIfSuperseded } from "./invocation-actions";
+import { askBefore, askIfUnwanted } from "./invocation-actions";
 import { type Decisions, PlanView, needsDecision } from "./plan";
 import { answerEffects, answerLabel, questionText, totalOf } from "./question-texts";
 import { Facts, type OnAbandoned } from "./questions";
@@ -54,7 +45,7 @@ export async function explainEmpty(plan: Plan, onAbandoned?: OnAbandoned) {
 
 /** Each asks for confirmation, and that dialog replaces the plan. */
 export const decisions: Decisions = {
-    onChoose: (choice, left) => follow(choice, left).catch(toastError),
+    onAccept: (left) => repairTree(left, new AbortController().signal, left.accept?.join(",")).catch(toastError),
     onAnswer: (question, answer) => give(question, answer).catch(toastError),
 };
 
@@ -101,28 +92,11 @@ async function named(id: string) {
     return invocation;
 }
 
-async function follow({ kind, id, step }: Choice, left: LeftOut) {
-    const { plans, invocation: t } = messages.value;
-    // A choice can be about another member of the tree.
-    const invocation = await named(id);
-    const { signal } = new AbortController();
-    if (kind === "show") return;
-    if (kind === "dismiss") return dismiss(invocation);
-    if (kind === "repair") return repairTree(invocation, signal);
-    if (kind === "continue") return repairTree(invocation, signal, left.accept?.join(","));
-    const action = kind === "start-over" ? plans.choices[kind] : t.actions.restart;
-    const texts = [plans.choiceTexts[kind]];
-    if (invocation.target_service_key) texts.push(plans.keepsState);
-    if (invocation.invoked_by_id) texts.push(plans.repairCaller);
-    const from = kind === "from-step" && step ? step - 1 : 0;
-    await restartFrom(id, from, { title: t.ask(action, invocation.target), text: texts.join(" "), action });
-}
-
 /** Restarts an invocation with its journal up to and including the entry `from`. */
 export async function restartFrom(id: string, from: number, question: Record<"title" | "text" | "action", string>) {
     const preview = await previewRestart(id, from, new AbortController().signal);
     if (!(await confirm({ ...question, details: <StepPreview {...preview} keepsRandom={from > 0} /> }))) return;
-    const decision = await askIfSuperseded(id);
+    const decision = await askIfUnwanted(id);
     if (!decision) return;
     announceNew(await restart(id, from, decision), id, "restart");
     refreshInvocations();

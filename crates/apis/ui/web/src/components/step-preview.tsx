@@ -21,7 +21,7 @@ export function StepPreview({ steps, kept, keepsRandom }: Pick<Plan, "steps" | "
                     <Prose text={t.sameRandom} />
                 </p>
             ) : (
-                <NewRandomNote />
+                <NewRandomNote retries={steps.some(({ finished }) => !finished)} />
             )}
             <StepList
                 title={t.kept}
@@ -37,11 +37,12 @@ export function StepPreview({ steps, kept, keepsRandom }: Pick<Plan, "steps" | "
     );
 }
 
-/** The risk of each restart from the beginning. */
-export function NewRandomNote() {
+/** The risk of each restart from the beginning. `retries` says that a failed step can run again. */
+export function NewRandomNote({ retries }: { retries: boolean }) {
+    const t = messages.value.plans;
     return (
         <Note tone="amber">
-            <Prose text={messages.value.plans.newRandom} />
+            <Prose text={retries ? `${t.newRandom} ${t.mayHaveTakenEffect}` : t.newRandom} />
         </Note>
     );
 }

@@ -11,9 +11,19 @@ export type Incident = Narrow<
 >;
 export type Incidents = Narrow<api.Incidents, { incidents: Incident[] }>;
 
+const maxIncidents = 100;
+
 /** From the memory of the server. Null if it is too old to have them. */
 export function useIncidents() {
-    const load = (signal: AbortSignal) =>
-        getJson<Incidents>(route("api", "v1", "incidents"), { signal }).catch(nullOn("unknown-route"));
+    const url = `${route("api", "v1", "incidents")}?limit=${maxIncidents}`;
+    const load = (signal: AbortSignal) => getJson<Incidents>(url, { signal }).catch(nullOn("unknown-route"));
     return useResource("incidents", load, { every: (data) => (data === null ? 0 : 3000) });
+}
+
+/** Null if the token covers only a part of the cluster, or if the server has no such handler yet. */
+export function useIncidentHandler() {
+    const url = route("api", "v1", "incidents", "handler");
+    const load = (signal: AbortSignal) =>
+        getJson<api.IncidentHandlerResponse>(url, { signal }).catch(nullOn("missing-grant", "unknown-route"));
+    return useResource("incident-handler", load, { every: (data) => (data === null ? 0 : 10_000) });
 }

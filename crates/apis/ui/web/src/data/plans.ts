@@ -9,7 +9,6 @@ import { type Criteria, countMatches, pagesOf, toSearch } from "./search";
 
 type Page = api.Plan;
 export type LeftOut = api.LeftOut;
-export type Choice = NonNullable<LeftOut["choices"]>[number];
 export type PlannedStep = api.RepeatedStep;
 export type Question = api.RepairQuestion;
 export type Answer = api.RepairAnswer;
@@ -104,6 +103,13 @@ export async function loadPlan(
         ids: ids.filter(isListed),
         abandoned: plan.abandoned.filter(({ id, behind }) => isListed(behind ?? id)),
     };
+}
+
+/** The facts, if a caller of this failed invocation may have undone its work. A restart would then deliver it unpaid. */
+export async function reactionOfCaller(id: string, signal?: AbortSignal): Promise<string | undefined> {
+    const search = new URLSearchParams({ q: id, status: "failed", replay: "false", accept: "cancelled" });
+    const page = await getJson<Page>(`${route("api", "v1", "plans", "repair")}?${search}`, { signal });
+    return page.left_out.find((left) => left.caller_went_on)?.message;
 }
 
 /** One ID for each tree of a question, in the order in which they have to be sent. */

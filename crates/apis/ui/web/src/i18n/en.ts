@@ -1,4 +1,6 @@
 import { enByKey } from "./by-key";
+import { enCancellation } from "./cancellation";
+import { plural } from "./counts";
 import { enEveryday } from "./everyday";
 import { enIncidents } from "./incidents";
 import { enInstances } from "./instances";
@@ -12,9 +14,7 @@ import { enPruning } from "./pruning";
 import { enRunners } from "./runners";
 import { enSchedules } from "./schedules";
 import { enSql } from "./sql";
-
-const plural = (count: number, one: string, many = `${one}s`) =>
-    `${count.toLocaleString("en")} ${count === 1 ? one : many}`;
+import { enState, enPayload } from "./values";
 
 export const en = {
     common: {
@@ -255,6 +255,7 @@ export const en = {
     runners: enRunners,
     streams: enStreams,
     incidents: enIncidents,
+    cancellation: enCancellation,
     plans: enPlans,
     questions: enQuestions,
     byKey: enByKey,
@@ -397,59 +398,7 @@ export const en = {
         removed: "Removed",
     },
     /** The state of virtual objects and workflows. */
-    state: {
-        subtitle: "State of one key of",
-        allKeys: "All keys",
-        queue: "Access to the key",
-        heldBy: "Held by",
-        free: "No invocation holds this key.",
-        waiting: (count: number) => (count > 100 ? "More than 100 waiting" : `${count} waiting`),
-        entries: "Entries",
-        total: (count: number, size: string) => `${plural(count, "entry", "entries")}, ${size}`,
-        searchEntries: "Name starts with",
-        noEntries: "No entry matches",
-        firstPage: "First",
-        nextPage: "Next",
-        eager: (size: string) =>
-            `An attempt receives about ${size} of state. With lazy state, handlers fetch only the entries that they read: set \`enableLazyState\` in TypeScript, or \`enable_lazy_state\` in Python.`,
-        entry: "Entry",
-        size: "Size",
-        empty: "No state",
-        emptyText: "Handlers of this key have not stored anything, or have cleared it.",
-        add: "Add entry",
-        name: "Name",
-        edit: "Edit",
-        save: "Save",
-        saved: (name: string) => `Saved ${name}`,
-        remove: "Delete",
-        removeTitle: (name: string) => `Delete ${name}?`,
-        removeText: "Handlers will find no value under this name.",
-        removed: "Entry deleted",
-        clear: "Clear state",
-        clearTitle: (target: string) => `Clear the state of ${target}?`,
-        clearText: "All entries are deleted, unless a handler changes them first. This cannot be undone.",
-        clearRequested: "The state is cleared as soon as no invocation holds the key",
-        queued: "An invocation holds the key. The change applies after it, unless the entry changes first.",
-        conflict: "This entry has changed in the meantime. Nothing was overwritten.",
-        current: "Current value",
-        currentlyNone: "The entry does not exist any more.",
-        own: "Your value",
-        keepCurrent: "Keep the current value",
-        overwrite: "Overwrite with your value",
-        notJson: "This is not valid JSON. Handlers may fail to read it.",
-        binary: "This value is binary and cannot be edited as text.",
-        valueTooLarge: (limit: string) => `Values over ${limit} cannot be edited here. Use \`abide state set\`.`,
-        keys: "Keys",
-        keysTitle: (service: string) => `State of ${service}`,
-        searchKeys: "Key starts with",
-        search: "Search",
-        openKey: "Open key",
-        cut: (count: number) => `Showing ${plural(count, "key")}. There are more: enter the beginning of a key.`,
-        noKeys: "No keys with state",
-        noKeysText: "A key appears here after one of its handlers has stored a value:",
-        noMatch: (start: string) => `No key starts with ${start}`,
-        showAll: "Show all keys",
-    },
+    state: enState,
     deployments: {
         registered: "Registered",
         unfinished: "Unfinished",
@@ -784,15 +733,7 @@ export const en = {
         wider: "It awaits too many invocations to examine all of them.",
         deeper: "The chain is longer. Open the last invocation to follow it.",
     },
-    payload: {
-        empty: "empty",
-        kinds: { json: "JSON", text: "Text", binary: "Binary", empty: "" },
-        large: "more than 64 kB",
-        wrap: "Wrap",
-        noWrap: "No wrap",
-        download: "Download",
-        cut: (shown: string) => `Showing the first ${shown}. Download the file to see all of it.`,
-    },
+    payload: enPayload,
 };
 
 /** `zh.ts` must have this type, so the compiler finds a missing translation. */

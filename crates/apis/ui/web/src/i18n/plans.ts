@@ -8,8 +8,8 @@ export const enPlans = {
     twice: (count: number) =>
         `${count === 1 ? "1 finished step runs" : `${n(count)} finished steps run`} again. Effects, such as payments, can happen twice.`,
     sameRandom: "`ctx.rand` keeps its values, so payment keys that come from it stay the same.",
-    newRandom:
-        "`ctx.rand` gets new values, and so do payment keys that come from it. A failed step may have taken effect: check that first, or a customer can pay twice.",
+    newRandom: "`ctx.rand` gets new values, and so do payment keys that come from it.",
+    mayHaveTakenEffect: "A failed step may have taken effect: check that first, or a customer can pay twice.",
     kept: "Steps that are kept",
     staysFailed: "Stays failed",
     steps: "Steps that run again",
@@ -24,24 +24,14 @@ export const enPlans = {
     expires: (time: string) => `These failures begin to expire at ${time}.`,
     doubt: "A person has to decide",
     decide: "A journal cannot tell which choice is right. Each one asks before it changes anything.",
-    choices: {
-        repair: "Try again",
-        continue: "Continue",
-        "start-over": "Start over",
-        "from-step": "From a step",
-        dismiss: "Dismiss",
-    },
-    choiceTexts: {
-        repair: "Plans the repair of the part that can continue. Remove any obstacle first.",
-        continue:
-            "Continues at the failed step despite the doubt, with the same payment keys. Earlier steps do not run again, even if the handler has undone them.",
-        "start-over":
-            "Runs all steps again, with new payment keys. The failed step may have taken effect. Choose this only if the finished steps were undone, which an alert or a clean-up does not do.",
-        "from-step": "Keeps the earlier steps, and runs the others again.",
-        dismiss: "Runs nothing, and removes the failure from its incident.",
-    },
-    repairCaller: "If its caller has failed too, repair the caller afterwards.",
-    accept: "Accept the doubt",
+    tryAgain: "Try again",
+    tryAgainText: "Plans the repair of the part that can continue. Remove any obstacle first.",
+    continue: "Continue",
+    continueAnyway:
+        "Continues at the failed step all the same, with the same payment keys. Earlier steps do not run again, even if the handler has undone them.",
+    accept: "Restart all the same",
+    callerHasReacted: (facts: string) =>
+        `A caller may have undone its work, for example with a refund: ${facts}. Choose Repair to see the choices.`,
     superseded: (id: string) =>
         `It was restarted as ${id}, which runs or has succeeded. Another restart does that work twice.`,
     restartedAs: (id: string) => `Restarted as ${id}`,
@@ -58,7 +48,7 @@ export const enPlans = {
         gone: "An invocation or its journal is no longer retained",
         "not-failed": "It or its caller has not failed",
         "not-permitted": "You lack permission for a caller or callee",
-        "too-large": "The tree of calls is too large",
+        "too-large": "Too many callers and callees have failed",
         "not-finalized": "The upgrade of the cluster is not finalized",
         "not-checked": "The replay could not run",
         "other-steps": "The fixed code takes other steps",
@@ -77,8 +67,8 @@ export const zhPlans: typeof enPlans = {
     withCallees: (count) => `包括调用方和被调用方在内，共有 ${n(count)} 个调用会重新运行。`,
     twice: (count) => `${n(count)} 个已完成的步骤会重新执行，其效果（例如扣款）可能再发生一次。`,
     sameRandom: "`ctx.rand` 的值保持不变，由它生成的支付幂等键也不变。",
-    newRandom:
-        "`ctx.rand` 会得到新的值，由它生成的支付幂等键也会改变。失败的步骤可能已经生效：请先核实，否则客户可能被重复扣款。",
+    newRandom: "`ctx.rand` 会得到新的值，由它生成的支付幂等键也会改变。",
+    mayHaveTakenEffect: "失败的步骤可能已经生效：请先核实，否则客户可能被重复扣款。",
     kept: "保留的步骤",
     staysFailed: "仍为失败",
     steps: "将重新执行的步骤",
@@ -92,17 +82,12 @@ export const zhPlans: typeof enPlans = {
     expires: (time) => `这些失败将从 ${time} 起过期。`,
     doubt: "需要人工决定",
     decide: "仅凭执行记录无法判断哪个选项正确。每个选项都会先请你确认。",
-    choices: { repair: "重试", continue: "继续", "start-over": "从头开始", "from-step": "从某一步", dismiss: "忽略" },
-    choiceTexts: {
-        repair: "为可以继续的部分生成修复计划。如有障碍，请先排除。",
-        continue: "接受疑点，从失败的步骤继续，支付幂等键不变。之前的步骤不会重新执行，即使处理器已将其撤销。",
-        "start-over":
-            "使用新的支付幂等键重新执行所有步骤。失败的步骤可能已经生效。仅当已完成的步骤都被撤销时才选择此项；告警或清理不算撤销。",
-        "from-step": "保留之前的步骤，重新执行其余步骤。",
-        dismiss: "不执行任何步骤，并将该失败移出故障。",
-    },
-    repairCaller: "如果它的调用方也失败了，请随后修复调用方。",
-    accept: "接受疑点",
+    tryAgain: "重试",
+    tryAgainText: "为可以继续的部分生成修复计划。如有障碍，请先排除。",
+    continue: "继续",
+    continueAnyway: "仍从失败的步骤继续，支付幂等键不变。之前的步骤不会重新执行，即使处理器已将其撤销。",
+    accept: "仍然重新运行",
+    callerHasReacted: (facts) => `调用方可能已撤销它的工作，例如已经退款：${facts}。请选择“修复”查看各个选项。`,
     superseded: (id) => `它已作为 ${id} 重新运行，且正在运行或已成功。再次重新运行会重复这些工作。`,
     restartedAs: (id) => `已重新运行为 ${id}`,
     reasons: {
@@ -118,7 +103,7 @@ export const zhPlans: typeof enPlans = {
         gone: "某个调用或其执行记录已不再保留",
         "not-failed": "它或其调用方并未失败",
         "not-permitted": "你无权操作某个调用方或被调用方",
-        "too-large": "调用树过大",
+        "too-large": "失败的调用方和被调用方过多",
         "not-finalized": "集群升级尚未最终确认",
         "not-checked": "无法进行重放",
         "other-steps": "修复后的代码执行的步骤不同",

@@ -291,6 +291,10 @@ export const zhProblems: Messages["problems"] = (code, subjects, values) => {
         ],
         "token-expires": [`${names} ${expires}`, "如果客户端仍然需要，请为其创建新令牌，然后吊销此令牌"],
         "token-expired": [`${names} 已过期`, "请为其客户端创建新令牌，然后运行 `abidectl access token prune`"],
+        "incident-handler-failing": [
+            `故障可能无法通知到任何人，因为负责通知的处理器 ${names} 正在失败${cause}`,
+            "请运行 `abide incidents` 并修复该处理器，或者用 `abide incidents notify` 设置另一个",
+        ],
         "schedule-blocked": [
             `${names} 有问题${cause}`,
             "请运行 `abide schedules` 查看详情；排除原因，或者暂停或删除该定时计划",

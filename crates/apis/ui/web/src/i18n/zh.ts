@@ -1,6 +1,8 @@
 import type { Messages } from "./en";
 import { zhByKey } from "./by-key";
+import { number } from "./counts";
 import { zhEveryday } from "./everyday";
+import { zhCancellation } from "./cancellation";
 import { zhIncidents } from "./incidents";
 import { zhInstances } from "./instances";
 import { zhKafka } from "./kafka";
@@ -14,8 +16,7 @@ import { zhPruning } from "./pruning";
 import { zhRunners } from "./runners";
 import { zhSchedules } from "./schedules";
 import { zhSql } from "./sql";
-
-const number = (count: number) => count.toLocaleString("zh-CN");
+import { zhState, zhPayload } from "./values";
 
 export const zh: Messages = {
     common: {
@@ -253,6 +254,7 @@ export const zh: Messages = {
     runners: zhRunners,
     streams: zhStreams,
     incidents: zhIncidents,
+    cancellation: zhCancellation,
     plans: zhPlans,
     questions: zhQuestions,
     byKey: zhByKey,
@@ -385,59 +387,7 @@ export const zh: Messages = {
         added: "新增",
         removed: "移除",
     },
-    state: {
-        subtitle: "单个键的状态数据，服务：",
-        allKeys: "所有键",
-        queue: "键的占用情况",
-        heldBy: "当前持有者",
-        free: "没有调用持有此键。",
-        waiting: (count) => (count > 100 ? "超过 100 个调用在等待" : `${number(count)} 个调用在等待`),
-        entries: "条目",
-        total: (count, size) => `${number(count)} 个条目，${size}`,
-        searchEntries: "名称的开头",
-        noEntries: "没有符合条件的条目",
-        firstPage: "第一页",
-        nextPage: "下一页",
-        eager: (size) =>
-            `每次尝试会收到约 ${size} 的状态数据。启用惰性状态后，处理器只获取它读取的条目：在 TypeScript 中设置 \`enableLazyState\`，在 Python 中设置 \`enable_lazy_state\`。`,
-        entry: "条目",
-        size: "大小",
-        empty: "没有状态数据",
-        emptyText: "此键的处理器尚未存储数据，或已将其清除。",
-        add: "添加条目",
-        name: "名称",
-        edit: "编辑",
-        save: "保存",
-        saved: (name) => `已保存 ${name}`,
-        remove: "删除",
-        removeTitle: (name) => `删除 ${name}？`,
-        removeText: "处理器将无法再读取此名称下的值。",
-        removed: "条目已删除",
-        clear: "清除状态",
-        clearTitle: (target) => `清除 ${target} 的状态？`,
-        clearText: "所有条目都将被删除，除非处理器先行更改。此操作无法撤销。",
-        clearRequested: "没有调用持有此键时，状态即被清除",
-        queued: "有调用正持有此键。更改会在其结束后生效，除非该条目先被更改。",
-        conflict: "此条目在此期间已被更改，没有覆盖任何数据。",
-        current: "当前值",
-        currentlyNone: "该条目已不存在。",
-        own: "您的值",
-        keepCurrent: "保留当前值",
-        overwrite: "用您的值覆盖",
-        notJson: "这不是有效的 JSON，处理器可能无法读取。",
-        binary: "此值为二进制数据，无法作为文本编辑。",
-        valueTooLarge: (limit) => `超过 ${limit} 的值无法在此编辑，请使用 \`abide state set\`。`,
-        keys: "键",
-        keysTitle: (service) => `${service} 的状态数据`,
-        searchKeys: "键的开头",
-        search: "搜索",
-        openKey: "打开此键",
-        cut: (count) => `显示 ${number(count)} 个键，还有更多。请输入键的开头。`,
-        noKeys: "没有带状态数据的键",
-        noKeysText: "处理器存储数据后，对应的键会显示在这里：",
-        noMatch: (start) => `没有以 ${start} 开头的键`,
-        showAll: "显示所有键",
-    },
+    state: zhState,
     deployments: {
         registered: "注册时间",
         unfinished: "未结束",
@@ -761,13 +711,5 @@ export const zh: Messages = {
         wider: "它等待的调用太多，无法全部检查。",
         deeper: "等待链还在继续，请打开最后一个调用查看。",
     },
-    payload: {
-        empty: "空",
-        kinds: { json: "JSON", text: "文本", binary: "二进制", empty: "" },
-        large: "超过 64 kB",
-        wrap: "自动换行",
-        noWrap: "不换行",
-        download: "下载",
-        cut: (shown) => `仅显示前 ${shown}，下载文件可查看全部内容。`,
-    },
+    payload: zhPayload,
 };

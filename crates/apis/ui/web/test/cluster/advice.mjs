@@ -68,12 +68,14 @@ for (const [kind, target] of [
         const page = await open(t, "overview");
         assert.deepEqual(await choicesOf(page, incident(page, `${name}/run`)), [
             "No, continue them",
-            "Yes, start them over",
-            "Not wanted any more",
+            "Yes to both, start them over",
+            "It would not take effect, or is not wanted any more",
         ]);
-        await page.getByText("Repeats 2 finished steps in each: ‘charge’ and ‘refund’. Payment keys from").waitFor();
+        await page
+            .getByText("Repeats 2 finished steps in each: ‘charge’ and ‘refund’. Retries ‘deliver’, which")
+            .waitFor();
         await checkDialog(page);
-        await answer(page, "Yes, start them over");
+        await answer(page, "Yes to both, start them over");
         await eventually("it is delivered", () => effects.includes("deliver"));
         assert.deepEqual(effects, ["charge", "refund", "charge", "deliver"]);
         assert.equal(keys.size, 2);
@@ -257,7 +259,7 @@ scenario("an incident has one question for each shape, and one answer settles al
     const page = await open(t, "overview");
     for (const [headline, label, printed] of [
         ["20 of sale/buy", "No, continue them", 20],
-        ["10 of sale/buy", "Yes, start them over", 30],
+        ["10 of sale/buy", "Yes to both, start them over", 30],
     ]) {
         await choicesOf(page, incident(page, "sale/buy"));
         await checkDialog(page);

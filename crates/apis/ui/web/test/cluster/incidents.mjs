@@ -74,7 +74,7 @@ scenario(
         await cluster.reaches(failed, "completed");
         const page = await open(t, "services");
         // Other scenarios leave incidents behind.
-        await amend(page, "**/api/v1/incidents", (answer) => {
+        await amend(page, "**/api/v1/incidents?*", (answer) => {
             answer.incidents = answer.incidents.filter(({ service }) => service === "mailer");
         });
         const openFromOverview = async (name, target) => {

@@ -26,7 +26,7 @@ fn asked(tree: &str) -> String {
     let member = |id: abide_types::InvocationId| char::from(id.uuid()[0]);
     let answers = question.answers.iter().map(|answer| {
         let choice = match answer.choice {
-            Choice::StartOver(id, _) => format!("start {} over", member(id)),
+            Choice::StartOver(id) => format!("start {} over", member(id)),
             Choice::FromStep(id, step) => format!("{} from {step}", member(id)),
             Choice::RepairCallee(id) => format!("repair {}", member(id)),
             other => format!("{other:?}").to_lowercase(),
@@ -161,4 +161,38 @@ fn a_shape_ignores_numbers_the_order_of_results_and_accepted_doubts() {
     let shape = |journal: &str, accepted: &[Reason]| plan_of(&format!("a = {journal}"), accepted).shape;
     let first = shape("run:x-17 run:z ok:x-17 ok:z run:y fail:y run:r ok:r throw", &[]);
     assert_eq!(shape("run:x-18 run:z ok:z ok:x-18 run:y fail:y run:r ok:r throw", &[Reason::WentOn]), first);
+}
+
+#[test]
+fn a_one_way_refund_has_run_only_if_its_result_shows_that() {
+    let told = |tree: &str| {
+        let question = question_of(tree);
+        let after = &question.stories[0].after;
+        (question.shape, [&after.finished, &after.failed, &after.expired].map(|steps| names(steps)))
+    };
+    // The sender has failed too, or has succeeded and is not part of the tree.
+    for (tree, index) in [
+        ("a = run:x ok:x run:y fail:y send:b throw", 5),
+        ("a = run:y fail:y throw; s = call:a fail:a send:b return", 4),
+    ] {
+        let [ran, failed, expired] = ["", "LOST", "GONE"].map(|word| match word {
+            "" => told(tree),
+            word => told(&format!("{tree} {word}:{index}")),
+        });
+        assert_eq!([&ran.1, &failed.1, &expired.1], [&["/", "", ""], &["", "/", ""], &["", "", "/"]], "{tree}");
+        assert!(ran.0 != failed.0 && ran.0 != expired.0 && failed.0 != expired.0, "{tree}");
+    }
+}
+
+#[test]
+fn starting_over_names_only_the_steps_that_were_attempted() {
+    for (tree, attempted) in [
+        ("a = get throw OBJECT NEWER", ""),
+        ("a = get run:x fail:x throw OBJECT NEWER", "x"),
+        ("a = run:f ok:f call:b fail:b run:r ok:r throw; b = run:y fail:y throw", "y"),
+    ] {
+        let question = question_of(tree);
+        let start_over = question.answers.iter().find(|answer| matches!(answer.choice, Choice::StartOver(_)));
+        assert_eq!(names(&start_over.unwrap().attempted), attempted, "{tree}");
+    }
 }

@@ -118,7 +118,7 @@ async fn true_answers(shop: &Shop, recipe: &Recipe, plan: &str) -> Vec<&'static 
     let has_stopped_halfway = plan.contains("only finishes what followed");
     let is_undone = !has_stopped_halfway && shop.effects(recipe).await.is_empty();
     match (plan.contains("Has that undone"), is_undone) {
-        (true, true) => vec!["  yes, start"],
+        (true, true) => vec!["  yes to both, start"],
         (true, false) => vec!["  no, continue", "  no, restart"],
         (false, _) if recipe.may_be_dismissed => vec!["  no, dismiss", "  no, cancel"],
         (false, _) => vec!["  yes, continue", "  yes, restart", "  no, dismiss"],

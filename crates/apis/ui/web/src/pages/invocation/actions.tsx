@@ -1,6 +1,7 @@
 /** The actions that the server offers for an invocation: the most likely one as a button, the others in a menu. */
 import { useEffect, useMemo, useState } from "preact/hooks";
 import { Button } from "../../components/basics";
+import { askToCancel, interrupt } from "../../components/cancellation";
 import { confirm, toast, toastError, useAttempt } from "../../components/dialog";
 import type { IconName } from "../../components/icon";
 import { actionIcons, askBefore, isDangerous } from "../../components/invocation-actions";
@@ -63,6 +64,10 @@ export function Actions({ invocation, chain }: { invocation: Invocation; chain: 
             danger: isDangerous(action),
             onSelect: () => perform(action),
         }));
+    if (link?.cancelled && offered.includes("cancel")) {
+        const onSelect = () => interrupt(link).then(refreshInvocations, toastError);
+        items.push({ label: t.cancellation.interrupt, icon: icons.cancel, danger: true, onSelect });
+    }
     return (
         <div class="row wrap">
             {restart && (
@@ -186,14 +191,22 @@ async function askForAction(
     action: Exclude<Action, "repair" | "restart">,
     { id, target, waits_for: cause }: WaitingLink,
 ) {
-    if (!(await askBefore(action, target, { offersLatest: false }))) return null;
+    const change = await (action === "cancel"
+        ? askToCancel({ id, target }).catch(toastError)
+        : askToAct(action, id, target));
+    if (!change) return null;
     return async () => {
-        await act(id, action, "keep");
+        if (!(await change())) return;
         if ((action === "cancel" || action === "kill") && beforeStart.includes(cause))
             dropped.value = [{ id, target, action }, ...dropped.value].slice(0, maxDropped);
         toast(messages.value.invocation.done[action]);
         if (action === "purge") navigate(to(["invocations"]));
     };
+}
+
+async function askToAct(action: Exclude<Action, "repair" | "restart">, id: string, target: string) {
+    if (!(await askBefore(action, target, { offersLatest: false }))) return null;
+    return () => act(id, action, "keep").then(() => true);
 }
 
 async function exportJournal(id: string) {

@@ -12,6 +12,7 @@ import {
     actionsFor,
     getSuccessorsOfFailures,
 } from "../../data/invocations";
+import { reactionOfCaller } from "../../data/plans";
 import { useServices } from "../../data/services";
 import { messages } from "../../i18n";
 import { Link } from "../../lib/router";
@@ -33,15 +34,20 @@ export function SelectionBar({ selected, onClear, onSelectAll, onChange, onRefus
     /** What is in progress. */
     const [busy, setBusy] = useState<Action | "select" | null>(null);
     const perform = async (action: Action, rows: Summary[]) => {
-        const details = action === "restart" && <NewRandomNote />;
+        const failed = rows.filter((row) => row.completion_result === "failure");
+        const details = action === "restart" && <NewRandomNote retries={failed.length > 0} />;
         const answer = await askBefore(action, t.invocations.shown(rows.length), { details });
         if (!answer) return;
         setBusy(action);
         try {
             const all = rows.map(({ id }) => id);
-            // Only the page of an invocation offers to do the work of its restart again.
+            // Only the page of an invocation offers to restart it in spite of these doubts.
             const successors = action === "restart" ? await getSuccessorsOfFailures(all) : [];
             const doubts = new Map(successors.map(({ id, restarted_as: next }) => [id, t.plans.restartedAs(next)]));
+            for (const { id } of action === "restart" ? failed : []) {
+                const reaction = await reactionOfCaller(id);
+                if (reaction) doubts.set(id, t.plans.callerHasReacted(reaction));
+            }
             const result = await actOnAll(
                 all.filter((id) => !doubts.has(id)),
                 action,

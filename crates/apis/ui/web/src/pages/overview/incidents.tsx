@@ -16,6 +16,7 @@ import { useServices } from "../../data/services";
 import { messages } from "../../i18n";
 import { parseTime } from "../../lib/format";
 import { Link, type Query } from "../../lib/router";
+import { IncidentHandler } from "./incident-handler";
 
 /** They fit on one screen with the state of the cluster. */
 const shownAtFirst = 6;
@@ -36,6 +37,7 @@ export function IncidentsCard() {
             <Loaded resource={incidents} placeholder={<div class="calm" aria-busy="true" />}>
                 {(data) => data && (data.incidents.length > 0 || queues.length === 0) && <List {...data} />}
             </Loaded>
+            <IncidentHandler />
         </section>
     );
 }
@@ -75,7 +77,7 @@ function List({ incidents, more, complete }: Incidents) {
     return (
         <ul class="incidents">
             {shown.map((incident) => (
-                <Group key={keyOf(incident)} incident={incident} />
+                <Group key={keyOf(incident)} incident={incident} first={firstWithCause(incidents, incident)} />
             ))}
             {shown.length < incidents.length && (
                 <li class="calm">
@@ -101,7 +103,13 @@ export function queryOf({ id, kind, service, deployments }: Incident): Query {
     return { service, incident: id, status: filters[kind] };
 }
 
-function Group({ incident }: { incident: Incident }) {
+/** The server lists the incidents with one cause together. Undefined for the first of them. */
+function firstWithCause(all: Incident[], incident: Incident): Incident | undefined {
+    const first = all.find(({ kind, cause }) => kind === incident.kind && cause !== null && cause === incident.cause);
+    return first === incident ? undefined : first;
+}
+
+function Group({ incident, first }: { incident: Incident; first?: Incident }) {
     const t = messages.value.incidents;
     const { id, kind, cause, count, retrying, paused, deployments, advice } = incident;
     const isStranded = kind === "stranded";
@@ -111,7 +119,7 @@ function Group({ incident }: { incident: Incident }) {
     const replaced = hasMismatch ? deployments.find(({ current }) => current) : undefined;
     const command = incident.move_to && `abide deployments move ${from} --to ${incident.move_to} --interrupt`;
     return (
-        <li class="incident">
+        <li class={first ? "incident same-cause" : "incident"}>
             <div>
                 <div class="row wrap">
                     <Link class="link" to={["invocations"]} query={queryOf(incident)}>
@@ -133,9 +141,9 @@ function Group({ incident }: { incident: Incident }) {
                     )}
                 </div>
                 <p class="cause" title={text}>
-                    {text}
+                    {first ? t.sameCause(nameOf(first)) : text}
                 </p>
-                {incident.example && (
+                {!first && incident.example && (
                     <p class="cause muted" title={incident.example}>
                         {t.example} {incident.example}
                     </p>
@@ -143,7 +151,7 @@ function Group({ incident }: { incident: Incident }) {
                 {replaced && (
                     <Rescue deployment={replaced.id} failed={advice === "restart" ? `--incident ${id}` : undefined} />
                 )}
-                {!replaced && advice && advice !== "resume" && advice !== "restart" && (
+                {!replaced && advice && advice !== first?.advice && advice !== "resume" && advice !== "restart" && (
                     <p class="muted">{t.advice[advice]}</p>
                 )}
                 {command && (
