@@ -13,7 +13,6 @@ use abide_state_machine::keys::{self, Table};
 use abide_state_machine::proto::Status;
 use abide_types::PartitionId;
 use datafusion::common::{Result, ScalarValue};
-use datafusion::functions::core::expr_fn::greatest;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator, col, when};
 
 use crate::first::{Best, First, Threshold};
@@ -57,8 +56,11 @@ fn ranking_for(first: &First, only_failures: bool) -> Option<Ranking> {
     let due = when(scheduled.clone().is_not_null(), scheduled.clone()).otherwise(created.clone()).ok()?;
     let is = |expr: Expr| first.key == expr;
     if !first.options.descending {
-        let waiting_since = greatest(vec![created.clone(), scheduled]);
-        return (is(created) || is(waiting_since)).then_some(Ranking::Oldest);
+        let is_waiting_time = matches!(
+            &first.key,
+            Expr::ScalarFunction(call) if call.name() == "greatest" && call.args.contains(&created)
+        );
+        return (is(created) || is_waiting_time).then_some(Ranking::Oldest);
     }
     if is(completed.clone() - created.clone()) {
         Some(Ranking::Longest)
