@@ -67,6 +67,7 @@ struct Shared {
 struct State {
     rows: BTreeMap<(PartitionId, Bytes), (Bytes, Option<AttemptInfo>)>,
     is_expiring: bool,
+    drops_summaries: bool,
     scans: Vec<(PartitionId, ScanRequest)>,
     /// Scans that wait for their answer; `None` if scans are answered.
     held: Option<Vec<(PartitionId, ScanRequest, Responder)>>,
@@ -199,6 +200,11 @@ impl FakePartitions {
     /// Makes summaries say that their counts can include expired invocations.
     pub fn begin_expiry(&self) {
         self.state().is_expiring = true;
+    }
+
+    /// Drops all further requests for summaries without an answer.
+    pub fn drop_summaries(&self) {
+        self.state().drops_summaries = true;
     }
 
     /// Stops answering scans.
@@ -463,6 +469,7 @@ impl LocalPartitions for FakePartitions {
             Request::ChangeInstance(request) => {
                 return self.change_instance(partition, request, responder);
             }
+            Request::Summarize(_) if self.state().drops_summaries => return,
             Request::Summarize(filter) => Response::Summary(self.state().summary(partition, &filter)),
             other => panic!("the fake does not answer {other:?}"),
         };

@@ -151,6 +151,7 @@ async fn nothing_is_removed_while_a_partition_does_not_answer() {
     let first = release(&api, "v1").await;
     release(&api, "v2").await;
     let body = json!({"deployment_ids": [first], "keep": 0});
+    partitions.drop_summaries();
     for (method, path, body) in [("GET", NEEDS, Value::Null), ("GET", PRUNE, Value::Null), ("POST", PRUNE, body)] {
         let crash = async { partitions.drop_scans() };
         let (status, text) = during_survey(&partitions, api.ask(method, path, body), crash).await;
