@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use abide_admin_types::error::CODE_HEADER;
 use abide_input::text;
-use abide_terminal::note;
+use abide_terminal::{Rows, note};
 use abide_types::root_cause;
 use bytes::Bytes;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -162,9 +162,9 @@ impl Server {
         decode(response).await
     }
 
-    /// Runs an SQL query. `T` has the field `rows`.
-    pub(crate) async fn query<T: DeserializeOwned>(&self, query: &str) -> Result<T, Failure> {
-        let body = json!({ "query": query });
+    /// Runs an SQL query of the user, and returns all of its columns.
+    pub(crate) async fn table(&self, query: &str) -> Result<Rows, Failure> {
+        let body = json!({ "query": query, "all_columns": true });
         let response = self.admin(Method::POST, "/query", Some(&body)).await?;
         decode(response).await
     }
@@ -176,7 +176,8 @@ impl Server {
             rows: Vec<T>,
             error: Option<String>,
         }
-        let answer: Answer<T> = self.query(query).await?;
+        let body = json!({ "query": query });
+        let answer: Answer<T> = decode(self.admin(Method::POST, "/query", Some(&body)).await?).await?;
         match answer.error {
             Some(error) => Err(Failure::Incomplete { error }),
             None => Ok(answer.rows),

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use abide_terminal::{Rows, count, note};
+use abide_terminal::{count, note};
 
 use crate::failure::Failure;
 use crate::server::Server;
@@ -10,8 +10,8 @@ use crate::server::Server;
 /// Returns the rows as a table or as JSON lines.
 pub(crate) async fn run(server: &Server, query: &str, json: bool) -> Result<String, Failure> {
     let begun = Instant::now();
-    let rows: Rows = server
-        .query(query)
+    let rows = server
+        .table(query)
         .await
         .map_err(|failure| failure.advise(400, "run `abide sql 'show tables'` to see the tables"))?;
     if let Some(error) = &rows.error {

@@ -19,8 +19,10 @@ pub type MetricsText = Arc<dyn Fn() -> String + Send + Sync>;
 /// The encoding of a query's rows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SqlFormat {
-    /// `{"rows":[…]}`.
+    /// `{"rows":[…]}`, as Restate writes it.
     Json,
+    /// Like [`Self::Json`], but each row has each column under a name of its own.
+    AllColumns,
     /// An Arrow IPC stream.
     Arrow,
 }

@@ -33,7 +33,7 @@ use crate::error::QueryError;
 use crate::functions;
 use crate::guard::VISIBLE;
 use crate::joins;
-use crate::output::{Answer, Encoder, Format};
+use crate::output::{Answer, Encoder, Format, with_distinct_names};
 use crate::reader::BATCH_ROWS;
 use crate::size;
 use crate::sorts;
@@ -198,6 +198,9 @@ impl QueryTask {
         // Only statements such as `SET` need a context, which copies the state twice.
         if matches!(plan, LogicalPlan::Statement(_)) {
             (state, plan) = SessionContext::new_with_state(state).execute_logical_plan(plan).await?.into_parts();
+        }
+        if self.format == Format::AllColumns {
+            plan = with_distinct_names(plan)?;
         }
         let plan = state.optimize(&plan)?;
         size::check_constants(&plan)?;

@@ -2,6 +2,7 @@
 
 mod encoders;
 
+use std::collections::HashMap;
 use std::io::{self, Write};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -13,6 +14,8 @@ use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::arrow::error::ArrowError;
 use datafusion::arrow::ipc::writer::StreamWriter;
 use datafusion::arrow::json::writer::{JsonFormat, Writer, WriterBuilder};
+use datafusion::error::DataFusionError;
+use datafusion::logical_expr::{Expr, LogicalPlan, Projection};
 use futures::Stream;
 use tokio::sync::mpsc;
 
@@ -25,8 +28,10 @@ const PIECE_BYTES_USUAL: usize = 1 << 20;
 /// The output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Format {
-    /// `{"rows":[…]}`.
+    /// `{"rows":[…]}`. As in Restate, a row lacks its null columns, and can have a name twice.
     Json,
+    /// Like [`Self::Json`], but each row has each column under a name of its own.
+    AllColumns,
     /// An Arrow IPC stream.
     Arrow,
 }
@@ -58,6 +63,23 @@ impl Stream for Answer {
     }
 }
 
+/// Names each column that shares its name with another one after its table, such as `a.id`.
+pub(crate) fn with_distinct_names(plan: LogicalPlan) -> Result<LogicalPlan, DataFusionError> {
+    let columns = plan.schema().columns();
+    let mut counts: HashMap<&str, usize> = HashMap::new();
+    for column in &columns {
+        *counts.entry(&column.name).or_default() += 1;
+    }
+    if counts.len() == columns.len() {
+        return Ok(plan);
+    }
+    let renamed = columns.iter().map(|column| {
+        let value = Expr::Column(column.clone());
+        if counts[&*column.name] > 1 { value.alias(column.flat_name()) } else { value }
+    });
+    Ok(LogicalPlan::Projection(Projection::try_new(renamed.collect(), Arc::new(plan))?))
+}
+
 /// Encodes batches one at a time.
 pub(crate) enum Encoder {
     Json(Box<Writer<Vec<u8>, Rows>>),
@@ -67,8 +89,9 @@ pub(crate) enum Encoder {
 impl Encoder {
     pub(crate) fn new(format: Format, schema: &SchemaRef) -> Result<Self, ArrowError> {
         Ok(match format {
-            Format::Json => {
-                Self::Json(Box::new(WriterBuilder::new().with_encoder_factory(Arc::new(Encoders)).build(Vec::new())))
+            Format::Json | Format::AllColumns => {
+                let builder = WriterBuilder::new().with_encoder_factory(Arc::new(Encoders));
+                Self::Json(Box::new(builder.with_explicit_nulls(format == Format::AllColumns).build(Vec::new())))
             }
             Format::Arrow => Self::Arrow(Box::new(StreamWriter::try_new(Vec::new(), schema)?)),
         })

@@ -13,7 +13,7 @@ use crate::table::{json_line, table, table_with};
 /// The response to a query.
 #[derive(Debug, Default, Deserialize)]
 pub struct Rows {
-    /// The rows, without columns that are null.
+    /// The rows. They can lack columns that are null.
     pub rows: Vec<Row>,
     /// Why the rows are incomplete, if the query failed after the first ones.
     pub error: Option<String>,
@@ -24,9 +24,13 @@ pub struct Rows {
 pub struct Row(Vec<(String, Box<RawValue>)>);
 
 impl Rows {
-    /// One object per line.
+    /// One object per line, without the columns that are null.
     pub fn into_json_lines(self) -> String {
-        self.rows.into_iter().map(|row| json_line(&BTreeMap::from_iter(row.0))).collect()
+        let line = |row: Row| {
+            let columns = row.0.into_iter().filter(|(_, value)| value.get() != "null");
+            json_line(&columns.collect::<BTreeMap<_, _>>())
+        };
+        self.rows.into_iter().map(line).collect()
     }
 
     /// A table. Empty if there are no rows.
@@ -53,7 +57,7 @@ impl Rows {
     fn columns(&self) -> Vec<&str> {
         let mut columns: Vec<&str> = Vec::new();
         for row in &self.rows {
-            // Rows do not contain their null columns.
+            // A row can lack its null columns.
             let mut at = 0;
             for (name, _) in &row.0 {
                 match columns.iter().position(|column| column == name) {

@@ -38,6 +38,9 @@ pub(crate) fn router() -> RouteTable {
 struct QueryBody {
     /// The SQL statement.
     query: String,
+    /// Gives each row in JSON all columns: also the null ones, and those that share a name, as `a.id` and `b.id`.
+    #[serde(default)]
+    all_columns: bool,
 }
 
 /// The rows of a query as JSON.
@@ -77,7 +80,7 @@ async fn query(
     };
     let wants_json = headers.get(header::ACCEPT).is_some_and(|accept| accept == "application/json");
     let (format, content_type) = if wants_json {
-        (SqlFormat::Json, "application/json")
+        (if body.all_columns { SqlFormat::AllColumns } else { SqlFormat::Json }, "application/json")
     } else {
         (SqlFormat::Arrow, "application/vnd.apache.arrow.stream")
     };
@@ -88,7 +91,7 @@ async fn query(
     };
     // Compression polls a body again after its end, which not every stream allows.
     let body = match format {
-        SqlFormat::Json => Body::from_stream(rows.map(close_after_error).fuse()),
+        SqlFormat::Json | SqlFormat::AllColumns => Body::from_stream(rows.map(close_after_error).fuse()),
         // This format has no place for an error, so the connection breaks.
         SqlFormat::Arrow => Body::from_stream(rows.fuse()),
     };

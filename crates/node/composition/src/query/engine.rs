@@ -14,6 +14,7 @@ impl Sql for SqlService {
     async fn query(&self, text: String, format: SqlFormat, visible: Visible) -> Result<SqlRows, SqlError> {
         let format = match format {
             SqlFormat::Json => Format::Json,
+            SqlFormat::AllColumns => Format::AllColumns,
             SqlFormat::Arrow => Format::Arrow,
         };
         let answer = self.0.query(text, format, visible).await.map_err(to_sql_error)?;

@@ -36,7 +36,8 @@ impl Observe for ObserveService {
         let sql = sql.ok_or_else(|| Status::unavailable("the node is starting"))?;
         let query = request.into_inner().query;
         // Only operators with a certificate use this port.
-        let rows = sql.query(query, SqlFormat::Json, Visible::everything()).await.map_err(|error| to_status(&error))?;
+        let rows =
+            sql.query(query, SqlFormat::AllColumns, Visible::everything()).await.map_err(|error| to_status(&error))?;
         let pieces = rows.map(|piece| match piece {
             Ok(json) => Ok(SqlPiece { json }),
             Err(error) => Err(to_status(&error)),
