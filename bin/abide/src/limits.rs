@@ -1,5 +1,6 @@
 //! `abide limits`: shows and changes the rules that limit when attempts start. Start at [`run`].
 
+use abide_admin_types::error::ErrorCode;
 use abide_input::number;
 use abide_input::text::shell_word;
 use abide_terminal::{duration, inline, json_lines, note, or_dash, table};
@@ -24,12 +25,12 @@ pub(crate) async fn run(server: &Server, options: &Limits, cli: &Cli) -> Result<
         Command::List if cli.json => Ok(json_lines(server.rows::<Value>(QUERY).await?)),
         Command::List => Ok(list(&server.rows(QUERY).await?)),
         Command::Set(options) => {
-            let changed = change(server, &settings(options)?).await?;
+            let changed = change(server, &settings(options)?, options.force).await.map_err(offer_force)?;
             let stored = limits(&Rule::of(&changed), Timestamp::now());
             let text = format!("{} changed: {stored}", named(&pattern(&options.subject)?));
             Ok(done(changed, text, cli))
         }
-        Command::Pause { subject, until, note } => {
+        Command::Pause { subject, until, note, force } => {
             let subject = &pattern(subject)?;
             let mut rule = match until {
                 Some(until) => json!({ "pattern": subject, "closed_until": until }),
@@ -38,7 +39,7 @@ pub(crate) async fn run(server: &Server, options: &Limits, cli: &Cli) -> Result<
             if let Some(note) = note {
                 rule["description"] = note.clone().into();
             }
-            let paused = change(server, &rule).await?;
+            let paused = change(server, &rule, *force).await.map_err(offer_force)?;
             let stored = Rule::of(&paused);
             if stored.paused && until.is_some() {
                 note!("warning: an earlier pause has no end, and lasts until you run `{}`", resume_command(subject));
@@ -52,7 +53,7 @@ pub(crate) async fn run(server: &Server, options: &Limits, cli: &Cli) -> Result<
         Command::Resume { subject } => {
             let subject = &pattern(subject)?;
             let rule = json!({ "pattern": subject, "paused": false, "closed_until": null });
-            let resumed = change(server, &rule).await?;
+            let resumed = change(server, &rule, false).await?;
             warn_of_other_pauses(server, subject).await;
             Ok(done(resumed, format!("{} resumed", named(subject)), cli))
         }
@@ -137,15 +138,23 @@ fn moment(at: Timestamp) -> String {
 }
 
 /// Creates or changes a rule. Returns it.
-async fn change(server: &Server, rule: &Value) -> Result<Value, Failure> {
+async fn change(server: &Server, rule: &Value, force: bool) -> Result<Value, Failure> {
     let key = rule["pattern"].as_str().and_then(KeyPattern::parse);
     if key.is_some_and(|key| key.scope.is_some()) {
         server.require_feature("scoped_key_rules", "limit the key of one scope").await?;
     }
     let body = json!([rule]);
-    let changed = server.admin(Method::PATCH, "/limits/rules", Some(&body));
+    let path = if force { "/limits/rules?force=true" } else { "/limits/rules" };
+    let changed = server.admin(Method::PATCH, path, Some(&body));
     let mut rules: Vec<Value> = decode(changed.await.map_err(advise)?).await?;
     Ok(rules.pop().unwrap_or_default())
+}
+
+fn offer_force(failure: Failure) -> Failure {
+    if !failure.has_code(ErrorCode::UnknownSubject) {
+        return failure;
+    }
+    failure.advise(409, "correct the subject, or add `--force` if you mean this one")
 }
 
 async fn delete(server: &Server, subject: &str, cli: &Cli) -> Result<String, Failure> {
@@ -309,6 +318,7 @@ mod tests {
     fn set(concurrency: Option<&str>, rate: Option<&str>) -> Result<Value, Failure> {
         settings(&SetLimit {
             subject: Subject { subject: "s".to_owned(), scope: None },
+            force: false,
             concurrency: concurrency.map(str::to_owned),
             rate: rate.map(str::to_owned),
             burst: None,

@@ -29,6 +29,9 @@ pub(crate) enum LimitsCommand {
         /// Record the reason for the pause
         #[arg(long, value_name = "TEXT")]
         note: Option<String>,
+        /// Store the pause although its subject is not registered, or its scope is named like a service
+        #[arg(long)]
+        force: bool,
     },
     /// End a pause, so that attempts start again
     Resume {
@@ -77,6 +80,9 @@ pub(crate) struct SetLimit {
     /// Describe the rule
     #[arg(long, value_name = "TEXT")]
     pub(crate) description: Option<String>,
+    /// Store the rule although its subject is not registered, or its scope is named like a service
+    #[arg(long)]
+    pub(crate) force: bool,
 }
 
 fn seconds(text: &str) -> Result<u32, String> {

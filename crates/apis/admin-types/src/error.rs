@@ -50,6 +50,7 @@ names! {
         MethodNotAllowed = "method-not-allowed",
         BodyTimedOut = "body-timed-out",
         AlreadyExists = "already-exists",
+        UnknownSubject = "unknown-subject",
         VersionConflict = "version-conflict",
         AlreadyCompleted = "already-completed",
         NotCompleted = "not-completed",

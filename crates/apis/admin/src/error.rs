@@ -36,6 +36,8 @@ pub(crate) enum AdminError {
     Field { field: &'static str, reason: String },
     #[error("The query parameter '{parameter}' is invalid. Reason: {reason}")]
     Parameter { parameter: &'static str, reason: String },
+    #[error("the rule was not stored: {0}")]
+    UnknownSubject(String),
     #[error("Invalid request body: {0}")]
     Body(String),
     #[error("the request body is longer than {}", ByteCount(*.0 as u64))]
@@ -288,6 +290,7 @@ impl AdminError {
             },
             Self::UnexpectedCodeVersion(_) => Code::UnexpectedCodeVersion,
             Self::Release(error) => error.code(),
+            Self::UnknownSubject(_) => Code::UnknownSubject,
             Self::Body(_) | Self::Path { .. } => Code::MalformedRequest,
             Self::Field { .. }
             | Self::Parameter { .. }

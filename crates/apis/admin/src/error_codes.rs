@@ -55,6 +55,7 @@ pub(crate) fn status_of(code: &Code) -> StatusCode {
         Code::MethodNotAllowed => StatusCode::METHOD_NOT_ALLOWED,
         Code::BodyTimedOut => StatusCode::REQUEST_TIMEOUT,
         Code::AlreadyExists
+        | Code::UnknownSubject
         | Code::VersionConflict
         | Code::AlreadyCompleted
         | Code::NotCompleted

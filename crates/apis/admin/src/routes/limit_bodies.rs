@@ -192,7 +192,7 @@ impl RuleRequest {
     }
 
     /// Why the rule probably does not apply to what its sender means.
-    fn mismatch(&self, schema: &Schema) -> Option<String> {
+    pub(super) fn mismatch(&self, schema: &Schema) -> Option<String> {
         let pattern = self.pattern.as_str();
         let (kind, subject) = pattern.split_once(':').unwrap_or(("", pattern));
         let ends: &[char] = if kind == "key" { &['@', '/'] } else { &['/'] };
@@ -212,6 +212,10 @@ impl RuleRequest {
                 let handler = rest.strip_prefix('/')?;
                 schema.resolve(name, handler).err()?;
                 Some(format!("the service `{name}` has no handler `{handler}`"))
+            }
+            ("deployment", _) => {
+                let is_known = schema.deployments().any(|deployment| deployment.id.to_string() == name);
+                (!is_known).then(|| format!("no deployment `{name}` is registered"))
             }
             ("key", Some(_)) => {
                 let error = abide_service_protocol::scope::check(self.pattern.scope(), None).err()?;

@@ -10,7 +10,7 @@ use axum::extract::{Path, State};
 use axum::routing::{post, put};
 use http::StatusCode;
 use serde::Deserialize;
-use utoipa::{OpenApi, ToSchema};
+use utoipa::{IntoParams, OpenApi, ToSchema};
 
 use super::limit_bodies::{Missing, RuleBody, RuleRequest, pattern};
 use super::table::RouteTable;
@@ -20,7 +20,7 @@ use crate::engine::StoreError;
 use crate::error::AdminError;
 use crate::openapi::responses::{BadRequest, Conflict, InvalidJson, NotFound, ServerError};
 use crate::permission::{Policy, Subject};
-use crate::request::{Json, Warnings};
+use crate::request::{Json, Query, Warnings};
 
 #[derive(OpenApi)]
 #[openapi(paths(replace, update, delete, pause, resume))]
@@ -44,6 +44,21 @@ struct DeleteRule {
     expected_version: Option<u64>,
 }
 
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct UpdateQuery {
+    /// Create a rule although its subject is not registered, or its scope has the name of a service.
+    #[serde(default)]
+    force: bool,
+}
+
+/// Whether a new rule must name something that exists.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Subjects {
+    Known,
+    Any,
+}
+
 /// Create or replace rules atomically
 ///
 /// Creates or replaces all of the rules or none.
@@ -60,12 +75,13 @@ async fn replace(
     Extension(warnings): Extension<Warnings>,
     Json(rules): Json<Vec<RuleRequest>>,
 ) -> Result<Json<Vec<RuleBody>>, AdminError> {
-    change(&context, &warnings, &rules, Missing::Reset).await
+    change(&context, &warnings, &rules, Missing::Reset, Subjects::Any).await
 }
 
 /// Create or change rules atomically; missing fields keep their values
 #[utoipa::path(
     patch, path = "/limits/rules", operation_id = "update_rules", tag = "rule",
+    params(UpdateQuery),
     request_body = Vec<RuleRequest>,
     responses(
         (status = 200, description = "The written rules.", body = Vec<RuleBody>),
@@ -75,9 +91,11 @@ async fn replace(
 async fn update(
     State(context): State<Arc<Context>>,
     Extension(warnings): Extension<Warnings>,
+    Query(UpdateQuery { force }): Query<UpdateQuery>,
     Json(rules): Json<Vec<RuleRequest>>,
 ) -> Result<Json<Vec<RuleBody>>, AdminError> {
-    change(&context, &warnings, &rules, Missing::Keep).await
+    let subjects = if force { Subjects::Any } else { Subjects::Known };
+    change(&context, &warnings, &rules, Missing::Keep, subjects).await
 }
 
 async fn change(
@@ -85,14 +103,22 @@ async fn change(
     warnings: &Warnings,
     rules: &[RuleRequest],
     missing: Missing,
+    subjects: Subjects,
 ) -> Result<Json<Vec<RuleBody>>, AdminError> {
     let now = Timestamp::from_system(abide_clock::time_of_day());
     let can_mark = context.engine.has(Feature::InheritingPauses);
+    let schema = context.schema();
     let (book, written) = context
         .change_rules(|book| {
             let mut changes = Vec::new();
             for rule in rules {
                 let mut change = rule.change(book, missing)?;
+                if subjects == Subjects::Known
+                    && book.get(&change.pattern).is_none()
+                    && let Some(mismatch) = rule.mismatch(&schema)
+                {
+                    return Err(AdminError::UnknownSubject(mismatch));
+                }
                 if can_mark {
                     change.limits.pause_mark = book.pause_mark(&change.pattern, &change.limits, rule.intent(missing));
                 }
@@ -114,7 +140,6 @@ async fn change(
             Ok((next, written))
         })
         .await?;
-    let schema = context.schema();
     for warning in rules.iter().flat_map(|rule| rule.warnings(&schema, now)) {
         warnings.add(&warning);
     }

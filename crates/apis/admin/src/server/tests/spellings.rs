@@ -43,13 +43,29 @@ async fn what_has_no_effect_causes_a_warning() {
         {"pattern": "service:greeter/gret", "empty": null},
         {"pattern": "service:greeter/greet"},
     ]);
-    let mut all = warnings(&api, "PATCH", "/limits/rules", rules).await;
+    let mut all = warnings(&api, "PATCH", "/limits/rules?force=true", rules).await;
     all.extend(warnings(&api, "GET", "/subscriptions?snik=x", Value::Null).await);
     expect![[r#"
         299 - "`Greeter` is a scope, and matches only invocations that are sent with it; did you mean `service:greeter`?"
         299 - "no service `greter` is registered; did you mean `service:greeter`?"
         299 - "the service `greeter` has no handler `gret`"
         299 - "ignoring the unknown parameter `snik`; did you mean `sink`?""#]].assert_eq(&all.join("\n"));
+}
+
+#[tokio::test]
+async fn a_new_rule_that_would_limit_nothing_needs_force() {
+    let api = api();
+    api.register(json!({"uri": "http://endpoint/"})).await;
+    for pattern in
+        ["greeter", "service:greter", "service:greeter/gret", "key:other/*", "deployment:dp_14HdPHJ9j3xaxarRuSGMyxr"]
+    {
+        let rules = json!([{"pattern": pattern, "limits": {"concurrency": 1}}]);
+        let (status, body) = api.ask("PATCH", "/limits/rules", rules.clone()).await;
+        assert!(status == 409 && body.contains("unknown-subject"), "{pattern}: {status} {body}");
+        json_of(&api, "PATCH", "/limits/rules?force=true", rules.clone()).await;
+        // Its service may have been removed since.
+        json_of(&api, "PATCH", "/limits/rules", rules).await;
+    }
 }
 
 #[tokio::test]

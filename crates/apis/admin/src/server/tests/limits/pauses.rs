@@ -41,7 +41,7 @@ async fn run(api: &Api, (wider, subject): Patterns, script: &str) -> RuleBook {
             _ => panic!("unknown command: {command}"),
         };
         rule["pattern"] = pattern.into();
-        let (status, body) = api.ask("PATCH", "/limits/rules", Value::Array(vec![rule])).await;
+        let (status, body) = api.ask("PATCH", "/limits/rules?force=true", Value::Array(vec![rule])).await;
         assert_eq!(status, 200, "{command}: {body}");
     }
     let (_, stored) = api.context.engine.read_document(keys::LIMITS).await.unwrap();
