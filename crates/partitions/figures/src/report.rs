@@ -116,6 +116,9 @@ pub struct Period {
     /// The failed invocations that were cancelled or killed. 0 in the figures of older nodes.
     #[prost(uint64, tag = "14")]
     pub cancelled: u64,
+    /// The shortest duration of a completed invocation. 0 in the figures of older nodes.
+    #[prost(uint64, tag = "15")]
+    pub shortest_millis: u64,
 }
 
 /// The figures of a cluster.
@@ -181,6 +184,7 @@ pub async fn collect(client: &PartitionClient, query: &Query) -> Collected {
 impl Period {
     /// Counts a completed invocation.
     pub fn add_completion(&mut self, has_failed: bool, millis: u64) {
+        self.shortest_millis = self.shortest().map_or(millis, |shortest| shortest.min(millis));
         *(if has_failed { &mut self.failed } else { &mut self.succeeded }) += 1;
         self.longest_millis = self.longest().max(millis);
         self.millis = self.millis.saturating_add(millis);
@@ -191,6 +195,7 @@ impl Period {
 
     /// Adds the counts of another period.
     pub fn add(&mut self, other: &Self) {
+        self.shortest_millis = self.shortest().into_iter().chain(other.shortest()).min().unwrap_or_default();
         self.durations.resize(self.durations.len().max(other.durations.len()), 0);
         self.largest_journal_bytes = self.largest_journal_bytes.max(other.largest_journal_bytes);
         self.longest_millis = self.longest().max(other.longest());
@@ -224,20 +229,33 @@ impl Period {
     }
 
     /// The duration in milliseconds that a share of the invocations did not exceed, such as 0.99 for the 99th
-    /// percentile. It is interpolated within its bucket, up to the longest duration. `None` if no invocation has
-    /// completed.
+    /// percentile. The shortest and the longest duration are exact, and the others are estimates within their buckets.
+    /// `None` if no invocation has completed.
     pub fn quantile(&self, share: f64) -> Option<f64> {
-        let mut rank = share * self.durations.iter().map(|count| *count as f64).sum::<f64>();
-        let mut lower = 0.0;
+        let shortest = self.shortest()? as f64;
+        let longest = self.longest() as f64;
+        let total: f64 = self.durations.iter().map(|count| *count as f64).sum();
+        let mut rank = (share * total).ceil();
+        if rank >= total {
+            return Some(longest);
+        }
+        if rank <= 1.0 && shortest > 0.0 {
+            return Some(shortest);
+        }
+        let mut lower = shortest;
         for (bucket, count) in self.durations.iter().map(|count| *count as f64).enumerate() {
-            let upper = BUCKETS_MS.get(bucket).map_or(lower, |limit| *limit as f64);
-            if count > 0.0 && rank <= count {
-                return Some(lower + (upper.min(self.longest() as f64) - lower) * rank / count);
+            let upper = BUCKETS_MS.get(bucket).map_or(longest, |limit| longest.min(*limit as f64));
+            if rank <= count {
+                return Some(lower + (upper - lower) * (rank - 0.5) / count);
             }
             rank -= count;
-            lower = upper;
+            lower = upper.max(shortest);
         }
         None
+    }
+
+    fn shortest(&self) -> Option<u64> {
+        (!self.durations.is_empty()).then_some(self.shortest_millis)
     }
 
     /// A duration that no invocation has exceeded. Without a recorded maximum, that is the sum.
@@ -261,8 +279,26 @@ mod tests {
         period.add(&slow);
         assert_eq!((period.succeeded, period.failed), (98, 2));
         assert!(period.quantile(0.5).is_some_and(|median| (5.0..=10.0).contains(&median)));
-        assert_eq!(period.quantile(0.99), Some(500.0));
-        assert_eq!(period.quantile(1.0), Some(21_600_000.0));
+        assert!(period.quantile(0.99).is_some_and(|slow| (250.0..=500.0).contains(&slow)));
+        assert_eq!(period.quantile(1.0), Some(u64::MAX as f64));
+    }
+
+    #[test]
+    fn the_quantiles_of_few_or_equal_runs_are_their_durations() {
+        let quantiles = |durations: &[u64]| {
+            let mut sum = Period::default();
+            for millis in durations {
+                let mut period = Period::default();
+                period.add_completion(false, *millis);
+                sum.add(&period);
+                sum.add(&Period::default());
+            }
+            [0.5, 0.99].map(|share| sum.quantile(share).unwrap_or_default())
+        };
+        assert_eq!(quantiles(&[249_000]), [249_000.0; 2]);
+        assert_eq!(quantiles(&[249_000; 200]), [249_000.0; 2]);
+        assert_eq!(quantiles(&[249_000, 61_000]), [61_000.0, 249_000.0]);
+        assert_eq!(quantiles(&[30_000_000; 5]), [30_000_000.0; 2]);
     }
 
     #[test]
