@@ -109,8 +109,8 @@ fn rejection(denied: Denied) -> Response {
     let asks = !matches!(denied, Denied::MissingGrant { .. });
     let mut response = AdminError::Denied(denied).into_response();
     if asks {
-        // Lets browsers ask for the token, as the password of any user.
-        let challenge = HeaderValue::from_static("Basic realm=\"Abide: any user, token as password\"");
+        // For `Basic`, a browser would ask for the token itself, and keep it after a sign-out.
+        let challenge = HeaderValue::from_static("Bearer");
         response.headers_mut().insert(header::WWW_AUTHENTICATE, challenge);
     }
     response

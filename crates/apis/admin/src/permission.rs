@@ -21,7 +21,7 @@ pub(crate) enum Policy {
 pub(crate) enum Subject {
     /// Everything.
     Cluster,
-    /// Nothing, because the response is a static document.
+    /// Nothing, because the response is a static document or describes the sender.
     Document,
     /// The `{service}` in the path, or only its `{handler}` if the path has one.
     Service,

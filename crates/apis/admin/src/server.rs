@@ -34,7 +34,7 @@ use crate::routes::table::{ApiVersion, RouteTable};
 use crate::routes::{
     batches, cluster, deployments, figures, incident_handler, incidents, invocation_events, invocations,
     kafka_clusters, limits, object_state, openapi, payloads, placement, plans, pruning, query, repairs, replays,
-    runners, schedules, search, services, subscriptions, summary, system, traffic, web_ui, why,
+    runners, schedules, search, services, session, subscriptions, summary, system, traffic, web_ui, why,
 };
 use crate::{authorize, browser, notices, request, unknown_names};
 use abide_admin_ports::{MetricsText, Observer, Operator, Sql};
@@ -173,6 +173,7 @@ fn routes(version: ApiVersion) -> RouteTable {
     RouteTable::default()
         .merge(system::router())
         .merge(openapi::router())
+        .merge(session::router())
         .merge(cluster::router())
         .merge(placement::router())
         .merge(query::router())

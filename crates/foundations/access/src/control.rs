@@ -12,6 +12,7 @@ use metrics::Counter;
 use parking_lot::RwLock;
 
 use crate::denied::Denied;
+use crate::grant::Grant;
 use crate::identity::{Identity, Owner, Requested, Sender, Standing, now};
 use crate::issuers::{Issuers, TrustedIssuer};
 use crate::jwt::IssuerOutage;
@@ -224,6 +225,15 @@ impl AccessControl {
     /// Whether [`Self::allow`] would succeed. Records no refusal.
     pub fn would_allow(&self, sender: &Sender, action: Action, target: &Target<'_>) -> bool {
         self.needs_no_token(sender, action) || sender.identity.allows(action, target).is_ok()
+    }
+
+    /// The grants by which a sender may do something. One that needs no token for it has an unlimited one.
+    pub fn grants_for(&self, sender: &Sender, action: Action) -> Vec<Grant> {
+        if self.would_allow(sender, action, &Target::Cluster) {
+            return vec![action.least_role().into()];
+        }
+        let grants = sender.owner().into_iter().flat_map(|owner| &owner.grants);
+        grants.filter(|grant| grant.allows(action, &Target::Anything)).cloned().collect()
     }
 
     /// What a sender may read in lists and queries.

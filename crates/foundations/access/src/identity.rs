@@ -106,8 +106,23 @@ impl Sender {
 
     /// The name of the token, or the subject of an identity provider. `None` without a valid token.
     pub fn client(&self) -> Option<&str> {
+        let name = &self.owner()?.name;
+        Some(&name[..name.floor_char_boundary(CLIENT_BYTES_MAX)])
+    }
+
+    /// The identity provider that has issued the token.
+    pub fn issuer(&self) -> Option<&str> {
+        self.owner()?.issuer.as_deref()
+    }
+
+    /// When the token ends, in milliseconds since the epoch.
+    pub fn expires_at_ms(&self) -> Option<u64> {
+        self.owner()?.expires_at_ms
+    }
+
+    pub(crate) fn owner(&self) -> Option<&Owner> {
         match &self.identity {
-            Identity::Token(owner) => Some(&owner.name[..owner.name.floor_char_boundary(CLIENT_BYTES_MAX)]),
+            Identity::Token(owner) => Some(owner),
             Identity::Trusted(_) | Identity::Unknown(_) => None,
         }
     }

@@ -41,6 +41,7 @@ mod schedule_warnings;
 pub(crate) mod schedules;
 pub(crate) mod search;
 pub(crate) mod services;
+pub(crate) mod session;
 pub(crate) mod streams;
 pub(crate) mod subscriptions;
 pub(crate) mod summary;

@@ -17,7 +17,7 @@ use super::table::RouteTable;
 use super::{
     batches, cluster, deployments, figures, incident_handler, incidents, invocation_events, invocations,
     kafka_clusters, limits, object_state, payloads, placement, plans, pruning, query, repairs, replays, runners,
-    schedules, search, services, subscriptions, summary, system, traffic, why,
+    schedules, search, services, session, subscriptions, summary, system, traffic, why,
 };
 use crate::openapi::responses;
 use crate::permission::{Policy, Subject};
@@ -106,6 +106,7 @@ pub(crate) fn document() -> Value {
         cluster::Api::openapi,
         placement::Api::openapi,
         system::Api::openapi,
+        session::Api::openapi,
     ] {
         api.merge(part());
     }

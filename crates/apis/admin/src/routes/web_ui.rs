@@ -9,15 +9,16 @@ use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 
 use super::table::RouteTable;
 use crate::context::Context;
-use crate::permission::{Policy, Subject};
+use crate::permission::Policy;
 
-/// These paths are not part of the API, and exist without a version prefix only.
+/// These paths are not part of the API, and exist without a version prefix only. The document has no data of the
+/// cluster, and contains the form for signing in.
 pub(crate) fn router() -> RouteTable {
     RouteTable::default()
-        .route("/", Policy::View(Subject::Document), get(redirect))
-        .route("/ui", Policy::View(Subject::Document), get(document))
-        .route("/ui/", Policy::View(Subject::Document), get(document))
-        .route("/ui/{*rest}", Policy::View(Subject::Document), get(document))
+        .route("/", Policy::Open, get(redirect))
+        .route("/ui", Policy::Open, get(document))
+        .route("/ui/", Policy::Open, get(document))
+        .route("/ui/{*rest}", Policy::Open, get(document))
 }
 
 /// The target is relative, so that it is right behind a proxy that adds a prefix.
