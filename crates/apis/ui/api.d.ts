@@ -251,7 +251,7 @@ export type DetailedDeploymentResponse = {
     type: "http" | "lambda";
     uri?: string;
 };
-export type ErrorCode = "malformed-request" | "invalid-argument" | "invalid-query" | "invalid-schedule" | "invalid-subscription" | "invalid-service" | "unsuitable-deployment" | "incomplete-steps" | "restart-refused" | "unclear-answer" | "unauthenticated" | "missing-grant" | "cross-site" | "unknown-host" | "unknown-route" | "deployment-not-found" | "service-not-found" | "handler-not-found" | "invocation-not-found" | "payload-not-found" | "stream-not-found" | "schedule-not-found" | "kafka-cluster-not-found" | "subscription-not-found" | "not-found" | "method-not-allowed" | "body-timed-out" | "already-exists" | "version-conflict" | "already-completed" | "not-completed" | "wrong-status" | "service-type-changed" | "unexpected-code-version" | "deployment-has-traffic" | "deployment-has-invocations" | "deployment-has-handler" | "deployment-in-ramp" | "unsafe-replay" | "limit-reached" | "conflict" | "journal-deleted" | "body-too-large" | "unsupported-media-type" | "invalid-body" | "restart-unsupported" | "not-started" | "overloaded" | "endpoint-unreachable" | "endpoint-http1-only" | "endpoint-path-unknown" | "endpoint-failed" | "query-failed" | "internal" | "upgrade-needed" | "not-implemented" | "not-provisioned" | "unavailable";
+export type ErrorCode = "malformed-request" | "invalid-argument" | "invalid-query" | "invalid-schedule" | "invalid-subscription" | "invalid-service" | "unsuitable-deployment" | "incomplete-steps" | "restart-refused" | "unclear-answer" | "unauthenticated" | "missing-grant" | "cross-site" | "unknown-host" | "unknown-route" | "deployment-not-found" | "service-not-found" | "handler-not-found" | "invocation-not-found" | "payload-not-found" | "stream-not-found" | "schedule-not-found" | "kafka-cluster-not-found" | "subscription-not-found" | "not-found" | "method-not-allowed" | "body-timed-out" | "already-exists" | "unknown-subject" | "version-conflict" | "already-completed" | "not-completed" | "wrong-status" | "service-type-changed" | "unexpected-code-version" | "deployment-has-traffic" | "deployment-has-invocations" | "deployment-has-handler" | "deployment-in-ramp" | "unsafe-replay" | "limit-reached" | "conflict" | "journal-deleted" | "body-too-large" | "unsupported-media-type" | "invalid-body" | "restart-unsupported" | "not-started" | "overloaded" | "endpoint-unreachable" | "endpoint-http1-only" | "endpoint-path-unknown" | "endpoint-failed" | "query-failed" | "internal" | "upgrade-needed" | "not-implemented" | "not-provisioned" | "unavailable";
 export type ErrorDescriptionResponse = {
     code: ErrorCode;
     message: string;
@@ -588,6 +588,7 @@ export type PruneResponse = {
     removed: Array<string>;
 };
 export type QueryRequest = {
+    all_columns?: boolean;
     query: string;
 };
 export type QueryResponse = {
@@ -618,6 +619,11 @@ export type RampTotals = {
     overdue: number;
     succeeded: number;
     unfinished: number;
+};
+export type Reach = {
+    handler: string | null;
+    scope: string | null;
+    service: string | null;
 };
 export type RegisterDeploymentRequest = unknown | unknown;
 export type RegisterDeploymentResponse = {
@@ -874,6 +880,15 @@ export type ServiceTraffic = {
     name: string;
     percent: number;
     revision: number;
+};
+export type Session = {
+    call: Array<Reach>;
+    client: string | null;
+    deploy: Array<Reach>;
+    expires_at: string | null;
+    issuer: string | null;
+    operate: Array<Reach>;
+    view: Array<Reach>;
 };
 export type SimpleKafkaClusterResponse = {
     created_at: string;

@@ -9,7 +9,7 @@ import { bundle } from "./dev/bundle.mjs";
 
 const here = fileURLToPath(new URL(".", import.meta.url));
 const dist = `${here}../dist`;
-const maxCompressed = 160_000;
+const maxCompressed = 170_000;
 
 async function main(options) {
     const { html, policy } = await bundle();

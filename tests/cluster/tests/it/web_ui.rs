@@ -33,6 +33,11 @@ fn the_link_of_a_notice_leads_to_the_repair_in_a_browser() {
 }
 
 #[test]
+fn values_claims_and_sessions_are_exact_in_a_browser() {
+    run_scenarios("test/cluster/exactness.mjs");
+}
+
+#[test]
 fn operators_see_what_needs_attention_in_a_browser() {
     run_scenarios("test/cluster/attention.mjs");
 }

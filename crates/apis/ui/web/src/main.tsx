@@ -5,17 +5,21 @@ import "./styles/components.css";
 import "./styles/frame.css";
 import { render } from "preact";
 import { toast } from "./components/dialog";
-import { Frame } from "./frame/frame";
-import { deploymentWarnings } from "./lib/api";
+import { App } from "./frame/sign-in";
+import { serverWarnings } from "./lib/api";
 import { watchConnection } from "./lib/connection";
+import { guardInput } from "./lib/input-guards";
 import { prefix } from "./lib/router";
+import { shareSession } from "./lib/session";
 
 declare const DEV: boolean;
 
 guardTexts();
+guardInput();
+shareSession();
 watchConnection();
-deploymentWarnings.subscribe((warnings) => warnings.length > 0 && toast(warnings.join(". "), "red"));
+serverWarnings.subscribe((warnings) => warnings.length > 0 && toast(warnings.join(". "), "red"));
 const root = document.getElementById("app");
-if (root) render(<Frame />, root);
+if (root) render(<App />, root);
 
 if (DEV) new EventSource(`${prefix}/ui/.changes`).onmessage = () => location.reload();

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { interpret, tokens } from "../src/components/payload-data";
+import { toShown } from "../src/values/forms";
+import { tokens } from "../src/values/json";
 import { rowAt } from "../src/components/virtual-list";
 import { route, sql } from "../src/lib/api";
 import { formatDuration, formatRelative, translateDuration } from "../src/lib/format";
@@ -40,8 +41,8 @@ test("times are relative until a date says more", () => {
 
 test("JSON is indented without changing its numbers", () => {
     const text = `{"big":12345678901234567890,"text":"a, {b}: \\"c\\"","list":[1,[]],"empty":{}}`;
-    const content = interpret(bytes(text), true);
-    assert.equal(content.kind, "json");
+    const content = toShown(bytes(text));
+    assert.equal(content.form, "json");
     assert.equal(
         content.text,
         `{\n  "big": 12345678901234567890,\n  "text": "a, {b}: \\"c\\"",\n  "list": [\n    1,\n    []\n  ],\n  "empty": {}\n}`,
@@ -56,9 +57,9 @@ test("JSON is indented without changing its numbers", () => {
 
 test("a payload cut within a character is still text", () => {
     const cut = bytes("价格").subarray(0, 4);
-    assert.deepEqual(interpret(cut, false), { kind: "text", text: "价" });
-    assert.equal(interpret(cut, true).kind, "binary");
-    assert.equal(interpret(new Uint8Array(), true).kind, "empty");
+    assert.deepEqual(toShown(cut, { isCut: true }), { form: "text", text: "价" });
+    assert.equal(toShown(cut).form, "binary");
+    assert.equal(toShown(new Uint8Array()).form, "empty");
 });
 
 test("durations have at most two units", () => {

@@ -6,7 +6,7 @@ import { parseProperties } from "../src/data/kafka";
 import type { Load, Problem, Replica } from "../src/data/cluster";
 import { describeProblem, withNames } from "../src/data/problems";
 import { ratesBetween } from "../src/data/rates";
-import { type Result, columnsOf, locate } from "../src/data/sql";
+import { locate } from "../src/data/sql";
 import { ApiError, hasCode, send } from "../src/lib/api";
 import { en } from "../src/i18n/en";
 import { zh } from "../src/i18n/zh";
@@ -15,7 +15,6 @@ import { RowSplitter } from "../src/lib/row-splitter";
 import { cellOf } from "../src/pages/cluster/cells";
 import { criticalPath } from "../src/pages/invocation/critical-path";
 import type { Row } from "../src/pages/invocation/rows";
-import { toText } from "../src/pages/sql/export";
 import { highlight } from "../src/pages/sql/highlight";
 
 const event = (second: number, kind: ClusterEvent["kind"], more: Partial<ClusterEvent>): ClusterEvent => ({
@@ -108,10 +107,6 @@ test("a whole response has no error, a broken one has", () => {
     assert.deepEqual(splitter.rows, [`{"a":1}`]);
 });
 
-test("columns that some rows leave out keep their place", () => {
-    assert.deepEqual(columnsOf([{ a: 1, c: 1 }, { a: 1, b: 1, c: 1 }, { d: 1 }]), ["d", "a", "b", "c"]);
-});
-
 test("an error is shown at its line", () => {
     const at = (message: string, query: string) => {
         const { line, column } = locate(new ApiError(400, message), query);
@@ -133,13 +128,6 @@ test("highlighting changes no character", () => {
         tokens.filter(({ kind }) => kind === "keyword").map(({ text }) => text),
         ["select", "from"],
     );
-});
-
-test("a spreadsheet runs no formula from a handler", () => {
-    const rows = [{ a: "=1+1", b: -5 }, { a: `x,"y"` }];
-    const result = { columns: ["a", "b"], rows, json: [`{"n":12345678901234567890}`] } as unknown as Result;
-    assert.equal(toText(result, "csv"), `a,b\r\n'=1+1,-5\r\n"x,""y""",\r\n`);
-    assert.equal(toText(result, "json"), `[\n{"n":12345678901234567890}\n]\n`);
 });
 
 test("properties are read from lines", () => {

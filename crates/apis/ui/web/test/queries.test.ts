@@ -98,8 +98,18 @@ test("the queries of the UI are recorded", async () => {
     await findRuns("Signup", "run", { start: "", scope: "" }, "all", { since: 1, until: 2 }, null);
     await getCallees([id], signal);
     const none = { name: "", deployment: "", incident: "", service: "", handler: "", key: "", scope: "" };
-    const everything = { ...none, filter: "all", hidesNested: false, endedSince: 0, since: 0, until: 0 } as const;
+    const everything = {
+        ...none,
+        filter: "all",
+        hidesNested: false,
+        caller: "",
+        endedSince: 0,
+        since: 0,
+        until: 0,
+        last: null,
+    } as const;
     for (const sort of sorts) await findArranged(everything, sort, null, signal);
+    await findArranged({ ...everything, caller: "Batch/bill" }, "newest", null, signal);
     const narrowed = { service: "Counter", handler: "add", scope: "acme", deployment: "dp_1", hidesNested: true };
     await findArranged(
         { ...everything, ...narrowed, filter: "failed", since: 1, endedSince: 1 },

@@ -1,13 +1,13 @@
 /** Forms for JSON Schemas, calls of handlers, and what registering would change. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { compact } from "../src/components/payload-data";
 import { changesOf } from "../src/components/register";
 import { contentTypeOf, toCommand } from "../src/data/call";
 import type { Deployment } from "../src/data/deployments";
 import { type Instance, arePreserved, registeredName, withDeployments } from "../src/data/instances";
 import type { Handler, Service } from "../src/data/services";
-import { InvalidField, hasForm, parse, print, read, write } from "../src/pages/service/schema";
+import { InvalidField, canHold, hasForm, read, write } from "../src/pages/service/schema";
+import { compact, parse, print } from "../src/values/json";
 
 const schema = {
     $defs: {
@@ -40,6 +40,24 @@ test("a form writes what was entered and leaves out the rest", () => {
 test("a value keeps its digits on the way through a form", () => {
     const text = `{"id":12807345345345345345,"items":[{"sku":"A","count":2}],"mode":"fast","note":"n","address":{"city":"Ulm"},"extra":[1.50]}`;
     assert.equal(compact(print(write(schema, schema, read(schema, schema, parse(text))))), text);
+});
+
+test("a form takes only the JSON that it would send again", () => {
+    const held = [`{"id":1,"items":[]}`, `{"id":1,"items":[],"address":{"city":"Ulm"},"extra":null}`];
+    for (const text of held) {
+        assert.ok(canHold(schema, parse(text)), text);
+        assert.equal(compact(print(write(schema, schema, read(schema, schema, parse(text))))), text);
+    }
+    const lost = [
+        `{"address":null}`,
+        `{"address":{}}`,
+        `{"other":1}`,
+        `{"note":""}`,
+        `{"note":7}`,
+        `{"note":"a\\nb"}`,
+        `[]`,
+    ];
+    for (const text of lost) assert.ok(!canHold(schema, parse(text)), text);
 });
 
 test("an invalid field is named", () => {

@@ -23,15 +23,18 @@ export async function settled(page) {
     await page.waitForFunction(() => !document.querySelector("[aria-busy=true]"));
 }
 
+export async function signIn(page, token) {
+    await page.locator("[type=password]").fill(token);
+    await page.locator("[type=password]").press("Enter");
+}
+
 /** A profile of the browser without history. */
-export async function newProfile(browser, { width = 1280, height = 800, theme = "light", language = "en", token }) {
+export async function newProfile(browser, { width = 1280, height = 800, theme = "light", language = "en" }) {
     const context = await browser.newContext({
         viewport: { width, height },
         reducedMotion: "reduce",
         // Certificates of the cluster's own authority.
         ignoreHTTPSErrors: true,
-        // What the browser asks for.
-        httpCredentials: token && { username: "any", password: token },
     });
     await context.addInitScript(
         ([theme, language]) => {
@@ -48,7 +51,7 @@ export async function newProfile(browser, { width = 1280, height = 800, theme = 
  * Opens an address in a new profile of the browser. The test fails on script errors, dialogs, violations of the
  * policy, and requests to other origins than those in `origins`. `expected` matches errors that belong to the test.
  */
-export async function visit(t, browser, url, { origins, timeout, expected = /^$/, ...profile }) {
+export async function visit(t, browser, url, { origins, timeout, expected = /^$/, token, ...profile }) {
     const context = await newProfile(browser, profile);
     const page = await context.newPage();
     page.setDefaultTimeout(timeout);
@@ -71,6 +74,10 @@ export async function visit(t, browser, url, { origins, timeout, expected = /^$/
         assert.deepEqual(complaints, []);
     });
     await page.goto(url);
+    if (token) {
+        await signIn(page, token);
+        await page.getByRole("navigation", { name: /Main navigation|主导航/ }).waitFor();
+    }
     await content(page).waitFor();
     return page;
 }

@@ -1,9 +1,11 @@
 /** Small parts of every page: buttons, badges, times, copyable text, empty states and notes. */
 import type { ButtonHTMLAttributes, ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
+import { type Right, isLimited, may } from "../data/session";
 import { messages } from "../i18n";
 import { now } from "../lib/clock";
 import { formatAge, formatCount, formatDateTime, formatRelative } from "../lib/format";
+import { copy } from "../values/transfer";
 import { Icon, type IconName } from "./icon";
 
 export type Tone = "grey" | "accent" | "green" | "red" | "amber";
@@ -16,9 +18,12 @@ type ButtonProps = Omit<ButtonHTMLAttributes<HTMLButtonElement>, "icon"> & {
     label?: string;
     /** Whether its action is in progress. The button turns and accepts no clicks. */
     busy?: boolean;
+    /** The button exists only for a user who has this right for the whole cluster. */
+    needs?: Right;
 };
 
-export function Button({ icon, look = "", label, busy = false, disabled, children, ...rest }: ButtonProps) {
+export function Button({ icon, look = "", label, busy = false, needs, disabled, children, ...rest }: ButtonProps) {
+    if (needs && !may(needs)) return null;
     const className = `button ${look} ${children ? "" : "icon"}`;
     return (
         <button
@@ -58,37 +63,31 @@ export function Time({ at, short }: { at: number | null; short?: boolean }) {
     );
 }
 
-/** Copies a text. `children` is a visible label. */
-export function CopyButton({ text, children }: { text: string | (() => string); children?: ComponentChildren }) {
-    const [copied, setCopied] = useState(false);
-    const t = messages.value.common;
-    const copy = async () => {
-        await copyText(typeof text === "string" ? text : text());
-        setCopied(true);
-        setTimeout(() => setCopied(false), 1500);
-    };
-    return (
-        <Button
-            look="quiet small"
-            icon={copied ? "check" : "copy"}
-            label={children ? undefined : copied ? t.copied : t.copy}
-            onClick={copy}
-        >
-            {children}
-        </Button>
-    );
+interface CopyProps {
+    text: string | (() => string | Promise<string>);
+    /** A visible label. */
+    children?: ComponentChildren;
 }
 
-/** `navigator.clipboard` exists only on HTTPS and localhost. */
-async function copyText(text: string) {
-    if (navigator.clipboard) return navigator.clipboard.writeText(text);
-    const area = document.createElement("textarea");
-    area.value = text;
-    // Inside an open dialog, elements outside of it cannot have the focus.
-    (document.querySelector("dialog[open]") ?? document.body).append(area);
-    area.select();
-    document.execCommand("copy");
-    area.remove();
+export function CopyButton({ text, children }: CopyProps) {
+    const [outcome, setOutcome] = useState<"copied" | "notCopied" | null>(null);
+    const t = messages.value.common;
+    const onClick = async () => {
+        try {
+            await copy(typeof text === "string" ? text : await text());
+            setOutcome("copied");
+            setTimeout(() => setOutcome(null), 1500);
+        } catch {
+            setOutcome("notCopied");
+        }
+    };
+    const shown = outcome === "notCopied" ? t.notCopied : children;
+    const icon = outcome === null ? "copy" : outcome === "copied" ? "check" : "warning";
+    return (
+        <Button look="quiet small" icon={icon} label={shown ? undefined : t[outcome ?? "copy"]} onClick={onClick}>
+            {shown}
+        </Button>
+    );
 }
 
 /** A command for a terminal. */
@@ -110,16 +109,20 @@ interface EmptyProps {
     command?: string;
     /** For a page that shows nothing else. */
     heading?: "h1" | "h2";
+    /** For a list from which the server leaves out what the token does not cover. */
+    isFiltered?: boolean;
     children?: ComponentChildren;
 }
 
 /** What a view shows instead of an empty grid: what it would show, and how to get there. */
-export function Empty({ icon = "info", title, text, command, heading: Heading = "h2", children }: EmptyProps) {
+export function Empty(props: EmptyProps) {
+    const { icon = "info", title, text, command, heading: Heading = "h2", isFiltered, children } = props;
     return (
         <div class="empty">
             <Icon name={icon} size={24} />
             <Heading>{title}</Heading>
             {text && <p>{text}</p>}
+            {isFiltered && isLimited() && <p>{messages.value.session.onlyCovered}</p>}
             {command && <Command text={command} />}
             {children}
         </div>

@@ -1,9 +1,9 @@
 /** Says which invocations a view covers: only the newest while the others are being read, or all at some time. */
 import type { ComponentChildren } from "preact";
-import { useIsLimited } from "../data/cluster";
 import type { Previewed } from "../data/previewed";
+import { isLimited } from "../data/session";
 import { messages } from "../i18n";
-import { formatTime } from "../lib/format";
+import { Age } from "./age";
 import { Button, Note } from "./basics";
 import { describeError } from "./loaded";
 
@@ -11,15 +11,12 @@ import { describeError } from "./loaded";
 export function Coverage({ of: view, children }: { of: Previewed<unknown>; children?: ComponentChildren }) {
     const t = messages.value;
     const { covered, rest } = view;
-    const coversAll = useIsLimited() ? t.everyday.coversGranted : t.everyday.coversAll;
+    const coversAll = isLimited() ? t.everyday.coversGranted : t.everyday.coversAll;
     if (covered === null) {
         return (
-            <div class="row wrap muted">
-                {coversAll(formatTime(view.at))} {children}
-                <Button look="quiet small" icon="refresh" busy={view.loading} onClick={view.reload}>
-                    {t.common.reload}
-                </Button>
-            </div>
+            <Age of={view} text={coversAll}>
+                {children}
+            </Age>
         );
     }
     const error = !rest.loading && rest.error;

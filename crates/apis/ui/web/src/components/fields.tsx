@@ -31,15 +31,17 @@ type SelectProps = SelectHTMLAttributes<HTMLSelectElement> &
         choices: string[];
         /** The label of a first choice whose value is empty. */
         any?: string;
+        /** The label of a choice, if that is not its value. */
+        nameOf?: (choice: string) => string;
     };
 
-export function Select({ choices, any, onValue, ...rest }: SelectProps) {
+export function Select({ choices, any, nameOf, onValue, ...rest }: SelectProps) {
     return (
         <select class="field" onChange={(event) => onValue(event.currentTarget.value)} {...rest}>
             {any && <option value="">{any}</option>}
             {choices.map((choice) => (
                 <option key={choice} value={choice}>
-                    {choice}
+                    {nameOf?.(choice) ?? choice}
                 </option>
             ))}
         </select>
@@ -50,13 +52,19 @@ interface CheckboxProps {
     label: string;
     checked: boolean;
     look?: string;
+    disabled?: boolean;
     onChange: (checked: boolean) => void;
 }
 
-export function Checkbox({ label, checked, look = "", onChange }: CheckboxProps) {
+export function Checkbox({ label, checked, look = "", disabled, onChange }: CheckboxProps) {
     return (
         <label class={`row ${look}`}>
-            <input type="checkbox" checked={checked} onChange={(event) => onChange(event.currentTarget.checked)} />
+            <input
+                type="checkbox"
+                checked={checked}
+                disabled={disabled}
+                onChange={(event) => onChange(event.currentTarget.checked)}
+            />
             {label}
         </label>
     );

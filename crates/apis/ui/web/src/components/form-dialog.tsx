@@ -2,7 +2,7 @@
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import { messages } from "../i18n";
-import { Button, Note } from "./basics";
+import { Button, Note, Prose } from "./basics";
 import { Dialog } from "./dialog";
 import { describeError } from "./loaded";
 
@@ -44,7 +44,11 @@ export function FormDialog({ title, action, onClose, onSubmit, children }: FormD
             }
         >
             {children}
-            {error && <Note tone="red">{describeError(error)}</Note>}
+            {error && (
+                <Note tone="red">
+                    <Prose text={describeError(error)} />
+                </Note>
+            )}
         </Dialog>
     );
 }

@@ -27,7 +27,7 @@ interface LoadedProps<T> {
 }
 
 export function Loaded<T>({ resource, placeholder, children }: LoadedProps<T>) {
-    const { data, error, at, reload } = resource;
+    const { data, error, at, freshness, reload } = resource;
     const t = messages.value;
     const silent = silentSince.value !== null;
     // The bar of the connection explains it once for the whole page.
@@ -51,7 +51,7 @@ export function Loaded<T>({ resource, placeholder, children }: LoadedProps<T>) {
             {data === undefined ? (
                 !error && placeholder
             ) : (
-                <div class={silent || error ? "stale" : undefined}>{children(data)}</div>
+                <div class={freshness === "late" ? "stale" : undefined}>{children(data)}</div>
             )}
         </>
     );

@@ -1,21 +1,26 @@
 /**
  * Shows bytes that a user's code wrote: JSON, text, or hexadecimal.
  *
- * Only the first 64 kB are loaded and drawn; the rest is a download. Everything is drawn as text.
+ * Only the first 64 kB are loaded and drawn, but a copy and a download have all. Everything is drawn as text.
  */
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import { messages } from "../i18n";
 import { formatBytes } from "../lib/format";
 import { useResource } from "../lib/resource";
+import { type Shown, toCopied, toShown } from "../values/forms";
+import { tokens } from "../values/json";
+import type { Payload } from "../values/payload";
+import { download } from "../values/transfer";
 import { Button, CopyButton } from "./basics";
+import { useAttempt } from "./dialog";
 import { describeError } from "./loaded";
-import { Icon } from "./icon";
-import { type Payload, interpret, tokens } from "./payload-data";
 
 interface PayloadViewProps {
     title: string;
     /** Tells it from another one with the same title, for screen readers. */
     label?: string;
+    /** The name of a download, without an extension. */
+    file: string;
     /** Identifies the bytes, so that they are loaded once. */
     id: string;
     load: (signal: AbortSignal) => Promise<Payload>;
@@ -24,7 +29,7 @@ interface PayloadViewProps {
 }
 
 /** Loads and shows a payload. */
-export function PayloadView({ title, label = title, id, load, version }: PayloadViewProps) {
+export function PayloadView({ title, label = title, file, id, load, version }: PayloadViewProps) {
     const { data, error, reload } = useResource(`payload:${id}`, load);
     const shown = useRef(version);
     useEffect(() => {
@@ -35,7 +40,7 @@ export function PayloadView({ title, label = title, id, load, version }: Payload
     return (
         <section class="payload" aria-label={label}>
             {data ? (
-                <Shown title={title} payload={data} />
+                <Content title={title} file={file} payload={data} />
             ) : (
                 <header>
                     <strong>{title}</strong>
@@ -51,61 +56,65 @@ export function PayloadView({ title, label = title, id, load, version }: Payload
     );
 }
 
-function Shown({ title, payload }: { title: string; payload: Payload }) {
-    const { head, size, href } = payload;
-    const whole = size !== null && size <= head.length;
-    const content = useMemo(() => interpret(head, whole), [head]);
-    const hasLongLines = content.kind !== "binary" && /.{90}/.test(content.text);
-    const [wrap, setWrap] = useState(true);
+/** Colours for more would slow the page down. */
+const maxColoured = 40_000;
+
+function Content({ title, file, payload }: { title: string; file: string; payload: Payload }) {
     const t = messages.value.payload;
-    const parts =
-        content.kind === "json" && content.text.length < 40_000
-            ? tokens(content.text)
-            : [{ text: content.text, kind: "" }];
+    const { head, size } = payload;
+    const isCut = size === null || size > head.length;
+    const { form, text } = useMemo(() => toShown(head, { isCut }), [head, isCut]);
+    const [wraps, setWraps] = useState(true);
+    if (form === "empty") {
+        return (
+            <header>
+                <strong>{title}</strong>
+                <span>{t.empty}</span>
+            </header>
+        );
+    }
+    const hasLongLines = form !== "binary" && /.{90}/.test(text);
+    const parts = form === "json" && text.length < maxColoured ? tokens(text) : [{ text, kind: "" }];
     return (
         <>
             <header>
                 <strong>{title}</strong>
-                <span>
-                    {content.kind === "empty"
-                        ? t.empty
-                        : `${t.kinds[content.kind]} · ${size === null ? t.large : formatBytes(size)}`}
-                </span>
+                <span
+                    title={t.explained[form]}
+                >{`${t.forms[form]} · ${size === null ? t.large : formatBytes(size)}`}</span>
                 <span class="push" />
-                {content.kind !== "empty" && (
-                    <>
-                        {hasLongLines && (
-                            <Button look="quiet small" onClick={() => setWrap(!wrap)}>
-                                {wrap ? t.noWrap : t.wrap}
-                            </Button>
-                        )}
-                        <CopyButton text={content.text} />
-                        <a
-                            class="button quiet small icon"
-                            download
-                            href={href}
-                            aria-label={t.download}
-                            title={t.download}
-                        >
-                            <Icon name="download" />
-                        </a>
-                    </>
+                {hasLongLines && (
+                    <Button look="quiet small" onClick={() => setWraps(!wraps)}>
+                        {wraps ? t.noWrap : t.wrap}
+                    </Button>
                 )}
+                <CopyButton text={async () => toCopied(await payload.readWhole())}>
+                    {form === "binary" && t.copyDigits}
+                </CopyButton>
+                <DownloadButton file={file} form={form} payload={payload} />
             </header>
-            {content.kind !== "empty" && (
-                <pre tabIndex={0} style={{ whiteSpace: wrap && content.kind !== "binary" ? "pre-wrap" : "pre" }}>
-                    {parts.map((part, index) =>
-                        part.kind ? (
-                            <span key={index} class={`lines ${part.kind}`}>
-                                {part.text}
-                            </span>
-                        ) : (
-                            part.text
-                        ),
-                    )}
-                    {!whole && <span class="muted">{`\n\n${t.cut(formatBytes(head.length))}`}</span>}
-                </pre>
-            )}
+            <pre tabIndex={0} style={{ whiteSpace: wraps && form !== "binary" ? "pre-wrap" : "pre" }}>
+                {parts.map((part, index) =>
+                    part.kind ? (
+                        <span key={index} class={`lines ${part.kind}`}>
+                            {part.text}
+                        </span>
+                    ) : (
+                        part.text
+                    ),
+                )}
+            </pre>
+            {isCut && <footer class="muted">{t.cut(formatBytes(head.length))}</footer>}
         </>
     );
+}
+
+const extensions = { json: "json", text: "txt", escaped: "txt", binary: "bin", empty: "bin" };
+
+function DownloadButton({ file, form, payload }: { file: string; form: Shown["form"]; payload: Payload }) {
+    const [busy, attempt] = useAttempt();
+    const save = async () =>
+        download(await payload.readWhole(), `${file}.${extensions[form]}`, "application/octet-stream");
+    const label = messages.value.payload.download;
+    return <Button look="quiet small" icon="download" label={label} busy={busy} onClick={() => attempt(save)} />;
 }

@@ -1,15 +1,14 @@
-/** Filters a list by the time of creation: recently, since a deployment, or in any range. The address has the times. */
+/** Filters a list by the time of creation: recently, since a deployment, or in any range. It is part of the address. */
 import { useState } from "preact/hooks";
 import { useDeployments } from "../data/deployments";
 import { messages } from "../i18n";
 import { formatRelative, formatTime, parseTime } from "../lib/format";
-import { type Period, isBounded, periodOf, toParameters } from "../lib/period";
+import { type Period, type Recent, isBounded, periodOf, recentPeriods, startOf, toAddress } from "../lib/period";
 import { query, setQuery } from "../lib/router";
 import { Input } from "./fields";
 import { Field, FormDialog } from "./form-dialog";
 
 const minute = 60_000;
-const hour = 60 * minute;
 /** Older deployments are rarely the cause of what happens now. */
 const offeredDeployments = 3;
 
@@ -17,31 +16,30 @@ export function PeriodFilter() {
     const t = messages.value.invocations;
     const period = periodOf(query.value);
     const { data: deployments = [] } = useDeployments();
-    const [opened] = useState(Date.now);
     const [isEditing, setEditing] = useState(false);
-    const presets = new Map([
-        [opened - hour, t.lastHour],
-        [opened - 24 * hour, t.lastDay],
-    ]);
+    const presets = new Map<string, string>();
+    for (const last of Object.keys(recentPeriods) as Recent[]) presets.set(last, t.recent[last]);
     for (const { uri, created_at } of deployments.slice(0, offeredDeployments)) {
         const at = parseTime(created_at) ?? 0;
-        presets.set(at, t.sinceDeployment(uri, formatRelative(at, opened)));
+        presets.set(String(at), t.sinceDeployment(uri, formatRelative(at, Date.now())));
     }
-    const isCustom = isBounded(period) && (period.until !== 0 || !presets.has(period.since));
+    const start = period.last ?? String(period.since);
+    const isCustom = isBounded(period) && (period.until !== 0 || !presets.has(start));
     const choose = (value: string) => {
         if (value === "edit") setEditing(true);
-        else if (value !== "custom") setQuery(toParameters({ since: Number(value) }));
+        else if (value in recentPeriods) setQuery(toAddress({ last: value as Recent }));
+        else if (value !== "custom") setQuery(toAddress({ since: Number(value) }));
     };
     return (
         <>
             <select
                 class={isCustom ? "field range" : "field"}
                 aria-label={t.created}
-                value={isCustom ? "custom" : period.since}
+                value={isCustom ? "custom" : start}
                 onChange={(event) => choose(event.currentTarget.value)}
             >
                 <option value={0}>{t.anyTime}</option>
-                {isCustom && <option value="custom">{describe(period)}</option>}
+                {isCustom && <option value="custom">{describePeriod(period)}</option>}
                 {[...presets].map(([at, label]) => (
                     <option key={at} value={at}>
                         {label}
@@ -54,8 +52,11 @@ export function PeriodFilter() {
     );
 }
 
-function describe({ since, until }: Period): string {
+export function describePeriod(period: Period): string {
     const t = messages.value.invocations;
+    const { until, last } = period;
+    if (last && !until) return t.recent[last];
+    const since = startOf(period);
     if (since && until) return `${formatTime(since)} – ${formatTime(until)}`;
     return since ? t.since(formatTime(since)) : t.before(formatTime(until));
 }
@@ -72,13 +73,13 @@ const timeField = { type: "datetime-local", step: 1, min: "1971-01-01T00:00", ma
 
 function RangeDialog({ period, onClose }: { period: Period; onClose: () => void }) {
     const t = messages.value.invocations.range;
-    const [from, setFrom] = useState(toLocal(period.since));
+    const [from, setFrom] = useState(toLocal(startOf(period)));
     const [to, setTo] = useState(toLocal(period.until));
     const apply = async () => {
         const since = parseTime(from) ?? 0;
         const until = parseTime(to) ?? 0;
         if (until && until <= since) throw new Error(t.reversed);
-        setQuery(toParameters({ since, until }));
+        setQuery(toAddress({ since, until }));
     };
     return (
         <FormDialog title={t.title} action={t.apply} onClose={onClose} onSubmit={apply}>

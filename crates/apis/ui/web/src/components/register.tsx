@@ -1,10 +1,10 @@
 /** Registers a deployment: shows what would change before anything is stored. */
 import { useState } from "preact/hooks";
-import { useIsLimited } from "../data/cluster";
 import { type Registration, addressOf, canUseHttp1, register, useDeployments } from "../data/deployments";
 import { registeredName } from "../data/instances";
 import { runnerName } from "../data/runners";
 import { type Service, useServices } from "../data/services";
+import { isLimited, may } from "../data/session";
 import { getTraffic, hasAllTraffic, hasTraffic, shareOf, useTraffic } from "../data/traffic";
 import { messages } from "../i18n";
 import { Link, prefix } from "../lib/router";
@@ -18,7 +18,7 @@ import "./register.css";
 /** What a page shows as long as there is no service. */
 export function FirstService() {
     const t = messages.value.overview;
-    if (useIsLimited()) {
+    if (isLimited()) {
         return (
             <section class="card">
                 <Empty icon="services" title={t.noneCovered} text={t.hidden}>
@@ -26,6 +26,13 @@ export function FirstService() {
                         {messages.value.invocations.title}
                     </Link>
                 </Empty>
+            </section>
+        );
+    }
+    if (!may("deploy")) {
+        return (
+            <section class="card">
+                <Empty icon="services" title={t.noServices} />
             </section>
         );
     }

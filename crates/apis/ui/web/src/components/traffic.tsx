@@ -55,7 +55,13 @@ export function TrafficButton({
         });
     };
     return (
-        <Button icon={action === "promote" ? "deployments" : "restart"} look={look} busy={busy} onClick={onClick}>
+        <Button
+            needs="deploy"
+            icon={action === "promote" ? "deployments" : "restart"}
+            look={look}
+            busy={busy}
+            onClick={onClick}
+        >
             {t[action]}
         </Button>
     );
@@ -77,7 +83,9 @@ export function RampButton({ share }: { share: Share }) {
     };
     return (
         <>
-            <Button onClick={() => setOpen(true)}>{t.ramp}</Button>
+            <Button needs="deploy" onClick={() => setOpen(true)}>
+                {t.ramp}
+            </Button>
             {isOpen && (
                 <FormDialog
                     title={t.rampTitle(share.address)}

@@ -21,8 +21,8 @@ const orders = {
 export type Sort = keyof typeof orders;
 export const sorts = Object.keys(orders) as Sort[];
 
-export const isArranged = ({ handler, hidesNested, endedSince }: Selection, sort: Sort): boolean =>
-    Boolean(handler || endedSince) || hidesNested || sort !== "newest";
+export const isArranged = ({ handler, caller, hidesNested, endedSince }: Selection, sort: Sort): boolean =>
+    Boolean(handler || caller || endedSince) || hidesNested || sort !== "newest";
 
 export const maxRows = 500;
 const timeout = 30_000;
@@ -34,8 +34,15 @@ export function andCreatedIn(period: Partial<Period>): string {
     return start + end;
 }
 
+/** The target of a caller can have a key between its service and its handler. */
+function madeBy(caller: string): string {
+    const [service = "", handler] = caller.split("/");
+    const ofService = sql`invoked_by_service_name = ${service}`;
+    return handler ? ofService + sql` and ends_with(invoked_by_target, ${`/${handler}`})` : ofService;
+}
+
 function conditionOf(selection: Selection): string {
-    const { filter, service, handler, scope, deployment, hidesNested, endedSince } = selection;
+    const { filter, service, handler, scope, deployment, caller, hidesNested, endedSince } = selection;
     const statuses = statusesOf(filter);
     const conditions = [
         statuses && sql`status in (${statuses})`,
@@ -45,6 +52,7 @@ function conditionOf(selection: Selection): string {
         handler && sql`target_handler_name = ${handler}`,
         scope && sql`scope = ${scope}`,
         deployment && sql`coalesce(pinned_deployment_id, last_attempt_deployment_id) = ${deployment}`,
+        caller && madeBy(caller),
         hidesNested && "invoked_by_id is null",
         endedSince && sql`completed_at >= cast(${new Date(endedSince).toISOString()} as timestamp)`,
         endedSince && filter === "failed" && `not ${interruptedInSql}`,

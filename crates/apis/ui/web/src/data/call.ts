@@ -4,12 +4,13 @@
  * A call is sent first and then awaited by its id. So the invocation can be opened while it runs, and a lost
  * connection does not lose the result.
  */
-import { signal } from "@preact/signals";
 import type * as api from "../../../api";
-import { type Payload, fromBytes } from "../components/payload-data";
 import { ApiError, getJson, route } from "../lib/api";
 import { useResource } from "../lib/resource";
+import { authorization, token } from "../lib/session";
 import { quoted } from "../lib/shell";
+import { toHeader } from "../values/forms";
+import { type Payload, bytesOf, fromBytes } from "../values/payload";
 import type { Handler, Service } from "./services";
 
 /** The advertised address of the ingress, without a slash at its end. Null if the server advertises none. */
@@ -19,12 +20,6 @@ export function useIngress() {
         return endpoint?.replace(/\/+$/, "") ?? null;
     });
 }
-
-/**
- * The token for the ingress. The browser sends the one for the admin API only to that, and does not tell it to scripts.
- * Kept until the page is reloaded.
- */
-export const callToken = signal("");
 
 /** The ingress did not answer, or the browser did not allow the request. */
 export class IngressUnreachable extends Error {}
@@ -63,18 +58,24 @@ function headersOf({ handler, body, idempotencyKey }: Call): Record<string, stri
     return { ...(type && { "content-type": type }), ...(idempotencyKey && { "idempotency-key": idempotencyKey }) };
 }
 
-/** Starts a call. Returns the id of its invocation. */
-export async function start(ingress: string, call: Call): Promise<string> {
+export interface Started {
+    id: string;
+    /** False if the key of the workflow or the idempotency key was used before: `id` is then that earlier call. */
+    isNew: boolean;
+}
+
+export async function start(ingress: string, call: Call): Promise<Started> {
+    const headers = Object.entries(headersOf(call)).map(([name, value]) => [name, toHeader(value)] as const);
     const search = call.delay ? `?delay=${encodeURIComponent(call.delay)}` : "";
     const response = await ask(`${ingress}${pathOf(call, "send")}${search}`, {
         method: "POST",
-        headers: headersOf(call),
+        headers: Object.fromEntries(headers),
         body: call.body || undefined,
         signal: AbortSignal.timeout(30_000),
     });
     if (!response.ok) throw await toError(response);
-    const { invocationId: id } = (await response.json()) as { invocationId: string };
-    return id;
+    const { invocationId: id, status } = (await response.json()) as { invocationId: string; status: string };
+    return { id, isNew: status !== "PreviouslyAccepted" };
 }
 
 export type Answer = { payload: Payload } | { failure: string };
@@ -82,7 +83,7 @@ export type Answer = { payload: Payload } | { failure: string };
 /** Waits for the result of an invocation, however long it takes. */
 export async function awaitAnswer(ingress: string, id: string, signal: AbortSignal): Promise<Answer> {
     const response = await ask(`${ingress}/restate/attach/${encodeURIComponent(id)}`, { signal });
-    if (response.ok) return { payload: fromBytes(new Uint8Array(await response.arrayBuffer())) };
+    if (response.ok) return { payload: fromBytes(await bytesOf(response)) };
     const error = await toError(response);
     // What the handler decided is an answer. The ingress may do better the next time.
     if (error instanceof HandlerFailure) return { failure: error.message };
@@ -90,10 +91,9 @@ export async function awaitAnswer(ingress: string, id: string, signal: AbortSign
 }
 
 async function ask(url: string, options: RequestInit): Promise<Response> {
-    const token = callToken.value;
-    const headers = { ...options.headers, ...(token && { authorization: `Bearer ${token}` }) };
+    const headers = { ...options.headers, ...authorization() };
     try {
-        return await fetch(url, { ...options, headers, referrerPolicy: "no-referrer" });
+        return await fetch(url, { ...options, headers, cache: "no-store", referrerPolicy: "no-referrer" });
     } catch (error) {
         if (options.signal?.aborted) throw error;
         throw new IngressUnreachable(new URL(url).origin);
@@ -115,7 +115,7 @@ async function toError(response: Response): Promise<ApiError> {
 export function toCommand(ingress: string, call: Call): string {
     const flags = Object.entries(headersOf(call)).map(([name, value]) => ` -H ${quoted(`${name}: ${value}`)}`);
     // The shell replaces the variable, so that the token is not in the clipboard.
-    if (callToken.value) flags.push(' -H "authorization: Bearer $TOKEN"');
+    if (token.value !== null) flags.push(' -H "authorization: Bearer $TOKEN"');
     const body = call.body ? ` --data-binary ${quoted(call.body)}` : " -X POST";
     const path = call.delay ? `${pathOf(call, "send")}?delay=${encodeURIComponent(call.delay)}` : pathOf(call, "call");
     return `curl ${quoted(ingress + path)}${flags.join("")}${body}`;

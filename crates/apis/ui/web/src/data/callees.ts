@@ -1,10 +1,10 @@
 /** The invocations that a handler has called or sent, and what became of them. Start at [`useCallees`]. */
 import { rows, sql } from "../lib/api";
 import { useResource } from "../lib/resource";
-import { useIsLimited } from "./cluster";
 import { type Summary, isFinal, withBlockers } from "./invocations";
 import type { Step } from "./journal";
 import { findNewest } from "./search";
+import { isLimited } from "./session";
 
 export const isCall = ({ kind }: Step): boolean => kind === "Call" || kind === "OneWayCall";
 
@@ -33,15 +33,14 @@ export type Callee = Summary & { lacksPage?: boolean };
 
 /** The callees that are still stored, by their IDs, kept up to date until all have ended. */
 export function useCallees(caller: string, steps: Step[]) {
-    const isLimited = useIsLimited();
     const ids = steps.flatMap(({ callee }) => callee ?? []);
     const load = async (signal: AbortSignal) => {
         const found: Callee[] = await getCallees(ids, signal);
         const missing = ids.filter((id) => !found.some((callee) => callee.id === id));
-        if (isLimited) found.push(...(await searchCallees(missing, signal)));
+        if (isLimited()) found.push(...(await searchCallees(missing, signal)));
         return new Map(found.map((callee) => [callee.id, callee]));
     };
-    return useResource(ids.length > 0 ? `invocation:callees:${caller}:${isLimited}` : null, load, {
+    return useResource(ids.length > 0 ? `invocation:callees:${caller}:${isLimited()}` : null, load, {
         every: (found) => (found && [...found.values()].every(isFinal) ? 0 : 3000),
     });
 }

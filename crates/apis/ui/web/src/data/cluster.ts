@@ -1,7 +1,7 @@
 /** The cluster as its nodes report it. */
 import { effect } from "@preact/signals";
 import type * as api from "../../../api";
-import { getJson, isDenied, route } from "../lib/api";
+import { getJson, route } from "../lib/api";
 import { knownNodes } from "../lib/preferences";
 import { useResource } from "../lib/resource";
 
@@ -26,9 +26,6 @@ export function useRelease(): string {
     const load = (signal: AbortSignal) => getJson<api.VersionInformation>(route("version"), { signal });
     return useResource("release", load).data?.release ?? "";
 }
-
-/** Whether the token of the user covers only some services or scopes. */
-export const useIsLimited = (): boolean => isDenied(useCluster().error);
 
 export async function loadCluster(signal: AbortSignal, { withLoad = false } = {}): Promise<ClusterStats> {
     const url = route("api", "v1", "cluster", "stats") + (withLoad ? "?load=true" : "");

@@ -2,7 +2,7 @@
 import type * as api from "../../../api";
 import { getJson, nullOn, route, rows, send } from "../lib/api";
 import { parseTime } from "../lib/format";
-import { invalidate, useResource } from "../lib/resource";
+import { invalidate, useResource, whileCheap } from "../lib/resource";
 import type { Status } from "./invocations";
 import { runnerName } from "./runners";
 
@@ -106,7 +106,7 @@ export interface Remaining {
     oldest: string;
 }
 
-/** Counts by reading the invocations that have not completed. Never call this on a timer. */
+/** Counts by reading the invocations that have not completed. */
 export function countRemaining(signal?: AbortSignal): Promise<Remaining[]> {
     return rows<Remaining>(
         "select deployment, status, count(*) as count, min(created_at) as oldest from (select coalesce(pinned_deployment_id, last_attempt_deployment_id) as deployment, status, created_at from sys_invocation where status <> 'completed') where deployment is not null group by deployment, status",
@@ -115,5 +115,5 @@ export function countRemaining(signal?: AbortSignal): Promise<Remaining[]> {
 }
 
 export function useRemaining() {
-    return useResource("remaining", countRemaining);
+    return useResource("remaining", countRemaining, { every: whileCheap });
 }

@@ -1,5 +1,6 @@
 /** Completions, failures and durations: of a service by handler and deployment, or the sums of all services. */
 import type * as api from "../../../api";
+import { formatDuration } from "../lib/format";
 import type { Narrow } from "../lib/narrow";
 import { getJson, nullOn, route } from "../lib/api";
 import { useResource } from "../lib/resource";
@@ -93,6 +94,12 @@ export function sentByHandler(totals: Total[]): (Sent & { handler: string })[] {
         };
     });
     return rows.sort((a, b) => b.sent_bytes - a.sent_bytes);
+}
+
+/** The server knows the shortest and the longest duration, and estimates those between them. */
+export function formatQuantile(ms: number, { succeeded, failed, cancelled = 0 }: Counts): string {
+    const isExact = succeeded + failed + cancelled <= 2;
+    return isExact ? formatDuration(ms) : `≈ ${formatDuration(ms)}`;
 }
 
 export interface Point {

@@ -7,9 +7,8 @@
  */
 import { useEffect, useMemo, useState } from "preact/hooks";
 import { TimedOut } from "../lib/api";
-import { type Period, isBounded } from "../lib/period";
+import { type Period, isBounded, startOf } from "../lib/period";
 import { type Resource, beforeNextTry, pause, useResource } from "../lib/resource";
-import { useIsLimited } from "./cluster";
 import {
     type Action,
     type Count,
@@ -23,6 +22,7 @@ import {
 } from "./invocations";
 import { type Criteria, countMatches, findNewest } from "./search";
 import { useCounts } from "./services";
+import { isLimited } from "./session";
 
 export type Filter = "all" | "active" | "attention" | "failing" | "paused" | "scheduled" | "succeeded" | "failed";
 
@@ -46,6 +46,8 @@ export interface Selection extends Period {
     scope: string;
     /** Leaves out the invocations that a handler has called or sent. */
     hidesNested: boolean;
+    /** The handler that has made the calls, as `Service/handler`. */
+    caller: string;
     /** Selects what the figures count: calls that have ended since this time, and no cancellation as a failure. */
     endedSince: number;
 }
@@ -59,14 +61,21 @@ export function statusesOf(filter: Filter): Status[] | undefined {
 }
 
 /** The search for a selection. It lacks the conditions that only SQL has. */
-export function criteriaOf({ filter, hidesNested: _nested, endedSince: _ended, ...rest }: Selection): Criteria {
+export function criteriaOf({
+    filter,
+    hidesNested: _nested,
+    caller: _caller,
+    endedSince: _ended,
+    ...rest
+}: Selection): Criteria {
     return { ...rest, statuses: isByResult(filter) ? [filter] : statusesOf(filter) };
 }
 
 /** The part of a selection to which an action applies. Null if there is none. */
-export function criteriaFor({ filter, hidesNested, endedSince, ...rest }: Selection, action: Action): Criteria | null {
+export function criteriaFor(selection: Selection, action: Action): Criteria | null {
+    const { filter, hidesNested, caller, endedSince, ...rest } = selection;
     // The server would include the hidden ones.
-    if (hidesNested || endedSince) return null;
+    if (hidesNested || caller || endedSince) return null;
     // A repair also restarts callers, so its plan cannot be narrowed to the listed range of time.
     if (action === "repair") return filter === "failed" && !isBounded(rest) ? { ...rest, statuses: [filter] } : null;
     if (isByResult(filter)) return null;
@@ -106,7 +115,8 @@ const maxLoaded = 10_000;
 const searchLimit = 500;
 
 async function load(selection: Selection, seconds: number, signal: AbortSignal): Promise<Found> {
-    const { filter, name, deployment, incident, service, key, scope, since, until } = selection;
+    const { filter, name, deployment, incident, service, key, scope, until } = selection;
+    const since = startOf(selection);
     const listed = statusesOf(filter);
     if (isByResult(filter) || name || key || scope || deployment || incident || until) {
         const criteria = criteriaOf(selection);
@@ -198,7 +208,9 @@ const maxWait = 10_000;
 const interval = 500;
 let waited = 0;
 
-async function nextPage(part: Part, { service, since }: Selection, signal: AbortSignal): Promise<Part> {
+async function nextPage(part: Part, selection: Selection, signal: AbortSignal): Promise<Part> {
+    const { service } = selection;
+    const since = startOf(selection);
     for (;;) {
         try {
             const query = { service, status: part.status, before: part.next, limit: pageSize };
@@ -233,6 +245,8 @@ export interface InvocationList {
     rows: Summary[] | undefined;
     hasMore: boolean;
     hasGaps: boolean;
+    /** The rows are all that matched when they were read. */
+    isWhole: boolean;
     /** The list has ended before all counted rows, because the server remembers only the newest. */
     endsEarly: boolean;
     loadMore: () => void;
@@ -290,12 +304,16 @@ export function useInvocationList(selection: Selection, isWanted: boolean): Invo
         await loadUntil((found) => found.length > (rows?.length ?? 0));
     };
     const loadAll = () => loadUntil((found) => found.length >= maxLoaded);
+    const hasGaps = loaded.some((part) => part.hasGaps);
+    const endsEarly = loaded.some(({ rows, next, count = 0 }) => next === null && rows.length < count);
+    const lacksRows = behind !== null || hasGaps || endsEarly || data?.isPartial || data?.isSample;
     return {
         resource,
         rows: data && rows,
         hasMore: behind !== null,
-        hasGaps: loaded.some((part) => part.hasGaps),
-        endsEarly: loaded.some(({ rows, next, count = 0 }) => next === null && rows.length < count),
+        hasGaps,
+        isWhole: data?.complete === true && !lacksRows,
+        endsEarly,
         loadMore,
         loadAll,
         timedOut: error instanceof TimedOut && error.isChosen ? seconds : null,
@@ -319,8 +337,7 @@ export function useFilterCounts(
     const all = useCounts().data?.counts;
     const counts = Object.values(others).some(Boolean) ? null : all;
     // For a tenant, a search also finds nested calls, which the counts by status leave out.
-    const isLimited = useIsLimited();
-    const areFew = !isLimited && counts && countIn(counts, [undefined], "") <= maxCountedByResult;
+    const areFew = !isLimited() && counts && countIn(counts, [undefined], "") <= maxCountedByResult;
     const { data: failed } = useResource(
         areFew ? `failed:${service}` : null,
         async (signal) => (await countMatches({ service, statuses: ["failed"] }, signal)).count,

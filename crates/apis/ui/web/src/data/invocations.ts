@@ -8,6 +8,7 @@ import { getJson, nullOn, route, rows, send, sql } from "../lib/api";
 import { parseTime } from "../lib/format";
 import { invalidate, useResource } from "../lib/resource";
 import { useWatch } from "../lib/watch";
+import { membersOf } from "../values/json";
 
 export type Status =
     "pending" | "scheduled" | "ready" | "running" | "backing-off" | "suspended" | "paused" | "completed";
@@ -72,7 +73,7 @@ export interface Invocation extends Summary {
 
 /** Names and values. */
 export const labelsOf = ({ labels }: Invocation) =>
-    Object.entries(JSON.parse(labels ?? "{}") as Record<string, string>);
+    Array.from(membersOf(labels ?? "{}"), ([name, value]) => [name, JSON.parse(value) as string]);
 
 export const isFinal = (invocation: Summary) => invocation.status === "completed";
 

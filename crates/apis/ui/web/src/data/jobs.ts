@@ -219,18 +219,20 @@ export interface MoveOptions {
     dryRun: boolean;
     /** Also moves invocations that wait for an awakeable. */
     force: boolean;
+    /** Also moves those with a running attempt, whose step then runs again. */
+    interrupt: boolean;
     /** Resumes the paused ones after their move. */
     resume: boolean;
 }
 
 /** Moves the unfinished invocations of a deployment whose journals pass the check. */
-export function startMove(from: string, to: string, { dryRun, force, resume }: MoveOptions): Promise<void> {
+export function startMove(from: string, to: string, { dryRun, ...options }: MoveOptions): Promise<void> {
     const url = route("api", "v1", "deployments", to, "moves");
     return run<Match>(moveFrom(from), {
         kind: dryRun ? "dry-run" : "move",
         find: (signal) => matchesOf([{ deployment: from, statuses: ["unfinished"] }], signal),
         batchSize: replayBatch,
-        perform: (batch) => replay(url, batch, { dry_run: dryRun, force, resume }),
+        perform: (batch) => replay(url, batch, { dry_run: dryRun, ...options }),
     });
 }
 

@@ -4,11 +4,11 @@
  * A command and the notification of its result are two entries with a common completion id: their
  * times are the begin and the end of one [`Step`]. Start at [`toSteps`].
  */
-import { nullOn, route, rows, send, sql } from "../lib/api";
+import { nullOn, route, rows, sql } from "../lib/api";
 import { parseTime } from "../lib/format";
 import { failureBeforeRestart } from "../lib/legacy";
 import { useResource } from "../lib/resource";
-import { type Payload, fromBytes, readHead } from "../components/payload-data";
+import { type Payload, fromBytes, readPayload } from "../values/payload";
 import { type Summary, shownStatus } from "./invocations";
 
 export interface Entry {
@@ -293,13 +293,13 @@ export async function loadPayload(
 ): Promise<Payload> {
     const href = route("api", "v1", "invocations", id, "journal", step.index, part);
     // A failure has no bytes.
-    const response =
+    const payload =
         step.failed && part === "output"
             ? null
-            : await send(href, { signal }).catch(
+            : await readPayload(href, signal).catch(
                   nullOn("unknown-route", "not-implemented", "invocation-not-found", "payload-not-found"),
               );
-    if (response) return readHead(response, href);
+    if (payload) return payload;
     const index = part === "output" ? (step.resultIndex ?? step.index) : step.index;
     const [row] = await rows<{ entry_json: string }>(
         sql`select entry_json from sys_journal where id = ${id} and index = ${index} and raw_length < ${maxFallbackBytes}`,

@@ -98,11 +98,14 @@ export interface RuleDraft {
     disabled: boolean;
 }
 
-/** Writes a rule unless another user changed it since `before`. Without `before`, it must not exist. */
-export async function saveRule(draft: RuleDraft, before: Rule | null) {
+/**
+ * Writes a rule unless another user changed it since `before`. Without `before`, it must not exist.
+ * `force` stores a rule for a subject that the server does not know.
+ */
+export async function saveRule(draft: RuleDraft, before: Rule | null, { force = false } = {}) {
     const precondition = before ? { type: "matches", version: before.version } : { type: "does_not_exist" };
     const rule = { pattern: draft.pattern, ...changesOf(draft, before), precondition };
-    await getJson(route("limits", "rules"), { method: "PATCH", body: [rule] });
+    await getJson(route("limits", "rules") + (force ? "?force=true" : ""), { method: "PATCH", body: [rule] });
 }
 
 /**

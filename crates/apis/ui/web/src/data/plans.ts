@@ -20,6 +20,8 @@ export interface Plan {
     action: Action;
     /** In the order in which they have to be sent. */
     ids: string[];
+    /** How many invocations match the filter. */
+    matches: number;
     restarts: number;
     /** The finished ones first, then the most frequent. */
     steps: PlannedStep[];
@@ -51,6 +53,7 @@ export async function loadPlan(
     const plan: Plan = {
         action,
         ids: [],
+        matches: 0,
         restarts: 0,
         steps: [],
         kept: [],
@@ -64,7 +67,6 @@ export async function loadPlan(
         incidents: new Map(),
     };
     const ranks = new Map<string, number>();
-    let matches = 0;
     let after: string | null = null;
     do {
         const page: Page = await getPage(action, criteria, after, signal);
@@ -92,17 +94,20 @@ export async function loadPlan(
         plan.keepsState ||= page.keeps_state;
         plan.withoutKey += page.without_key ?? 0;
         if (page.expires_at) plan.expiresAt = Math.min(plan.expiresAt, Date.parse(page.expires_at));
-        matches += page.matches;
-        onProgress?.(matches);
+        plan.matches += page.matches;
+        onProgress?.(plan.matches);
         after = page.next;
     } while (after !== null);
-    const ids = [...ranks].sort((a, b) => a[1] - b[1]).map(([id]) => id);
-    const isListed = await listedBy(criteria, signal);
-    return {
-        ...plan,
-        ids: ids.filter(isListed),
-        abandoned: plan.abandoned.filter(({ id, behind }) => isListed(behind ?? id)),
-    };
+    plan.ids = [...ranks].sort((a, b) => a[1] - b[1]).map(([id]) => id);
+    const listed = await listedBy(criteria, signal);
+    return listed ? { ...limitedTo(plan, listed), matches: listed.size } : plan;
+}
+
+/** The part of a plan that changes only these invocations. */
+export function limitedTo(plan: Plan, listed: ReadonlySet<string>): Plan {
+    const ids = plan.ids.filter((id) => listed.has(id));
+    const abandoned = plan.abandoned.filter(({ id, behind }) => listed.has(behind ?? id));
+    return { ...plan, ids, abandoned };
 }
 
 /** The facts, if a caller of this failed invocation may have undone its work. A restart would then deliver it unpaid. */
@@ -155,10 +160,10 @@ function getPage(action: Action, criteria: Planned, after: string | null, signal
 }
 
 /** An action must not reach beyond the list, but a plan has only one status, and older servers ignore its period. */
-async function listedBy(criteria: Criteria, signal: AbortSignal): Promise<(id: string) => boolean> {
-    if (!isBounded(criteria) && (criteria.statuses?.length ?? 0) <= 1) return () => true;
+async function listedBy(criteria: Criteria, signal: AbortSignal): Promise<Set<string> | null> {
+    if (!isBounded(criteria) && (criteria.statuses?.length ?? 0) <= 1) return null;
     const listed = new Set<string>();
     for await (const page of pagesOf(await countMatches(criteria, signal), signal))
         for (const { id } of page) listed.add(id);
-    return (id) => listed.has(id);
+    return listed;
 }

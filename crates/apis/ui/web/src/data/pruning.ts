@@ -1,7 +1,7 @@
-/** What needs each deployment, and the removal of those that nothing needs. Each request reads many rows. */
+/** What needs each deployment, and the removal of those that nothing needs. */
 import type * as api from "../../../api";
 import { getJson, nullOn, route } from "../lib/api";
-import { invalidate, useResource } from "../lib/resource";
+import { invalidate, useResource, whileCheap } from "../lib/resource";
 
 export type NeededBy = api.NeededBy;
 export type PrunePlan = api.PrunePlan;
@@ -10,11 +10,12 @@ const timeout = 90_000;
 
 /** The needs by deployment. An entry is missing if the token covers only a part of it, or the server is older. */
 export function useNeeds() {
-    return useResource("needs", async (signal) => {
+    const load = async (signal: AbortSignal) => {
         const url = route("api", "v1", "deployments", "needs");
         const listed = await getJson<api.ListNeedsResponse>(url, { signal, timeout }).catch(nullOn("unknown-route"));
         return new Map(listed?.deployments.map(({ id, needed_by }) => [id, needed_by]));
-    });
+    };
+    return useResource("needs", load, { every: whileCheap });
 }
 
 /** Whether work will run on the deployment because the current one lacks its handler. */

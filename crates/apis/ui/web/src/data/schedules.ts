@@ -2,6 +2,7 @@
 import type * as api from "../../../api";
 import { getJson, nullOn, route, rows, send, sql } from "../lib/api";
 import { invalidate, useResource } from "../lib/resource";
+import { membersOf } from "../values/json";
 import { type Summary, getInvocations, isFinal, newestFirst } from "./invocations";
 
 export type RunStatus = Run["status"];
@@ -12,6 +13,8 @@ export type Schedule = api.ScheduleResponse;
 
 export interface ScheduleDetails {
     schedule: Schedule;
+    /** The JSON of the input, as it is stored. */
+    input: string | undefined;
     /** The next times, also of a paused schedule. */
     times: string[];
 }
@@ -31,9 +34,16 @@ export function useSchedules() {
 export function useSchedule(name: string) {
     const load = (signal: AbortSignal): Promise<ScheduleDetails | null> =>
         Promise.all([
-            getJson<Schedule>(route("schedules", name), { signal }),
+            send(route("schedules", name), { signal }).then((response) => response.text()),
             getJson<api.ScheduleTimesResponse>(route("schedules", name, "times"), { signal }),
-        ]).then(([schedule, { times }]) => ({ schedule, times }), nullOn("schedule-not-found"));
+        ]).then(
+            ([json, { times }]) => ({
+                schedule: JSON.parse(json) as Schedule,
+                input: membersOf(json).get("payload"),
+                times,
+            }),
+            nullOn("schedule-not-found"),
+        );
     return useResource(`schedule:${name}`, load, { every: 3000 });
 }
 

@@ -2,7 +2,7 @@
 import type * as api from "../../../api";
 import type { Narrow } from "../lib/narrow";
 import { type RequestOptions, getJson, route } from "../lib/api";
-import { type Period, isBounded, isWithin, toParameters } from "../lib/period";
+import { type Period, isBounded, isWithin, startOf, toParameters } from "../lib/period";
 import { persistently } from "../lib/resource";
 import { type Status, createdAt, newestFirst, withDetails } from "./invocations";
 
@@ -48,11 +48,11 @@ function ask(criteria: Criteria, more: More, options: RequestOptions) {
 }
 
 /** Older servers ignore the parameters for the time, key, scope and incident. */
-const fits = ({ key, scope, incident, since, until }: Criteria, row: Match) =>
+const fits = ({ key, scope, incident, ...period }: Criteria, row: Match) =>
     (!key || row.key === key) &&
     (!scope || row.scope === scope) &&
     (!incident || row.incident === incident) &&
-    isWithin({ since, until }, createdAt(row));
+    isWithin(period, createdAt(row));
 
 export interface Newest {
     rows: Match[];
@@ -72,7 +72,7 @@ export async function findNewest(criteria: Criteria, limit: number, options: Req
     const found = new Map(answers.flatMap((answer) => answer.invocations).map((row) => [row.id, row]));
     const rows = [...found.values()].filter((row) => fits(criteria, row)).sort(newestFirst);
     const hasOlder = ({ invocations, count }: Answer) =>
-        invocations.length < (count ?? 0) && invocations.every((row) => createdAt(row) >= (criteria.since ?? 0));
+        invocations.length < (count ?? 0) && invocations.every((row) => createdAt(row) >= startOf(criteria));
     const complete = answers.every((answer) => answer.complete);
     return {
         rows: await withDetails(rows.slice(0, limit), options.signal),

@@ -2,15 +2,9 @@
 import { ApiError, TimedOut, route, rows, send } from "../lib/api";
 import { parseQueryError } from "../lib/legacy";
 import { RowSplitter } from "../lib/row-splitter";
+import { type Table, tableOf } from "../values/table";
 
-export type Value = string | number | boolean | null | object | undefined;
-export type Row = Record<string, Value>;
-
-export interface Result {
-    columns: string[];
-    rows: Row[];
-    /** The rows as the server wrote them. */
-    json: string[];
+export interface Result extends Table {
     /** Whether there are more rows than these. */
     more: boolean;
     /** Why the rows are incomplete. */
@@ -28,7 +22,7 @@ export async function runSql(query: string, signal: AbortSignal): Promise<Result
     const stop = new AbortController();
     const response = await send(route("query"), {
         method: "POST",
-        body: { query },
+        body: { query, all_columns: true },
         signal: AbortSignal.any([signal, stop.signal]),
         timeout,
     });
@@ -46,40 +40,12 @@ export async function runSql(query: string, signal: AbortSignal): Promise<Result
         throw error;
     }
     if (!isWhole) stop.abort();
-    const json = splitter.rows.slice(0, maxRows);
-    const parsed = json.map((text) => JSON.parse(text, keepDigits) as Row);
     return {
-        columns: columnsOf(parsed),
-        rows: parsed,
-        json,
+        ...tableOf(splitter.rows.slice(0, maxRows)),
         more: splitter.rows.length > maxRows,
         error: isWhole ? splitter.error() : null,
         duration: performance.now() - start,
     };
-}
-
-/** Numbers beyond 2^53, such as partition keys, stay exact as text. */
-function keepDigits(_key: string, value: unknown, context?: { source?: string }): unknown {
-    return Number.isInteger(value) && !Number.isSafeInteger(value) ? (context?.source ?? value) : value;
-}
-
-/** The columns in their order. Rows leave out columns that are null. */
-export function columnsOf(rows: Row[]): string[] {
-    const columns: string[] = [];
-    const known = new Set<string>();
-    for (const row of rows) {
-        let after = 0;
-        for (const name of Object.keys(row)) {
-            if (known.has(name)) {
-                after = columns.indexOf(name) + 1;
-                continue;
-            }
-            known.add(name);
-            columns.splice(after, 0, name);
-            after += 1;
-        }
-    }
-    return columns;
 }
 
 export interface TableInfo {

@@ -6,10 +6,10 @@
  */
 import type * as api from "../../../api";
 import type { Narrow } from "../lib/narrow";
-import { type Payload, readHead } from "../components/payload-data";
 import { getJson, hasCode, nullOn, route, rows, send, sql } from "../lib/api";
 import { pause, useResource } from "../lib/resource";
 import type { Query } from "../lib/router";
+import { type Payload, bytesOf, readPayload } from "../values/payload";
 import { type Invocation, getInvocations } from "./invocations";
 
 /** The same key names a different object in each scope. */
@@ -92,9 +92,8 @@ const valueUrl = (place: Place, name: string, parameters?: Record<string, string
     route("api", "v1", "state", place.service, place.key, name) + searchOf(place, parameters);
 
 /** The beginning of a value, to show it. */
-export async function loadValue(place: Place, name: string, signal: AbortSignal): Promise<Payload> {
-    const url = valueUrl(place, name);
-    return readHead(await send(url, { signal }), url);
+export function loadValue(place: Place, name: string, signal: AbortSignal): Promise<Payload> {
+    return readPayload(valueUrl(place, name), signal);
 }
 
 export interface Queue {
@@ -218,7 +217,7 @@ export async function getValue(place: Place, name: string, method: "GET" | "HEAD
     if (!response) return absent;
     // A proxy that compresses the response marks the tag as weak.
     const version = response.headers.get("etag")?.replace(/^W\/|"/g, "") ?? "";
-    return { bytes: new Uint8Array(await response.arrayBuffer()), version };
+    return { bytes: await bytesOf(response), version };
 }
 
 export interface Change {

@@ -3,22 +3,23 @@ import { Badge, type Tone } from "../components/basics";
 import { type ClusterStats, useCluster } from "../data/cluster";
 import { messages } from "../i18n";
 import { isDenied } from "../lib/api";
-import { silentSince } from "../lib/connection";
+import type { Freshness } from "../lib/resource";
 import { Link } from "../lib/router";
 
 export type Health = "well" | "degraded" | "critical" | "unknown";
 
 export const healthTones: Record<Health, Tone> = { well: "green", degraded: "amber", critical: "red", unknown: "grey" };
 
-export function healthOf(stats: ClusterStats | undefined): Health {
-    if (!stats) return "unknown";
+/** A status that is not current says nothing about the health. */
+export function healthOf(stats: ClusterStats | undefined, freshness: Freshness): Health {
+    if (!stats || freshness !== "current") return "unknown";
     return stats.status === "healthy" ? "well" : stats.status;
 }
 
 export function ClusterState() {
-    const { data, error } = useCluster();
+    const { data, error, freshness } = useCluster();
     if (isDenied(error)) return null;
-    const health = silentSince.value === null ? healthOf(data) : "unknown";
+    const health = healthOf(data, freshness);
     const t = messages.value.cluster;
     const word = t.states[health];
     return (

@@ -4,8 +4,9 @@ import { Input } from "../components/fields";
 import { Icon, type IconName } from "../components/icon";
 import { shownStatus } from "../data/invocations";
 import { findNewest } from "../data/search";
-import { useServices } from "../data/services";
+import { type Service, useServices } from "../data/services";
 import { messages } from "../i18n";
+import { findId, pageOf } from "../lib/ids";
 import { recent } from "../lib/preferences";
 import { useResource } from "../lib/resource";
 import { navigate, to } from "../lib/router";
@@ -18,7 +19,7 @@ interface Choice {
 }
 
 /** What a text may stand for, the most likely first. */
-function choicesFor(input: string, services: string[] | undefined, matches: Choice[]): Choice[] {
+function choicesFor(input: string, services: Service[], matches: Choice[]): Choice[] {
     const t = messages.value.find;
     const text = input.trim();
     if (!text) {
@@ -29,35 +30,39 @@ function choicesFor(input: string, services: string[] | undefined, matches: Choi
             href: to(["invocations", id]),
         }));
     }
-    const invocation = /inv_\w+/.exec(text)?.[0];
-    if (invocation)
-        return [
-            { icon: "invocations", text: invocation, hint: t.openInvocation, href: to(["invocations", invocation]) },
-        ];
-    const deployment = /dp_\w+/.exec(text)?.[0];
-    if (deployment)
-        return [
-            { icon: "deployments", text: deployment, hint: t.openDeployment, href: to(["deployments", deployment]) },
-        ];
+    const search: Choice = { icon: "search", text, hint: t.byName, href: to(["invocations"], { q: text }) };
+    const guesses = guessesFor(text, services);
+    // A key can look like anything else. The search also finds the calls of an object by its path.
+    const isName = matches.some((match) => !match.text.startsWith(`${text}/`));
+    return isName ? [search, ...matches, ...guesses] : [...guesses, search, ...matches];
+}
+
+/** The invocation, deployment, object or services that a text may name. */
+function guessesFor(text: string, services: Service[]): Choice[] {
+    const t = messages.value.find;
+    const id = findId(text);
+    const page = id && pageOf(id);
+    if (page) {
+        const hint = page === "invocations" ? t.openInvocation : t.openDeployment;
+        return [{ icon: page, text: id, hint, href: to([page, id]) }];
+    }
     const slash = text.indexOf("/");
     const service = slash < 0 ? text : text.slice(0, slash);
     const key = slash < 0 ? "" : text.slice(slash + 1);
-    if (key && (services?.includes(service) ?? true)) {
+    if (key && services.some(({ name, ty }) => name === service && ty !== "Service")) {
         return [
             { icon: "state", text, hint: t.openState, href: to(["state", service, key]) },
             { icon: "invocations", text, hint: t.byService, href: to(["invocations"], { service, key }) },
-            ...matches,
         ];
     }
-    const named = (services ?? [])
+    return services
+        .map(({ name }) => name)
         .filter((name) => name.toLowerCase().includes(text.replace(/\/$/, "").toLowerCase()))
         .slice(0, 4)
         .flatMap((name): Choice[] => [
             { icon: "invocations", text: name, hint: t.byService, href: to(["invocations"], { service: name }) },
             { icon: "services", text: name, hint: t.openService, href: to(["services", name]) },
         ]);
-    // Matches arrive later, and come last so that Enter does not depend on their timing.
-    return [...named, { icon: "search", text, hint: t.byName, href: to(["invocations"], { q: text }) }, ...matches];
 }
 
 const shownMatches = 5;
@@ -65,17 +70,10 @@ const shownMatches = 5;
 const typingPause = 200;
 
 /** The newest invocations that have a text as their key, idempotency key or label. */
-function useMatches(text: string): Choice[] {
-    const [name, setName] = useState("");
-    useEffect(() => {
-        const timer = setTimeout(() => setName(/(inv|dp)_\w/.test(text) ? "" : text), typingPause);
-        return () => clearTimeout(timer);
-    }, [text]);
-    // The list of all matches shows errors.
-    const { data } = useResource(name && name === text ? `matches:${name}` : null, (signal) =>
-        findNewest({ name }, shownMatches, { signal, timeout: 3000 }),
-    );
-    return (data?.rows ?? []).map((row) => ({
+async function findMatches(name: string, signal?: AbortSignal): Promise<Choice[]> {
+    if (name === "" || pageOf(name)) return [];
+    const { rows } = await findNewest({ name }, shownMatches, { signal, timeout: 3000 });
+    return rows.map((row) => ({
         icon: "invocations",
         text: row.scope ? `${row.target} (${row.scope})` : row.target,
         hint: messages.value.status[shownStatus(row)],
@@ -83,26 +81,48 @@ function useMatches(text: string): Choice[] {
     }));
 }
 
+/** Undefined until they are known. The list of all matches shows errors. */
+function useMatches(text: string): Choice[] | undefined {
+    const [name, setName] = useState("");
+    useEffect(() => {
+        const timer = setTimeout(() => setName(text), typingPause);
+        return () => clearTimeout(timer);
+    }, [text]);
+    return useResource(name === text ? `matches:${name}` : null, (signal) => findMatches(name, signal)).data;
+}
+
 export function FindBox() {
     const [text, setText] = useState("");
     const [open, setOpen] = useState(false);
-    const [at, setAt] = useState(0);
+    // The address of the choice to which the user has moved. Matches can arrive above it.
+    const [chosen, setChosen] = useState<string | null>(null);
     const input = useRef<HTMLInputElement>(null);
-    const services = useServices().data?.map((service) => service.name);
+    const services = useServices().data ?? [];
     const matches = useMatches(open ? text.trim() : "");
     const t = messages.value.find;
-    const choices = open ? choicesFor(text, services, matches) : [];
-    const selected = Math.min(at, choices.length - 1);
+    const choices = open ? choicesFor(text, services, matches ?? []) : [];
+    const selected = Math.max(
+        choices.findIndex(({ href }) => href === chosen),
+        0,
+    );
+    const move = (by: number) => setChosen(choices[selected + by]?.href ?? chosen);
     const choose = (choice: Choice | undefined) => {
         if (!choice) return;
         setText("");
+        setChosen(null);
         setOpen(false);
         input.current?.blur();
         navigate(choice.href);
     };
+    /** Waits for the matches, so that the result does not depend on their timing. */
+    const chooseLikeliest = async () => {
+        const found = matches ?? (await findMatches(text.trim()).catch(() => []));
+        choose(choicesFor(text, services, found)[0]);
+    };
     const onKeyDown = (event: KeyboardEvent) => {
-        if (event.key === "ArrowDown") setAt(Math.min(selected + 1, choices.length - 1));
-        else if (event.key === "ArrowUp") setAt(Math.max(selected - 1, 0));
+        if (event.key === "ArrowDown") move(1);
+        else if (event.key === "ArrowUp") move(-1);
+        else if (event.key === "Enter" && chosen === null) chooseLikeliest();
         else if (event.key === "Enter") choose(choices[selected]);
         else if (event.key === "Escape") input.current?.blur();
         else return;
@@ -125,7 +145,7 @@ export function FindBox() {
                 value={text}
                 onValue={(value) => {
                     setText(value);
-                    setAt(0);
+                    setChosen(null);
                 }}
                 onFocus={() => setOpen(true)}
                 onBlur={() => setOpen(false)}
@@ -139,7 +159,7 @@ export function FindBox() {
                         id={`found-${index}`}
                         choice={choice}
                         isSelected={index === selected}
-                        onPoint={() => setAt(index)}
+                        onPoint={() => setChosen(choice.href)}
                         onChoose={() => choose(choice)}
                     />
                 ))}
@@ -163,7 +183,7 @@ function Option({ id, choice, isSelected, onPoint, onChoose }: OptionProps) {
         onChoose();
     };
     return (
-        <div id={id} role="option" aria-selected={isSelected} onPointerDown={press} onPointerEnter={onPoint}>
+        <div id={id} role="option" aria-selected={isSelected} onPointerDown={press} onPointerMove={onPoint}>
             <Icon name={choice.icon} />
             <span class="truncate">{choice.text}</span>
             <span class="hint">{choice.hint}</span>

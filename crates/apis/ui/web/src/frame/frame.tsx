@@ -3,16 +3,16 @@ import { useEffect, useErrorBoundary, useState } from "preact/hooks";
 import { Button, Empty, Note } from "../components/basics";
 import { Dialog, Dialogs } from "../components/dialog";
 import { Icon } from "../components/icon";
-import { Menu } from "../components/menu";
 import { nameOfThisNode, useRelease } from "../data/cluster";
 import { messages } from "../i18n";
 import { silentSince } from "../lib/connection";
 import { formatTime } from "../lib/format";
-import { type Language, type Theme, knownNodes, language, theme } from "../lib/preferences";
+import { knownNodes } from "../lib/preferences";
 import { Link, externalUrl, navigate, prefix, segments, to } from "../lib/router";
 import { findPage, navigation } from "../pages";
 import { ClusterState } from "./cluster-state";
 import { FindBox } from "./find-box";
+import { Account, LanguageMenu, ThemeMenu } from "./menus";
 
 export function Frame() {
     const t = messages.value;
@@ -37,6 +37,7 @@ export function Frame() {
                         <ClusterState />
                         <LanguageMenu />
                         <ThemeMenu />
+                        <Account />
                     </header>
                     <ConnectionBar />
                     <main id="content" class="page" tabIndex={-1} style={{ outline: "none" }}>
@@ -144,32 +145,6 @@ function Logo() {
             />
         </svg>
     );
-}
-
-function LanguageMenu() {
-    const names: Record<Language, string> = { en: "English", zh: "中文" };
-    const items = (Object.keys(names) as Language[]).map((value) => ({
-        label: names[value],
-        checked: language.value === value,
-        onSelect: () => {
-            language.value = value;
-        },
-    }));
-    return <Menu label={messages.value.frame.language} icon="language" items={items} />;
-}
-
-function ThemeMenu() {
-    const t = messages.value.frame;
-    const icons = { system: "system", light: "sun", dark: "moon" } as const;
-    const items = (Object.keys(icons) as Theme[]).map((value) => ({
-        label: t.themes[value],
-        icon: icons[value],
-        checked: theme.value === value,
-        onSelect: () => {
-            theme.value = value;
-        },
-    }));
-    return <Menu label={t.theme} icon={icons[theme.value]} items={items} />;
 }
 
 /** Says since when the node does not respond, and links to the same page on the others. */

@@ -7,6 +7,7 @@ import { enInstances } from "./instances";
 import { enKafka } from "./kafka";
 import { enPlans } from "./plans";
 import { enQuestions } from "./questions";
+import { enSession } from "./session";
 import { enStreams } from "./streams";
 import { enVersions } from "./versions";
 import { enFigures, enJobs, enRepair, enTraffic } from "./releases";
@@ -29,6 +30,8 @@ export const en = {
         all: "All",
         more: "More actions",
         typeToConfirm: (text: string) => `Type ${text} to confirm`,
+        asOf: (time: string) => `As of ${time}.`,
+        notCopied: "Not copied. Try again",
     },
     errors: {
         timedOut: (seconds: number) => `The request timed out after ${seconds} s.`,
@@ -246,6 +249,7 @@ export const en = {
         deleteText: "Waiting invocations start as soon as no other rule holds them back.",
         deleted: (pattern: string) => `Deleted rule ${pattern}`,
         of: (some: string, all: string) => `${some} of ${all}`,
+        force: "Save this pattern anyway",
     },
     kafka: enKafka,
     schedules: enSchedules,
@@ -265,6 +269,7 @@ export const en = {
     figures: enFigures,
     repair: enRepair,
     sql: enSql,
+    session: enSession,
     status: {
         pending: "Pending",
         scheduled: "Scheduled",
@@ -317,6 +322,8 @@ export const en = {
         found: (services: number, handlers: number) =>
             `Found ${plural(services, "service")} with ${plural(handlers, "handler")}`,
         registered: (services: string) => `Registered ${services}`,
+        noServices: "No service is registered yet",
+        lastStatus: (time: string) => `The last one is from ${time}.`,
     },
     /** A service, its handlers and their calls. */
     service: {
@@ -347,7 +354,6 @@ export const en = {
         noIngress: "The server does not advertise an ingress. Use the curl command with the address of your ingress.",
         ingressUnreachable: (address: string) =>
             `This browser cannot reach the ingress at ${address}. Check \`ingress.advertised-address\`, or use the curl command.`,
-        token: "Token for the ingress",
         tokenRequired: "The ingress requires a valid token with the role `caller`.",
         invalidField: (field: string) => `Enter a valid value for ${field}.`,
         invalidJson: (reason: string) => `The input is not valid JSON: ${reason}`,
@@ -385,6 +391,9 @@ export const en = {
         save: "Save changes",
         discard: "Discard",
         saved: "Settings saved",
+        usedKey: "Nothing has started, because this key was used before. This is the earlier call, with its own input.",
+        beyondForm:
+            "The form cannot hold all of this JSON, such as a null or a field that the schema lacks. Edit it as JSON.",
     },
     registration: {
         title: "Register deployment",
@@ -441,6 +450,7 @@ export const en = {
         removeUsedText:
             "If you remove it anyway, invocations that started here cannot continue, and services without another deployment are removed. This cannot be undone.",
         removed: "Deployment removed",
+        nothingRan: "Nothing ran here at the last count.",
     },
     invocations: {
         title: "Invocations",
@@ -468,8 +478,7 @@ export const en = {
         service: "Service",
         allServices: "All services",
         anyTime: "Any time",
-        lastHour: "Last hour",
-        lastDay: "Last 24 hours",
+        recent: { "1h": "Last hour", "24h": "Last 24 hours" },
         since: (time: string) => `Since ${time}`,
         before: (time: string) => `Before ${time}`,
         range: {
@@ -519,6 +528,10 @@ export const en = {
         clearSelection: "Clear selection",
         done: (count: number) => `Done for ${plural(count, "invocation")}`,
         failedTitle: (count: number) => `${plural(count, "invocation")} could not be changed`,
+        incident: "Incident",
+        caller: "Caller",
+        anyCaller: "Any caller",
+        calledBy: (handler: string) => `Called by ${handler}`,
     },
     invocation: {
         unknown: "Invocation not found",

@@ -101,6 +101,10 @@ export const zhTraffic: typeof enTraffic = {
 };
 
 export const enJobs = {
+    filters: (filters: string) => `Filter: ${filters}`,
+    unshownStay: (count: number) => `${n(count)} more match now. The page has not shown them, so they stay unchanged.`,
+    unshownChange: (shown: number, all: number) =>
+        `The page shows ${n(shown)}, but ${n(all)} match now. This covers all of them.`,
     check: "Replay check",
     checkText: "Replays the stored journals of its services against this deployment. No step is executed.",
     checkLimits:
@@ -126,6 +130,7 @@ export const enJobs = {
     dryRun: "Dry run: only show which would move",
     resume: "Resume paused invocations after their move",
     force: "Also move those that wait for an awakeable. The new code must create the same awakeables.",
+    interrupt: "Also move those that are running. Their current step is interrupted, and runs again.",
     names: {
         check: "Check",
         move: "Move",
@@ -178,6 +183,9 @@ export const enJobs = {
 };
 
 export const zhJobs: typeof enJobs = {
+    filters: (filters) => `筛选条件：${filters}`,
+    unshownStay: (count) => `现在另有 ${n(count)} 个调用符合条件。页面未显示它们，因此不会更改。`,
+    unshownChange: (shown, all) => `页面显示了 ${n(shown)} 个，但现在有 ${n(all)} 个符合条件。此操作涵盖全部。`,
     check: "重放检查",
     checkText: "在此部署上重放其服务已保存的执行记录，不会执行任何步骤。",
     checkLimits: "检查无法发现步骤内部的改动、休眠时长的变化和新插入的 Awakeable，而且步骤之外的代码会实际运行。",
@@ -201,6 +209,7 @@ export const zhJobs: typeof enJobs = {
     dryRun: "试运行：只显示哪些调用可以迁移",
     resume: "迁移后恢复已暂停的调用",
     force: "同时迁移正在等待 Awakeable 的调用。新代码必须创建相同的 Awakeable。",
+    interrupt: "同时迁移正在运行的调用。其当前步骤会被中断并重新执行。",
     names: {
         check: "检查",
         move: "迁移",

@@ -1,5 +1,6 @@
 /** Texts of the page for SQL. */
 export const enSql = {
+    formulas: "CSV puts an apostrophe before texts that a spreadsheet would run as a formula. JSON has them unchanged.",
     title: "SQL",
     query: "Query",
     run: "Run",
@@ -33,6 +34,7 @@ export const enSql = {
 };
 
 export const zhSql: typeof enSql = {
+    formulas: "电子表格会把某些文本当作公式执行，因此 CSV 会在这些文本前加上单引号。JSON 保持原样。",
     title: "SQL",
     query: "查询",
     run: "运行",

@@ -41,7 +41,13 @@ export const enState = {
     keepCurrent: "Keep the current value",
     overwrite: "Overwrite with your value",
     notJson: "This is not valid JSON. Handlers may fail to read it.",
-    binary: "This value is binary and cannot be edited as text.",
+    forms: {
+        json: "Indented for editing. It is saved without spaces between its parts, as it was.",
+        text: "It is saved exactly as you see it.",
+        escaped:
+            "This value has bytes that a text field cannot hold, so they are written as `\\r`, `\\x08` or `\\ufeff`. Write a backslash as `\\\\`.",
+    },
+    invalidEscape: (escape: string) => `${escape} is not a valid escape. Write a backslash as \\\\.`,
     valueTooLarge: (limit: string) => `Values over ${limit} cannot be edited here. Use \`abide state set\`.`,
     keys: "Keys",
     keysTitle: (service: string) => `State of ${service}`,
@@ -57,12 +63,19 @@ export const enState = {
 
 export const enPayload = {
     empty: "empty",
-    kinds: { json: "JSON", text: "Text", binary: "Binary", empty: "" },
+    forms: { json: "JSON", text: "Text", escaped: "Text with escapes", binary: "Binary" },
+    explained: {
+        json: "Indented for reading. A copy has the original spaces.",
+        text: "Shown as it is stored.",
+        escaped: "A backslash and invisible characters are written as escapes. A copy has the original characters.",
+        binary: "Shown as hexadecimal digits.",
+    },
+    copyDigits: "Copy as hex",
     large: "more than 64 kB",
     wrap: "Wrap",
     noWrap: "No wrap",
     download: "Download",
-    cut: (shown: string) => `Showing the first ${shown}. Download the file to see all of it.`,
+    cut: (shown: string) => `Showing the first ${shown}. A copy or a download has all of it.`,
 };
 
 export const zhState: typeof enState = {
@@ -105,7 +118,12 @@ export const zhState: typeof enState = {
     keepCurrent: "保留当前值",
     overwrite: "用您的值覆盖",
     notJson: "这不是有效的 JSON，处理器可能无法读取。",
-    binary: "此值为二进制数据，无法作为文本编辑。",
+    forms: {
+        json: "为便于编辑已缩进。保存时会像原值一样去掉各部分之间的空白。",
+        text: "将按你看到的原样保存。",
+        escaped: "此值含有文本框无法容纳的字节，因此写作 `\\r`、`\\x08` 或 `\\ufeff`。反斜杠请写作 `\\\\`。",
+    },
+    invalidEscape: (escape) => `${escape} 不是有效的转义。反斜杠请写作 \\\\。`,
     valueTooLarge: (limit) => `超过 ${limit} 的值无法在此编辑，请使用 \`abide state set\`。`,
     keys: "键",
     keysTitle: (service) => `${service} 的状态数据`,
@@ -121,10 +139,17 @@ export const zhState: typeof enState = {
 
 export const zhPayload: typeof enPayload = {
     empty: "空",
-    kinds: { json: "JSON", text: "文本", binary: "二进制", empty: "" },
+    forms: { json: "JSON", text: "文本", escaped: "带转义的文本", binary: "二进制" },
+    explained: {
+        json: "为便于阅读已缩进。复制的内容保留原有空白。",
+        text: "按存储的原样显示。",
+        escaped: "反斜杠和不可见字符以转义形式显示。复制的内容保留原有字符。",
+        binary: "以十六进制显示。",
+    },
+    copyDigits: "复制十六进制",
     large: "超过 64 kB",
     wrap: "自动换行",
     noWrap: "不换行",
     download: "下载",
-    cut: (shown) => `仅显示前 ${shown}，下载文件可查看全部内容。`,
+    cut: (shown) => `仅显示前 ${shown}。复制或下载可获得完整内容。`,
 };

@@ -8,6 +8,7 @@ import { zhInstances } from "./instances";
 import { zhKafka } from "./kafka";
 import { zhPlans } from "./plans";
 import { zhQuestions } from "./questions";
+import { zhSession } from "./session";
 import { zhStreams } from "./streams";
 import { zhVersions } from "./versions";
 import { zhProblems } from "./problems";
@@ -31,6 +32,8 @@ export const zh: Messages = {
         all: "全部",
         more: "更多操作",
         typeToConfirm: (text) => `输入 ${text} 以确认`,
+        asOf: (time) => `数据截至 ${time}。`,
+        notCopied: "未能复制，请重试",
     },
     errors: {
         timedOut: (seconds) => `请求在 ${seconds} 秒后超时。`,
@@ -245,6 +248,7 @@ export const zh: Messages = {
         deleteText: "如果没有其他规则限制，等待中的调用会立即开始。",
         deleted: (pattern) => `已删除规则 ${pattern}`,
         of: (some, all) => `${some}/${all}`,
+        force: "仍然保存此模式",
     },
     kafka: zhKafka,
     schedules: zhSchedules,
@@ -264,6 +268,7 @@ export const zh: Messages = {
     figures: zhFigures,
     repair: zhRepair,
     sql: zhSql,
+    session: zhSession,
     status: {
         pending: "排队中",
         scheduled: "已计划",
@@ -309,6 +314,8 @@ export const zh: Messages = {
         orCommand: "或在终端中运行：",
         found: (services, handlers) => `发现 ${number(services)} 个服务，共 ${number(handlers)} 个处理器`,
         registered: (services) => `已注册 ${services}`,
+        noServices: "尚未注册任何服务",
+        lastStatus: (time) => `上一次获取状态是在 ${time}。`,
     },
     service: {
         unknown: "找不到该服务",
@@ -338,7 +345,6 @@ export const zh: Messages = {
         noIngress: "服务器没有公布入口地址。请使用 curl 命令，并填入您的入口地址。",
         ingressUnreachable: (address) =>
             `浏览器无法访问入口 ${address}。请检查 \`ingress.advertised-address\`，或使用 curl 命令。`,
-        token: "入口的访问令牌",
         tokenRequired: "入口要求提供具有 `caller` 角色的有效访问令牌。",
         invalidField: (field) => `请为 ${field} 输入有效的值。`,
         invalidJson: (reason) => `输入不是有效的 JSON：${reason}`,
@@ -376,6 +382,8 @@ export const zh: Messages = {
         save: "保存更改",
         discard: "放弃",
         saved: "设置已保存",
+        usedKey: "此键已被使用过，因此没有启动新的调用。这里显示的是之前的调用，其输入也是之前的。",
+        beyondForm: "表单无法完整容纳此 JSON，例如 null 或模式中没有的字段。请以 JSON 方式编辑。",
     },
     registration: {
         title: "注册部署",
@@ -428,6 +436,7 @@ export const zh: Messages = {
         removeText: "只有不再接收新调用且没有未结束的调用时，才会移除该部署。端点本身不会停止。",
         removeUsedText: "如果仍然移除，在此启动的调用将无法继续，没有其他部署的服务也会被移除。此操作无法撤销。",
         removed: "部署已移除",
+        nothingRan: "上次统计时这里没有运行中的调用。",
     },
     invocations: {
         title: "调用",
@@ -455,8 +464,7 @@ export const zh: Messages = {
         service: "服务",
         allServices: "所有服务",
         anyTime: "任何时间",
-        lastHour: "最近 1 小时",
-        lastDay: "最近 24 小时",
+        recent: { "1h": "最近 1 小时", "24h": "最近 24 小时" },
         since: (time) => `自 ${time} 起`,
         before: (time) => `${time} 之前`,
         range: {
@@ -503,6 +511,10 @@ export const zh: Messages = {
         clearSelection: "清除选择",
         done: (count) => `已处理 ${number(count)} 个调用`,
         failedTitle: (count) => `${number(count)} 个调用未能更改`,
+        incident: "故障",
+        caller: "调用方",
+        anyCaller: "任意调用方",
+        calledBy: (handler) => `由 ${handler} 调用`,
     },
     invocation: {
         unknown: "找不到该调用",

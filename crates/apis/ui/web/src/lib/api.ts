@@ -8,6 +8,7 @@ import { signal } from "@preact/signals";
 import { responded, unresponsive } from "./connection";
 import { type ErrorCode, canMean } from "./legacy";
 import { prefix } from "./router";
+import { authorization, endSession } from "./session";
 
 /** The server responded with an error. */
 export class ApiError extends Error {
@@ -48,6 +49,8 @@ export interface RequestOptions {
     signal?: AbortSignal;
     /** Milliseconds. */
     timeout?: number;
+    /** A token to try, in place of the user's. */
+    token?: string;
 }
 
 /** The URL of an API route. Parts are encoded, so names may contain slashes. */
@@ -55,8 +58,8 @@ export function route(...parts: (string | number)[]): string {
     return `${prefix}/${parts.map((part) => encodeURIComponent(part)).join("/")}`;
 }
 
-/** What the last change of deployments has done besides what was asked for, such as dropping a setting. */
-export const deploymentWarnings = signal<string[]>([]);
+/** What the last change has done besides what was asked for, such as dropping a setting. */
+export const serverWarnings = signal<string[]>([]);
 
 const defaultTimeout = 10_000;
 
@@ -70,7 +73,7 @@ export async function send(url: string, options: RequestOptions = {}): Promise<R
         timeout = defaultTimeout,
     } = options;
     const limit = AbortSignal.timeout(timeout);
-    const headers: Record<string, string> = { accept: "application/json" };
+    const headers: Record<string, string> = { accept: "application/json", ...authorization(options.token) };
     if (body !== undefined) headers["content-type"] = "application/json";
     if (text !== undefined) headers["content-type"] = contentType;
     let response: Response;
@@ -78,6 +81,8 @@ export async function send(url: string, options: RequestOptions = {}): Promise<R
         response = await fetch(url, {
             method,
             headers,
+            // The cache of the browser would outlast the session.
+            cache: "no-store",
             body: body === undefined ? (text as BodyInit | undefined) : JSON.stringify(body),
             signal: signal ? AbortSignal.any([signal, limit]) : limit,
         });
@@ -93,11 +98,10 @@ export async function send(url: string, options: RequestOptions = {}): Promise<R
         throw new NoResponse(`status ${response.status}`);
     }
     responded();
+    if (response.status === 401 && options.token === undefined) endSession("refused");
     if (!response.ok) throw await toError(response);
-    const warnings =
-        /\/deployments(?!.*\/(moves|replays))/.test(url) &&
-        response.headers.get("warning")?.match(/(?<=299 - ")[^"]+/g);
-    if (warnings) deploymentWarnings.value = warnings;
+    const warnings = method !== "GET" && response.headers.get("warning")?.match(/(?<=299 - ")[^"]+/g);
+    if (warnings) serverWarnings.value = warnings;
     return response;
 }
 

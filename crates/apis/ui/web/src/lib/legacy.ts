@@ -18,6 +18,7 @@ const statuses = {
     "schedule-not-found": 404,
     "service-not-found": 404,
     "version-conflict": 409,
+    "unknown-subject": 409,
     "deployment-has-handler": 409,
     "deployment-has-invocations": 409,
     "deployment-has-traffic": 409,

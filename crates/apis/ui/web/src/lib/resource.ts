@@ -7,17 +7,34 @@
 import { type Signal, signal } from "@preact/signals";
 import { useCallback, useEffect, useMemo } from "preact/hooks";
 import { ApiError, NoResponse, TimedOut, isTemporary } from "./api";
+import { silentSince } from "./connection";
+
+/**
+ * Whether data is true now. Only a `current` figure may be shown without its age. `late` data is meant to be refreshed,
+ * but its last request has failed or is overdue. A `snapshot` is not refreshed.
+ */
+export type Freshness = "current" | "late" | "snapshot";
 
 export interface State<T> {
     data: T | undefined;
     /** When `data` was loaded. */
     at: number;
+    freshness: Freshness;
     error: Error | null;
+    /** Whether a request is in progress that was not started by the timer. */
     loading: boolean;
 }
 
-/** Milliseconds between the end of one request and the next; 0 loads once. */
-type Interval<T> = number | ((data: T | undefined) => number);
+/** Milliseconds between the end of one request and the next; 0 loads once. `took` is the duration of the last one. */
+type Interval<T> = number | ((data: T | undefined, took: number) => number);
+
+/** The interval for a request whose cost grows with the data. It is repeated only while that is cheap. */
+export const whileCheap = (_data: unknown, took: number): number => (took < 500 ? Math.max(3000, 20 * took) : 0);
+
+/** Milliseconds after which a refresh is overdue. */
+const patience = 5000;
+
+const initial: State<never> = { data: undefined, at: 0, freshness: "snapshot", error: null, loading: false };
 
 interface Entry<T> {
     state: Signal<State<T>>;
@@ -25,7 +42,8 @@ interface Entry<T> {
     load: (signal: AbortSignal) => Promise<T>;
     every: Interval<T>;
     running: AbortController | null;
-    timer: ReturnType<typeof setTimeout> | undefined;
+    timer?: ReturnType<typeof setTimeout>;
+    expiry?: ReturnType<typeof setTimeout>;
 }
 
 const maxEntries = 60;
@@ -34,8 +52,8 @@ const entries = new Map<string, Entry<unknown>>();
 function entryOf<T>(key: string, load: Entry<T>["load"]): Entry<T> {
     let entry = entries.get(key) as Entry<T> | undefined;
     if (!entry) {
-        const state = signal<State<T>>({ data: undefined, at: 0, error: null, loading: true });
-        entry = { state, users: 0, load, every: 0, running: null, timer: undefined };
+        const state = signal<State<T>>({ ...initial, loading: true });
+        entry = { state, users: 0, load, every: 0, running: null };
     }
     // The most recently used one is last.
     entries.delete(key);
@@ -80,37 +98,49 @@ export async function persistently<T>(request: () => Promise<T>, signal: AbortSi
 
 export const pause = (milliseconds: number) => new Promise((resolve) => setTimeout(resolve, milliseconds));
 
-async function run<T>(entry: Entry<T>) {
+async function run<T>(entry: Entry<T>, { isRefresh = false } = {}) {
     clearTimeout(entry.timer);
     entry.running?.abort();
     const controller = new AbortController();
     entry.running = controller;
     const { state } = entry;
-    state.value = { ...state.peek(), loading: true };
+    if (!isRefresh) state.value = { ...state.peek(), loading: true };
+    const start = Date.now();
+    const intervalFor = (data: T | undefined) =>
+        typeof entry.every === "number" ? entry.every : entry.every(data, Date.now() - start);
     let asked: number | null = null;
     let isDenied = false;
     try {
         const data = await entry.load(controller.signal);
         if (controller.signal.aborted) return;
-        state.value = { data, at: Date.now(), error: null, loading: false };
+        show(entry, data, intervalFor(data));
     } catch (error) {
         if (controller.signal.aborted) return;
-        state.value = { ...state.peek(), error: error as Error, loading: false };
+        state.value = { ...state.peek(), freshness: "late", error: error as Error, loading: false };
         asked = retryAfter(error as Error);
         // The server records each refusal.
         isDenied = error instanceof ApiError && error.status === 403;
     }
     entry.running = null;
-    const interval = typeof entry.every === "number" ? entry.every : entry.every(state.peek().data);
+    const interval = intervalFor(state.peek().data);
     const wait = asked === null ? interval : Math.max(asked, interval, 1000);
     if (wait > 0 && entry.users > 0 && !isDenied) entry.timer = setTimeout(() => refresh(entry), wait);
+}
+
+function show<T>(entry: Entry<T>, data: T, interval: number) {
+    const { state } = entry;
+    const freshness = interval > 0 ? "current" : "snapshot";
+    state.value = { data, at: Date.now(), freshness, error: null, loading: false };
+    clearTimeout(entry.expiry);
+    if (freshness === "snapshot") return;
+    entry.expiry = setTimeout(() => (state.value = { ...state.peek(), freshness: "late" }), interval + patience);
 }
 
 function refresh<T>(entry: Entry<T>) {
     if (document.hidden) {
         document.addEventListener("visibilitychange", () => entry.users > 0 && refresh(entry), { once: true });
     } else {
-        run(entry);
+        run(entry, { isRefresh: true });
     }
 }
 
@@ -151,12 +181,12 @@ export function useResource<T>(
             entry.running = null;
         };
     }, [entry]);
-    const idle: State<T> = { data: undefined, at: 0, error: null, loading: false };
-    const state = entry ? entry.state.value : idle;
+    const state: State<T> = entry ? entry.state.value : initial;
+    const freshness = silentSince.value === null ? state.freshness : "late";
     const reload = useCallback(() => {
         if (entry) run(entry);
     }, [entry]);
-    return { ...state, reload };
+    return { ...state, freshness, reload };
 }
 
 /** Loads what is shown under a key again, after a change. */

@@ -6,11 +6,27 @@
  */
 import { computed, signal } from "@preact/signals";
 import type { AnchorHTMLAttributes, ComponentChildren } from "preact";
+import { sessionStart } from "./preferences";
 
 /** The part before `/ui`, such as `` or `/abide`. */
 export const prefix = /^(.*?)\/ui(?:\/|$)/.exec(location.pathname)?.[1] ?? "";
 
-const address = signal(location.pathname + location.search);
+interface Visit {
+    session: number;
+    scroll?: number;
+}
+
+const visit = (scroll?: number): Visit => ({ session: sessionStart.value, scroll });
+
+/** An address from an earlier session can contain keys of another user, so it is replaced. */
+function currentAddress(): string {
+    const visited = history.state as Visit | null;
+    if (visited === null) history.replaceState(visit(), "");
+    else if (visited.session !== sessionStart.value) history.replaceState(visit(), "", `${prefix}/ui/overview`);
+    return location.pathname + location.search;
+}
+
+const address = signal(currentAddress());
 
 /** Decoded segments after `/ui/`. A segment that is not valid UTF-8 stays as it is. */
 export const segments = computed(() => {
@@ -45,11 +61,11 @@ export function navigate(href: string, { replace = false } = {}) {
     if (replace) {
         history.replaceState(history.state, "", href);
     } else {
-        history.replaceState({ scroll: scrollY }, "");
-        history.pushState(null, "", href);
+        history.replaceState(visit(scrollY), "");
+        history.pushState(visit(), "", href);
         scrollTo(0, 0);
     }
-    address.value = location.pathname + location.search;
+    address.value = currentAddress();
 }
 
 /** Changes query parameters of the current view without a new entry in the history. */
@@ -60,8 +76,8 @@ export function setQuery(changes: Query) {
 
 history.scrollRestoration = "manual";
 addEventListener("popstate", () => {
-    address.value = location.pathname + location.search;
-    const scroll = (history.state as { scroll?: number } | null)?.scroll ?? 0;
+    address.value = currentAddress();
+    const scroll = (history.state as Visit | null)?.scroll ?? 0;
     // After the view has drawn what it still knows.
     requestAnimationFrame(() => requestAnimationFrame(() => scrollTo(0, scroll)));
 });

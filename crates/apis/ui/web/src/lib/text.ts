@@ -8,7 +8,7 @@ import { Fragment, type VNode, options } from "preact";
 import { useEffect } from "preact/hooks";
 
 /** Controls, marks of direction, and spaces without a width. Joiners remain, because emoji and some scripts need them. */
-const invisible = /[\p{Cc}\p{Bidi_Control}\u200b\u2028\u2029\u2060\ufeff]/gu;
+export const invisible = /[\p{Cc}\p{Bidi_Control}\u200b\u2028\u2029\u2060\ufeff]/gu;
 const whitespace: Record<string, string> = { "\n": "\\n", "\r": "\\r", "\t": "\\t" };
 
 const maxName = 120;
@@ -17,7 +17,7 @@ const maxText = 1000;
 /** Their text is a name, or a few words with a name. */
 const namingElements = ["h1", "h2", "a"];
 
-const codeOf = (character: string) => `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`;
+export const codeOf = (character: string): string => `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`;
 
 /** Cuts out the middle of a long text. Keys often differ only at their end. */
 export function shorten(text: string, max = maxName): string {

@@ -113,14 +113,17 @@ export class Cluster {
 
     read = (file) => readFileSync(`${this.folder}/.cluster/${file}`, "utf8");
 
-    async createToken(name, grant) {
+    createToken = (name, grant) => this.changeTokens("create", name, "--grant", grant);
+    revokeToken = (name) => this.changeTokens("revoke", name, "--yes");
+
+    async changeTokens(...change) {
         const connection = [
             "--certificates",
             ".cluster/certificates",
             "--address",
             `http://127.0.0.1:${this.nodes[0].port}`,
         ];
-        const words = [...connection, "access", "token", "create", name, "--grant", grant];
+        const words = [...connection, "access", "token", ...change];
         return (await promisify(execFile)(`${this.programs}/abidectl`, words, { cwd: this.folder })).stdout.trim();
     }
 

@@ -46,12 +46,9 @@ scenario("a token that covers one service shows this service on all pages", asyn
     await t.test("a cluster of one node says what replication would give", () =>
         admin.getByText("With three nodes, every record is on two disks").waitFor(),
     );
-    await t.test("a token is asked for if the ingress requires one", async () => {
+    await t.test("the same token calls a handler", async () => {
         await go(admin, "services/payments?handler=charge");
         await admin.getByRole("textbox", { name: "Input" }).fill(`"order-2"`);
-        await button(admin, "Call handler").click();
-        await admin.getByText("requires a valid token").waitFor();
-        await admin.getByLabel("Token for the ingress").fill(secure.token);
         await button(admin, "Call handler").click();
         await admin.getByRole("region", { name: "Response" }).getByText("receipt").waitFor();
     });

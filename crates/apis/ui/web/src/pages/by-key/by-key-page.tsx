@@ -253,6 +253,7 @@ function List<Row extends ScopedKey>({ label, found, columns, linkTo }: ListProp
                             found.covered === null && (
                                 <Empty
                                     icon="search"
+                                    isFiltered
                                     title={query.value.size > 0 ? t.byKey.none : t.invocations.empty.all}
                                 />
                             )

@@ -1,4 +1,5 @@
 /** The cluster live: load, nodes, partitions with their replicas, and what happened. */
+import { Age } from "../../components/age";
 import { Badge, Command, Note, Prose } from "../../components/basics";
 import { Loaded } from "../../components/loaded";
 import type { ClusterStats, Member, Problem } from "../../data/cluster";
@@ -7,6 +8,7 @@ import { type LiveCluster, useLiveCluster } from "../../data/rates";
 import { healthOf, healthTones } from "../../frame/cluster-state";
 import { messages } from "../../i18n";
 import { formatBytes } from "../../lib/format";
+import type { Resource } from "../../lib/resource";
 import { History } from "./history";
 import { Nodes } from "./nodes";
 import { Partitions } from "./partitions";
@@ -21,7 +23,7 @@ export function ClusterPage() {
             <header class="page-header">
                 <div>
                     <h1>{cluster.data?.stats.cluster_name ?? messages.value.frame.pages.cluster}</h1>
-                    {cluster.data && <Summary stats={cluster.data.stats} />}
+                    {cluster.data && <Summary stats={cluster.data.stats} cluster={cluster} />}
                 </div>
                 <Tabs />
             </header>
@@ -32,9 +34,17 @@ export function ClusterPage() {
     );
 }
 
-function Summary({ stats }: { stats: ClusterStats }) {
+function Summary({ stats, cluster }: { stats: ClusterStats; cluster: Resource<LiveCluster> }) {
     const t = messages.value;
-    const health = healthOf(stats);
+    const health = healthOf(stats, cluster.freshness);
+    if (health === "unknown") {
+        return (
+            <div class="row wrap status-line">
+                <Badge>{t.cluster.states.unknown}</Badge>
+                <Age of={cluster} />
+            </div>
+        );
+    }
     const nodes = t.overview.of(stats.nodes_alive, stats.nodes_total);
     const partitions = t.overview.of(stats.partitions_active, stats.partitions_total);
     return (
@@ -68,7 +78,7 @@ function Content({ live, onChange }: { live: LiveCluster; onChange: () => void }
             {stats.problems.map((problem) => (
                 <ProblemNote key={problem.code + problem.subjects.join()} problem={problem} members={stats.members} />
             ))}
-            <Balancing moves={stats.moves} />
+            {stats.status !== "critical" && <Balancing moves={stats.moves} />}
             {stats.members.length === 1 && <OneNode stats={stats} />}
             <Rates samples={live.samples} />
             <Nodes live={live} onChange={onChange} />
@@ -94,7 +104,7 @@ function ProblemNote({ problem, members }: { problem: Problem; members: Member[]
     );
 }
 
-/** The progress of growing and shrinking. */
+/** The progress of growing and shrinking. In a critical cluster, the moves that wait cannot begin. */
 function Balancing({ moves }: { moves: ClusterStats["moves"] }) {
     const t = messages.value.operate;
     if (!moves) return null;

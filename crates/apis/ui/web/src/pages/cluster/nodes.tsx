@@ -6,6 +6,7 @@ import { type Member, isSilent } from "../../data/cluster";
 import { withNames } from "../../data/problems";
 import { type NodeChange, changeNode } from "../../data/placement";
 import type { LiveCluster } from "../../data/rates";
+import { may } from "../../data/session";
 import { messages } from "../../i18n";
 import { formatBytes, formatDuration, formatNumber } from "../../lib/format";
 import { formatRate } from "./rates";
@@ -89,7 +90,7 @@ function nodeColumns({ stats, rates }: LiveCluster, onChange: () => void): Colum
         number(t.uptime, "72px", ({ uptime_ms }) => (uptime_ms === null ? null : formatDuration(uptime_ms))),
     ];
     // The data of a single node cannot move.
-    if (stats.members.length > 1) {
+    if (stats.members.length > 1 && may("operate")) {
         columns.push({
             title: t.change,
             width: "84px",

@@ -67,7 +67,7 @@ function Pinned({ partition, nameOf }: { partition: number; nameOf: (node: strin
     return (
         <div class="row wrap pinned">
             {t.pinned(nameOf(node))}
-            <Button look="small" busy={busy} onClick={unpin}>
+            <Button needs="operate" look="small" busy={busy} onClick={unpin}>
                 {t.unpin}
             </Button>
         </div>
@@ -179,7 +179,7 @@ function MoveButton({ partition, replica, onChange }: MoveProps) {
         }
     };
     return (
-        <Button look="small" onClick={ask}>
+        <Button needs="operate" look="small" onClick={ask}>
             {t.makeLeader}
         </Button>
     );

@@ -12,6 +12,7 @@ import { registeredName } from "../../data/instances";
 import { isFallback, useNeeds } from "../../data/pruning";
 import { runnerName } from "../../data/runners";
 import { type Service, useServices } from "../../data/services";
+import { may } from "../../data/session";
 import {
     type Share,
     type Traffic,
@@ -60,7 +61,7 @@ function Details({ deployment }: { deployment: Deployment }) {
     const { data: traffic } = useTraffic();
     const share = shareOf(traffic, deployment.id);
     // Invocations may have started since an earlier count.
-    const counted = needs.loading || needs.error ? undefined : needs.data?.get(deployment.id);
+    const counted = needs.loading || needs.freshness !== "current" ? undefined : needs.data?.get(deployment.id);
     const use = useOf(share, counted);
     useEffect(() => {
         if (share) countAgain();
@@ -105,7 +106,7 @@ function Details({ deployment }: { deployment: Deployment }) {
                 isDrained={use === "drained"}
                 targets={traffic && share ? alternativesTo(share, traffic) : []}
             />
-            {share && <CheckCard share={share} />}
+            {share && may("deploy") && <CheckCard share={share} />}
             <Services deployment={deployment} share={share} current={services} />
         </div>
     );
@@ -165,7 +166,7 @@ function Remove({ deployment }: { deployment: Deployment }) {
         }
     };
     return (
-        <Button icon="trash" look="danger" onClick={onClick}>
+        <Button needs="deploy" icon="trash" look="danger" onClick={onClick}>
             {t.remove}
         </Button>
     );
@@ -231,7 +232,8 @@ function Services({ deployment, share, current }: ServicesProps) {
             cell: (pair) => {
                 const service = latest(pair);
                 if (!service) return <span class="muted">–</span>;
-                if (service.deployment_id === deployment.id) return t.deployments.here;
+                const percent = share?.services.find(({ name }) => name === pair.name)?.percent ?? 0;
+                if (service.deployment_id === deployment.id || percent > 0) return t.deployments.here;
                 return <DeploymentLink id={service.deployment_id} />;
             },
         },

@@ -13,9 +13,15 @@ export function MoveDialog({ from, targets, onClose }: { from: string; targets: 
     const dryRun = useSignal(false);
     const resume = useSignal(true);
     const force = useSignal(false);
+    const interrupt = useSignal(false);
     // The page shows the progress.
     const start = async () =>
-        void startMove(from, to, { dryRun: dryRun.value, resume: resume.value, force: force.value });
+        void startMove(from, to, {
+            dryRun: dryRun.value,
+            resume: resume.value,
+            force: force.value,
+            interrupt: interrupt.value,
+        });
     return (
         <FormDialog
             title={t.moveTitle}
@@ -38,6 +44,7 @@ export function MoveDialog({ from, targets, onClose }: { from: string; targets: 
             <div>
                 <Option label={t.dryRun} value={dryRun} />
                 <Option label={t.resume} value={resume} />
+                <Option label={t.interrupt} value={interrupt} />
                 <Option label={t.force} value={force} />
             </div>
         </FormDialog>

@@ -1,14 +1,16 @@
 /** What still runs on a deployment, and the way to other ones. */
 import { useEffect, useState } from "preact/hooks";
+import { Age } from "../../components/age";
 import { Button, Note, Time } from "../../components/basics";
 import { Icon } from "../../components/icon";
 import { JobProgress } from "../../components/job";
 import { describeError } from "../../components/loaded";
 import type { Remaining } from "../../data/deployments";
 import { isActive, moveFrom } from "../../data/jobs";
+import { isLimited } from "../../data/session";
 import type { Share } from "../../data/traffic";
 import { messages } from "../../i18n";
-import { formatNumber, formatTime, parseTime } from "../../lib/format";
+import { formatNumber, parseTime } from "../../lib/format";
 import type { Resource } from "../../lib/resource";
 import { Link } from "../../lib/router";
 import { MoveDialog } from "./move-dialog";
@@ -32,26 +34,20 @@ export function RemainingCard({ deployment, remaining, isDrained, targets }: Rem
     useEffect(() => {
         if (move && !isMoving) remaining.reload();
     }, [isMoving ? null : move]);
+    const nothingNow = isDrained ? t.canBeRemoved : t.nothingRuns;
+    const nothing = remaining.freshness === "current" ? nothingNow : t.nothingRan;
     return (
         <section class="card" aria-label={t.unfinished}>
             <header class="wrap">
                 <h2>{t.unfinished}</h2>
-                <span class="muted">{remaining.data && t.counted(formatTime(remaining.at))}</span>
                 <span class="push" />
-                <Button
-                    look="quiet small"
-                    icon="refresh"
-                    label={t.countAgain}
-                    disabled={remaining.loading}
-                    onClick={remaining.reload}
-                />
                 {total > 0 && (
                     <Link class="button small" to={["invocations"]} query={{ deployment }}>
                         {messages.value.invocations.title}
                     </Link>
                 )}
                 {targets.length > 0 && total > 0 && (
-                    <Button look="small" disabled={isMoving} onClick={() => setAsking(true)}>
+                    <Button look="small" needs="operate" disabled={isMoving} onClick={() => setAsking(true)}>
                         {messages.value.jobs.move}
                     </Button>
                 )}
@@ -62,10 +58,12 @@ export function RemainingCard({ deployment, remaining, isDrained, targets }: Rem
                 {rows?.length === 0 && (
                     <div class="row muted">
                         <Icon name="check" />
-                        {isDrained ? t.canBeRemoved : t.nothingRuns}
+                        {nothing}
                     </div>
                 )}
                 {rows && rows.length > 0 && <Counts rows={rows} />}
+                {isLimited() && <span class="muted">{messages.value.session.onlyCovered}</span>}
+                <Age of={remaining} text={t.counted} />
                 {move && <JobProgress job={move} />}
             </div>
             {isAsking && <MoveDialog from={deployment} targets={targets} onClose={() => setAsking(false)} />}

@@ -1,17 +1,18 @@
 /** All deployments, the newest first, with what still needs each one. */
 import { useEffect } from "preact/hooks";
+import { Age } from "../../components/age";
 import { Button, Time } from "../../components/basics";
 import { DeploymentName } from "../../components/deployment-name";
 import { Loaded, describeError } from "../../components/loaded";
 import { FirstService, RegisterForm } from "../../components/register";
 import { type Column, Table } from "../../components/table";
 import { Percent, Ramps } from "../../components/traffic";
-import { useIsLimited } from "../../data/cluster";
 import { type Deployment, useDeployments } from "../../data/deployments";
 import { useNeeds } from "../../data/pruning";
+import { may } from "../../data/session";
 import { shareOf, useTraffic } from "../../data/traffic";
 import { messages } from "../../i18n";
-import { formatCount, formatTime, parseTime } from "../../lib/format";
+import { formatCount, parseTime } from "../../lib/format";
 import { navigate, query, setQuery, to } from "../../lib/router";
 import { PruneButton } from "./prune";
 import { UseBadge, describeNeeds, useOf } from "./status";
@@ -20,10 +21,9 @@ import { Tabs } from "./tabs";
 export function DeploymentsPage() {
     const t = messages.value;
     const deployments = useDeployments();
-    const isLimited = useIsLimited();
     // Either `1` or the address to register.
     const registering = query.value.get("register");
-    const isRegistering = registering !== null;
+    const isRegistering = registering !== null && may("deploy");
     return (
         <>
             <header class="page-header">
@@ -31,9 +31,9 @@ export function DeploymentsPage() {
                     <h1>{t.frame.pages.deployments}</h1>
                 </div>
                 <Tabs />
-                {deployments.data && deployments.data.length > 1 && !isLimited && <PruneButton />}
+                {deployments.data && deployments.data.length > 1 && <PruneButton />}
                 {deployments.data && deployments.data.length > 0 && !isRegistering && (
-                    <Button look="primary" onClick={() => setQuery({ register: "1" })}>
+                    <Button needs="deploy" look="primary" onClick={() => setQuery({ register: "1" })}>
                         {t.registration.title}
                     </Button>
                 )}
@@ -88,7 +88,10 @@ function List({ rows }: { rows: Deployment[] | undefined }) {
             narrow: "96px",
             cell: ({ id }) => (
                 <UseBadge
-                    use={useOf(shareOf(traffic, id), needs.loading || needs.error ? undefined : needs.data?.get(id))}
+                    use={useOf(
+                        shareOf(traffic, id),
+                        needs.loading || needs.freshness === "late" ? undefined : needs.data?.get(id),
+                    )}
                 />
             ),
         },
@@ -129,16 +132,8 @@ function List({ rows }: { rows: Deployment[] | undefined }) {
                     linkTo={({ id }) => ({ to: ["deployments", id] })}
                 />
             </section>
-            <div class="row muted counted">
-                {needs.error
-                    ? t.deployments.notCounted(describeError(needs.error))
-                    : needs.data && t.deployments.counted(formatTime(needs.at))}
-                {!needs.loading && (
-                    <Button look="quiet small" icon="refresh" onClick={needs.reload}>
-                        {t.deployments.countAgain}
-                    </Button>
-                )}
-            </div>
+            {needs.error && <span class="muted">{t.deployments.notCounted(describeError(needs.error))}</span>}
+            <Age of={needs} text={t.deployments.counted} />
         </div>
     );
 }

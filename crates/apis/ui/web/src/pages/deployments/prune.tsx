@@ -25,7 +25,7 @@ export function PruneButton() {
         toast(t.removed(removed.length, count));
     };
     return (
-        <Button icon="trash" busy={busy} onClick={() => attempt(askAndPrune)}>
+        <Button needs="deploy" icon="trash" busy={busy} onClick={() => attempt(askAndPrune)}>
             {t.prune}
         </Button>
     );

@@ -1,20 +1,19 @@
 /** All names under which instances are registered. */
-import { Badge, Button, Empty, Time } from "../../components/basics";
+import { Age } from "../../components/age";
+import { Badge, Empty, Time } from "../../components/basics";
 import { Loaded } from "../../components/loaded";
 import { type Column, Table } from "../../components/table";
-import { useCluster } from "../../data/cluster";
 import { useDeployments } from "../../data/deployments";
 import { type Name, useNames, withDeployments } from "../../data/instances";
+import { isLimited } from "../../data/session";
 import { messages } from "../../i18n";
-import { isDenied } from "../../lib/api";
-import { formatNumber, formatTime, parseTime } from "../../lib/format";
+import { formatNumber, parseTime } from "../../lib/format";
 import { Tabs } from "../deployments/tabs";
 
 export function InstancesPage() {
     const t = messages.value;
     const names = useNames();
     const { data: deployments = [] } = useDeployments();
-    const { error } = useCluster();
     return (
         <>
             <header class="page-header">
@@ -28,15 +27,9 @@ export function InstancesPage() {
                 {(counts) => (
                     <div class="stack">
                         <List names={withDeployments(counts, deployments)} />
-                        <div class="row wrap muted">
-                            {t.deployments.counted(formatTime(names.at))}
-                            {!names.loading && (
-                                <Button look="quiet small" icon="refresh" onClick={names.reload}>
-                                    {t.deployments.countAgain}
-                                </Button>
-                            )}
-                            {isDenied(error) && <span>{t.instances.limited}</span>}
-                        </div>
+                        <Age of={names} text={t.deployments.counted}>
+                            {isLimited() && t.instances.limited}
+                        </Age>
                     </div>
                 )}
             </Loaded>

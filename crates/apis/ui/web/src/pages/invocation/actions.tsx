@@ -16,11 +16,12 @@ import {
     refreshInvocations,
     shownStatus,
 } from "../../data/invocations";
+import { mayChange } from "../../data/session";
 import { type Chain, type Repair, type Link as WaitingLink, offers, wake } from "../../data/waiting";
 import { messages } from "../../i18n";
-import { download } from "../../lib/download";
 import { dropped } from "../../lib/preferences";
 import { Link, navigate, to } from "../../lib/router";
+import { download } from "../../values/transfer";
 import { AwakeableDialog } from "./awakeable-dialog";
 
 /** The most likely first. The explanation of a wait has the button that ends it. */
@@ -46,7 +47,7 @@ const icons: Record<Repair, IconName> = {
 
 export function Actions({ invocation, chain }: { invocation: Invocation; chain: Chain | undefined }) {
     const t = messages.value;
-    const [link] = chain?.links ?? [];
+    const link = mayChange(invocation) ? chain?.links[0] : undefined;
     const { perform, busy, dialog } = useRepair(link);
     // A workflow restarts only from a step that the user or a repair has chosen.
     const isWorkflow = invocation.target_service_ty === "workflow";
@@ -122,6 +123,7 @@ function Dismiss({ invocation }: { invocation: Invocation }) {
 /** One action on any invocation of a chain. */
 export function RepairButton({ link, action }: { link: WaitingLink; action: Repair }) {
     const { perform, busy, dialog } = useRepair(link);
+    if (!mayChange(link)) return null;
     return (
         <>
             <Button look="small" icon={icons[action]} busy={busy} onClick={() => perform(action)}>

@@ -8,6 +8,7 @@ import { Field, FormDialog } from "../../components/form-dialog";
 import { refreshInvocations } from "../../data/invocations";
 import { completeAwakeable } from "../../data/waiting";
 import { messages } from "../../i18n";
+import { isJson } from "../../values/json";
 
 const outcomes = ["resolve", "reject"] as const;
 
@@ -48,13 +49,4 @@ export function AwakeableDialog({ id, awakeables, onClose }: AwakeableDialogProp
             {resolves && <Option label={t.raw} value={isRaw} />}
         </FormDialog>
     );
-}
-
-function isJson(text: string): boolean {
-    try {
-        JSON.parse(text);
-        return true;
-    } catch {
-        return false;
-    }
 }

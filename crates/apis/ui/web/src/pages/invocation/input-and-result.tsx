@@ -15,6 +15,7 @@ export function InputAndResult({ invocation, steps }: { invocation: Invocation; 
         <PayloadView
             id={`${id}/${index}/${part}`}
             title={title}
+            file={`${id}-${part}`}
             label={label}
             load={(signal) => loadPayload(id, { index, resultIndex: null, failed: false }, part, signal)}
         />

@@ -5,7 +5,6 @@ import { DeploymentLink } from "../../components/deployment-name";
 import { Loaded } from "../../components/loaded";
 import { HeldBy } from "../../components/pauses";
 import { StatusBadge, Target, isRestartedFailure } from "../../components/status";
-import { useIsLimited } from "../../data/cluster";
 import { useDeployments } from "../../data/deployments";
 import {
     type Invocation,
@@ -26,6 +25,7 @@ import {
     useJournal,
     useJournalBytes,
 } from "../../data/journal";
+import { isLimited } from "../../data/session";
 import { type Chain, isWorking, useChain } from "../../data/waiting";
 import { messages } from "../../i18n";
 import { now } from "../../lib/clock";
@@ -63,7 +63,6 @@ export function InvocationPage({ id }: { id: string }) {
 /** `wasSeen`: the invocation has disappeared while its page was open. */
 function Missing({ id, wasSeen }: { id: string; wasSeen: boolean }) {
     const t = messages.value;
-    const isLimited = useIsLimited();
     const known = dropped.value.find((other) => other.id === id);
     const list = (
         <Link class="button" to={["invocations"]}>
@@ -97,7 +96,7 @@ function Missing({ id, wasSeen }: { id: string; wasSeen: boolean }) {
     }
     const [title, text] = wasSeen
         ? [t.repair.ended, t.repair.endedText]
-        : [t.invocation.unknown, isLimited ? t.everyday.unknownOrHidden : t.invocation.unknownText];
+        : [t.invocation.unknown, isLimited() ? t.everyday.unknownOrHidden : t.invocation.unknownText];
     return (
         <section class="card">
             <Empty heading="h1" icon={wasSeen ? "check" : "search"} title={title} text={text}>

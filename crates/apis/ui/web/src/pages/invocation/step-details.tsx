@@ -5,6 +5,7 @@ import { PayloadView } from "../../components/payload";
 import { restartFrom } from "../../components/recovery";
 import { type Invocation, isFinal } from "../../data/invocations";
 import { type Step, calleeOf, loadPayload, partsOf } from "../../data/journal";
+import { mayChange } from "../../data/session";
 import { offers, useChain } from "../../data/waiting";
 import { messages } from "../../i18n";
 import { formatDateTime, formatDuration } from "../../lib/format";
@@ -48,6 +49,7 @@ export function StepDetails({ owner, step, failing }: { owner: Invocation; step:
                     {partsOf(step).map((part) => (
                         <PayloadView
                             key={part}
+                            file={`${owner.id}-${step.index}-${part}`}
                             id={`${owner.id}/${step.index}/${part}`}
                             title={
                                 part === "input"
@@ -70,7 +72,8 @@ export function StepDetails({ owner, step, failing }: { owner: Invocation; step:
 }
 
 function PendingAwakeable({ owner, id }: { owner: Invocation; id: string }) {
-    const link = useChain(owner.id).data?.links[0];
+    const { data: chain } = useChain(owner.id);
+    const link = mayChange(owner) ? chain?.links[0] : undefined;
     return (
         <div class="row wrap">
             {link && <RepairButton link={{ ...link, awakeables: [id] }} action="complete-awakeable" />}
@@ -114,8 +117,10 @@ function StepActions({ owner, step }: { owner: Invocation; step: Step }) {
     const name = step.name || kindOf(step);
     // A new run keeps every entry before this one.
     const from = Math.max(step.index - 1, 0);
-    const refusal = isFinal(owner) || owner.target_service_ty === "workflow" ? null : t.restartNotCompleted;
-    const link = useChain(owner.id).data?.links[0];
+    const refusal =
+        !mayChange(owner) || isFinal(owner) || owner.target_service_ty === "workflow" ? null : t.restartNotCompleted;
+    const { data: chain } = useChain(owner.id);
+    const link = mayChange(owner) ? chain?.links[0] : undefined;
     const canRestart = link?.actions.includes("restart") ?? false;
     const restartHere = async () => {
         const { continueText, keepsState } = messages.value.plans;

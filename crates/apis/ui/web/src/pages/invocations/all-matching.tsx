@@ -1,14 +1,27 @@
-/** Repairs, resumes, cancels or kills all invocations that match the filters, including those that are not listed. */
+/** Repairs, resumes, cancels or kills all invocations that match the filters. */
 import { Button } from "../../components/basics";
 import { type Ask, useBulkChange } from "../../components/bulk-change";
 import { actionIcons, askBefore, isDangerous } from "../../components/invocation-actions";
 import { Menu } from "../../components/menu";
 import { type Selection, criteriaFor } from "../../data/invocation-list";
+import type { Summary } from "../../data/invocations";
+import { maySome } from "../../data/session";
 import { messages } from "../../i18n";
+import { useFilterNames } from "./filters";
 
-export function AllMatching({ selection }: { selection: Selection }) {
+interface AllMatchingProps {
+    selection: Selection;
+    /** Undefined while they are loaded. */
+    rows: Summary[] | undefined;
+    /** Whether the rows are all matches. */
+    isWhole: boolean;
+}
+
+export function AllMatching({ selection, rows, isWhole }: AllMatchingProps) {
     const t = messages.value;
     const { counting, isBlocked, perform } = useBulkChange(JSON.stringify(selection));
+    const filters = useFilterNames(selection);
+    if (!rows || !maySome("operate", selection)) return null;
     const offer = (action: "repair" | "resume" | "cancel" | "kill-as-failure" | "kill") => {
         const criteria = criteriaFor(selection, action);
         if (!criteria) return [];
@@ -17,7 +30,10 @@ export function AllMatching({ selection }: { selection: Selection }) {
                 details,
                 typed: isDangerous(action) ? String(count) : undefined,
             });
-        const onSelect = () => perform(action, criteria, ask);
+        const onSelect = () => {
+            const ids = isWhole ? new Set(rows.map(({ id }) => id)) : undefined;
+            perform(action, criteria, ask, { ids, count: rows.length, filters });
+        };
         return [{ label: t.jobs.all[action], icon: actionIcons[action], danger: isDangerous(action), onSelect }];
     };
     const [resume] = offer("resume");

@@ -4,15 +4,16 @@ import { Button } from "../../components/basics";
 import { useDeploymentNames } from "../../components/deployment-name";
 import { Checkbox, Input, Select } from "../../components/fields";
 import { handlerChoices } from "../../components/handler-select";
-import { PeriodFilter } from "../../components/period-filter";
+import { PeriodFilter, describePeriod } from "../../components/period-filter";
 import { type Sort, sorts } from "../../data/arranged";
 import { useIncidents } from "../../data/incidents";
 import type { Filter, Selection } from "../../data/invocation-list";
 import { useServices } from "../../data/services";
 import { messages } from "../../i18n";
 import { formatTime, parseTime } from "../../lib/format";
-import { periodOf } from "../../lib/period";
+import { isBounded, periodOf } from "../../lib/period";
 import { setQuery } from "../../lib/router";
+import { shorten } from "../../lib/text";
 
 export const filters: Filter[] = [
     "all",
@@ -36,6 +37,7 @@ export function selectionOf(parameters: URLSearchParams): Selection {
         handler: parameters.get("handler") ?? "",
         key: parameters.get("key") ?? "",
         scope: parameters.get("scope") ?? "",
+        caller: parameters.get("caller") ?? "",
         hidesNested: parameters.get("nested") === "hide",
         endedSince: parseTime(parameters.get("ended")) || 0,
         ...periodOf(parameters),
@@ -54,6 +56,7 @@ export function Filters({ selection, sort }: { selection: Selection; sort: Sort 
     return (
         <div class="row wrap conditions">
             <ServiceFilter selection={selection} />
+            <CallerFilter caller={selection.caller} />
             <NameFilter name={selection.name} />
             <PeriodFilter />
             {selection.deployment && <DeploymentFilter id={selection.deployment} />}
@@ -65,7 +68,7 @@ export function Filters({ selection, sort }: { selection: Selection; sort: Sort 
             <Checkbox
                 label={t.everyday.hideNested}
                 checked={selection.hidesNested}
-                onChange={(hides) => setQuery({ nested: hides ? "hide" : null })}
+                onChange={(hides) => setQuery({ nested: hides ? "hide" : null, caller: null })}
             />
             <select
                 class="field push"
@@ -80,6 +83,43 @@ export function Filters({ selection, sort }: { selection: Selection; sort: Sort 
                 ))}
             </select>
         </div>
+    );
+}
+
+/** Each condition that a bulk action can have, in words. */
+export function useFilterNames(selection: Selection): string[] {
+    const t = messages.value;
+    const { filter, service, handler, key, scope, name, deployment, incident } = selection;
+    const address = useDeploymentNames()(deployment);
+    const conditions = [
+        [t.invocations.status, t.invocations.filters[filter]],
+        [t.invocations.service, service],
+        [t.figures.handler, handler],
+        [t.invocations.key, key],
+        [t.limits.scope, scope],
+        [t.invocations.name, name],
+        [t.invocation.deployment, address],
+        [t.invocations.incident, incident],
+        [t.invocations.created, isBounded(selection) ? describePeriod(selection) : ""],
+    ];
+    return conditions.flatMap(([label, value]) => (value ? `${label}: ${shorten(value)}` : []));
+}
+
+function CallerFilter({ caller }: { caller: string }) {
+    const t = messages.value.invocations;
+    const names = handlerChoices(useServices().data ?? []).map(({ name }) => name);
+    // A release can have dropped the handler.
+    if (caller && !names.includes(caller)) names.push(caller);
+    const choose = (name: string) => setQuery({ caller: name, nested: null });
+    return (
+        <Select
+            aria-label={t.caller}
+            value={caller}
+            any={t.anyCaller}
+            choices={names}
+            nameOf={t.calledBy}
+            onValue={choose}
+        />
     );
 }
 
@@ -128,7 +168,8 @@ function ServiceFilter({ selection }: { selection: Selection }) {
     useEffect(() => setTyped(key), [key]);
     const names = services.map((service) => service.name);
     if (service && !names.includes(service)) names.push(service);
-    const hasKeys = service !== "" && services.find(({ name }) => name === service)?.ty !== "Service";
+    // A filter that applies is always visible.
+    const hasKeys = key !== "" || (service !== "" && services.find(({ name }) => name === service)?.ty !== "Service");
     return (
         <>
             <Select
@@ -164,7 +205,9 @@ function HandlerFilter({ selection: { service, handler } }: { selection: Selecti
     if (chosen && !names.includes(chosen)) names.push(chosen);
     const choose = (name: string) => {
         const choice = all.find((choice) => choice.name === name);
-        setQuery(choice ? { service: choice.service.name, handler: choice.handler.name } : { handler: null });
+        if (!choice) return setQuery({ handler: null });
+        const keepsKey = choice.service.ty !== "Service" && (!service || service === choice.service.name);
+        setQuery({ service: choice.service.name, handler: choice.handler.name, ...(!keepsKey && { key: null }) });
     };
     return <Select aria-label={t.handler} value={chosen} any={t.allHandlers} choices={names} onValue={choose} />;
 }

@@ -7,6 +7,7 @@ import { isArranged, useArranged } from "../../data/arranged";
 import { type Filter, useFilterCounts, useInvocationList } from "../../data/invocation-list";
 import { usePausedQueues } from "../../data/pauses";
 import { useServices } from "../../data/services";
+import { maySome } from "../../data/session";
 import { messages } from "../../i18n";
 import { Link, query, setQuery } from "../../lib/router";
 import { AllMatching } from "./all-matching";
@@ -43,9 +44,11 @@ export function InvocationsPage() {
                     {type === "Workflow" && <div class="status-line muted">{byKey.withSignals}</div>}
                 </div>
                 <div class="row wrap">
-                    <Button look="primary" icon="play" onClick={() => setQuery({ start: "1" })}>
-                        {t.start}
-                    </Button>
+                    {maySome("call") && (
+                        <Button look="primary" icon="play" onClick={() => setQuery({ start: "1" })}>
+                            {t.start}
+                        </Button>
+                    )}
                     {type && type !== "Service" && (
                         <Link
                             class="button"
@@ -55,7 +58,11 @@ export function InvocationsPage() {
                             {type === "Workflow" ? byKey.runs : byKey.objects}
                         </Link>
                     )}
-                    <AllMatching selection={selection} />
+                    <AllMatching
+                        selection={selection}
+                        rows={showsNewest ? list.rows : arranged.data?.rows}
+                        isWhole={showsNewest ? list.isWhole : isWhole}
+                    />
                 </div>
             </header>
             {start !== null && <StartCard target={start} place={selection} />}

@@ -1,5 +1,6 @@
 /** The rows of the list of invocations, with what they cover. */
 import { useState } from "preact/hooks";
+import { Age } from "../../components/age";
 import { Button, Empty, Note } from "../../components/basics";
 import { Coverage } from "../../components/coverage";
 import { Loaded } from "../../components/loaded";
@@ -9,6 +10,7 @@ import type { Arranged, Sort } from "../../data/arranged";
 import { type InvocationList, type Selection, isByResult } from "../../data/invocation-list";
 import type { BatchResult, Summary } from "../../data/invocations";
 import type { Previewed } from "../../data/previewed";
+import { maySome } from "../../data/session";
 import { messages } from "../../i18n";
 import { formatNumber } from "../../lib/format";
 import { Link, navigate, setQuery, to } from "../../lib/router";
@@ -55,7 +57,7 @@ function Rows({ rows, columns, onChange, more, empty }: RowsProps) {
                         keyOf={(row) => row.id}
                         linkTo={(row) => ({ to: ["invocations", row.id] })}
                         onEnd={more?.loadMore}
-                        selected={selected}
+                        selected={maySome("operate") ? selected : undefined}
                         onSelect={setSelected}
                     />
                 </section>
@@ -102,6 +104,7 @@ export function NewestList({ selection, list, explainsEmpty }: NewestProps) {
         <Loaded resource={resource} placeholder={table(null)}>
             {({ isSample, isPartial, isLive, complete, total }) => (
                 <div class="stack">
+                    {!isLive && <Age of={resource} />}
                     {!complete && <Note>{t.incomplete}</Note>}
                     {hasGaps && <Note>{t.gaps}</Note>}
                     {isSample && <Note>{t.sample(rows?.length ?? 0)}</Note>}
@@ -177,6 +180,7 @@ function NothingFound({ selection }: { selection: Selection }) {
         <section class="card">
             <Empty
                 icon="invocations"
+                isFiltered
                 title={isFiltered ? t.emptyFiltered : t.empty[filter]}
                 text={!isFiltered && filter === "all" ? t.emptyText : undefined}
             >

@@ -14,6 +14,7 @@ import {
 } from "../../data/invocations";
 import { reactionOfCaller } from "../../data/plans";
 import { useServices } from "../../data/services";
+import { mayChange } from "../../data/session";
 import { messages } from "../../i18n";
 import { Link } from "../../lib/router";
 
@@ -72,7 +73,10 @@ export function SelectionBar({ selected, onClear, onSelectAll, onChange, onRefus
     const workflows = new Set(services.filter(({ ty }) => ty === "Workflow").map(({ name }) => name));
     const isOnce = ({ target }: Summary) => workflows.has(target.slice(0, target.indexOf("/")));
     const accepting = (action: Action) =>
-        selected.filter((row) => actionsFor(row.status).includes(action) && !(action === "restart" && isOnce(row)));
+        selected.filter(
+            (row) =>
+                mayChange(row) && actionsFor(row.status).includes(action) && !(action === "restart" && isOnce(row)),
+        );
     const actions = order.map((action) => ({ action, rows: accepting(action) })).filter(({ rows }) => rows.length > 0);
     if (selected.length === 0) return null;
     return (

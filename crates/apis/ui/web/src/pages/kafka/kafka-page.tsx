@@ -5,7 +5,6 @@ import { confirm, toast, toastError } from "../../components/dialog";
 import { Loaded } from "../../components/loaded";
 import { Target } from "../../components/status";
 import { type Column, Table } from "../../components/table";
-import { useIsLimited } from "../../data/cluster";
 import {
     type Kafka,
     type KafkaCluster,
@@ -15,6 +14,7 @@ import {
     deleteSubscription,
     useKafka,
 } from "../../data/kafka";
+import { isLimited } from "../../data/session";
 import { messages } from "../../i18n";
 import { formatNumber, parseTime } from "../../lib/format";
 import { prefix } from "../../lib/router";
@@ -59,8 +59,7 @@ function Content({ kafka, onOpen, onChange }: ContentProps) {
     const t = messages.value.kafka;
     const { clusters, subscriptions } = kafka;
     // Kafka clusters belong to no service.
-    const isLimited = useIsLimited();
-    if (!isLimited && clusters.length === 0 && subscriptions.length === 0) {
+    if (!isLimited() && clusters.length === 0 && subscriptions.length === 0) {
         const example = JSON.stringify({ name: "main", properties: { "bootstrap.servers": "localhost:9092" } });
         return (
             <section class="card">
@@ -70,7 +69,7 @@ function Content({ kafka, onOpen, onChange }: ContentProps) {
                     text={t.noneText}
                     command={`curl ${location.origin}${prefix}/kafka-clusters -H 'content-type: application/json' -d '${example}'`}
                 >
-                    <Button look="primary" onClick={() => onOpen("cluster")}>
+                    <Button needs="deploy" look="primary" onClick={() => onOpen("cluster")}>
                         {t.addCluster}
                     </Button>
                 </Empty>
@@ -83,7 +82,12 @@ function Content({ kafka, onOpen, onChange }: ContentProps) {
                 <header>
                     <h2>{t.subscriptions}</h2>
                     <span class="push" />
-                    <Button look="small" onClick={() => onOpen("subscription")} disabled={clusters.length === 0}>
+                    <Button
+                        needs="deploy"
+                        look="small"
+                        onClick={() => onOpen("subscription")}
+                        disabled={clusters.length === 0}
+                    >
                         {t.addSubscription}
                     </Button>
                 </header>
@@ -95,15 +99,15 @@ function Content({ kafka, onOpen, onChange }: ContentProps) {
                         keyOf={({ id }) => id}
                     />
                 ) : (
-                    <Empty icon="input" title={t.noSubscriptions} text={t.noSubscriptionsText} />
+                    <Empty icon="input" isFiltered title={t.noSubscriptions} text={t.noSubscriptionsText} />
                 )}
             </section>
-            {!isLimited && (
+            {!isLimited() && (
                 <section class="card">
                     <header>
                         <h2>{t.clusters}</h2>
                         <span class="push" />
-                        <Button look="small" onClick={() => onOpen("cluster")}>
+                        <Button needs="deploy" look="small" onClick={() => onOpen("cluster")}>
                             {t.addCluster}
                         </Button>
                     </header>
@@ -241,7 +245,14 @@ function DeleteButton({ name, text, reason, onDelete, onChange }: DeleteProps) {
     };
     return (
         <span title={reason}>
-            <Button look="quiet small" icon="trash" label={`${t.delete}: ${name}`} disabled={!!reason} onClick={ask} />
+            <Button
+                needs="deploy"
+                look="quiet small"
+                icon="trash"
+                label={`${t.delete}: ${name}`}
+                disabled={!!reason}
+                onClick={ask}
+            />
         </span>
     );
 }

@@ -62,7 +62,7 @@ interface ContentProps {
 function Content({ limits: { rules, usage }, onEdit, onChange }: ContentProps) {
     const t = messages.value.limits;
     const add = (
-        <Button look="small" onClick={() => onEdit(null)}>
+        <Button needs="operate" look="small" onClick={() => onEdit(null)}>
             {t.add}
         </Button>
     );
@@ -72,11 +72,12 @@ function Content({ limits: { rules, usage }, onEdit, onChange }: ContentProps) {
             <section class="card">
                 <Empty
                     icon="filter"
+                    isFiltered
                     title={t.none}
                     text={t.noneText}
                     command={`curl -X PUT ${location.origin}${prefix}/limits/rules -H 'content-type: application/json' -d '${example}'`}
                 >
-                    <Button look="primary" onClick={() => onEdit(null)}>
+                    <Button needs="operate" look="primary" onClick={() => onEdit(null)}>
                         {t.add}
                     </Button>
                 </Empty>
@@ -257,10 +258,11 @@ function RuleActions({ rule, onEdit, onChange }: ActionsProps) {
     const t = messages.value.limits;
     return (
         <span class="row-actions">
-            <Button look="small" onClick={() => onEdit(rule)} aria-label={`${t.edit}: ${rule.pattern}`}>
+            <Button needs="operate" look="small" onClick={() => onEdit(rule)} aria-label={`${t.edit}: ${rule.pattern}`}>
                 {t.edit}
             </Button>
             <Button
+                needs="operate"
                 look="quiet small"
                 icon="trash"
                 label={`${t.delete}: ${rule.pattern}`}

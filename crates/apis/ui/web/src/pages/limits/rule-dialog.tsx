@@ -24,6 +24,9 @@ export function RuleDialog({ rule, onClose, onChange }: RuleDialogProps) {
     const [paused, setPaused] = useState(wasPaused);
     const [description, setDescription] = useState(rule?.description ?? "");
     const [enabled, setEnabled] = useState(!rule?.disabled);
+    // The pattern that the server has refused, and whether the user means it.
+    const [unknown, setUnknown] = useState<string | null>(null);
+    const [force, setForce] = useState(false);
     const inherits = (rule ? rule.inherits : paused) && limit === "" && rate === "";
     const save = async () => {
         const concurrency = limit === "" ? null : Number(limit);
@@ -35,7 +38,8 @@ export function RuleDialog({ rule, onClose, onChange }: RuleDialogProps) {
             description,
             disabled: !enabled,
         };
-        await saveRule(draft, rule).catch((error: Error) => {
+        await saveRule(draft, rule, { force: force && unknown === pattern }).catch((error: Error) => {
+            if (hasCode(error, "unknown-subject")) setUnknown(pattern);
             throw !rule && hasCode(error, "version-conflict") ? new Error(t.exists(pattern)) : error;
         });
         toast(t.saved(pattern));
@@ -65,6 +69,7 @@ export function RuleDialog({ rule, onClose, onChange }: RuleDialogProps) {
             </Field>
             <Checkbox label={t.paused} checked={paused} onChange={setPaused} />
             <Checkbox label={t.enabled} checked={enabled} onChange={setEnabled} />
+            {unknown === pattern && <Checkbox label={t.force} checked={force} onChange={setForce} />}
         </FormDialog>
     );
 }

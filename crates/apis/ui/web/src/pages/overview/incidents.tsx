@@ -12,7 +12,9 @@ import { Rescue } from "../../components/rescue";
 import { type Incident, type Incidents, useIncidents } from "../../data/incidents";
 import type { Action, Deployment } from "../../data/invocations";
 import { usePausedQueues } from "../../data/pauses";
+import type { Criteria } from "../../data/search";
 import { useServices } from "../../data/services";
+import { maySome } from "../../data/session";
 import { messages } from "../../i18n";
 import { parseTime } from "../../lib/format";
 import { Link, type Query } from "../../lib/router";
@@ -200,8 +202,9 @@ function RepairButton({ id, incident, action: { operation: action, deployment, c
             ? { deployment, check }
             : null;
     };
-    const onClick = () =>
-        perform(action, { service, incident: id, statuses: [kind === "stuck" ? "unfinished" : "failed"] }, ask);
+    const criteria: Criteria = { service, incident: id, statuses: [kind === "stuck" ? "unfinished" : "failed"] };
+    const onClick = () => perform(action, criteria, ask, { count: incident.count });
+    if (!maySome("operate", { service, handler: incident.handler })) return null;
     return (
         <Button icon={actionIcons[action]} busy={counting !== null} disabled={isBlocked} onClick={onClick}>
             {label}

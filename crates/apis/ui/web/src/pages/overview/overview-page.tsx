@@ -8,7 +8,7 @@ import { FirstService } from "../../components/register";
 import { PartialResults, useCountColumns } from "../../components/service-counts";
 import { invocationColumns } from "../../components/status";
 import { type Column, Table } from "../../components/table";
-import { type ClusterStats, useCluster, useIsLimited } from "../../data/cluster";
+import { type ClusterStats, useCluster } from "../../data/cluster";
 import {
     type Count,
     type Summary,
@@ -21,10 +21,11 @@ import {
 import { type Overall, useOverall } from "../../data/figures";
 import { describeProblem } from "../../data/problems";
 import { type Service, useServices } from "../../data/services";
+import { isLimited } from "../../data/session";
 import { healthOf, healthTones } from "../../frame/cluster-state";
 import { messages } from "../../i18n";
 import { hasCode, isDenied } from "../../lib/api";
-import { parseTime } from "../../lib/format";
+import { formatTime, parseTime } from "../../lib/format";
 import { useResource } from "../../lib/resource";
 import { Link, type Query } from "../../lib/router";
 import { IncidentsCard } from "./incidents";
@@ -33,8 +34,7 @@ import "./overview.css";
 
 export function OverviewPage() {
     const services = useServices();
-    const isLimited = useIsLimited();
-    const isEmpty = services.data?.length === 0 && !isLimited;
+    const isEmpty = services.data?.length === 0 && !isLimited();
     return (
         <>
             <h1 class="hidden-visually">{messages.value.frame.pages.overview}</h1>
@@ -55,7 +55,7 @@ export function OverviewPage() {
 
 /** One sentence: all is well, or the worst problem with its advice. */
 function Health() {
-    const { data, error } = useCluster();
+    const { data, error, at, freshness } = useCluster();
     const t = messages.value.overview;
     if (!data && error && hasCode(error, "not-provisioned", "unavailable")) {
         const title = hasCode(error, "not-provisioned") ? t.notProvisioned : t.noStatus;
@@ -69,10 +69,13 @@ function Health() {
         );
     }
     if (!data) return <Sentence health="unknown" title={messages.value.common.loading} text={"\u00a0"} />;
+    const health = healthOf(data, freshness);
+    if (health === "unknown")
+        return <Sentence health={health} title={t.noStatus} text={t.lastStatus(formatTime(at))} />;
     const [worst, ...others] = data.problems;
     if (worst && worst.severity !== "notice") {
         const { title, advice } = describeProblem(worst, data.members);
-        return <Sentence health={healthOf(data)} title={title} text={advice} more={others.length} />;
+        return <Sentence health={health} title={title} text={advice} more={others.length} />;
     }
     const counts = countsOf(data);
     const text = t.wellText(counts.nodes, counts.partitions);

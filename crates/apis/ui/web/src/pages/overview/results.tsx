@@ -2,7 +2,7 @@
 import { Chips, Note } from "../../components/basics";
 import { Chart } from "../../components/chart";
 import { Loaded } from "../../components/loaded";
-import { type Counts, type Overall, linesOf, ranges, useOverall } from "../../data/figures";
+import { type Counts, type Overall, formatQuantile, linesOf, ranges, useOverall } from "../../data/figures";
 import { messages } from "../../i18n";
 import { formatCount, formatDuration } from "../../lib/format";
 import { Link, query, setQuery } from "../../lib/router";
@@ -49,7 +49,7 @@ function Content({ overall }: { overall: Overall }) {
         </Link>
     );
     const per = t.per(formatDuration(period));
-    const duration = (ms: number | null) => (ms === null ? "–" : formatDuration(ms));
+    const duration = (ms: number | null) => (ms === null ? "–" : formatQuantile(ms, total));
     return (
         <div class="body stack">
             {!overall.complete && <Note tone="amber">{t.incomplete}</Note>}

@@ -9,6 +9,7 @@ import { useServices } from "../../data/services";
 import { messages } from "../../i18n";
 import { hasCode } from "../../lib/api";
 import { navigate, to } from "../../lib/router";
+import { syntaxError } from "../../values/json";
 
 const kinds = ["cron", "interval"] as const;
 
@@ -87,10 +88,7 @@ export function NewDialog({ onClose }: { onClose: () => void }) {
 }
 
 function checked(payload: string): string {
-    try {
-        if (payload) JSON.parse(payload);
-        return payload;
-    } catch (error) {
-        throw new Error(messages.value.service.invalidJson((error as Error).message));
-    }
+    const error = payload && syntaxError(payload);
+    if (error) throw new Error(messages.value.service.invalidJson(error));
+    return payload;
 }

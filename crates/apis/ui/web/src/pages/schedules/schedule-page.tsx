@@ -1,6 +1,7 @@
 /** One schedule: its next times, its latest runs, and what can be done with it. */
-import { Badge, CopyButton, Note, Prose, Time } from "../../components/basics";
+import { Badge, Note, Prose, Time } from "../../components/basics";
 import { Loaded } from "../../components/loaded";
+import { PayloadView } from "../../components/payload";
 import { type Column, Table } from "../../components/table";
 import { Unknown } from "../../components/unknown";
 import {
@@ -11,10 +12,12 @@ import {
     targetOf,
     useSchedule,
 } from "../../data/schedules";
+import { may } from "../../data/session";
 import { messages } from "../../i18n";
 import { formatDateTime, formatInZone, formatNumber, parseTime, translateDuration } from "../../lib/format";
 import { Link } from "../../lib/router";
 import { useTitle } from "../../lib/text";
+import { fromText } from "../../values/payload";
 import { Actions } from "./actions";
 import { RunBadge, timesOf } from "./texts";
 import { TriggeredRuns } from "./triggered-runs";
@@ -34,7 +37,7 @@ export function SchedulePage({ name }: { name: string }) {
 /** The time zone in which cron expressions apply. Undefined for intervals. */
 const zoneOf = ({ interval, time_zone }: Schedule) => (interval ? undefined : (time_zone ?? "UTC"));
 
-function Details({ schedule, times }: ScheduleDetails) {
+function Details({ schedule, input, times }: ScheduleDetails) {
     const t = messages.value.schedules;
     return (
         <div class="stack">
@@ -43,7 +46,7 @@ function Details({ schedule, times }: ScheduleDetails) {
                     <h1>{schedule.name}</h1>
                     <StatusLine schedule={schedule} />
                 </div>
-                <Actions schedule={schedule} />
+                {may("operate") && <Actions schedule={schedule} />}
             </header>
             {hasNoRunLeft(schedule) && (
                 <Note>
@@ -59,6 +62,15 @@ function Details({ schedule, times }: ScheduleDetails) {
                 <Note>{t.backfill(formatInZone(Date.parse(schedule.backfill.until), zoneOf(schedule)))}</Note>
             )}
             <Facts schedule={schedule} />
+            {input !== undefined && (
+                <PayloadView
+                    title={messages.value.invocation.input}
+                    file={schedule.name}
+                    id={`schedule:${schedule.name}`}
+                    version={input}
+                    load={async () => fromText(input)}
+                />
+            )}
             <TriggeredRuns schedule={schedule} />
             <div class="schedule-columns">
                 <section class="card" aria-labelledby="runs">
@@ -131,7 +143,6 @@ function Facts({ schedule }: { schedule: Schedule }) {
         [t.count, most ? t.of(formatNumber(runs), formatNumber(most)) : formatNumber(runs)],
         [t.modified, <Time at={parseTime(schedule.modified_at)} />],
     ];
-    const payload = schedule.payload === undefined ? null : JSON.stringify(schedule.payload);
     return (
         <section class="card">
             <dl class="facts body schedule-facts">
@@ -142,17 +153,6 @@ function Facts({ schedule }: { schedule: Schedule }) {
                             <dd>{value}</dd>
                         </div>
                     ) : null,
-                )}
-                {payload !== null && (
-                    <div class="double">
-                        <dt>{messages.value.invocation.input}</dt>
-                        <dd class="row copied">
-                            <code class="truncate" title={payload}>
-                                {payload}
-                            </code>
-                            <CopyButton text={payload} />
-                        </dd>
-                    </div>
                 )}
             </dl>
         </section>
@@ -199,7 +199,7 @@ function runColumns(zone: string | undefined): Column<Run>[] {
     ];
 }
 
-function NextTimes({ schedule, times }: ScheduleDetails) {
+function NextTimes({ schedule, times }: Omit<ScheduleDetails, "input">) {
     const t = messages.value.schedules;
     const zone = zoneOf(schedule);
     return (

@@ -22,7 +22,7 @@ export function SchedulesPage() {
                     <h1>{t.title}</h1>
                     <p class="muted">{t.text}</p>
                 </div>
-                <Button look="primary" onClick={() => setAdding(true)}>
+                <Button look="primary" needs="operate" onClick={() => setAdding(true)}>
                     {t.add}
                 </Button>
             </header>
@@ -44,6 +44,7 @@ function None() {
         <section class="card">
             <Empty
                 icon="clock"
+                isFiltered
                 title={t.none}
                 text={t.noneText}
                 command={`abide schedules set daily ${target} --cron '0 9 * * *'`}

@@ -5,11 +5,12 @@ import { Input, TextArea } from "../../components/fields";
 import { describeError } from "../../components/loaded";
 import { PayloadView } from "../../components/payload";
 import { StatusBadge } from "../../components/status";
+import { SignInDialog } from "../../components/token-field";
 import {
     type Call,
     IngressUnreachable,
+    type Started,
     awaitAnswer,
-    callToken,
     contentTypeOf,
     start,
     toCommand,
@@ -17,12 +18,14 @@ import {
 } from "../../data/call";
 import { useInvocation } from "../../data/invocations";
 import type { Handler, Service } from "../../data/services";
+import { maySome } from "../../data/session";
 import { type ScopedKey } from "../../data/state";
 import { messages } from "../../i18n";
 import { hasCode } from "../../lib/api";
 import { useResource } from "../../lib/resource";
 import { Link } from "../../lib/router";
-import { type Draft, InvalidField, hasForm, parse, print, read, write } from "./schema";
+import { parse, print, syntaxError } from "../../values/json";
+import { type Draft, InvalidField, canHold, hasForm, read, write } from "./schema";
 import { SchemaField } from "./schema-fields";
 
 /** What the user entered: fields, or a text. */
@@ -35,26 +38,29 @@ function toBody(handler: Handler, input: Body): string | null {
     const schema = handler.input_json_schema;
     if (input.mode === "form") return print(write(schema, schema, input.draft));
     if (type !== "application/json" || input.text.trim() === "") return input.text;
-    try {
-        JSON.parse(input.text);
-    } catch (error) {
-        throw new InvalidJson((error as Error).message);
-    }
+    const error = syntaxError(input.text);
+    if (error !== null) throw new InvalidJson(error);
     return input.text;
 }
 
 class InvalidJson extends Error {}
 
+class BeyondForm extends Error {}
+
 function describe(error: Error): string {
     const t = messages.value.service;
     if (error instanceof InvalidField) return t.invalidField(error.field);
     if (error instanceof InvalidJson) return t.invalidJson(error.message);
+    if (error instanceof BeyondForm) return t.beyondForm;
     if (error instanceof IngressUnreachable) return t.ingressUnreachable(error.message);
     if (isTokenMissing(error)) return t.tokenRequired;
     return describeError(error);
 }
 
 const isTokenMissing = (error: Error | null) => hasCode(error, "unauthenticated");
+
+/** A URL would lose the segments `.` and `..`, and name another object. */
+const segmentPattern = "(?![.]{1,2}$).*";
 
 interface CallFormProps {
     service: Service;
@@ -75,7 +81,8 @@ export function CallForm({ service, handler, preset }: CallFormProps) {
         idempotencyKey: "",
         delay: "",
     });
-    const [started, setStarted] = useState<string | null>(null);
+    const [started, setStarted] = useState<Started | null>(null);
+    const [isSigningIn, setSigningIn] = useState(false);
     const [error, setError] = useState<Error | null>(null);
     const [busy, setBusy] = useState(false);
     const { data: ingress } = useIngress();
@@ -86,6 +93,7 @@ export function CallForm({ service, handler, preset }: CallFormProps) {
         if (!ingress) return;
         setBusy(true);
         setError(null);
+        setStarted(null);
         try {
             setStarted(await start(ingress, call()));
         } catch (error) {
@@ -101,6 +109,13 @@ export function CallForm({ service, handler, preset }: CallFormProps) {
         }
     };
     if (!isPublic) return <Note>{t.notPublic}</Note>;
+    if (!maySome("call", { service: service.name, handler: handler.name }))
+        return <Note>{messages.value.session.mayNotCall}</Note>;
+    const signIn = isTokenMissing(error) && (
+        <Button look="small" onClick={() => setSigningIn(true)}>
+            {messages.value.session.signIn}
+        </Button>
+    );
     return (
         <div class="call">
             <form onSubmit={submit}>
@@ -109,6 +124,7 @@ export function CallForm({ service, handler, preset }: CallFormProps) {
                         {messages.value.invocations.key}
                         <Input
                             required
+                            pattern={segmentPattern}
                             value={options.key}
                             onValue={(value) => setOptions({ ...options, key: value })}
                         />
@@ -117,20 +133,9 @@ export function CallForm({ service, handler, preset }: CallFormProps) {
                 <InputFields handler={handler} input={input} onChange={setInput} onError={setError} />
                 <Options handler={handler} options={options} onChange={setOptions} />
                 {error && (
-                    <Note tone="red">
+                    <Note tone="red" action={signIn}>
                         <Prose text={describe(error)} />
                     </Note>
-                )}
-                {(isTokenMissing(error) || callToken.value !== "") && (
-                    <label class="label">
-                        {t.token}
-                        <Input
-                            type="password"
-                            autocomplete="off"
-                            value={callToken.value}
-                            onValue={(value) => (callToken.value = value.trim())}
-                        />
-                    </label>
                 )}
                 {ingress === null && <Note tone="amber">{t.noIngress}</Note>}
                 <div class="row wrap">
@@ -140,9 +145,18 @@ export function CallForm({ service, handler, preset }: CallFormProps) {
                     <CopyButton text={command}>{t.copyCurl}</CopyButton>
                 </div>
             </form>
-            {started && ingress && <AnswerView key={started} id={started} ingress={ingress} />}
+            {started && ingress && <AnswerView key={started.id} {...started} ingress={ingress} />}
+            {isSigningIn && <SignInDialog onClose={() => setSigningIn(false)} />}
         </div>
     );
+}
+
+/** Fails if the form would lose a part of the JSON. */
+function toDraft(schema: unknown, json: string): Draft {
+    if (json.trim() === "") return read(schema, schema);
+    const value = parse(json);
+    if (!canHold(schema, value)) throw new BeyondForm();
+    return read(schema, schema, value);
 }
 
 interface InputFieldsProps {
@@ -162,7 +176,7 @@ function InputFields({ handler, input, onChange, onError }: InputFieldsProps) {
         try {
             const text = toBody(handler, input) ?? "";
             if (mode === "text") onChange({ mode, text });
-            else onChange({ mode, draft: read(schema, schema, text.trim() ? parse(text) : undefined) });
+            else onChange({ mode, draft: toDraft(schema, text) });
             onError(null);
         } catch (error) {
             onError(error as Error);
@@ -230,8 +244,7 @@ function Options({ handler, options, onChange }: OptionsProps) {
                 <label class="label">
                     {messages.value.limits.scope}
                     <Input
-                        // A URL would lose the segments `.` and `..`, and name another object.
-                        pattern="(?![.]{1,2}$).*"
+                        pattern={segmentPattern}
                         value={options.scope}
                         onValue={(value) => onChange({ ...options, scope: value.trim() })}
                     />
@@ -259,7 +272,7 @@ function Options({ handler, options, onChange }: OptionsProps) {
 }
 
 /** The invocation that the call started: at first what it does, then its result. */
-function AnswerView({ id, ingress }: { id: string; ingress: string }) {
+function AnswerView({ id, isNew, ingress }: Started & { ingress: string }) {
     const t = messages.value.service;
     const { data: invocation } = useInvocation(id, { watch: true });
     const answer = useResource(`answer:${id}`, (signal) => awaitAnswer(ingress, id, signal));
@@ -273,10 +286,12 @@ function AnswerView({ id, ingress }: { id: string; ingress: string }) {
                     {messages.value.invocation.open}
                 </Link>
             </div>
+            {!isNew && <Note tone="amber">{t.usedKey}</Note>}
             {data && "payload" in data && (
                 <PayloadView
                     title={messages.value.invocation.result}
                     id={`answer:${id}`}
+                    file={`${id}-output`}
                     load={async () => data.payload}
                 />
             )}

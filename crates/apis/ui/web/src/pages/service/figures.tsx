@@ -11,6 +11,7 @@ import {
     type Range,
     type Total,
     fittingRange,
+    formatQuantile,
     linesOf,
     ranges,
     useFigures,
@@ -180,9 +181,9 @@ function columnsOf(named: (deployment: string | null) => preact.ComponentChildre
         })),
         ...(["p50_ms", "p99_ms"] as const).map((measure): Column<Total> => ({
             title: t[measure],
-            width: "72px",
+            width: "88px",
             align: "end",
-            cell: ({ [measure]: ms }) => (ms === null ? <span class="muted">–</span> : formatDuration(ms)),
+            cell: (row) => (row[measure] === null ? <span class="muted">–</span> : formatQuantile(row[measure], row)),
         })),
     ];
 }

@@ -1,7 +1,7 @@
 /** The fields of a form for a JSON Schema. */
 import { Button } from "../../components/basics";
 import { messages } from "../../i18n";
-import { type Draft, type Schema, type Shape, read, resolve, shapeOf } from "./schema";
+import { type Draft, type Schema, type Shape, isUntouched, read, resolve, shapeOf } from "./schema";
 
 interface FieldProps {
     /** The whole document, in which references point. */
@@ -11,11 +11,13 @@ interface FieldProps {
     required: boolean;
     draft: Draft;
     depth?: number;
+    /** It is within an optional object that the user has left empty. */
+    isUnused?: boolean;
     onChange: (draft: Draft) => void;
 }
 
 export function SchemaField(props: FieldProps) {
-    const { root, schema, name, required, draft, depth = 0, onChange } = props;
+    const { root, schema, name, required, draft, depth = 0, isUnused = false, onChange } = props;
     const found = resolve(schema, root);
     const shape = shapeOf(found, depth);
     if (shape.kind === "object") {
@@ -26,6 +28,7 @@ export function SchemaField(props: FieldProps) {
                 {...field}
                 root={root}
                 draft={drafts[field.name] ?? ""}
+                isUnused={isUnused || (!required && isUntouched(schema, root, draft, depth))}
                 depth={depth + 1}
                 onChange={(changed) => onChange({ ...drafts, [field.name]: changed })}
             />
@@ -36,7 +39,13 @@ export function SchemaField(props: FieldProps) {
     return (
         <label class="label schema-field">
             <Name name={name} required={required} />
-            <Input shape={shape} found={found} required={required} text={String(draft)} onChange={onChange} />
+            <Input
+                shape={shape}
+                found={found}
+                required={required && !isUnused}
+                text={String(draft)}
+                onChange={onChange}
+            />
             {found.description && <small>{String(found.description)}</small>}
         </label>
     );

@@ -5,6 +5,8 @@
  * they keep all of their digits. [`write`] turns a draft into JSON and [`read`] the other way round. Whatever a
  * form cannot express is a field for JSON.
  */
+import { parse, print } from "../../values/json";
+
 export interface Schema {
     type?: string | string[];
     title?: string;
@@ -64,7 +66,7 @@ function lookUp(reference: unknown, root: unknown): unknown {
 }
 
 const isRecord = (value: unknown): value is Record<string, unknown> =>
-    typeof value === "object" && value !== null && !Array.isArray(value);
+    typeof value === "object" && value !== null && !Array.isArray(value) && !JSON.isRawJSON(value);
 
 /** Which fields a schema needs. `depth` limits schemas that contain themselves. */
 export function shapeOf(schema: Schema, depth = 0): Shape {
@@ -95,42 +97,6 @@ function objectShape({ required }: Schema, properties: Record<string, Schema>): 
     };
 }
 
-/** A number with the digits that it had in its text. */
-class Digits {
-    constructor(readonly text: string) {}
-}
-
-const number = /("(?:[^"\\]|\\.)*")|-?\d+(?:\.\d+)?(?:[eE][+-]?\d+)?/g;
-const mark = "\0digits:";
-
-/** Parses JSON. `JSON.parse` alone would round large numbers. */
-export function parse(text: string): unknown {
-    JSON.parse(text);
-    const marked = text.replace(number, (digits, string) => string ?? JSON.stringify(mark + digits));
-    return JSON.parse(marked, (_, value) =>
-        typeof value === "string" && value.startsWith(mark) ? new Digits(value.slice(mark.length)) : value,
-    );
-}
-
-export function print(value: unknown, indent = ""): string {
-    if (value instanceof Digits) return value.text;
-    const inner = `${indent}  `;
-    const block = (open: string, parts: string[], close: string) =>
-        parts.length === 0 ? open + close : `${open}\n${inner}${parts.join(`,\n${inner}`)}\n${indent}${close}`;
-    if (Array.isArray(value)) {
-        return block(
-            "[",
-            value.map((item) => print(item, inner)),
-            "]",
-        );
-    }
-    if (isRecord(value)) {
-        const entries = Object.entries(value).map(([name, item]) => `${JSON.stringify(name)}: ${print(item, inner)}`);
-        return block("{", entries, "}");
-    }
-    return JSON.stringify(value) ?? "null";
-}
-
 /** The draft of a value, or of the schema's default. */
 export function read(schema: unknown, root: unknown, value?: unknown, depth = 0): Draft {
     const found = resolve(schema, root);
@@ -149,7 +115,7 @@ export function read(schema: unknown, root: unknown, value?: unknown, depth = 0)
         case "text":
             return typeof given === "string" ? given : given === undefined || given === null ? "" : print(given);
         default:
-            return given === undefined || (given === null && shape.kind !== "choice") ? "" : print(given);
+            return given === undefined || (value === undefined && given === null) ? "" : print(given);
     }
 }
 
@@ -164,6 +130,7 @@ export class InvalidField extends Error {
 export function write(schema: unknown, root: unknown, draft: Draft, required = true, path = "", depth = 0): unknown {
     const shape = shapeOf(resolve(schema, root), depth);
     if (shape.kind === "object") {
+        if (!required && isUntouched(schema, root, draft, depth)) return undefined;
         const drafts = isRecord(draft) ? (draft as Record<string, Draft>) : {};
         const entries = shape.fields.flatMap(({ name, schema, required }) => {
             const value = write(schema, root, drafts[name] ?? "", required, path ? `${path}.${name}` : name, depth + 1);
@@ -181,11 +148,36 @@ export function write(schema: unknown, root: unknown, draft: Draft, required = t
     if (text.trim() === "" && !required) return undefined;
     try {
         const value = parse(text);
-        if ((shape.kind === "number" || shape.kind === "integer") && !(value instanceof Digits)) throw new Error();
+        if ((shape.kind === "number" || shape.kind === "integer") && !JSON.isRawJSON(value)) throw new Error();
         return value;
     } catch {
         throw new InvalidField(path || "JSON");
     }
+}
+
+/** Whether the user has entered nothing. The fields of an optional object are required only once one of them is used. */
+export const isUntouched = (schema: unknown, root: unknown, draft: Draft, depth: number): boolean =>
+    resolve(schema, root).default === undefined && print(draft) === print(read(schema, root, undefined, depth));
+
+/** Whether the form for a schema would send each part of a value as it is. It may add the fields that the value lacks. */
+export function canHold(schema: unknown, value: unknown, root = schema, required = true, depth = 0): boolean {
+    const shape = shapeOf(resolve(schema, root), depth);
+    const draft = read(schema, root, value, depth);
+    if (shape.kind === "object") {
+        if (!isRecord(value) || (!required && isUntouched(schema, root, draft, depth))) return false;
+        return Object.entries(value).every(([name, member]) => {
+            const field = shape.fields.find((field) => field.name === name);
+            return field !== undefined && canHold(field.schema, member, root, field.required, depth + 1);
+        });
+    }
+    if (shape.kind === "list") {
+        if (!Array.isArray(value) || (!required && value.length === 0)) return false;
+        return value.every((item) => canHold(shape.items, item, root, true, depth + 1));
+    }
+    if (shape.kind === "choice") return shape.choices.includes(print(value));
+    // A field of one line drops line breaks.
+    if (shape.kind === "text") return typeof value === "string" && (required || value !== "") && !/[\r\n]/.test(value);
+    return shape.kind === "json" || JSON.isRawJSON(value);
 }
 
 const maxFields = 100;

@@ -5,6 +5,7 @@ import { toast } from "../../components/dialog";
 import { Checkbox, Input } from "../../components/fields";
 import { describeError } from "../../components/loaded";
 import { type RetryPolicy, type Service, type Settings, changeSettings } from "../../data/services";
+import { may } from "../../data/session";
 import { messages } from "../../i18n";
 import { translateDuration } from "../../lib/format";
 
@@ -50,6 +51,7 @@ export function SettingsCard({ service }: { service: Service }) {
         setBusy(false);
     };
     const isChanged = Object.keys(changes).length > 0;
+    const isFixed = !may("deploy", { service: service.name });
     const shown = durations.filter((name) => (kinds[name] ?? service.ty) === service.ty);
     return (
         <section class="card">
@@ -63,6 +65,7 @@ export function SettingsCard({ service }: { service: Service }) {
                         <label key={name} class="label">
                             {t.settingNames[name]}
                             <Input
+                                readOnly={isFixed}
                                 value={changes[name] ?? service[name] ?? ""}
                                 placeholder={name === "state_retention" ? t.unlimited : "1d"}
                                 onValue={(value) => change(name, value)}
@@ -74,6 +77,7 @@ export function SettingsCard({ service }: { service: Service }) {
                         <label class="label">
                             {t.settingNames.state_size_limit}
                             <Input
+                                readOnly={isFixed}
                                 type="number"
                                 min={0}
                                 value={(changes.state_size_limit ?? service.state_size_limit) || ""}
@@ -86,6 +90,7 @@ export function SettingsCard({ service }: { service: Service }) {
                 </div>
                 <Checkbox
                     look="public"
+                    disabled={isFixed}
                     label={t.public}
                     checked={changes.public ?? service.public}
                     onChange={(checked) => change("public", checked)}

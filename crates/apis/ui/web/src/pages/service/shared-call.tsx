@@ -2,15 +2,18 @@
 import { Button } from "../../components/basics";
 import { type HandlerChoice, handlerChoices } from "../../components/handler-select";
 import { useServices } from "../../data/services";
+import { may } from "../../data/session";
 import type { Place } from "../../data/state";
 import { messages } from "../../i18n";
 import { query, setQuery } from "../../lib/router";
 import { CallCard } from "./call-card";
 
-function useSharedHandlers({ service }: Place): HandlerChoice[] {
+function useSharedHandlers({ service, scope }: Place): HandlerChoice[] {
     const { data: services = [] } = useServices();
     const own = services.filter(({ name }) => name === service);
-    return handlerChoices(own).filter(({ handler }) => handler.ty === "Shared");
+    return handlerChoices(own).filter(
+        ({ handler }) => handler.ty === "Shared" && may("call", { service, handler: handler.name, scope }),
+    );
 }
 
 function titleOf({ service }: HandlerChoice): string {

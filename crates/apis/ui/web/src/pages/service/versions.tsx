@@ -3,7 +3,7 @@ import { useState } from "preact/hooks";
 import { Badge, Button } from "../../components/basics";
 import { Loaded } from "../../components/loaded";
 import { type Column, Table } from "../../components/table";
-import { useIsLimited } from "../../data/cluster";
+import { isLimited } from "../../data/session";
 import { type VersionCounts, countVersions } from "../../data/versions";
 import { messages } from "../../i18n";
 import { formatNumber, formatTime } from "../../lib/format";
@@ -12,7 +12,6 @@ import { useResource } from "../../lib/resource";
 export function VersionsCard({ service, registered }: { service: string; registered: number }) {
     const { versions: t, deployments } = messages.value;
     const [isWanted, setWanted] = useState(false);
-    const isLimited = useIsLimited();
     const counts = useResource(isWanted ? `versions:${service}` : null, (signal) => countVersions(service, signal));
     return (
         <section class="card" aria-label={t.title}>
@@ -25,7 +24,7 @@ export function VersionsCard({ service, registered }: { service: string; registe
                 </Button>
             </header>
             <p class="body muted">
-                {t.explanation} {isLimited && t.limited}
+                {t.explanation} {isLimited() && t.limited}
             </p>
             <Loaded resource={counts}>{(counted) => <Counts counted={counted} registered={registered} />}</Loaded>
         </section>

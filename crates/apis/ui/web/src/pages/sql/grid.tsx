@@ -3,17 +3,19 @@ import { useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
 import { Button, CopyButton } from "../../components/basics";
 import { Dialog } from "../../components/dialog";
 import { moveFocus } from "../../components/menu";
-import type { Result, Row, Value } from "../../data/sql";
 import { messages } from "../../i18n";
 import { formatNumber } from "../../lib/format";
+import { pageOf } from "../../lib/ids";
 import { Link } from "../../lib/router";
-import { textOf } from "./export";
+import { shorten } from "../../lib/text";
+import { indent } from "../../values/json";
+import type { Cell, Table } from "../../values/table";
 
 const rowHeight = 32;
 /** Rows beyond the visible ones, so that fast scrolling shows no gaps. */
 const margin = 12;
 
-export function Grid({ result: { columns, rows } }: { result: Result }) {
+export function Grid({ result: { columns, rows, json } }: { result: Table }) {
     const t = messages.value.sql;
     const root = useRef<HTMLDivElement>(null);
     const [first, setFirst] = useState(0);
@@ -45,8 +47,13 @@ export function Grid({ result: { columns, rows } }: { result: Result }) {
                     <span role="columnheader" class="end" title={t.row}>
                         #
                     </span>
-                    {columns.map((column) => (
-                        <span key={column} role="columnheader" class={isNumeric(column, rows) ? "end" : undefined}>
+                    {columns.map((column, index) => (
+                        <span
+                            key={column}
+                            role="columnheader"
+                            title={column}
+                            class={isNumeric(index, rows) ? "end" : undefined}
+                        >
                             {column}
                         </span>
                     ))}
@@ -65,8 +72,8 @@ export function Grid({ result: { columns, rows } }: { result: Result }) {
                                     {formatNumber(from + index + 1)}
                                 </button>
                             </span>
-                            {columns.map((column) => (
-                                <Cell key={column} value={row[column]} />
+                            {row.map((cell, column) => (
+                                <CellView key={column} cell={cell} />
                             ))}
                         </div>
                     ))}
@@ -76,6 +83,7 @@ export function Grid({ result: { columns, rows } }: { result: Result }) {
                 <RowDialog
                     title={t.rowNumber(formatNumber((opened ?? 0) + 1))}
                     row={openedRow}
+                    json={json[opened ?? 0] ?? ""}
                     columns={columns}
                     onClose={() => setOpened(null)}
                 />
@@ -87,17 +95,10 @@ export function Grid({ result: { columns, rows } }: { result: Result }) {
 /** Longer values are in the details of their row. */
 const maxCellLength = 300;
 
-function Cell({ value }: { value: Value }) {
-    if (value === null || value === undefined) {
-        return (
-            <span role="cell" class="null">
-                null
-            </span>
-        );
-    }
-    const text = textOf(value).slice(0, maxCellLength);
+function CellView({ cell: { kind, text: whole } }: { cell: Cell }) {
+    const text = shorten(whole, maxCellLength);
     return (
-        <span role="cell" class={typeof value === "number" ? "end" : undefined} title={text}>
+        <span role="cell" class={kind === "null" ? "null" : kind === "number" ? "end" : undefined} title={text}>
             <Linked text={text} />
         </span>
     );
@@ -105,7 +106,7 @@ function Cell({ value }: { value: Value }) {
 
 /** Ids of invocations and deployments lead to their pages. */
 function Linked({ text }: { text: string }) {
-    const page = /^inv_\w+$/.test(text) ? "invocations" : /^dp_\w+$/.test(text) ? "deployments" : null;
+    const page = pageOf(text);
     if (!page) return <>{text}</>;
     return (
         <Link class="link" to={[page, text]}>
@@ -117,9 +118,9 @@ function Linked({ text }: { text: string }) {
 const sampled = 100;
 
 /** The widths of the columns, by the longest value of the first rows. Each row is a grid of its own, so all need the same. */
-function sizesOf(columns: string[], rows: Row[]) {
-    const lengths = columns.map((column) => {
-        const values = rows.slice(0, sampled).map((row) => textOf(row[column] ?? "null").length);
+function sizesOf(columns: string[], rows: Cell[][]) {
+    const lengths = columns.map((column, index) => {
+        const values = rows.slice(0, sampled).map((row) => row[index]?.text.length ?? 0);
         return Math.min(Math.max(column.length, 4, ...values), 44);
     });
     const sum = lengths.reduce((sum, length) => sum + length, 0);
@@ -129,17 +130,17 @@ function sizesOf(columns: string[], rows: Row[]) {
     };
 }
 
-const isNumeric = (column: string, rows: Row[]) =>
-    typeof rows.find((row) => row[column] !== undefined)?.[column] === "number";
+const isNumeric = (column: number, rows: Cell[][]) => rows.some((row) => row[column]?.kind === "number");
 
 interface RowDialogProps {
     title: string;
-    row: Row;
+    row: Cell[];
+    json: string;
     columns: string[];
     onClose: () => void;
 }
 
-function RowDialog({ title, row, columns, onClose }: RowDialogProps) {
+function RowDialog({ title, row, json, columns, onClose }: RowDialogProps) {
     const t = messages.value.common;
     return (
         <Dialog
@@ -148,7 +149,7 @@ function RowDialog({ title, row, columns, onClose }: RowDialogProps) {
             onSubmit={onClose}
             footer={
                 <>
-                    <CopyButton text={() => JSON.stringify(row, null, 2)}>{t.copy}</CopyButton>
+                    <CopyButton text={() => indent(json)}>{t.copy}</CopyButton>
                     <Button type="submit" autofocus>
                         {t.close}
                     </Button>
@@ -156,16 +157,14 @@ function RowDialog({ title, row, columns, onClose }: RowDialogProps) {
             }
         >
             <dl class="row-values" tabIndex={0}>
-                {columns
-                    .filter((column) => row[column] !== undefined && row[column] !== null)
-                    .map((column) => (
-                        <div key={column}>
-                            <dt>{column}</dt>
-                            <dd class="lines">
-                                <Linked text={textOf(row[column])} />
-                            </dd>
-                        </div>
-                    ))}
+                {row.map(({ kind, text }, index) => (
+                    <div key={index}>
+                        <dt>{columns[index]}</dt>
+                        <dd class={kind === "null" ? "muted" : "lines"}>
+                            {kind === "string" && pageOf(text) ? <Linked text={text} /> : text}
+                        </dd>
+                    </div>
+                ))}
             </dl>
         </Dialog>
     );

@@ -7,11 +7,11 @@ import { type Result, type SqlError, locate, maxRows, runSql } from "../../data/
 import { messages } from "../../i18n";
 import { ApiError, isTemporary } from "../../lib/api";
 import { now } from "../../lib/clock";
-import { download } from "../../lib/download";
 import { formatDuration, formatNumber } from "../../lib/format";
+import { type Format, hasFormulas, toText } from "../../values/table";
+import { download } from "../../values/transfer";
 import { Editor, selectPlace } from "./editor";
 import { examples } from "./examples";
-import { type Format, toText } from "./export";
 import { Grid } from "./grid";
 import { Sidebar } from "./sidebar";
 import "./sql.css";
@@ -210,6 +210,7 @@ function Results() {
                 {found.rows.length > 0 && <Export result={found} />}
             </header>
             {found.error && <Note tone="amber">{t.incomplete(found.error)}</Note>}
+            {hasFormulas(found) && <Note>{t.formulas}</Note>}
             {found.rows.length > 0 ? <Grid result={found} /> : <Empty icon="search" title={t.empty} />}
         </section>
     );

@@ -1,13 +1,15 @@
 /** Edits an entry. If it changed in the meantime, both values are shown and nothing is overwritten. */
 import { useEffect, useState } from "preact/hooks";
-import { Button, Note } from "../../components/basics";
+import { Button, Note, Prose } from "../../components/basics";
 import { toast } from "../../components/dialog";
 import { Input, TextArea } from "../../components/fields";
 import { describeError } from "../../components/loaded";
 import { PayloadView } from "../../components/payload";
-import { compact, fromBytes, interpret } from "../../components/payload-data";
 import { type Place, type Stored, change, getValue } from "../../data/state";
 import { messages } from "../../i18n";
+import { InvalidEscape, fromEdited, toEdited } from "../../values/forms";
+import { isJson } from "../../values/json";
+import { fromBytes } from "../../values/payload";
 
 type Phase =
     { kind: "editing"; error?: Error } | { kind: "saving"; waits: boolean } | { kind: "conflict"; current: Stored };
@@ -21,39 +23,17 @@ interface EditorProps {
     onClose: (saved: string | null) => void;
 }
 
-const decode = (bytes: Uint8Array | null) => new TextDecoder().decode(bytes ?? new Uint8Array());
-
-/** JSON without spaces is indented for editing, and stored without spaces again. */
-function toText(before: Uint8Array | null) {
-    const original = decode(before);
-    const { kind, text } = interpret(before ?? new Uint8Array(), true);
-    const isCompact = before === null || (kind === "json" && compact(original) === original);
-    return {
-        text: kind === "json" && isCompact ? text : original,
-        isCompact,
-        isJson: before === null || kind === "json",
-    };
-}
-
-function isJson(text: string): boolean {
-    try {
-        JSON.parse(text);
-        return true;
-    } catch {
-        return false;
-    }
-}
-
 export function Editor({ place, name: given, before, onClose }: EditorProps) {
     const t = messages.value.state;
-    const [original] = useState(() => toText(before.bytes));
+    const [original] = useState(() => toEdited(before.bytes ?? new Uint8Array()));
     const [name, setName] = useState(given ?? "");
     const [text, setText] = useState(original.text);
     const [phase, setPhase] = useState<Phase>({ kind: "editing" });
     const [leaving] = useState(() => new AbortController());
     useEffect(() => () => leaving.abort(), []);
-    const valid = isJson(text);
-    const after = () => new TextEncoder().encode(valid && original.isCompact ? compact(text) : text);
+    // Most handlers read JSON, so a new entry should be that.
+    const lacksJson = (given === null || isJson(original.text)) && text !== "" && !isJson(text);
+    const after = () => fromEdited({ form: original.form, text });
     const save = async ({ version }: Stored) => {
         setPhase({ kind: "saving", waits: false });
         try {
@@ -63,12 +43,14 @@ export function Editor({ place, name: given, before, onClose }: EditorProps) {
             toast(t.saved(name));
             onClose(name);
         } catch (error) {
-            if (!leaving.signal.aborted) setPhase({ kind: "editing", error: error as Error });
+            const shown = error instanceof InvalidEscape ? new Error(t.invalidEscape(error.message)) : (error as Error);
+            if (!leaving.signal.aborted) setPhase({ kind: "editing", error: shown });
         }
     };
     if (phase.kind === "conflict") {
         return (
             <Conflict
+                name={name}
                 current={phase.current.bytes}
                 own={after()}
                 onKeep={() => onClose(null)}
@@ -100,7 +82,10 @@ export function Editor({ place, name: given, before, onClose }: EditorProps) {
                     onValue={setText}
                 />
             </label>
-            {original.isJson && text !== "" && !valid && <Note tone="amber">{t.notJson}</Note>}
+            <p class="muted">
+                <Prose text={t.forms[original.form]} />
+            </p>
+            {lacksJson && <Note tone="amber">{t.notJson}</Note>}
             {phase.kind === "editing" && phase.error && <Note tone="red">{describeError(phase.error)}</Note>}
             {phase.kind === "saving" && phase.waits && <Note>{t.queued}</Note>}
             <div class="row">
@@ -116,13 +101,14 @@ export function Editor({ place, name: given, before, onClose }: EditorProps) {
 }
 
 interface ConflictProps {
+    name: string;
     current: Uint8Array | null;
     own: Uint8Array;
     onKeep: () => void;
     onOverwrite: () => void;
 }
 
-function Conflict({ current, own, onKeep, onOverwrite }: ConflictProps) {
+function Conflict({ name, current, own, onKeep, onOverwrite }: ConflictProps) {
     const t = messages.value.state;
     const [id] = useState(() => Date.now());
     return (
@@ -132,13 +118,14 @@ function Conflict({ current, own, onKeep, onOverwrite }: ConflictProps) {
                 {current ? (
                     <PayloadView
                         title={t.current}
+                        file={name}
                         id={`conflict:${id}:current`}
                         load={async () => fromBytes(current)}
                     />
                 ) : (
                     <p class="muted">{t.currentlyNone}</p>
                 )}
-                <PayloadView title={t.own} id={`conflict:${id}:own`} load={async () => fromBytes(own)} />
+                <PayloadView title={t.own} file={name} id={`conflict:${id}:own`} load={async () => fromBytes(own)} />
             </div>
             <div class="row wrap">
                 <Button look="primary" onClick={onKeep}>

@@ -5,6 +5,7 @@ import { Input } from "../../components/fields";
 import { Loaded } from "../../components/loaded";
 import { type Column, Table } from "../../components/table";
 import { useServices } from "../../data/services";
+import { may } from "../../data/session";
 import {
     type Entry,
     type EntryPage,
@@ -43,7 +44,7 @@ export function Entries({ place, page, onChange }: EntriesProps) {
     // The field stays while the user deletes what it contains, and the first page loads.
     const hasSearched = useRef(false);
     hasSearched.current ||= isPart;
-    const add = (
+    const add = may("operate", place) && (
         <Button look="small" onClick={() => setAdding(true)}>
             {t.add}
         </Button>

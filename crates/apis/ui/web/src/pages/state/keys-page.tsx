@@ -1,4 +1,5 @@
 /** The keys of a service that have state. */
+import { Age } from "../../components/age";
 import { Button, Command, Empty, Note } from "../../components/basics";
 import { KeySearch, keyFilter } from "../../components/key-search";
 import { Loaded } from "../../components/loaded";
@@ -64,6 +65,7 @@ export function KeysPage({ service }: { service: string }) {
             <Loaded resource={keys} placeholder={table(undefined)}>
                 {({ keys: found, isCut }) => (
                     <div class="stack">
+                        <Age of={keys} />
                         {isCut && <Note>{t.cut(found.length)}</Note>}
                         {found.length > 0 ? table(found) : <NoKeys {...filter} />}
                     </div>
@@ -79,6 +81,7 @@ function NoKeys({ start, scope }: KeyFilter) {
         <section class="card">
             <Empty
                 icon="state"
+                isFiltered
                 title={scope ? messages.value.byKey.none : start ? t.noMatch(start) : t.noKeys}
                 text={start || scope ? undefined : t.noKeysText}
             >

@@ -1,10 +1,12 @@
 /** The state of one key: its entries, which invocation holds the key, and which ones wait for it. */
+import { Empty } from "../../components/basics";
 import { confirm, toast, toastError } from "../../components/dialog";
 import { Icon } from "../../components/icon";
 import { Loaded } from "../../components/loaded";
 import { Menu } from "../../components/menu";
 import { StatusBadge, Target } from "../../components/status";
 import type { Invocation } from "../../data/invocations";
+import { may } from "../../data/session";
 import { type Place, clear, getVersion, stateKey, useEntries, useQueue } from "../../data/state";
 import { messages } from "../../i18n";
 import { invalidate } from "../../lib/resource";
@@ -18,6 +20,15 @@ import "./state.css";
 export function StatePage({ service, object: key }: { service: string; object: string }) {
     const scope = query.value.get("scope") || undefined;
     const place = { service, key, scope };
+    if (may("view", place)) return <State place={place} />;
+    // Queries leave out what the token does not cover, so the key would look unused.
+    const t = messages.value.session;
+    const grant = `viewer on ${service}${scope ? ` in ${scope}` : ""}`;
+    return <Empty heading="h1" icon="objects" title={t.notCovered} text={t.notCoveredText(grant)} />;
+}
+
+function State({ place }: { place: Place }) {
+    const { service, key, scope } = place;
     const page = useEntries(place, query.value.get("prefix") ?? "", query.value.get("cursor"));
     const reload = () => invalidate(stateKey(place));
     const t = messages.value;
@@ -41,10 +52,10 @@ export function StatePage({ service, object: key }: { service: string; object: s
                     <Link class="button" to={["state", service]} query={{ scope }}>
                         {t.state.allKeys}
                     </Link>
-                    <Link class="button" to={["invocations"]} query={place}>
+                    <Link class="button" to={["invocations"]} query={{ ...place }}>
                         {t.invocations.title}
                     </Link>
-                    {!!page.data?.entries.length && <Clear place={place} onChange={reload} />}
+                    {!!page.data?.entries.length && may("operate", place) && <Clear place={place} onChange={reload} />}
                 </div>
             </header>
             <SharedCallCard place={place} />

@@ -3,6 +3,7 @@ import { useEffect, useState } from "preact/hooks";
 import { Button, Prose } from "../../components/basics";
 import { confirm, toast, toastError } from "../../components/dialog";
 import { PayloadView } from "../../components/payload";
+import { may } from "../../data/session";
 import { type Entry, type Place, type Stored, change, getValue, loadValue, stateKey } from "../../data/state";
 import { messages } from "../../i18n";
 import { formatBytes } from "../../lib/format";
@@ -33,12 +34,7 @@ export function Value({ place, entry: { name, size, version }, onChange }: Value
         }
         setBusy(false);
     };
-    const edit = () =>
-        perform(async () => {
-            const value = await getValue(place, name);
-            if (value.bytes && !isText(value.bytes)) toast(t.state.binary, "red");
-            else setEdited(value);
-        });
+    const edit = () => perform(async () => setEdited(await getValue(place, name)));
     const remove = async () => {
         const question = { title: t.state.removeTitle(name), text: t.state.removeText, action: t.state.remove };
         if (!(await confirm({ ...question, danger: true }))) return;
@@ -57,7 +53,7 @@ export function Value({ place, entry: { name, size, version }, onChange }: Value
                     {name}
                 </h2>
                 <span class="push" />
-                {!edited && (
+                {!edited && may("operate", place) && (
                     <>
                         <Button look="small" busy={busy} disabled={isTooLarge} onClick={edit}>
                             {t.state.edit}
@@ -86,6 +82,7 @@ export function Value({ place, entry: { name, size, version }, onChange }: Value
                 <div class="body stack">
                     <PayloadView
                         title={t.invocation.value}
+                        file={name}
                         id={`${stateKey(place)}:${name}`}
                         version={version}
                         load={(signal) => loadValue(place, name, signal)}
@@ -99,13 +96,4 @@ export function Value({ place, entry: { name, size, version }, onChange }: Value
             )}
         </section>
     );
-}
-
-function isText(bytes: Uint8Array): boolean {
-    try {
-        new TextDecoder("utf-8", { fatal: true }).decode(bytes);
-        return true;
-    } catch {
-        return false;
-    }
 }

@@ -3,6 +3,7 @@ import { Badge } from "../../components/basics";
 import { describeError } from "../../components/loaded";
 import { type Followed, readablePath, useMessages } from "../../data/streams";
 import { messages } from "../../i18n";
+import { silentSince } from "../../lib/connection";
 import { formatNumber } from "../../lib/format";
 import { Link, query } from "../../lib/router";
 import { useTitle } from "../../lib/text";
@@ -35,6 +36,7 @@ export function StreamPage({ service, path }: { service: string; path: string })
 function Status({ followed: { error, isClosed } }: { followed: Followed }) {
     const t = messages.value.streams;
     if (error) return <span role="alert">{describeError(error)}</span>;
+    if (!isClosed && silentSince.value !== null) return <Badge>{messages.value.cluster.states.unknown}</Badge>;
     return isClosed ? (
         <Badge>{t.closed}</Badge>
     ) : (

@@ -1,10 +1,11 @@
 /** The streams of one service. */
-import { Badge, Button, Empty, Time } from "../../components/basics";
+import { Age } from "../../components/age";
+import { Badge, Empty, Time } from "../../components/basics";
 import { Loaded } from "../../components/loaded";
 import { type Column, Table } from "../../components/table";
 import { type Stream, maxStreams, readablePath, useStreams } from "../../data/streams";
 import { messages } from "../../i18n";
-import { formatBytes, formatNumber, formatTime, parseTime } from "../../lib/format";
+import { formatBytes, formatNumber, parseTime } from "../../lib/format";
 import { useTitle } from "../../lib/text";
 
 export function StreamsPage({ service }: { service: string }) {
@@ -20,13 +21,9 @@ export function StreamsPage({ service }: { service: string }) {
                 {(found) => (
                     <div class="stack">
                         <List service={service} streams={found} />
-                        <div class="row wrap muted">
-                            {found.length === maxStreams && <span>{t.streams.text(formatNumber(maxStreams))}</span>}
-                            {t.deployments.counted(formatTime(streams.at))}
-                            <Button look="quiet small" icon="refresh" busy={streams.loading} onClick={streams.reload}>
-                                {t.deployments.countAgain}
-                            </Button>
-                        </div>
+                        <Age of={streams} text={t.deployments.counted}>
+                            {found.length === maxStreams && t.streams.text(formatNumber(maxStreams))}
+                        </Age>
                     </div>
                 )}
             </Loaded>
@@ -39,7 +36,7 @@ function List({ service, streams }: { service: string; streams: Stream[] | undef
     return (
         <section class="card">
             {streams?.length === 0 ? (
-                <Empty title={t.none} text={t.noneText} command="abide streams enable SERVICE" />
+                <Empty isFiltered title={t.none} text={t.noneText} command="abide streams enable SERVICE" />
             ) : (
                 <Table
                     label={t.title}

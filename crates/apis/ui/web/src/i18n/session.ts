@@ -1,0 +1,36 @@
+/** Texts about signing in. */
+export const enSession = {
+    title: "Sign in to Abide",
+    token: "Token",
+    signIn: "Sign in",
+    signOut: "Sign out",
+    hint: "Use a token of your identity provider, or one that an operator has created with `abidectl access token create NAME --grant viewer`.",
+    malformed: "This is not a token: it has spaces or other characters that no token has.",
+    refused: "The cluster does not accept this token. It is wrong, has expired or was revoked.",
+    ended: "Your token has expired or was revoked. Sign in again.",
+    signedOut: "You have signed out.",
+    signedInAs: (client: string) => `Signed in as ${client}`,
+    until: (time: string) => `The token ends at ${time}.`,
+    notCovered: "Your token does not cover this",
+    notCoveredText: (grant: string) => `You need the grant “${grant}”.`,
+    onlyCovered: "Only what your token covers is shown.",
+    mayNotCall: "Your token may not call this handler. That needs the role caller.",
+};
+
+export const zhSession: typeof enSession = {
+    title: "登录 Abide",
+    token: "令牌",
+    signIn: "登录",
+    signOut: "退出登录",
+    hint: "请使用身份提供方签发的令牌，或由运维人员通过 `abidectl access token create NAME --grant viewer` 创建的令牌。",
+    malformed: "这不是令牌：其中含有空格或令牌中不会出现的其他字符。",
+    refused: "集群不接受此令牌。令牌有误、已过期或已被吊销。",
+    ended: "你的令牌已过期或已被吊销。请重新登录。",
+    signedOut: "你已退出登录。",
+    signedInAs: (client) => `当前登录：${client}`,
+    until: (time) => `令牌将于 ${time} 失效。`,
+    notCovered: "你的令牌无权查看此内容",
+    notCoveredText: (grant) => `需要授权“${grant}”。`,
+    onlyCovered: "仅显示你的令牌有权查看的内容。",
+    mayNotCall: "你的令牌无权调用此处理器。调用需要 caller 角色。",
+};
