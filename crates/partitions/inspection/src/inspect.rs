@@ -167,11 +167,20 @@ impl Inspected {
     /// replay confirms a number only if a later command has waited for that awakeable. The same holds for the name of
     /// a signal.
     pub fn may_await_signal(&self) -> bool {
+        self.hides_wait() || self.shows_need_for_signal()
+    }
+
+    /// Like [`Self::may_await_signal`], for an invocation that the caller has just paused during an attempt. The pause has
+    /// kept what the SDK had reported, so no less is known than before it.
+    pub fn may_await_signal_after_interruption(&self) -> bool {
+        self.awaited.is_none() && !self.reports_waits() || self.shows_need_for_signal()
+    }
+
+    fn shows_need_for_signal(&self) -> bool {
         let last = self.stored.row.last_awakeable;
         let mut awaited = (NotificationId::FIRST_AWAKEABLE..=last).map(NotificationId::Signal);
         let mut completed = self.outline.results.keys().filter_map(NotificationId::awakeable);
-        self.hides_wait()
-            || self.awaits_signal()
+        self.awaits_signal()
             || awaited.any(|id| !self.has_result(&id))
             || completed.any(|index| last < index)
             || self.outline.has_late_signal

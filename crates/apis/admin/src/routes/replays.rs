@@ -304,7 +304,7 @@ struct Check<'a> {
 
 impl Check<'_> {
     async fn run(&self, id: InvocationId) -> Result<ReplayResult, AdminError> {
-        let result = self.check_and_move(id).await?;
+        let result = self.check_and_move(id, Inspected::may_await_signal).await?;
         let may_interrupt = self.moves.is_some_and(|options| options.interrupt);
         if !may_interrupt || result.obstacle != Some(MoveObstacle::Running) {
             return Ok(result);
@@ -312,7 +312,9 @@ impl Check<'_> {
         let engine = &self.context.engine;
         let is_interrupted = engine.operate(id, Operation::Pause).await? == OperateOutcome::Appended;
         // The attempt may have added steps since the first check.
-        let result = self.check_and_move(id).await;
+        let needs_signal =
+            if is_interrupted { Inspected::may_await_signal_after_interruption } else { Inspected::may_await_signal };
+        let result = self.check_and_move(id, needs_signal).await;
         if is_interrupted {
             self.resume(id).await?;
         }
@@ -340,7 +342,11 @@ impl Check<'_> {
         Ok(())
     }
 
-    async fn check_and_move(&self, id: InvocationId) -> Result<ReplayResult, AdminError> {
+    async fn check_and_move(
+        &self,
+        id: InvocationId,
+        needs_signal: fn(&Inspected) -> bool,
+    ) -> Result<ReplayResult, AdminError> {
         // Before the journal is read, so that it limits memory too. The semaphore is never closed.
         let permit = self.context.replays.running.acquire().await;
         let moved = self.moves.map(|_| false);
@@ -351,7 +357,8 @@ impl Check<'_> {
         let mut result = ReplayResult { target, moved, ..self.check(&inspected).await? };
         drop(permit);
         if let Some(options) = self.moves.filter(|_| result.verdict == VerdictName::Compatible) {
-            result.obstacle = self.move_one(inspected, options).await?;
+            let needs_signal = needs_signal(&inspected);
+            result.obstacle = self.move_one(inspected.into_stored(), needs_signal, options).await?;
             result.moved = Some(result.obstacle.is_none());
             result.reason = result.obstacle.as_ref().map(|obstacle| describe(obstacle).to_owned());
         }
@@ -431,17 +438,21 @@ impl Check<'_> {
     }
 
     /// Returns why a compatible invocation has not moved.
-    async fn move_one(&self, inspected: Inspected, options: &MoveBody) -> Result<Option<MoveObstacle>, AdminError> {
+    async fn move_one(
+        &self,
+        stored: Stored,
+        needs_signal: bool,
+        options: &MoveBody,
+    ) -> Result<Option<MoveObstacle>, AdminError> {
         let engine = &self.context.engine;
-        let needs_signal = inspected.may_await_signal();
-        let stored = inspected.into_stored();
         let to = self.deployment.id;
         let outcome = match (stored.info.deployment, stored.info.status) {
             (None, _) => return Ok(Some(MoveObstacle::NoStep)),
             (Some(from), _) if from == to => OperateOutcome::Done,
-            (_, InvocationStatus::Running) if !(options.interrupt && options.dry_run) => OperateOutcome::CannotMove,
+            (_, InvocationStatus::Running) if !options.interrupt => OperateOutcome::CannotMove,
             _ if needs_signal && !options.force => return Ok(Some(MoveObstacle::AwaitsSignal)),
             _ if options.dry_run => OperateOutcome::Done,
+            (_, InvocationStatus::Running) => OperateOutcome::CannotMove,
             _ => engine.partitions().move_to(&stored, to).await?,
         };
         let is_paused = stored.info.status == InvocationStatus::Paused;
