@@ -35,6 +35,8 @@ fn main() -> io::Result<()> {
         "Command.kind.defer",
         "Command.kind.mutate_entry",
         "Command.kind.change_stream",
+        "Import.kind.result",
+        "Import.kind.promise",
         "Message.kind.change_stream",
         "Callee.stream",
         "Callee.standby",

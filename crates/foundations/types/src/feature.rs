@@ -164,6 +164,8 @@ features! {
     InstanceLeases = Version(13),
     /// Failed invocations have an index, so that a search for them reads no others.
     FailureIndex = Version(13),
+    /// The results and promises of another server can be stored.
+    Imports = Version(13),
     /// Metadata servers store their values with bincode.
     MetadataBincode = Announced("metadata-format-2"),
     /// The write-ahead logs of log servers have salted checksums.

@@ -18,6 +18,7 @@ pub mod api;
 mod client;
 mod codec;
 pub mod entries;
+pub mod imports;
 pub mod instance_directory;
 pub mod instances;
 mod invocations;

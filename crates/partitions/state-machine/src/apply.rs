@@ -351,6 +351,7 @@ impl Transaction<'_> {
             Some(Kind::Cleanup(cleanup)) => self.clean_up(&cleanup)?,
             Some(Kind::ExpireState(expire)) => self.expire_state(&expire)?,
             Some(Kind::MutateState(mutation)) => self.mutate_state(mutation)?,
+            Some(Kind::Import(import)) => self.import(import)?,
             Some(Kind::RecordEvent(record)) => self.record_event(record)?,
             Some(Kind::PauseQueue(pause)) => self.pause_queue(&pause),
             Some(Kind::AnnounceLeader(announce)) => self.announce(&announce)?,

@@ -90,6 +90,7 @@ pub use prefixes::{OWNER_PREFIX_NAME, owner_prefix};
 pub use record::{RecordError, batch_bytes, encode_record};
 pub use salvage::{Loss, LossKind, Salvage, salvage};
 pub use schedules::schedule_id;
+pub use state::access::run_id;
 pub use state::mutations::{StateVersion, entry_version, state_version};
 pub use state::objects::{has_expired_state, last_state_use};
 pub use state::rows::{StateValue, VisitState, read_state, visit_state};

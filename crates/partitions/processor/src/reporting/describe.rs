@@ -103,6 +103,15 @@ fn command(command: &Command) -> Value {
             "key": change.key,
             "name": change.name,
         }),
+        Some(Kind::Import(import)) => match &import.kind {
+            Some(proto::import::Kind::Promise(promise)) => {
+                json!({ "kind": "import-promise", "service": promise.service, "key": promise.key, "name": promise.name })
+            }
+            Some(proto::import::Kind::Result(result)) => {
+                json!({ "kind": "import-result", "invocation": invocation(&result.id) })
+            }
+            None => json!({ "kind": "import" }),
+        },
         Some(Kind::RestartAsNew(restart)) => json!({
             "kind": "restart-as-new",
             "invocation": invocation(&restart.id),

@@ -400,6 +400,11 @@ impl Transaction<'_> {
         if invocation.journal_retention_ms == 0 {
             self.delete_journal(id, &mut invocation)?;
         }
+        self.store_completed(id, invocation)
+    }
+
+    /// Saves an invocation that has its outcome as completed, and registers it for expiry.
+    pub(super) fn store_completed(&mut self, id: &InvocationId, mut invocation: Invocation) -> Result<(), StoreError> {
         self.set_status(id, &mut invocation, Status::Completed);
         invocation.awaiting = Bytes::new();
         invocation.last_failure = None;

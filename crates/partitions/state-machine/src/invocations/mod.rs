@@ -17,6 +17,7 @@
 //! | `retries`, `events` | failed attempts, pauses and suspensions |
 //! | `trouble` | which invocations are stuck or have failed, and why |
 //! | `operations`, `cancellation`, `restart` | the commands of operators |
+//! | `import` | results and promises from another server |
 //! | `repeats` | how a command that a client has sent twice takes effect once |
 //! | `awakeables` | how the answers to awakeables reach the restarts of an invocation |
 //! | `trace` | the trace context of an invocation |
@@ -32,6 +33,7 @@ pub(crate) mod ended;
 pub(crate) mod events;
 pub(crate) mod failures;
 pub(crate) mod identity;
+mod import;
 pub(crate) mod lane;
 pub(crate) mod lifecycle;
 pub(crate) mod locks;

@@ -148,7 +148,7 @@ fn is_beside_run(invocation: &Invocation) -> bool {
 }
 
 /// The id of the run of a workflow. `service` includes the scope.
-pub(super) fn run_id(service: &str, key: &str) -> InvocationId {
+pub fn run_id(service: &str, key: &str) -> InvocationId {
     let (scope, service) = keys::scope_and_service(service);
     let run = InvocationTarget {
         service: service.to_owned(),

@@ -10,7 +10,7 @@ use prost::Message as _;
 use crate::apply::Transaction;
 use crate::convert::{outcome_from_stored, outcome_to_stored};
 use crate::keys;
-use crate::proto::{Invocation, Promise, Sink, SinkKind};
+use crate::proto::{self, Invocation, Promise, Sink, SinkKind};
 use crate::state::access::OpenObject;
 use crate::store::{StoreError, decode_row};
 use crate::values::outcomes::StoredOutcome;
@@ -87,25 +87,25 @@ impl Transaction<'_> {
     ) -> Result<(), StoreError> {
         // An invocation without a key stores no promise, so nothing would release the value.
         let refused = match self.open_object(invocation)? {
-            Some(workflow) => self.resolve_promise(id, &workflow, name, outcome)?,
+            Some(workflow) => self.resolve_promise(id, &workflow, name, outcome_to_stored(outcome))?,
             None => None,
         };
         self.notify(id, invocation, Notification::promise_completed(completion, refused))
     }
 
     /// Stores the result of a promise, and answers its waiters. Returns a failure if it has a result already.
-    fn resolve_promise(
+    pub(crate) fn resolve_promise(
         &mut self,
         id: &InvocationId,
         workflow: &OpenObject,
         name: &str,
-        outcome: Outcome,
+        outcome: proto::Outcome,
     ) -> Result<Option<Failure>, StoreError> {
         let mut promise = self.load_promise(id, workflow, name)?.unwrap_or_default();
         if promise.outcome.is_some() {
             return Ok(Some(Failure::new(409, "promise was already completed")));
         }
-        let outcome = self.set_outcome(&mut promise, outcome_to_stored(outcome))?;
+        let outcome = self.set_outcome(&mut promise, outcome)?;
         let mut waiters = std::mem::take(&mut promise.waiters);
         if self.has(Feature::Terms) {
             let prefix = keys::promise_waiters_of(&workflow.name.service, &workflow.name.key, name);

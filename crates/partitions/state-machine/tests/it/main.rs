@@ -24,6 +24,7 @@ mod failures;
 mod harness;
 mod hostile;
 mod ids;
+mod imports;
 mod instances;
 mod invariants;
 mod long_journals;

@@ -203,6 +203,7 @@ fn prepare(partition: &Partition<'_>, attempts: &Attempts, command: &mut Kind) -
             // Replicas of an older version could not apply it.
             return Feature::Moves.is_in(partition.version);
         }
+        Kind::Import(_) => return Feature::Imports.is_in(partition.version),
         Kind::FireTimer(fire) => {
             let timer = keys::parse_timer(&fire.key);
             return timer.is_some_and(|timer| matches!(timer.kind, TimerKind::Sleep | TimerKind::Start));

@@ -43,6 +43,8 @@ const COMMANDS: &[(Propose, u32, usize)] = &[
     (dismiss, 10, 4),
     (kill_as_failure, 11, 4),
     (deliver_lost_result, 12, 4),
+    (import_result, 13, 6),
+    (import_promise, 13, 3),
 ];
 
 pub fn random(leader: &Proposer) -> Option<Kind> {
@@ -92,6 +94,47 @@ fn invoke(leader: &Proposer) -> Option<Kind> {
         client: leader.one_of(["", "shop"]).to_owned(),
         ..Default::default()
     }))
+}
+
+fn import_result(leader: &Proposer) -> Option<Kind> {
+    let (target, idempotency_key) = leader.one_of([
+        (target("Wf", Some(leader.name()), "run"), None),
+        (target("Obj", Some(leader.name()), "add"), Some(leader.name().to_owned())),
+    ]);
+    let id = target.scoped_id(None, idempotency_key.as_deref(), 0);
+    let completed_at = leader.later() - 1000;
+    let result = state::ImportedResult {
+        id: id.into(),
+        target: Some((&target).into()),
+        concurrency_scope: None,
+        idempotency_key,
+        outcome: Some(any_outcome(leader)),
+        created_at: completed_at - leader.below(100),
+        completed_at,
+        retention_ms: leader.retention(),
+    };
+    let import = state::Import { kind: Some(state::import::Kind::Result(result.into())) };
+    leader.owns(&id).then_some(Kind::Import(import))
+}
+
+fn import_promise(leader: &Proposer) -> Option<Kind> {
+    let key = leader.name();
+    let run = target("Wf", Some(key), "run").scoped_id(None, None, 0);
+    let promise = state::ImportedPromise {
+        run: run.into(),
+        service: "Wf".to_owned(),
+        key: key.to_owned(),
+        name: leader.name().to_owned(),
+        outcome: Some(any_outcome(leader)),
+    };
+    let import = state::Import { kind: Some(state::import::Kind::Promise(promise.into())) };
+    leader.owns(&run).then_some(Kind::Import(import))
+}
+
+fn any_outcome(leader: &Proposer) -> state::Outcome {
+    let value = vec![b'r'; if leader.one_in(10) { 5000 } else { 2 }];
+    let success = state::Outcome { outcome: Some(state::outcome::Outcome::Success(value.into())) };
+    leader.one_of([success, state::Outcome::failed(400, "no")])
 }
 
 fn fire_timer(leader: &Proposer) -> Option<Kind> {
