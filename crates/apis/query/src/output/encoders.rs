@@ -1,12 +1,13 @@
 //! Writes bytes and times as Arrow's JSON writer would, in a tenth of its time. It formats each byte with `write!`, and
 //! allocates a text for each time.
 
-use datafusion::arrow::array::{Array, AsArray as _, LargeBinaryArray, TimestampMillisecondArray};
+use datafusion::arrow::array::{Array, AsArray as _, Float64Array, LargeBinaryArray, TimestampMillisecondArray};
 use datafusion::arrow::datatypes::{DataType, FieldRef, TimeUnit};
 use datafusion::arrow::error::ArrowError;
 use datafusion::arrow::json::writer::{Encoder, EncoderFactory, EncoderOptions, NullableEncoder};
 use jiff::Timestamp;
 use jiff::fmt::temporal::DateTimePrinter;
+use serde_json::Value;
 
 use crate::column::{MAX_TIME_MS, ZONE};
 
@@ -19,7 +20,7 @@ impl EncoderFactory for Encoders {
         &self,
         _: &'a FieldRef,
         array: &'a dyn Array,
-        _: &'a EncoderOptions,
+        options: &'a EncoderOptions,
     ) -> Result<Option<NullableEncoder<'a>>, ArrowError> {
         let encoder: Box<dyn Encoder> = match array.data_type() {
             DataType::LargeBinary => Box::new(Hexadecimal(array.as_binary())),
@@ -30,6 +31,10 @@ impl EncoderFactory for Encoders {
                     return Ok(None);
                 }
                 Box::new(Times(times))
+            }
+            // Restate writes them as null, so only the format that keeps everything differs.
+            DataType::Float64 if options.explicit_nulls() && has_unwritable(array.as_primitive()) => {
+                Box::new(Floats(array.as_primitive()))
             }
             _ => return Ok(None),
         };
@@ -47,6 +52,21 @@ impl Encoder for Hexadecimal<'_> {
         out.resize(start + 2 * bytes.len(), 0);
         hex::encode_to_slice(bytes, &mut out[start..]).expect("each byte has two digits");
         out.push(b'"');
+    }
+}
+
+fn has_unwritable(numbers: &Float64Array) -> bool {
+    numbers.values().iter().any(|number| !number.is_finite())
+}
+
+/// JSON has no numbers for `NaN` and `inf`, so they become texts.
+struct Floats<'a>(&'a Float64Array);
+
+impl Encoder for Floats<'_> {
+    fn encode(&mut self, index: usize, out: &mut Vec<u8>) {
+        let number = self.0.value(index);
+        let value = if number.is_finite() { Value::from(number) } else { Value::from(number.to_string()) };
+        serde_json::to_writer(out, &value).expect("a vector grows");
     }
 }
 
