@@ -198,6 +198,9 @@ pub(super) async fn change_matches(
         });
         progress.add(ids.len(), &json_lines(lines))?;
     }
+    if let (Action::Cancel, Some(example)) = (action, &plan.cancelled) {
+        note!("hint: {}", how_to_interrupt(&example.id));
+    }
     let changed = progress.done as usize - refused.len() - spared.len();
     if let (Action::Cancel, Some(example)) = (action, spared.first()) {
         note!(

@@ -88,6 +88,13 @@ fn check_intent(options: &Restart, cli: &Cli) -> Result<(), Failure> {
     if options.id.is_some() || options.repair || options.from.is_some() || options.answer.is_some() {
         return Ok(());
     }
+    if options.shape.is_some() {
+        return Err(Failure::Usage {
+            message: "cannot answer a question without `--answer`".to_owned(),
+            hint: "add `--answer continue` to retry the failed steps, or `--answer start-over` to run all steps again"
+                .to_owned(),
+        });
+    }
     let repair =
         format!("abide invocations restart {} --repair{}", options.filter.options(), target_options(&cli.target));
     Err(Failure::Usage {
@@ -110,7 +117,8 @@ fn how_to_end(id: &str, cli: &Cli) -> String {
     )
 }
 
-/// A restart by id ignores the rest of its tree, so it could deliver what a caller has refunded. A dry run only warns.
+/// A restart by id ignores the rest of its tree, so it could deliver what a caller has refunded, or has asked for again
+/// in a restart of its own. A dry run only warns.
 async fn check_callers(
     server: &Server,
     id: &str,
@@ -119,19 +127,26 @@ async fn check_callers(
     is_dry_run: bool,
     cli: &Cli,
 ) -> Result<(), Failure> {
-    let went_on = Reason::WentOn.as_str();
-    if terms.accepts(went_on) {
-        return Ok(());
-    }
     let options = [("replay", Some("false")), ("accept", Some(Reason::Cancelled.as_str()))];
     let plan = page(server, "repair", only, &options).await?;
-    let Some(doubt) = plan.left_out.iter().find(|doubt| doubt.caller_went_on) else {
+    let Some(doubt) = plan.left_out.first() else {
         return Ok(());
     };
-    let message = format!("a caller of {id} may have undone its work: {}", sentence(&doubt.message));
+    let restarted = Reason::PartRestarted.as_str();
+    let (reason, danger) = if doubt.caller_went_on {
+        (Reason::WentOn.as_str(), format!("a caller of {id} may have undone its work"))
+    } else if doubt.accept.iter().any(|reason| reason == restarted) {
+        (restarted, format!("the work of {id} may be done twice"))
+    } else {
+        return Ok(());
+    };
+    if terms.accepts(reason) {
+        return Ok(());
+    }
+    let message = format!("{danger}: {}", sentence(&doubt.message));
     let hint = format!(
         "to see the choices, run `abide invocations restart {id} --repair --dry-run{}`; if its work is still wanted, \
-         add `--accept {went_on}`",
+         add `--accept {reason}`",
         target_options(&cli.target)
     );
     if is_dry_run {

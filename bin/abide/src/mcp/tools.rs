@@ -81,7 +81,7 @@ const ID_OR_NONE: Parameter = Parameter { is_required: false, ..ID };
 
 const INCIDENT: Parameter = optional(
     "incident",
-    "Id of an incident, which starts with inc_, in place of id. A tool that changes something also needs shape",
+    "Id of an incident, which starts with inc_, in place of id. An answer to a question also needs shape",
     Kind::Option("--incident"),
 );
 
@@ -436,7 +436,8 @@ impl Tool {
         if self.parameters.iter().any(|parameter| parameter.name == INCIDENT.name) && !has(&ID) && !has(&INCIDENT) {
             return Err("the argument 'id' is missing".to_owned());
         }
-        if self.effect == Effect::Change && has(&INCIDENT) && !has(&SHAPE) {
+        let is_plain_repair = self.command.contains(&"--repair") && !has(&ACCEPT);
+        if self.effect == Effect::Change && has(&INCIDENT) && !has(&SHAPE) && !is_plain_repair {
             return Err("the argument 'shape' is missing; call plan_repair to get it".to_owned());
         }
         Ok(())
@@ -565,6 +566,7 @@ mod tests {
             ("repair_invocation", json!({ "id": "inv_1", "accept": ["went-on"] }), "must be a string"),
             ("list_invocations", json!(["paused"]), "must be an object"),
             ("restart_invocation", json!({ "incident": "inc_1" }), "'shape' is missing"),
+            ("repair_invocation", json!({ "incident": "inc_1", "accept": "went-on" }), "'shape' is missing"),
             ("dismiss_invocation", json!({ "shape": "7f3a" }), "'id' is missing"),
         ] {
             let refusal = tool(name).command_line(&given, &Texts::new()).unwrap_err();

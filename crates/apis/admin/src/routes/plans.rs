@@ -95,9 +95,8 @@ async fn plan_operation(
         }
         BatchOperation::RestartAsNew => planner.restarts(found, &is_match).await?,
         BatchOperation::Resume | BatchOperation::ResumeChecked => planner.resumes(found).await?,
-        BatchOperation::Cancel | BatchOperation::Kill => {
-            Page { selected: planner.order(found, &is_match).await?, ..Page::default() }
-        }
+        BatchOperation::Cancel => planner.cancellations(found, &is_match).await?,
+        BatchOperation::Kill => Page { selected: planner.order(found, &is_match).await?, ..Page::default() },
         BatchOperation::Pause | BatchOperation::Purge | BatchOperation::KillAsFailure => {
             Page { selected: found.iter().map(|stored| (stored.info.id, 0)).collect(), ..Page::default() }
         }

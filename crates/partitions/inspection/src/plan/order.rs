@@ -15,7 +15,8 @@ use abide_types::{HandlerKind, InvocationId};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::member::TreeMember;
-use super::obstacle::DEPTH_MAX;
+use super::obstacle::{DEPTH_MAX, Reason};
+use super::page::{LeftOut, Page};
 use super::planner::{CONCURRENCY, IsMatch, Planner};
 use super::steps::Kind;
 
@@ -46,6 +47,19 @@ impl Planner<'_> {
         };
         // The holders have to end in any case.
         let _ = abide_clock::timeout(PASSED_ON_WITHIN, ended).await;
+    }
+
+    /// Plans the cancellation of the `matches`. A second cancellation would change nothing, so it is left out.
+    pub async fn cancellations(&self, matches: Vec<Stored>, is_match: IsMatch<'_>) -> Result<Page, ScanError> {
+        let (cancelled, others): (Vec<_>, Vec<_>) =
+            matches.into_iter().partition(|stored| stored.row.cancelled_directly);
+        let is_wanted = |stored: &Stored| is_match(stored) && !stored.row.cancelled_directly;
+        let mut page = Page { selected: self.order(others, &is_wanted).await?, ..Page::default() };
+        for stored in &cancelled {
+            let obstacle = self.terms.obstacle(Reason::Cancelled, stored, "was already cancelled");
+            page.left_out.push(LeftOut::new(stored, vec![obstacle.without_doubt()]));
+        }
+        Ok(page)
     }
 
     /// Ranks the `matches`, and their callers that match too. A caller goes right before its most urgent callee.

@@ -54,6 +54,36 @@ async fn a_callee_whose_caller_has_refunded_restarts_only_if_that_is_accepted() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_callee_whose_caller_has_started_over_restarts_only_if_that_is_accepted() {
+    let node = Node::with(Language::Shops).await;
+    let task = json!({ "service": "Service", "steps": [{ "calls": [service(json!([broken("ticket")]))] }] });
+    let caller = node.run_to_end(&task).await;
+    let callees = node.abide.prints(&["sql", "select id from sys_invocation where invoked_by = 'service'", "--json"]);
+    let callee: Value = serde_json::from_str(&callees).unwrap();
+    let callee = callee["id"].as_str().unwrap();
+    node.fix();
+    node.result(&node.abide.prints(&["invocations", "restart", &caller])).await;
+    node.abide.rejects(&["invocations", "restart", callee, "--yes"], 1, "add `--accept part-restarted`");
+    assert_eq!(node.notes("done").await, ["ticket"]);
+    node.result(&node.abide.prints(&["invocations", "restart", callee, "--accept", "part-restarted"])).await;
+    assert_eq!(node.notes("done").await, ["ticket", "ticket"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_assistant_repairs_an_incident_that_has_no_question() {
+    let node = Node::with(Language::Shops).await;
+    for _ in 0..2 {
+        node.run_to_end(&json!({ "service": "Service", "steps": [{ "run": "charge" }, broken("print")] })).await;
+    }
+    node.fix();
+    let incident: Value = serde_json::from_str(&node.abide.prints("incidents --json")).unwrap();
+    let calls = json!([["repair_invocation", { "incident": incident["id"] }]]);
+    node.abide.assistant("legacy", &calls, &["--allow-changes"]);
+    node.settle(0).await;
+    assert_eq!(node.notes("done").await, ["charge", "charge", "print", "print"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_question_says_what_came_of_a_refund_that_was_sent() {
     let node = Node::with(Language::Shops).await;
     for (key, step) in
@@ -103,6 +133,10 @@ async fn a_second_cancellation_changes_nothing_and_only_an_interruption_ends_the
     assert_eq!(again.stdout, format!("{} was already cancelled, so nothing has changed\n", ids[0]));
     let asked = node.abide.assistant("legacy", &json!([["cancel_invocation", { "id": ids[0] }]]), &["--allow-changes"]);
     assert!(asked["results"][0]["text"].to_string().contains("already_cancelled"), "{asked}");
+
+    let by_filter = node.abide.run("invocations cancel --service Service --yes");
+    assert_eq!(by_filter.stdout, "0 invocations cancelled\n");
+    assert!(by_filter.stderr.contains("--interrupt"), "{}", by_filter.stderr);
 
     let again = node.abide.run(&["invocations", "cancel", &ids[1], "--yes"]);
     node.follow(hinted(&again.stderr, "--interrupt"));
