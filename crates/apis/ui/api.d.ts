@@ -334,6 +334,58 @@ export type HandlerRetryPolicyMetadata = {
     max_interval?: string;
     on_max_attempts?: "Pause" | "Kill";
 };
+export type ImportRequest = {
+    calls?: Array<ImportedCall>;
+    promises?: Array<ImportedPromise>;
+    results?: Array<ImportedResult>;
+};
+export type ImportResponse = {
+    calls: Array<string>;
+    results: Array<string>;
+};
+export type ImportedCall = {
+    headers: Array<ImportedPair>;
+    input_base64: string;
+    invocation: ImportedInvocation;
+    start_at: string;
+};
+export type ImportedFailure = {
+    code: number;
+    message: string;
+    metadata?: Array<ImportedPair>;
+};
+export type ImportedInvocation = {
+    handler: string;
+    id: string;
+    idempotency_key?: string | null;
+    key?: string | null;
+    limit_key?: string | null;
+    scope?: string | null;
+    service: string;
+};
+export type ImportedOutcome = {
+    value_base64: string;
+} | {
+    failure: ImportedFailure;
+};
+export type ImportedPair = {
+    name: string;
+    value: string;
+};
+export type ImportedPromise = {
+    key: string;
+    name: string;
+    outcome: ImportedOutcome;
+    scope?: string | null;
+    service: string;
+};
+export type ImportedResult = {
+    completed_at: string;
+    created_at: string;
+    invocation: ImportedInvocation;
+    outcome: ImportedOutcome;
+    retention_ms: number;
+};
 export type Incident = {
     action: {
         check?: boolean;

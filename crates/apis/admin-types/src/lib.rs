@@ -12,6 +12,7 @@ pub mod batches;
 pub mod deployments;
 pub mod error;
 pub mod figures;
+pub mod imports;
 pub mod incidents;
 pub mod invocations;
 mod names;

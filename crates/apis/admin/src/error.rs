@@ -144,6 +144,8 @@ pub(crate) enum AdminError {
          then run `abidectl upgrade finalize`"
     )]
     RulesUnsupported,
+    #[error("imports need a newer version: upgrade all nodes of the cluster, then run `abidectl upgrade finalize`")]
+    ImportsUnsupported,
     #[error(
         "limits on state need a newer version on some nodes: upgrade all nodes of the cluster, \
          then run `abidectl upgrade finalize`"
@@ -370,6 +372,7 @@ impl AdminError {
             Self::Serdes(_) => Code::EndpointFailed,
             Self::Store(StoreError::Broken(_)) | Self::UnreadableRows(_) => Code::Internal,
             Self::RulesUnsupported
+            | Self::ImportsUnsupported
             | Self::StateLimitsUnsupported
             | Self::StreamsUnsupported
             | Self::ScopedObjectsUnsupported

@@ -32,7 +32,7 @@ use crate::error_codes::add_missing_code;
 use crate::permission::{Policy, Subject};
 use crate::routes::table::{ApiVersion, RouteTable};
 use crate::routes::{
-    batches, cluster, deployments, figures, incident_handler, incidents, invocation_events, invocations,
+    batches, cluster, deployments, figures, imports, incident_handler, incidents, invocation_events, invocations,
     kafka_clusters, limits, object_state, openapi, payloads, placement, plans, pruning, query, repairs, replays,
     runners, schedules, search, services, session, subscriptions, summary, system, traffic, web_ui, why,
 };
@@ -193,6 +193,7 @@ fn routes(version: ApiVersion) -> RouteTable {
         .merge(services::router())
         .merge(object_state::router())
         .merge(invocations::router())
+        .merge(imports::router())
         .merge(payloads::router())
         .merge(crate::routes::streams::router())
         .merge(summary::router())
@@ -245,7 +246,14 @@ async fn receive_body(State(context): State<Arc<Context>>, request: Request, nex
     if body.is_end_stream() {
         return next.run(Request::from_parts(parts, body)).await;
     }
-    let bytes_max = if object_state::is_value(&parts) { context.options.state_value_bytes_max } else { BODY_BYTES_MAX };
+    let value_bytes_max = context.options.state_value_bytes_max;
+    let bytes_max = if object_state::is_value(&parts) {
+        value_bytes_max
+    } else if imports::is_import(&parts) {
+        base64::encoded_len(value_bytes_max, true).unwrap_or(usize::MAX).saturating_add(BODY_BYTES_MAX)
+    } else {
+        BODY_BYTES_MAX
+    };
     match read_body(body, bytes_max, &context.budget, || Parties::only("admin")).await {
         Ok((body, _memory)) => {
             let request = Request::from_parts(parts, Body::from(body));

@@ -15,6 +15,7 @@ mod deployment_warnings;
 pub(crate) mod deployments;
 mod doubts;
 pub(crate) mod figures;
+pub(crate) mod imports;
 pub(crate) mod incident_handler;
 pub(crate) mod incidents;
 mod invocation_bodies;

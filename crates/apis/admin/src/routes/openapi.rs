@@ -15,7 +15,7 @@ use utoipa::OpenApi;
 
 use super::table::RouteTable;
 use super::{
-    batches, cluster, deployments, figures, incident_handler, incidents, invocation_events, invocations,
+    batches, cluster, deployments, figures, imports, incident_handler, incidents, invocation_events, invocations,
     kafka_clusters, limits, object_state, payloads, placement, plans, pruning, query, repairs, replays, runners,
     schedules, search, services, session, subscriptions, summary, system, traffic, why,
 };
@@ -96,6 +96,7 @@ pub(crate) fn document() -> Value {
         invocations::Api::openapi,
         summary::Api::openapi,
         invocation_events::Api::openapi,
+        imports::Api::openapi,
         payloads::Api::openapi,
         super::streams::Api::openapi,
         query::Api::openapi,

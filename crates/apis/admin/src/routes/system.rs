@@ -37,8 +37,9 @@ const FEATURES: [(&str, bool); 16] = [
 ];
 
 /// The features that a client must check first, because an older node would ignore them in a request.
-const CLUSTER_FEATURES: [(&str, Feature); 4] = [
+const CLUSTER_FEATURES: [(&str, Feature); 5] = [
     ("code_versions", Feature::CodeVersions),
+    ("imports", Feature::Imports),
     ("scoped_key_rules", Feature::ScopedKeyRules),
     ("scoped_virtual_objects", Feature::ScopedObjects),
     ("time_filters", Feature::TimeFilters),
