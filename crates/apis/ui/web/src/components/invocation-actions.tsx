@@ -67,7 +67,7 @@ export async function askIfUnwanted(id: string): Promise<Decision | null> {
     const reaction = await reactionOfCaller(id);
     const doubts = new Map<string, string>();
     if (link?.superseded) doubts.set("restarted", t.superseded(link.restarted_as ?? ""));
-    if (reaction) doubts.set("went-on", t.callerHasReacted(reaction));
+    if (reaction) doubts.set(reaction.reason, t.callerHasReacted(reaction.facts));
     if (doubts.size === 0) return {};
     const text = [...doubts.values()].join(" ");
     const yes = await confirm({ title: t.doubt, text, action: t.accept, danger: true });

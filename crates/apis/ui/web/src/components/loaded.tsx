@@ -1,7 +1,7 @@
 /** Shows a resource: its data, greyed when old, or why there is none. */
 import type { ComponentChildren } from "preact";
 import { messages } from "../i18n";
-import { NoResponse, TimedOut, hasCode, isDenied } from "../lib/api";
+import { DotName, NoResponse, TimedOut, hasCode, isDenied } from "../lib/api";
 import { silentSince } from "../lib/connection";
 import { formatTime } from "../lib/format";
 import type { Resource } from "../lib/resource";
@@ -12,6 +12,7 @@ export function describeError(error: Error): string {
     const t = messages.value.errors;
     if (error instanceof TimedOut) return t.timedOut(error.seconds);
     if (error instanceof NoResponse) return t.noResponse;
+    if (error instanceof DotName) return t.dotName;
     if (hasCode(error, "overloaded")) return t.busy;
     if (hasCode(error, "missing-grant")) return t.denied(error.message);
     if (hasCode(error, "unavailable", "not-provisioned")) return t.unavailable(error.message);

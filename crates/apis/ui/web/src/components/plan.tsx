@@ -35,11 +35,10 @@ interface PlanProps extends Decisions {
 export function PlanView({ plan, incident, onAccept, onAnswer, onAbandoned }: PlanProps) {
     const t = messages.value.plans;
     const { restarts, steps, kept, keepsState, leftOut, questions, abandoned } = plan;
-    const scopes = [...plan.scopes].sort().slice(0, maxScopes).join(", ") + (plan.scopes.size > maxScopes ? ", …" : "");
     const others = incident ? [...plan.incidents].filter(([id]) => id !== incident) : [];
     return (
         <>
-            {scopes && <Note tone="amber">{t.scopes(plan.scopes.size, scopes)}</Note>}
+            <AffectedScopes scopes={plan.scopes} />
             {restarts > plan.ids.length && <p>{t.withCallees(restarts)}</p>}
             {plan.action === "repair" && plan.ids.length > 0 && <StepPreview steps={steps} kept={kept} keepsRandom />}
             {keepsState && <p>{t.keepsState}</p>}
@@ -70,6 +69,12 @@ export function PlanView({ plan, incident, onAccept, onAnswer, onAbandoned }: Pl
             {leftOut.size + questions.size > 0 && plan.expiresAt < Infinity && <Expiry plan={plan} />}
         </>
     );
+}
+
+export function AffectedScopes({ scopes }: { scopes: ReadonlySet<string> }) {
+    if (scopes.size === 0) return null;
+    const names = [...scopes].sort().slice(0, maxScopes).join(", ") + (scopes.size > maxScopes ? ", …" : "");
+    return <Note tone="amber">{messages.value.plans.scopes(scopes.size, names)}</Note>;
 }
 
 function LeftOutItem({ left, onAccept }: { left: LeftOut } & Pick<PlanProps, "onAccept">) {

@@ -7,7 +7,7 @@ import { now } from "../lib/clock";
 import { formatDateTime, formatDuration, formatRelative, parseTime } from "../lib/format";
 import { splitFailure } from "../lib/legacy";
 import { isNarrow } from "../lib/preferences";
-import { shorten } from "../lib/text";
+import { markSpaces, shorten } from "../lib/text";
 import { Badge, Time, type Tone } from "./basics";
 import { HeldBy } from "./pauses";
 import type { Column } from "./table";
@@ -48,8 +48,8 @@ export function Target({ target, scope }: { target: string; scope?: string }) {
     return (
         <span class="target" title={target}>
             <ScopeTag scope={scope} />
-            <span class="muted">{shorten(target.slice(0, at + 1))}</span>
-            <strong>{shorten(target.slice(at + 1))}</strong>
+            <span class="muted">{shorten(markSpaces(target.slice(0, at + 1)))}</span>
+            <strong>{shorten(markSpaces(target.slice(at + 1)))}</strong>
         </span>
     );
 }

@@ -20,6 +20,7 @@ export async function submitToken(typed: string) {
     const candidate = typed.trim().replace(/^Bearer\s+/i, "");
     if (!/^[\w.~+/=-]+$/.test(candidate)) throw new Error(t.malformed);
     await signIn(candidate).catch((error: Error) => {
+        if (hasCode(error, "missing-grant")) throw new Error(t.mayNotView);
         if (!hasCode(error, "unauthenticated")) throw error;
         // The token of an identity provider has dots. The server names the claim that is wrong.
         throw new Error(candidate.includes(".") ? `${t.refused} (${error.message})` : t.refused);

@@ -110,11 +110,23 @@ export function limitedTo(plan: Plan, listed: ReadonlySet<string>): Plan {
     return { ...plan, ids, abandoned };
 }
 
-/** The facts, if a caller of this failed invocation may have undone its work. A restart would then deliver it unpaid. */
-export async function reactionOfCaller(id: string, signal?: AbortSignal): Promise<string | undefined> {
+interface Reaction {
+    /** What a person accepts to restart all the same. */
+    reason: string;
+    facts: string;
+}
+
+/**
+ * The facts, if a caller of this failed invocation may have undone its work, or has asked for it again. A restart would
+ * then deliver it unpaid, or twice.
+ */
+export async function reactionOfCaller(id: string, signal?: AbortSignal): Promise<Reaction | undefined> {
     const search = new URLSearchParams({ q: id, status: "failed", replay: "false", accept: "cancelled" });
     const page = await getJson<Page>(`${route("api", "v1", "plans", "repair")}?${search}`, { signal });
-    return page.left_out.find((left) => left.caller_went_on)?.message;
+    const [left] = page.left_out;
+    if (left?.caller_went_on) return { reason: "went-on", facts: left.message };
+    if (left?.accept?.includes("part-restarted")) return { reason: "part-restarted", facts: left.message };
+    return undefined;
 }
 
 /** One ID for each tree of a question, in the order in which they have to be sent. */

@@ -44,18 +44,25 @@ export function may(right: Right, part: Part = {}): boolean {
     return reaches.some((reach) => fields.every((field) => reach[field] === null || reach[field] === part[field]));
 }
 
+const overlaps = (reach: api.Reach, part: Part) =>
+    fields.every((field) => reach[field] === null || !part[field] || reach[field] === part[field]);
+
 /** Whether a grant covers anything within a part. */
 export function maySome(right: Right, part: Part = {}): boolean {
-    const reaches = session.value?.[right] ?? [];
-    return reaches.some((reach) =>
-        fields.every((field) => reach[field] === null || !part[field] || reach[field] === part[field]),
-    );
+    return (session.value?.[right] ?? []).some((reach) => overlaps(reach, part));
 }
 
 /** A call without a scope can belong to the tenant of its caller, which only the server knows. */
 export function mayChange({ target, scope }: { target: string; scope?: string | null }): boolean {
     const names = target.split("/");
     return maySome("operate", { service: names[0], handler: names.at(-1), scope });
+}
+
+/** The scope in which the user has to call a handler. Undefined if there is a choice. */
+export function onlyScopeFor(handler: Part): string | undefined {
+    const reaches = (session.value?.call ?? []).filter((reach) => overlaps(reach, handler));
+    const [only, ...others] = new Set(reaches.map(({ scope }) => scope));
+    return others.length === 0 ? (only ?? undefined) : undefined;
 }
 
 /** Whether the token covers only some services or scopes. The server then filters its lists. */

@@ -18,10 +18,17 @@ interface Choice {
     href: string;
 }
 
+/** The invocations that have a name. */
+interface Found {
+    name: string;
+    matches: Choice[];
+}
+
+const nothingFor = (text: string): Found => ({ name: text.trim(), matches: [] });
+
 /** What a text may stand for, the most likely first. */
-function choicesFor(input: string, services: Service[], matches: Choice[]): Choice[] {
+function choicesFor({ name: text, matches }: Found, services: Service[]): Choice[] {
     const t = messages.value.find;
-    const text = input.trim();
     if (!text) {
         return recent.value.slice(0, 5).map(({ id, target }) => ({
             icon: "clock",
@@ -81,14 +88,23 @@ async function findMatches(name: string, signal?: AbortSignal): Promise<Choice[]
     }));
 }
 
+/** Spaces around a text are usually left from copying it, but can be a part of a key. */
+async function find(text: string, signal?: AbortSignal): Promise<Found> {
+    for (const name of new Set([text, text.trim()])) {
+        const matches = await findMatches(name, signal);
+        if (matches.length > 0) return { name, matches };
+    }
+    return nothingFor(text);
+}
+
 /** Undefined until they are known. The list of all matches shows errors. */
-function useMatches(text: string): Choice[] | undefined {
+function useFound(text: string): Found | undefined {
     const [name, setName] = useState("");
     useEffect(() => {
         const timer = setTimeout(() => setName(text), typingPause);
         return () => clearTimeout(timer);
     }, [text]);
-    return useResource(name === text ? `matches:${name}` : null, (signal) => findMatches(name, signal)).data;
+    return useResource(name === text ? `matches:${name}` : null, (signal) => find(name, signal)).data;
 }
 
 export function FindBox() {
@@ -98,9 +114,9 @@ export function FindBox() {
     const [chosen, setChosen] = useState<string | null>(null);
     const input = useRef<HTMLInputElement>(null);
     const services = useServices().data ?? [];
-    const matches = useMatches(open ? text.trim() : "");
+    const found = useFound(open ? text : "");
     const t = messages.value.find;
-    const choices = open ? choicesFor(text, services, matches ?? []) : [];
+    const choices = open ? choicesFor(found ?? nothingFor(text), services) : [];
     const selected = Math.max(
         choices.findIndex(({ href }) => href === chosen),
         0,
@@ -116,8 +132,8 @@ export function FindBox() {
     };
     /** Waits for the matches, so that the result does not depend on their timing. */
     const chooseLikeliest = async () => {
-        const found = matches ?? (await findMatches(text.trim()).catch(() => []));
-        choose(choicesFor(text, services, found)[0]);
+        const known = found ?? (await find(text).catch(() => nothingFor(text)));
+        choose(choicesFor(known, services)[0]);
     };
     const onKeyDown = (event: KeyboardEvent) => {
         if (event.key === "ArrowDown") move(1);

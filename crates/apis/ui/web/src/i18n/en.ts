@@ -41,6 +41,7 @@ export const en = {
         denied: (reason: string) => `Your token does not allow this: ${reason}.`,
         showing: (time: string) => `Showing data from ${time}.`,
         crashed: "This view failed to render.",
+        dotName: "The names . and .. cannot be part of an address. Use another name.",
     },
     frame: {
         skip: "Skip to content",

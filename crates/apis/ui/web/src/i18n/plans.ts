@@ -31,7 +31,7 @@ export const enPlans = {
         "Continues at the failed step all the same, with the same payment keys. Earlier steps do not run again, even if the handler has undone them.",
     accept: "Restart all the same",
     callerHasReacted: (facts: string) =>
-        `A caller may have undone its work, for example with a refund: ${facts}. Choose Repair to see the choices.`,
+        `A caller may have undone its work, for example with a refund, or has asked for it again: ${facts}. Choose Repair to see the choices.`,
     superseded: (id: string) =>
         `It was restarted as ${id}, which runs or has succeeded. Another restart does that work twice.`,
     restartedAs: (id: string) => `Restarted as ${id}`,
@@ -81,13 +81,14 @@ export const zhPlans: typeof enPlans = {
     withoutKey: (count) => `有 ${n(count)} 个调用没有幂等键。如果客户端重试过，每次尝试都会产生效果。`,
     expires: (time) => `这些失败将从 ${time} 起过期。`,
     doubt: "需要人工决定",
-    decide: "仅凭执行记录无法判断哪个选项正确。每个选项都会先请你确认。",
+    decide: "仅凭执行记录无法判断哪个选项正确。每个选项都会先请您确认。",
     tryAgain: "重试",
     tryAgainText: "为可以继续的部分生成修复计划。如有障碍，请先排除。",
     continue: "继续",
     continueAnyway: "仍从失败的步骤继续，支付幂等键不变。之前的步骤不会重新执行，即使处理器已将其撤销。",
     accept: "仍然重新运行",
-    callerHasReacted: (facts) => `调用方可能已撤销它的工作，例如已经退款：${facts}。请选择“修复”查看各个选项。`,
+    callerHasReacted: (facts) =>
+        `调用方可能已撤销它的工作，例如已经退款，或已再次调用它：${facts}。请选择“修复”查看各个选项。`,
     superseded: (id) => `它已作为 ${id} 重新运行，且正在运行或已成功。再次重新运行会重复这些工作。`,
     restartedAs: (id) => `已重新运行为 ${id}`,
     reasons: {
@@ -102,7 +103,7 @@ export const zhPlans: typeof enPlans = {
         "retained-failure": "某个调用会再次得到已保存的失败结果",
         gone: "某个调用或其执行记录已不再保留",
         "not-failed": "它或其调用方并未失败",
-        "not-permitted": "你无权操作某个调用方或被调用方",
+        "not-permitted": "您无权操作某个调用方或被调用方",
         "too-large": "失败的调用方和被调用方过多",
         "not-finalized": "集群升级尚未最终确认",
         "not-checked": "无法进行重放",

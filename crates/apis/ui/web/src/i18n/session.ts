@@ -1,5 +1,6 @@
 /** Texts about signing in. */
 export const enSession = {
+    mayNotView: "This token may not view anything. It also needs the role viewer, for the same service or scope.",
     title: "Sign in to Abide",
     token: "Token",
     signIn: "Sign in",
@@ -18,6 +19,7 @@ export const enSession = {
 };
 
 export const zhSession: typeof enSession = {
+    mayNotView: "此令牌无权查看任何内容。它还需要针对同一服务或作用域的 viewer 角色。",
     title: "登录 Abide",
     token: "令牌",
     signIn: "登录",
@@ -25,12 +27,12 @@ export const zhSession: typeof enSession = {
     hint: "请使用身份提供方签发的令牌，或由运维人员通过 `abidectl access token create NAME --grant viewer` 创建的令牌。",
     malformed: "这不是令牌：其中含有空格或令牌中不会出现的其他字符。",
     refused: "集群不接受此令牌。令牌有误、已过期或已被吊销。",
-    ended: "你的令牌已过期或已被吊销。请重新登录。",
-    signedOut: "你已退出登录。",
+    ended: "您的令牌已过期或已被吊销。请重新登录。",
+    signedOut: "您已退出登录。",
     signedInAs: (client) => `当前登录：${client}`,
     until: (time) => `令牌将于 ${time} 失效。`,
-    notCovered: "你的令牌无权查看此内容",
+    notCovered: "您的令牌无权查看此内容",
     notCoveredText: (grant) => `需要授权“${grant}”。`,
-    onlyCovered: "仅显示你的令牌有权查看的内容。",
-    mayNotCall: "你的令牌无权调用此处理器。调用需要 caller 角色。",
+    onlyCovered: "仅显示您的令牌有权查看的内容。",
+    mayNotCall: "您的令牌无权调用此处理器。调用需要 caller 角色。",
 };

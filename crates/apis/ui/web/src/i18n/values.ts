@@ -2,6 +2,7 @@ import { number, plural } from "./counts";
 
 /** Texts about the values of users. */
 export const enState = {
+    exists: "An entry with this name exists already. Nothing was overwritten.",
     subtitle: "State of one key of",
     allKeys: "All keys",
     queue: "Access to the key",
@@ -79,6 +80,7 @@ export const enPayload = {
 };
 
 export const zhState: typeof enState = {
+    exists: "已存在同名条目。未覆盖任何内容。",
     subtitle: "单个键的状态数据，服务：",
     allKeys: "所有键",
     queue: "键的占用情况",
@@ -120,7 +122,7 @@ export const zhState: typeof enState = {
     notJson: "这不是有效的 JSON，处理器可能无法读取。",
     forms: {
         json: "为便于编辑已缩进。保存时会像原值一样去掉各部分之间的空白。",
-        text: "将按你看到的原样保存。",
+        text: "将按您看到的原样保存。",
         escaped: "此值含有文本框无法容纳的字节，因此写作 `\\r`、`\\x08` 或 `\\ufeff`。反斜杠请写作 `\\\\`。",
     },
     invalidEscape: (escape) => `${escape} 不是有效的转义。反斜杠请写作 \\\\。`,

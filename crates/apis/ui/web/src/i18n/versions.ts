@@ -20,7 +20,7 @@ export const zhVersions: typeof enVersions = {
     count: "统计调用",
     explanation:
         "只要某个版本还有未完成的调用，就请保留它的分支。失败和成功的调用在日志保留期间也会计入，因为修复或从某一步重新运行时会重放日志。",
-    limited: "你的令牌可能看不到部分调用。",
+    limited: "您的令牌可能看不到部分调用。",
     version: "版本",
     registered: "已注册",
     unfinished: "未完成",

@@ -43,6 +43,7 @@ export const zh: Messages = {
         denied: (reason) => `您的令牌不允许此操作：${reason}。`,
         showing: (time) => `当前显示 ${time} 的数据。`,
         crashed: "此视图渲染失败。",
+        dotName: "名称 . 和 .. 不能出现在地址中。请使用其他名称。",
     },
     frame: {
         skip: "跳到正文",
@@ -217,7 +218,7 @@ export const zh: Messages = {
             text: "受影响的调用以“受限”状态等待，并计入进行中的调用。",
             count: "按规则",
             atLeast: (count) => `至少 ${count} 个等待中`,
-            untilResumed: "在你结束暂停之前，这些调用一直受限。",
+            untilResumed: "在您结束暂停之前，这些调用一直受限。",
             until: (time) => `这些调用受限至 ${time}。`,
             status: "在 `abide` 和 SQL 中，受限的调用保持原有状态，通常是 `ready`。",
         },

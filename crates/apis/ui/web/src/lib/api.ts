@@ -8,7 +8,7 @@ import { signal } from "@preact/signals";
 import { responded, unresponsive } from "./connection";
 import { type ErrorCode, canMean } from "./legacy";
 import { prefix } from "./router";
-import { authorization, endSession } from "./session";
+import { authorization, endSession, token } from "./session";
 
 /** The server responded with an error. */
 export class ApiError extends Error {
@@ -26,6 +26,9 @@ export class ApiError extends Error {
 
 /** The node did not respond. */
 export class NoResponse extends Error {}
+
+/** A name is `.` or `..`. The browser would remove it from the URL, which then names something else. */
+export class DotName extends Error {}
 
 /** A request took longer than its limit, while the node responds to others. */
 export class TimedOut extends Error {
@@ -73,7 +76,9 @@ export async function send(url: string, options: RequestOptions = {}): Promise<R
         timeout = defaultTimeout,
     } = options;
     const limit = AbortSignal.timeout(timeout);
-    const headers: Record<string, string> = { accept: "application/json", ...authorization(options.token) };
+    if (/\/\.\.?(\/|\?|$)/.test(url.split("?")[0] ?? "")) throw new DotName();
+    const credentials = options.token ?? token.peek();
+    const headers: Record<string, string> = { accept: "application/json", ...authorization(credentials) };
     if (body !== undefined) headers["content-type"] = "application/json";
     if (text !== undefined) headers["content-type"] = contentType;
     let response: Response;
@@ -98,7 +103,8 @@ export async function send(url: string, options: RequestOptions = {}): Promise<R
         throw new NoResponse(`status ${response.status}`);
     }
     responded();
-    if (response.status === 401 && options.token === undefined) endSession("refused");
+    // A new tab can receive the token of another one while its first request is on its way.
+    if (response.status === 401 && credentials === token.peek()) endSession("refused");
     if (!response.ok) throw await toError(response);
     const warnings = method !== "GET" && response.headers.get("warning")?.match(/(?<=299 - ")[^"]+/g);
     if (warnings) serverWarnings.value = warnings;

@@ -27,6 +27,10 @@ export function shorten(text: string, max = maxName): string {
     return `${text.slice(0, max - tail - 1)}…${text.slice(-tail)}`.replace(/\p{Surrogate}/gu, "");
 }
 
+/** Makes the spaces at the ends of a key visible, also between the slashes of a target. */
+export const markSpaces = (key: string): string =>
+    key.replace(/(?<=^|\/) +| +(?=\/|$)/g, (spaces) => "␣".repeat(spaces.length));
+
 /** One line of limited length, with invisible characters written as in JSON. */
 export function toLine(text: string, max = maxName): string {
     return shorten(text, max).replace(invisible, (character) => whitespace[character] ?? codeOf(character));

@@ -84,7 +84,7 @@ scenario("a limit that would limit nothing is not saved", async (t) => {
 });
 
 scenario("each filter that applies is visible, and keys are found whatever they look like", async (t) => {
-    const keys = ["inv_2027/0042", "udp_shop 9", "Order/77"];
+    const keys = ["inv_2027/0042", "udp_shop 9", "Order/77", "direct "];
     const bill = async (ctx) => {
         for (const key of keys) await ctx.objectClient({ name: "Order" }, key).pay();
     };
@@ -112,7 +112,7 @@ scenario("each filter that applies is visible, and keys are found whatever they 
         assert.equal(await find.inputValue(), key);
         await find.press("Enter");
         await page.waitForURL((url) => url.searchParams.get("q") === key);
-        await row(page, key).waitFor();
+        await row(page, key.replace(/ $/, "␣")).waitFor();
     }
     await find.fill("Order/direct");
     await find.press("Enter");

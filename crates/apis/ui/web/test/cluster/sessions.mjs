@@ -76,6 +76,20 @@ scenario("nothing of a tenant remains after its token is revoked, or it signs ou
     const second = await page.context().newPage();
     await second.goto(`${options.origin}/ui/invocations`);
     await row(second, "secret-key").waitFor();
+    // The refusal of a request without the token arrives after the token of the other tabs.
+    const third = await page.context().newPage();
+    await third.addInitScript(() => {
+        const fetchNow = fetch;
+        const late = (response) => new Promise((resolve) => setTimeout(resolve, response.ok ? 0 : 500, response));
+        window.fetch = (url, options) => fetchNow(url, { ...options, signal: null }).then(late);
+    });
+    await third.goto(`${options.origin}/ui/invocations`);
+    await third.waitForResponse(
+        async (response) =>
+            response.url().includes("summary") && (await third.evaluate(() => performance.now())) > 2000,
+    );
+    await third.close();
+    assert.equal(await form(page).count(), 0);
     await page.bringToFront();
     await secure.revokeToken("acme-support");
     await page.getByText("Your token has expired or was revoked").waitFor();
@@ -117,10 +131,19 @@ scenario("one token of an identity provider serves for all that its grants allow
     await page.getByText("ada", { exact: true }).waitFor();
     const changes =
         /^(Cancel|Kill|Pause|Edit|Delete|Add |New |Remove|Register|Trigger|Run now|Move|Check|More actions)/;
-    const views = ["invocations", `invocations/${waiting}`, "state/inventory/k", "limits", "schedules", "kafka"];
+    const views = [
+        "invocations",
+        `invocations/${waiting}`,
+        "state/inventory/k",
+        "limits",
+        "schedules",
+        "kafka",
+        "services",
+    ];
     for (const view of [...views, "schedules/daily", "deployments", `deployments/${deployment}`]) {
         await go(page, view);
         await settled(page);
+        assert.equal(await page.locator("main .button", { hasText: changes }).count(), 0, view);
         assert.equal(await page.getByRole("button", { name: changes }).count(), 0, view);
     }
     await go(page, "services/checkout?handler=wait");

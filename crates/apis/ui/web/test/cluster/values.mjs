@@ -72,9 +72,9 @@ scenario("a copy and a download have the whole value", async (t) => {
 
 scenario("a query shows each column and each digit", async (t) => {
     const query = `select a.id, b.id, null as nothing, 1 as "500", 2 as "404", null as constructor, 'a   b' as spaced,
-        cast('0.123456789012345678901' as decimal(38, 21)) as exact, -9007199254740993 as debt
+        cast('0.123456789012345678901' as decimal(38, 21)) as exact, -9007199254740993 as debt, 1.0 / 0.0 as endless
         from (select 'first' as id) a cross join (select 'second' as id) b`;
-    const columns = ["a.id", "b.id", "nothing", "500", "404", "constructor", "spaced", "exact", "debt"];
+    const columns = ["a.id", "b.id", "nothing", "500", "404", "constructor", "spaced", "exact", "debt", "endless"];
     const cells = [
         "first",
         "second",
@@ -85,6 +85,7 @@ scenario("a query shows each column and each digit", async (t) => {
         "a   b",
         "0.123456789012345678901",
         "-9007199254740993",
+        "inf",
     ];
     const page = await open(t, `sql#sql=${encodeURIComponent(query)}`);
     await page.getByText("cross join").first().waitFor();
@@ -96,7 +97,7 @@ scenario("a query shows each column and each digit", async (t) => {
     assert.equal(csv, `${columns}\r\n${cells.map((cell) => cell.replace("null", ""))}\r\n`);
     const [head, first] = (await cluster.abide("sql", query)).trim().split("\n");
     assert.deepEqual(head.toLowerCase().split(/ +/), columns);
-    assert.match(first, /^first +second +- +1 +2 +- +a {3}b +0\.123456789012345678901 +-9007199254740993$/);
+    assert.match(first, /^first +second +- +1 +2 +- +a {3}b +0\.123456789012345678901 +-9007199254740993 +inf$/);
 });
 
 scenario("the input of a schedule keeps its digits", async (t) => {

@@ -20,7 +20,7 @@ import { formatBytes, formatCount, parseTime } from "../../lib/format";
 import { periodOf } from "../../lib/period";
 import { invalidate } from "../../lib/resource";
 import { Link, type Query, navigate, query, setQuery, to } from "../../lib/router";
-import { useTitle } from "../../lib/text";
+import { markSpaces, useTitle } from "../../lib/text";
 
 /** The pages of the menu, by the type of their services. */
 const pageOfType = { Workflow: "workflows", VirtualObject: "objects" } as const;
@@ -238,7 +238,7 @@ function List<Row extends ScopedKey>({ label, found, columns, linkTo }: ListProp
         cell: ({ key, scope }) => (
             <>
                 <ScopeTag scope={scope} />
-                <strong>{key}</strong>
+                <strong>{markSpaces(key)}</strong>
             </>
         ),
     };

@@ -4,6 +4,7 @@ import { describeError } from "../../components/loaded";
 import { Reason } from "../../components/reason";
 import { Rescue } from "../../components/rescue";
 import { startCommand } from "../../data/runners";
+import { mayChange } from "../../data/session";
 import { type Advice, type Chain, type Link as WaitingLink, offers } from "../../data/waiting";
 import { messages } from "../../i18n";
 import type { Resource } from "../../lib/resource";
@@ -56,12 +57,16 @@ export function Why({ chain: { data, error, reload } }: { chain: Resource<Chain>
             )}
             {last?.abandoned && <Note tone="amber">{t.questions.isAbandoned}</Note>}
             {data?.advice && last && <Advised advice={data.advice} link={last} isOwn={isOwn} />}
-            {isOwn && data.advice !== "kill" && last?.waits_for === "paused" && offers(last, "kill-as-failure") && (
-                <div class="row wrap advice">
-                    <span class="muted">{t.repair.cannotContinue}</span>
-                    <RepairButton link={last} action="kill-as-failure" />
-                </div>
-            )}
+            {isOwn &&
+                data.advice !== "kill" &&
+                last?.waits_for === "paused" &&
+                offers(last, "kill-as-failure") &&
+                mayChange(last) && (
+                    <div class="row wrap advice">
+                        <span class="muted">{t.repair.cannotContinue}</span>
+                        <RepairButton link={last} action="kill-as-failure" />
+                    </div>
+                )}
         </section>
     );
 }
@@ -85,6 +90,7 @@ function Advised({ advice, link, isOwn }: { advice: Advice; link: WaitingLink; i
     }
     // The advice to restart means a repair, which the page of the failed invocation offers.
     const action = link.actions.find((action) => action !== "restart" && action === advice);
+    if (action && !mayChange(link)) return null;
     // The header of the page has these.
     const isShown = isOwn && (action === "resume" || action === "resume-on-latest");
     return (

@@ -30,7 +30,7 @@ export function selectionOf(parameters: URLSearchParams): Selection {
     const filter = parameters.get("status") as Filter;
     return {
         filter: filters.includes(filter) ? filter : "all",
-        name: parameters.get("q")?.trim() ?? "",
+        name: parameters.get("q") ?? "",
         deployment: parameters.get("deployment") ?? "",
         incident: parameters.get("incident") ?? "",
         service: parameters.get("service") ?? "",

@@ -3,6 +3,7 @@ import { useState } from "preact/hooks";
 import { Button } from "../../components/basics";
 import { Dialog, toast, toastError } from "../../components/dialog";
 import { actionIcons, askBefore, isDangerous } from "../../components/invocation-actions";
+import { AffectedScopes } from "../../components/plan";
 import { NewRandomNote } from "../../components/step-preview";
 import {
     type Action,
@@ -36,7 +37,12 @@ export function SelectionBar({ selected, onClear, onSelectAll, onChange, onRefus
     const [busy, setBusy] = useState<Action | "select" | null>(null);
     const perform = async (action: Action, rows: Summary[]) => {
         const failed = rows.filter((row) => row.completion_result === "failure");
-        const details = action === "restart" && <NewRandomNote retries={failed.length > 0} />;
+        const details = (
+            <>
+                <AffectedScopes scopes={new Set(rows.flatMap(({ scope }) => scope ?? []))} />
+                {action === "restart" && <NewRandomNote retries={failed.length > 0} />}
+            </>
+        );
         const answer = await askBefore(action, t.invocations.shown(rows.length), { details });
         if (!answer) return;
         setBusy(action);
@@ -47,7 +53,7 @@ export function SelectionBar({ selected, onClear, onSelectAll, onChange, onRefus
             const doubts = new Map(successors.map(({ id, restarted_as: next }) => [id, t.plans.restartedAs(next)]));
             for (const { id } of action === "restart" ? failed : []) {
                 const reaction = await reactionOfCaller(id);
-                if (reaction) doubts.set(id, t.plans.callerHasReacted(reaction));
+                if (reaction) doubts.set(id, t.plans.callerHasReacted(reaction.facts));
             }
             const result = await actOnAll(
                 all.filter((id) => !doubts.has(id)),

@@ -18,7 +18,7 @@ import {
 } from "../../data/call";
 import { useInvocation } from "../../data/invocations";
 import type { Handler, Service } from "../../data/services";
-import { maySome } from "../../data/session";
+import { maySome, onlyScopeFor } from "../../data/session";
 import { type ScopedKey } from "../../data/state";
 import { messages } from "../../i18n";
 import { hasCode } from "../../lib/api";
@@ -77,7 +77,7 @@ export function CallForm({ service, handler, preset }: CallFormProps) {
     );
     const [options, setOptions] = useState({
         key: preset?.key ?? "",
-        scope: preset?.scope ?? "",
+        scope: preset?.scope || (onlyScopeFor({ service: service.name, handler: handler.name }) ?? ""),
         idempotencyKey: "",
         delay: "",
     });

@@ -2,6 +2,7 @@
 import { Badge } from "../../components/basics";
 import { Icon } from "../../components/icon";
 import type { Handler, Service } from "../../data/services";
+import { maySome } from "../../data/session";
 import { messages } from "../../i18n";
 import { query, setQuery } from "../../lib/router";
 import { CallForm } from "./call-form";
@@ -13,7 +14,7 @@ export function Handlers({ service }: { service: Service }) {
         <section class="card">
             <header>
                 <h2>{t.handlers}</h2>
-                <span class="muted">{t.handlersHint}</span>
+                {maySome("call", { service: service.name }) && <span class="muted">{t.handlersHint}</span>}
             </header>
             <ul class="handlers">
                 {service.handlers.map((handler) => (

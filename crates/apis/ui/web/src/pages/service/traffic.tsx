@@ -19,6 +19,8 @@ export function TrafficCard({ service }: { service: string }) {
     const own = (share: Share) => share.services.filter(({ name }) => name === service);
     const percent = (share: Share) => own(share)[0]?.percent ?? 0;
     const shares = traffic.deployments.filter((share) => own(share).length > 0).reverse();
+    // The token does not cover its deployments.
+    if (shares.length === 0) return null;
     const active = shares.filter((share) => percent(share) > 0);
     const rows = [...active, ...shares.filter((share) => percent(share) === 0).slice(0, shownIdle)];
     const current = active.find((share) => percent(share) === 100);

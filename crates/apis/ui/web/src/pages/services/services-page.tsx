@@ -6,6 +6,7 @@ import { FirstService } from "../../components/register";
 import { PartialResults, useCountColumns } from "../../components/service-counts";
 import { type Column, Table } from "../../components/table";
 import { type Service, useCounts, useServices } from "../../data/services";
+import { may } from "../../data/session";
 import { messages } from "../../i18n";
 import { formatNumber } from "../../lib/format";
 import { Link } from "../../lib/router";
@@ -68,7 +69,7 @@ export function ServicesPage() {
                 <div>
                     <h1>{t.frame.pages.services}</h1>
                 </div>
-                {services.data && services.data.length > 0 && (
+                {services.data && services.data.length > 0 && may("deploy") && (
                     <Link class="button" to={["deployments"]} query={{ register: "1" }}>
                         {t.registration.title}
                     </Link>

@@ -50,6 +50,7 @@ export function Editor({ place, name: given, before, onClose }: EditorProps) {
     if (phase.kind === "conflict") {
         return (
             <Conflict
+                isNew={given === null}
                 name={name}
                 current={phase.current.bytes}
                 own={after()}
@@ -102,18 +103,20 @@ export function Editor({ place, name: given, before, onClose }: EditorProps) {
 
 interface ConflictProps {
     name: string;
+    /** The user has added the entry. */
+    isNew: boolean;
     current: Uint8Array | null;
     own: Uint8Array;
     onKeep: () => void;
     onOverwrite: () => void;
 }
 
-function Conflict({ name, current, own, onKeep, onOverwrite }: ConflictProps) {
+function Conflict({ name, isNew, current, own, onKeep, onOverwrite }: ConflictProps) {
     const t = messages.value.state;
     const [id] = useState(() => Date.now());
     return (
         <div class="body stack">
-            <Note tone="amber">{t.conflict}</Note>
+            <Note tone="amber">{isNew ? t.exists : t.conflict}</Note>
             <div class="payloads">
                 {current ? (
                     <PayloadView

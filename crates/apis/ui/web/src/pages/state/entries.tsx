@@ -22,6 +22,7 @@ import { messages } from "../../i18n";
 import { formatBytes } from "../../lib/format";
 import { type Resource, useResource } from "../../lib/resource";
 import { Link, query, setQuery } from "../../lib/router";
+import { markSpaces } from "../../lib/text";
 import { Editor } from "./editor";
 import { Value } from "./value";
 
@@ -154,7 +155,7 @@ function List({ place, entries, current }: { place: Place; entries: Entry[]; cur
             title: t.entry,
             width: "minmax(0, 1fr)",
             narrow: "minmax(0, 1fr)",
-            cell: ({ name }) => <span class={name === current ? "current" : ""}>{name}</span>,
+            cell: ({ name }) => <span class={name === current ? "current" : ""}>{markSpaces(name)}</span>,
         },
         { title: t.size, width: "88px", narrow: "80px", align: "end", cell: ({ size }) => formatBytes(size) },
     ];

@@ -10,6 +10,7 @@ import { messages } from "../../i18n";
 import { formatBytes, formatNumber } from "../../lib/format";
 import { useResource } from "../../lib/resource";
 import { Link, navigate, setQuery, to } from "../../lib/router";
+import { markSpaces } from "../../lib/text";
 import "./state.css";
 
 export function KeysPage({ service }: { service: string }) {
@@ -26,7 +27,7 @@ export function KeysPage({ service }: { service: string }) {
             cell: ({ key, scope }) => (
                 <>
                     <ScopeTag scope={scope} />
-                    <strong>{key}</strong>
+                    <strong>{markSpaces(key)}</strong>
                 </>
             ),
         },
