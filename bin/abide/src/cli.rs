@@ -30,7 +30,7 @@ pub(crate) use self::limits::{Limits, LimitsCommand, SetLimit, Subject};
 pub(crate) use self::path::mount_path;
 pub(crate) use self::run::Run;
 pub(crate) use self::schedules::{Apply, Schedules, SchedulesCommand, SetSchedule};
-pub(crate) use self::services::{Register, ServiceVersion, Services, ServicesCommand};
+pub(crate) use self::services::{MoveServices, Register, ServiceVersion, Services, ServicesCommand};
 pub(crate) use self::state::{CopyState, State};
 pub(crate) use self::streams::{Follow, Streams, StreamsCommand};
 pub(crate) use self::test::Test;

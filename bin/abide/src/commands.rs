@@ -15,7 +15,7 @@ pub(crate) async fn output(server: &Server, cli: &Cli) -> Result<String, Failure
         Command::Completions { shell } => Ok(completions(*shell)),
         Command::Init(options) => init::run(options, cli.json),
         Command::Runners => runners::run(server, cli.json).await,
-        Command::Services(options) => services::run(server, options, cli.json).await,
+        Command::Services(options) => services::run(server, options, cli).await,
         Command::Deployments(options) => deployments::run(server, options, cli).await,
         Command::Call(options) => call::run(server, options, cli.json).await,
         Command::Invocations(options) => invocations::run(server, options, cli).await,

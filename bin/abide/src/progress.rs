@@ -8,17 +8,23 @@ use crate::failure::Failure;
 
 const INTERVAL: Duration = Duration::from_secs(2);
 
-/// Counts the invocations that are done.
+/// Counts the invocations, or other things, that are done.
 pub(crate) struct Progress {
     /// `None` while a plan is read.
     total: Option<u64>,
     pub(crate) done: u64,
+    noun: &'static str,
     shown_at: Instant,
 }
 
 impl Progress {
     pub(crate) fn of(total: impl Into<Option<u64>>) -> Self {
-        Self { total: total.into(), done: 0, shown_at: Instant::now() }
+        Self { total: total.into(), done: 0, noun: "invocations", shown_at: Instant::now() }
+    }
+
+    /// `noun` is a plural.
+    pub(crate) fn counting(total: usize, noun: &'static str) -> Self {
+        Self { noun, ..Self::of(total as u64) }
     }
 
     /// Prints the `output` for `count` more invocations.
@@ -28,7 +34,7 @@ impl Progress {
         if self.shown_at.elapsed() >= INTERVAL {
             self.shown_at = Instant::now();
             match self.total {
-                Some(total) => note!("{} of {total} invocations", self.done),
+                Some(total) => note!("{} of {total} {}", self.done, self.noun),
                 None => note!("planned {} invocations so far", self.done),
             }
         }

@@ -2,6 +2,7 @@
 //!
 //! Start at [`Server::admin`] and [`Server::query`]. [`route`] builds paths, [`quote`] values in SQL.
 
+pub(crate) mod spool;
 mod urls;
 
 use std::collections::BTreeSet;
@@ -17,10 +18,11 @@ use bytes::Bytes;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderValue, WARNING};
 use reqwest::{Certificate, Client, Method, RequestBuilder, Response};
-use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
+use serde::de::{DeserializeOwned, Error as _};
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value, json};
 
+pub(crate) use self::spool::Spool;
 use self::urls::Urls;
 pub(crate) use self::urls::base;
 use crate::cli::{TOKEN_VARIABLE, Target};
@@ -31,6 +33,10 @@ use crate::legacy;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout of requests to the admin API. A handler can take any time.
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(90);
+/// The timeout for a long list, and for a large value.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(600);
+/// The header that tells the failure of a handler from an error of the ingress.
+pub(crate) const ERROR_SOURCE: &str = "x-restate-error-source";
 /// How often [`retry`] repeats a request, a second apart.
 const RETRIES_MAX: u32 = 15;
 /// Characters of a path that need no encoding.
@@ -73,6 +79,11 @@ pub(crate) fn parameters(parameters: &[(&str, Option<&str>)]) -> String {
 /// A text in an SQL query.
 pub(crate) fn quote(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
+}
+
+/// Reads bytes in the row of a query.
+pub(crate) fn hexadecimal<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Bytes, D::Error> {
+    hex::decode(String::deserialize(deserializer)?).map(Bytes::from).map_err(D::Error::custom)
 }
 
 impl Server {
@@ -134,6 +145,17 @@ impl Server {
         self.send(Api::Admin, request.body(body).timeout(ADMIN_TIMEOUT)).await
     }
 
+    /// Like [`Self::admin`], for a request or a response that can be large. `finish` adds the body.
+    pub(crate) async fn transfer(
+        &self,
+        method: Method,
+        path: &str,
+        finish: impl FnOnce(RequestBuilder) -> RequestBuilder,
+    ) -> Result<Response, Failure> {
+        let request = self.http.request(method, format!("{}{path}", self.admin.first()));
+        self.send(Api::Admin, finish(request).header("accept", "application/json").timeout(TRANSFER_TIMEOUT)).await
+    }
+
     /// A request of long work, which survives a failover. It must be safe to repeat.
     pub(crate) async fn persistently<T: DeserializeOwned>(
         &self,
@@ -184,6 +206,16 @@ impl Server {
         }
     }
 
+    /// The number of rows. `from` is what follows that word in a query.
+    pub(crate) async fn count(&self, from: &str) -> Result<usize, Failure> {
+        #[derive(Deserialize)]
+        struct Row {
+            n: usize,
+        }
+        let query = format!("select count(*) as n from {from}");
+        Ok(retry(|| self.rows::<Row>(&query)).await?.iter().map(|row| row.n).sum())
+    }
+
     /// Whether both APIs accept requests.
     pub(crate) async fn is_serving(&self) -> bool {
         for (api, urls) in [(Api::Ingress, &self.ingress), (Api::Admin, &self.admin)] {
@@ -211,6 +243,13 @@ impl Server {
         self.send(Api::Ingress, request).await
     }
 
+    /// Reads a result at the ingress. The failure of a handler is a result too, and has the header [`ERROR_SOURCE`].
+    pub(crate) async fn result_at(&self, path: &str) -> Result<Response, Failure> {
+        let request = self.ingress_request(Method::GET, path).timeout(TRANSFER_TIMEOUT);
+        let response = self.exchange(Api::Ingress, request).await?;
+        if is_from_handler(&response) { Ok(response) } else { successful(response).await }
+    }
+
     /// Shows a warning, unless it was shown before.
     pub(crate) fn warn(&self, text: &str) {
         let mut shown = self.warnings.lock().unwrap_or_else(PoisonError::into_inner);
@@ -220,6 +259,10 @@ impl Server {
     }
 
     async fn send(&self, api: Api, request: RequestBuilder) -> Result<Response, Failure> {
+        successful(self.exchange(api, request).await?).await
+    }
+
+    async fn exchange(&self, api: Api, request: RequestBuilder) -> Result<Response, Failure> {
         let urls = match api {
             Api::Admin => &self.admin,
             Api::Ingress => &self.ingress,
@@ -233,12 +276,20 @@ impl Server {
             let warning = String::from_utf8_lossy(warning.as_bytes());
             self.warn(warning.split('"').nth(1).unwrap_or(&warning));
         }
-        if response.status().is_success() {
-            Ok(response)
-        } else {
-            Err(Failure::Rejected(Box::new(rejection(response).await)))
-        }
+        Ok(response)
     }
+}
+
+async fn successful(response: Response) -> Result<Response, Failure> {
+    if response.status().is_success() {
+        Ok(response)
+    } else {
+        Err(Failure::Rejected(Box::new(rejection(response).await)))
+    }
+}
+
+fn is_from_handler(response: &Response) -> bool {
+    response.headers().get(ERROR_SOURCE).is_some_and(|source| source == "invocation")
 }
 
 /// Repeats a request while the server is overloaded or lacks a leader. The request must be safe to repeat.
@@ -291,7 +342,7 @@ async fn rejection(response: Response) -> Rejection {
         let value = response.headers().get(name)?;
         Some(value.to_str().ok()?.to_owned())
     };
-    let from_handler = header("x-restate-error-source").as_deref() == Some("invocation");
+    let from_handler = is_from_handler(&response);
     let invocation = header("x-restate-id");
     let code = header(CODE_HEADER).and_then(|code| serde_json::from_value(code.into()).ok());
     // The status is an error already. A second one in its body adds nothing.

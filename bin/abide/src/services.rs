@@ -1,6 +1,7 @@
-//! `abide services`: lists, shows and registers services.
+//! `abide services`: lists, shows, registers and moves services.
 
 mod listing;
+mod moving;
 mod register;
 mod retain;
 mod versions;
@@ -12,7 +13,7 @@ use abide_terminal::{inline, json_lines, note, or_dash, short_duration, size, ta
 
 pub(crate) use self::listing::{all, handler_names};
 use self::listing::{get_of, overview};
-use crate::cli::{Services, ServicesCommand};
+use crate::cli::{Cli, Services, ServicesCommand};
 use crate::failure::Failure;
 use crate::json::{WithJson, items};
 use crate::server::{Server, parameters, route};
@@ -21,7 +22,8 @@ use crate::server::{Server, parameters, route};
 const LARGE_STATE_BYTES: u64 = 100_000;
 
 /// Runs `abide services`.
-pub(crate) async fn run(server: &Server, options: &Services, json: bool) -> Result<String, Failure> {
+pub(crate) async fn run(server: &Server, options: &Services, cli: &Cli) -> Result<String, Failure> {
+    let json = cli.json;
     match &options.command {
         None | Some(ServicesCommand::List) => list(server, json).await,
         Some(ServicesCommand::Show { service }) => show(server, service, json).await,
@@ -33,6 +35,7 @@ pub(crate) async fn run(server: &Server, options: &Services, json: bool) -> Resu
         Some(ServicesCommand::Retain { services, retention }) => {
             retain::retain(server, services, *retention, json).await
         }
+        Some(ServicesCommand::Move(options)) => moving::run(server, options, cli).await,
         Some(ServicesCommand::Register(options)) => register::register(server, options, json).await,
     }
 }

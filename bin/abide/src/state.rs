@@ -3,7 +3,7 @@
 //! Start at [`run`]. [`values`] reads a state in pages, and [`change`] changes it without losing the changes of others.
 
 mod change;
-mod copy;
+pub(crate) mod copy;
 mod values;
 
 use abide_admin_types::state::StatePageEntry;

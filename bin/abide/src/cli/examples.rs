@@ -54,7 +54,8 @@ Examples:
   abide services show Greeter
   abide services versions Greeter
   abide services register http://localhost:9080
-  abide services register http://localhost:9080 --force --expect-version 2";
+  abide services register http://localhost:9080 --force --expect-version 2
+  abide services move Checkout Cart --from restate:9070 --dry-run";
 
 pub(super) const DEPLOYMENTS: &str = "\
 A deployment is named by its id or its URL.

@@ -46,6 +46,26 @@ pub(crate) enum ServicesCommand {
         #[arg(long = "for", value_name = "DURATION", value_parser = duration::explained)]
         retention: Duration,
     },
+    /// Move services from Restate, with their state, their delayed calls and the results of their keys
+    Move(MoveServices),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct MoveServices {
+    /// Names of the services, which both servers must know; include all that call them
+    #[arg(value_name = "SERVICE", required = true)]
+    pub(crate) services: Vec<String>,
+    #[command(flatten)]
+    pub(crate) source: super::state::OtherServer,
+    /// Read results from the ingress at this URL [default: the host of `--from`, with the port that Restate advertises]
+    #[arg(long, value_name = "URL")]
+    pub(crate) from_ingress: Option<String>,
+    /// Only check the move, and count what would move
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    /// Replace the state that Abide already has for these services
+    #[arg(long)]
+    pub(crate) overwrite: bool,
 }
 
 #[derive(Debug, Args)]

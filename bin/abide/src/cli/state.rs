@@ -47,21 +47,40 @@ pub(crate) enum State {
 pub(crate) struct CopyState {
     /// Name of the service, which both servers must know
     pub(crate) service: String,
-    /// Read from the admin API at this URL
-    #[arg(long, value_name = "URL")]
-    pub(crate) from: String,
-    /// Send this access token to the source
-    #[arg(long, value_name = "TOKEN", env = "ABIDE_FROM_TOKEN", hide_env_values = true)]
-    pub(crate) from_token: Option<String>,
-    /// Trust the certificate authority in this PEM file for the source [default: the authorities that this machine trusts]
-    #[arg(long, value_name = "FILE")]
-    pub(crate) from_cacert: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) source: OtherServer,
     /// Replace state that differs from the source
     #[arg(long)]
     pub(crate) overwrite: bool,
     /// Clear objects that have no state in the source
     #[arg(long)]
     pub(crate) delete: bool,
+}
+
+/// The server from which a command reads.
+#[derive(Debug, Args)]
+pub(crate) struct OtherServer {
+    /// Read from the admin API at this URL
+    #[arg(long, value_name = "URL")]
+    from: String,
+    /// Send this access token to the source
+    #[arg(long, value_name = "TOKEN", env = "ABIDE_FROM_TOKEN", hide_env_values = true)]
+    from_token: Option<String>,
+    /// Trust the certificate authority in this PEM file for the source [default: the authorities that this machine trusts]
+    #[arg(long, value_name = "FILE")]
+    from_cacert: Option<PathBuf>,
+}
+
+impl OtherServer {
+    /// Its ingress is not known.
+    pub(crate) fn target(&self) -> super::Target {
+        super::Target {
+            admin: self.from.clone(),
+            ingress: self.from.clone(),
+            token: self.from_token.clone(),
+            cacert: self.from_cacert.clone(),
+        }
+    }
 }
 
 /// A part of the keys or entries.

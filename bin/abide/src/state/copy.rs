@@ -9,7 +9,7 @@ mod side;
 use std::time::{Duration, Instant};
 
 use abide_terminal::{count, json_lines, note};
-use futures::{StreamExt as _, TryStreamExt as _, stream};
+use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use serde_json::json;
 
 use self::side::Side;
@@ -24,55 +24,36 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 /// A server accepts a change before it applies it. The comparison waits for that this often, a second each time.
 const WAITS_MAX: usize = 5;
 
+/// What happens to state of the target that the source does not have.
+#[derive(Clone, Copy)]
+pub(crate) struct Differences {
+    pub(crate) overwrite: bool,
+    pub(crate) delete: bool,
+}
+
+/// The numbers of objects after a copy, when both sides have the same state.
+pub(crate) struct Copied {
+    pub(crate) objects: usize,
+    copied: usize,
+    deleted: usize,
+}
+
 /// Runs `abide state copy`.
 pub(super) async fn run(options: &CopyState, cli: &Cli) -> Result<String, Failure> {
-    let from = Target {
-        admin: options.from.clone(),
-        ingress: options.from.clone(),
-        token: options.from_token.clone(),
-        cacert: options.from_cacert.clone(),
-    };
-    let service = &options.service;
-    let source = Side::open(&from, service).await.map_err(|failure| Failure::Negative {
-        message: format!("cannot read the source: {failure}"),
-        hint: Some("check the name of the service, `--from`, `--from-token` and `--from-cacert`".to_owned()),
-    })?;
-    let target = Side::open(&cli.target, service).await;
-    let target = target.map_err(|failure| failure.advise(404, "register the service in both servers first"))?;
-    if source.deployment == target.deployment {
+    let CopyState { service, overwrite, delete, .. } = options;
+    let mut transfer = Transfer::open(&options.source.target(), &cli.target, service).await?;
+    if transfer.source.deployment == transfer.target.deployment {
         note!("warning: both addresses seem to belong to the same cluster; check `--from` and `--admin`");
     }
-    if target.is_workflow {
-        note!(
-            "warning: the copied state of a workflow never expires, and a new run with the same key would read it; \
-             delete it with `abide state clear {service} KEY` when it is no longer needed"
-        );
-    }
     let plan = [
-        options.overwrite.then(|| format!("state of {service} that differs from the source will be replaced")),
-        options.delete.then(|| format!("objects of {service} that have no state in the source will be cleared")),
+        overwrite.then(|| format!("state of {service} that differs from the source will be replaced")),
+        delete.then(|| format!("objects of {service} that have no state in the source will be cleared")),
     ];
     let plan: Vec<String> = plan.into_iter().flatten().collect();
     confirm(&plan, cli.yes || plan.is_empty())?;
-
-    warn_of_unfinished(&source, service).await?;
-    let mut transfer = Transfer { source, target, copied: 0, deleted: 0, different: 0, shown_at: Instant::now() };
-    transfer.copy(options.overwrite).await?;
-    if options.delete {
-        transfer.delete_surplus().await?;
-    }
-    let objects = transfer.compare().await?;
-    let unfinished = warn_of_unfinished(&transfer.source, service).await?;
-
-    let Transfer { copied, deleted, different, .. } = transfer;
-    if different > 0 {
-        let hint = "stop the requests to both servers and repeat the command; \
-                    use `--overwrite` to replace different state, and `--delete` to clear objects that the source lacks";
-        return Err(Failure::Negative {
-            message: format!("the servers differ in {}; copied {copied} of {objects}", count(different, "object")),
-            hint: Some(hint.to_owned()),
-        });
-    }
+    let outcome = transfer.run(Differences { overwrite: *overwrite, delete: *delete }).await;
+    let Copied { objects, copied, deleted } = outcome?;
+    let unfinished = say_what_stays(&transfer.source, service).await?;
     if cli.json {
         let summary = json!({ "verified": objects, "copied": copied, "deleted": deleted, "unfinished": unfinished });
         return Ok(json_lines([summary]));
@@ -83,13 +64,37 @@ pub(super) async fn run(options: &CopyState, cli: &Cli) -> Result<String, Failur
     ))
 }
 
-async fn warn_of_unfinished(source: &Side<'_>, service: &str) -> Result<usize, Failure> {
-    let unfinished = source.unfinished().await?;
-    if unfinished > 0 {
-        let invocations = count(unfinished, "unfinished invocation");
-        note!("warning: the source has {invocations} of {service}, so its state can still change");
+/// Makes the state of a service the same on both servers.
+pub(crate) async fn transfer(
+    from: &Target,
+    to: &Target,
+    service: &str,
+    differences: Differences,
+) -> Result<Copied, Failure> {
+    Transfer::open(from, to, service).await?.run(differences).await
+}
+
+/// Returns the number of unfinished invocations.
+async fn say_what_stays(source: &Side<'_>, service: &str) -> Result<usize, Failure> {
+    let delayed = source.invocations("status = 'scheduled'").await?;
+    let started = source.invocations("status not in ('scheduled', 'completed')").await?;
+    let keyed = if source.is_workflow { "true" } else { "idempotency_key is not null" };
+    let results = source.invocations(&format!("status = 'completed' and {keyed}")).await?;
+    let parts = [
+        (started, "unfinished invocation", "which can still change the state"),
+        (delayed, "delayed call", "which will run there"),
+        (results, "result", "so a retry with an idempotency key or a workflow key would run again"),
+    ];
+    for (number, noun, consequence) in parts.into_iter().filter(|(number, ..)| *number > 0) {
+        note!("the source keeps {} of {service}, {consequence}", count(number, noun));
     }
-    Ok(unfinished)
+    if source.is_workflow {
+        note!("the source keeps the runs and promises of {service}, so its copied state never expires");
+    }
+    if source.is_workflow || delayed + results > 0 {
+        note!("`abide services move` also moves those from Restate to Abide");
+    }
+    Ok(started + delayed)
 }
 
 /// The two servers, and counts of objects.
@@ -99,10 +104,47 @@ struct Transfer<'a> {
     copied: usize,
     deleted: usize,
     different: usize,
+    /// Why the target has refused the last object that it has refused.
+    refusal: Option<Failure>,
     shown_at: Instant,
 }
 
-impl Transfer<'_> {
+impl<'a> Transfer<'a> {
+    async fn open(from: &Target, to: &Target, service: &'a str) -> Result<Self, Failure> {
+        let source = Side::open(from, service).await.map_err(|failure| Failure::Negative {
+            message: format!("cannot read the source: {failure}"),
+            hint: Some("check the name of the service, `--from`, `--from-token` and `--from-cacert`".to_owned()),
+        })?;
+        let target = Side::open(to, service).await;
+        let target = target.map_err(|failure| failure.advise(404, "register the service in both servers first"))?;
+        Ok(Self { source, target, copied: 0, deleted: 0, different: 0, refusal: None, shown_at: Instant::now() })
+    }
+
+    async fn run(&mut self, differences: Differences) -> Result<Copied, Failure> {
+        self.copy(differences.overwrite).await?;
+        if differences.delete {
+            self.delete_surplus().await?;
+        }
+        let objects = self.compare().await?;
+        let Self { copied, deleted, different, .. } = *self;
+        if different == 0 {
+            return Ok(Copied { objects, copied, deleted });
+        }
+        let hint = match &self.refusal {
+            Some(refusal) => refusal.hint(),
+            None if differences.overwrite && differences.delete => {
+                Some("stop the requests to both servers and repeat the command".to_owned())
+            }
+            None => Some(
+                "stop the requests to both servers and repeat the command; \
+                 use `--overwrite` to replace different state, and `--delete` to clear objects that the source lacks"
+                    .to_owned(),
+            ),
+        };
+        let message = format!("the servers differ in {}; copied {copied} of {objects}", count(different, "object"));
+        Err(Failure::Negative { message, hint })
+    }
+
     async fn copy(&mut self, overwrite: bool) -> Result<(), Failure> {
         let mut listing = self.source.list().await?;
         note!("the source has {}", count(listing.total, "object"));
@@ -117,10 +159,19 @@ impl Transfer<'_> {
                     Some(_) if overwrite => side::Write::Replace,
                     Some(_) => continue,
                 };
-                writes.push(self.target.write(id, entries, method));
+                writes.push(self.target.write(id, entries, method).map(move |written| (id, written)));
             }
-            self.copied += writes.len();
-            stream::iter(writes).buffer_unordered(WRITES_MAX).try_collect::<()>().await?;
+            let outcomes: Vec<_> = stream::iter(writes).buffer_unordered(WRITES_MAX).collect().await;
+            for (id, written) in outcomes {
+                match written {
+                    Ok(()) => self.copied += 1,
+                    Err(failure) if concerns_all(&failure) => return Err(failure),
+                    Err(failure) => {
+                        note!("cannot write {}: {failure}", self.target.object(id));
+                        self.refusal = Some(failure);
+                    }
+                }
+            }
             self.show("copying", listing.done, listing.total);
         }
         Ok(())
@@ -190,6 +241,15 @@ impl Transfer<'_> {
             self.shown_at = Instant::now();
             note!("{phase}: {done} of {total} objects");
         }
+    }
+}
+
+/// Whether the target would refuse any other object too.
+fn concerns_all(failure: &Failure) -> bool {
+    match failure {
+        Failure::Unreachable { .. } => true,
+        Failure::Rejected(rejection) => matches!(rejection.status, 401 | 403 | 429 | 500..),
+        _ => false,
     }
 }
 

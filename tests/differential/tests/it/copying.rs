@@ -140,7 +140,7 @@ async fn different_state_changes_only_on_request() {
     let refused = copy(&pair, &[]).await;
     assert_eq!(refused.code, Some(1));
     for text in [
-        "warning: the source has 1 unfinished invocation of Store",
+        "the source keeps 1 unfinished invocation of Store",
         "Store/changed has different state",
         "Store/grown has different state",
         "Store/shrunk has different state",

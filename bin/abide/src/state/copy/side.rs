@@ -1,20 +1,17 @@
 //! The state of one service in one server. Reads use only the SQL that Restate and Abide share. Start at [`Side`].
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, Write as _};
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use reqwest::Method;
-use serde::de::Error as _;
-use serde::{Deserialize, Deserializer, Serialize};
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use super::listing::{Batch, Id, Listing, Size};
 use crate::cli::Target;
 use crate::failure::Failure;
-use crate::server::{Server, parameters, quote, retry, route};
+use crate::server::{Server, Spool, hexadecimal, parameters, quote, retry, route};
 use crate::state::values::{ABSENT, Object};
 
 /// The version of a state without entries: the SHA-256 hash of no bytes.
@@ -23,8 +20,6 @@ const EMPTY_VERSION: &str = "47DEQpj8HBSa-_TImW-5JCeuQeRkm5NMpJWZG3hSuFU";
 const JSON_BYTES_MAX: usize = 2_000_000;
 /// Entries of a large object that are written concurrently.
 const UPLOADS_MAX: usize = 16;
-/// The timeout for the list of all objects, and for a large value.
-const TRANSFER_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// An empty entry that marks an object while its entries arrive in several requests. Without it, an interrupted copy
 /// would look like an object from which a handler has deleted entries.
@@ -57,8 +52,7 @@ pub(super) struct Side<'a> {
 impl<'a> Side<'a> {
     /// Fails unless the server knows the service.
     pub(super) async fn open(target: &Target, service: &'a str) -> Result<Self, Failure> {
-        // Transfers need their own bodies and timeouts, which `Server` offers only at its ingress address.
-        let server = Server::new(&Target { ingress: target.admin.clone(), ..target.clone() })?;
+        let server = Server::new(target)?;
         let described: Value = server.get(&route(&["services", service])).await?;
         let query =
             "select column_name from information_schema.columns where table_name = 'state' and column_name = 'scope'";
@@ -71,27 +65,14 @@ impl<'a> Side<'a> {
         Object { scope: id.scope.as_deref(), service: self.service, key: &id.key }
     }
 
-    pub(super) async fn unfinished(&self) -> Result<usize, Failure> {
-        let query = format!(
-            "select count(*) as n from sys_invocation_status where target_service_name = {} and status <> 'completed'",
-            quote(self.service)
-        );
-        let rows: Vec<BTreeMap<String, usize>> = retry(|| self.server.rows(&query)).await?;
-        Ok(rows.into_iter().flat_map(BTreeMap::into_values).sum())
+    /// The number of invocations of the service that meet a condition.
+    pub(super) async fn invocations(&self, condition: &str) -> Result<usize, Failure> {
+        let service = quote(self.service);
+        self.server.count(&format!("sys_invocation_status where target_service_name = {service} and {condition}")).await
     }
 
     pub(super) async fn list(&self) -> Result<Listing, Failure> {
-        let body = json!({ "query": self.sizes_query("true") + " order by scope" });
-        let request = || self.server.request("/query").header("accept", "application/json").json(&body);
-        let mut response = retry(|| self.server.call(request().timeout(TRANSFER_TIMEOUT))).await?;
-        let store = async {
-            let mut file = tempfile::tempfile()?;
-            while let Some(chunk) = response.chunk().await.map_err(io::Error::other)? {
-                file.write_all(&chunk)?;
-            }
-            Listing::open(file)
-        };
-        store.await.map_err(Failure::cannot("list the objects"))
+        Listing::new(Spool::of(&self.server, &(self.sizes_query("true") + " order by scope")).await?)
     }
 
     /// The objects of the batch that have no state here.
@@ -146,13 +127,9 @@ impl<'a> Side<'a> {
         let object = self.object(id);
         let mut first = first_part(entries);
         let rest: Vec<_> = entries.iter().filter(|(name, _)| !first.contains_key(name.as_str())).collect();
-        let failed = |failure: Failure| Failure::Negative {
-            message: format!("cannot write {object}: {failure}"),
-            hint: failure.hint(),
-        };
         if object.scope.is_some() && !self.has_scopes {
             return Err(Failure::Negative {
-                message: format!("cannot write {object}: the target has no scopes"),
+                message: "the target has no scopes".to_owned(),
                 hint: Some("upgrade the target".to_owned()),
             });
         }
@@ -164,27 +141,26 @@ impl<'a> Side<'a> {
             let query = parameters(&[("scope", object.scope), ("limit", Some("1")), ("value_bytes", Some("0"))]);
             let path = route(&["api", "v1", "state-entries", self.service, "any"]) + &query;
             let probe = retry(|| self.server.admin(Method::GET, &path, None)).await;
-            probe.map_err(|failure| failed(failure.advise(404, "copy objects of more than 500 kB only to Abide")))?;
+            probe.map_err(|failure| failure.advise(404, "copy objects of more than 500 kB only to Abide"))?;
             first.insert(INCOMPLETE, &[]);
         }
         let version = matches!(method, Write::Create).then_some(EMPTY_VERSION);
         let change = Change { scope: object.scope, object_key: object.key, version, new_state: &first };
         let path = route(&["services", self.service, "state"]);
-        retry(|| self.server.admin_with(Method::POST, &path, Some(&change))).await.map_err(failed)?;
+        retry(|| self.server.admin_with(Method::POST, &path, Some(&change))).await?;
         if rest.is_empty() {
             return Ok(());
         }
         let uploads: Vec<_> = rest.into_iter().map(|(name, value)| self.upload(object, name, value)).collect();
-        stream::iter(uploads).buffer_unordered(UPLOADS_MAX).try_collect::<()>().await.map_err(failed)?;
+        stream::iter(uploads).buffer_unordered(UPLOADS_MAX).try_collect::<()>().await?;
         let mark = object.path(INCOMPLETE, None)?;
-        retry(|| self.server.admin(Method::DELETE, &mark, None)).await.map_err(failed)?;
+        retry(|| self.server.admin(Method::DELETE, &mark, None)).await?;
         Ok(())
     }
 
     async fn upload(&self, object: Object<'_>, name: &str, value: &Bytes) -> Result<(), Failure> {
         let path = object.path(name, Some(ABSENT))?;
-        let request = || self.server.ingress_request(Method::PUT, &path).body(value.clone());
-        match retry(|| self.server.call(request().timeout(TRANSFER_TIMEOUT))).await {
+        match retry(|| self.server.transfer(Method::PUT, &path, |request| request.body(value.clone()))).await {
             // With 409, the entry exists. The final comparison checks its value.
             Err(failure) if !failure.has_status(409) => {
                 Err(failure.advise(413, "raise `networking.message-size-limit`, and the limit of a proxy"))
@@ -245,9 +221,4 @@ fn condition(batch: &Batch) -> String {
     }
     let pairs = list(|id| Some(format!("{}/{}", id.scope.as_ref()?, id.key)));
     format!("scope in ({scopes}) and service_key in ({keys}) and concat(scope, '/', service_key) in ({pairs})")
-}
-
-fn hexadecimal<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Bytes, D::Error> {
-    let digits = <&str>::deserialize(deserializer)?;
-    hex::decode(digits).map(Bytes::from).map_err(D::Error::custom)
 }
