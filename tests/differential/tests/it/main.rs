@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod billing;
 mod copying;
 mod drill;
 mod garbage;
