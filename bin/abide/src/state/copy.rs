@@ -45,15 +45,15 @@ pub(super) async fn run(options: &CopyState, cli: &Cli) -> Result<String, Failur
     if transfer.source.deployment == transfer.target.deployment {
         note!("warning: both addresses seem to belong to the same cluster; check `--from` and `--admin`");
     }
+    let unfinished = say_what_stays(&transfer.source, service).await?;
     let plan = [
         overwrite.then(|| format!("state of {service} that differs from the source will be replaced")),
         delete.then(|| format!("objects of {service} that have no state in the source will be cleared")),
     ];
     let plan: Vec<String> = plan.into_iter().flatten().collect();
     confirm(&plan, cli.yes || plan.is_empty())?;
-    let outcome = transfer.run(Differences { overwrite: *overwrite, delete: *delete }).await;
-    let Copied { objects, copied, deleted } = outcome?;
-    let unfinished = say_what_stays(&transfer.source, service).await?;
+    let differences = Differences { overwrite: *overwrite, delete: *delete };
+    let Copied { objects, copied, deleted } = transfer.run(differences).await?;
     if cli.json {
         let summary = json!({ "verified": objects, "copied": copied, "deleted": deleted, "unfinished": unfinished });
         return Ok(json_lines([summary]));
@@ -90,6 +90,7 @@ async fn say_what_stays(source: &Side<'_>, service: &str) -> Result<usize, Failu
     }
     if source.is_workflow {
         note!("the source keeps the runs and promises of {service}, so its copied state never expires");
+        note!("delete that with `abide state clear {service} KEY`");
     }
     if source.is_workflow || delayed + results > 0 {
         note!("`abide services move` also moves those from Restate to Abide");

@@ -172,7 +172,8 @@ impl<T: DeserializeOwned, S: Send + Sync> OptionalFromRequest<S> for Json<T> {
 /// The request with the documented names, and without a byte order mark.
 async fn corrected(request: Request, shape_at: fn(&[&str]) -> Shape) -> Result<Request, Rejection> {
     let (parts, body) = request.into_parts();
-    let bytes = Bytes::from_request(Request::new(body), &()).await.map_err(JsonRejection::from)?;
+    let bytes =
+        Bytes::from_request(Request::from_parts(parts.clone(), body), &()).await.map_err(JsonRejection::from)?;
     let text = in_utf8(&bytes);
     let strict = parts.extensions.get().copied();
     let corrector = Corrector { shape_at, strict, warnings: Warnings::of(&parts), error: OnceCell::new() };

@@ -8,6 +8,7 @@ use std::time::Duration;
 use abide_test_cluster::observe::{eventually, require, until};
 use abide_test_cluster::{Options, ToolOutput, beside_the_test, usage};
 use abide_test_deploy::{Command, Page, differs};
+use futures::future::join_all;
 use futures::{StreamExt as _, stream};
 use http::Method;
 use serde_json::json;
@@ -40,13 +41,14 @@ fn assert_refused(output: &ToolOutput, reason: &str) {
 
 /// Waits until each subscription has renewed twice more, and checks that none has skipped a period.
 async fn keep_renewing(billing: &Billing, customers: usize) {
-    for customer in 0..customers {
+    let renews = async |customer: usize| {
         let prefix = format!("renewal c{customer} ");
         let before = billing.effects.starting_with(&prefix).len();
         until(&prefix, async || billing.effects.starting_with(&prefix).len() >= before + 2).await;
         let renewals = billing.effects.starting_with(&prefix);
         assert!((1..=renewals.len()).all(|period| renewals.contains_key(&format!("{prefix}{period}"))), "{renewals:?}");
-    }
+    };
+    join_all((0..customers).map(renews)).await;
     assert_eq!(billing.effects.starting_with("wrong state"), [].into());
     billing.effects.assert_each_once();
 }
@@ -164,11 +166,13 @@ async fn ids_inputs_failures_and_early_approvals_arrive_unchanged() {
         )
     };
     let before = calls(restate.admin()).await;
+    let retained = "sys_invocation_status where status = 'completed' and idempotency_key is not null";
+    let results = billing.count(&restate.admin(), retained).await;
 
     let moved = move_all(&billing).await;
     assert_eq!(
         moved.json()[0],
-        json!({ "objects": 1, "results": 4, "delayed_calls": 3, "changed_ids": 0 }),
+        json!({ "objects": 1, "results": results, "delayed_calls": 3, "changed_ids": 0 }),
         "{moved:?}"
     );
     assert_eq!(calls(abide.admin(0)).await, before);

@@ -101,7 +101,9 @@ pub(super) async fn go_back(abide: &Server, group: &mut [Service]) -> Result<(),
 
 async fn write(abide: &Server, group: &[Service]) -> Result<(), Failure> {
     let rules = group.iter().flat_map(|Service { name, stage, .. }| {
-        let record = json!({ "pattern": pattern_of(name), "disabled": true, "description": stage.description() });
+        // The server deletes a rule without any limit.
+        let record =
+            json!({ "pattern": pattern_of(name), "concurrency": 1, "disabled": true, "description": stage.description() });
         let pause = json!({ "pattern": format!("service:{name}"), "paused": *stage != Stage::Moved });
         [record, pause]
     });
