@@ -86,7 +86,7 @@ async fn start_nodes(nodes: usize, partitions: u16, config: &str) -> (Cluster, J
 
 /// Lets one attempt of a subject run at a time.
 async fn limit(cluster: &Cluster, pattern: &str) {
-    let url = format!("{}/limits/rules", cluster.admin(0));
+    let url = format!("{}/limits/rules?force=true", cluster.admin(0));
     let rules = [pattern, "service:Unused"].map(|pattern| json!({"pattern": pattern, "limits": {"concurrency": 1}}));
     eventually("the rule is set", async || {
         let headers = [("content-type", "application/json")];

@@ -64,7 +64,7 @@ async fn a_running_caller_abandons_a_call_only_if_it_does_not_await_it_again() {
     node.settle(4).await;
     node.fix();
     let said = node.confirms(node.abide.json("incidents --service Pausing")[0]["command"].as_str().unwrap());
-    assert!(said.contains("has awaited it and went on without its result"), "{said}");
+    assert!(said.contains("has awaited it and has continued without its result"), "{said}");
     node.settle(2).await;
     assert_eq!(Vec::from_iter(node.ledger().await), ["late", "notice", "refund"]);
 }

@@ -23,11 +23,10 @@ impl Node {
         let plan = self.abide.json(&["invocations", "restart", name, "--repair", "--dry-run"]);
         let doubt = &plan[0]["for_a_person"][0];
         assert_eq!(doubt["reason"], reason, "{plan:?}");
-        let choices = plan[0]["questions"][0]["choices"].as_array().unwrap();
-        assert_eq!(choices[0]["kind"], "show", "{plan:?}");
-        self.abide.rejects(&["invocations", "restart", name, "--repair"], 1, fact);
-        let mut commands = choices.iter().filter_map(|choice| choice["command"].as_str());
-        self.follow(commands.find(|command| command.contains(choice)).unwrap());
+        let refusal = self.abide.run(&["invocations", "restart", name, "--repair"]);
+        assert!(refusal.code == Some(1) && refusal.stderr.contains(fact), "{fact}: {refusal:?}");
+        let mut commands = refusal.stderr.lines().filter_map(|line| Some(&line[line.find(": abide ")? + 2..]));
+        self.follow(commands.find(|command| command.contains(choice)).expect(&refusal.stderr));
     }
 
     pub(super) fn follow(&self, command: &str) {
@@ -67,7 +66,7 @@ async fn each_doubt_shows_its_facts_and_ends_with_a_command() {
     node.fix();
     assert_eq!(node.abide.prints("invocations restart --status failed --repair --yes"), "1 failed call restarted");
     node.decide("hotel", "went-on", "may have stopped waiting", "dismiss");
-    node.decide("Workflow/withdrawn", "read-state", "the promise 'stop'", "--from");
+    node.decide("Workflow/withdrawn", "read-state", "the promise 'stop'", "start-over");
     node.decide("same", "read-state", "the values are unchanged", "continue");
     node.decide("changed", "read-state", "the state 'count' in step 3, which differs now", "continue");
     node.abide.rejects(&["invocations", "restart", &order, "--repair", "--accept", "gone"], 1, "cannot accept 'gone'");

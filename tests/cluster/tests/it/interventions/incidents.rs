@@ -59,7 +59,7 @@ async fn the_advised_command_repairs_exactly_its_incident() {
     assert_eq!(found[0]["advice"], "resume-on-latest");
     assert_eq!(node.repair(&found[0]), "300 invocations resumed");
     node.incidents(&expected[1..]).await;
-    assert_eq!(node.repair(&found[2]), "2 trees of calls restarted");
+    assert_eq!(node.repair(&found[2]), "2 failed calls restarted");
     node.incidents(&expected[1..2]).await;
 
     let abide = &node.abide;

@@ -15,7 +15,7 @@ async fn a_repeated_cancellation_spares_the_refund_that_it_has_caused() {
     let why = node.shows(&path, "/links/1/waits_for", "sleep").await;
     let refund = why["links"][1]["id"].as_str().unwrap();
     let repeated = node.abide.run(cancel);
-    assert_eq!(repeated.stdout, "1 invocation cancelled\n");
+    assert_eq!(repeated.stdout, "0 invocations cancelled\n");
     assert!(repeated.stderr.contains(refund), "{}", repeated.stderr);
     // Its idempotency key.
     node.abide.prints("invocations cancel key --yes");

@@ -95,7 +95,7 @@ impl World {
     async fn rule(&self, pattern: &str, mut rule: Value) {
         rule["pattern"] = pattern.into();
         let rules = json!([rule]);
-        self.cluster.configure(Method::PATCH, "/limits/rules", &rules).await;
+        self.cluster.configure(Method::PATCH, "/limits/rules?force=true", &rules).await;
         let current = "select count(*) as found from partition_state where effective_mode = 'leader' \
                        and applied_rule_book_version >= (select max(version) from sys_rules)";
         wait_for(&self.cluster, 0, current, PARTITIONS).await;
