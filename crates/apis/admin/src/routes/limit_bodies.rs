@@ -8,7 +8,7 @@ use abide_input::number::has_point_of_thousands;
 use abide_input::text::shell_word;
 use abide_input::time::Direction;
 use abide_schema::{Limits, Pattern, Precondition, Rate, Rule, RuleBook, RuleChange, RuleIntent, Schema};
-use abide_types::Timestamp;
+use abide_types::{ServiceKind, Timestamp};
 use jiff::tz::TimeZone;
 use serde::{Deserialize, Deserializer, Serialize, de};
 use utoipa::ToSchema;
@@ -137,7 +137,8 @@ impl RuleRequest {
             let until = abide_calendar::text_of(until);
             format!("{until} is in the past, so it pauses nothing; use a later time, such as `2h`")
         });
-        [self.mismatch(schema), rate, until].into_iter().flatten()
+        let mismatch = self.mismatch(schema).filter(|_| self.disabled != Some(true));
+        [mismatch, rate, until].into_iter().flatten()
     }
 
     /// Whether the request begins a pause.
@@ -216,6 +217,9 @@ impl RuleRequest {
             ("deployment", _) => {
                 let is_known = schema.deployments().any(|deployment| deployment.id.to_string() == name);
                 (!is_known).then(|| format!("no deployment `{name}` is registered"))
+            }
+            ("key", Some(service)) if service.kind == ServiceKind::Service => {
+                Some(format!("the service `{name}` has no keys{}", hint("service", name, "")))
             }
             ("key", Some(_)) => {
                 let error = abide_service_protocol::scope::check(self.pattern.scope(), None).err()?;

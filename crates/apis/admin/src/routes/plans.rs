@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use abide_access::Sender;
+use abide_access::{Action, Sender};
 use abide_admin_types::batches::BatchOperation;
 use abide_admin_types::plans::{Plan, RepeatedStep, Selected};
 use abide_inspection::incidents::incident_of;
-use abide_inspection::plan::{Page, Replayer};
+use abide_inspection::plan::{LeftOut, Page, Replayer};
 use abide_inspection::search::search_page;
 use abide_partition_client::Stored;
 use abide_partition_client::api::{DeploymentChoice, InvocationInfo};
@@ -23,7 +23,8 @@ use super::questions;
 use super::replays::PlannedReplays;
 use super::search::SearchQuery;
 use super::table::RouteTable;
-use crate::authorize::Readable;
+use super::tree_results::may_change;
+use crate::authorize::{Readable, grant_to_change};
 use crate::context::Context;
 use crate::error::{AdminError, BATCH_MAX};
 use crate::openapi::parameters::PlannedOperationName;
@@ -78,16 +79,20 @@ async fn plan_operation(
     let found = search_page(context.engine.partitions(), &search, &may_read, after, limit).await?;
     let matches = found.len() as u64;
     let next = found.get(limit - 1).map(|last| last.info.id.to_string());
+    // Whoever may change nothing gets the plan of one who may change everything.
+    let is_permitted =
+        |stored: &Stored| !sender.is_limited(Action::Operate) || may_change(&context, &sender, &stored.info);
+    let (found, forbidden): (Vec<_>, Vec<_>) = found.into_iter().partition(is_permitted);
     let scopes = found.iter().filter_map(|stored| stored.info.scope.clone()).collect();
     let asked = Asked {
         deployment: in_body(options.continue_on.as_deref(), DeploymentChoice::Latest)?,
         accepted: parse_accepted(options.accept.as_deref())?,
     };
     let planner = planner_for(&context, &may_read, asked.clone());
-    let is_match = |stored: &Stored| search.matches(stored);
+    let is_match = |stored: &Stored| search.matches(stored) && is_permitted(stored);
     let replays = PlannedReplays::new(&context, &sender, &warnings);
     let replayer = options.replay.unwrap_or(true).then_some(&replays as &dyn Replayer);
-    let page = match operation {
+    let mut page = match operation {
         BatchOperation::Repair => planner.repairs(found, &is_match, replayer).await?,
         BatchOperation::Dismiss => {
             let open = found.iter().filter(|stored| incident_of(stored).is_some());
@@ -102,6 +107,9 @@ async fn plan_operation(
         }
         BatchOperation::PurgeJournal | BatchOperation::Answer => return Err(no_plan()),
     };
+    for stored in &forbidden {
+        page.left_out.push(LeftOut::not_permitted(stored, &grant_to_change(&context, &sender, &stored.info)));
+    }
     replays.warn_of_doubts().await;
     let mut plan = Plan { status, matches, scopes, next, ..body(page, &asked) };
     plan.questions.take_if(|_| operation != BatchOperation::Repair);

@@ -195,6 +195,17 @@ impl<'a> Terms<'a> {
 }
 
 impl Obstacle {
+    pub(super) fn not_permitted(Stored { info, .. }: &Stored, grant: &str) -> Self {
+        Self {
+            reason: Reason::NotPermitted,
+            message: format!("{} ({}) needs the grant '{grant}'", info.target, info.id),
+            is_doubt: false,
+            restart_from: None,
+            subject: info.id,
+            shape: Shape::default(),
+        }
+    }
+
     pub(super) fn with_restart(self, stored: &Stored, step: u32) -> Self {
         let is_visible = self.reason != Reason::NotPermitted;
         Self { restart_from: is_visible.then_some((stored.info.id, step)), shape: self.shape.and_number(step), ..self }

@@ -57,6 +57,11 @@ pub struct LeftOut {
 }
 
 impl LeftOut {
+    /// A match that the client may see, but could change only with `grant`.
+    pub fn not_permitted(stored: &Stored, grant: &str) -> Self {
+        Self::new(stored, vec![Obstacle::not_permitted(stored, grant)])
+    }
+
     pub(super) fn new(Stored { info, .. }: &Stored, obstacles: Vec<Obstacle>) -> Self {
         debug_assert!(!obstacles.is_empty());
         let target = info.target.to_string();

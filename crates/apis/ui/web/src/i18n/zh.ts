@@ -578,7 +578,7 @@ export const zh: Messages = {
             dismiss: "该失败将从故障中移除，修复操作不会再重新运行它。其结果保持不变。",
             purge: "结果和执行记录将被删除，且无法撤销。",
         },
-        ask: (action, target) => `${action} ${target}？`,
+        ask: (action, target) => `${action}：${target}？`,
         done: {
             cancel: "已请求取消",
             kill: "调用已终止",

@@ -79,6 +79,7 @@ scenario("a limit that would limit nothing is not saved", async (t) => {
     await dialog.getByLabel("Save this pattern anyway").check();
     await confirm(page, "Save");
     await row(page, "service:Slwo").waitFor();
+    await assert.rejects(cluster.abide("limits", "set", "key:Slow/*", "--concurrency", "1"), /has no keys/);
     await cluster.abide("limits", "set", "Slow", "--concurrency", "1", "--force");
     await cluster.admin("POST", "limits/rules/bulk-delete", [{ pattern: "Slow" }, { pattern: "service:Slwo" }]);
 });

@@ -114,6 +114,21 @@ scenario("nothing of a tenant remains after its token is revoked, or it signs ou
     assert.doesNotMatch(await traces(page), /globex|abide_/);
 });
 
+scenario("an action on all matches counts only those that the token may change", async (t) => {
+    const { issuer, issue } = await startProvider(t);
+    const issuers = `[{ issuer = "${issuer}", audience = "abide", claim = "grants" }]`;
+    const { secure, options } = await startSecure(t, { ABIDE_ACCESS__ISSUERS: issuers });
+    for (const scope of ["acme", "acme", "globex"]) {
+        await secure.reaches(await secure.send("checkout/wait", undefined, { scope }), "suspended");
+    }
+    const page = await open(t, "invocations?service=checkout", options);
+    await signIn(page, issue({ sub: "ada", grants: ["operator in acme", "viewer in globex"] }));
+    await row(page, "globex").waitFor();
+    await button(page, "More actions").click();
+    await page.getByRole("menuitem", { name: "Cancel all" }).click();
+    await page.getByRole("dialog", { name: "Cancel 2 invocations?" }).getByText("You lack permission").waitFor();
+});
+
 scenario("one token of an identity provider serves for all that its grants allow, and for no more", async (t) => {
     const { issuer, issue } = await startProvider(t);
     const issuers = `[{ issuer = "${issuer}", audience = "abide", claim = "grants" }]`;

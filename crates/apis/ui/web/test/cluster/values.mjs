@@ -51,6 +51,19 @@ scenario("an edit of state leaves all other bytes as they are", async (t) => {
     assert.deepEqual(await stored("lines"), values.lines("new"));
 });
 
+scenario("state that changes during the question is not cleared, and the page says so", async (t) => {
+    await deploy(t, vault);
+    await store("first", "1");
+    const page = await open(t, "state/vault/k");
+    await button(page, "More actions").click();
+    await page.getByRole("menuitem", { name: "Clear state" }).click();
+    await page.getByRole("dialog").getByRole("textbox").fill("k");
+    await store("second", "2");
+    await page.getByRole("dialog").locator("[type=submit]").click();
+    await page.getByText("Nothing was cleared").waitFor();
+    assert.equal(String(await stored("first")), "1");
+});
+
 scenario("a copy and a download have the whole value", async (t) => {
     await deploy(t, vault);
     const report = JSON.stringify(Array.from({ length: 40_000 }, (_, index) => `r${index}`));

@@ -79,6 +79,8 @@ function Clear({ place, onChange }: { place: Place; onChange: () => void }) {
         try {
             const version = await getVersion(place);
             if (!(await confirm(question))) return;
+            // The server accepts an outdated request, and drops it later.
+            if ((await getVersion(place)) !== version) return toast(t.notCleared, "red");
             await clear(place, version);
             toast(t.clearRequested);
             onChange();
