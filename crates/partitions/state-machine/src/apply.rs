@@ -19,7 +19,7 @@ use bytes::Bytes;
 use crate::action::{Action, Reply};
 use crate::deletion::heads::Heads;
 use crate::invocations::decoded::DecodedRows;
-use crate::invocations::reports::Reported;
+use crate::invocations::reported::Reported;
 use crate::journal::waits::Waits;
 use crate::keys::{self, Table};
 use crate::legacy::indexed::Indexed;

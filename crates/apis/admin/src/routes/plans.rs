@@ -79,7 +79,7 @@ async fn plan_operation(
     let found = search_page(context.engine.partitions(), &search, &may_read, after, limit).await?;
     let matches = found.len() as u64;
     let next = found.get(limit - 1).map(|last| last.info.id.to_string());
-    // Whoever may change nothing gets the plan of one who may change everything.
+    // A viewer, who may change nothing, gets the plan of an operator.
     let is_permitted =
         |stored: &Stored| !sender.is_limited(Action::Operate) || may_change(&context, &sender, &stored.info);
     let (found, forbidden): (Vec<_>, Vec<_>) = found.into_iter().partition(is_permitted);

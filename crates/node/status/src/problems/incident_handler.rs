@@ -13,7 +13,7 @@ pub(crate) fn problems(view: &View) -> Vec<Problem> {
         && let Some(cause) = &handler.problem
     {
         let target = handler.target();
-        let message = format!("incidents may reach nobody, because their handler {target} fails: {cause}");
+        let message = format!("incidents may go unnoticed, because their handler {target} fails: {cause}");
         let advice = "run `abide incidents` and repair that handler, or set another one with `abide incidents notify`";
         report.add(Severity::Warning, "incident-handler-failing", vec![target], message, advice).with("cause", cause);
     }

@@ -43,7 +43,7 @@ impl Transaction<'_> {
         self.identify(&id, &mut invocation);
         self.index_creation(&id);
         self.add_names(&id, &mut invocation, &[]);
-        // No repair is possible without a journal, so a failure is no incident.
+        // No repair is possible without a journal, so a failure opens no incident.
         invocation.is_dismissed = self.set_outcome(&mut invocation, outcome)?.is_failure();
         self.store_completed(&id, invocation)
     }

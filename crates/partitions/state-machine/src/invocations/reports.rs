@@ -12,13 +12,6 @@ use crate::action::{Action, Trouble};
 use crate::apply::Transaction;
 use crate::proto::Invocation;
 
-/// What the leader knows about each invocation that a record has loaded or saved.
-#[derive(Default)]
-pub(crate) struct Reported {
-    troubles: BTreeMap<InvocationId, Trouble>,
-    resting: BTreeMap<InvocationId, Resting>,
-}
-
 /// A former and a new value.
 type Change<T> = (Option<Box<T>>, Option<Box<T>>);
 

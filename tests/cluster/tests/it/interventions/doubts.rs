@@ -23,10 +23,11 @@ impl Node {
         let plan = self.abide.json(&["invocations", "restart", name, "--repair", "--dry-run"]);
         let doubt = &plan[0]["for_a_person"][0];
         assert_eq!(doubt["reason"], reason, "{plan:?}");
-        let refusal = self.abide.run(&["invocations", "restart", name, "--repair"]);
-        assert!(refusal.code == Some(1) && refusal.stderr.contains(fact), "{fact}: {refusal:?}");
-        let mut commands = refusal.stderr.lines().filter_map(|line| Some(&line[line.find(": abide ")? + 2..]));
-        self.follow(commands.find(|command| command.contains(choice)).expect(&refusal.stderr));
+        let choices = plan[0]["questions"][0]["choices"].as_array().unwrap();
+        assert_eq!(choices[0]["kind"], "show", "{plan:?}");
+        self.abide.rejects(&["invocations", "restart", name, "--repair"], 1, fact);
+        let mut commands = choices.iter().filter_map(|choice| choice["command"].as_str());
+        self.follow(commands.find(|command| command.contains(choice)).unwrap());
     }
 
     pub(super) fn follow(&self, command: &str) {

@@ -58,7 +58,7 @@ async fn each_incident_is_reported_once_across_a_failover() {
     all_nodes_lead(&cluster).await;
     let mut node = Node { abide: Abide::at(&cluster, 0), cluster, services };
     assert_eq!(node.abide.prints("incidents notify"), "no handler is told of incidents");
-    node.abide.rejects("incidents notify Alerts/reprot", 1, "reprot");
+    node.abide.rejects("incidents notify Alerts/missing", 1, "missing");
     node.abide.rejects("incidents notify Object/run", 1, "needs a `key`");
     assert_eq!(node.abide.prints("incidents notify Alerts/report"), "Alerts/report is told of incidents");
 
