@@ -12,11 +12,9 @@ mod scope;
 mod services;
 mod state;
 mod streams;
+mod target;
 mod test;
 
-use std::path::PathBuf;
-
-use abide_local_cluster::{LocalCluster, LocalNode};
 use abide_terminal::{Heading, Style, with_headings};
 use clap::{Args, CommandFactory as _, Parser, Subcommand};
 
@@ -33,6 +31,10 @@ pub(crate) use self::schedules::{Apply, Schedules, SchedulesCommand, SetSchedule
 pub(crate) use self::services::{MoveServices, Register, ServiceVersion, Services, ServicesCommand};
 pub(crate) use self::state::{CopyState, State};
 pub(crate) use self::streams::{Follow, Streams, StreamsCommand};
+use self::target::GLOBAL;
+pub(crate) use self::target::{
+    ADMIN_VARIABLE, AUTHORITY_VARIABLE, INGRESS_VARIABLE, KEY_VARIABLE, TOKEN_VARIABLE, Target, target_options,
+};
 pub(crate) use self::test::Test;
 
 /// Develop and operate services on Abide.
@@ -51,104 +53,6 @@ pub(crate) struct Cli {
     pub(crate) style: Style,
     #[command(subcommand)]
     pub(crate) command: Command,
-}
-
-/// The heading of options that every command has.
-const GLOBAL: &str = "Global options";
-
-/// The environment variable with the URL of the admin API.
-pub(crate) const ADMIN_VARIABLE: &str = "ABIDE_ADMIN_URL";
-/// The environment variable with the URL of the ingress.
-pub(crate) const INGRESS_VARIABLE: &str = "ABIDE_INGRESS_URL";
-/// The environment variable with the access token.
-pub(crate) const TOKEN_VARIABLE: &str = "ABIDE_TOKEN";
-/// The environment variable with the connect key. The Python SDK reads the same one.
-pub(crate) const KEY_VARIABLE: &str = "RESTATE_CONNECT_KEY";
-/// The environment variable with the path of the authority of the server's certificate.
-pub(crate) const AUTHORITY_VARIABLE: &str = "ABIDE_CACERT";
-
-/// The server to connect to.
-#[derive(Debug, Clone, Args)]
-#[command(next_help_heading = GLOBAL)]
-pub(crate) struct Target {
-    /// Connect to the admin API at this URL, or at the first of several that responds. A local cluster started by
-    /// `cluster.sh` or `abide dev` replaces the default
-    #[arg(
-        long,
-        value_name = "URL",
-        env = ADMIN_VARIABLE,
-        hide_env_values = true,
-        default_value = "http://localhost:9070",
-        global = true
-    )]
-    pub(crate) admin: String,
-    /// Connect to the ingress at this URL, or at the first of several that responds
-    #[arg(
-        long,
-        value_name = "URL",
-        env = INGRESS_VARIABLE,
-        hide_env_values = true,
-        default_value = "http://localhost:8080",
-        global = true
-    )]
-    pub(crate) ingress: String,
-    /// Send this access token with each request
-    #[arg(
-        long,
-        value_name = "TOKEN",
-        env = TOKEN_VARIABLE,
-        hide_env_values = true,
-        global = true
-    )]
-    pub(crate) token: Option<String>,
-    /// Trust the certificate authority in this PEM file [default: the authorities that this machine trusts]
-    #[arg(
-        long,
-        value_name = "FILE",
-        env = AUTHORITY_VARIABLE,
-        hide_env_values = true,
-        global = true
-    )]
-    pub(crate) cacert: Option<PathBuf>,
-}
-
-impl Target {
-    /// The nodes of a cluster on this machine.
-    pub(crate) fn of(cluster: &LocalCluster) -> Self {
-        let list = |url: fn(&LocalNode) -> &str| Vec::from_iter(cluster.nodes.iter().map(url)).join(",");
-        Self {
-            admin: list(|node| &node.admin),
-            ingress: list(|node| &node.ingress),
-            token: cluster.token_file.as_ref().and_then(|file| std::fs::read_to_string(file).ok()),
-            cacert: cluster.certificates.as_ref().map(|folder| folder.join("ca.pem")),
-        }
-    }
-
-    /// Fills in what the user has not set from a cluster on this machine. An explicit URL decides which cluster that
-    /// is, if any.
-    pub(crate) fn use_local_cluster(&mut self, is_default: impl Fn(&str) -> bool) {
-        let cluster = match (is_default("admin"), is_default("ingress")) {
-            (true, true) => abide_local_cluster::find(9070),
-            (true, false) => abide_local_cluster::find_at(&self.ingress),
-            (false, true) => abide_local_cluster::find_at(&self.admin),
-            // The other URL can be that of any server, which must not get the cluster's token.
-            (false, false) => None,
-        };
-        let Some(found) = cluster.as_ref().map(Self::of) else {
-            return;
-        };
-        let is_list = |urls: &str| urls.contains(',');
-        if !is_list(&self.admin) && !is_list(&self.ingress) {
-            self.token = self.token.take().or(found.token);
-            self.cacert = self.cacert.take().or(found.cacert);
-        }
-        if is_default("admin") {
-            self.admin = found.admin;
-        }
-        if is_default("ingress") {
-            self.ingress = found.ingress;
-        }
-    }
 }
 
 #[derive(Debug, Subcommand)]

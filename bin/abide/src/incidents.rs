@@ -10,7 +10,7 @@ use abide_journal_check::rescue_advice;
 use abide_terminal::{count, json_lines, note, or_dash};
 
 use self::trees::Trees;
-use crate::cli::{Cli, Incidents as Options, IncidentsCommand, Target};
+use crate::cli::{Cli, Incidents as Options, IncidentsCommand, Target, target_options};
 use crate::failure::Failure;
 use crate::format::{ago, limit_of_list};
 use crate::json::{WithJson, items, with_short_times};
@@ -125,19 +125,6 @@ pub(crate) async fn after_rollback(server: &Server, id: &str, successors: &[&str
     let command = |to: &&str| format!("\n  {}{resume}{target}", rescue_command(id, to));
     let moves = successors.iter().map(command);
     format!("{remaining}; {MOVE_ADVICE}:{}", moves.collect::<String>())
-}
-
-/// The options of this command line that another one needs to reach the same server. A token is not repeated.
-pub(crate) fn target_options(target: &Target) -> String {
-    let authority = target.cacert.as_ref().map(|path| path.display().to_string());
-    let mut options = String::new();
-    for (option, value) in [("--admin", Some(&target.admin)), ("--cacert", authority.as_ref())] {
-        let is_given = std::env::args_os().any(|argument| argument.to_string_lossy().starts_with(option));
-        if let Some(value) = value.filter(|_| is_given) {
-            options += &format!(" {option} {}", shell_word(value));
-        }
-    }
-    options
 }
 
 fn headline(incident: &Incident) -> String {

@@ -56,7 +56,7 @@ pub(crate) struct MoveServices {
     #[arg(value_name = "SERVICE", required = true)]
     pub(crate) services: Vec<String>,
     #[command(flatten)]
-    pub(crate) source: super::state::OtherServer,
+    pub(crate) source: super::target::OtherServer,
     /// Read results from the ingress at this URL [default: the host of `--from`, with the port that Restate advertises]
     #[arg(long, value_name = "URL")]
     pub(crate) from_ingress: Option<String>,

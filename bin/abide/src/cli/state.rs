@@ -1,11 +1,10 @@
 //! `abide state`.
 
-use std::path::PathBuf;
-
 use abide_input::number;
 use clap::{Args, Subcommand};
 
 use super::scope::Scope;
+use super::target::OtherServer;
 
 /// The state of objects and workflows.
 #[derive(Debug, Subcommand)]
@@ -55,32 +54,6 @@ pub(crate) struct CopyState {
     /// Clear objects that have no state in the source
     #[arg(long)]
     pub(crate) delete: bool,
-}
-
-/// The server from which a command reads.
-#[derive(Debug, Args)]
-pub(crate) struct OtherServer {
-    /// Read from the admin API at this URL
-    #[arg(long, value_name = "URL")]
-    from: String,
-    /// Send this access token to the source
-    #[arg(long, value_name = "TOKEN", env = "ABIDE_FROM_TOKEN", hide_env_values = true)]
-    from_token: Option<String>,
-    /// Trust the certificate authority in this PEM file for the source [default: the authorities that this machine trusts]
-    #[arg(long, value_name = "FILE")]
-    from_cacert: Option<PathBuf>,
-}
-
-impl OtherServer {
-    /// Its ingress is not known.
-    pub(crate) fn target(&self) -> super::Target {
-        super::Target {
-            admin: self.from.clone(),
-            ingress: self.from.clone(),
-            token: self.from_token.clone(),
-            cacert: self.from_cacert.clone(),
-        }
-    }
 }
 
 /// A part of the keys or entries.

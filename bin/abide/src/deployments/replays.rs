@@ -11,9 +11,9 @@ use serde_json::{Value, json};
 
 use super::report::{Counts, Report};
 use super::traffic::Shares;
-use crate::cli::{Check, Cli, Filter, Move};
+use crate::cli::{Check, Cli, Filter, Move, target_options};
 use crate::failure::{Failure, confirm};
-use crate::incidents::{move_command, target_options};
+use crate::incidents::move_command;
 use crate::invocations::Pages;
 use crate::legacy;
 use crate::server::{Server, route};

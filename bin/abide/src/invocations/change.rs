@@ -16,9 +16,8 @@ use super::names::{Purpose, resolve};
 use super::plan::{Matches, RandomValues, Summary, Terms, for_a_person};
 use super::search::Pages;
 use super::waiting::explain;
-use crate::cli::{Cli, Filter, Selection};
+use crate::cli::{Cli, Filter, Selection, target_options};
 use crate::failure::{Failure, confirm};
-use crate::incidents::target_options;
 use crate::progress::Progress;
 use crate::server::{Server, decode, parameters, route};
 

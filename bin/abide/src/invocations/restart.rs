@@ -15,10 +15,9 @@ use super::plan::{Matches, RandomValues, Summary, Terms, for_a_person, how_to_in
 use super::questions::sentence;
 use super::restarts::{AFTER_DRY_RUN, check_successor, dry_run, restart_from_step, send, started};
 use super::{answer, from_step, journal};
-use crate::cli::{Cli, Filter, Restart};
+use crate::cli::{Cli, Filter, Restart, target_options};
 use crate::deployments::names::chosen;
 use crate::failure::{Failure, confirm};
-use crate::incidents::target_options;
 use crate::server::Server;
 
 /// Starts the new invocation and returns its id. With conditions, it restarts all matches.

@@ -15,6 +15,7 @@ mod batch;
 mod calls;
 mod checks;
 mod freeze;
+mod group;
 mod results;
 mod settings;
 mod source;
@@ -22,40 +23,20 @@ mod stages;
 mod unfinished;
 
 use abide_terminal::{count, json_lines, note};
-use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::json;
 
+use self::group::{Service, Stage, Summary};
 use self::source::Source;
-use self::stages::Stage;
-use crate::cli::{Cli, MoveServices};
+use crate::cli::{Cli, MoveServices, target_options};
 use crate::failure::{Failure, confirm};
 use crate::server::{Server, route};
 use crate::state::copy::{self, Differences};
-
-/// A service of the group.
-struct Service {
-    name: String,
-    /// What the admin APIs say about it.
-    at_source: Value,
-    in_abide: Value,
-    stage: Stage,
-}
-
-/// What has moved, or would move.
-#[derive(Default, Serialize)]
-struct Summary {
-    objects: usize,
-    results: usize,
-    delayed_calls: usize,
-    /// The results and calls that have another ID in Abide.
-    changed_ids: usize,
-}
 
 /// Runs `abide services move`.
 pub(super) async fn run(abide: &Server, options: &MoveServices, cli: &Cli) -> Result<String, Failure> {
     abide.require_feature("imports", "move services").await?;
     let source = Source::open(options).await?;
-    let all = describe(abide, &source, &options.services).await?;
+    let all = describe(abide, &source, options).await?;
     let (moved, mut group): (Vec<_>, Vec<_>) = all.into_iter().partition(|service| service.stage == Stage::Moved);
     if !moved.is_empty() {
         checks::stays_moved(&source.of(&moved)).await?;
@@ -65,7 +46,7 @@ pub(super) async fn run(abide: &Server, options: &MoveServices, cli: &Cli) -> Re
         return Ok(report(&Summary::default(), options, cli));
     }
     let source = source.of(&group);
-    checks::can_move(abide, &source, &group, options.overwrite).await?;
+    checks::can_move(abide, &source, &group, options.overwrite, &target_options(&cli.target)).await?;
     settings::list_differences(abide, &source, &group).await?;
     if group.iter().all(|service| service.stage.is_open()) {
         unfinished::wait_for_oldest(&source).await?;
@@ -87,9 +68,9 @@ pub(super) async fn run(abide: &Server, options: &MoveServices, cli: &Cli) -> Re
     }
 }
 
-async fn describe(abide: &Server, source: &Source, names: &[String]) -> Result<Vec<Service>, Failure> {
+async fn describe(abide: &Server, source: &Source, options: &MoveServices) -> Result<Vec<Service>, Failure> {
     let mut services: Vec<Service> = Vec::new();
-    for name in names {
+    for name in &options.services {
         if services.iter().any(|service| service.name == *name) {
             continue;
         }
@@ -97,7 +78,11 @@ async fn describe(abide: &Server, source: &Source, names: &[String]) -> Result<V
         let at_source = source.get(&path).await?;
         let in_abide = abide.persistently(reqwest::Method::GET, &path, None).await;
         let in_abide = in_abide.map_err(|failure| failure.advise(404, "register the service in Abide first"))?;
-        let stage = stages::read(abide, name, at_source["public"] == true).await?;
+        let mut stage = stages::read(abide, name).await?;
+        if stage == Stage::Moved && at_source["public"] == true {
+            checks::has_gone_back(name, options.overwrite)?;
+            stage = Stage::NotBegun;
+        }
         services.push(Service { name: name.clone(), at_source, in_abide, stage });
     }
     Ok(services)

@@ -255,6 +255,37 @@ async fn a_move_that_would_leave_work_behind_is_refused_and_restate_keeps_servin
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_move_doubles_no_timer_opens_no_service_and_discards_no_newer_state() {
+    let billing = Billing::registered(Options::small()).await;
+    let Billing { restate, abide, api, .. } = &billing;
+    let set_public = async |admin: String, is_public: bool| {
+        let url = format!("{admin}/services/Checkout");
+        api.json(Method::PATCH, &url, &json!({ "public": is_public })).await.unwrap().expect_success();
+    };
+    let overwrite = async || ToolOutput::from(billing.mover(&SERVICES).arg("--overwrite").output().await.unwrap());
+    billing.subscribe("ada", HOUR).await;
+    let trial = format!("{}/Subscription/ada/renew", abide.ingress(0));
+    api.post(&trial, &json!([1, HOUR.as_millis()])).await.expect_success();
+    let refused = overwrite().await;
+    assert_refused(&refused, "Abide already has 1 unfinished invocation of Subscription");
+    let advice = refused.stderr.split('`').nth(1).unwrap().split(' ').skip(1);
+    let cancel = tokio::process::Command::new(beside_the_test("abide")).args(advice).arg("--yes").output();
+    assert!(cancel.await.unwrap().status.success());
+
+    set_public(restate.admin(), false).await;
+    assert_refused(&overwrite().await, "Checkout is private in Restate");
+    set_public(abide.admin(0), false).await;
+    let moved = overwrite().await;
+    assert!(moved.is_success(), "{moved:?}");
+    assert_eq!(billing.count(&abide.admin(0), UNFINISHED).await, 1);
+
+    set_public(restate.admin(), true).await;
+    assert_refused(&move_all(&billing).await, "Checkout has moved to Abide, but Restate accepts its calls again");
+    set_public(restate.admin(), false).await;
+    assert!(move_all(&billing).await.stderr.contains("had moved already"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn many_results_move_in_bounded_memory_and_keep_their_keys_under_other_ids() {
     const ORDERS: usize = 10_000;
     const MEMORY_MIB_MAX: u64 = 100;

@@ -13,8 +13,8 @@ use jiff::Timestamp;
 use reqwest::{Method, StatusCode};
 use serde::Deserialize;
 
-use super::Summary;
 use super::batch::{Batch, Ids, Named, count_changed, pairs, size_of_names, size_of_pairs};
+use super::group::Summary;
 use super::source::{REQUESTS_MAX, Source, at_source};
 use crate::failure::Failure;
 use crate::progress::Progress;

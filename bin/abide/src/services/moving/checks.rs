@@ -6,9 +6,9 @@ use abide_terminal::{count, inline};
 use serde::Deserialize;
 use serde_json::Value;
 
+use super::group::{Service, Stage};
 use super::source::{Source, lacks_queues};
-use super::stages::{self, Stage};
-use super::{Service, calls, unfinished};
+use super::{calls, stages, unfinished};
 use crate::failure::Failure;
 use crate::server::{Server, quote};
 
@@ -16,14 +16,34 @@ fn refusal(message: String, hint: impl Into<String>) -> Result<(), Failure> {
     Err(Failure::Negative { message, hint: Some(hint.into()) })
 }
 
-/// Changes nothing.
+/// For a service that has moved, but is public at the source. Only the user knows which server has its current state.
+pub(super) fn has_gone_back(name: &str, overwrite: bool) -> Result<(), Failure> {
+    if overwrite {
+        return Ok(());
+    }
+    refusal(
+        format!("{name} has moved to Abide, but Restate accepts its calls again, as it does after each registration"),
+        format!(
+            "send {} to Restate; only if the service has gone back there, add `--overwrite`, which discards its state in Abide",
+            closing_request(name)
+        ),
+    )
+}
+
+fn closing_request(name: &str) -> String {
+    format!("`PATCH /services/{name}` with `{{\"public\": false}}`")
+}
+
+/// Changes nothing. `target` has the options with which a command reaches Abide.
 pub(super) async fn can_move(
     abide: &Server,
     source: &Source,
     group: &[Service],
     overwrite: bool,
+    target: &str,
 ) -> Result<(), Failure> {
     for service in group {
+        is_idle_in_abide(abide, service, target).await?;
         is_ready(abide, source, service, overwrite).await?;
     }
     if source.count(&source.invocations(&format!("{} and vqueue_id is null", calls::CONDITION))).await? > 0 {
@@ -34,12 +54,34 @@ pub(super) async fn can_move(
     is_whole_group(abide, source, group).await
 }
 
+/// Such calls would continue with the moved state. A timer from a trial would then run beside the real one.
+async fn is_idle_in_abide(abide: &Server, service: &Service, target: &str) -> Result<(), Failure> {
+    let Service { name, in_abide, stage, .. } = service;
+    if *stage != Stage::NotBegun || in_abide["ty"] == "Service" {
+        return Ok(());
+    }
+    let from = format!("sys_invocation_status where target_service_name = {} and status <> 'completed'", quote(name));
+    let unfinished = abide.count(&from).await?;
+    if unfinished == 0 {
+        return Ok(());
+    }
+    refusal(
+        format!("Abide already has {} of {name}", count(unfinished, "unfinished invocation")),
+        format!("run `abide invocations cancel --service {name}{target}`, and repeat the command"),
+    )
+}
+
 async fn is_ready(abide: &Server, source: &Source, service: &Service, overwrite: bool) -> Result<(), Failure> {
     let Service { name, at_source, in_abide, stage } = service;
     let quoted = quote(name);
     if at_source["ty"] != in_abide["ty"] {
         let message = format!("{name} is a {} in Restate, but a {} in Abide", at_source["ty"], in_abide["ty"]);
         return refusal(message, "register the same code in both servers");
+    }
+    if stage.is_open() && at_source["public"] == false && in_abide["public"] == true {
+        let message = format!("{name} is private in Restate, but clients could call it in Abide");
+        let request = closing_request(name);
+        return refusal(message, format!("send {request} to Abide; you can make it public after the move"));
     }
     let paused_queues = format!("sys_vqueue_meta where service_name = {quoted} and queue_is_paused and num_inbox > 0");
     if stage.is_open() && source.count(&paused_queues).await? > 0 {
@@ -131,7 +173,7 @@ async fn is_whole_group(abide: &Server, source: &Source, group: &[Service]) -> R
         let Some(described) = find(&at_source, other) else {
             continue;
         };
-        let has_moved = stages::read(abide, other, described["public"] == true).await? == Stage::Moved;
+        let has_moved = described["public"] == false && stages::read(abide, other).await? == Stage::Moved;
         // A service without state can run on both servers.
         let serves_both = described["ty"] == "Service" && find(&in_abide, other).is_some() && unfinished == 0;
         if !has_moved && !(is_caller_inside && serves_both) {

@@ -11,9 +11,9 @@ use reqwest::Method;
 use serde::Deserialize;
 use serde_json::json;
 
+use super::group::{Service, Stage};
 use super::source::{REQUESTS_MAX, Source};
-use super::stages::Stage;
-use super::{Service, calls, unfinished};
+use super::{calls, unfinished};
 use crate::failure::Failure;
 use crate::server::route;
 

@@ -13,8 +13,8 @@ use serde::Deserialize;
 
 use super::batch::{Batch, Named, count_changed, pairs, size_of_names, size_of_outcome};
 use super::checks::handlers_of;
+use super::group::{Service, Summary};
 use super::source::{REQUESTS_MAX, Source, at_source};
-use super::{Service, Summary};
 use crate::failure::Failure;
 use crate::progress::Progress;
 use crate::server::{ERROR_SOURCE, Server, Spool, bytes, decode, hexadecimal, quote, retry, route};

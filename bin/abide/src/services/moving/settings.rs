@@ -4,9 +4,8 @@ use abide_terminal::{inline, note};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::Service;
+use super::group::{Service, Stage};
 use super::source::Source;
-use super::stages::Stage;
 use crate::failure::Failure;
 use crate::server::{Server, retry};
 

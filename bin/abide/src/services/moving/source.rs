@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::Service;
+use super::group::Service;
 use crate::cli::{MoveServices, Target};
 use crate::failure::{Api, Failure};
 use crate::server::{Server, Spool, base, quote, retry};

@@ -6,24 +6,9 @@ use reqwest::Method;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::Service;
+use super::group::{Service, Stage};
 use crate::failure::Failure;
 use crate::server::{Server, quote, retry};
-
-/// In the order of a move.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Stage {
-    NotBegun,
-    /// Abide runs no handler of the service, so its state there belongs to the move.
-    Begun,
-    /// The source may refuse calls, and have paused queues.
-    Closed {
-        was_public: bool,
-    },
-    /// Abide may have delayed calls, so the source must not run them any more.
-    Committed,
-    Moved,
-}
 
 const RECORDED: [Stage; 5] = [
     Stage::Begun,
@@ -34,11 +19,6 @@ const RECORDED: [Stage; 5] = [
 ];
 
 impl Stage {
-    /// Whether no move has changed the source.
-    pub(super) const fn is_open(self) -> bool {
-        matches!(self, Self::NotBegun | Self::Begun)
-    }
-
     const fn description(self) -> &'static str {
         match self {
             Self::NotBegun => "",
@@ -56,7 +36,7 @@ fn pattern_of(service: &str) -> String {
     format!("service:{service}/move-from-restate")
 }
 
-pub(super) async fn read(abide: &Server, service: &str, is_public_at_source: bool) -> Result<Stage, Failure> {
+pub(super) async fn read(abide: &Server, service: &str) -> Result<Stage, Failure> {
     #[derive(Deserialize)]
     struct Rule {
         description: Option<String>,
@@ -64,12 +44,7 @@ pub(super) async fn read(abide: &Server, service: &str, is_public_at_source: boo
     let query = format!("select description from sys_rules where pattern = {}", quote(&pattern_of(service)));
     let description = retry(|| abide.rows::<Rule>(&query)).await?.pop().and_then(|rule| rule.description);
     let stage = RECORDED.into_iter().find(|stage| Some(stage.description()) == description.as_deref());
-    Ok(match stage {
-        // It has gone back since.
-        Some(Stage::Moved) if is_public_at_source => Stage::NotBegun,
-        Some(stage) => stage,
-        None => Stage::NotBegun,
-    })
+    Ok(stage.unwrap_or(Stage::NotBegun))
 }
 
 /// Records the next stage for each service that has not reached it.
