@@ -145,7 +145,7 @@ scenario("one token of an identity provider serves for all that its grants allow
     await signIn(page, issue({ sub: "ada", grants: ["viewer", "caller on payments"] }));
     await page.getByText("ada", { exact: true }).waitFor();
     const changes =
-        /^(Cancel|Kill|Pause|Edit|Delete|Add |New |Remove|Register|Trigger|Run now|Move|Check|More actions)/;
+        /^(Cancel|Kill|Pause|Edit|Delete|Add|New|Remove|Register|Trigger|Run now|Move|Check|More actions)\b/;
     const views = [
         "invocations",
         `invocations/${waiting}`,
@@ -158,8 +158,8 @@ scenario("one token of an identity provider serves for all that its grants allow
     for (const view of [...views, "schedules/daily", "deployments", `deployments/${deployment}`]) {
         await go(page, view);
         await settled(page);
-        assert.equal(await page.locator("main .button", { hasText: changes }).count(), 0, view);
-        assert.equal(await page.getByRole("button", { name: changes }).count(), 0, view);
+        assert.deepEqual(await page.locator("main .button", { hasText: changes }).allInnerTexts(), [], view);
+        assert.deepEqual(await page.getByRole("button", { name: changes }).allInnerTexts(), [], view);
     }
     await go(page, "services/checkout?handler=wait");
     await page.getByText("Your token may not call this handler").waitFor();
