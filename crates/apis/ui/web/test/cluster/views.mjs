@@ -30,10 +30,10 @@ scenario("the keyboard is enough", async (t) => {
     await press("Enter");
     await page.locator(".step-details").waitFor();
     await press("/");
-    await page.keyboard.type("payments/x");
+    await page.keyboard.type("inventory/x");
     await press("ArrowDown");
     await press("Enter");
-    await page.waitForURL(/invocations\?service=payments&key=x$/);
+    await page.waitForURL(/invocations\?service=inventory&key=x$/);
 
     await find(id);
     await step(page, "inventory").locator(".select").focus();
