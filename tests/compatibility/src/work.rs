@@ -34,7 +34,8 @@ impl<'a> Work<'a> {
         let rule = json!([{ "pattern": "tenant", "limits": { "concurrency": 1 } }]);
         work.now(Request::new("admin PUT /limits/rules").body(rule)).await;
         if has_schedules {
-            work.now(pause(CLOSED_KEY, true).once_enabled()).await;
+            let early_pause = Request::new("admin PATCH /limits/rules?force=true");
+            work.now(early_pause.body(json!([{ "pattern": CLOSED_KEY, "paused": true }])).once_enabled()).await;
         }
         nodes.register().await;
         if has_schedules {

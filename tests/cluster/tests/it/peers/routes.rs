@@ -18,8 +18,10 @@ pub(super) struct Route {
 
 /// The paths of the admin API that need no credential.
 const OPEN_AT_ADMIN: [&str; 5] = ["/health", "/version", "/metrics", "/cluster-health", "/api/v1/cluster/stats"];
-/// The paths of the admin API that its OpenAPI document does not have.
-const UNDOCUMENTED_AT_ADMIN: [&str; 6] = ["/", "/ui", "/ui/", "/ui/cluster", "/v1/services", "/no/such/path"];
+/// The page of the web UI has no data, and needs no credential because it asks for one.
+const WEB_UI: [&str; 4] = ["/", "/ui", "/ui/", "/ui/cluster"];
+/// The other paths of the admin API that its OpenAPI document does not have.
+const UNDOCUMENTED_AT_ADMIN: [&str; 2] = ["/v1/services", "/no/such/path"];
 /// The paths of the node port that need no credential.
 const OPEN_AT_NODE_PORT: [&str; 4] = ["/health", "/health/live", "/health/ready", "/metrics"];
 
@@ -90,6 +92,7 @@ pub(super) async fn of_admin(cluster: &Cluster) -> Vec<Route> {
     let document = cluster.api().get(&format!("{}/openapi", cluster.admin(0))).await.expect_success();
     let parameter = Regex::new(r"\{[^}]+\}").unwrap();
     let mut routes: Vec<Route> = UNDOCUMENTED_AT_ADMIN.iter().map(|path| http("GET", path, false)).collect();
+    routes.extend(WEB_UI.map(|path| http("GET", path, true)));
     for (path, methods) in document["paths"].as_object().unwrap() {
         let is_open = OPEN_AT_ADMIN.contains(&path.as_str());
         let path = parameter.replace_all(path, "x");
