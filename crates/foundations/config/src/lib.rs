@@ -15,7 +15,6 @@ mod load;
 mod machine;
 mod metadata;
 mod networking;
-mod obsolete;
 mod overrides;
 mod problems;
 mod registry_file;

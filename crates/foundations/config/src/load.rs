@@ -12,7 +12,6 @@ use config::{ConfigError as SourceError, File, FileFormat};
 use toml::Table;
 
 use crate::machine::Machine;
-use crate::obsolete;
 use crate::problems::{ConfigError, Warning};
 use crate::root::Config;
 use crate::secrets::{without_source_line, without_value};
@@ -70,21 +69,11 @@ impl Config {
             };
             let mut file = parse_toml(text).map_err(syntax)?;
             let origin = path.display().to_string();
-            let obsolete = obsolete::upgrade(&mut file).into_iter();
-            warnings.extend(obsolete.map(|key| Warning::obsolete(origin.clone(), key)));
             let unknown = registry_file::translate(&mut file).into_iter();
             warnings.extend(unknown.map(|key| Warning::NoEquivalent { origin: origin.clone(), key }));
             tables.push(file);
         }
-        let mut overrides = variables::nest(&variables)?;
-        // Only inline tables, such as `ABIDE_WORKER={...}`, can still contain obsolete keys.
-        for obsolete in obsolete::upgrade(&mut overrides) {
-            let section = obsolete.key.split('.').next().unwrap_or_default();
-            let variable = variables.get(section);
-            let origin = variable.map_or_else(String::new, |variable| variable.name.clone());
-            warnings.push(Warning::obsolete(origin, obsolete));
-        }
-        tables.push(overrides);
+        tables.push(variables::nest(&variables)?);
         let mut sources = config::Config::builder();
         for table in &mut tables {
             spelling::correct(table, &mut errors);

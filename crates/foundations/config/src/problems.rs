@@ -4,7 +4,6 @@ use std::fmt;
 use std::io;
 use std::path::PathBuf;
 
-use crate::obsolete::ObsoleteKey;
 use crate::validate::InvalidValue;
 
 /// Maximum number of names in a warning.
@@ -42,7 +41,7 @@ pub enum ConfigError {
     Invalid(#[from] InvalidValue),
 }
 
-/// A part of the configuration that has no effect or will stop working.
+/// A part of the configuration that has no effect, or that may be misread.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Warning {
     /// An environment variable starts with `ABIDE_` but does not match an option. This is not an
@@ -57,22 +56,6 @@ pub enum Warning {
     },
     /// Settings for the Restate server do not match an option, or have a value that is invalid here.
     WithoutEquivalent(Vec<String>),
-    /// An option has a new name.
-    Renamed {
-        /// File or environment variable with the old name.
-        origin: String,
-        /// Old name.
-        key: &'static str,
-        /// New name.
-        replacement: &'static str,
-    },
-    /// An option was removed.
-    Removed {
-        /// File or environment variable with the option.
-        origin: String,
-        /// Name of the option.
-        key: &'static str,
-    },
     /// A value probably has another meaning than its author intends.
     Doubtful {
         /// File or environment variable with the value.
@@ -91,16 +74,6 @@ pub enum Warning {
     },
 }
 
-impl Warning {
-    pub(crate) fn obsolete(origin: String, obsolete: ObsoleteKey) -> Self {
-        let ObsoleteKey { key, replacement } = obsolete;
-        match replacement {
-            Some(replacement) => Self::Renamed { origin, key, replacement },
-            None => Self::Removed { origin, key },
-        }
-    }
-}
-
 impl fmt::Display for Warning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -116,10 +89,6 @@ impl fmt::Display for Warning {
                     0 => Ok(()),
                     more => write!(f, " and {more} more"),
                 }
-            }
-            Self::Renamed { origin, key, replacement } => write!(f, "{origin}: `{key}` was renamed to `{replacement}`"),
-            Self::Removed { origin, key } => {
-                write!(f, "{origin}: `{key}` was removed and has no effect")
             }
             Self::Doubtful { origin, key, reading } => write!(f, "{origin}: `{key}` {reading}"),
             Self::NoEquivalent { origin, key } => {

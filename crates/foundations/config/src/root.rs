@@ -151,7 +151,7 @@ pub struct Config {
     pub log_disable_ansi_codes: bool,
     /// OTLP endpoint that receives the spans of invocations. `http://host:4317` and `https://` use
     /// gRPC. `otlp+http://host:4318/v1/traces` and `otlp+https://` use HTTP. `otlp+http+json://`
-    /// uses HTTP with JSON. [default: no tracing]
+    /// uses HTTP with JSON. A URL without a port means 80, or 443 with TLS. [default: no tracing]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tracing_endpoint: Option<String>,
     /// OTLP endpoint for the spans of invocations only. It overrides `tracing-endpoint`. Currently

@@ -46,8 +46,6 @@ fn correct_value(value: &mut Value, path: &[&str], errors: &mut Vec<Remark>) {
         (Shape::Choices(known), Value::String(text)) => {
             *text = respell(text, known).unwrap_or(text).to_owned();
         }
-        // It is rounded, with a warning. An error would keep a node from starting after an upgrade.
-        (Shape::Whole { .. }, Value::Float(number)) if number.fract() != 0.0 => {}
         (Shape::Whole { min, max }, _) => {
             let text = text_of(value);
             match number::within::<u64>(&text, min..=max) {
@@ -76,7 +74,7 @@ fn correct_value(value: &mut Value, path: &[&str], errors: &mut Vec<Remark>) {
     }
 }
 
-/// The numbers, sizes and durations of `written` that probably do not mean what the configuration has `stored` for
+/// The paths, sizes and durations of `written` that probably do not mean what the configuration has `stored` for
 /// them.
 pub(crate) fn doubts(written: &Table, stored: &Table) -> Vec<Remark> {
     let mut found = Vec::new();
@@ -85,10 +83,6 @@ pub(crate) fn doubts(written: &Table, stored: &Table) -> Vec<Remark> {
             (Value::Table(written), Some(Value::Table(stored))) => {
                 let inner = doubts(written, stored).into_iter();
                 found.extend(inner.map(|(inner, doubt)| (format!("{key}.{inner}"), doubt)));
-            }
-            (Value::Float(_), Some(Value::Integer(stored))) => {
-                let doubt = format!("is {stored}, because it takes only whole numbers");
-                found.push((key.clone(), doubt));
             }
             (_, Some(Value::String(path))) if is_path(key) && path.contains('$') => {
                 let doubt = format!(
@@ -130,8 +124,8 @@ fn text_of(value: &Value) -> String {
 }
 
 impl Config {
-    /// Replaces `~` at the start of paths by `home`. Earlier versions took it for the name of a folder, so a path that
-    /// exists stays.
+    /// Replaces `~` at the start of paths by `home`. A path that exists stays, because the data of a node can be in a
+    /// folder with the name `~`.
     pub fn expand_home(&mut self, home: &Path) {
         let paths: [Option<&mut PathBuf>; 7] = [
             Some(&mut self.base_dir),

@@ -8,7 +8,6 @@ use abide_input::shape::{self, Shape};
 use abide_input::text::unquoted;
 use toml::{Table, Value};
 
-use crate::obsolete::OBSOLETE_KEYS;
 use crate::problems::{ConfigError, Warning};
 use crate::root::Config;
 use crate::secrets::without_value;
@@ -55,28 +54,19 @@ pub(crate) fn sort(
         let meant = option_named(rest).filter(|meant| *meant != key);
         let section = key.split('.').next().unwrap_or_default();
         let value = unquoted(&value).to_owned();
-        let replacement = if let Some(obsolete) = OBSOLETE_KEYS.iter().find(|obsolete| obsolete.key == key) {
-            warnings.push(Warning::obsolete(name.clone(), *obsolete));
-            obsolete.replacement.map(str::to_owned)
-        } else if let Some(key) = &meant {
+        if let Some(key) = meant {
             let right = key.to_ascii_uppercase().replace('.', NESTING).replace('-', "_");
-            let name = name.clone();
             let right = [PREFIX, &right].concat();
-            warnings.push(Warning::Misspelled { name, right });
-            meant
+            warnings.push(Warning::Misspelled { name: name.clone(), right });
+            variables.entry(key).or_insert(Variable { name, value });
         } else if fields(&[]).contains(&section) {
             variables.insert(key, Variable { name, value });
-            continue;
         } else if value.eq_ignore_ascii_case("required") {
             // The node would start without the protection that its operator expects.
             let problem = "unknown variable: use ABIDE_ACCESS__MODE or ABIDE_TLS__MODE".to_owned();
             return Err(ConfigError::Value { origin: name, problem });
         } else {
             warnings.push(Warning::UnknownVariable(name));
-            continue;
-        };
-        if let Some(key) = replacement {
-            variables.entry(key).or_insert(Variable { name, value });
         }
     }
     Ok(variables)

@@ -323,34 +323,19 @@ fn a_configuration_file_for_restate_sets_options_with_the_same_name() {
 }
 
 #[test]
-fn keys_of_earlier_versions_are_accepted_with_a_warning() {
-    let file = r#"
-        log-server.free-space-min = "1 GiB"
-        worker.max-command-batch-size = 10
-        [metadata-server]
-        voters-max = 3
-        max-voters = 7
-    "#;
-    let environment =
-        [("ABIDE_WORKER__TRIM_NUM_RECORDS_MIN", "5"), ("ABIDE_NETWORKING", r#"{reconnect-interval-max = "1s"}"#)];
-    let (config, warnings) = load_with_warnings(file, &environment).unwrap();
-    assert_eq!(config.log_server.min_free_space, ByteCount::mib(1024));
-    assert_eq!(config.metadata_server.max_voters, 7, "the new name wins");
-    assert_eq!(config.worker.min_trim_records.get(), 5);
-    let reconnect_interval = config.networking.max_reconnect_interval;
-    assert_eq!(reconnect_interval, Duration::from_secs(1));
-    assert_eq!(
-        warnings,
-        [
-            "ABIDE_WORKER__TRIM_NUM_RECORDS_MIN: `worker.trim-num-records-min` was renamed to \
-             `worker.min-trim-records`",
-            "FILE: `log-server.free-space-min` was renamed to `log-server.min-free-space`",
-            "FILE: `metadata-server.voters-max` was renamed to `metadata-server.max-voters`",
-            "FILE: `worker.max-command-batch-size` was removed and has no effect",
-            "ABIDE_NETWORKING: `networking.reconnect-interval-max` was renamed to \
-             `networking.max-reconnect-interval`",
-        ]
-    );
+fn an_unknown_key_of_a_section_is_refused_in_each_source() {
+    let in_file = error_message("[metadata-server]\nvoters-max = 3", &[]);
+    assert!(in_file.starts_with("FILE:2: `metadata-server`: unknown field `voters-max`"), "{in_file}");
+    assert!(in_file.contains("`max-voters`"), "{in_file}");
+    for (name, value, key) in [
+        ("ABIDE_WORKER__MAX_COMMAND_BATCH_SIZE", "5", "max-command-batch-size"),
+        ("ABIDE_LOG_SERVER__FREE_SPACE_MIN", "1 GiB", "free-space-min"),
+        ("ABIDE_NETWORKING", r#"{reconnect-interval-max = "1s"}"#, "reconnect-interval-max"),
+    ] {
+        let message = error_message("", &[(name, value)]);
+        assert!(message.starts_with(name), "{message}");
+        assert!(message.contains(&format!("unknown field `{key}`")), "{message}");
+    }
 }
 
 #[test]
@@ -373,8 +358,7 @@ fn numbers_and_folders_are_read_as_people_write_them() {
     assert_eq!((config.bind_port, config.default_num_partitions), (5000, 1200));
     assert_eq!(config.worker.snapshots.destination.unwrap(), "file:///a/folder");
     assert!(error_message("default-num-partitions = '1.5'", &[]).contains("invalid number '1.5'"));
-    let (_, warnings) = load_with_warnings("default-num-partitions = 1.5", &[]).unwrap();
-    assert_eq!(warnings, ["FILE:1: `default-num-partitions` is 2, because it takes only whole numbers"]);
+    assert!(error_message("default-num-partitions = 1.5", &[]).contains("invalid number '1.5'"));
 }
 
 #[test]
