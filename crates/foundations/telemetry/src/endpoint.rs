@@ -40,8 +40,6 @@ pub struct Endpoint {
     pub(crate) protocol: Protocol,
     /// With the scheme `http` or `https`, and a port. For gRPC, the path is the prefix of methods.
     pub(crate) uri: Uri,
-    /// The same with the port of collectors, if the endpoint names no port.
-    pub(crate) collector_uri: Option<Uri>,
 }
 
 impl FromStr for Endpoint {
@@ -62,22 +60,14 @@ impl FromStr for Endpoint {
         let given: Uri = format!("http://{rest}").parse().map_err(|_| bad())?;
         let host = given.host().filter(|host| !host.is_empty());
         let host = host.ok_or_else(bad)?;
-        let (collector_port, path) = match protocol {
-            Protocol::Grpc => (4317, given.path().trim_end_matches('/')),
-            Protocol::HttpProtobuf | Protocol::HttpJson => {
-                (4318, given.path_and_query().map_or("", |path| path.as_str()))
-            }
+        let path = match protocol {
+            Protocol::Grpc => given.path().trim_end_matches('/'),
+            Protocol::HttpProtobuf | Protocol::HttpJson => given.path_and_query().map_or("", |path| path.as_str()),
         };
-        let at = |port: u16| {
-            let uri = format!("{scheme}://{host}:{port}{path}");
-            uri.parse::<Uri>().map_err(|_| bad())
-        };
-        let (uri, collector_uri) = match (given.port_u16(), scheme) {
-            (Some(port), _) => (at(port)?, None),
-            (None, "https") => (at(443)?, Some(at(collector_port)?)),
-            (None, _) => (at(80)?, Some(at(collector_port)?)),
-        };
-        Ok(Self { protocol, uri, collector_uri })
+        let port_of_scheme = if scheme == "https" { 443 } else { 80 };
+        let port = given.port_u16().unwrap_or(port_of_scheme);
+        let uri = format!("{scheme}://{host}:{port}{path}").parse().map_err(|_| bad())?;
+        Ok(Self { protocol, uri })
     }
 }
 
@@ -102,19 +92,18 @@ mod tests {
     fn the_scheme_determines_the_protocol() {
         use Protocol::{Grpc, HttpJson, HttpProtobuf};
         for (text, protocol, uri) in [
-            ("http://h", Grpc, "http://h:4317/"),
+            ("http://h:4317", Grpc, "http://h:4317/"),
             ("grpc://h:1", Grpc, "http://h:1/"),
-            ("https://h/", Grpc, "https://h:4317/"),
-            ("https://h/a/", Grpc, "https://h:4317/a"),
-            ("otlp+http://h", HttpProtobuf, "http://h:4318/"),
+            ("https://h:4317/", Grpc, "https://h:4317/"),
+            ("https://h:4317/a/", Grpc, "https://h:4317/a"),
+            ("otlp+http://h:4318", HttpProtobuf, "http://h:4318/"),
             ("otlp+https://h:443/t?a=b", HttpProtobuf, "https://h:443/t?a=b"),
             ("otlp+http+json://[::1]:9/t", HttpJson, "http://[::1]:9/t"),
-            ("otlp+https+json://h/t", HttpJson, "https://h:4318/t"),
+            ("otlp+https+json://h:4318/t", HttpJson, "https://h:4318/t"),
         ] {
             let endpoint: Endpoint = text.parse().unwrap();
             assert_eq!(endpoint.protocol, protocol, "{text}");
-            let first = endpoint.collector_uri.unwrap_or(endpoint.uri);
-            assert_eq!(first.to_string(), uri, "{text}");
+            assert_eq!(endpoint.uri.to_string(), uri, "{text}");
         }
         assert_eq!("otlp+http://[::1]:9/".parse::<Endpoint>().unwrap().host(), "::1");
     }
@@ -122,6 +111,7 @@ mod tests {
     #[test]
     fn an_endpoint_without_a_port_has_that_of_its_scheme() {
         for (text, uri) in [
+            ("http://h", "http://h:80/"),
             ("https://h", "https://h:443/"),
             ("otlp+https://h/v1/traces", "https://h:443/v1/traces"),
             ("otlp+http://h/v1/traces", "http://h:80/v1/traces"),

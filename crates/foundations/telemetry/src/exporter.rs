@@ -9,11 +9,11 @@ use opentelemetry_sdk::trace::{SpanData, SpanExporter};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
-use crate::receiver::Receiver;
+use crate::otlp::Client;
 
 #[derive(Debug)]
 pub(crate) struct Exporter {
-    pub(crate) receiver: Arc<Receiver>,
+    pub(crate) client: Arc<Client>,
     /// The SDK exports on a thread of its own, but the client needs the sockets and timers of Tokio.
     pub(crate) runtime: Handle,
     /// The free places in the queue, which a batch has left when it arrives here.
@@ -28,8 +28,8 @@ impl SpanExporter for Exporter {
     async fn export(&self, batch: Vec<SpanData>) -> OTelSdkResult {
         let count = batch.len();
         self.room.add_permits(count);
-        let receiver = self.receiver.clone();
-        let task = self.runtime.spawn(async move { receiver.send(batch).await });
+        let client = self.client.clone();
+        let task = self.runtime.spawn(async move { client.send(batch).await });
         let count = count as u64;
         let (dropped, error) = match task.await.unwrap_or_else(|error| Err(error.into())) {
             Ok(rejected) => {

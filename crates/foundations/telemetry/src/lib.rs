@@ -10,7 +10,6 @@
 mod endpoint;
 mod exporter;
 mod otlp;
-mod receiver;
 mod rejected;
 mod span;
 mod tracer;

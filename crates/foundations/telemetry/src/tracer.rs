@@ -17,7 +17,7 @@ use tokio::sync::Semaphore;
 
 use crate::endpoint::{Endpoint, EndpointError};
 use crate::exporter::Exporter;
-use crate::receiver::Receiver;
+use crate::otlp::Client;
 use crate::span::Span;
 
 /// The maximum number of spans that wait to be sent. Further spans are dropped.
@@ -119,12 +119,12 @@ pub fn start(options: TelemetryOptions) -> Result<(Tracer, Exporting), EndpointE
             HeaderValue::from_str(value).map_err(|_| bad())?,
         );
     }
-    let receiver = Receiver::new(&options.endpoint, &headers, &resource(&options))
+    let client = Client::new(&options.endpoint, headers, &resource(&options))
         .map_err(|error| EndpointError::Client(error.to_string()))?;
     let room = Arc::new(Semaphore::new(QUEUE_MAX));
     let dropped = metrics::counter!("abide_telemetry_spans_dropped_total");
     let exporter = Exporter {
-        receiver: Arc::new(receiver),
+        client: Arc::new(client),
         runtime: Handle::current(),
         room: room.clone(),
         sent: metrics::counter!("abide_telemetry_spans_sent_total"),
