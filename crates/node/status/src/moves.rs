@@ -12,7 +12,7 @@ use abide_metadata::{PartitionRule, PartitionRules};
 use abide_rpc::proto::cluster::clock_status::Fault;
 use abide_rpc::proto::cluster::{ClusterStatus, Moves, NodeEntry, NodeStatus, PartitionEntry};
 use abide_rpc::{NodeLiveness, NodeMembership, Phase};
-use abide_types::{Epoch, Feature, Generation, NodeId, NodeIncarnation, PartitionId, Role};
+use abide_types::{Epoch, Generation, NodeId, NodeIncarnation, PartitionId, Role};
 
 use crate::problems::report::{can_hold_replicas, has_role, replica};
 
@@ -82,7 +82,7 @@ pub(crate) fn planner_input(status: &ClusterStatus, rules: &PartitionRules) -> C
         rules: rules.map(|(partition, stored)| (*partition, rule(stored))).collect(),
         limits: MoveLimits { copies: usize::MAX, takeovers: usize::MAX },
         balances: true,
-        has_learners: status.features.iter().any(|name| Feature::Learners.name() == Some(name)),
+        has_learners: true,
         ..Cluster::default()
     };
     for (node, own) in status.nodes.iter().filter_map(|entry| Some((NodeId(entry.node), entry.status.as_ref()?))) {
@@ -213,7 +213,6 @@ mod tests {
     #[test]
     fn a_learner_counts_as_a_copy_that_has_begun() {
         let mut cluster = cluster(4);
-        cluster.features = vec!["learners".to_owned()];
         assert_eq!(without_rules(&cluster).replicas_waiting, 18);
         cluster.partitions[0].next = vec![1, 2, 4];
         let moves = without_rules(&cluster);

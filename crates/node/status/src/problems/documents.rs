@@ -2,7 +2,6 @@
 
 use abide_metadata::DOCUMENT_BYTES_MAX;
 use abide_rpc::proto::cluster::ClusterStatus;
-use abide_types::Feature;
 
 use super::report::{Report, Severity};
 
@@ -10,15 +9,8 @@ use super::report::{Report, Severity};
 const NOTICE_PERCENT: u64 = 50;
 
 pub(super) fn check(cluster: &ClusterStatus, report: &mut Report) {
-    let is_shared = cluster.features.iter().any(|name| Some(name.as_str()) == Feature::SharedDefinitions.name());
-    let for_deployments = if is_shared {
-        "run `abide deployments prune`"
-    } else {
-        "run `abide deployments prune`, or upgrade all nodes and run `abidectl upgrade finalize`, \
-         which stores equal handlers once"
-    };
     for (code, content, bytes, advice) in [
-        ("deployments-near-limit", "deployments", cluster.schema_bytes, for_deployments),
+        ("deployments-near-limit", "deployments", cluster.schema_bytes, "run `abide deployments prune`"),
         ("rules-near-limit", "rules", cluster.rules_bytes, "remove rules with `abide limits delete`"),
     ] {
         let percent = bytes * 100 / DOCUMENT_BYTES_MAX as u64;
