@@ -1,7 +1,8 @@
 //! The JSON format in which the metadata plane stores the schema. No other module knows its field
 //! names.
 //!
-//! The definitions of services and handlers are either [`inline`] or [`shared`]. Start at [`Schema::to_json`].
+//! The definitions of services and handlers are [`shared`]. Stored documents can also have them [`inline`]. Start at
+//! [`Schema::to_json`].
 
 mod definitions;
 mod deployment;
@@ -10,7 +11,7 @@ mod inline;
 mod legacy;
 mod shared;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod traffic;
 
 use std::collections::BTreeMap;
@@ -23,7 +24,7 @@ use self::deployment::DeploymentDoc;
 pub use self::error::DocumentError;
 use self::error::FORMAT;
 use self::traffic::TrafficDoc;
-use crate::deployment::{Deployment, ServiceRevision};
+use crate::deployment::ServiceRevision;
 use crate::kafka::{KafkaCluster, Subscription};
 use crate::schema::Schema;
 use crate::settings::Defaults;
@@ -55,7 +56,7 @@ struct Document<Offered, Handler = Box<RawValue>, Service = Box<RawValue>> {
     /// Since format 2.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     subscriptions: Vec<SubscriptionDoc>,
-    /// Standby and ramps need format 4. Older versions drop past releases when they rewrite the document.
+    /// Standby and ramps exist since format 4.
     #[serde(default, skip_serializing_if = "TrafficDoc::is_empty")]
     traffic: TrafficDoc,
 }
@@ -75,8 +76,7 @@ struct SubscriptionDoc {
     service: String,
     handler: String,
     options: BTreeMap<String, String>,
-    /// When the subscription was created. The field needs no new format, although older versions drop it, because it
-    /// matters only until the start offsets are stored.
+    /// When the subscription was created. Stored documents can lack it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     created_at_ms: Option<u64>,
 }
@@ -84,16 +84,21 @@ struct SubscriptionDoc {
 impl Schema {
     /// Encodes the schema.
     pub fn to_json(&self) -> Vec<u8> {
-        let encoded = if self.shares_definitions() {
-            let mut writer = shared::Writer::new();
-            let mut document = self.document(|service| writer.service(service));
-            document.handlers = writer.handlers.texts;
-            document.services = writer.services.texts;
-            serde_json::to_vec(&document)
-        } else {
-            serde_json::to_vec(&self.document(inline::write))
+        let mut writer = shared::Writer::new();
+        let deployments =
+            self.deployments().map(|deployment| DeploymentDoc::new(deployment, |service| writer.service(service)));
+        let deployments = deployments.collect();
+        let document = Document {
+            format: FORMAT,
+            handlers: writer.handlers.texts,
+            services: writer.services.texts,
+            deployments,
+            // Clusters of the configuration file are not stored.
+            kafka_clusters: self.kafka().clusters.values().map(Into::into).collect(),
+            subscriptions: self.subscriptions().map(Into::into).collect(),
+            traffic: self.traffic().into(),
         };
-        encoded.expect("strings, numbers and maps with string keys")
+        serde_json::to_vec(&document).expect("strings, numbers and maps with string keys")
     }
 
     /// Decodes a document. An empty document is an empty schema, as before the first registration.
@@ -116,41 +121,6 @@ impl Schema {
         let reader = shared::Reader::new(handlers, services)?;
         let schema = document.read(|reference| reader.service(reference), defaults)?;
         Ok(schema.with_shared_definitions())
-    }
-
-    /// The document without its shared definitions.
-    fn document<'a, Offered>(
-        &'a self,
-        mut write_service: impl FnMut(&'a ServiceRevision) -> Offered,
-    ) -> Document<Offered> {
-        let deployments = self.deployments().map(|deployment| DeploymentDoc::new(deployment, &mut write_service));
-        Document {
-            format: self.oldest_format(),
-            handlers: Vec::new(),
-            services: Vec::new(),
-            deployments: deployments.collect(),
-            // Clusters of the configuration file are not stored.
-            kafka_clusters: self.kafka().clusters.values().map(Into::into).collect(),
-            subscriptions: self.subscriptions().map(Into::into).collect(),
-            traffic: self.traffic().into(),
-        }
-    }
-
-    /// The oldest format that can express this schema. It is written, so that nodes of previous versions can read it.
-    fn oldest_format(&self) -> u32 {
-        let kafka = self.kafka();
-        let needs_three = |deployment: &Deployment| deployment.is_function() || deployment.id_token.is_some();
-        if self.shares_definitions() {
-            SHARED_FORMAT
-        } else if self.needs_traffic_feature() {
-            4
-        } else if self.deployments().any(needs_three) {
-            3
-        } else if !kafka.clusters.is_empty() || !kafka.subscriptions.is_empty() {
-            2
-        } else {
-            1
-        }
     }
 }
 

@@ -55,7 +55,7 @@ pub struct Subscription {
     pub handler: String,
     /// Properties of the consumer. They override those of the cluster.
     pub options: KafkaProperties,
-    /// When the subscription was created. `None` if an earlier version created it or rewrote the schema.
+    /// When the subscription was created. `None` if an earlier release has stored it without that time.
     pub created_at: Option<Timestamp>,
 }
 

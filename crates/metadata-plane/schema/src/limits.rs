@@ -12,7 +12,7 @@ mod settings;
 use std::collections::BTreeMap;
 use std::fmt;
 
-use abide_types::{Feature, Timestamp};
+use abide_types::Timestamp;
 use serde::{Deserialize, Serialize};
 
 pub use self::inheritance::RuleIntent;
@@ -195,22 +195,6 @@ impl RuleBook {
         })
     }
 
-    /// The features that a node needs to read and apply these rules. A feature can occur several times.
-    pub fn features(&self) -> impl Iterator<Item = Feature> {
-        self.rules.iter().flat_map(|(pattern, rule)| {
-            let plain = Limits { concurrency: rule.limits.concurrency, ..Limits::default() };
-            let is_extended = pattern.kind() != SubjectKind::Scope || rule.limits != plain;
-            let has_period = rule.limits.rate.is_some_and(|rate| !rate.has_usual_period());
-            let extended = is_extended.then_some(Feature::ExtendedRules);
-            let callbacks = rule.limits.count_callbacks.then_some(Feature::CountedCallbacks);
-            let periods = has_period.then_some(Feature::RatePeriods);
-            let is_scoped_key = pattern.kind() == SubjectKind::Key && pattern.scope().is_some();
-            let scoped_keys = is_scoped_key.then_some(Feature::ScopedKeyRules);
-            let marks = rule.limits.pause_mark.map(|_| Feature::InheritingPauses);
-            [extended, periods, callbacks, scoped_keys, marks].into_iter().flatten()
-        })
-    }
-
     /// Returns the rule book with all of the changes applied, or an error and none of them. A
     /// change without effect keeps the version of the rule.
     pub fn with(&self, changes: &[RuleChange], now: Timestamp) -> Result<Self, PreconditionFailed> {
@@ -252,27 +236,6 @@ impl RuleBook {
             }
         }
         Ok((next.counted(self), removed))
-    }
-
-    /// Removes the rule of a resumed subject if it has no limits. It would exempt the subject from less specific rules,
-    /// so a tenant that was paused once would escape the limit for `*`. Under a pause of `*`, that exemption is wanted.
-    ///
-    /// This also removes an exemption that an operator has set, so it is used only while rules cannot be marked.
-    pub fn remove_resumed(&mut self, change: &RuleChange, now: Timestamp) {
-        if change.limits != Limits::default() {
-            return;
-        }
-        let Some(removed) = self.rules.remove(&change.pattern) else {
-            return;
-        };
-        let wider = self.rule(change.pattern.as_str());
-        let would_be_paused =
-            wider.is_some_and(|(_, rule)| rule.limits.paused || rule.limits.closed_until > Some(now.0));
-        if would_be_paused {
-            self.rules.insert(change.pattern.clone(), removed);
-        } else {
-            self.version += 1;
-        }
     }
 
     /// The enabled rules that match a subject, the most specific one first.
@@ -390,7 +353,7 @@ mod tests {
         for (subject, expected) in table {
             assert_eq!(found(subject).as_deref(), expected, "{subject}");
         }
-        assert!(book.has_subjects() && book.features().any(|feature| feature == Feature::ExtendedRules));
+        assert!(book.has_subjects());
         assert!(!RuleBook::default().has_subjects());
     }
 
@@ -414,7 +377,6 @@ mod tests {
     fn stored_rules_of_earlier_versions_are_read() {
         let stored = br#"{"version":3,"rules":{"a":{"concurrency":2,"disabled":false,"version":3,"modified_at":7}}}"#;
         let book = RuleBook::from_json(stored).unwrap();
-        assert_eq!(book.features().next(), None);
         assert_eq!(book.to_json(), stored);
     }
 }

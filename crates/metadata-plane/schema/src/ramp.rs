@@ -27,7 +27,7 @@ pub struct Ramp {
     pub started_at: Timestamp,
     /// When the current stage began.
     pub step_at: Timestamp,
-    /// When the earlier stages began. The first ones are missing if a node of an older version has changed the schema.
+    /// When the earlier stages began. The first ones are missing if an earlier release has stored the ramp.
     pub earlier_at: Vec<Timestamp>,
 }
 

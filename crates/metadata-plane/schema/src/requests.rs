@@ -25,11 +25,3 @@ pub enum Streaming {
     /// On no transport.
     Never,
 }
-
-impl RequestSettings {
-    /// Whether these settings need format 5 of the schema. Older nodes would ignore them, and drop them at their next
-    /// change of the schema.
-    pub fn need_shared_format(&self) -> bool {
-        self.streaming == Streaming::Never || self.limit.is_some()
-    }
-}

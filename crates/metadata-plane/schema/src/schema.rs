@@ -200,15 +200,15 @@ impl Schema {
         Self { version: Some(version), ..self }
     }
 
-    /// Whether the document has each distinct handler and service once. All changes keep this layout, because the older
-    /// one could be a hundred times as large.
+    /// Whether the stored document has each distinct handler and service once, as [`Self::to_json`] writes it. The
+    /// layout of the formats 1 to 4 can be a hundred times as large.
     pub const fn shares_definitions(&self) -> bool {
         self.shares_definitions
     }
 
-    /// Selects that layout, which only nodes with `Feature::SharedDefinitions` can read.
+    /// Records that this schema was read from a document with shared definitions.
     #[must_use]
-    pub fn with_shared_definitions(self) -> Self {
+    pub(crate) fn with_shared_definitions(self) -> Self {
         Self { shares_definitions: true, ..self }
     }
 
@@ -309,11 +309,6 @@ impl Schema {
     pub fn has_traffic(&self, deployment: &Deployment) -> bool {
         let mut services = deployment.services.keys();
         self.ramp(deployment.id).is_some() || services.any(|name| self.is_current(deployment.id, name))
-    }
-
-    /// Whether only nodes with `Feature::Traffic` can read this schema.
-    pub fn needs_traffic_feature(&self) -> bool {
-        !self.traffic.standby.is_empty()
     }
 
     /// A revision number that is higher than all registered revisions of a service.

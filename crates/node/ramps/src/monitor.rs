@@ -15,7 +15,7 @@ use abide_invoker::{DiscoverError, DiscoverRequest};
 use abide_metadata::Metadata;
 use abide_partition_client::{Leaders, PartitionClient};
 use abide_schema::{Evidence, Judgement, Ramp, Schema};
-use abide_types::{DeploymentId, Feature, Timestamp};
+use abide_types::{DeploymentId, Timestamp};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use tokio_util::task::AbortOnDropHandle;
@@ -77,7 +77,7 @@ pub(super) struct Monitor {
     /// earliest.
     paused_until: Timestamp,
     /// The leaders of the partitions when the ramp began. No count is lost while they stay the same. `None` if this
-    /// node did not see the ramp begin, or if some nodes do not count by handler.
+    /// node did not see the ramp begin.
     first_leaders: Option<Leaders>,
     /// The evidence that was judged last. It merges `counted`, which comes from the nodes, with `stored`, which comes
     /// from the last inspection.
@@ -110,7 +110,6 @@ struct Inspection {
 
 impl Monitor {
     pub(super) fn new(parts: &Parts, candidate: DeploymentId, ramp: &Ramp, up_since: Timestamp) -> Self {
-        let all_count = parts.metadata.view().has(Feature::RampEvidence);
         let saw_start = up_since < ramp.started_at && age(ramp) < NOTICE_MAX;
         Self {
             candidate,
@@ -119,7 +118,7 @@ impl Monitor {
             stage_since: now(),
             pause: None,
             paused_until: Timestamp(0),
-            first_leaders: (all_count && saw_start).then(|| leaders(parts)),
+            first_leaders: saw_start.then(|| leaders(parts)),
             evidence: Evidence::default(),
             counted: Evidence::default(),
             stored: Evidence::default(),

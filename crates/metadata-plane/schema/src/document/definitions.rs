@@ -33,17 +33,15 @@ pub(super) struct ServiceDoc<H> {
     metadata: BTreeMap<String, String>,
     #[serde(flatten)]
     overrides: OverridesDoc,
-    // Older versions drop this field when they rewrite the document. It is then estimated from the fields above, which
+    // Abide 0.8.0 drops this field when it rewrites the document. It is then estimated from the fields above, which
     // have the values in effect.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     declared: Option<DeclaredDoc>,
-    // Older versions drop these fields when they rewrite the document. State is then unlimited.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     state_expiry: Option<StateExpiryDoc>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     state_size_max: Option<u64>,
-    /// The settings for streams, if they differ from the defaults. The field is set only when all nodes support
-    /// streams.
+    /// The settings for streams, if they differ from the defaults.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     streams: Option<StreamsDoc>,
     handlers: Vec<H>,
@@ -152,11 +150,8 @@ struct OverridesDoc {
     journal_retention_ms: Option<u64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     enable_lazy_state: Option<bool>,
-    // Older versions drop this field when they rewrite the document. State is then loaded on
-    // demand.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     eager_state_keys: Option<BTreeSet<String>>,
-    // Older versions drop this field when they rewrite the document. Invocations can then be suspended early.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     preemptable: Option<bool>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -172,11 +167,7 @@ struct OverridesDoc {
 }
 
 impl<H> ServiceDoc<H> {
-    pub(super) fn new<'a>(
-        service: &'a ServiceDefinition,
-        revision: Option<u32>,
-        write_handler: impl FnMut(&'a Handler) -> H,
-    ) -> Self {
+    pub(super) fn new<'a>(service: &'a ServiceDefinition, write_handler: impl FnMut(&'a Handler) -> H) -> Self {
         Self {
             name: service.name.clone(),
             kind: match service.kind {
@@ -184,7 +175,7 @@ impl<H> ServiceDoc<H> {
                 ServiceKind::VirtualObject => ServiceKindDoc::VirtualObject,
                 ServiceKind::Workflow => ServiceKindDoc::Workflow,
             },
-            revision,
+            revision: None,
             public: service.public,
             documentation: service.documentation.clone(),
             metadata: service.metadata.clone(),

@@ -24,7 +24,6 @@ pub(super) struct DeploymentDoc<S> {
     id_token: Option<IdTokenDoc>,
     protocol_type: ProtocolTypeDoc,
     http_version: HttpVersionDoc,
-    /// Set only with the feature `Http1Streams`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     stream_http_11: bool,
     /// Since format 5.

@@ -1,7 +1,6 @@
 //! The layout of the formats 1 to 4, in which each deployment contains its services and handlers.
 //!
-//! A cluster writes it until its upgrade from version 0.6.0 is finalized. The text repeats equal definitions, but
-//! [`Reader`] shares them in memory.
+//! Releases up to 0.8.0 can have stored it. The text repeats equal definitions, but [`Reader`] shares them in memory.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,10 +11,6 @@ use serde_json::value::RawValue;
 use super::definitions::{HandlerDoc, ServiceDoc};
 use super::error::DocumentError;
 use crate::deployment::{Handler, ServiceDefinition, ServiceRevision};
-
-pub(super) fn write(service: &ServiceRevision) -> ServiceDoc<HandlerDoc> {
-    ServiceDoc::new(service, Some(service.revision), HandlerDoc::from)
-}
 
 /// Reads the services of one document.
 #[derive(Default)]

@@ -32,7 +32,7 @@ impl<'a> Writer<'a> {
 
     pub(super) fn service(&mut self, service: &'a ServiceRevision) -> Reference {
         let write_handler = |handler| self.handlers.position(handler, HandlerDoc::from);
-        let position = self.services.position(service, |definition| ServiceDoc::new(definition, None, write_handler));
+        let position = self.services.position(service, |definition| ServiceDoc::new(definition, write_handler));
         Reference(position, service.revision)
     }
 }

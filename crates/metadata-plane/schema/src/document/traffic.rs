@@ -25,11 +25,11 @@ struct RampDoc {
     every_ms: u64,
     started_at_ms: u64,
     step_at_ms: u64,
-    /// When the earlier stages began. Older versions drop this field when they rewrite the document. The invocations of
-    /// all earlier stages then count for the last of these stages.
+    /// When the earlier stages began. Stored documents can lack this field. The invocations of all earlier stages then
+    /// count for the last of these stages.
     #[serde(default)]
     earlier_at_ms: Vec<u64>,
-    /// The successes that each stage needs. It is 0 until all nodes have `Feature::RampEvidence`.
+    /// The successes that each stage needs. Stored documents can lack this field.
     #[serde(default)]
     invocations_min: u64,
 }

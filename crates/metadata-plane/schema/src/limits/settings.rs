@@ -31,7 +31,7 @@ pub struct Limits {
     /// No attempt starts before this time, in milliseconds since the epoch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub closed_until: Option<u64>,
-    /// Why a rule has a pause but no limits. Needs `Feature::InheritingPauses`.
+    /// Why a rule has a pause but no limits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pause_mark: Option<PauseMark>,
 }

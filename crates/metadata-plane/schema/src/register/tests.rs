@@ -1,6 +1,7 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use super::*;
+use crate::document::tests::stored_inline;
 use crate::{Defaults, ResolveError};
 use expect_test::{Expect, expect};
 use serde_json::json;
@@ -326,8 +327,7 @@ fn documents_are_decoded_and_unknown_formats_rejected() {
     let preemptable = |handler| read.resolve("a", handler).unwrap().settings.preemptable;
     assert_eq!((preemptable("go"), preemptable("see")), (true, false));
     assert_eq!(read.to_json(), json);
-    let shared = read.with_shared_definitions().to_json();
-    assert_eq!(Schema::from_json(&shared, Defaults::default()).unwrap(), schema);
+    stored_inline(&schema, 1);
     assert_eq!(Schema::from_json(b"", Defaults::default()).unwrap(), Schema::default());
     let newer = Schema::from_json(br#"{"format":6,"else":1}"#, Defaults::default());
     assert!(newer.unwrap_err().to_string().contains("format 6"));
@@ -344,7 +344,7 @@ fn the_stored_format_is_pinned() {
         {"name": "run", "ty": "WORKFLOW", "workflowCompletionRetention": 1000, "output": {}}]}]);
     let (schema, _) = register(&Schema::default(), endpoint("http://x/", services), &options(1)).unwrap();
     let json = String::from_utf8(schema.to_json()).unwrap();
-    expect![[r#"{"format":1,"deployments":[{"id":"dp_101SZwviYzes2mjOamuMJWw","uri":"http://x/","protocol_type":"bidi-stream","http_version":"2","created_at_ms":1,"min_protocol_version":5,"max_protocol_version":7,"sdk_version":"sdk/1","services":[{"name":"a","kind":"workflow","revision":1,"public":true,"retry_max_attempts":3,"declared":{"workflow_completion_retention_ms":1000},"handlers":[{"name":"run","kind":"workflow","workflow_completion_retention_ms":1000,"input":["empty",{"content-type":"*/*"}],"output":{"set_if_empty":false}}]}]}]}"#]].assert_eq(&json);
+    expect![[r#"{"format":5,"handlers":[{"name":"run","kind":"workflow","workflow_completion_retention_ms":1000,"input":["empty",{"content-type":"*/*"}],"output":{"set_if_empty":false}}],"services":[{"name":"a","kind":"workflow","public":true,"retry_max_attempts":3,"declared":{"workflow_completion_retention_ms":1000},"handlers":[0]}],"deployments":[{"id":"dp_101SZwviYzes2mjOamuMJWw","uri":"http://x/","protocol_type":"bidi-stream","http_version":"2","created_at_ms":1,"min_protocol_version":5,"max_protocol_version":7,"sdk_version":"sdk/1","services":[[0,1]]}]}"#]].assert_eq(&json);
 }
 
 #[test]

@@ -9,9 +9,10 @@ use rand::{RngExt as _, SeedableRng as _};
 use serde_json::json;
 
 use super::*;
+use crate::document::tests::stored;
 use crate::{
-    Caller, Defaults, HttpVersion, Limits, Precondition, RuleBook, RuleChange, ServiceChanges, side_effects,
-    update_deployment, update_service,
+    Caller, HttpVersion, Limits, Precondition, RuleBook, RuleChange, ServiceChanges, side_effects, update_deployment,
+    update_service,
 };
 
 const NOW: Timestamp = Timestamp(1000);
@@ -58,14 +59,6 @@ fn add(schema: &Schema, id: DeploymentId, how: Register, handlers: &[&str]) -> S
     try_add(schema, id, how, handlers).unwrap()
 }
 
-fn stored(schema: &Schema) -> Schema {
-    let read = Schema::from_json(&schema.to_json(), Defaults::default()).unwrap();
-    assert_eq!(read, *schema);
-    let shared = schema.clone().with_shared_definitions().to_json();
-    assert_eq!(Schema::from_json(&shared, Defaults::default()).unwrap(), *schema);
-    read
-}
-
 /// `V1` is current, and `V2` on standby.
 fn with_standby() -> Schema {
     let schema = add(&Schema::default(), V1, register, &["S/h"]);
@@ -91,10 +84,10 @@ fn share(schema: &Schema, deployment: DeploymentId) -> usize {
 fn a_deployment_on_standby_gets_nothing_until_it_is_promoted() {
     let schema = with_standby();
     assert_eq!(share(&schema, V1), 1000);
-    assert!(schema.service("New").is_err() && schema.needs_traffic_feature());
+    assert!(schema.service("New").is_err() && schema.is_standby(V2, "New"));
     let promoted = stored(&promote(&schema, V2, NOW).unwrap());
     assert_eq!(share(&promoted, V2), 1000);
-    assert!(promoted.service("New").is_ok() && !promoted.needs_traffic_feature());
+    assert!(promoted.service("New").is_ok() && !promoted.is_standby(V2, "New"));
     assert_eq!(promote(&promoted, V2, Timestamp(2000)).unwrap(), promoted);
     assert_eq!(share(&promote(&promoted, V1, NOW).unwrap(), V1), 1000);
 }

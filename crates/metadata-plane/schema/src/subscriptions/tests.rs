@@ -8,6 +8,7 @@ use abide_types::{DeploymentId, Timestamp};
 use expect_test::expect;
 
 use super::*;
+use crate::document::tests::stored_inline;
 use crate::{Defaults, Discovered, HttpVersion, RegisterOptions, register};
 
 fn with_a_service(defaults: Defaults) -> Schema {
@@ -78,7 +79,7 @@ fn a_subscription_gets_default_options_and_overrides_its_cluster() {
     .assert_eq(&shown);
     let json = schema.to_json();
     assert_eq!(Schema::from_json(&json, Defaults::default()).unwrap(), schema);
-    assert!(String::from_utf8(json).unwrap().starts_with(r#"{"format":2,"#));
+    stored_inline(&schema, 2);
 }
 
 #[test]

@@ -6,6 +6,7 @@ use abide_types::{DeploymentId, Timestamp};
 use serde_json::{Value, json};
 
 use super::*;
+use crate::document::tests::stored;
 use crate::register::tests::{endpoint, options};
 use crate::{
     Defaults, Discovered, RampPlan, RegisterOptions, Schema, advance_ramp, caveats, promote, register,
@@ -95,19 +96,11 @@ fn set(schema: &Schema, settings: Tunables) -> Schema {
     stored(&update_service(schema, "W", &changes(settings)).unwrap())
 }
 
-fn stored(schema: &Schema) -> Schema {
-    let shared = schema.clone().with_shared_definitions().to_json();
-    assert_eq!(Schema::from_json(&shared, Defaults::default()).unwrap(), *schema);
-    let read = Schema::from_json(&schema.to_json(), Defaults::default()).unwrap();
-    assert_eq!(read, *schema);
-    read
-}
-
 /// The schema after a node of version 0.8.0 has written it.
 fn without_declarations(schema: &Schema) -> Schema {
     let mut document: Value = serde_json::from_slice(&schema.to_json()).unwrap();
-    for deployment in document["deployments"].as_array_mut().unwrap() {
-        deployment["services"][0].as_object_mut().unwrap().remove("declared").unwrap();
+    for service in document["services"].as_array_mut().unwrap() {
+        service.as_object_mut().unwrap().remove("declared").unwrap();
     }
     Schema::from_json(document.to_string().as_bytes(), Defaults::default()).unwrap()
 }

@@ -1,4 +1,4 @@
-//! Rewrites the schema with shared definitions as soon as the upgrade from version 0.6.0 is finalized.
+//! Rewrites a schema that an earlier release has stored without shared definitions.
 //!
 //! The next registration would do that too. Until then, the status would report a full schema although it has room.
 
@@ -7,7 +7,6 @@ use std::sync::Arc;
 use abide_metadata::{Metadata, Txn, keys};
 use abide_schema::Schema;
 use abide_supervisor::may_block;
-use abide_types::Feature;
 use tokio::sync::watch;
 
 /// Runs until the schema shares its definitions. All nodes try, and the first one succeeds.
@@ -19,10 +18,8 @@ pub(crate) async fn convert(metadata: Metadata, mut schemas: watch::Receiver<Arc
             return;
         }
         let view = Arc::clone(&views.borrow_and_update());
-        if view.has(Feature::SharedDefinitions)
-            && let Some(stored) = view.raw(keys::SCHEMA).filter(|stored| Some(stored.version) == schema.version())
-        {
-            let document = may_block(|| Schema::clone(&schema).with_shared_definitions().to_json());
+        if let Some(stored) = view.raw(keys::SCHEMA).filter(|stored| Some(stored.version) == schema.version()) {
+            let document = may_block(|| schema.to_json());
             let txn = Txn::new().expect(keys::SCHEMA, stored.version).put(keys::SCHEMA, document);
             if let Err(error) = metadata.commit(txn).await {
                 tracing::debug!(%error, "cannot convert the schema; retrying after the next change of the metadata");
