@@ -9,12 +9,11 @@ use std::time::Duration;
 use abide_metadata::{DOCUMENT_BYTES_MAX, Versioned, keys};
 use abide_schema::Schema;
 use abide_supervisor::may_block;
-use abide_types::Feature;
 use tokio::sync::{Mutex, MutexGuard};
 
 use crate::context::Context;
 use crate::engine::{StoreError, WriteOutcome};
-use crate::error::{AdminError, ReleaseError};
+use crate::error::AdminError;
 
 /// Attempts before a change fails because of concurrent changes.
 const MAX_ATTEMPTS: u32 = 10;
@@ -117,27 +116,16 @@ impl Context {
         change: impl FnOnce(&Schema) -> Result<Schema, AdminError>,
     ) -> Result<(Option<Vec<u8>>, Schema), AdminError> {
         let current = self.parse_schema(stored)?;
-        let mut next = change(&current)?;
+        let next = change(&current)?;
         if next == current {
             return Ok((None, next));
-        }
-        if next.needs_traffic_feature() && !self.engine.has(Feature::Traffic) {
-            return Err(ReleaseError::Unsupported.into());
-        }
-        if self.engine.has(Feature::SharedDefinitions) {
-            next = next.with_shared_definitions();
         }
         let document = next.to_json();
         // Both must work in a full schema, and both can add a few bytes: a removal copies settings to other revisions.
         let is_removal = next.deployments().count() < current.deployments().count();
         let moves_traffic = next.releases() != current.releases();
         if outgrows_limit(stored, &document) && !is_removal && !moves_traffic {
-            let advice = if next.shares_definitions() {
-                "run `abide deployments prune`"
-            } else {
-                "run `abide deployments prune`, or upgrade all nodes and run `abidectl upgrade finalize`"
-            };
-            return Err(AdminError::LimitReached { content: "deployments", advice });
+            return Err(AdminError::LimitReached { content: "deployments", advice: "run `abide deployments prune`" });
         }
         Ok((Some(document), next))
     }

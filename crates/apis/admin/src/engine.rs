@@ -248,12 +248,7 @@ impl Engine for ClusterEngine {
         expected_version: Option<u64>,
         change: Change,
     ) -> Result<ScheduleOutcome, RouteError> {
-        // Leaders of an older version do not understand the request.
-        if !self.has(Feature::Schedules) {
-            return Ok(ScheduleOutcome::Unsupported);
-        }
-        let changed = self.partitions.change_schedule(name, expected_version, change);
-        changed.await
+        self.partitions.change_schedule(name, expected_version, change).await
     }
 
     async fn schedule(&self, name: &str) -> Result<Option<Schedule>, ScanError> {

@@ -139,33 +139,8 @@ pub(crate) enum AdminError {
     NoState(&'static str),
     #[error(transparent)]
     Rules(#[from] PreconditionFailed),
-    #[error(
-        "the rule needs a newer version on some nodes: upgrade all nodes of the cluster, \
-         then run `abidectl upgrade finalize`"
-    )]
-    RulesUnsupported,
     #[error("imports need a newer version: upgrade all nodes of the cluster, then run `abidectl upgrade finalize`")]
     ImportsUnsupported,
-    #[error(
-        "limits on state need a newer version on some nodes: upgrade all nodes of the cluster, \
-         then run `abidectl upgrade finalize`"
-    )]
-    StateLimitsUnsupported,
-    #[error(
-        "streams need a newer version on some nodes: upgrade all nodes of the cluster, \
-         then run `abidectl upgrade finalize`"
-    )]
-    StreamsUnsupported,
-    #[error("cannot change the state of a scope: upgrade all nodes, then run `abidectl upgrade finalize`")]
-    ScopedObjectsUnsupported,
-    #[error("cannot register runners: upgrade all nodes, then run `abidectl upgrade finalize`")]
-    RunnersUnsupported,
-    #[error("cannot stream over HTTP/1.1: upgrade all nodes, then run `abidectl upgrade finalize`")]
-    Http1StreamsUnsupported,
-    #[error(
-        "cannot set a request limit or turn streaming off: upgrade all nodes, then run `abidectl upgrade finalize`"
-    )]
-    RequestSettingsUnsupported,
     #[error("cannot register the endpoint: {0}")]
     UnexpectedCodeVersion(String),
     #[error("cannot store the change: the {content} would exceed their limit of {} MiB; {advice}", DOCUMENT_BYTES_MAX >> 20)]
@@ -191,8 +166,6 @@ pub(crate) enum AdminError {
     UnreadableRows(String),
     #[error(transparent)]
     Store(#[from] StoreError),
-    #[error("{0} is not supported")]
-    NotSupported(&'static str),
     #[error("{0} is not available on this node")]
     Unavailable(&'static str),
     #[error("cannot get the status of the cluster: {0}")]
@@ -236,11 +209,6 @@ pub(crate) enum ScheduleError {
 /// Why a deployment was not checked or removed, or an invocation not repaired.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ReleaseError {
-    #[error(
-        "standby, rollbacks, ramps and moves need a newer version on some nodes: upgrade all nodes of the cluster, \
-         then run `abidectl upgrade finalize`"
-    )]
-    Unsupported,
     #[error("cannot delete deployment {0} during its ramp: promote it or roll it back first")]
     IsCandidate(DeploymentId),
     #[error(
@@ -297,7 +265,6 @@ impl AdminError {
             Self::Field { .. }
             | Self::Parameter { .. }
             | Self::BatchTooLarge(_)
-            | Self::NotSupported(_)
             | Self::NoState(_)
             | Self::InvalidLogFilter(_)
             | Self::Operator(OperatorError::Invalid(_))
@@ -371,15 +338,7 @@ impl AdminError {
             Self::LimitReached { .. } => Code::LimitReached,
             Self::Serdes(_) => Code::EndpointFailed,
             Self::Store(StoreError::Broken(_)) | Self::UnreadableRows(_) => Code::Internal,
-            Self::RulesUnsupported
-            | Self::ImportsUnsupported
-            | Self::StateLimitsUnsupported
-            | Self::StreamsUnsupported
-            | Self::ScopedObjectsUnsupported
-            | Self::RunnersUnsupported
-            | Self::Http1StreamsUnsupported
-            | Self::RequestSettingsUnsupported
-            | Self::Schedule(ScheduleError::Unsupported) => Code::UpgradeNeeded,
+            Self::ImportsUnsupported | Self::Schedule(ScheduleError::Unsupported) => Code::UpgradeNeeded,
             Self::Unavailable(_) | Self::NeedsForce => Code::NotImplemented,
             Self::Store(StoreError::Unavailable(_) | StoreError::TooManyConflicts(_))
             | Self::Routing(_)
@@ -444,7 +403,6 @@ impl AdminError {
 impl ReleaseError {
     fn code(&self) -> Code {
         match self {
-            Self::Unsupported => Code::UpgradeNeeded,
             Self::IsCandidate(_) => Code::DeploymentInRamp,
             Self::HasTraffic(..) => Code::DeploymentHasTraffic,
             Self::HasInvocations(..) => Code::DeploymentHasInvocations,

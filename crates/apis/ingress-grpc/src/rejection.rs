@@ -37,11 +37,6 @@ pub(crate) enum RecordError {
     Deprecated,
     #[error("invalid scope: {0}")]
     Scope(#[from] NameError),
-    #[error(
-        "a virtual object cannot be called within a scope until the upgrade is finalized: \
-         run `abidectl upgrade finalize`"
-    )]
-    ScopedObject,
     #[error("invalid limit key: {0}")]
     LimitKey(#[from] LimitKeyError),
     #[error("a `limit_key` requires a `scope`")]

@@ -45,12 +45,7 @@ pub struct Ingestion {
 
 impl Ingestion {
     /// Creates the API for the handlers of `schema`, which run in `partitions`.
-    pub fn new(
-        options: IngestionOptions,
-        partitions: PartitionClient,
-        schema: watch::Receiver<Arc<Schema>>,
-        state_machine: impl Fn() -> u32 + Send + Sync + 'static,
-    ) -> Self {
+    pub fn new(options: IngestionOptions, partitions: PartitionClient, schema: watch::Receiver<Arc<Schema>>) -> Self {
         let message_bytes_max = options.payload_bytes_max.saturating_add(MESSAGE_OVERHEAD);
         let sessions = Sessions {
             permits: Arc::new(Semaphore::new(STREAMS_MAX)),
@@ -60,7 +55,6 @@ impl Ingestion {
                 access: options.access,
                 secret_headers: options.secret_headers,
                 metrics: Metrics::new(),
-                state_machine: Box::new(state_machine),
             }),
         };
         Self { server: Server::new(sessions).max_decoding_message_size(message_bytes_max) }

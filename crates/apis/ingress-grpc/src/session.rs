@@ -12,7 +12,7 @@ use abide_partition_client::PartitionClient;
 use abide_partition_client::api::{NewInvocation, Produced, Producer};
 use abide_partition_client::source::Source;
 use abide_schema::Schema;
-use abide_types::{Feature, PartitionId, ServiceKind, Timestamp, check_name};
+use abide_types::{PartitionId, Timestamp, check_name};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
@@ -50,8 +50,6 @@ pub(crate) struct Context {
     pub(crate) access: Arc<AccessControl>,
     pub(crate) secret_headers: SecretHeaders,
     pub(crate) metrics: Metrics,
-    /// Returns the version of the state machine that is in force.
-    pub(crate) state_machine: Box<dyn Fn() -> u32 + Send + Sync>,
 }
 
 /// The client of one stream.
@@ -226,11 +224,6 @@ where
         };
         let rejection = |reason| Rejection::Record { offset, reason };
         let mut produced = invocation.map_err(rejection)?;
-        let NewInvocation { concurrency_scope, target, .. } = &produced.invocation;
-        let is_scoped_object = concurrency_scope.is_some() && target.service_kind == ServiceKind::VirtualObject;
-        if is_scoped_object && !Feature::ScopedObjects.is_in((self.context.state_machine)()) {
-            return Err(rejection(RecordError::ScopedObject));
-        }
         let allowed = self.allow(&produced.invocation);
         allowed.map_err(|denied| rejection(denied.into()))?;
         produced.invocation.client = self.client.sender.client().map(str::to_owned);

@@ -80,11 +80,6 @@ pub(crate) enum IngressError {
          The handler invocation will already be idempotent by the workflow key itself."
     )]
     IdempotencyKeyOnWorkflow,
-    #[error(
-        "scope is not supported for Virtual Object targets until the upgrade is finalized: \
-         run `abidectl upgrade finalize`"
-    )]
-    ScopedObject,
     #[error("bad scope value: {0}")]
     BadScope(NameError),
     #[error("invalid limit-key: {0}")]
@@ -189,7 +184,6 @@ impl IngressError {
             | Self::NotPublic
             | Self::Deprecated { .. }
             | Self::IdempotencyKeyOnWorkflow
-            | Self::ScopedObject
             | Self::BadScope(_)
             | Self::BadLimitKey(_)
             | Self::LimitKeyWithoutScope

@@ -17,7 +17,7 @@ use abide_partition_client::{PartitionClient, Refusal};
 use abide_schema::Schema;
 use abide_service_protocol::{Failure, invocation_code};
 use abide_streams::Streams;
-use abide_types::{AwakeableId, Feature, InvocationId, InvocationTarget, ServiceKind, Timestamp, with_mark};
+use abide_types::{AwakeableId, Feature, InvocationId, InvocationTarget, Timestamp, with_mark};
 use bytes::Bytes;
 use http::request::Parts;
 use http::{HeaderValue, Method, Request, Version, header};
@@ -392,18 +392,13 @@ impl IngressService {
         body: Bytes,
         sender: &Sender,
     ) -> Result<NewInvocation, IngressError> {
-        let version = self.status.state_machine();
         let keys = self.partitions.service_keys();
-        let is_scoped_object = callee.scope.is_some() && callee.handler.service_kind == ServiceKind::VirtualObject;
-        if is_scoped_object && !Feature::ScopedObjects.is_in(version) {
-            return Err(IngressError::ScopedObject);
-        }
-        let mut arrival = arrival(version);
+        let mut arrival = arrival();
         if callee.has_any_partition() {
             let service = &callee.handler.service;
             let choose =
                 |nodes: &[_]| self.ingress_rates.choose(nodes, self.partitions.fabric(), &*self.options.used_slots);
-            arrival.unique = self.rotation.steer(service, arrival, version, choose);
+            arrival.unique = self.rotation.steer(service, arrival, choose);
         }
         let mut invocation = plan::new_invocation(callee, parts, body, arrival, keys)?;
         invocation.client = sender.client().map(str::to_owned);
@@ -602,13 +597,13 @@ fn announced_length(parts: &Parts) -> Option<u64> {
     length.to_str().ok()?.parse().ok()
 }
 
-/// The current time and a new ULID. It is marked if all nodes derive the same id from a marked key.
-fn arrival(state_machine: u32) -> Arrival {
+/// The current time and a new marked ULID.
+fn arrival() -> Arrival {
     const RANDOM_BITS: u32 = 80;
     let at = Timestamp::from_system(abide_clock::time_of_day());
     let random = rand::random::<u128>() & ((1 << RANDOM_BITS) - 1);
     let ulid = u128::from(at.0) << RANDOM_BITS | random;
-    Arrival { at, unique: with_mark(ulid, Feature::OrderedIds.is_in(state_machine)) }
+    Arrival { at, unique: with_mark(ulid, true) }
 }
 
 #[cfg(test)]
@@ -618,9 +613,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn generated_keys_are_marked_only_after_an_upgrade() {
-        let is_marked = |version| parse_generated_key(generated_key(arrival(version).unique, &mut [0; 26])).is_some();
-        assert!(!is_marked(5));
-        assert!(is_marked(6));
+    fn generated_keys_are_marked() {
+        let unique = arrival().unique;
+        assert_eq!(parse_generated_key(generated_key(unique, &mut [0; 26])), Some(unique));
     }
 }

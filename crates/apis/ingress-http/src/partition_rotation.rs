@@ -4,13 +4,11 @@
 //! of each node at a time. All ingresses derive the turn from the time of day, so they choose the same ones.
 //! `ingress_rates` chooses the node. Start at [`PartitionRotation::steer`].
 
-mod legacy;
-
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 
 use abide_partition_client::Leaders;
-use abide_types::{Feature, NodeId, PartitionId, with_partition};
+use abide_types::{NodeId, PartitionId, with_partition};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -48,21 +46,17 @@ impl PartitionRotation {
     }
 
     /// Changes the ULID of an arrival so that, as an idempotency key of `service`, it belongs to a partition that has
-    /// its turn. `version` is that of the state machine, and `choose` returns the index of a node.
+    /// its turn. `choose` returns the index of a node.
     pub(crate) fn steer(
         &self,
         service: &str,
         Arrival { at, unique }: Arrival,
-        version: u32,
         choose: impl FnOnce(&[NodeId]) -> usize,
     ) -> u128 {
         let Some(chosen) = self.chosen(at.0 / TURN_MS) else {
             return unique;
         };
         let chosen = &chosen.partitions[choose(&chosen.nodes)];
-        if !Feature::Spread.is_in(version) {
-            return legacy::search(service, unique, chosen, self.partitions);
-        }
         let partition = chosen[unique as usize % chosen.len()];
         with_partition(unique, service, partition, self.partitions)
     }

@@ -45,9 +45,7 @@ impl Ingress {
             access: Arc::clone(&options.access),
             secret_headers: options.secret_headers.clone(),
         };
-        let node = Arc::clone(&status);
-        let ingestion =
-            Ingestion::new(ingestion_options, partitions.clone(), schema.clone(), move || node.state_machine());
+        let ingestion = Ingestion::new(ingestion_options, partitions.clone(), schema.clone());
         Self { service: IngressService::new(options, partitions, schema, status, budget), ingestion }
     }
 

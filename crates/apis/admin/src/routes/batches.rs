@@ -14,7 +14,7 @@ use abide_journal_check::UNSEEN_EDITS;
 use abide_journal_check::rescue_advice;
 use abide_partition_client::Stored;
 use abide_partition_client::api::{DeploymentChoice, InvocationInfo, OperateOutcome, Operation, RestartOptions};
-use abide_types::{Feature, InvocationId};
+use abide_types::InvocationId;
 use axum::Extension;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
@@ -137,10 +137,7 @@ async fn batch(
     let result = match operation {
         BatchOperation::Cancel => operate(context, sender, ids, Operation::CancelInBulk).await,
         BatchOperation::Kill => operate(context, sender, ids, Operation::Kill).await,
-        BatchOperation::KillAsFailure => {
-            require_kills_as_failures(context)?;
-            operate(context, sender, ids, Operation::KillAsFailure).await
-        }
+        BatchOperation::KillAsFailure => operate(context, sender, ids, Operation::KillAsFailure).await,
         BatchOperation::Pause => operate(context, sender, ids, Operation::Pause).await,
         BatchOperation::Purge => operate(context, sender, ids, Operation::Purge).await,
         BatchOperation::PurgeJournal => operate(context, sender, ids, Operation::PurgeJournal).await,
@@ -187,16 +184,6 @@ async fn batch(
         audit_changes(context, sender, &result.succeeded);
     }
     Ok(Json(result).into_response())
-}
-
-fn require_kills_as_failures(context: &Context) -> Result<(), AdminError> {
-    if context.engine.has(Feature::KillsAsFailures) {
-        return Ok(());
-    }
-    let text = "a kill can keep the failure only when all nodes are upgraded and you have run \
-        `abidectl upgrade finalize`; until then, note the ids, kill without `--as-failure`, and restart with \
-        `--accept cancelled`";
-    Err(AdminError::Unchanged(text.to_owned()))
 }
 
 /// Records the changed invocations in the audit log. They share one entry, because a thousand entries could overflow

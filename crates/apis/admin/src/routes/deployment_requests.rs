@@ -5,9 +5,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use abide_schema::{Deployment, RequestSettings, Streaming};
-use abide_types::Feature;
 
-use crate::context::Context;
 use crate::error::AdminError;
 
 /// The valid limits on the duration of a request.
@@ -27,8 +25,8 @@ impl RequestChanges {
         *self == Self::default()
     }
 
-    /// Fails if the changes are invalid, or if a node of the cluster could ignore them.
-    pub(super) fn check(&self, context: &Context) -> Result<(), AdminError> {
+    /// Fails if the changes are invalid.
+    pub(super) fn check(&self) -> Result<(), AdminError> {
         if self.stream == Some(false) && self.stream_http_11 == Some(true) {
             let reason = "it cannot be true while `stream` is false".to_owned();
             return Err(AdminError::Field { field: "stream_http_11", reason });
@@ -37,14 +35,6 @@ impl RequestChanges {
         if wanted.limit.is_some_and(|limit| !LIMITS.contains(&limit)) {
             let reason = "use a duration from 1s to 365d, or 0s for the default".to_owned();
             return Err(AdminError::Field { field: "request_limit", reason });
-        }
-        let engine = &context.engine;
-        if wanted.streaming == Streaming::Always && !engine.has(Feature::Http1Streams) {
-            return Err(AdminError::Http1StreamsUnsupported);
-        }
-        let is_finalized = engine.has(Feature::SharedDefinitions) && engine.has(Feature::CodeVersions);
-        if wanted.need_shared_format() && !is_finalized {
-            return Err(AdminError::RequestSettingsUnsupported);
         }
         Ok(())
     }

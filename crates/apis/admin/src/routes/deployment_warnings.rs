@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use abide_admin_types::services::SchemaInfo;
 use abide_schema::{Deployment, Schema, losses, side_effects};
-use abide_types::{DeploymentId, Feature};
+use abide_types::DeploymentId;
 
 use super::schedule_warnings::stopped_schedules;
 use crate::context::Context;
@@ -68,12 +68,6 @@ pub(super) async fn notes_on_code(
     }
     for stopped in stopped_schedules(context, before, after).await {
         messages.push(format!("This registration {stopped}."));
-    }
-    let mut services = after.deployment(id).into_iter().flat_map(|deployment| deployment.services.values());
-    if !context.engine.has(Feature::CodeVersions) && services.any(|service| service.code_version().is_some()) {
-        let message = "Invocations get no code version until the upgrade is finalized, so handlers see version 1. \
-            Upgrade all nodes, then run `abidectl upgrade finalize`.";
-        messages.push(message.to_owned());
     }
     messages.into_iter().map(|message| SchemaInfo { code: None, message }).collect()
 }

@@ -12,7 +12,7 @@ use abide_schema::{
     register_standby, update_deployment,
 };
 use abide_supervisor::may_block;
-use abide_types::{DeploymentId, Feature, Timestamp};
+use abide_types::{DeploymentId, Timestamp};
 use axum::extract::{Extension, Path, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post, put};
@@ -280,7 +280,7 @@ async fn register(
         let note = has_other_settings.then(|| SchemaInfo { code: None, message: SETTINGS_STAY.to_owned() });
         return unchanged(version, &schema, known, Vec::from_iter(note));
     }
-    requests.check(&context)?;
+    requests.check()?;
     let mut request =
         DiscoverRequest { uri: address, role, id_token, use_http_11: body.use_http_11, additional_headers };
     let mut labels = body.metadata;
@@ -343,14 +343,9 @@ async fn discover(
     metadata: BTreeMap<String, String>,
     versions: &WantedVersions,
 ) -> Result<Discovered, AdminError> {
-    if abide_input::address::runners_at(&request.uri).is_some() {
-        if !context.engine.has(Feature::DialIn) {
-            return Err(AdminError::RunnersUnsupported);
-        }
-        if request.id_token.is_some() {
-            let reason = "runners are not called with Google ID tokens".to_owned();
-            return Err(AdminError::Field { field: "auth", reason });
-        }
+    if abide_input::address::runners_at(&request.uri).is_some() && request.id_token.is_some() {
+        let reason = "runners are not called with Google ID tokens".to_owned();
+        return Err(AdminError::Field { field: "auth", reason });
     }
     let mut endpoint = context.engine.discover(request.clone()).await?;
     versions.apply(&mut endpoint.manifest)?;
@@ -564,7 +559,7 @@ async fn update(
         stream_http_11: body.stream_http_11,
         limit: body.request_limit.map(Span::duration),
     };
-    requests.check(&context)?;
+    requests.check()?;
     if !versions.is_empty() && !body.overwrite {
         let reason = "set it to change or to expect code versions".to_owned();
         return Err(AdminError::Field { field: "overwrite", reason });

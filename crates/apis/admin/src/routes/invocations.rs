@@ -9,7 +9,7 @@ use abide_partition_client::api::{
     DeploymentChoice, InvocationFilter, InvocationInfo, InvocationStatus, OperateOutcome, Operation, RestartOptions,
     RestartOutcome, ResumeError, Unsuitable,
 };
-use abide_types::{Feature, HandlerKind, IdError, InvocationId};
+use abide_types::{HandlerKind, IdError, InvocationId};
 use axum::Extension;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
@@ -299,10 +299,6 @@ async fn dismiss(
 }
 
 pub(super) async fn dismiss_one(context: &Context, sender: &Sender, id: InvocationId) -> Result<(), AdminError> {
-    if !context.engine.has(Feature::Dismissals) {
-        let text = "can be dismissed only when all nodes are upgraded and you have run `abidectl upgrade finalize`";
-        return Err(AdminError::Unchanged(format!("{id} {text}")));
-    }
     operate(context, id, Operation::Dismiss).await?;
     context.access.record_decision(sender, format!("dismissed {id}"));
     Ok(())

@@ -147,7 +147,7 @@ impl RuleRequest {
     }
 
     /// Whether the request ends a pause.
-    pub(super) fn resumes(&self) -> bool {
+    fn resumes(&self) -> bool {
         self.paused == Some(false)
     }
 
@@ -178,8 +178,8 @@ impl RuleRequest {
         book.get(pattern).filter(|rule| rule.limits.is_unmarked_pause())?;
         let (wider, _) = book.wider_rules(pattern).next()?;
         Some(format!(
-            "`{pattern}` was paused before the upgrade was finalized, so `{wider}` does not apply to it until you resume \
-             it, even after a timed pause; resuming also deletes an exemption, so set that again"
+            "`{pattern}` was paused by an earlier release, so `{wider}` does not apply to it until you resume it, \
+             even after a timed pause; resuming also deletes an exemption, so set that again"
         ))
     }
 

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use abide_metadata::keys;
-use abide_schema::{Limits, Pattern, RuleBook, RuleChange};
-use abide_types::{Feature, QueueId, Timestamp};
+use abide_schema::{Pattern, RuleBook, RuleChange};
+use abide_types::{QueueId, Timestamp};
 use axum::Extension;
 use axum::extract::{Path, State};
 use axum::routing::{post, put};
@@ -106,7 +106,6 @@ async fn change(
     subjects: Subjects,
 ) -> Result<Json<Vec<RuleBody>>, AdminError> {
     let now = Timestamp::from_system(abide_clock::time_of_day());
-    let can_mark = context.engine.has(Feature::InheritingPauses);
     let schema = context.schema();
     let (book, written) = context
         .change_rules(|book| {
@@ -119,24 +118,12 @@ async fn change(
                 {
                     return Err(AdminError::UnknownSubject(mismatch));
                 }
-                if can_mark {
-                    change.limits.pause_mark = book.pause_mark(&change.pattern, &change.limits, rule.intent(missing));
-                }
+                change.limits.pause_mark = book.pause_mark(&change.pattern, &change.limits, rule.intent(missing));
                 changes.push(change);
             }
-            let mut next = book.with(&changes, now)?;
-            if !next.features().all(|feature| context.engine.has(feature)) {
-                return Err(AdminError::RulesUnsupported);
-            }
+            let next = book.with(&changes, now)?;
             let body = |change: &RuleChange| Some(RuleBody::new(&change.pattern, next.get(&change.pattern)?));
             let written: Vec<_> = changes.iter().filter_map(body).collect();
-            for (rule, change) in rules.iter().zip(&changes) {
-                // An empty rule that an operator has set stays.
-                let is_exemption = book.get(&change.pattern).is_some_and(|old| old.limits == Limits::default());
-                if !can_mark && matches!(missing, Missing::Keep) && rule.resumes() && !is_exemption {
-                    next.remove_resumed(change, now);
-                }
-            }
             Ok((next, written))
         })
         .await?;

@@ -3,14 +3,13 @@
 use abide_access::Sender;
 use abide_inspection::plan::{Planner, Terms};
 use abide_partition_client::api::{InvocationInfo, MayRead};
-use abide_types::Feature;
 
 use super::doubts::Asked;
 use crate::authorize::grant_to_change;
 use crate::context::Context;
 
 fn terms<'a>(context: &Context, may_read: MayRead<'a>) -> Terms<'a> {
-    Terms::new(may_read, context.engine.has(Feature::Repairs), context.schema())
+    Terms::new(may_read, true, context.schema())
 }
 
 pub(super) fn planner<'a>(context: &'a Context, may_read: MayRead<'a>) -> Planner<'a> {

@@ -17,7 +17,7 @@ use abide_partition_client::api::{DeploymentChoice, InvocationStatus, OperateOut
 use abide_partition_client::{Stored, cause_of};
 use abide_schema::{Deployment, Schema};
 use abide_service_protocol::replay::{Recording, Verdict, failed, is_tested, needed_sdk};
-use abide_types::{DeploymentId, Feature, InvocationId};
+use abide_types::{DeploymentId, InvocationId};
 use axum::extract::{Extension, Path, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
@@ -125,9 +125,6 @@ async fn move_to(
     Extension(warnings): Extension<Warnings>,
     Json(body): Json<MoveBody>,
 ) -> Result<Json<ReplayResults>, AdminError> {
-    if !context.engine.has(Feature::Moves) {
-        return Err(ReleaseError::Unsupported.into());
-    }
     let id = id_in_path("deployment", id)?;
     let moves = run(&context, &warnings, id, &body.invocation_ids, Some(&body)).await?;
     if moves.0.results.iter().any(|result| result.moved == Some(true)) {

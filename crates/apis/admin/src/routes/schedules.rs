@@ -423,14 +423,8 @@ async fn backfill(
         return Err(invalid(reason));
     }
     let change = Change::Backfill(Backfill { done_until: done_until.0, until: until.0, running: 0 });
-    // An older state machine would replace an earlier backfill, also one that was requested just now.
-    let replaces = !context.engine.has(Feature::BackfillQueue);
-    if replaces && schedule.backfill.is_some() {
-        return Err(ScheduleError::Busy(name).into());
-    }
-    let expected_version = replaces.then_some(schedule.version);
     warn_of_retained_runs(&context, &warnings, &schedule, &past).await;
-    context.change_schedule(&name, expected_version, change).await?;
+    context.change_schedule(&name, None, change).await?;
     Ok(Json(body(context.schedule(&name).await?)))
 }
 

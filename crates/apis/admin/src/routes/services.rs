@@ -6,7 +6,7 @@ use abide_admin_types::services::{HandlerMetadata, ListServicesResponse, SchemaI
 use abide_input::ByteCount;
 use abide_invoker::{SerdesOperation, SerdesRequest};
 use abide_schema::{Schema, ServiceChanges, caveats, update_service};
-use abide_types::{Feature, Timestamp};
+use abide_types::Timestamp;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
@@ -294,16 +294,6 @@ async fn update(
         body.check_settings_of_code(&service)?;
     }
     let changes = ServiceChanges::from(body);
-    let limits_state = changes.state_retention.flatten().is_some() || changes.state_size_limit.flatten().is_some();
-    // An older node would drop these settings when it changes the schema.
-    if limits_state && !context.engine.has(Feature::StateLimits) {
-        return Err(AdminError::StateLimitsUnsupported);
-    }
-    let changes_streams =
-        changes.streams == Some(true) || changes.stream_retention.is_some() || changes.stream_size_limit.is_some();
-    if changes_streams && !context.engine.has(Feature::Streams) {
-        return Err(AdminError::StreamsUnsupported);
-    }
     let schema = context.change_schema(|schema| Ok(update_service(schema, &name, &changes)?)).await?;
     show(&schema, &name, caveats(&schema, &name, &changes))
 }

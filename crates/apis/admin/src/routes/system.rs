@@ -16,8 +16,9 @@ use super::table::RouteTable;
 use crate::context::Context;
 use crate::permission::Policy;
 
-/// Experimental features that tools look for, and whether they are on. A key that was released stays.
-const FEATURES: [(&str, bool); 16] = [
+/// The features that tools look for, and whether they are on.
+const FEATURES: [(&str, bool); 20] = [
+    ("code_versions", true),
     ("gcp_workload_identity_federation", false),
     ("inconsistent_state_mutation_cleanup", false),
     ("invocation_source_ingestion", false),
@@ -27,8 +28,11 @@ const FEATURES: [(&str, bool); 16] = [
     ("preflight_signal_recording", false),
     ("protocol_v7", true),
     ("schema_bilrost_encoding", false),
+    ("scoped_key_rules", true),
     ("scoped_promise_table_migration", false),
     ("scoped_state_table_migration", false),
+    ("scoped_virtual_objects", true),
+    ("time_filters", true),
     ("unique_random_seeds", false),
     ("vqueue_obsolete_cleanup", false),
     ("vqueues", false),
@@ -36,14 +40,8 @@ const FEATURES: [(&str, bool); 16] = [
     ("vqueues_migration_skip_completed", false),
 ];
 
-/// The features that a client must check first, because an older node would ignore them in a request.
-const CLUSTER_FEATURES: [(&str, Feature); 5] = [
-    ("code_versions", Feature::CodeVersions),
-    ("imports", Feature::Imports),
-    ("scoped_key_rules", Feature::ScopedKeyRules),
-    ("scoped_virtual_objects", Feature::ScopedObjects),
-    ("time_filters", Feature::TimeFilters),
-];
+/// The features that are on only after the upgrade is finalized.
+const CLUSTER_FEATURES: [(&str, Feature); 1] = [("imports", Feature::Imports)];
 
 #[derive(OpenApi)]
 #[openapi(paths(version, health, metrics))]

@@ -15,7 +15,7 @@ use abide_schema::{
     start_ramp,
 };
 use abide_supervisor::may_block;
-use abide_types::{DeploymentId, Feature, Timestamp};
+use abide_types::{DeploymentId, Timestamp};
 use axum::extract::{Extension, Path, State};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{get, put};
@@ -142,7 +142,7 @@ async fn change(
     let change = Change::try_from(body)?;
     let before = context.stored_schema().await?;
     if let Change::Ramp(plan) = &change {
-        check_ramp(&context, &before, id, plan, &warnings).await?;
+        check_ramp(&context, &before, id, plan).await?;
     }
     let now = Timestamp::from_system(abide_clock::time_of_day());
     let changed = context.change_schema(|schema| {
@@ -186,21 +186,9 @@ async fn change(
     Ok(Json(share(&schema, deployment, &figures, &Visible::everything())))
 }
 
-/// Fails unless a ramp is valid, all nodes can follow its plan, and its candidate answers.
-async fn check_ramp(
-    context: &Context,
-    schema: &Schema,
-    id: DeploymentId,
-    plan: &RampPlan,
-    warnings: &Warnings,
-) -> Result<(), AdminError> {
+/// Fails unless a ramp is valid and its candidate answers.
+async fn check_ramp(context: &Context, schema: &Schema, id: DeploymentId, plan: &RampPlan) -> Result<(), AdminError> {
     start_ramp(schema, id, plan, Timestamp(0))?;
-    if !context.engine.has(Feature::RampEvidence) {
-        if plan.invocations_min > 0 {
-            return Err(ReleaseError::Unsupported.into());
-        }
-        warnings.add("until all nodes are upgraded, a ramp can overlook a rare handler and hanging invocations");
-    }
     let candidate = schema.deployment(id).ok_or(AdminError::DeploymentNotFound(id))?;
     let answer = contact(context, candidate, CONTACT_TIMEOUT).await;
     answer.map_err(|cause| ReleaseError::Unanswered(id, cause).into())

@@ -289,7 +289,7 @@ impl Engine for FakeEngine {
     }
 
     fn has(&self, feature: Feature) -> bool {
-        feature.name().is_some() || feature.is_in(*self.state_machine.lock().unwrap())
+        feature.is_in(*self.state_machine.lock().unwrap())
     }
 
     fn service_keys(&self) -> abide_types::ServiceKeys {

@@ -7,9 +7,8 @@ use std::time::Instant;
 use abide_access::{Action, Handler, Target};
 use abide_listener::{BodyError, ClientInfo, RequestBody, read_body};
 use abide_partition_client::api::HeldMemory;
-use abide_partition_client::streams::{APPEND_BYTES_MAX, StreamLimits, StreamPath, StreamStatus, limits_of};
+use abide_partition_client::streams::{APPEND_BYTES_MAX, StreamLimits, StreamPath, limits_of};
 use abide_streams::{Exchange, Request as StreamRequest, Response, StreamError};
-use abide_types::Feature;
 use http::request::Parts;
 use http::{Request, header};
 use http_body_util::Either;
@@ -127,9 +126,6 @@ impl IngressService {
         };
         if let Some(limits) = limits() {
             return Ok(limits);
-        }
-        if !Feature::Streams.is_in(self.status.state_machine()) {
-            return Err(StreamError::Rejected(StreamStatus::Unsupported));
         }
         self.status.refresh_schema().await;
         limits().ok_or_else(|| StreamError::NotEnabled(service.to_owned()))

@@ -33,20 +33,20 @@ fn partition(service: &str, keys: ServiceKeys, key: Option<&str>, random: u128, 
 }
 
 /// The partition of call `number` without a key. The nodes take turns.
-fn steered(rotation: &PartitionRotation, service: &str, version: u32, turn: u64, number: u32) -> u16 {
+fn steered(rotation: &PartitionRotation, service: &str, turn: u64, number: u32) -> u16 {
     let at = Timestamp(turn * TURN_MS);
     let unique = with_mark(u128::from(at.0) << 80 | random(number), true);
     let choose = |nodes: &[NodeId]| number as usize % nodes.len();
-    let unique = rotation.steer(service, Arrival { at, unique }, version, choose);
+    let unique = rotation.steer(service, Arrival { at, unique }, choose);
     let key = generated_key(unique, &mut [0; ULID_LEN]).to_owned();
     partition(service, ServiceKeys::Few, Some(&key), 0, rotation.partitions)
 }
 
 /// The partitions that receive more than a tenth of `count` invocations.
-fn preferred(rotation: &PartitionRotation, version: u32, turn: u64, count: u32) -> Vec<u16> {
+fn preferred(rotation: &PartitionRotation, turn: u64, count: u32) -> Vec<u16> {
     let mut counts = BTreeMap::<u16, u32>::new();
     for number in 0..count {
-        let partition = steered(rotation, "S", version, turn, number);
+        let partition = steered(rotation, "S", turn, number);
         *counts.entry(partition).or_default() += 1;
     }
     counts.retain(|_, received| count / 10 < *received);
@@ -69,25 +69,21 @@ fn assert_spread(what: &str, partition_of_call: impl Fn(u32) -> u16) {
 
 #[test]
 fn an_ingress_uses_one_partition_of_each_node_in_turn() {
-    for version in [6, 7] {
-        let (sender, receiver) = watch::channel(leaders(3, 24));
-        let rotation = PartitionRotation::new(receiver, 24, NonZeroUsize::MIN);
-        assert_eq!(preferred(&rotation, version, 8, 100), [0, 1, 2]);
-        assert_eq!(preferred(&rotation, version, 9, 100), [3, 4, 5]);
-        sender.send_replace(leaders(2, 24));
-        assert_eq!(preferred(&rotation, version, 9, 100), [18, 19]);
-        sender.send_replace(Leaders::default());
-        assert_eq!(preferred(&rotation, version, 9, 1000), [0; 0]);
-    }
+    let (sender, receiver) = watch::channel(leaders(3, 24));
+    let rotation = PartitionRotation::new(receiver, 24, NonZeroUsize::MIN);
+    assert_eq!(preferred(&rotation, 8, 100), [0, 1, 2]);
+    assert_eq!(preferred(&rotation, 9, 100), [3, 4, 5]);
+    sender.send_replace(leaders(2, 24));
+    assert_eq!(preferred(&rotation, 9, 100), [18, 19]);
+    sender.send_replace(Leaders::default());
+    assert_eq!(preferred(&rotation, 9, 1000), [0; 0]);
 }
 
 #[test]
 fn wider_turns_use_more_partitions() {
     let width = NonZeroUsize::MIN.saturating_add(1);
     let rotation = PartitionRotation::new(watch::channel(leaders(2, 24)).1, 24, width);
-    for version in [6, 7] {
-        assert_eq!(preferred(&rotation, version, 1, 2000), [4, 5, 6, 7]);
-    }
+    assert_eq!(preferred(&rotation, 1, 2000), [4, 5, 6, 7]);
 }
 
 #[test]
@@ -95,7 +91,7 @@ fn each_call_without_a_key_reaches_the_chosen_one_of_thirty_nodes() {
     let rotation = PartitionRotation::new(watch::channel(leaders(30, 240)).1, 240, NonZeroUsize::MIN);
     for service in SERVICES {
         assert_spread(service, |call| {
-            let partition = steered(&rotation, service, 7, (call / 30).into(), call);
+            let partition = steered(&rotation, service, (call / 30).into(), call);
             assert_eq!(u32::from(partition % 30), call % 30);
             partition
         });

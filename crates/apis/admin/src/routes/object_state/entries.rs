@@ -1,16 +1,14 @@
 //! Reads a state in pages, and reads and changes one entry of it. Start at [`page`] and [`change`].
 
-use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 
 use abide_access::{Action, Sender};
 use abide_admin_types::state::{StateEntryChange, StatePage, StatePageEntry};
 use abide_input::text::excerpt;
-use abide_partition_client::api::StateChange;
 use abide_partition_client::entries::{EntryChange, EntryOutcome, EntryRange};
-use abide_partition_client::{ObjectId, entry_version, state_version};
-use abide_types::{Feature, ServiceKind};
+use abide_partition_client::{ObjectId, entry_version};
+use abide_types::ServiceKind;
 use axum::Extension;
 use axum::extract::{DefaultBodyLimit, Path, State};
 use axum::response::{IntoResponse, Response};
@@ -216,11 +214,7 @@ async fn change(
         value,
         version: query.version.map(|version| version.trim_matches('"').to_owned()),
     };
-    let outcome = if !context.engine.has(Feature::EntryChanges) {
-        replace_state(context, change).await?
-    } else {
-        context.engine.partitions().change_entry(change).await?
-    };
+    let outcome = context.engine.partitions().change_entry(change).await?;
     let (code, status) = match outcome {
         EntryOutcome::Applied => (StatusCode::OK, "applied"),
         EntryOutcome::Queued => (StatusCode::ACCEPTED, "queued"),
@@ -232,9 +226,6 @@ async fn change(
 
 /// The kind of a service whose state a request changes. Fails if the change is impossible.
 pub(super) fn keyed_kind(context: &Context, object: &ObjectId, deletes: bool) -> Result<ServiceKind, AdminError> {
-    if object.scope.is_some() && !context.engine.has(Feature::ScopedObjects) {
-        return Err(AdminError::ScopedObjectsUnsupported);
-    }
     let service = object.service.as_str();
     match context.schema().service(service) {
         Ok(view) if view.kind.is_keyed() => Ok(view.kind),
@@ -243,35 +234,4 @@ pub(super) fn keyed_kind(context: &Context, object: &ObjectId, deletes: bool) ->
         Err(_) if deletes => Ok(ServiceKind::VirtualObject),
         Err(_) => Err(AdminError::ServiceNotFound(service.to_owned())),
     }
-}
-
-/// Changes an entry with the command that older nodes know. It is dropped if any entry of the key changes first.
-async fn replace_state(context: &Context, change: EntryChange) -> Result<EntryOutcome, AdminError> {
-    let mut entries = Vec::new();
-    let mut next = Some(Bytes::new());
-    while let Some(from) = next {
-        let range = EntryRange { prefix: "", from: &from, limit: LIMIT_MAX };
-        let partitions = context.engine.partitions();
-        let page = partitions.state_page(&change.object, range).await?;
-        entries.extend(page.entries);
-        next = page.next;
-    }
-    let version = Some(state_version(&entries));
-    let named = |(name, value): (Bytes, Bytes)| Some((String::from_utf8(name.into()).ok()?, value));
-    let entries: Option<BTreeMap<_, _>> = entries.into_iter().map(named).collect();
-    let mut entries =
-        entries.ok_or(AdminError::NotSupported("changing a state with names other than UTF-8 during an upgrade"))?;
-    let current = entry_version(change.name.as_bytes(), entries.remove(&change.name).as_deref());
-    if change.version.is_some_and(|expected| expected != current) {
-        return Ok(EntryOutcome::Conflict);
-    }
-    entries.extend(change.value.map(|value| (change.name, value)));
-    let replacement = StateChange {
-        object: change.object,
-        service_kind: change.service_kind,
-        entries: entries.into_iter().collect(),
-        version,
-    };
-    context.engine.change_state(replacement).await?;
-    Ok(EntryOutcome::Queued)
 }

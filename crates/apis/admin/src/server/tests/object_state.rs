@@ -35,34 +35,13 @@ async fn state_changes_require_a_keyed_service() {
 }
 
 #[tokio::test]
-async fn a_change_of_one_entry_keeps_the_others_while_older_nodes_remain() {
-    let partitions = FakePartitions::new(1);
-    partitions.insert_entry(["counter", "k", "count"], "1");
-    partitions.insert_entry(["counter", "k", "name"], "ada");
-    let api = with_ports(Ports { partitions: Some(partitions), ..Ports::default() });
-    *api.state_machine.lock().unwrap() = 6;
-    for (query, status) in [("?version=none", 409), ("", 202)] {
-        let path = format!("/api/v1/state/counter/k/count{query}");
-        assert_eq!(api.ask("DELETE", &path, Value::Null).await.0, status);
-    }
-    let before = [("count", "1"), ("name", "ada")].map(|(name, value)| (name.into(), value.into()));
-    let version = abide_partition_client::state_version(&before);
-    let expected = format!(r#"entries: [("name", b"ada")], version: Some("{version}") }}"#);
-    let asked = api.asked.lock().unwrap();
-    assert!(asked.len() == 1 && asked[0].ends_with(&expected), "{asked:?}");
-}
-
-#[tokio::test]
 async fn a_request_with_an_unusable_scope_changes_nothing() {
     let api = api();
-    *api.state_machine.lock().unwrap() = 8;
     let clear = |scope: Option<&str>| json!({"object_key": "k", "scope": scope, "new_state": {}});
     for (method, path, body, status) in [
-        ("POST", "/services/counter/state", clear(Some("acme")), 501),
         ("POST", "/services/counter/state", clear(Some("")), 400),
         ("POST", "/services/counter/state?scope=acme", clear(None), 400),
         ("POST", "/services/acme%2Fcounter/state", clear(None), 400),
-        ("DELETE", "/api/v1/state/counter/k/n?scope=acme", Value::Null, 501),
         ("DELETE", "/api/v1/state/counter/k/n?scope=", Value::Null, 400),
         ("DELETE", "/api/v1/state/counter/k/n?scope=a%2Fb", Value::Null, 400),
         ("DELETE", "/api/v1/state/counter/k/n?scopes=acme", Value::Null, 400),

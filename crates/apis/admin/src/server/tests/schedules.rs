@@ -183,16 +183,13 @@ async fn invalid_schedules_are_rejected_with_the_reason() {
 }
 
 #[tokio::test]
-async fn a_second_backfill_is_refused_until_all_nodes_can_queue_it() {
+async fn a_second_backfill_waits_for_the_first() {
     let api = api_with_service().await;
     let body = json!({"service": "greeter", "handler": "greet", "interval": "1h"});
     json_of(api.ask("PUT", "/schedules/hourly", body).await);
     let range = json!({"from": "2026-01-01T00:00:00Z", "until": "2026-01-02T00:00:00Z"});
     let backfill = async || api.ask("POST", "/schedules/hourly/backfill", range.clone()).await;
-    *api.state_machine.lock().unwrap() = 5;
     json_of(backfill().await);
-    assert_eq!(backfill().await.0, 409);
-    *api.state_machine.lock().unwrap() = 6;
     let shown = json_of(backfill().await);
     assert_eq!(shown["queued_backfills"], json!([shown["backfill"]]));
 }

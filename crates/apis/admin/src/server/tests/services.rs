@@ -141,18 +141,3 @@ fn limited_api() -> Api {
     let defaults = Defaults { journal_retention_max: Some(Duration::from_secs(3600)), ..Defaults::default() };
     with_defaults(AdminOptions::default(), defaults)
 }
-
-#[tokio::test]
-async fn limits_on_state_are_refused_until_all_nodes_support_them() {
-    let api = api();
-    *api.services.lock().unwrap() = json!([{"name": "o", "ty": "VIRTUAL_OBJECT", "handlers": [{"name": "h"}]}]);
-    api.register(json!({"uri": "http://x/"})).await;
-    *api.state_machine.lock().unwrap() = 4;
-    for (changes, status) in [
-        (json!({"state_retention": "30 days"}), 501),
-        (json!({"state_size_limit": 1}), 501),
-        (json!({"state_retention": "0s", "public": false}), 200),
-    ] {
-        assert_eq!(api.ask("PATCH", "/services/o", changes).await.0, status);
-    }
-}

@@ -4,9 +4,6 @@ use abide_types::CodeVersion;
 
 use super::*;
 
-/// The version of the state machine in Abide 0.6.0.
-const BEFORE_FINALIZATION: u32 = 10;
-
 /// Lets the endpoint offer `Order` with a version and handlers, and `Mail` without a version.
 fn deploy(api: &Api, version: Option<&str>, handlers: &[&str]) {
     let handlers: Vec<_> = handlers.iter().map(|name| json!({"name": name})).collect();
@@ -164,18 +161,4 @@ async fn a_registration_can_keep_the_credentials_and_labels_that_it_omits() {
         let key = stored.additional_headers.get("x-api-key");
         assert_eq!(json!([key, stored.id_token.is_some(), stored.metadata.get("team")]), expected);
     }
-}
-
-#[tokio::test]
-async fn before_the_finalization_new_settings_are_refused_and_a_version_gets_a_warning() {
-    let api = api();
-    *api.state_machine.lock().unwrap() = BEFORE_FINALIZATION;
-    let id = api.register(json!({"uri": "http://orders/", "stream_http_11": true})).await;
-    assert_eq!(replace(&api, json!({"stream_http_11": false})).await, "200");
-    for fields in [json!({"stream": false}), json!({"request_limit": "20s"})] {
-        assert_says(&replace(&api, fields.clone()).await, "501", "abidectl upgrade finalize");
-        assert_eq!(api.ask("PATCH", &format!("/deployments/{id}"), fields).await.0, 501);
-    }
-    deploy(&api, Some("2"), &["buy"]);
-    assert_says(&replace(&api, json!({})).await, "200", "no code version until the upgrade is finalized");
 }

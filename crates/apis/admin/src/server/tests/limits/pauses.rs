@@ -2,16 +2,15 @@
 
 use abide_metadata::keys;
 use abide_schema::RuleBook;
-use abide_types::{Feature, Timestamp};
+use abide_types::Timestamp;
 use serde_json::{Value, json};
 
 use crate::server::tests::{Api, api};
 
 const END_OF_PAUSE: &str = "2200-01-01T00:00:00Z";
+const END_OF_PAUSE_MS: u64 = 7_258_118_400_000;
 const BEFORE_THE_END: Timestamp = Timestamp(0);
 const AFTER_THE_END: Timestamp = Timestamp(u64::MAX);
-/// The version of the state machine in release 0.6.
-const RELEASED: u32 = 10;
 
 /// A wider pattern, and a subject that it matches.
 type Patterns = (&'static str, &'static str);
@@ -103,23 +102,23 @@ async fn the_next_change_deletes_the_rules_that_ended_pauses_have_created() {
 }
 
 #[tokio::test]
-async fn rules_from_before_the_finalization_have_no_mark_and_keep_their_meaning() {
-    // The commands before and after the finalization, and their effect.
+async fn stored_rules_without_a_mark_keep_their_meaning() {
+    // The rule as release 0.6 has stored it, the commands, and their effect.
     let table = [
-        ("pause, resume", "all describe", "limit 1"),
-        ("pause-until", "all describe", "unlimited, paused for a time"),
-        ("pause", "resume", "limit 1"),
-        ("pause-until", "pause, resume", "limit 1"),
-        ("exempt", "pause, resume", "unlimited"),
-        ("exempt, pause", "exempt, resume", "unlimited"),
+        (json!({"closed_until": END_OF_PAUSE_MS}), "all describe", "unlimited, paused for a time"),
+        (json!({"paused": true}), "resume", "limit 1"),
+        (json!({"closed_until": END_OF_PAUSE_MS}), "pause, resume", "limit 1"),
+        (json!({}), "pause, resume", "unlimited"),
+        (json!({"paused": true}), "exempt, resume", "unlimited"),
     ];
-    for (before, after, expected) in table {
+    for (mut rule, script, expected) in table {
         let api = api();
-        *api.state_machine.lock().unwrap() = RELEASED;
-        let book = run(&api, TENANT, &format!("all limit-1, {before}")).await;
-        assert!(book.features().all(|feature| feature != Feature::InheritingPauses), "{before}");
-        *api.state_machine.lock().unwrap() = RELEASED + 1;
-        let book = run(&api, TENANT, after).await;
-        assert_eq!(effect(&book, "a"), expected, "{before}; {after}");
+        rule["version"] = 1.into();
+        rule["modified_at"] = 0.into();
+        let wider = json!({"concurrency": 1, "version": 1, "modified_at": 0});
+        let stored = json!({"version": 1, "rules": {"*": wider, "a": rule}}).to_string();
+        api.context.engine.write_document(keys::LIMITS, 0, stored.into_bytes()).await.unwrap();
+        let book = run(&api, TENANT, script).await;
+        assert_eq!(effect(&book, "a"), expected, "{rule}; {script}");
     }
 }
