@@ -61,9 +61,12 @@ mod tests {
 
     #[test]
     fn a_response_of_another_version_is_printed_as_it_is() {
-        let sent = json!({"attempted": 3, "failing": 1, "of_a_later_version": true});
+        let sent = json!({
+            "attempted": 3, "failing": 1, "succeeded": 2, "failed": 0, "interrupted": 0, "unfinished": 1, "overdue": 0,
+            "of_a_later_version": true,
+        });
         let WithJson::<RampTotals> { json, body } = serde_json::from_value(sent.clone()).unwrap();
-        assert_eq!((json, body.attempted, body.succeeded), (sent, 3, None));
+        assert_eq!((json, body.attempted, body.succeeded), (sent, 3, 2));
     }
 
     #[test]

@@ -111,9 +111,9 @@ async fn figures(server: &Server, service: &str, last: &str, json: bool) -> Resu
     let totals = figures.body.totals;
     let rows = totals.iter().map(|total| {
         let figures = &total.counts;
-        let failed = figures.failed.saturating_sub(figures.cancelled.unwrap_or(0));
+        let failed = figures.failed.saturating_sub(figures.cancelled);
         let counts =
-            [Some(figures.succeeded), Some(failed), figures.cancelled, Some(figures.failed_attempts)].map(or_dash);
+            [figures.succeeded, failed, figures.cancelled, figures.failed_attempts].map(|count| count.to_string());
         let times =
             [figures.p50_ms, figures.p99_ms].map(|ms| or_dash(ms.map(|millis| short_duration(millis.ceil() as u64))));
         [&names(total)[..], &counts, &times].concat()
@@ -131,8 +131,7 @@ fn names(total: &HandlerFigures) -> [String; 2] {
 fn bytes(totals: &[HandlerFigures]) -> String {
     let rows = totals.iter().map(|total| {
         let figures = &total.counts;
-        let each = |bytes: Option<u64>, per: Option<u64>| bytes?.checked_div(per?);
-        let state = each(figures.state_bytes, figures.attempts);
+        let state = figures.state_bytes.checked_div(figures.attempts);
         if let Some(state) = state.filter(|bytes| *bytes >= LARGE_STATE_BYTES) {
             note!(
                 "hint: each attempt of {} receives {} of state; \
@@ -141,13 +140,13 @@ fn bytes(totals: &[HandlerFigures]) -> String {
                 size(state)
             );
         }
-        let counts = [figures.attempts, figures.replays].map(or_dash);
+        let counts = [figures.attempts, figures.replays].map(|count| count.to_string());
         let sizes = [
-            figures.sent_bytes,
-            each(figures.sent_bytes, figures.attempts),
+            Some(figures.sent_bytes),
+            figures.sent_bytes.checked_div(figures.attempts),
             state,
-            each(figures.replayed_bytes, figures.replays),
-            figures.largest_journal_bytes,
+            figures.replayed_bytes.checked_div(figures.replays),
+            Some(figures.largest_journal_bytes),
         ];
         [&names(total)[..], &counts, &sizes.map(|bytes| or_dash(bytes.map(size)))].concat()
     });

@@ -488,7 +488,7 @@ export type LeaderRequest = {
     to: string;
 };
 export type LeftOut = {
-    accept?: Array<string>;
+    accept: Array<string>;
     behind?: string;
     caller_went_on?: boolean;
     id: string;
@@ -598,11 +598,11 @@ export type PeriodFigures = {
 };
 export type Plan = {
     abandoned?: Array<LeftOut>;
-    awaited?: number;
+    awaited: number;
     expires_at?: string | null;
     incidents: Record<string, number>;
     keeps_state: boolean;
-    kept?: Array<RepeatedStep>;
+    kept: Array<RepeatedStep>;
     left_out: Array<LeftOut>;
     matches: number;
     next: string | null;
@@ -612,7 +612,7 @@ export type Plan = {
     selected: Array<Selected>;
     status: string;
     steps: Array<RepeatedStep>;
-    without_key?: number;
+    without_key: number;
 };
 export type Precondition = {
     type: "none";

@@ -182,14 +182,8 @@ pub(super) fn progress(ramp: &RampStatus) -> String {
         "ramp at {}%; failing: {} of {}, against {} of {}",
         ramp.percent, candidate.failing, candidate.attempted, current.failing, current.attempted
     );
-    for (name, counts) in [
-        ("succeeded", candidate.succeeded.zip(current.succeeded)),
-        ("unfinished", candidate.unfinished.zip(current.unfinished)),
-    ] {
-        if let Some((own, other)) = counts {
-            text += &format!("; {name}: {own}, against {other}");
-        }
-    }
+    text += &format!("; succeeded: {}, against {}", candidate.succeeded, current.succeeded);
+    text += &format!("; unfinished: {}, against {}", candidate.unfinished, current.unfinished);
     match (&ramp.held, ramp.next_at) {
         (Some(reason), _) => format!("{text}; waits, because {reason}"),
         (None, Some(at)) => format!("{text}; next stage: {}", ahead(at.0)),

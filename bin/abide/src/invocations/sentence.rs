@@ -55,7 +55,7 @@ pub(crate) fn sentence(chain: &Chain, now: Timestamp) -> String {
         ("cut", _) => text + ", which waits for further invocations.",
         // The message of a failure ends as its author wrote it.
         (_, Some(failure)) => format!("{text}. Last failure: {failure}"),
-        (_, None) if chain.complete == Some(false) => text + ". It awaits too many invocations to examine all of them.",
+        (_, None) if !chain.complete => text + ". It awaits too many invocations to examine all of them.",
         (_, None) => text + ".",
     }
 }
@@ -247,8 +247,11 @@ mod tests {
         for (index, link) in links.as_array_mut().unwrap().iter_mut().enumerate() {
             link["id"] = format!("inv_{index}").into();
             link["target"] = format!("Service{index}/run").into();
+            link["awakeables"] = json!([]);
+            link["actions"] = json!([]);
         }
-        let chain = serde_json::from_value(json!({"links": links, "end": end, "advice": advised})).unwrap();
+        let chain = json!({"links": links, "end": end, "complete": true, "advice": advised});
+        let chain = serde_json::from_value(chain).unwrap();
         let now = Timestamp::from_second(100).unwrap();
         expected.assert_eq(&format!("{}\n{}\n", sentence(&chain, now), advice(&chain).unwrap()));
     }

@@ -125,10 +125,11 @@ mod tests {
     fn wakes(waits: &str) -> bool {
         let link = |wait: &str| {
             let actions = Vec::from_iter(wait.ends_with('+').then_some("wake"));
-            json!({"id": "inv_1", "target": "A/b", "waits_for": wait.trim_end_matches('+'), "actions": actions})
+            let waits_for = wait.trim_end_matches('+');
+            json!({"id": "inv_1", "target": "A/b", "waits_for": waits_for, "awakeables": [], "actions": actions})
         };
         let links: Vec<Value> = waits.split(' ').map(link).collect();
-        is_next_to_wake(&serde_json::from_value(json!({"links": links, "end": "cause"})).unwrap())
+        is_next_to_wake(&serde_json::from_value(json!({"links": links, "end": "cause", "complete": true})).unwrap())
     }
 
     /// The days of the timers that are due after a second. Each wait is a day, and its age in milliseconds.

@@ -31,7 +31,7 @@ pub struct OverallFigures {
     pub to: Time,
     /// The length of each period: a minute for up to an hour, otherwise ten minutes.
     pub period_ms: u64,
-    /// False if a node has not answered or runs an older version, so that its part is missing.
+    /// False if a node has not answered, so that its part is missing.
     pub complete: bool,
     /// True if a grant covers only a scope or a handler. Its figures then come from its retained invocations, and lack
     /// attempts and bytes.
@@ -85,26 +85,19 @@ pub struct Counts {
     pub succeeded: u64,
     pub failed: u64,
     /// The invocations among `failed` that were cancelled or killed.
-    #[schema(value_type = u64, required = true)]
-    pub cancelled: Option<u64>,
+    pub cancelled: u64,
     pub failed_attempts: u64,
     /// Attempts that have reached the service. Each counts when it fails, suspends or completes.
-    #[schema(value_type = u64, required = true)]
-    pub attempts: Option<u64>,
+    pub attempts: u64,
     /// Those of them whose journal had more than the input.
-    #[schema(value_type = u64, required = true)]
-    pub replays: Option<u64>,
+    pub replays: u64,
     /// All bytes that they have sent to the service.
-    #[schema(value_type = u64, required = true)]
-    pub sent_bytes: Option<u64>,
+    pub sent_bytes: u64,
     /// The state among these bytes that was sent with the start of an attempt.
-    #[schema(value_type = u64, required = true)]
-    pub state_bytes: Option<u64>,
+    pub state_bytes: u64,
     /// The journals of the replays among these bytes.
-    #[schema(value_type = u64, required = true)]
-    pub replayed_bytes: Option<u64>,
-    #[schema(value_type = u64, required = true)]
-    pub largest_journal_bytes: Option<u64>,
+    pub replayed_bytes: u64,
+    pub largest_journal_bytes: u64,
     /// The median time from when an invocation was due until it completed, estimated from buckets.
     #[schema(required = true)]
     pub p50_ms: Option<f64>,

@@ -55,7 +55,6 @@ pub struct Incident {
     #[schema(inline, required = true)]
     pub action: Option<Action>,
     /// With the advice `move`, the id of the deployment that now gets the new invocations of the handler.
-    #[serde(default)]
     #[schema(required = true)]
     pub move_to: Option<String>,
 }
@@ -76,7 +75,7 @@ pub struct IncidentDeployment {
 
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Action {
-    /// `resume` or `repair`. Version 0.4.0 has `restart-as-new` in place of `repair`.
+    /// `resume` or `repair`.
     pub operation: String,
     /// `keep` or `latest`.
     pub deployment: String,

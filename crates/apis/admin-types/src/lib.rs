@@ -3,8 +3,8 @@
 //! Names and order of the fields are part of the interface, and their comments are the descriptions in the OpenAPI
 //! document.
 //!
-//! `abide` also talks to servers of other versions. A field that a released server lacks has a default, or is an
-//! `Option` that the schema requires. An enumeration is declared with `names!`, which accepts later variants.
+//! `abide` also talks to servers of the last release. A field that they lack has a default. An enumeration is declared
+//! with `names!`, which accepts later variants.
 
 #![allow(missing_docs, reason = "the comments are published as they are")]
 

@@ -25,25 +25,21 @@ pub struct Plan {
     /// The steps and calls that would run again.
     pub steps: Vec<RepeatedStep>,
     /// The finished steps and calls that a repair would keep.
-    #[serde(default)]
     pub kept: Vec<RepeatedStep>,
     /// Whether an object or a workflow would be restarted. Its state and promises stay as they are.
     pub keeps_state: bool,
     pub left_out: Vec<LeftOut>,
-    /// For a repair: one question for each shape of the trees that are left out. Absent before version 0.8.0.
+    /// For a repair: one question for each shape of the trees that are left out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub questions: Option<Vec<Question>>,
-    /// For a resume: the calls that it would let run, although their callers have stopped waiting. Absent before version
-    /// 0.8.0.
+    /// For a resume: the calls that it would let run, although their callers have stopped waiting.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub abandoned: Option<Vec<LeftOut>>,
     /// For a resume: how many matches were called by a handler that awaits or has awaited them.
-    #[serde(default)]
     pub awaited: u64,
     /// How many of the selected invocations a client has started without an idempotency key. It may have tried again.
-    #[serde(default)]
     pub without_key: u64,
     /// For a repair: when the next journal of these matches expires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -84,7 +80,6 @@ pub struct LeftOut {
     /// The facts in English, with the invocations in the tree to which they apply.
     pub message: String,
     /// The reasons that a person has to accept so that it is restarted. Empty if that is impossible.
-    #[serde(default)]
     pub accept: Vec<String>,
     /// For a repair: the shape of its tree, which names its question.
     #[serde(default, skip_serializing_if = "Option::is_none")]

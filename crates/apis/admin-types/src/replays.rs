@@ -20,8 +20,6 @@ pub struct ReplayResult {
     #[schema(inline)]
     pub verdict: VerdictName,
     /// Whether a completed invocation would now have another result. It is compatible nevertheless.
-    #[serde(default)]
-    #[schema(required = true)]
     pub other_result: bool,
     /// Whether the journal was not sent, because the handler does not replay. The check of a build also sets it if a
     /// difference can be due to a secret header that the build did not get. The verdict is then `unknown`.

@@ -51,12 +51,8 @@ pub struct RampStatus {
     pub candidate: RampTotals,
     pub current: RampTotals,
     /// The same for each handler that was called.
-    #[serde(default)]
-    #[schema(required = true)]
     pub handlers: Vec<RampHandler>,
     /// The invocations that must succeed at the candidate in each stage.
-    #[serde(default)]
-    #[schema(required = true)]
     pub min_invocations: u64,
     /// Why the ramp cannot advance.
     #[schema(required = true)]
@@ -77,21 +73,13 @@ pub struct RampTotals {
     pub attempted: u64,
     /// Those that failed at least once.
     pub failing: u64,
-    #[schema(value_type = u64, required = true)]
-    pub succeeded: Option<u64>,
+    pub succeeded: u64,
     /// Those that completed with an error of their handler.
-    #[serde(default)]
-    #[schema(required = true)]
     pub failed: u64,
     /// Those that were cancelled, killed or paused from outside, or that wait under a rule.
-    #[serde(default)]
-    #[schema(required = true)]
     pub interrupted: u64,
-    #[schema(value_type = u64, required = true)]
-    pub unfinished: Option<u64>,
+    pub unfinished: u64,
     /// The unfinished ones that take unusually long.
-    #[serde(default)]
-    #[schema(required = true)]
     pub overdue: u64,
 }
 

@@ -15,8 +15,7 @@ pub struct Chain {
     /// `cause`, `deadlock`, or `cut` if there are further links.
     pub end: String,
     /// False if it awaits more than 500 invocations, so that a deadlock can be among those that were not read.
-    #[schema(value_type = bool, required = true)]
-    pub complete: Option<bool>,
+    pub complete: bool,
     /// What to do with the last link.
     #[schema(inline, required = true)]
     pub advice: Option<Advice>,
@@ -99,12 +98,9 @@ pub struct Link {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub latest_deployment: Option<String>,
     /// The ids of the awakeables for which it is known to wait.
-    #[serde(default)]
-    #[schema(required = true)]
     pub awakeables: Vec<String>,
     /// The actions that its state allows.
-    #[serde(default)]
-    #[schema(inline, required = true)]
+    #[schema(inline)]
     pub actions: Vec<Action>,
     /// The invocation in which it continues after its restarts.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -8,8 +8,7 @@
 //! A subscription that takes a group over stores the offsets of that group instead of the ends. The former consumer
 //! has read nothing of the other partitions, so they are also read from their beginning.
 //!
-//! The offsets have their own key, because earlier versions drop unknown fields of the schema. The
-//! key outlives the subscription, because a new one with the same id continues it.
+//! The offsets have their own key. It outlives the subscription, because a new one with the same id continues it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -172,7 +171,7 @@ impl StartOffsets {
             }
         }
         if started.count() > 0 {
-            // For nodes of earlier versions and for Kafka's tools. This version does not need it.
+            // Only for Kafka's tools, which show the lag of a group from its committed offsets.
             consumer.commit(&started, CommitMode::Async)?;
         }
         Ok(first)

@@ -31,9 +31,7 @@ use super::{deployment_batches, deployment_removal};
 use crate::authorize::Readable;
 use crate::context::Context;
 use crate::error::AdminError;
-use crate::openapi::responses::{
-    BadRequest, Conflict, InvalidJson, MethodNotAllowed, NotFound, NotImplemented, ServerError,
-};
+use crate::openapi::responses::{BadRequest, Conflict, InvalidJson, MethodNotAllowed, NotFound, ServerError};
 use crate::permission::{Policy, Subject};
 use crate::request::{Json, Warnings};
 
@@ -238,7 +236,7 @@ impl<'de> Deserialize<'de> for Headers {
             body = RegisterDeploymentResponse,
             headers(("location" = String, description = "Path of the resource, relative to the API.")),
         ),
-        BadRequest, Conflict, InvalidJson, NotImplemented, ServerError,
+        BadRequest, Conflict, InvalidJson, ServerError,
     ),
 )]
 async fn register(
@@ -532,7 +530,7 @@ struct UpdateBody {
     request_body = UpdateBody,
     responses(
         (status = 200, description = "The updated deployment.", body = DetailedDeploymentResponse),
-        BadRequest, NotFound, Conflict, InvalidJson, NotImplemented, ServerError,
+        BadRequest, NotFound, Conflict, InvalidJson, ServerError,
     ),
 )]
 async fn update(

@@ -29,7 +29,7 @@ use utoipa::OpenApi;
 use super::table::RouteTable;
 use crate::context::Context;
 use crate::error::AdminError;
-use crate::openapi::responses::{BadRequest, InvalidJson, ServerError};
+use crate::openapi::responses::{BadRequest, InvalidJson, NotImplemented, ServerError};
 use crate::permission::{Policy, Subject};
 use crate::request::Json;
 
@@ -56,7 +56,10 @@ pub(crate) fn is_import(request: &Parts) -> bool {
 #[utoipa::path(
     post, path = "/api/v1/imports", operation_id = "import", tag = "invocation",
     request_body = ImportRequest,
-    responses((status = 200, description = "All are stored.", body = ImportResponse), BadRequest, InvalidJson, ServerError),
+    responses(
+        (status = 200, description = "All are stored.", body = ImportResponse),
+        BadRequest, InvalidJson, NotImplemented, ServerError,
+    ),
 )]
 async fn import(
     State(context): State<Arc<Context>>,

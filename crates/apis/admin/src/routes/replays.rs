@@ -37,7 +37,7 @@ use super::tree_results::may_change;
 use crate::authorize::grant_to_change;
 use crate::context::{Context, REPLAYS_MAX};
 use crate::error::{AdminError, ReleaseError};
-use crate::openapi::responses::{BadRequest, Conflict, Gone, InvalidJson, NotFound, NotImplemented, ServerError};
+use crate::openapi::responses::{BadRequest, Conflict, Gone, InvalidJson, NotFound, ServerError};
 use crate::permission::{Policy, Subject};
 use crate::request::{Json, Warnings};
 
@@ -116,7 +116,7 @@ async fn replay(
     request_body = MoveBody,
     responses(
         (status = 200, description = "What has moved, and why the others have not.", body = ReplayResults),
-        BadRequest, NotFound, Conflict, InvalidJson, NotImplemented, ServerError,
+        BadRequest, NotFound, Conflict, InvalidJson, ServerError,
     ),
 )]
 async fn move_to(

@@ -27,7 +27,7 @@ use super::table::RouteTable;
 use crate::authorize::Readable;
 use crate::context::Context;
 use crate::error::{AdminError, ScheduleError};
-use crate::openapi::responses::{BadRequest, Conflict, InvalidJson, NotFound, NotImplemented, ServerError};
+use crate::openapi::responses::{BadRequest, Conflict, InvalidJson, NotFound, ServerError};
 use crate::permission::{Policy, Subject};
 use crate::request::{Json, Query, Warnings};
 
@@ -171,7 +171,7 @@ async fn show(
     request_body = DefinitionBody,
     responses(
         (status = 200, description = "The schedule.", body = ScheduleBody),
-        BadRequest, NotFound, Conflict, InvalidJson, ServerError, NotImplemented,
+        BadRequest, NotFound, Conflict, InvalidJson, ServerError,
     ),
 )]
 async fn write(
@@ -282,7 +282,7 @@ struct DeleteQuery {
     params(("name" = String, Path, description = "Name of the schedule."), DeleteQuery),
     responses(
         (status = 204, description = "Deleted. Its invocations continue."),
-        BadRequest, NotFound, Conflict, ServerError, NotImplemented,
+        BadRequest, NotFound, Conflict, ServerError,
     ),
 )]
 async fn delete(
@@ -311,7 +311,7 @@ struct PauseBody {
     request_body = Option<PauseBody>,
     responses(
         (status = 200, description = "The schedule.", body = ScheduleBody),
-        BadRequest, NotFound, InvalidJson, ServerError, NotImplemented,
+        BadRequest, NotFound, InvalidJson, ServerError,
     ),
 )]
 async fn pause(
@@ -333,7 +333,7 @@ async fn pause(
     params(("name" = String, Path, description = "Name of the schedule.")),
     responses(
         (status = 200, description = "The schedule.", body = ScheduleBody),
-        NotFound, ServerError, NotImplemented,
+        NotFound, ServerError,
     ),
 )]
 async fn resume(
@@ -393,7 +393,7 @@ async fn trigger(State(context): State<Arc<Context>>, Path(name): Path<String>) 
     request_body = BackfillRequest,
     responses(
         (status = 200, description = "The schedule.", body = ScheduleBody),
-        BadRequest, NotFound, Conflict, InvalidJson, ServerError, NotImplemented,
+        BadRequest, NotFound, Conflict, InvalidJson, ServerError,
     ),
 )]
 async fn backfill(

@@ -24,7 +24,7 @@ use crate::authorize::Readable;
 use crate::context::Context;
 use crate::error::AdminError;
 use crate::openapi::parameters::SerdesDirection;
-use crate::openapi::responses::{BadRequest, InternalServerError, InvalidJson, NotFound, NotImplemented, ServerError};
+use crate::openapi::responses::{BadRequest, InternalServerError, InvalidJson, NotFound, ServerError};
 use crate::openapi::service::service_document;
 use crate::permission::{Policy, Subject};
 use crate::request::Json;
@@ -281,7 +281,7 @@ impl From<UpdateBody> for ServiceChanges {
     request_body = UpdateBody,
     responses(
         (status = 200, description = "The changed service.", body = ServiceMetadata),
-        BadRequest, NotFound, InvalidJson, ServerError, NotImplemented,
+        BadRequest, NotFound, InvalidJson, ServerError,
     ),
 )]
 async fn update(

@@ -29,7 +29,7 @@ use super::values::Span;
 use crate::authorize::Readable;
 use crate::context::Context;
 use crate::error::{AdminError, ReleaseError};
-use crate::openapi::responses::{BadRequest, Conflict, InvalidJson, NotFound, NotImplemented, ServerError};
+use crate::openapi::responses::{BadRequest, Conflict, InvalidJson, NotFound, ServerError};
 use crate::permission::{Policy, Subject};
 use crate::request::{Json, Warnings};
 
@@ -129,7 +129,7 @@ impl TryFrom<ChangeBody> for Change {
     request_body = ChangeBody,
     responses(
         (status = 200, description = "The new traffic of the deployment.", body = DeploymentTraffic),
-        BadRequest, NotFound, Conflict, InvalidJson, NotImplemented, ServerError,
+        BadRequest, NotFound, Conflict, InvalidJson, ServerError,
     ),
 )]
 async fn change(
@@ -281,10 +281,10 @@ fn totals(counts: RampCounts) -> RampTotals {
     RampTotals {
         attempted: counts.attempted,
         failing: counts.failing,
-        succeeded: Some(counts.succeeded),
+        succeeded: counts.succeeded,
         failed: counts.failed,
         interrupted: counts.interrupted.saturating_add(counts.held),
-        unfinished: Some(counts.unfinished),
+        unfinished: counts.unfinished,
         overdue: counts.hanging,
     }
 }

@@ -91,7 +91,7 @@ async fn why(
         let service = &last.stored.info.target.service;
         link.can_roll_back = deployment.map(|deployment| can_roll_back(&schema, deployment, service));
     }
-    Ok(Json(Chain { links, end: end.to_owned(), complete: Some(chain.is_complete), advice }))
+    Ok(Json(Chain { links, end: end.to_owned(), complete: chain.is_complete, advice }))
 }
 
 /// The name of the runners for which an invocation waits.
