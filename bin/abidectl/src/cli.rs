@@ -96,11 +96,6 @@ impl Target {
         }
     }
 
-    /// Another node, with the same timeouts.
-    pub(crate) fn at(&self, address: &str) -> Self {
-        Self { address: vec![address.to_owned()], ..self.clone() }
-    }
-
     /// The same nodes, for requests that can take `min`.
     pub(crate) fn with_request_timeout_min(&self, min: Duration) -> Self {
         Self { request_timeout: self.request_timeout.max(min), ..self.clone() }

@@ -13,7 +13,6 @@ use abide_rpc::proto::metadata::metadata_client::MetadataClient;
 use abide_rpc::proto::metadata::{ProvisionRequest, ProvisionSpec, provision_reply};
 use abide_rpc::proto::operations::operations_client::OperationsClient;
 use abide_rpc::proto::recovery::recovery_client::RecoveryClient;
-use abide_rpc::proto::recovery::{LogSurvey, MetadataSurvey, RecoverLog, RecoverMetadata, SurveyLogs, SurveyMetadata};
 use abide_rpc::proto::snapshots::snapshots_client::SnapshotsClient;
 use abide_tls::{CertificateFiles, Certificates, connect_channel_as_client};
 use abide_types::root_cause;
@@ -68,39 +67,9 @@ impl Node {
         Err(Failure::Unreachable { tried })
     }
 
-    /// Connects to another node with the same timeouts.
-    pub(crate) async fn connect_to(address: &str, target: &Target) -> Result<Self, Failure> {
-        Self::connect(&target.at(address)).await
-    }
-
     /// The options of this connection.
     pub(crate) fn target(&self) -> &Target {
         &self.target
-    }
-
-    /// The data of each metadata server.
-    pub(crate) async fn survey_metadata(&self) -> Result<MetadataSurvey, Failure> {
-        let answer = self.recovery().metadata(SurveyMetadata { local: false }).await;
-        self.reply(answer)
-    }
-
-    /// Recovers the cluster from the metadata of one server. Returns the new fingerprint.
-    pub(crate) async fn recover_metadata(&self, order: RecoverMetadata) -> Result<u64, Failure> {
-        let answer = self.recovery().go_on_with_metadata(order).await;
-        Ok(self.reply(answer)?.fingerprint)
-    }
-
-    /// The remaining replicas of logs. An empty list stands for all logs.
-    pub(crate) async fn survey_logs(&self, partitions: &[u32]) -> Result<Vec<LogSurvey>, Failure> {
-        let partitions = partitions.to_vec();
-        let answer = self.recovery().logs(SurveyLogs { partitions }).await;
-        Ok(self.reply(answer)?.logs)
-    }
-
-    /// Recovers a log from its remaining replicas. Returns the new epoch.
-    pub(crate) async fn recover_log(&self, order: RecoverLog) -> Result<u64, Failure> {
-        let answer = self.recovery().go_on_with_log(order).await;
-        Ok(self.reply(answer)?.epoch)
     }
 
     pub(crate) fn recovery(&self) -> RecoveryClient<Channel> {

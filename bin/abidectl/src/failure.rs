@@ -57,8 +57,6 @@ pub(crate) enum Failure {
     TimedOut { seconds: u64, left: String },
     #[error("aborted: the confirmation did not match")]
     ConfirmationMismatch,
-    #[error("nothing to recover: {what}")]
-    NothingToRecover { what: String },
     #[error("cannot recover: no available metadata server has data of a cluster")]
     NoMetadata,
     #[error("the recovery is not complete: {what}")]
@@ -133,7 +131,6 @@ impl Failure {
                 "start a metadata server that still has its disk. If none is left, restore a backup to empty nodes, \
                  as docs/operate/backup.md describes"
             }
-            Self::NothingToRecover { .. } => "`abidectl recover --dry-run` examines the whole cluster",
             Self::NotConfirmed => "use `--yes` to skip the confirmation",
             Self::ConfirmationMismatch
             | Self::Refused { .. }
@@ -174,7 +171,6 @@ impl Failure {
             | Self::Certificates(_)
             | Self::TimedOut { .. }
             | Self::ConfirmationMismatch
-            | Self::NothingToRecover { .. }
             | Self::NoMetadata
             | Self::RecoveryPending { .. }
             | Self::RecoverySkipped { .. }

@@ -8,6 +8,9 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use crate::cluster::Cluster;
 use crate::tool::{CommandLine, ToolOutput};
 
+/// What `abidectl` prints before it reads a word.
+const QUESTION_END: &str = " to confirm: ";
+
 impl Cluster {
     /// Runs `abidectl` against a node and types a line.
     pub async fn operator_types(&self, node: usize, arguments: impl CommandLine, line: &str) -> ToolOutput {
@@ -41,6 +44,26 @@ impl Cluster {
         options: &[&str],
         meanwhile: impl AsyncFnOnce(&mut Self),
     ) -> ToolOutput {
+        self.recover_with_cue(node, options, QUESTION_END, meanwhile).await
+    }
+
+    /// Like [`Cluster::recover`], but `meanwhile` runs when the command waits for more nodes, as in a second terminal.
+    pub async fn recover_with_too_few_nodes(
+        &mut self,
+        node: usize,
+        meanwhile: impl AsyncFnOnce(&mut Self),
+    ) -> ToolOutput {
+        self.recover_with_cue(node, &[], "waiting for nodes", meanwhile).await
+    }
+
+    /// `meanwhile` runs as soon as the command has printed `cue`.
+    async fn recover_with_cue(
+        &mut self,
+        node: usize,
+        options: &[&str],
+        cue: &str,
+        meanwhile: impl AsyncFnOnce(&mut Self),
+    ) -> ToolOutput {
         let mut command = self.abidectl(node);
         command.arg("recover").args(options);
         let mut child = spawn(command);
@@ -58,10 +81,10 @@ impl Cluster {
                 break;
             }
             let text = String::from_utf8_lossy(&shown);
-            if let Some((_, word)) = text.strip_suffix(" to confirm: ").and_then(|text| text.rsplit_once("Type ")) {
-                if let Some(meanwhile) = meanwhile.take() {
-                    meanwhile(self).await;
-                }
+            if let Some(meanwhile) = meanwhile.take_if(|_| text.contains(cue)) {
+                meanwhile(self).await;
+            }
+            if let Some((_, word)) = text.strip_suffix(QUESTION_END).and_then(|text| text.rsplit_once("Type ")) {
                 stdin.write_all(format!("{word}\n").as_bytes()).await.expect("abidectl waits for the word");
             }
         }

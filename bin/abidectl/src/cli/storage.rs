@@ -2,8 +2,7 @@
 
 use clap::{Args, Subcommand, ValueEnum};
 
-use super::arguments::{AnyPartitions, node_id};
-use super::examples;
+use super::arguments::node_id;
 
 #[derive(Debug, Args)]
 pub(crate) struct Recover {
@@ -25,15 +24,6 @@ pub(crate) struct Recover {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum RecoverStep {
-    /// Recover the metadata from one server after most metadata servers were lost
-    #[command(after_help = examples::RECOVER_NOTE)]
-    Metadata,
-    /// Recover partition logs from the remaining replicas
-    #[command(after_help = examples::RECOVER_NOTE)]
-    Logs {
-        #[command(flatten)]
-        which: AnyPartitions,
-    },
     /// Delete the stores and snapshots that were set aside
     Purge,
 }

@@ -227,8 +227,6 @@ async fn recover(node: &Node, command: &cli::Recover, cli: &Cli) -> Result<Strin
             hint: "leave out the subcommand".to_owned(),
             misused: true,
         }),
-        Some(R::Metadata) => recover::metadata::run(node, cli.json).await,
-        Some(R::Logs { which }) => recover::logs::run(node, &which.numbers(), cli.json).await,
         Some(R::Purge) => recover::purge::run(node, cli).await,
     }
 }

@@ -11,6 +11,6 @@ mod procedure;
 
 pub use advice::{Advice, Comparison};
 pub use confirmation::{changes, is_covered, moved_nodes};
-pub use metadata::{MetadataOutcome, best_server, is_abandoned, metadata_outcome};
+pub use metadata::{best_server, is_abandoned};
 pub use operator::{Operator, Progress, Recovered, Stop};
-pub use procedure::{check, find_backups, find_lost_calls, recover};
+pub use procedure::{check, find_backups, recover};

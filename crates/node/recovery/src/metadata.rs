@@ -4,7 +4,7 @@ use abide_rpc::proto::recovery::{MetadataHolding, MetadataSurvey};
 
 /// The state of a recovery of the metadata that was ordered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum MetadataOutcome {
+pub(crate) enum MetadataOutcome {
     /// The server has not restarted yet.
     Pending,
     /// The server is the only voter.
@@ -25,7 +25,11 @@ pub fn is_abandoned(server: &MetadataHolding, servers: &[MetadataHolding]) -> bo
 }
 
 /// What has become of the order to recover the cluster from `confirmed`, under the new `fingerprint`.
-pub fn metadata_outcome(survey: &MetadataSurvey, confirmed: &MetadataHolding, fingerprint: u64) -> MetadataOutcome {
+pub(crate) fn metadata_outcome(
+    survey: &MetadataSurvey,
+    confirmed: &MetadataHolding,
+    fingerprint: u64,
+) -> MetadataOutcome {
     let Some(server) =
         survey.servers.iter().find(|server| server.node == confirmed.node && server.name == confirmed.name)
     else {

@@ -67,10 +67,7 @@ pub async fn find_backups<O: Operator>(operator: &O, urls: Vec<String>) -> Backu
 }
 
 /// Lists the calls whose results can never arrive, and the invocations without a deployment. All partitions must serve.
-///
-/// # Errors
-/// A request has failed.
-pub async fn find_lost_calls<O: Operator>(operator: &mut O, partitions: u32) -> Result<LostCalls, O::Error> {
+async fn find_lost_calls<O: Operator>(operator: &mut O, partitions: u32) -> Result<LostCalls, O::Error> {
     let mut all = LostCalls::default();
     let mut report_at = now() + SEARCH_REPORT_INTERVAL;
     for partition in 0..partitions {

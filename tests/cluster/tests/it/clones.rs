@@ -40,10 +40,10 @@ async fn refuses(cluster: &Cluster, node: usize, command: &str, text: &str) {
 async fn recover_alone(clone: &mut Cluster) {
     clone.start_node(0);
     refuses(clone, 0, "status", "last ran at").await;
-    let recovered = clone.operator_types_under_supervision(0, "recover metadata", "node1").await;
-    assert!(recovered.is_success(), "{recovered:?}");
-    observe::succeeds(clone, 0, "config set --replication 1 --yes").await;
-    let recovered = clone.recover(0, &[], async |_| {}).await;
+    let accept_one_copy = async |clone: &mut Cluster| {
+        observe::succeeds(clone, 0, "config set --replication 1 --yes").await;
+    };
+    let recovered = clone.recover_with_too_few_nodes(0, accept_one_copy).await;
     assert!(recovered.is_success(), "{recovered:?}");
 }
 

@@ -92,9 +92,11 @@ async fn snapshots_continue_after_a_recovery_of_the_metadata() {
     for node in [0, 1] {
         cluster.kill(node);
         fs::remove_dir_all(cluster.data(node).join("metadata")).unwrap();
+        cluster.start_node(node);
+        observe::listening(&cluster.node_address(node)).await;
     }
     eventually("the recovery", async || {
-        let recovered = cluster.operator_types_under_supervision(2, "recover metadata", "node3").await;
+        let recovered = cluster.operator_types_under_supervision(2, "recover", "node3").await;
         require(recovered.is_success(), recovered)
     })
     .await;

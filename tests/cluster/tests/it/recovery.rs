@@ -58,28 +58,28 @@ async fn metadata_is_recovered_from_the_only_remaining_server() {
     count(&cluster, 0, 5, 1..=5).await;
     let before = cluster.operator("nodes list").await;
 
-    let refused = cluster.operator_types(SURVIVOR, "recover metadata", "node3").await;
-    assert!(!refused.is_success());
-    assert!(refused.stderr.contains("a majority of the metadata servers is available"), "{refused:?}");
+    let needless = cluster.operator_types(SURVIVOR, "recover", "node3").await;
+    assert!(needless.stdout.starts_with("Nothing to recover"), "{needless:?}");
 
     for node in [0, 1] {
         cluster.kill(node);
         fs::remove_dir_all(cluster.data(node).join("metadata")).unwrap();
         cluster.start_node(node);
+        observe::listening(&cluster.node_address(node)).await;
     }
     // The nodes keep running without a quorum, but cannot recover by themselves.
-    let shown = cluster.operator_types(SURVIVOR, "recover metadata --json", "yes").await;
+    let shown = cluster.operator_types(SURVIVOR, "recover --json", "yes").await;
     assert!(!shown.is_success());
     assert!(shown.stderr.contains("the confirmation did not match"), "{shown:?}");
-    let survivor = shown.json().into_iter().find(|server| server["name"] == "node3").unwrap();
+    let survivor = shown.json()[0]["metadata"].take();
+    assert_eq!(survivor["name"], "node3");
     assert!(survivor["last"].as_u64().unwrap() >= survivor["committed"].as_u64().unwrap());
     assert!(survivor["documents"]["partition-table"].as_u64().unwrap() > 0);
 
     // A node without metadata finds the survivor through the configured addresses.
-    observe::listening(&cluster.node_address(0)).await;
-    let recovered = cluster.operator_types_under_supervision(0, "recover metadata", "node3").await;
+    let recovered = cluster.operator_types_under_supervision(0, "recover", "node3").await;
     assert!(recovered.is_success(), "{recovered:?}");
-    assert!(recovered.stdout.contains("node3 is the only voter"), "{recovered:?}");
+    assert!(recovered.stdout.contains("Recovered the metadata from node3."), "{recovered:?}");
     eventually("the nodes rejoin", async || {
         cluster.restart_exited_nodes();
         let rows = cluster.try_operator("nodes list").await?;
@@ -115,20 +115,18 @@ async fn after_the_loss_of_two_disks_the_data_of_the_third_is_recovered() {
         cluster.kill(node);
         fs::remove_dir_all(cluster.data(node)).unwrap();
     }
-    let recovered = cluster.operator_types_under_supervision(SURVIVOR, "recover metadata", "node3").await;
+    let start_empty_nodes = async |cluster: &mut Cluster| {
+        cluster.start_node(0);
+        cluster.start_node(1);
+    };
+    let recovered = cluster.recover_with_too_few_nodes(SURVIVOR, start_empty_nodes).await;
     assert!(recovered.is_success(), "{recovered:?}");
-    cluster.start_node(0);
-    cluster.start_node(1);
+    assert!(recovered.stderr.contains("Later records of partitions 0"), "{recovered:?}");
+    assert!(
+        recovered.stdout.starts_with("Recovered the metadata from node3.\nRecovered 2 partitions."),
+        "{recovered:?}"
+    );
     wait_for_voters(&cluster, 3).await;
-
-    // No partition can have a leader, because too few replicas of each log respond.
-    let ran = eventually("the logs are recovered", async || {
-        let ran = cluster.operator_types(SURVIVOR, "recover logs", "lose 0 1").await;
-        require(ran.is_success(), &ran).map(|()| ran)
-    })
-    .await;
-    assert!(ran.stderr.contains("1 of 3 replicas are available, 2 are required"), "{ran:?}");
-    assert!(ran.stdout.contains("other-disk"), "{ran:?}");
     cluster.wait_until_serving().await;
     // The survivor may have been slightly behind, so a counter may have lost its last increments but none before them.
     for counter in 0..5 {
@@ -142,7 +140,7 @@ async fn after_the_loss_of_two_disks_the_data_of_the_third_is_recovered() {
             assert_eq!(add(&cluster, node, &name, 100).await, kept + 1);
         }
     }
-    let refused = cluster.operator_types(SURVIVOR, "recover logs", "lose 0 1").await;
-    assert!(refused.stderr.contains("all logs have enough available replicas"), "{refused:?}");
+    let needless = cluster.operator_types(SURVIVOR, "recover", "lose 0 1").await;
+    assert!(needless.stdout.starts_with("Nothing to recover"), "{needless:?}");
     cluster.assert_running();
 }

@@ -450,7 +450,7 @@ impl ControlPlane {
         self.finish(self.begin(task))
     }
 
-    /// Runs `abidectl recover metadata` through the only node that has metadata, and waits for its restart.
+    /// Recovers the metadata through the only node that has metadata, and waits for its restart.
     ///
     /// # Errors
     /// The node keeps refusing, or a rule did not hold.

@@ -71,7 +71,7 @@ impl Ctl {
         self.call(move |channel| async move { RecoveryClient::new(channel).plan_recovery(options).await })
     }
 
-    /// The first request of `abidectl recover metadata`, which shows what the metadata servers store.
+    /// Asks what the metadata servers store.
     pub fn survey_metadata(&self) -> Call<MetadataSurvey> {
         self.call(|channel| async move {
             let request = SurveyMetadata::default();
@@ -79,7 +79,7 @@ impl Ctl {
         })
     }
 
-    /// `abidectl recover metadata`. Returns the new fingerprint, which the cluster gets when the chosen node restarts.
+    /// The first step of `abidectl recover`. Returns the new fingerprint, which the cluster gets when the chosen node restarts.
     pub fn recover_metadata(&self) -> Call<u64> {
         let ctl = self.clone();
         async move {

@@ -2,17 +2,15 @@
 
 use std::time::{Duration, Instant};
 
-use abide_recovery::{
-    Advice, Operator, Progress, Stop, changes, check, find_backups, find_lost_calls, moved_nodes, recover,
-};
+use abide_recovery::{Operator, Progress, Stop, changes, check, find_backups, moved_nodes, recover};
 use abide_rpc::proto::recovery::{
     BackupsSurvey, CarriedOut, CarryOutPlan, FindBackups, FindLostCalls, LostCalls, MetadataRecovered,
     MoveConfirmation, MoveConfirmed, PlanOptions, RecoverMetadata, RecoveryPlan,
 };
 use abide_terminal::note;
 
-use super::confirmation::{confirm_loss, word};
-use super::{objects, plan, sentences, verdict};
+use super::confirmation::{is_typed, word};
+use super::{objects, plan, sentences};
 use crate::cli::{self, Target};
 use crate::client::Node;
 use crate::failure::Failure;
@@ -26,7 +24,12 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Shows the plan, and carries it out after a confirmation.
 pub(crate) async fn run(asked: &Node, wanted: &cli::Recover, json: bool) -> Result<String, Failure> {
-    let mut terminal = Terminal { backup_url: wanted.backups.clone(), ..Terminal::new(asked, json) };
+    let mut terminal = Terminal {
+        target: asked.target().with_request_timeout_min(REQUEST_TIMEOUT_MIN),
+        json,
+        backup_url: wanted.backups.clone(),
+        shown_at: None,
+    };
     let options = PlanOptions { without_snapshots: wanted.without_snapshots, accepts_unproven: wanted.accept_unproven };
     if wanted.dry_run {
         let plan = terminal.plan(options).await?;
@@ -40,39 +43,6 @@ pub(crate) async fn run(asked: &Node, wanted: &cli::Recover, json: bool) -> Resu
     }
     let recovered = recover(&mut terminal, options).await.map_err(failure)?;
     Ok(if json { json_lines([objects::result(&recovered)]) } else { text(&sentences::result(&recovered)) })
-}
-
-/// The lines that recommend a restore, if the latest backup has records that a recovery would lose.
-pub(super) async fn advice_to_restore(asked: &Node) -> Vec<String> {
-    let terminal = Terminal::new(asked, false);
-    // Nodes of earlier versions cannot plan.
-    let Ok(plan) = terminal.plan(PlanOptions::default()).await else {
-        return Vec::new();
-    };
-    let backups = find_backups(&terminal, Vec::new()).await;
-    match Advice::of(&plan, &backups) {
-        Advice::Restore(backup) | Advice::AcceptUnproven { otherwise: Some(backup) } => {
-            verdict::restore(&plan, backup, verdict::RESTORE)
-        }
-        Advice::AcceptUnproven { otherwise: None } | Advice::Confirm => {
-            backups.problems.iter().map(|problem| format!("Warning: {problem}")).collect()
-        }
-    }
-}
-
-/// Names the invocations that wait in vain, or says how to find them later.
-pub(super) async fn note_lost_calls(asked: &Node) {
-    let search = async {
-        let partitions = asked.describe().await?.partitions_count;
-        find_lost_calls(&mut Terminal::new(asked, false), partitions).await
-    };
-    match tokio::time::timeout(asked.target().request_timeout(), search).await {
-        Ok(Ok(found)) => {
-            let lines = [sentences::lost_calls(&found.calls), sentences::stranded(&found.stranded)].concat();
-            lines.iter().for_each(|line| note!("{line}"));
-        }
-        _ => note!("when all partitions serve, `abidectl recover` lists the invocations that wait for lost results"),
-    }
 }
 
 fn text(lines: &[String]) -> String {
@@ -108,43 +78,18 @@ struct Terminal {
     shown_at: Option<Instant>,
 }
 
-impl Terminal {
-    fn new(asked: &Node, json: bool) -> Self {
-        Self {
-            target: asked.target().with_request_timeout_min(REQUEST_TIMEOUT_MIN),
-            json,
-            backup_url: None,
-            shown_at: None,
-        }
-    }
-}
-
 impl Operator for Terminal {
     type Error = Failure;
 
     async fn plan(&self, options: PlanOptions) -> Result<RecoveryPlan, Failure> {
         let node = Node::connect(&self.target).await?;
-        match node.recovery().plan_recovery(options).await {
-            Err(status) if status.code() == tonic::Code::Unimplemented => Err(Failure::Operation {
-                detail: format!("cannot plan a recovery: the node at {} has an earlier version", node.address()),
-                hint: "restart the remaining nodes with this version, which needs no finalization".to_owned(),
-                misused: false,
-            }),
-            answer => node.reply(answer),
-        }
+        node.reply(node.recovery().plan_recovery(options).await)
     }
 
     async fn backups(&self, mut request: FindBackups) -> Result<BackupsSurvey, Failure> {
         request.urls.extend(self.backup_url.clone());
         let node = Node::connect(&self.target).await?;
-        match node.recovery().survey_backups(request).await {
-            Err(status) if status.code() == tonic::Code::Unimplemented => {
-                let problem =
-                    "the nodes have an earlier version, which cannot list backups. Restart them with this one";
-                Ok(BackupsSurvey { problems: vec![problem.to_owned()], ..BackupsSurvey::default() })
-            }
-            answer => node.reply(answer),
-        }
+        node.reply(node.recovery().survey_backups(request).await)
     }
 
     async fn recover_metadata(&self, order: RecoverMetadata) -> Result<MetadataRecovered, Failure> {
@@ -176,7 +121,7 @@ impl Operator for Terminal {
             None if moved_nodes(plan).next().is_some() => "moved".to_owned(),
             None => word(changes(plan).map(|partition| partition.partition)),
         };
-        confirm_loss(&plan::plan(plan, backups), word).is_ok()
+        is_typed(&plan::plan(plan, backups), word)
     }
 
     fn report(&mut self, progress: &Progress) {

@@ -1,14 +1,13 @@
 //! The words that confirm a recovery.
 
 use crate::confirm::{Answer, confirm};
-use crate::failure::Failure;
 
 /// With more partitions, the user types their number instead of their ids.
 const MAX_NAMED: usize = 4;
 
-/// Requires the user to type a word, even with `--yes`.
-pub(super) fn confirm_loss(plan: &[String], word: String) -> Result<(), Failure> {
-    confirm(plan, &Answer::Word(word), false).map_err(|_| Failure::ConfirmationMismatch)
+/// Shows `plan`, and returns whether the user types `word`. `--yes` does not replace that.
+pub(super) fn is_typed(plan: &[String], word: String) -> bool {
+    confirm(plan, &Answer::Word(word), false).is_ok()
 }
 
 /// What the user types to recover these partitions.

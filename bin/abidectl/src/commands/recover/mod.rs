@@ -1,12 +1,11 @@
 //! `abidectl recover`: recovers a cluster after the loss of more disks than its replication covers.
 //!
-//! [`cluster`] does all that is needed. [`metadata`] and [`logs`] are its two steps as separate commands. `--yes` has no
-//! effect on these three: the user must type what to give up. [`purge`] deletes what a recovery has set aside.
+//! [`cluster`] does all that is needed. `--yes` has no effect on it: the user must type what to give up. [`purge`]
+//! deletes what a recovery has set aside.
 
 pub(super) mod cluster;
 mod confirmation;
-pub(super) mod logs;
-pub(super) mod metadata;
+mod metadata;
 mod objects;
 mod partitions;
 mod plan;

@@ -60,7 +60,7 @@ pub(super) fn numbers(partitions: impl IntoIterator<Item = u32>) -> String {
 }
 
 /// From which copy partitions with the same fate continue, after the subject of the sentence.
-pub(super) fn source(group: &[&PartitionPlan]) -> String {
+fn source(group: &[&PartitionPlan]) -> String {
     let is_one = group.len() == 1;
     let ending = if is_one { "s" } else { "" };
     match &group[0].best {

@@ -43,10 +43,7 @@ pub(super) fn plan(plan: &RecoveryPlan, backups: &BackupsSurvey) -> Vec<String> 
                 at => format!(", which last served at {}", time(at)),
             };
             lines.push("No disk can be examined before that.".to_owned());
-            // Older versions do not tell.
-            if !plan.expected.is_empty() {
-                lines.push(format!("According to {}{since}:", best.name));
-            }
+            lines.push(format!("According to {}{since}:", best.name));
             lines.extend(partitions::describe_expected(&plan.expected).iter().map(|line| format!("  {line}")));
         }
     }

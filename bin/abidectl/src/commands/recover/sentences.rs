@@ -91,7 +91,7 @@ fn before_return(plan: &RecoveryPlan) -> String {
     let name = server.map_or("that server", |server| &server.name);
     format!(
         "A node that returns with its disk can form a second cluster. To prevent that, list {address} in its \
-         `metadata-client.addresses`, upgrade it if it has 0.6.0 or earlier, and start it while {name} runs."
+         `metadata-client.addresses`, and start it while {name} runs."
     )
 }
 
@@ -110,7 +110,7 @@ pub(super) fn replacements(plan: &RecoveryPlan) -> Vec<String> {
     advice.collect()
 }
 
-pub(super) fn lost_calls(calls: &[LostCall]) -> Vec<String> {
+fn lost_calls(calls: &[LostCall]) -> Vec<String> {
     if calls.is_empty() {
         return Vec::new();
     }
@@ -125,7 +125,7 @@ pub(super) fn lost_calls(calls: &[LostCall]) -> Vec<String> {
     lines
 }
 
-pub(super) fn stranded(invocations: &[StrandedInvocation]) -> Vec<String> {
+fn stranded(invocations: &[StrandedInvocation]) -> Vec<String> {
     let mut by_deployment: BTreeMap<&str, Vec<&StrandedInvocation>> = BTreeMap::new();
     for invocation in invocations {
         by_deployment.entry(&invocation.deployment).or_default().push(invocation);

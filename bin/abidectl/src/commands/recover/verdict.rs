@@ -10,7 +10,7 @@ use super::partitions::{begins_empty, numbers};
 use super::sentences::metadata_source;
 use crate::output::{count, time};
 
-pub(super) const RESTORE: &str = "Recommended: restore the backup instead of confirming.";
+const RESTORE: &str = "Recommended: restore the backup instead of confirming.";
 
 pub(super) fn verdict(plan: &RecoveryPlan, backups: &BackupsSurvey) -> Vec<String> {
     let mut lines = found_backups(plan, backups);
@@ -75,11 +75,6 @@ fn recommendation(plan: &RecoveryPlan, backups: &BackupsSurvey) -> Vec<String> {
         lines.push("If the missing nodes have their disks, start them instead: that loses no call.".to_owned());
         lines.push("Never recover while they run behind a network partition.".to_owned());
     }
-    let loses_records = changes(plan).any(|partition| !partition.is_lossless);
-    if loses_records && !plan.outdated.is_empty() {
-        let names = plan.outdated.join(", ");
-        lines.push(format!("Upgrade {names} first. Their version deletes copies that have the lost records."));
-    }
     match Advice::of(plan, backups) {
         Advice::Restore(backup) => lines.extend(restore(plan, backup, RESTORE)),
         Advice::AcceptUnproven { otherwise } => lines.extend(accept_unproven(plan, otherwise)),
@@ -101,7 +96,7 @@ fn accept_unproven(plan: &RecoveryPlan, otherwise: Option<&FoundBackup>) -> Vec<
 }
 
 /// What a restore gains and loses, and its steps. The first line begins with `advice`.
-pub(super) fn restore(plan: &RecoveryPlan, backup: &FoundBackup, advice: &str) -> Vec<String> {
+fn restore(plan: &RecoveryPlan, backup: &FoundBackup, advice: &str) -> Vec<String> {
     let Comparison { ahead, records_ahead, behind, records_behind } = Comparison::of(plan, backup);
     let records = |number: u64| count(usize::try_from(number).unwrap_or(usize::MAX), "record");
     let price = if behind.is_empty() {

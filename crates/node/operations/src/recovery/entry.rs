@@ -4,7 +4,7 @@ use abide_clock::timeout;
 use abide_metadata::{Channel, MetadataServer};
 use abide_node_status::state::NodeState;
 use abide_rpc::proto::recovery::recovery_client::RecoveryClient;
-use abide_rpc::proto::recovery::{MetadataSurvey, SurveyLogs};
+use abide_rpc::proto::recovery::{MetadataSurvey, SurveyPartitions};
 use tonic::Status;
 
 use super::metadata::{ANSWER_TIMEOUT, client, id, is_other_history, own, survey};
@@ -46,6 +46,6 @@ pub(crate) async fn delegate(state: &NodeState) -> Option<RecoveryClient<Channel
 async fn joined(state: &NodeState, address: &str) -> Option<RecoveryClient<Channel>> {
     let mut node = client(state, address).await.ok()?;
     // Only a member answers this request, which names no partition and therefore reads nothing.
-    let answer = timeout(ANSWER_TIMEOUT, node.survey_snapshots(SurveyLogs::default())).await;
+    let answer = timeout(ANSWER_TIMEOUT, node.survey_snapshots(SurveyPartitions::default())).await;
     answer.is_ok_and(|answer| answer.is_ok()).then_some(node)
 }

@@ -1,4 +1,4 @@
-//! Describes a recovery to the operator: the [whole plan](whole_plan), or the [logs] as `recover logs` lists them.
+//! Describes a recovery to the operator: the [whole plan](whole_plan), or [its first step](metadata_plan).
 
 use std::time::Duration;
 
@@ -10,9 +10,9 @@ use abide_node_status::state::{Member, NodeState};
 use abide_processor::{RestoreSource, describe};
 use abide_rpc::proto::recovery::partition_plan::Step;
 use abide_rpc::proto::recovery::{
-    ExpectedReplicas, LatestBackup, LogSurvey, MetadataSurvey, MissingNode, PartitionPlan, PartitionStore, RecoveryPlan,
+    ExpectedReplicas, LatestBackup, MetadataSurvey, MissingNode, PartitionPlan, RecoveryPlan,
 };
-use abide_types::{Lsn, NodeId, PartitionId};
+use abide_types::{Lsn, PartitionId};
 use tonic::Status;
 
 use super::facts::{Facts, PartitionFacts, is_name_taken};
@@ -20,9 +20,6 @@ use super::plan::plan;
 use super::processes;
 use super::remains::Remains;
 use super::survey::{ANSWER_WITHIN, Survey};
-
-/// The first version of the state machine whose nodes set aside what is ahead of a recovered log.
-const SETS_ASIDE_SINCE: u32 = 10;
 
 /// The plan of a node that has joined the cluster.
 pub(crate) async fn whole_plan(survey: &Survey<'_>) -> Result<RecoveryPlan, Status> {
@@ -33,7 +30,6 @@ pub(crate) async fn whole_plan(survey: &Survey<'_>) -> Result<RecoveryPlan, Stat
         starting: starting_nodes(&facts),
         missing: missing_nodes(&facts),
         backup: recorded_backup(&survey.member.metadata.view()),
-        outdated: outdated_nodes(&facts),
         partition_count: survey.member.partition_count().into(),
         ..RecoveryPlan::default()
     };
@@ -87,17 +83,6 @@ fn end(facts: &Facts, plans: &[PartitionPlan], number: u32) -> u64 {
     intact.map_or(Lsn::FIRST.0, |partition| Remains::of(facts, partition).tail)
 }
 
-/// What remains of each log that has had a leader, and the nodes that are missing.
-pub(crate) async fn logs(survey: &Survey<'_>) -> Result<(Vec<LogSurvey>, Vec<MissingNode>), Status> {
-    let facts = survey.facts().await?;
-    let plans = plan(&facts, false);
-    let logs = facts.partitions.iter().filter_map(|partition| {
-        let plan = plans.iter().find(|(planned, _)| planned.id == partition.id);
-        log(&facts, partition, plan.map(|(_, plan)| plan))
-    });
-    Ok((logs.collect(), missing_nodes(&facts)))
-}
-
 /// Why a snapshot may have records that `plan` would lose.
 pub(super) fn repository_problem(partition: &PartitionFacts, plan: &PartitionPlan) -> Option<String> {
     let problem = &partition.snapshots.problem;
@@ -130,12 +115,6 @@ fn missing_nodes(facts: &Facts) -> Vec<MissingNode> {
     missing
 }
 
-fn outdated_nodes(facts: &Facts) -> Vec<String> {
-    // A node announces its version shortly after it has joined.
-    let outdated = facts.running().filter(|(_, member)| (1..SETS_ASIDE_SINCE).contains(&member.supports.state_machine));
-    outdated.map(|(_, member)| member.name.clone()).collect()
-}
-
 /// When the last readable record below `kept` was written, in milliseconds since 1970.
 async fn time_of_last_record(member: &Member, facts: &Facts, partition: &PartitionFacts, kept: u64) -> Option<u64> {
     let held = Remains::of(facts, partition).held.into_iter();
@@ -149,46 +128,4 @@ async fn time_of_last_record(member: &Member, facts: &Facts, partition: &Partiti
     };
     let described = describe::batch(request.from, records.pop()?.into_payload()).ok()?;
     Some(described.at.0)
-}
-
-fn log(facts: &Facts, partition: &PartitionFacts, plan: Option<&PartitionPlan>) -> Option<LogSurvey> {
-    let open = partition.chain.last()?;
-    let remains = Remains::of(facts, partition);
-    let store = |node: &NodeId| {
-        let replica = facts.replica(*node, partition.id)?;
-        Some(PartitionStore { node: node.0, applied: replica.applied, state: replica.state.clone() })
-    };
-    let stuck = plan.filter(|plan| plan.step() != Step::Wait || !plan.is_lossless);
-    let kept = plan.map_or(remains.tail, |plan| plan.kept);
-    let is_recovered = partition.chain.recoveries().last().is_some_and(|mark| mark.epoch == open.epoch());
-    Some(LogSurvey {
-        partition: partition.id.0.into(),
-        version: partition.version,
-        epoch: open.epoch().0,
-        base: open.base().0,
-        needed: u32::try_from(remains.needed).unwrap_or(u32::MAX),
-        stores: partition.entry.replicas.iter().filter_map(store).collect(),
-        stuck: stuck.is_some(),
-        kept,
-        known: plan.map_or(remains.tail, |plan| plan.known),
-        restarts_from_store: kept > remains.tail,
-        ordered: partition.chain.order().is_some() || is_recovered && plan.is_some(),
-        obstacle: stuck.and_then(|plan| obstacle(partition, plan)).unwrap_or_default(),
-        plan: plan.cloned(),
-        voters: remains.voters,
-    })
-}
-
-/// Why `recover logs` cannot carry out `plan`. That command has no way to ask for further decisions.
-fn obstacle(partition: &PartitionFacts, plan: &PartitionPlan) -> Option<String> {
-    let needs_choice = plan.offered.is_some() || plan.best.as_ref().is_some_and(|best| !best.is_proven);
-    let obstacle = match plan.step() {
-        Step::Wait => return Some(plan.waits_for.clone()),
-        Step::AddNodes => {
-            format!("{} of its replicas must run, but only {} do", plan.write_quorum, plan.replicas.len())
-        }
-        Step::Continue if needs_choice => "the history of its best copy is not proven".to_owned(),
-        Step::Continue => repository_problem(partition, plan)?,
-    };
-    Some(format!("{obstacle}; run `abidectl recover`"))
 }

@@ -5,8 +5,6 @@ use std::ops::Range;
 
 use abide_log::Segment;
 use abide_rpc::proto::cluster::LogStatus;
-use abide_rpc::proto::recovery::LogVoter;
-use abide_rpc::proto::recovery::log_voter::State;
 use abide_types::{Epoch, NodeId};
 
 use super::facts::{Facts, PartitionFacts};
@@ -14,15 +12,28 @@ use super::facts::{Facts, PartitionFacts};
 /// The voters and the records of a log.
 pub(super) struct Remains {
     /// The voters of the open segment.
-    pub(super) voters: Vec<LogVoter>,
+    voters: Vec<Voter>,
     /// How many of them a takeover needs.
-    pub(super) needed: usize,
+    needed: usize,
     /// The first record that none of them has received.
     pub(super) tail: u64,
     /// The end of the records that are known to be committed.
     pub(super) committed: u64,
     /// The readable records, ordered by their first LSN.
     pub(super) held: Vec<Held>,
+}
+
+/// A member of the open segment that counts toward its quorums.
+struct Voter {
+    node: NodeId,
+    /// `None` if the node does not answer, or has another disk.
+    copy: Option<VoterCopy>,
+}
+
+#[derive(Clone, Copy)]
+struct VoterCopy {
+    tail: u64,
+    committed: u64,
 }
 
 /// The records of one segment on one log server. Never empty.
@@ -38,18 +49,19 @@ impl Remains {
         let Some(open) = chain.last() else {
             return Self { voters: Vec::new(), needed: 0, tail: chain.first_lsn().0, committed: 0, held: Vec::new() };
         };
-        let voters: Vec<LogVoter> = open.nodes().filter_map(|node| voter(facts, partition, open, node)).collect();
+        let voters: Vec<Voter> = open.nodes().filter_map(|node| voter(facts, partition, open, node)).collect();
         let mut held = Vec::new();
         for segment in chain.segments() {
             held.extend(segment.nodes().filter_map(|node| Held::of(node, facts.log(node, partition.id)?, segment)));
         }
         held.sort_by_key(|held| held.records.start);
+        let copies = voters.iter().filter_map(|voter| voter.copy);
         let granted = partition.entry.epoch;
         let recovered = granted.next_range(NonZeroU16::MIN).filter(|_| facts.recovers_metadata);
         Self {
             needed: open.fence_quorum(recovered.unwrap_or(granted)),
-            tail: voters.iter().map(|voter| voter.tail).fold(open.base().0, u64::max),
-            committed: voters.iter().map(|voter| voter.committed).fold(open.base().0, u64::max),
+            tail: copies.clone().map(|copy| copy.tail).fold(open.base().0, u64::max),
+            committed: copies.map(|copy| copy.committed).fold(open.base().0, u64::max),
             voters,
             held,
         }
@@ -57,11 +69,11 @@ impl Remains {
 
     /// The voters that do not answer, or that have another disk.
     pub(super) fn lost_voters(&self) -> Vec<u32> {
-        self.voters.iter().filter(|voter| voter.state() != State::Present).map(|voter| voter.node).collect()
+        self.voters.iter().filter(|voter| voter.copy.is_none()).map(|voter| voter.node.0).collect()
     }
 
     pub(super) fn is_present(&self, node: NodeId) -> bool {
-        self.voters.iter().any(|voter| voter.node == node.0 && voter.state() == State::Present)
+        self.voters.iter().any(|voter| voter.node == node && voter.copy.is_some())
     }
 
     /// Whether enough voters remain for a takeover. One of them then has the last committed record.
@@ -97,27 +109,20 @@ impl Held {
     }
 }
 
-/// Describes the copy that a member of the open segment has, or why it has none. `None` if it has no vote.
-fn voter(facts: &Facts, partition: &PartitionFacts, open: &Segment, node: NodeId) -> Option<LogVoter> {
-    let mut voter = LogVoter { node: node.0, storage: open.storage(node)?.0, ..LogVoter::default() };
-    let Some(log) = facts.log(node, partition.id) else {
-        voter.unreachable = match facts.statuses.get(&node) {
-            Some(Ok(_)) => "it does not run a log server".to_owned(),
-            Some(Err(error)) => error.to_string(),
-            None => "it was removed from the cluster".to_owned(),
-        };
-        return Some(voter);
-    };
-    if log.storage != voter.storage || facts.revokes_votes {
-        voter.set_state(State::OtherDisk);
-        return Some(voter);
-    }
-    voter.set_state(State::Present);
+/// Describes a member of the open segment. `None` if it has no vote.
+fn voter(facts: &Facts, partition: &PartitionFacts, open: &Segment, node: NodeId) -> Option<Voter> {
+    let storage = open.storage(node)?.0;
+    let log = facts.log(node, partition.id).filter(|log| log.storage == storage && !facts.revokes_votes);
+    Some(Voter { node, copy: log.map(|log| copy_of(log, partition, open)) })
+}
+
+fn copy_of(log: &LogStatus, partition: &PartitionFacts, open: &Segment) -> VoterCopy {
     let stored = log.segments.iter().find(|stored| stored.epoch == open.epoch().0);
     // Until a log server hears of a recovery, its trim point can be among the discarded records.
     let missed = partition.chain.recoveries().iter().filter(|mark| log.promised <= mark.epoch.0);
     let trimmed = missed.map(|mark| mark.at.0).fold(log.trimmed, u64::min);
-    voter.tail = stored.map_or(open.base().0, |stored| stored.tail).max(trimmed);
-    voter.committed = stored.map_or(0, |stored| stored.committed).max(trimmed);
-    Some(voter)
+    VoterCopy {
+        tail: stored.map_or(open.base().0, |stored| stored.tail).max(trimmed),
+        committed: stored.map_or(0, |stored| stored.committed).max(trimmed),
+    }
 }

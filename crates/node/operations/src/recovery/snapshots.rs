@@ -6,7 +6,7 @@ use abide_metadata::View;
 use abide_node_status::state::NodeState;
 use abide_processor::{RestoreSource, SnapshotRepository, own_snapshots};
 use abide_rpc::proto::recovery::partition_copy::Kind;
-use abide_rpc::proto::recovery::{PartitionCopy, SnapshotCopies, SurveyLogs};
+use abide_rpc::proto::recovery::{PartitionCopy, SnapshotCopies, SurveyPartitions};
 use abide_snapshots::{Backups, Depth, PartitionSnapshots, Provenance, RepositoryError};
 use abide_types::{PartitionId, Role, error_chain};
 use futures::{StreamExt as _, stream};
@@ -48,7 +48,7 @@ pub(super) async fn survey(
 }
 
 async fn ask(state: &NodeState, address: &str, partitions: &[PartitionId]) -> Option<Vec<SnapshotCopies>> {
-    let request = SurveyLogs { partitions: partitions.iter().map(|partition| partition.0.into()).collect() };
+    let request = SurveyPartitions { partitions: partitions.iter().map(|partition| partition.0.into()).collect() };
     let mut worker = client(state, address).await.ok()?;
     let answer = abide_clock::timeout(2 * READ_WITHIN, worker.survey_snapshots(request)).await.ok()?;
     Some(answer.ok()?.into_inner().partitions)

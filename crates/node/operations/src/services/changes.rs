@@ -76,7 +76,7 @@ mod tests {
     fn methods_of_operators_are_recorded_unless_they_only_read() {
         for (path, method) in [
             ("/abide.operations.Operations/TrimLog", Some("TrimLog")),
-            ("/abide.recovery.Recovery/GoOnWithLog", Some("GoOnWithLog")),
+            ("/abide.recovery.Recovery/CarryOut", Some("CarryOut")),
             ("/abide.snapshots.Snapshots/List", None),
             ("/abide.cluster.Cluster/Describe", None),
             ("/metrics", None),

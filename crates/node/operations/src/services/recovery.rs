@@ -13,10 +13,9 @@ use abide_processor::{PartitionManager, SnapshotRepository};
 use abide_rpc::proto::partition::{Empty, SnapshotRequest, snapshot_reply, snapshot_request};
 use abide_rpc::proto::recovery::recovery_server::Recovery;
 use abide_rpc::proto::recovery::{
-    BackupsSurvey, CarriedOut, CarryOutPlan, CopiesPurged, FindBackups, FindLostCalls, LogRecoveryOrdered, LogsSurvey,
-    LostCall, LostCalls, MetadataHolding, MetadataRecovered, MetadataSurvey, MoveConfirmation, MoveConfirmed,
-    PlanOptions, PurgeCopies, RecoverLog, RecoverMetadata, RecoveryPlan, SnapshotsSurvey, StrandedInvocation,
-    SurveyLogs, SurveyMetadata,
+    BackupsSurvey, CarriedOut, CarryOutPlan, CopiesPurged, FindBackups, FindLostCalls, LostCall, LostCalls,
+    MetadataHolding, MetadataRecovered, MetadataSurvey, MoveConfirmation, MoveConfirmed, PlanOptions, PurgeCopies,
+    RecoverMetadata, RecoveryPlan, SnapshotsSurvey, StrandedInvocation, SurveyMetadata, SurveyPartitions,
 };
 use abide_types::{NodeId, PartitionId, error_chain};
 use tonic::{Request, Response, Status};
@@ -141,36 +140,6 @@ impl Recovery for RecoveryService {
         moves::confirm(&self.state, &address).await.map(Response::new)
     }
 
-    async fn logs(&self, request: Request<SurveyLogs>) -> Result<Response<LogsSurvey>, Status> {
-        let selected = request.into_inner().partitions;
-        for number in &selected {
-            self.partition(*number)?;
-        }
-        let (mut logs, _) = overview::logs(&self.survey(PlanOptions::default())?).await?;
-        logs.retain(|log| selected.is_empty() || selected.contains(&log.partition));
-        Ok(Response::new(LogsSurvey { logs }))
-    }
-
-    async fn go_on_with_log(&self, request: Request<RecoverLog>) -> Result<Response<LogRecoveryOrdered>, Status> {
-        let RecoverLog { partition, version, kept } = request.into_inner();
-        let id = self.partition(partition)?;
-        let survey = self.survey(PlanOptions::default())?;
-        let (logs, missing) = overview::logs(&survey).await?;
-        let Some(log) = logs.into_iter().find(|log| log.partition == partition && log.stuck) else {
-            return Err(Status::aborted(format!("log {partition} has a quorum and needs no recovery")));
-        };
-        if !log.obstacle.is_empty() {
-            return Err(Status::aborted(format!("log {partition}: {}", log.obstacle)));
-        }
-        let is_confirmed = log.version == version && log.kept == kept;
-        if !is_confirmed || execute::carry_out(&survey, log.plan.as_slice(), &missing).await?.is_empty() {
-            return Err(Status::aborted(format!("log {partition} has changed; check it again")));
-        }
-        let entry = survey.member.metadata.view().partition_table.partitions.get(&id).cloned().unwrap_or_default();
-        let leader = entry.leader.map_or(0, |leader| leader.node.0);
-        Ok(Response::new(LogRecoveryOrdered { epoch: entry.epoch.0, leader }))
-    }
-
     async fn plan_recovery(&self, request: Request<PlanOptions>) -> Result<Response<RecoveryPlan>, Status> {
         let options = request.into_inner();
         if let Some(mut delegate) = entry::delegate(&self.state).await {
@@ -205,7 +174,7 @@ impl Recovery for RecoveryService {
         Ok(Response::new(CarriedOut { partitions }))
     }
 
-    async fn survey_snapshots(&self, request: Request<SurveyLogs>) -> Result<Response<SnapshotsSurvey>, Status> {
+    async fn survey_snapshots(&self, request: Request<SurveyPartitions>) -> Result<Response<SnapshotsSurvey>, Status> {
         let ids: Result<Vec<_>, _> =
             request.get_ref().partitions.iter().map(|number| self.partition(*number)).collect();
         let view = self.member()?.metadata.view();

@@ -92,7 +92,7 @@ async fn a_recovery_places_the_successors_that_the_controller_withholds() {
     let mut lost = site.voters().await;
     lost.retain(|node| *node != leader);
     site.fail_for_long(&lost).await;
-    let recovered = site.cluster.operator_types(0, "recover logs", "lose 0").await;
+    let recovered = site.cluster.operator_types(0, "recover", "lose 0").await;
     assert!(recovered.is_success(), "{recovered:?}");
     site.call().await;
 }

@@ -64,11 +64,6 @@ async fn a_schedule_keeps_the_backups_that_are_ahead_of_an_emptied_partition() {
     observe::problem(&disks.cluster, 0, "partitions-without-store").await;
     let before = listed(&disks, &url).await;
 
-    observe::eventually("the separate command advises a restore too", async || {
-        let declined = disks.cluster.operator_types(0, "recover logs", "no").await;
-        observe::require(declined.stderr.contains("abidectl backup restore"), declined)
-    })
-    .await;
     let recovered = disks.recover(&[]).await;
     assert!(recovered.stderr.contains("Recommended: restore the backup"), "{recovered:?}");
     assert_eq!(drill::count(&disks.cluster, 0, "counter").await, 0);

@@ -21,22 +21,12 @@ async fn either_region_has_all_calls() {
         disks.call(20).await;
         disks.wipe(lost);
 
-        // The test has one terminal, so the metadata is a step of its own.
-        if lost.len() == 3 {
-            let plan = disks.cluster.tool(entry, "recover --dry-run --json").await.json().remove(0);
-            let name = plan["metadata"]["name"].as_str().unwrap();
-            disks.cluster.operator_types_under_supervision(entry, "recover metadata", name).await;
-            observe::eventually("both nodes have joined", async || {
-                disks.cluster.restart_exited_nodes();
-                let nodes = disks.cluster.try_operator("nodes list").await?;
-                observe::require(nodes.iter().filter(|node| node["liveness"] == "alive").count() == 2, nodes)?;
-                let lowered = disks.cluster.tool(entry, "config set --replication 2 --yes").await;
-                observe::require(lowered.is_success(), lowered)
-            })
-            .await;
-        }
-        let recovered = disks.cluster.recover(entry, &[], async |_| ()).await;
+        let accept_fewer_copies = async |cluster: &mut Cluster| {
+            observe::succeeds(cluster, entry, "config set --replication 2 --yes").await;
+        };
+        let recovered = disks.cluster.recover_with_too_few_nodes(entry, accept_fewer_copies).await;
         assert!(recovered.is_success(), "{recovered:?}");
+        assert_eq!(recovered.stderr.contains("waiting for nodes"), lost.len() == 3, "{recovered:?}");
         disks.call(1).await;
     }
 }

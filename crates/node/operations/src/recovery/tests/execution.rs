@@ -4,7 +4,6 @@ use abide_log::{LogChain, StorageId};
 use abide_metadata::{Nodes, PartitionTable, keys};
 use abide_rpc::Service;
 use abide_rpc::proto::partition::request::Kind::{AcceptFormerStore, RejectFormerStore};
-use abide_rpc::proto::recovery::{RecoverLog, SurveyLogs};
 use abide_types::{Epoch, Generation, Lsn, NodeId, PartitionId};
 use tokio::sync::Notify;
 
@@ -231,35 +230,6 @@ async fn a_node_that_starts_after_the_confirmation_delays_the_recovery_and_keeps
     cluster.listen(cluster.server(2));
     assert_eq!(cluster.carry_out(&plan).await, Ok(vec![]));
     assert_eq!(released(&cluster), [1, 5]);
-}
-
-#[tokio::test]
-async fn a_single_log_is_recovered_only_as_it_was_shown() {
-    let cluster = Cluster::start(loss(ONE_LEFT)).await;
-    let shown = shown_log(&cluster).await;
-    for stale in [RecoverLog { version: shown.version - 1, ..shown }, RecoverLog { kept: 91, ..shown }] {
-        let refusal = cluster.client().go_on_with_log(stale).await.unwrap_err();
-        assert_eq!(refusal.message(), "log 0 has changed; check it again");
-    }
-    cluster.client().go_on_with_log(shown).await.unwrap();
-    assert_eq!(cluster.cuts(), [90]);
-}
-
-#[tokio::test]
-async fn the_recovery_of_a_single_log_does_not_decide_on_copies_without_proof() {
-    let cluster = Cluster::start(loss(&[])).await;
-    for voter in [Empty(3), Log(3, 1..90)] {
-        cluster.reset(loss(&[voter, UnprovenFormer(4, 99)])).await;
-        let refusal = cluster.client().go_on_with_log(shown_log(&cluster).await).await.unwrap_err();
-        assert!(refusal.message().contains("is not proven"), "{refusal}");
-        assert!(cluster.cuts().is_empty());
-    }
-}
-
-/// The confirmation of what `abidectl recover logs` shows.
-async fn shown_log(cluster: &Cluster) -> RecoverLog {
-    let log = cluster.client().logs(SurveyLogs::default()).await.unwrap().into_inner().logs.remove(0);
-    RecoverLog { partition: log.partition, version: log.version, kept: log.kept }
 }
 
 /// The members whose names an empty node may take.

@@ -102,16 +102,6 @@ async fn a_partition_does_not_take_the_lost_chain_of_another_one() {
 }
 
 #[tokio::test]
-async fn a_plan_names_the_nodes_that_would_not_set_their_stores_aside() {
-    let cluster = Cluster::start(loss(ONE_LEFT)).await;
-    for (version, is_named) in [(9, true), (10, false)] {
-        let announce = |nodes: &mut Nodes| nodes.nodes.get_mut(&NodeId(3)).unwrap().supports.state_machine = version;
-        cluster.change(announce).await;
-        assert_eq!(cluster.plan().await.outdated.contains(&"node3".to_owned()), is_named);
-    }
-}
-
-#[tokio::test]
 async fn a_node_that_reports_while_it_starts_is_awaited() {
     let cluster = Cluster::start(loss(ONE_LEFT)).await;
     assert!(!is_awaited(&cluster).await);
