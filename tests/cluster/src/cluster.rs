@@ -559,13 +559,13 @@ impl Cluster {
     pub async fn operate_until_done(&self, arguments: impl CommandLine) -> Vec<Value> {
         let limit = DONE_WITHIN.as_secs().to_string();
         let mut arguments = arguments.words();
-        arguments.extend(["--yes", "--wait", "--wait-timeout", &limit]);
+        arguments.extend(["--yes", "--timeout", &limit]);
         self.operator(&arguments).await
     }
 
     /// The partition of an invocation.
     pub async fn partition_of(&self, invocation: &str) -> u64 {
-        let answers = self.operator(&["partitions", "of", invocation]).await;
+        let answers = self.operator(&["partitions", "locate", invocation]).await;
         answers[0]["partition"].as_u64().expect("a partition")
     }
 

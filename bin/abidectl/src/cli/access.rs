@@ -28,7 +28,7 @@ pub(crate) enum Token {
         name: String,
         /// Permissions of the token, separated by commas: `<role> [on <service>[/<handler>]] [in <scope>]`. The roles
         /// are caller, viewer, developer, operator and admin. A runner needs `runner on <name>`, or `runner on <prefix>*`.
-        #[arg(long = "grant", alias = "role", value_name = "GRANTS", value_delimiter = ',', required = true)]
+        #[arg(long = "grant", value_name = "GRANTS", value_delimiter = ',', required = true)]
         grants: Vec<Grant>,
         /// Number of days until the token expires [default: never]
         #[arg(long, value_name = "DAYS", value_parser = super::arguments::days)]

@@ -14,7 +14,7 @@ pub(crate) struct Wait {
     #[arg(long)]
     wait: bool,
     /// Wait for at most this time, and exit with code 1 if the change is incomplete; implies `--wait` [default: 3600]
-    #[arg(long, alias = "wait-timeout", value_name = "SECONDS", value_parser = seconds)]
+    #[arg(long, value_name = "SECONDS", value_parser = seconds)]
     timeout: Option<Duration>,
 }
 

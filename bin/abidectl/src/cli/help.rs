@@ -102,13 +102,11 @@ mod tests {
     }
 
     #[test]
-    fn former_names_still_work() {
+    fn the_spellings_of_restatectl_work() {
         for line in [
-            "abidectl partitions of k1",
             "abidectl logs find-tail 0,2",
             "abidectl metadata-server list-servers",
             "abidectl logs trim 0 -t 5",
-            "abidectl nodes drain N3 --wait-timeout 5",
             "abidectl provision -n 4",
         ] {
             let parsed = command().try_get_matches_from(words(line));

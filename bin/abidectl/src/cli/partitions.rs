@@ -27,7 +27,6 @@ pub(crate) enum Partitions {
         sort: Sort,
     },
     /// Find the partition and the leader of an invocation or a key
-    #[command(alias = "of")]
     Locate {
         /// Invocation id (`inv_...`), or the key of a virtual object or workflow
         #[arg(value_name = "INVOCATION|KEY")]

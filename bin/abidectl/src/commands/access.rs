@@ -27,8 +27,6 @@ const AUTHORITY_DAYS: u16 = 3650;
 const NODE_DAYS: u16 = 365;
 /// What precedes the name of the cluster in the subject of the authority.
 const SUBJECT: &str = "Abide cluster ";
-/// What precedes it in the first line of `ca.pem`, from which versions up to 0.7.0 read it.
-const CLUSTER: &str = "cluster: ";
 
 pub(crate) fn run(command: &Ca) -> Result<String, Failure> {
     match command {
@@ -84,8 +82,7 @@ fn init(cluster: &str, folder: &Path) -> Result<String, Failure> {
     let names = vec![name_of(Role::Operator, cluster)];
     create("operator", names, AUTHORITY_DAYS, &issuer, folder)?;
     // Last, because `issue` needs it.
-    let text = format!("{CLUSTER}{cluster}\n{}", certificate.pem());
-    write(&folder.join("ca.pem"), &text)?;
+    write(&folder.join("ca.pem"), &certificate.pem())?;
     let folder = folder.display();
     Ok(format!(
         "Created the authority in {folder}. Keep {folder}/ca.key in a safe place: it can create certificates for new \
@@ -290,8 +287,8 @@ mod tests {
         init("other", other.path()).unwrap();
         let [own, foreign] = [&folder, &other].map(|folder| read(folder.path(), "ca.pem").unwrap());
         let key = KeyPair::from_pem(&read(folder.path(), "ca.key").unwrap()).unwrap();
-        let bare = own.split_once('\n').unwrap().1;
-        for saved in [format!("\u{feff}{own}"), bare.replace('\n', "\r\n"), format!("{foreign}{own}")] {
+        let with_title = format!("cluster: shop\n{own}");
+        for saved in [format!("\u{feff}{own}"), with_title, own.replace('\n', "\r\n"), format!("{foreign}{own}")] {
             fs::write(folder.path().join("ca.pem"), saved).unwrap();
             assert_eq!(cluster_of(&read(folder.path(), "ca.pem").unwrap(), &key).as_deref(), Some("shop"));
         }

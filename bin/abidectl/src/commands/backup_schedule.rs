@@ -1,5 +1,6 @@
 //! `abidectl backup schedule`: shows and changes when the cluster creates backups.
 
+use std::num::NonZeroU32;
 use std::time::Duration;
 
 use abide_input::duration;
@@ -36,16 +37,10 @@ pub(crate) async fn run(node: &Node, wanted: &cli::BackupSchedule, json: bool) -
 }
 
 async fn set(node: &Node, wanted: &cli::BackupSchedule) -> Result<SetBackupScheduleReply, Failure> {
-    let keep = match wanted.keep {
-        Some(keep) => keep.get(),
-        None if wanted.off => DEFAULT_KEEP,
-        // A node of version 0.3.0 does not fill in an omitted number.
-        None => node.describe().await?.backups.map_or(DEFAULT_KEEP, |stored| stored.keep),
-    };
     let request = SetBackupScheduleRequest {
         url: wanted.to.clone().unwrap_or_default(),
         every_ms: u64::try_from(wanted.every.unwrap_or_default().as_millis()).unwrap_or(u64::MAX),
-        keep,
+        keep: wanted.keep.map_or(DEFAULT_KEEP, NonZeroU32::get),
         is_keep_omitted: wanted.keep.is_none(),
     };
     node.reply(node.snapshots().set_backup_schedule(request).await)

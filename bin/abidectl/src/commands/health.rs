@@ -6,9 +6,6 @@ use crate::client::Node;
 use crate::failure::Failure;
 use crate::output::json_lines;
 
-/// The status of a node that serves requests.
-const SERVING: &str = "Alive";
-
 /// The components in the report, with their names.
 const PARTS: [(&str, &str); 4] = [
     ("admin_status", "admin API"),
@@ -19,20 +16,11 @@ const PARTS: [(&str, &str); 4] = [
 
 pub(crate) async fn check(node: &Node, json: bool) -> Result<String, Failure> {
     let report = node.health().await?;
-    if !is_ready(&report) {
-        let reason = match text(&report, "unready_reason") {
-            "" => format!("its status is {}", text(&report, "status")),
-            reason => reason.to_owned(),
-        };
+    if report["ready"] != true {
+        let reason = text(&report, "unready_reason").to_owned();
         return Err(Failure::NotReady { address: node.address().to_owned(), reason });
     }
     Ok(if json { json_lines([report]) } else { describe(&report) })
-}
-
-/// Older nodes do not report `ready`. They are ready when they are alive.
-fn is_ready(report: &Value) -> bool {
-    let ready = report["ready"].as_bool();
-    ready.unwrap_or_else(|| text(report, "status") == SERVING)
 }
 
 fn describe(report: &Value) -> String {
@@ -56,14 +44,6 @@ mod tests {
     use super::*;
     use expect_test::expect;
     use serde_json::json;
-
-    #[test]
-    fn ready_takes_precedence_over_the_status() {
-        assert!(is_ready(&json!({ "status": "Alive" })));
-        assert!(!is_ready(&json!({ "status": "StartingUp" })));
-        assert!(!is_ready(&json!({ "status": "Alive", "ready": false })));
-        assert!(!is_ready(&json!({})));
-    }
 
     #[test]
     fn the_line_shows_the_components_of_the_node() {

@@ -44,7 +44,7 @@ impl Request {
 /// Shows the plan for all nodes, asks for confirmation and makes the change.
 pub(crate) async fn run(node: &Node, names: &cli::NodeNames, request: Request, cli: &Cli) -> Result<String, Failure> {
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    let (parts, effects) = ask(node, &names, request, true, None).await?;
+    let ChangeNodeReply { nodes: parts, effects, .. } = ask(node, &names, request, true, None).await?;
     let shown = confirmed(&effects, cli.yes);
     let (unchanged, due): (Vec<_>, Vec<_>) =
         parts.into_iter().partition(|part| part.plan.as_ref().is_some_and(|plan| plan.nothing_to_do));
@@ -68,7 +68,7 @@ pub(crate) async fn run(node: &Node, names: &cli::NodeNames, request: Request, c
         }
     }
     // Another operator may have changed a node since the plan, so the output follows this reply.
-    let applied = if due.is_empty() { due } else { ask(node, &names, request, false, shown).await?.0 };
+    let applied = if due.is_empty() { due } else { ask(node, &names, request, false, shown).await?.nodes };
     if request.change == Change::Remove {
         return Ok(removed(applied.iter(), cli.json));
     }
@@ -91,37 +91,25 @@ pub(crate) async fn run(node: &Node, names: &cli::NodeNames, request: Request, c
     Ok(outcomes.iter().map(|held| format!("{}{}\n", sentence(held), waits(held))).collect())
 }
 
-/// Plans or makes the change of all nodes in one request. Returns the part of each node, and the effects of the whole
-/// change.
-///
-/// A server of version 0.3 or earlier handles only the first node of a request, so it gets one request for each node.
+/// Plans or makes the change of all nodes in one request.
 async fn ask(
     node: &Node,
-    mut names: &[&str],
+    names: &[&str],
     request: Request,
     dry_run: bool,
     confirmed: Option<Plan>,
-) -> Result<(Vec<NodePlan>, Vec<String>), Failure> {
-    let mut parts = Vec::new();
-    while let [first, further @ ..] = names {
-        let message = ChangeNode {
-            node: (*first).to_owned(),
-            further_nodes: further.iter().map(|name| (*name).to_owned()).collect(),
-            change: request.change.into(),
-            force: request.force,
-            dry_run,
-            is_replaced: request.is_replaced,
-            confirmed: confirmed.clone(),
-        };
-        let reply: ChangeNodeReply = node.reply(node.operations().node(message).await)?;
-        if !reply.nodes.is_empty() {
-            parts.extend(reply.nodes);
-            return Ok((parts, reply.effects));
-        }
-        parts.push(NodePlan { node: reply.node, name: reply.name, plan: reply.plan });
-        names = further;
-    }
-    Ok((parts, Vec::new()))
+) -> Result<ChangeNodeReply, Failure> {
+    let mut names = names.iter().map(|name| (*name).to_owned());
+    let message = ChangeNode {
+        node: names.next().unwrap_or_default(),
+        further_nodes: names.collect(),
+        change: request.change.into(),
+        force: request.force,
+        dry_run,
+        is_replaced: request.is_replaced,
+        confirmed,
+    };
+    node.reply(node.operations().node(message).await)
 }
 
 async fn holdings(node: &Node, name: &str) -> Result<Holdings, Failure> {

@@ -82,8 +82,6 @@ fn replica_object(partition: u32, id: u32, name: Option<String>, status: Option<
         "applied": status.map(|status| status.applied),
         "durable": status.map(|status| status.durable),
         "snapshot_lsn": status.and_then(snapshot_lsn),
-        // The former name of `snapshot_lsn`.
-        "archived": status.and_then(snapshot_lsn),
         "tail": status.map(|status| status.tail),
         "state": status.map_or("unreachable", |status| status.state.as_str()),
         "problem": status.and_then(|status| unless_empty(&status.problem)),
@@ -173,8 +171,6 @@ fn object(cluster: &ClusterStatus, entry: &PartitionEntry) -> Value {
         "applied": status.map(|status| status.applied),
         "durable": status.map(|status| status.durable),
         "snapshot_lsn": status.and_then(snapshot_lsn),
-        // The former name of `snapshot_lsn`.
-        "archived": status.and_then(snapshot_lsn),
         "tail": status.map(|status| status.tail),
         "state": state(cluster, entry),
         "log_copies": status.map(|status| status.log_copies.iter().map(copy_object).collect::<Vec<_>>()),
@@ -284,8 +280,8 @@ mod tests {
     #[test]
     fn programs_get_an_object_per_partition() {
         expect![[r#"
-            {"applied":180,"archived":120,"durable":170,"epoch":7,"leader":"N1","leader_name":"node1","log_copies":[{"behind_ms":0,"connected":true,"end":184,"node":"N1"},{"behind_ms":0,"connected":true,"end":184,"node":"N2"},{"behind_ms":90000,"connected":false,"end":160,"node":"N3"}],"partition":0,"replicas":["N1","N2","N3"],"snapshot_lsn":120,"state":"active","tail":184}
-            {"applied":null,"archived":null,"durable":null,"epoch":4,"leader":"N3","leader_name":"node3","log_copies":null,"partition":1,"replicas":["N1","N2","N3"],"snapshot_lsn":null,"state":"unreachable","tail":null}
+            {"applied":180,"durable":170,"epoch":7,"leader":"N1","leader_name":"node1","log_copies":[{"behind_ms":0,"connected":true,"end":184,"node":"N1"},{"behind_ms":0,"connected":true,"end":184,"node":"N2"},{"behind_ms":90000,"connected":false,"end":160,"node":"N3"}],"partition":0,"replicas":["N1","N2","N3"],"snapshot_lsn":120,"state":"active","tail":184}
+            {"applied":null,"durable":null,"epoch":4,"leader":"N3","leader_name":"node3","log_copies":null,"partition":1,"replicas":["N1","N2","N3"],"snapshot_lsn":null,"state":"unreachable","tail":null}
         "#]]
         .assert_eq(&list(&samples::cluster(), Sort::Partition, true));
     }
@@ -315,7 +311,7 @@ mod tests {
     fn invocations_and_keys_are_located() {
         let key = key_of("k1", None).unwrap();
         expect![[r#"
-            {"applied":180,"archived":120,"durable":170,"epoch":7,"leader":"N1","leader_name":"node1","log_copies":[{"behind_ms":0,"connected":true,"end":184,"node":"N1"},{"behind_ms":0,"connected":true,"end":184,"node":"N2"},{"behind_ms":90000,"connected":false,"end":160,"node":"N3"}],"partition":0,"replicas":["N1","N2","N3"],"snapshot_lsn":120,"state":"active","tail":184}
+            {"applied":180,"durable":170,"epoch":7,"leader":"N1","leader_name":"node1","log_copies":[{"behind_ms":0,"connected":true,"end":184,"node":"N1"},{"behind_ms":0,"connected":true,"end":184,"node":"N2"},{"behind_ms":90000,"connected":false,"end":160,"node":"N3"}],"partition":0,"replicas":["N1","N2","N3"],"snapshot_lsn":120,"state":"active","tail":184}
         "#]]
         .assert_eq(&locate(&samples::cluster(), key, true));
         let id = InvocationId::new(PartitionKey(u64::MAX), [7; 16]);

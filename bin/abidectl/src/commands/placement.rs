@@ -101,11 +101,7 @@ pub(crate) async fn reconfigure(asked: &Node, request: Reassign, cli: &Cli) -> R
 
 /// Shows `plan` with the warnings of the server, and asks for confirmation. Returns the confirmed request.
 async fn confirm_reassignment(asked: &Node, request: Reassign, plan: String, cli: &Cli) -> Result<Reassign, Failure> {
-    let warnings = match asked.operations().plan_reassignment(request.clone()).await {
-        // A server of version 0.3 or earlier checks the request only when it makes the change.
-        Err(status) if status.code() == tonic::Code::Unimplemented => Vec::new(),
-        answer => asked.reply(answer)?.lines,
-    };
+    let warnings = asked.reply(asked.operations().plan_reassignment(request.clone()).await)?.lines;
     let lines = [vec![plan], warnings].concat();
     confirm(&lines, &Answer::Yes, cli.yes)?;
     Ok(Reassign { confirmed: confirmed(&lines, cli.yes), ..request })

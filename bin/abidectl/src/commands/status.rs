@@ -43,7 +43,7 @@ pub(crate) async fn check_own_certificate(
 }
 
 fn is_healthy(cluster: &ClusterStatus) -> bool {
-    cluster.problems.iter().all(|problem| problem.severity == "notice") && cluster.judged
+    cluster.problems.iter().all(|problem| problem.severity == "notice")
 }
 
 struct Summary {
@@ -70,7 +70,6 @@ fn verdict(cluster: &ClusterStatus) -> &'static str {
         problems.any(|problem| problem.severity == severity)
     };
     match () {
-        () if !cluster.judged => "unknown",
         () if has("critical") => "critical",
         () if has("warning") => "degraded",
         () => "healthy",
@@ -128,8 +127,7 @@ fn page(cluster: &ClusterStatus, extra: bool) -> String {
     let verdict = match verdict(cluster) {
         "healthy" => "is healthy",
         "degraded" => "is degraded",
-        "critical" => "is in a critical state",
-        _ => "has an unknown state: the node runs an older version",
+        _ => "is in a critical state",
     };
     let mut text = format!(
         "cluster {} {verdict}\n{alive} of {} nodes alive, {active} of {total} partitions active, metadata leader {}\n",
@@ -208,7 +206,6 @@ mod tests {
             ..Problem::default()
         };
         ClusterStatus {
-            judged: true,
             problems: vec![
                 problem("critical", "partitions-without-leader", "partition 1 has no leader", "look"),
                 problem("warning", "node-dead", "N3 (node3) is dead", "start it again"),

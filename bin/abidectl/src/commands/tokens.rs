@@ -14,8 +14,8 @@ use crate::output::{json_lines, or_dash, table, time};
 
 /// The key of the document with all tokens.
 const KEY: &str = "access";
-/// Nodes of 0.6.0 accept requests of 4 MiB, of which the key, the version and the framing take a few bytes.
-const DOCUMENT_BYTES_MAX: usize = (4 << 20) - 24;
+/// Each node keeps all tokens in memory, and reads them again after each change.
+const DOCUMENT_BYTES_MAX: usize = 4 << 20;
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
 pub(crate) async fn run(node: &Node, command: &Token, json: bool) -> Result<String, Failure> {

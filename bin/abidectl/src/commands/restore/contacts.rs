@@ -21,7 +21,7 @@ pub(crate) async fn show_contacts(node: &Node, json: bool) -> Result<String, Fai
     })
 }
 
-/// What the cluster contacts after its pause. `None` if it is not paused, or if its version cannot tell.
+/// What the cluster contacts after its pause. `None` if it is not paused, or if the node has 0.8.0, which cannot tell.
 pub(super) async fn after_pause(node: &Node) -> Result<Option<Contacts>, Failure> {
     match node.snapshots().plan_resume(ResumeRequest {}).await {
         Err(status) if status.code() == tonic::Code::Unimplemented => Ok(None),
