@@ -17,7 +17,7 @@ use crate::arguments::{bytes_or_stdin, check_json, name_and_value, parts, text_o
 use crate::cli::Call;
 use crate::failure::Failure;
 use crate::json::{members, raw};
-use crate::legacy;
+use crate::messages;
 use crate::server::{Server, bytes, decode, parameters, route};
 
 const IDEMPOTENCY_KEY: &str = "idempotency-key";
@@ -123,7 +123,7 @@ async fn wait_for_result(
     match send(keyed, Identity::IdempotencyKey(key)).await {
         // Nothing has started. The run of a workflow needs no further key.
         Err(Failure::Rejected(rejection))
-            if !rejection.from_handler && legacy::rejects_key_of_workflow(&rejection.message) =>
+            if !rejection.from_handler && messages::rejects_key_of_workflow(&rejection.message) =>
         {
             send(request()?, Identity::Workflow).await
         }

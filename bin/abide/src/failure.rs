@@ -7,7 +7,6 @@ use abide_admin_types::error::ErrorCode;
 use abide_terminal::Answer;
 
 use crate::cli::{ADMIN_VARIABLE, AUTHORITY_VARIABLE, INGRESS_VARIABLE, TOKEN_VARIABLE};
-use crate::legacy;
 
 /// Why a command failed.
 #[derive(Debug, thiserror::Error)]
@@ -67,7 +66,7 @@ impl fmt::Display for Api {
 #[derive(Debug, Default)]
 pub(crate) struct Rejection {
     pub(crate) status: u16,
-    /// The ingress, proxies and older servers send none.
+    /// The ingress, proxies and Restate send none.
     pub(crate) code: Option<ErrorCode>,
     pub(crate) message: String,
     /// Whether the handler ended with this error.
@@ -119,11 +118,6 @@ impl Failure {
         matches!(self, Self::Rejected(rejection) if rejection.from_handler)
     }
 
-    /// Whether the server has refused a request because it does not know this field.
-    pub(crate) fn refuses_field(&self, field: &str) -> bool {
-        matches!(self, Self::Rejected(rejection) if legacy::is_unknown_field(&rejection.message, field))
-    }
-
     /// Whether a discovery has failed because the service speaks only HTTP/1.1.
     pub(crate) fn lacks_http_2(&self) -> bool {
         self.has_code(ErrorCode::EndpointHttp1Only)
@@ -144,13 +138,13 @@ impl Failure {
                 };
                 format!("run `abide dev` to start a server, or set `{option}` or {variable}")
             }
-            Self::Rejected(rejection) if legacy::lacks_status_held(&rejection.message) => {
-                "set `--admin` to an upgraded node, or run `abide invocations list --status unfinished`".to_owned()
-            }
             Self::Rejected(rejection) => match (&rejection.hint, rejection.status) {
                 (Some(hint), _) => hint.clone(),
                 (None, 429 | 503) if !rejection.from_handler => {
                     "try again in a moment; `abidectl status` shows the problems of the cluster".to_owned()
+                }
+                (None, _) if self.has_code(ErrorCode::UnknownRoute) => {
+                    "upgrade the node, or use the `abide` of its version".to_owned()
                 }
                 (None, 401) if !rejection.from_handler => {
                     format!("set `--token` or {TOKEN_VARIABLE} to a valid access token")

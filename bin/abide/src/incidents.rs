@@ -14,7 +14,7 @@ use crate::cli::{Cli, Incidents as Options, IncidentsCommand, Target, target_opt
 use crate::failure::Failure;
 use crate::format::{ago, limit_of_list};
 use crate::json::{WithJson, items, with_short_times};
-use crate::legacy::is_mismatch;
+use crate::messages::is_mismatch;
 use crate::server::{Server, parameters};
 use crate::services::check_names;
 
@@ -38,8 +38,7 @@ pub(crate) async fn run(server: &Server, options: &Options, cli: &Cli) -> Result
     }
     let service = options.service.as_deref();
     let path = format!("/api/v1/incidents{}", parameters(&[("service", service)]));
-    let found = server.get(&path).await;
-    let WithJson::<Incidents> { json, body } = found.map_err(|failure| failure.advise(404, "upgrade the server"))?;
+    let WithJson::<Incidents> { json, body } = server.get(&path).await?;
     let mut incidents = body.incidents;
     if !body.complete {
         note!(

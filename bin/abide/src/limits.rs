@@ -13,10 +13,9 @@ use serde_json::{Value, json};
 use crate::cli::{Cli, Limits, LimitsCommand as Command, SetLimit, Subject};
 use crate::failure::{Failure, confirm};
 use crate::format::ago;
-use crate::legacy;
+use crate::messages;
 use crate::server::{Server, decode};
 
-/// Older servers lack some columns.
 const QUERY: &str = "select * from sys_rules order by pattern";
 
 /// Runs `abide limits`.
@@ -139,10 +138,6 @@ fn moment(at: Timestamp) -> String {
 
 /// Creates or changes a rule. Returns it.
 async fn change(server: &Server, rule: &Value, force: bool) -> Result<Value, Failure> {
-    let key = rule["pattern"].as_str().and_then(KeyPattern::parse);
-    if key.is_some_and(|key| key.scope.is_some()) {
-        server.require_feature("scoped_key_rules", "limit the key of one scope").await?;
-    }
     let body = json!([rule]);
     let path = if force { "/limits/rules?force=true" } else { "/limits/rules" };
     let changed = server.admin(Method::PATCH, path, Some(&body));
@@ -174,7 +169,7 @@ async fn delete(server: &Server, subject: &str, cli: &Cli) -> Result<String, Fai
 }
 
 fn advise(failure: Failure) -> Failure {
-    if legacy::field_in(&failure.to_string(), &[]) != Some("pattern") {
+    if messages::field_in(&failure.to_string(), &[]) != Some("pattern") {
         return failure;
     }
     failure.advise(

@@ -11,8 +11,7 @@ use crate::server::Server;
 
 /// Runs `abide runners`.
 pub(crate) async fn run(server: &Server, json: bool) -> Result<String, Failure> {
-    let found = server.get::<WithJson<Runners>>("/api/v1/runners").await;
-    let found = found.map_err(|failure| failure.advise(404, "upgrade the server"))?;
+    let found: WithJson<Runners> = server.get("/api/v1/runners").await?;
     if !found.body.complete {
         note!("the list is incomplete: a node has not answered");
     }

@@ -28,7 +28,7 @@ pub(crate) use self::urls::base;
 use crate::cli::{TOKEN_VARIABLE, Target};
 use crate::clients::client;
 use crate::failure::{Api, Failure, Rejection};
-use crate::legacy;
+use crate::messages;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout of requests to the admin API. A handler can take any time.
@@ -166,7 +166,7 @@ impl Server {
         decode(retry(|| self.admin(method.clone(), path, body)).await?).await
     }
 
-    /// Fails unless the cluster has a feature. An older node would accept the request, and ignore a part of it.
+    /// Fails unless the cluster has a feature. A command of several steps asks this before it changes anything.
     pub(crate) async fn require_feature(&self, feature: &str, action: &str) -> Result<(), Failure> {
         let version: Value = self.persistently(Method::GET, "/version", None).await?;
         if version["features"][feature] == true {
@@ -348,11 +348,10 @@ async fn rejection(response: Response) -> Rejection {
     // The status is an error already. A second one in its body adds nothing.
     let text = response.text().await.unwrap_or_default();
     let message = match serde_json::from_str::<Body>(&text) {
-        Ok(body) => legacy::plain(&body.message).to_owned(),
+        Ok(body) => messages::plain(&body.message).to_owned(),
         Err(_) if text.trim().is_empty() => format!("the server responded with {status}"),
         Err(_) => text.trim().to_owned(),
     };
-    let code = code.or_else(|| legacy::code_of(status.as_u16(), &message));
     Rejection { status: status.as_u16(), code, message, from_handler, invocation, hint: None }
 }
 

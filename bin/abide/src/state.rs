@@ -17,7 +17,7 @@ use crate::cli::{Cli, State};
 use crate::failure::{Failure, confirm};
 use crate::format::{limit_clause, limit_of_list};
 use crate::json::{members, raw};
-use crate::scope::{checked, qualified};
+use crate::scope::qualified;
 use crate::server::{Server, quote};
 use crate::services::check_names;
 
@@ -32,7 +32,7 @@ const PLANNED_NAMES_MAX: usize = 10;
 pub(crate) async fn run(server: &Server, command: &State, cli: &Cli) -> Result<String, Failure> {
     match command {
         State::Get { service, key, name, raw, scope, selection } => {
-            let scope = checked(server, scope.name()).await?;
+            let scope = scope.name();
             let part = Part {
                 prefix: selection.prefix.as_deref(),
                 limit: selection.limit,
@@ -59,14 +59,13 @@ pub(crate) async fn run(server: &Server, command: &State, cli: &Cli) -> Result<S
                 check_json(&text, "value")?;
                 text.into_bytes()
             };
-            let scope = checked(server, options.scope.name()).await?;
-            let object = Object { scope, service: &options.service, key: &options.key };
+            let object = Object { scope: options.scope.name(), service: &options.service, key: &options.key };
             let version = values::version(server, object, Some(&options.name)).await?;
             change::entry(server, object, &options.name, &version, Some(value)).await?;
             Ok(String::new())
         }
         State::Clear { service, key, name, scope } => {
-            let scope = checked(server, scope.name()).await?;
+            let scope = scope.name();
             let object = Object { scope, service, key };
             match name {
                 Some(name) => remove(server, object, name, cli.yes).await?,

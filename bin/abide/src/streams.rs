@@ -56,12 +56,6 @@ async fn configure(server: &Server, service: &str, body: &Value, json: bool) -> 
     let response = server.admin(Method::PATCH, &route(&["services", service]), Some(body)).await;
     let response = response.map_err(|failure| failure.advise(404, "run `abide services` to see all services"))?;
     let changed: WithJson<ServiceMetadata> = decode(response).await?;
-    if changed.body.streams != body["streams"] {
-        return Err(Failure::NotFound {
-            what: "the setting 'streams'".to_owned(),
-            hint: "upgrade the server".to_owned(),
-        });
-    }
     let ServiceMetadata { stream_retention, stream_size_limit, .. } = changed.body;
     Ok(match stream_retention.zip(stream_size_limit) {
         _ if json => json_lines([changed.json]),

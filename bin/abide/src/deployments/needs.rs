@@ -21,10 +21,6 @@ pub(super) async fn load(server: &Server) -> Needs {
         Ok(Ok(ListNeedsResponse { deployments })) => {
             return deployments.into_iter().map(|deployment| (deployment.id, deployment.needed_by)).collect();
         }
-        // An older server refuses a limited token before it looks for the route.
-        Ok(Err(failure)) if failure.has_status(404) || failure.has_status(403) => {
-            "the server runs an older version".to_owned()
-        }
         Ok(Err(failure)) => failure.to_string(),
         Err(_) => format!(
             "the partitions have not answered within {TIMEOUT:?}; `abide deployments prune --dry-run` waits longer"

@@ -45,12 +45,6 @@ pub(super) async fn run(server: &Server, options: &Prune, cli: &Cli) -> Result<S
 }
 
 fn explain(failure: Failure) -> Failure {
-    if failure.has_status(404) {
-        return Failure::Negative {
-            message: "cannot prune deployments: the server runs an older version".to_owned(),
-            hint: Some("set `--admin` to an upgraded node, or run `abide deployments remove DEPLOYMENT`".to_owned()),
-        };
-    }
     failure.advise(503, "deployments are removed only if all partitions answer; run `abidectl status`, then try again")
 }
 

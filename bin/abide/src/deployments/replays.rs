@@ -15,7 +15,7 @@ use crate::cli::{Check, Cli, Filter, Move, target_options};
 use crate::failure::{Failure, confirm};
 use crate::incidents::move_command;
 use crate::invocations::Pages;
-use crate::legacy;
+use crate::messages;
 use crate::server::{Server, route};
 
 /// The most invocations in one request.
@@ -191,7 +191,7 @@ async fn incompatible<'a>(
     for (found, result) in batch.into_iter().zip(results) {
         match result.verdict {
             VerdictName::Incompatible => incompatible.push(found),
-            VerdictName::Unknown if legacy::has_handler_failed(&result) => incompatible.push(found),
+            VerdictName::Unknown if messages::has_handler_failed(&result) => incompatible.push(found),
             VerdictName::Unknown if !result.unchecked => {
                 let reason = result.reason.map(|reason| format!("on its own deployment, {reason}"));
                 report.add(found, &ReplayResult { moved: Some(false), reason, ..result })?;

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use abide_admin_types::invocations::SummarizedInvocation;
-use abide_admin_types::replays::{ReplayResult, VerdictName};
+use abide_admin_types::replays::{MoveObstacle, ReplayResult, VerdictName};
 use abide_journal_check::Doubts;
 use abide_terminal::{count, json_lines, note, one_line, piece};
 use serde_json::json;
@@ -12,7 +12,6 @@ use serde_json::json;
 use crate::cli::Check;
 use crate::failure::Failure;
 use crate::invocations::first_line;
-use crate::legacy;
 use crate::progress::Progress;
 use crate::server::Server;
 
@@ -179,7 +178,7 @@ impl Counts {
                 return None;
             }
             ("compatible", Some(false)) => {
-                self.awaiting += usize::from(legacy::awaits_signal(result));
+                self.awaiting += usize::from(result.obstacle == Some(MoveObstacle::AwaitsSignal));
                 "not moved"
             }
             _ if result.unchecked => {

@@ -22,8 +22,7 @@ pub(super) struct Shares(WithJson<Traffic>);
 
 impl Shares {
     pub(super) async fn load(server: &Server) -> Result<Self, Failure> {
-        let traffic = server.persistently(Method::GET, "/api/v1/traffic", None).await;
-        traffic.map(Self).map_err(|failure| failure.advise(404, "upgrade the server"))
+        server.persistently(Method::GET, "/api/v1/traffic", None).await.map(Self)
     }
 
     pub(super) fn all(&self) -> &[DeploymentTraffic] {

@@ -7,9 +7,9 @@ use abide_terminal::{duration, inline, short_duration};
 use jiff::{Timestamp, tz::TimeZone};
 use serde::Serialize;
 
-use crate::legacy::is_mismatch;
 use crate::local::endpoint::PATH_HINT;
 use crate::local::project;
+use crate::messages::is_mismatch;
 
 /// What to do about a handler that is not deterministic.
 pub(crate) const DETERMINISM_HINT: &str = "a replay must repeat the same steps with the same names and arguments; \

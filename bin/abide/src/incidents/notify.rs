@@ -20,8 +20,7 @@ pub(super) async fn run(server: &Server, options: &Notify, json: bool) -> Result
     };
     let response = server.persistently(method, PATH, body.as_ref()).await;
     let response: IncidentHandlerResponse = response.map_err(|failure| {
-        let failure = failure.advise(400, "use Service/handler or Service/key/handler; `abide services` lists them");
-        failure.advise(404, "upgrade the server")
+        failure.advise(400, "use Service/handler or Service/key/handler; `abide services` lists them")
     })?;
     if json {
         return Ok(json_lines([json!(response)]));

@@ -276,9 +276,7 @@ pub(super) async fn post_batch(
     body: &Value,
 ) -> Result<BatchOperationResult, Failure> {
     let path = route(&["internal", "invocations_batch_operations", operation.name()]);
-    let response = server.admin(Method::POST, &path, Some(body)).await;
-    decode(response.map_err(|failure| failure.advise(404, "upgrade the server, or use the `abide` of its version"))?)
-        .await
+    decode(server.admin(Method::POST, &path, Some(body)).await?).await
 }
 
 fn how_to_interrupt(id: &str) -> String {

@@ -3,13 +3,11 @@
 use crate::cli::Filter;
 use crate::deployments::names::id_of;
 use crate::failure::Failure;
-use crate::scope;
 use crate::server::Server;
 use crate::services::check_names;
 
-/// The filter with the id of its deployment. Fails if the server would ignore its scope or its times.
+/// The filter with the id of its deployment. Fails if its period is empty.
 pub(super) async fn with_ids(server: &Server, mut filter: Filter) -> Result<Filter, Failure> {
-    scope::checked(server, filter.scope.as_deref()).await?;
     if let Some((since, until)) = filter.since.zip(filter.until)
         && since >= until
     {
@@ -17,9 +15,6 @@ pub(super) async fn with_ids(server: &Server, mut filter: Filter) -> Result<Filt
             message: format!("invalid period from {since:.0} until {until:.0}"),
             hint: "set `--since` to an earlier time than `--until`".to_owned(),
         });
-    }
-    if filter.since.or(filter.until).is_some() {
-        server.require_feature("time_filters", "select a period").await?;
     }
     if let Some(name) = &filter.on {
         filter.on = Some(id_of(server, name).await?);

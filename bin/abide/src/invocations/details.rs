@@ -7,6 +7,11 @@ use crate::failure::Failure;
 use crate::scope::qualified;
 use crate::server::{Server, quote};
 
+/// The fields of [`Invocation`].
+const COLUMNS: &str = "id, target, scope, status, created_at, completed_at, retry_count, last_failure, \
+    pinned_deployment_id, last_attempt_deployment_id, code_version, completion_result, completion_failure, \
+    invoked_by_id, restarted_from, labels";
+
 /// An invocation.
 #[derive(Debug, Clone, Deserialize)]
 pub(super) struct Invocation {
@@ -32,8 +37,7 @@ pub(super) struct Invocation {
 impl Invocation {
     /// Looks up an invocation. `None` if it does not exist, or is no longer stored.
     pub(super) async fn find(server: &Server, id: &str) -> Result<Option<Self>, Failure> {
-        // An older server would reject the name of a column that it lacks, such as `code_version`.
-        let query = format!("select * from sys_invocation where id = {}", quote(id));
+        let query = format!("select {COLUMNS} from sys_invocation where id = {}", quote(id));
         let found = server
             .rows(&query)
             .await

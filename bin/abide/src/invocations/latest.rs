@@ -3,7 +3,7 @@
 use abide_admin_types::invocations::{InvocationSummary, SummarizedInvocation};
 
 use crate::failure::Failure;
-use crate::legacy;
+use crate::messages;
 use crate::server::{Server, parameters, quote};
 
 /// The most invocations in one response.
@@ -64,7 +64,7 @@ pub(crate) async fn by_ids(server: &Server, ids: &[&str]) -> Result<Vec<Summariz
 pub(super) fn shown_status<'a>(status: &'a str, result: Option<&str>, failure: Option<&str>) -> &'a str {
     match (status, result, failure.unwrap_or_default()) {
         ("completed", Some("success"), _) => "succeeded",
-        ("completed", Some(_), failure) => legacy::ending_of(failure),
+        ("completed", Some(_), failure) => messages::ending_of(failure),
         _ => status,
     }
 }

@@ -15,7 +15,7 @@ use reqwest::Method;
 use super::search::Pages;
 use crate::cli::Filter;
 use crate::failure::Failure;
-use crate::scope::{checked, qualified};
+use crate::scope::qualified;
 use crate::server::{Server, route};
 
 /// What a command does with the invocation that a name stands for.
@@ -77,7 +77,6 @@ pub(super) async fn resolve(
     if scope.is_none() && name.parse::<InvocationId>().is_ok() {
         return Ok(name.to_owned());
     }
-    let scope = checked(server, scope).await?;
     let only_targets = purpose == Purpose::Change && begins_with_service(server, name).await?;
     let mut choice = Choice::among(server, name, scope, Some("unfinished"), only_targets).await?;
     // A busy key can have millions of completed invocations. They are read only if they can change the result.

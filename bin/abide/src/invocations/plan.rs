@@ -132,14 +132,13 @@ pub(crate) async fn page(
     let path = format!("/api/v1/plans/{operation}{}", query(filter, options));
     let plan = server.persistently(Method::GET, &path, None).await;
     let has_accepted = options.iter().any(|(name, value)| *name == "accept" && value.is_some());
-    let plan = plan.map_err(|failure| {
+    plan.map_err(|failure| {
         if has_accepted {
             failure.advise(400, "use `--dry-run` without `--accept` to see the reasons")
         } else {
             failure
         }
-    });
-    plan.map_err(|failure| failure.advise(404, "upgrade the server, or use the `abide` of its version"))
+    })
 }
 
 /// The line for an invocation on which a person has to decide.
@@ -154,14 +153,10 @@ pub(super) fn how_to_include(left_out: &LeftOut) -> Option<String> {
 }
 
 /// Returns the abandoned matches of a page, and keeps those of its selected invocations that are `wanted`.
-fn take_abandoned(page: &mut Plan, wanted: Abandoned) -> Result<Vec<LeftOut>, Failure> {
-    if page.abandoned.is_none() && wanted != Abandoned::Included {
-        let message = "cannot tell which invocations are abandoned: a node runs an older version".to_owned();
-        return Err(Failure::Negative { message, hint: Some("upgrade all nodes of the cluster".to_owned()) });
-    }
+fn take_abandoned(page: &mut Plan, wanted: Abandoned) -> Vec<LeftOut> {
     let abandoned = page.abandoned.take().unwrap_or_default();
     wanted.select(&mut page.selected, &abandoned);
-    Ok(abandoned)
+    abandoned
 }
 
 impl Summary {
@@ -191,7 +186,7 @@ impl Summary {
             for question in page.questions.take().unwrap_or_default() {
                 summary.questions.add(question);
             }
-            all_abandoned.extend(take_abandoned(&mut page, *abandoned)?);
+            all_abandoned.extend(take_abandoned(&mut page, *abandoned));
             for selected in page.selected.drain(..) {
                 ranks
                     .entry(selected.id)

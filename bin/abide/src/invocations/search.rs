@@ -27,24 +27,13 @@ pub(super) fn query(filter: &Filter, more: &[(&str, Option<&str>)]) -> String {
         ("incident", filter.incident.as_deref()),
         ("since", since.as_deref()),
         ("until", until.as_deref()),
-        // Servers of version 0.2 read only some invocations of a name without it.
-        ("exact", Some("true")),
     ];
     parameters(&[&conditions, more].concat())
 }
 
 async fn get(server: &Server, filter: &Filter, more: &[(&str, Option<&str>)]) -> Result<InvocationSearch, Failure> {
     let path = format!("/api/v1/invocations{}", query(filter, more));
-    let found: InvocationSearch = server.persistently(Method::GET, &path, None).await?;
-    // Otherwise a change would reach all invocations.
-    let first = found.invocations.first();
-    if filter.incident.is_some() && first.is_some_and(|item| item.incident.is_none()) {
-        return Err(Failure::Negative {
-            message: "cannot select an incident: the server is too old".to_owned(),
-            hint: Some("upgrade all nodes of the cluster".to_owned()),
-        });
-    }
-    Ok(found)
+    server.persistently(Method::GET, &path, None).await
 }
 
 /// The newest matches, and the number of all if the server has had to read them.

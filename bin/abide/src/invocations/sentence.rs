@@ -7,7 +7,7 @@ use jiff::Timestamp;
 
 use crate::format::millis_between;
 use crate::incidents::{KEEP_ALIVE_ADVICE, TIMEOUT_ADVICE};
-use crate::legacy::is_mismatch;
+use crate::messages::is_mismatch;
 
 /// The length at which the sentence about a differing step is cut. It contains the names of two steps.
 const MISMATCH_CHARACTERS_MAX: usize = 400;

@@ -81,7 +81,7 @@ pub(super) async fn show(server: &Server, id: &str, json: bool) -> Result<String
 async fn link_of(server: &Server, id: &str) -> Result<Link, Failure> {
     match explain(server, id).await {
         Ok(chain) => Ok(chain.links.into_iter().next().unwrap_or_default()),
-        // It has expired, or the server is too old.
+        // It has expired meanwhile.
         Err(Failure::NotFound { .. }) => Ok(Link::default()),
         Err(failure) => Err(failure),
     }

@@ -53,8 +53,11 @@ impl Hold {
         for ids in ids.chunks(IDS_MAX) {
             let ids = ids.iter().map(|id| quote(id)).collect::<Vec<_>>().join(", ");
             let query = format!("select id, blocked_by, waits_for_rule from sys_invocation where id in ({ids})");
-            // A list is useful without the holds, so it does not fail if an older server lacks these columns.
-            rows.extend(server.rows::<Row>(&query).await.unwrap_or_default());
+            match server.rows::<Row>(&query).await {
+                Ok(found) => rows.extend(found),
+                // A list is useful without the holds.
+                Err(failure) => server.warn(&format!("cannot show what holds the invocations: {failure}")),
+            }
         }
         let has_rules = rows.iter().any(|row| row.waits_for_rule.is_some());
         let pauses = if has_rules { limits::pauses(server).await } else { Vec::new() };

@@ -104,20 +104,14 @@ impl Endpoint {
 
     async fn post(&self, server: &Server, dry_run: bool) -> Result<RegisterDeploymentResponse, Failure> {
         let streams = self.uses_http_11 && self.may_stream && !self.has_streams_off(server).await?;
-        let mut body = json!({
+        let body = json!({
             "uri": self.url.as_str(),
             "use_http_11": self.uses_http_11,
             "stream_http_11": streams,
             "force": true,
             "dry_run": dry_run,
         });
-        let mut response = server.admin(Method::POST, "/deployments", Some(&body)).await;
-        if response.as_ref().is_err_and(|failure| failure.has_status(501)) {
-            // The data is from an earlier version, and its upgrade is not finalized.
-            body["stream_http_11"] = false.into();
-            response = server.admin(Method::POST, "/deployments", Some(&body)).await;
-        }
-        decode(response?).await
+        decode(server.admin(Method::POST, "/deployments", Some(&body)).await?).await
     }
 
     /// Whether the user has registered its URL with `--no-stream`.

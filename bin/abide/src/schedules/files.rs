@@ -12,7 +12,7 @@ use toml::de::{DeTable, DeValue};
 
 use crate::arguments::text_or_stdin;
 use crate::failure::Failure;
-use crate::legacy;
+use crate::messages;
 
 /// The fields that a file can set.
 pub(super) const FIELDS: [&str; 16] = [
@@ -91,7 +91,7 @@ impl Declared {
             && [400, 422].contains(&rejection.status)
         {
             let message = &*rejection.message;
-            let field = legacy::field_in(message, &FIELDS);
+            let field = messages::field_in(message, &FIELDS);
             let line = line_of(&self.text, [name].into_iter().chain(field)).unwrap_or(1);
             rejection.message = format!("{}:{line}: {message}", self.file);
         }

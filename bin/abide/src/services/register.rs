@@ -2,9 +2,7 @@
 
 use std::time::Duration;
 
-use abide_admin_types::deployments::{
-    DeploymentFields, DetailedDeploymentResponse, HttpVersionName, RegisterDeploymentResponse,
-};
+use abide_admin_types::deployments::RegisterDeploymentResponse;
 use abide_admin_types::error::ErrorCode;
 use abide_admin_types::services::ServiceMetadata;
 use abide_input::duration;
@@ -23,37 +21,25 @@ use crate::server::{Server, decode, route};
 const VERSION_TIMEOUT: Duration = Duration::from_secs(60);
 /// The pause between two discoveries in that time.
 const VERSION_INTERVAL: Duration = Duration::from_millis(500);
-/// The field that keeps the headers, the labels and the authentication of a replaced deployment.
-const KEEP_OMITTED: &str = "keep_omitted";
 
 pub(super) async fn register(server: &Server, options: &Register, json: bool) -> Result<String, Failure> {
     let mut body = request_body(options)?;
-    let is_finalized = check_server(server, options).await?;
-    let settings = settings(options, is_finalized);
+    let settings = settings(options);
     for (field, value) in &settings {
         body[field] = value.clone();
     }
     let before = all(server).await?;
-    let response = post_to_any_version(server, &mut body).await.map_err(|failure| advise(failure, &options.url))?;
+    let response = post(server, &mut body).await.map_err(|failure| advise(failure, &options.url))?;
     let is_known = response.status() == StatusCode::OK && !options.force;
     let mut registered: WithJson<RegisterDeploymentResponse> = decode(response).await?;
-    let path = route(&["deployments", &registered.body.id]);
     if is_known && !settings.is_empty() {
+        let path = route(&["deployments", &registered.body.id]);
         server.admin_with(Method::PATCH, &path, Some(&settings)).await?;
         note!("the URL is registered already, so only its settings are updated");
         // The notes in the first response describe the former settings.
         registered = decode(post(server, &mut body).await?).await?;
     } else if is_known {
         note!("the URL is registered already; use `--force` to discover its services again");
-    }
-    if options.no_stream && !is_finalized {
-        let deployment: DetailedDeploymentResponse = server.get(&path).await?;
-        if deployment.fields.http_version == Some(HttpVersionName::Http2) {
-            note!(
-                "warning: cannot turn streaming off over HTTP/2: upgrade all nodes, run `abidectl upgrade finalize`, \
-                 and repeat this command"
-            );
-        }
     }
     for info in &registered.body.info {
         note!("warning: {}", info.message);
@@ -71,14 +57,10 @@ pub(super) async fn register(server: &Server, options: &Register, json: bool) ->
     Ok(if json { json_lines([registered.json]) } else { overview(services) })
 }
 
-/// The request without the settings. It omits unused fields, because servers of an earlier version warn about them.
+/// The request without the settings.
 fn request_body(options: &Register) -> Result<Value, Failure> {
-    let mut body = json!({ "uri": options.url, "force": options.force });
-    for (field, is_set) in [("standby", options.standby), (KEEP_OMITTED, options.force)] {
-        if is_set {
-            body[field] = true.into();
-        }
-    }
+    // With `keep_omitted`, a replaced deployment keeps its headers, its labels and its authentication.
+    let mut body = json!({ "uri": options.url, "force": options.force, "standby": options.standby, "keep_omitted": options.force });
     for (field, versions) in [("code_versions", &options.code_version), ("expected_versions", &options.expect_version)]
     {
         for ServiceVersion { service, version } in versions {
@@ -95,66 +77,16 @@ fn request_body(options: &Register) -> Result<Value, Failure> {
     Ok(body)
 }
 
-/// Fails if the server would ignore an option. Returns whether the cluster has the settings for requests.
-async fn check_server(server: &Server, options: &Register) -> Result<bool, Failure> {
-    if options.standby {
-        // Such a server would give it all traffic.
-        server.admin(Method::GET, "/api/v1/traffic", None).await?;
-    }
-    let version: Value = server.get("/version").await?;
-    // A node that knows the fields has this key. Its value is false until the upgrade is finalized.
-    let feature = version["features"]["code_versions"].as_bool();
-    let has_versions = !options.code_version.is_empty() || !options.expect_version.is_empty();
-    if feature.is_none() && (has_versions || options.request_limit.is_some()) {
-        server.require_feature("code_versions", "register with a code version or a request limit").await?;
-    }
-    Ok(feature == Some(true))
-}
-
 /// The fields that also change a registered deployment without `--force`.
-fn settings(options: &Register, is_finalized: bool) -> Map<String, Value> {
+fn settings(options: &Register) -> Map<String, Value> {
     let mut settings = Map::new();
     if options.stream || options.no_stream {
-        let field = if is_finalized { "stream" } else { "stream_http_11" };
-        settings.insert(field.to_owned(), options.stream.into());
+        settings.insert("stream".to_owned(), options.stream.into());
     }
     if let Some(limit) = options.request_limit {
         settings.insert("request_limit".to_owned(), duration::format(limit).into());
     }
     settings
-}
-
-/// Like [`post`], also for servers that refuse [`KEEP_OMITTED`]. Only the refusal identifies them: during an upgrade, a
-/// load balancer can send each request to another version.
-async fn post_to_any_version(server: &Server, body: &mut Value) -> Result<Response, Failure> {
-    match post(server, body).await {
-        Err(failure) if failure.refuses_field(KEEP_OMITTED) => {}
-        result => return result,
-    }
-    if let Some(fields) = body.as_object_mut() {
-        fields.remove(KEEP_OMITTED);
-    }
-    if let Some(replaced) = replaced(server, body).await? {
-        body["additional_headers"] = json!(replaced.additional_headers);
-        body["metadata"] = json!(replaced.metadata);
-        // Such a server does not show this setting. ID tokens are for services with TLS.
-        if replaced.uri.is_some_and(|uri| uri.starts_with("https://")) {
-            note!("warning: the server runs an older version, which removes `auth` if the deployment has it");
-        }
-    }
-    post(server, body).await
-}
-
-/// The deployment that a registration would replace. The server decides that, because several can have one URL.
-async fn replaced(server: &Server, registration: &Value) -> Result<Option<DeploymentFields>, Failure> {
-    let mut dry_run = json!({ "uri": registration["uri"], "force": false, "dry_run": true });
-    let response = post(server, &mut dry_run).await?;
-    if response.status() != StatusCode::OK {
-        return Ok(None);
-    }
-    let known: RegisterDeploymentResponse = decode(response).await?;
-    let deployment: DetailedDeploymentResponse = server.get(&route(&["deployments", &known.id])).await?;
-    Ok(Some(deployment.fields))
 }
 
 /// Sends the registration, and repeats it until a process with the expected version answers. The server opens a new

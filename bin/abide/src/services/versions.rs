@@ -25,7 +25,6 @@ struct Counts {
 
 /// Counts for one service or for all. An invocation without a version counts for version 1, as its handler sees it.
 pub(super) async fn count(server: &Server, service: Option<&str>, json: bool) -> Result<String, Failure> {
-    server.require_feature("code_versions", "count code versions").await?;
     // The switch to a new version during the count must not make the old one look unused.
     let services = all(server).await?;
     let mut rows: Vec<Counts> = server.rows(&query(service)).await?;

@@ -64,7 +64,6 @@ fn advise(failure: Failure, object: Object<'_>) -> Failure {
     failure
         .advise(404, "run `abide services` to see all services")
         .advise(400, "only objects and workflows have state; `abide services` shows the types")
-        .advise(405, values::OLDER_NODE)
         .advise(413, "split the value, or raise `networking.message-size-limit`")
 }
 
@@ -106,26 +105,24 @@ async fn holder(server: &Server, object: Object<'_>) -> Result<Option<String>, F
     #[derive(Deserialize)]
     struct Row {
         id: Option<String>,
-        scope: Option<String>,
     }
     let service = quote(object.service);
     let key = quote(object.key);
     let scope = object.scope.map_or_else(|| "is null".to_owned(), |scope| format!("= {}", quote(scope)));
     let queries = [
-        // On an older node, this table has no column `scope`.
         format!(
-            "select *, invocation_id as id from sys_keyed_service_status where service_name = {service} and \
-             service_key = {key}"
+            "select invocation_id as id from sys_keyed_service_status where service_name = {service} and \
+             service_key = {key} and scope {scope}"
         ),
         format!(
-            "select id, scope from sys_invocation_status where target_service_name = {service} and target_service_key = {key} \
+            "select id from sys_invocation_status where target_service_name = {service} and target_service_key = {key} \
              and scope {scope} and target_service_ty = 'workflow' and status not in ('completed', 'scheduled') \
              order by created_at limit 1"
         ),
     ];
     for query in queries {
         let rows: Vec<Row> = server.rows(&query).await?;
-        if let Some(id) = rows.into_iter().filter(|row| row.scope.as_deref() == object.scope).find_map(|row| row.id) {
+        if let Some(id) = rows.into_iter().find_map(|row| row.id) {
             return Ok(Some(id));
         }
     }

@@ -17,8 +17,6 @@ use crate::server::{Server, bytes, parameters, route};
 pub(super) const ABSENT: &str = "none";
 /// The most entries that the server returns at once.
 const PAGE_ENTRIES_MAX: usize = 1000;
-/// The hint for a route that the server does not have.
-pub(super) const OLDER_NODE: &str = "upgrade the node, or use the `abide` of its version";
 
 /// A key of a virtual object or workflow.
 #[derive(Debug, Clone, Copy)]
@@ -83,8 +81,7 @@ pub(super) async fn entries(
             ("value_bytes", value_bytes.as_deref()),
             ("cursor", cursor.as_deref()),
         ]);
-        let page = server.get(&format!("{path}{query}")).await;
-        let page: StatePage = page.map_err(|failure| failure.advise(404, OLDER_NODE))?;
+        let page: StatePage = server.get(&format!("{path}{query}")).await?;
         entries.extend(page.entries);
         if page.next.is_none() || limit <= entries.len() {
             return Ok((entries, page.next.is_some()));

@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 
 use crate::dev::event::{CONTEXT_HINT, CallEvent, Change, DEADLOCK_HINT, DETERMINISM_HINT, Event, is_concurrent_use};
 use crate::dev::{MAX_EVENTS, calls, deadlocks};
-use crate::legacy::is_mismatch;
+use crate::messages::is_mismatch;
 use crate::server::{Server, route};
 
 /// The error with which `--repeat-steps` ends an attempt.

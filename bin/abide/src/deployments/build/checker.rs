@@ -157,10 +157,7 @@ async fn read_export(response: Response) -> Result<(Recording, Facts), Failure> 
     let content = bytes(response).await?;
     match Facts::from_export(&String::from_utf8_lossy(&content)) {
         Ok((recording, Some(facts))) => Ok((recording, facts)),
-        Ok((_, None)) => Err(Failure::Negative {
-            message: "cannot check a build: the server is too old".to_owned(),
-            hint: Some("upgrade all nodes, or set `--admin` to an upgraded one".to_owned()),
-        }),
+        Ok((_, None)) => Err(Failure::Response { url, detail: "the export has no facts".to_owned() }),
         Err(error) => Err(Failure::Response { url, detail: error.to_string() }),
     }
 }
