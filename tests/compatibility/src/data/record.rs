@@ -54,7 +54,7 @@ async fn fill_outbox(nodes: &Nodes, script: &mut Script) {
 
 async fn key_in(nodes: &Nodes, partition: u64) -> String {
     for key in ('a'..='z').map(String::from) {
-        let locate = format!("partitions of {key}");
+        let locate = format!("partitions locate {key}");
         if nodes.programs.operate(&nodes.cluster, &locate).await[0]["partition"] == partition {
             return key;
         }
