@@ -1,15 +1,10 @@
-select id, target, target_service_name, target_service_key, target_handler_name, target_service_ty, status, completion_result, completion_failure, created_at, scheduled_start_at, running_at, completed_at, modified_at, retry_count, last_start_at, next_retry_at, last_failure, last_failure_error_code, pinned_deployment_id, last_attempt_deployment_id, invoked_by, invoked_by_id, invoked_by_target, invoked_by_subscription_id, restarted_from, idempotency_key, trace_id, scope, journal_size, client, labels, last_attempt_server, cast(completion_retention as bigint) as completion_retention_ms, cast(journal_retention as bigint) as journal_retention_ms from sys_invocation where id in ('inv_1fRrKOs7UFeY0Fejl81pnw156WX6MXT4um')
-select id, completion_result, completion_failure, scheduled_start_at, completed_at from sys_invocation where id in ('inv_1fRrKOs7UFeY0Fejl81pnw156WX6MXT4um')
+select id, target, target_service_name, target_service_key, target_handler_name, target_service_ty, status, completion_result, completion_failure, created_at, scheduled_start_at, running_at, completed_at, modified_at, retry_count, last_start_at, next_retry_at, last_failure, last_failure_error_code, pinned_deployment_id, last_attempt_deployment_id, invoked_by, invoked_by_id, invoked_by_target, invoked_by_subscription_id, restarted_from, restarted_as, idempotency_key, trace_id, scope, journal_size, client, labels, last_attempt_server, retries, cast(completion_retention as bigint) as completion_retention_ms, cast(journal_retention as bigint) as journal_retention_ms from sys_invocation where id in ('inv_1fRrKOs7UFeY0Fejl81pnw156WX6MXT4um')
+select id, scheduled_start_at, completed_at from sys_invocation where id in ('inv_1fRrKOs7UFeY0Fejl81pnw156WX6MXT4um')
 select id, blocked_by, waits_for_rule from sys_invocation where id in ('inv_1fRrKOs7UFeY0Fejl81pnw156WX6MXT4um')
 select id, scheduled_start_at from sys_invocation where id in ('inv_1fRrKOs7UFeY0Fejl81pnw156WX6MXT4um')
 select cast(partition_key as varchar) as key from sys_invocation_status where id = 'inv_1fRrKOs7UFeY0Fejl81pnw156WX6MXT4um'
 select id, created_at from sys_invocation_status where partition_key = 11400714819323198485 and restarted_from = 'inv_1fRrKOs7UFeY0Fejl81pnw156WX6MXT4um'
-select retries from sys_invocation where id = 'inv_1fRrKOs7UFeY0Fejl81pnw156WX6MXT4um'
-select target_service_name as service, status, count(*) as count from sys_invocation group by target_service_name, status
 select path, scope, messages, size, closed, modified_at from sys_stream where service_name = 'Counter' order by modified_at desc limit 200
-select id, target, status, created_at, modified_at, retry_count, next_retry_at, scheduled_start_at, last_failure, completion_result, completion_failure from sys_invocation limit 200
-select id, target, status, created_at, modified_at, retry_count, next_retry_at, scheduled_start_at, last_failure, completion_result, completion_failure from sys_invocation where status in ('backing-off', 'paused') and target_service_name = 'Counter' limit 50
-select id, target, status, created_at, modified_at, retry_count, next_retry_at, scheduled_start_at, last_failure, completion_result, completion_failure from sys_invocation where created_at >= cast('1970-01-01T00:00:00.001Z' as timestamp) limit 50
 select index, entry_type, name, appended_at, raw_length, invoked_target, entry_lite_json from sys_journal where id = 'inv_1fRrKOs7UFeY0Fejl81pnw156WX6MXT4um' and index >= 0 order by index limit 1001
 select after_journal_entry_index, appended_at, event_type, event_json from sys_journal_events where id = 'inv_1fRrKOs7UFeY0Fejl81pnw156WX6MXT4um' limit 1000
 select sum(raw_length) as bytes from sys_journal where id = 'inv_1fRrKOs7UFeY0Fejl81pnw156WX6MXT4um'
@@ -40,7 +35,7 @@ select id, target, scope, status, created_at, modified_at, scheduled_start_at, c
 select p.partition_id from partitions p join sys_invocation_status i on i.partition_key >= p.start_key and i.partition_key <= p.end_key where i.id = 'inv_1fRrKOs7UFeY0Fejl81pnw156WX6MXT4um'
 select plain_node_id, trimmed_lsn, committed_lsn, tail_lsn, unreachable from log_replicas where log_id = 3
 select epoch, base_lsn, end_lsn, replica_set, write_quorum from log_segments where log_id = 3 order by epoch desc limit 5
-select * from sys_rules order by pattern
+select pattern, concurrency, rate, inherits, paused, closed_until, num_waiting, description, disabled, version, last_modified from sys_rules order by pattern
 select scope, l1, l2, usage, concurrency_limit, rule_pattern, num_waiters from sys_user_limits order by num_waiters desc, usage desc limit 200
 select id from sys_invocation_status where target_service_name = 'Counter' and target_handler_name = 'add' and scope is null and (starts_with(idempotency_key, 'report@') or (target_service_ty = 'workflow' and starts_with(target_service_key, 'report@'))) and coalesce(idempotency_key, target_service_key) like '%@%:%Z-%' order by created_at desc limit 20
 select table_name, column_name, data_type from information_schema.columns where table_schema = 'public' order by table_name, ordinal_position

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { splitFailure } from "../src/lib/legacy";
+import { splitFailure } from "../src/lib/server-texts";
 import { JournalBuilder } from "./journal-builder";
 import { type Part, extend, merge } from "../src/data/invocation-list";
 import { type Invocation, type Summary, shownStatus } from "../src/data/invocations";

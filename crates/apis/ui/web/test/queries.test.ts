@@ -5,14 +5,7 @@
 import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
 import { test } from "node:test";
-import {
-    countInvocations,
-    getInvocations,
-    getRestarts,
-    getRetries,
-    getSummary,
-    searchInvocations,
-} from "../src/data/invocations";
+import { getInvocations, getRestarts, getSummary } from "../src/data/invocations";
 import { calleeOf, getJournalBytes, loadJournal, loadPayload, toSteps } from "../src/data/journal";
 import { findArranged, sorts } from "../src/data/arranged";
 import { getCallees } from "../src/data/callees";
@@ -65,7 +58,7 @@ test("the queries of the UI are recorded", async () => {
                 next: null,
             });
         }
-        if (!String(url).endsWith("/query")) return new Response(null, { status: 404 });
+        if (!String(url).endsWith("/query")) return Response.json({ code: "payload-not-found" }, { status: 404 });
         const query = (JSON.parse(String(options?.body)) as { query: string }).query.replace(/\s+/g, " ");
         asked.add(query);
         if (query.includes("varchar) as key")) return Response.json({ rows: [{ key: "11400714819323198485" }] });
@@ -76,12 +69,7 @@ test("the queries of the UI are recorded", async () => {
     await getSummary({});
     await getStarts([id]);
     await getRestarts(id, signal);
-    await getRetries(id, signal);
-    await countInvocations();
     await listStreams("Counter");
-    await searchInvocations({}, 200, 3);
-    await searchInvocations({ statuses: ["backing-off", "paused"], service: "Counter" }, 50, 3);
-    await searchInvocations({ since: 1 }, 50, 3);
     const [step] = toSteps(await loadJournal(id, signal));
     assert.ok(step);
     await getJournalBytes(id, signal);

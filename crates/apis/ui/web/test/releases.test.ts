@@ -29,8 +29,13 @@ function serve(count: number, post: (id: string) => object = () => ({})) {
         }
         const search = new URL(String(url), "http://localhost").searchParams;
         const [from, limit] = [Number(search.get("after")), Number(search.get("limit"))];
-        if (search.get("order") !== "id")
-            return Response.json({ invocations: rows.toReversed().slice(0, limit), count, complete: true });
+        if (search.get("order") !== "id") {
+            const since = search.get("since") ?? "";
+            const until = search.get("until");
+            const matches = rows.filter(({ created_at: at }) => at >= since && (until === null || at < until));
+            const invocations = matches.toReversed().slice(0, limit);
+            return Response.json({ invocations, count: matches.length, complete: true });
+        }
         // This one was created after the count.
         const later = { ...rows[1], id: "inv_later", created_at: new Date().toISOString() };
         const next = from + limit < count ? String(from + limit) : null;
@@ -112,11 +117,11 @@ test("a compatible invocation that stays is not counted as moved", async () => {
     );
 });
 
-test("a time limits the count and the list, although the server does not know it", async () => {
+test("a time limits the count and the list", async () => {
     serve(1250);
     assert.equal((await countMatches({ since: 1_200_000 }, signal)).count, 50);
     assert.equal((await countMatches({ since: 10_000, until: 30_000 }, signal)).count, 20);
-    assert.equal((await findNewest({ until: 30_000 }, 100, {})).isPartial, true);
+    assert.equal((await findNewest({ until: 30_000 }, 100, {})).count, 30);
     assert.equal((await findNewest({ since: 1_200_000 }, 100, {})).isPartial, false);
     assert.equal((await findNewest({ since: 1_000_000 }, 100, {})).isPartial, true);
 });
@@ -163,7 +168,7 @@ test("a cancellation of all lists the spared invocations, and does not count the
     assert.match(job?.problems[0]?.examples[0].reason ?? "", /compensation/);
 });
 
-test("a plan adds up its pages, orders by the lowest rank, and stays within the time of the list", async () => {
+test("a plan adds up its pages, orders by the lowest rank, and stays within the list", async () => {
     serve(3);
     const search = globalThis.fetch;
     const page = (ranks: Record<string, number>, next: string | null) =>
@@ -177,8 +182,10 @@ test("a plan adds up its pages, orders by the lowest rank, and stays within the 
             incidents: { inc_1: 2 },
             next,
         });
+    let asked = "";
     globalThis.fetch = async (url, options) => {
         if (!String(url).includes("/plans/")) return search(url, options);
+        asked = decodeURIComponent(String(url));
         return String(url).includes("after=")
             ? page({ inv_1: 9, inv_2: 0 }, null)
             : page({ inv_0: 2, inv_1: 1 }, "inv_1");
@@ -190,5 +197,9 @@ test("a plan adds up its pages, orders by the lowest rank, and stays within the 
     assert.equal(plan.steps.map(({ finished, count }) => `${finished} ${count}`).join(), "true 4,false 4");
     const cancelled = plan.leftOut.get("cancelled");
     assert.deepEqual([cancelled?.count, cancelled?.examples.length], [30, maxLeftOut]);
-    assert.deepEqual((await loadPlan("kill", { since: 1000 }, signal)).ids, ["inv_2", "inv_1"]);
+    await loadPlan("kill", { since: 1000 }, signal);
+    assert.match(asked, /since=1970-01-01T00:00:01/);
+    // The server plans for all unfinished invocations, but the list has only two.
+    const listed = await loadPlan("kill", { statuses: ["paused", "backing-off"], until: 2000 }, signal);
+    assert.deepEqual(listed.ids, ["inv_1", "inv_0"]);
 });

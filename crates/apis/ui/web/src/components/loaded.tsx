@@ -14,6 +14,7 @@ export function describeError(error: Error): string {
     if (error instanceof NoResponse) return t.noResponse;
     if (error instanceof DotName) return t.dotName;
     if (hasCode(error, "overloaded")) return t.busy;
+    if (hasCode(error, "unknown-route")) return t.unknownRoute;
     if (hasCode(error, "missing-grant")) return t.denied(error.message);
     if (hasCode(error, "unavailable", "not-provisioned")) return t.unavailable(error.message);
     // The causes of an error can be on lines of their own.

@@ -3,7 +3,7 @@ import { type Link as WaitingLink, explain } from "../data/waiting";
 import { messages } from "../i18n";
 import { now } from "../lib/clock";
 import { formatRelative, parseTime } from "../lib/format";
-import { splitFailure } from "../lib/legacy";
+import { splitFailure } from "../lib/server-texts";
 import { useResource } from "../lib/resource";
 import { shorten } from "../lib/text";
 import { DeploymentLink } from "./deployment-name";

@@ -5,7 +5,7 @@ import { useStart } from "../data/starts";
 import { messages } from "../i18n";
 import { now } from "../lib/clock";
 import { formatDateTime, formatDuration, formatRelative, parseTime } from "../lib/format";
-import { splitFailure } from "../lib/legacy";
+import { splitFailure } from "../lib/server-texts";
 import { isNarrow } from "../lib/preferences";
 import { markSpaces, shorten } from "../lib/text";
 import { Badge, Time, type Tone } from "./basics";

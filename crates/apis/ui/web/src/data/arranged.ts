@@ -1,6 +1,6 @@
 /** Lists of invocations that are sorted, or filtered by their handler or their caller. Start at [`useArranged`]. */
 import { rows, sql } from "../lib/api";
-import { interruptedInSql } from "../lib/legacy";
+import { interruptedInSql } from "../lib/server-texts";
 import { type Period, toParameters } from "../lib/period";
 import { type Selection, criteriaOf, statusesOf } from "./invocation-list";
 import { type Summary, withBlockers } from "./invocations";

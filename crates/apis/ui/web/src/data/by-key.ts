@@ -1,6 +1,6 @@
 /** Workflows and objects with one row for each key. These queries can read all invocations: never call them on a timer. */
 import { rows, sql } from "../lib/api";
-import { interruptedInSql } from "../lib/legacy";
+import { interruptedInSql } from "../lib/server-texts";
 import type { Period } from "../lib/period";
 import { andCreatedIn } from "./arranged";
 import { type Summary, withBlockers } from "./invocations";

@@ -14,7 +14,6 @@ export type Counts = Pick<
 /** What was sent to a handler. */
 export type Sent = Omit<api.PeriodFigures, keyof Counts | "at">;
 
-/** Older servers do not count what they send. */
 export type Total = api.HandlerFigures;
 export type History = api.DeploymentFigures;
 export type Overall = api.OverallFigures;
@@ -42,25 +41,23 @@ export function fittingRange({ to, period_ms: period, deployments, releases }: F
     return ranges.find((range) => lengths[range] >= margin * Math.max(idle + period, sinceRelease)) ?? "1d";
 }
 
-/** Null if the server is too old to have them. An empty `handler` means all. */
+/** Null if the service does not exist. An empty `handler` means all. */
 export function useFigures(service: string, last: Range, handler = "") {
     const search = new URLSearchParams({ last, ...(handler && { handler }) });
     const url = `${route("api", "v1", "services", service, "figures")}?${search}`;
     const load = (signal: AbortSignal) =>
-        getJson<Figures>(url, { signal }).then(splitFailures, nullOn("unknown-route", "service-not-found"));
+        getJson<Figures>(url, { signal }).then(splitFailures, nullOn("service-not-found"));
     return useResource(`figures:${url}`, load, { every: 10_000 });
 }
 
-/** The figures of all services that the user may see. Null if the server is too old to have them. */
+/** The figures of all services that the user may see. */
 export function useOverall(last: Range) {
     const load = async (signal: AbortSignal) => {
-        const request = getJson<Overall>(`${route("api", "v1", "figures")}?last=${last}`, { signal });
-        // An older server denies unknown routes to a limited token.
-        const overall = await request.catch(nullOn("unknown-route", "missing-grant"));
-        if (overall) takeOutCancelled([overall.total, ...overall.services, ...overall.periods]);
+        const overall = await getJson<Overall>(`${route("api", "v1", "figures")}?last=${last}`, { signal });
+        takeOutCancelled([overall.total, ...overall.services, ...overall.periods]);
         return overall;
     };
-    return useResource(`overall:${last}`, load, { every: (data) => (data === null ? 0 : 10_000) });
+    return useResource(`overall:${last}`, load, { every: 10_000 });
 }
 
 function splitFailures(figures: Figures): Figures {
@@ -70,18 +67,14 @@ function splitFailures(figures: Figures): Figures {
 
 /** The server counts cancellations and kills among `failed`. In the UI, `failed` has only the other failures. */
 function takeOutCancelled(all: Counts[]) {
-    for (const counts of all) {
-        counts.cancelled ??= 0;
-        counts.failed -= counts.cancelled;
-    }
+    for (const counts of all) counts.failed -= counts.cancelled;
 }
 
 /** The sums of all deployments for each handler that had an attempt, the most bytes first. */
 export function sentByHandler(totals: Total[]): (Sent & { handler: string })[] {
     const handlers = new Set(totals.filter(({ attempts }) => attempts).map(({ handler }) => handler));
     const rows = [...handlers].map((handler) => {
-        const values = (name: keyof Sent) =>
-            totals.flatMap((total) => (total.handler === handler ? (total[name] ?? 0) : []));
+        const values = (name: keyof Sent) => totals.flatMap((total) => (total.handler === handler ? total[name] : []));
         const sum = (name: keyof Sent) => values(name).reduce((sum, value) => sum + value, 0);
         return {
             handler,
@@ -97,7 +90,7 @@ export function sentByHandler(totals: Total[]): (Sent & { handler: string })[] {
 }
 
 /** The server knows the shortest and the longest duration, and estimates those between them. */
-export function formatQuantile(ms: number, { succeeded, failed, cancelled = 0 }: Counts): string {
+export function formatQuantile(ms: number, { succeeded, failed, cancelled }: Counts): string {
     const isExact = succeeded + failed + cancelled <= 2;
     return isExact ? formatDuration(ms) : `≈ ${formatDuration(ms)}`;
 }

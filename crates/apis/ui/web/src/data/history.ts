@@ -4,7 +4,7 @@
  * Start at [`useHistory`]. A failed node and the leaders that it lost become one [`Happening`].
  */
 import type * as api from "../../../api";
-import { getJson, nullOn, route, rows, sql } from "../lib/api";
+import { getJson, route, rows, sql } from "../lib/api";
 import { parseTime } from "../lib/format";
 import { useResource } from "../lib/resource";
 import type { Span } from "../lib/time-scale";
@@ -15,11 +15,10 @@ const maxEvents = 1000;
 let known: ClusterEvent[] = [];
 let next = "0";
 
-/** All events since the server started. Null for a server that does not record them. */
-async function loadEvents(signal: AbortSignal): Promise<ClusterEvent[] | null> {
+/** All events since the server started. */
+async function loadEvents(signal: AbortSignal): Promise<ClusterEvent[]> {
     const url = `${route("api", "v1", "cluster", "events")}?after=${encodeURIComponent(next)}`;
-    const found = await getJson<api.ClusterEvents>(url, { signal }).catch(nullOn("unknown-route", "not-implemented"));
-    if (!found) return null;
+    const found = await getJson<api.ClusterEvents>(url, { signal });
     if (found.events.length > 0) known = [...known, ...found.events].slice(-maxEvents);
     next = found.next;
     return known;

@@ -13,14 +13,14 @@ export type Incidents = Narrow<api.Incidents, { incidents: Incident[] }>;
 
 const maxIncidents = 100;
 
-/** From the memory of the server. Null if it is too old to have them. */
+/** From the memory of the server. */
 export function useIncidents() {
     const url = `${route("api", "v1", "incidents")}?limit=${maxIncidents}`;
-    const load = (signal: AbortSignal) => getJson<Incidents>(url, { signal }).catch(nullOn("unknown-route"));
-    return useResource("incidents", load, { every: (data) => (data === null ? 0 : 3000) });
+    const load = (signal: AbortSignal) => getJson<Incidents>(url, { signal });
+    return useResource("incidents", load, { every: 3000 });
 }
 
-/** Null if the token covers only a part of the cluster, or if the server has no such handler yet. */
+/** Null if the token covers only a part of the cluster, or if the node has 0.8.0, which lacks the route. */
 export function useIncidentHandler() {
     const url = route("api", "v1", "incidents", "handler");
     const load = (signal: AbortSignal) =>

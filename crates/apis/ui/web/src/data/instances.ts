@@ -12,7 +12,7 @@ export interface Instance {
     /** Each as `name=value`. */
     metadata?: string[];
     registered_at: string;
-    /** Seconds since the last heartbeat, by the clock of the server. Older servers do not tell it. */
+    /** Seconds since the last heartbeat, by the clock of the server. */
     silence?: number | null;
 }
 

@@ -18,7 +18,6 @@ import {
     createdAt,
     getSummary,
     newestFirst,
-    searchInvocations,
 } from "./invocations";
 import { type Criteria, countMatches, findNewest } from "./search";
 import { useCounts } from "./services";
@@ -101,8 +100,6 @@ interface Found {
     parts: Part[];
     /** From the server's memory, so that a timer may refresh it. */
     isLive: boolean;
-    /** Found by reading rows until a limit, so newer ones may be missing. */
-    isSample: boolean;
     /** A search has further matches. */
     isPartial?: boolean;
     /** The leaders have counted everything. */
@@ -122,33 +119,23 @@ async function load(selection: Selection, seconds: number, signal: AbortSignal):
         const criteria = criteriaOf(selection);
         const { rows, count, isPartial } = await findNewest(criteria, searchLimit, { signal, timeout: seconds * 1000 });
         const parts = [{ status: undefined, rows, next: null }];
-        return { total: count ?? undefined, parts, isPartial, isLive: false, isSample: false, complete: true };
+        return { total: count ?? undefined, parts, isPartial, isLive: false, complete: true };
     }
     const wanted = listed ?? [undefined];
     const pages = await Promise.all(wanted.map((status) => getSummary({ service, status, limit: pageSize }, signal)));
-    if (pages.every((page) => page !== null)) {
-        const parts = pages.map((page, index) =>
-            cut(
-                {
-                    status: wanted[index],
-                    rows: page.latest,
-                    next: page.next,
-                    count: countIn(page.counts, [wanted[index]], service),
-                },
-                since,
-            ),
-        );
-        const total = since > 0 ? undefined : countIn(pages[0]?.counts ?? [], wanted, service);
-        return { total, parts, isLive: true, isSample: false, complete: pages.every((page) => page.complete) };
-    }
-    const search = { service, since, statuses: listed };
-    const rows = await searchInvocations(search, searchLimit, seconds, signal);
-    return {
-        parts: [{ status: undefined, rows, next: null }],
-        isLive: false,
-        isSample: rows.length === searchLimit,
-        complete: true,
-    };
+    const parts = pages.map((page, index) =>
+        cut(
+            {
+                status: wanted[index],
+                rows: page.latest,
+                next: page.next,
+                count: countIn(page.counts, [wanted[index]], service),
+            },
+            since,
+        ),
+    );
+    const total = since > 0 ? undefined : countIn(pages[0]?.counts ?? [], wanted, service);
+    return { total, parts, isLive: true, complete: pages.every((page) => page.complete) };
 }
 
 function countIn(counts: Count[], wanted: (Status | undefined)[], service: string): number {
@@ -215,13 +202,10 @@ async function nextPage(part: Part, selection: Selection, signal: AbortSignal): 
         try {
             const query = { service, status: part.status, before: part.next, limit: pageSize };
             const page = await getSummary(query, signal);
-            if (!page || page.complete) waited = 0;
-            if (!page || page.complete || waited >= maxWait) {
-                const hasGaps = part.hasGaps || page?.complete === false;
-                return append(
-                    part,
-                    cut({ ...part, rows: page?.latest ?? [], next: page?.next ?? null, hasGaps }, since),
-                );
+            if (page.complete) waited = 0;
+            if (page.complete || waited >= maxWait) {
+                const hasGaps = part.hasGaps || !page.complete;
+                return append(part, cut({ ...part, rows: page.latest, next: page.next, hasGaps }, since));
             }
             waited += interval;
             await pause(interval);
@@ -306,7 +290,7 @@ export function useInvocationList(selection: Selection, isWanted: boolean): Invo
     const loadAll = () => loadUntil((found) => found.length >= maxLoaded);
     const hasGaps = loaded.some((part) => part.hasGaps);
     const endsEarly = loaded.some(({ rows, next, count = 0 }) => next === null && rows.length < count);
-    const lacksRows = behind !== null || hasGaps || endsEarly || data?.isPartial || data?.isSample;
+    const lacksRows = behind !== null || hasGaps || endsEarly || data?.isPartial;
     return {
         resource,
         rows: data && rows,

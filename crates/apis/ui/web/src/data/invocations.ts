@@ -2,7 +2,7 @@
 import { useRef } from "preact/hooks";
 import type * as api from "../../../api";
 import { messages } from "../i18n";
-import { endingOf } from "../lib/legacy";
+import { endingOf } from "../lib/server-texts";
 import type { Narrow } from "../lib/narrow";
 import { getJson, nullOn, route, rows, send, sql } from "../lib/api";
 import { parseTime } from "../lib/format";
@@ -61,6 +61,8 @@ export interface Invocation extends Summary {
     last_start_at?: string;
     last_failure_error_code?: string;
     journal_size?: number;
+    /** How many failed attempts the server has retried. */
+    retries?: number;
     /** The SDK that answered the last attempt. */
     last_attempt_server?: string;
     completion_retention_ms?: number;
@@ -100,8 +102,8 @@ export async function getInvocations(ids: string[], signal?: AbortSignal): Promi
         sql`select id, target, target_service_name, target_service_key, target_handler_name, target_service_ty, status,
  completion_result, completion_failure, created_at, scheduled_start_at, running_at, completed_at, modified_at, retry_count,
  last_start_at, next_retry_at, last_failure, last_failure_error_code, pinned_deployment_id,
- last_attempt_deployment_id, invoked_by, invoked_by_id, invoked_by_target, invoked_by_subscription_id, restarted_from,
- idempotency_key, trace_id, scope, journal_size, client, labels, last_attempt_server,
+ last_attempt_deployment_id, invoked_by, invoked_by_id, invoked_by_target, invoked_by_subscription_id, restarted_from, restarted_as,
+ idempotency_key, trace_id, scope, journal_size, client, labels, last_attempt_server, retries,
  cast(completion_retention as bigint) as completion_retention_ms, cast(journal_retention as bigint) as journal_retention_ms
  from sys_invocation where id in (${ids})`,
         { signal },
@@ -131,15 +133,6 @@ export function useInvocation(id: string, { watch = false } = {}) {
 export function refreshInvocations() {
     invalidate("invocation:");
     invalidate("why:");
-}
-
-/** How many failed attempts the server has retried. Null if none, or if an older server has not counted them. */
-export async function getRetries(id: string, signal: AbortSignal): Promise<number | null> {
-    // Not part of `getInvocations`, which would fail on a server without this column.
-    const [row] = await rows<{ retries?: number }>(sql`select retries from sys_invocation where id = ${id}`, {
-        signal,
-    });
-    return row?.retries ?? null;
 }
 
 /** The journal as a file for `abide invocations replay`. */
@@ -183,31 +176,31 @@ export interface SummaryQuery {
     order?: "newest" | "oldest";
 }
 
-/** Counts and the newest invocations, from memory. Null if the server is too old to have them. */
-export async function getSummary(query: SummaryQuery, signal?: AbortSignal): Promise<SummaryPage | null> {
+/** Counts and the newest invocations, from memory. */
+export async function getSummary(query: SummaryQuery, signal?: AbortSignal): Promise<SummaryPage> {
     const page = await getListed(query, signal);
-    return page && { ...page, latest: await withDetails(page.latest, signal) };
+    return { ...page, latest: await withDetails(page.latest, signal) };
 }
 
 /** The same without the details that only SQL has. */
-export function getListed(query: SummaryQuery, signal?: AbortSignal): Promise<SummaryPage | null> {
+export function getListed(query: SummaryQuery, signal?: AbortSignal): Promise<SummaryPage> {
     const search = new URLSearchParams();
     for (const [name, value] of Object.entries(query)) {
         if (value) search.set(name, String(value));
     }
     const url = `${route("api", "v1", "invocations", "summary")}?${search}`;
-    return getJson<SummaryPage>(url, { signal }).catch(nullOn("unknown-route", "not-implemented"));
+    return getJson<SummaryPage>(url, { signal });
 }
 
 /** Adds what a list shows, and the server's lists lack. */
 export async function withDetails<Row extends Summary>(listed: Row[], signal?: AbortSignal): Promise<Row[]> {
-    return withBlockers(await withResults(listed, signal), signal);
+    return withBlockers(await withEndings(listed, signal), signal);
 }
 
 /** The statuses in which an invocation waits for its next attempt. */
 export const startable: Status[] = ["pending", "ready", "backing-off"];
 
-/** Adds why invocations do not start, in a query of its own, because older servers lack the column. */
+/** Adds why invocations do not start. The server's lists lack that. */
 export async function withBlockers<Row extends Summary>(listed: Row[], signal?: AbortSignal): Promise<Row[]> {
     const ids = listed.filter(({ status }) => startable.includes(status)).map(({ id }) => id);
     if (ids.length === 0) return listed;
@@ -218,66 +211,29 @@ export async function withBlockers<Row extends Summary>(listed: Row[], signal?: 
     return listed.map((row) => ({ ...row, ...blockers.get(row.id) }));
 }
 
-type Result = Pick<Summary, "completion_result" | "completion_failure" | "scheduled_start_at" | "completed_at">;
+type Ending = Pick<Summary, "scheduled_start_at" | "completed_at">;
 
-/** Results of completed invocations. A restarted workflow completes again, so the time is part of the key. */
-const results = new Map<string, Result>();
-const maxResults = 20_000;
-const resultKey = (row: Summary) => `${row.id} ${row.modified_at}`;
+/** The times of completed invocations. A restarted workflow completes again, so the time is part of the key. */
+const endings = new Map<string, Ending>();
+const maxEndings = 20_000;
+const endingKey = (row: Summary) => `${row.id} ${row.modified_at}`;
 
-/** Adds when completed invocations were due and have ended. Older servers also do not list their results. */
-async function withResults<Row extends Summary>(latest: Row[], signal?: AbortSignal): Promise<Row[]> {
-    const missing = latest.filter((row) => row.status === "completed" && !results.has(resultKey(row)));
+/** Adds when completed invocations were due and have ended. */
+async function withEndings<Row extends Summary>(latest: Row[], signal?: AbortSignal): Promise<Row[]> {
+    const missing = latest.filter((row) => row.status === "completed" && !endings.has(endingKey(row)));
     if (missing.length > 0) {
-        if (results.size > maxResults) results.clear();
-        const found = await rows<Result & { id: string }>(
-            sql`select id, completion_result, completion_failure, scheduled_start_at, completed_at from sys_invocation where id in (${missing.map((row) => row.id)})`,
+        if (endings.size > maxEndings) endings.clear();
+        const found = await rows<Ending & { id: string }>(
+            sql`select id, scheduled_start_at, completed_at from sys_invocation where id in (${missing.map((row) => row.id)})`,
             { signal },
             // Without them, a list is still useful.
         ).catch(() => []);
-        for (const { id, ...result } of found) {
+        for (const { id, ...ending } of found) {
             const row = missing.find((row) => row.id === id);
-            if (row) results.set(resultKey(row), result);
+            if (row) endings.set(endingKey(row), ending);
         }
     }
-    return latest.map((row) => (row.status === "completed" ? { ...results.get(resultKey(row)), ...row } : row));
-}
-
-/** Counts by reading all invocations, for servers without a summary. Never call this on a timer. */
-export function countInvocations(signal?: AbortSignal): Promise<Count[]> {
-    return rows<Count>(
-        "select target_service_name as service, status, count(*) as count from sys_invocation group by target_service_name, status",
-        { signal, timeout: 3000 },
-    );
-}
-
-export interface SearchFilter {
-    statuses?: Status[];
-    service?: string;
-    /** Milliseconds since 1970. */
-    since?: number;
-}
-
-/**
- * Looks for invocations by reading rows until the limit, for servers without a summary. Never call this on a timer: it
- * may read every invocation. The order of the rows is not by time.
- */
-export async function searchInvocations(
-    filter: SearchFilter,
-    limit: number,
-    seconds: number,
-    signal?: AbortSignal,
-): Promise<Summary[]> {
-    const conditions: string[] = [];
-    if (filter.statuses) conditions.push(sql`status in (${filter.statuses})`);
-    if (filter.service) conditions.push(sql`target_service_name = ${filter.service}`);
-    if (filter.since) conditions.push(sql`created_at >= cast(${new Date(filter.since).toISOString()} as timestamp)`);
-    const where = conditions.length > 0 ? ` where ${conditions.join(" and ")}` : "";
-    const found = await rows<Summary>(
-        `select id, target, status, created_at, modified_at, retry_count, next_retry_at, scheduled_start_at, last_failure, completion_result, completion_failure from sys_invocation${where} limit ${limit}`,
-        { signal, timeout: seconds * 1000 },
-    );
-    return found.sort(newestFirst);
+    return latest.map((row) => (row.status === "completed" ? { ...endings.get(endingKey(row)), ...row } : row));
 }
 
 type Created = Pick<Summary, "created_at">;

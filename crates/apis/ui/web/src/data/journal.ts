@@ -6,7 +6,7 @@
  */
 import { nullOn, route, rows, sql } from "../lib/api";
 import { parseTime } from "../lib/format";
-import { failureBeforeRestart } from "../lib/legacy";
+import { failureBeforeRestart } from "../lib/server-texts";
 import { useResource } from "../lib/resource";
 import { type Payload, fromBytes, readPayload } from "../values/payload";
 import { type Summary, shownStatus } from "./invocations";
@@ -284,7 +284,7 @@ export function partsOf(step: Step): Part[] {
 /** Above this length the fallback through SQL would take too much memory. */
 const maxFallbackBytes = 4_000_000;
 
-/** The beginning of a payload. A server without the route for bytes is asked by SQL. */
+/** The beginning of a payload. SQL has those that are not bytes, such as a failure. */
 export async function loadPayload(
     id: string,
     step: Pick<Step, "index" | "resultIndex" | "failed">,
@@ -296,9 +296,7 @@ export async function loadPayload(
     const payload =
         step.failed && part === "output"
             ? null
-            : await readPayload(href, signal).catch(
-                  nullOn("unknown-route", "not-implemented", "invocation-not-found", "payload-not-found"),
-              );
+            : await readPayload(href, signal).catch(nullOn("invocation-not-found", "payload-not-found"));
     if (payload) return payload;
     const index = part === "output" ? (step.resultIndex ?? step.index) : step.index;
     const [row] = await rows<{ entry_json: string }>(

@@ -64,8 +64,10 @@ export interface Limits {
 export const maxScopes = 200;
 
 export function loadRules(signal: AbortSignal): Promise<Rule[]> {
-    // Older servers lack the column `inherits`.
-    return rows<Rule>("select * from sys_rules order by pattern", { signal });
+    return rows<Rule>(
+        "select pattern, concurrency, rate, inherits, paused, closed_until, num_waiting, description, disabled, version, last_modified from sys_rules order by pattern",
+        { signal },
+    );
 }
 
 /** Both tables are in the memory of the leaders. */

@@ -20,7 +20,7 @@ async function sampleHeld(service: string, signal: AbortSignal): Promise<Summary
     const pages = await Promise.all(
         startable.map((status) => getSummary({ service, status, limit: sampleSize }, signal)),
     );
-    return pages.flatMap((page) => page?.latest ?? []).filter(isHeld);
+    return pages.flatMap((page) => page.latest).filter(isHeld);
 }
 
 /** The pauses that stop all or some invocations of a service. An empty name means any service. */
@@ -80,7 +80,7 @@ function queueOfRule(rule: Rule): PausedQueue {
 async function sampleQueues(signal: AbortSignal): Promise<PausedQueue[]> {
     const page = await getSummary({ status: "ready", order: "oldest", limit: sampleSize }, signal);
     const queues = new Map<string | undefined, PausedQueue>();
-    for (const row of page?.latest ?? []) {
+    for (const row of page.latest) {
         if (!isHeld(row) || row.blocked_by === "rule") continue;
         const scope = row.blocked_by === "queue-paused" ? row.scope : undefined;
         const count = (queues.get(scope)?.count ?? 0) + 1;

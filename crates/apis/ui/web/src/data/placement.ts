@@ -54,11 +54,9 @@ export async function changeNode(node: string, change: NodeChange, confirmed?: s
     return (await getJson<api.NodeChangeEffects>(url, { method: "POST" })).effects;
 }
 
-/** The node that leads a partition whenever it can, or null. Older servers do not tell. */
+/** The node that leads a partition whenever it can, or null. */
 export async function getPinned(partition: number, signal: AbortSignal): Promise<string | null> {
-    const pin = await getJson<api.PreferredLeader>(pinRoute(partition), { signal }).catch(
-        nullOn("unknown-route", "not-implemented", "not-found"),
-    );
+    const pin = await getJson<api.PreferredLeader>(pinRoute(partition), { signal }).catch(nullOn("not-found"));
     return pin?.node ?? null;
 }
 

@@ -1,7 +1,6 @@
 /** What an action would do to the invocations of a filter, as the server plans it. Start at [`loadPlan`]. */
 import type * as api from "../../../api";
 import { getJson, route } from "../lib/api";
-import { isBounded } from "../lib/period";
 import { persistently } from "../lib/resource";
 import { type Action, type Decision, operationOf } from "./invocations";
 import { loadJournal, toSteps } from "./journal";
@@ -171,9 +170,9 @@ function getPage(action: Action, criteria: Planned, after: string | null, signal
     return persistently(() => getJson<Page>(url, { signal, timeout: 60_000 }), signal);
 }
 
-/** An action must not reach beyond the list, but a plan has only one status, and older servers ignore its period. */
+/** An action must not reach beyond the list, but a plan has only one status. */
 async function listedBy(criteria: Criteria, signal: AbortSignal): Promise<Set<string> | null> {
-    if (!isBounded(criteria) && (criteria.statuses?.length ?? 0) <= 1) return null;
+    if ((criteria.statuses?.length ?? 0) <= 1) return null;
     const listed = new Set<string>();
     for await (const page of pagesOf(await countMatches(criteria, signal), signal))
         for (const { id } of page) listed.add(id);

@@ -35,7 +35,6 @@ export async function findCandidates(
     const pages = await Promise.all(
         (statuses ?? [undefined]).map((status) => getListed({ service, status, limit: pageSize }, signal)),
     );
-    if (!pages.every((page) => page !== null)) return { ids: null, areAll: true };
     const ids = [...new Set(pages.flatMap((page) => page.latest.map(({ id }) => id)))];
     const counts = (pages[0]?.counts ?? []).filter(
         (row) => (!service || row.service === service) && (!statuses || statuses.includes(row.status)),

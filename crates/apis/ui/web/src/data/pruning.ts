@@ -1,6 +1,6 @@
 /** What needs each deployment, and the removal of those that nothing needs. */
 import type * as api from "../../../api";
-import { getJson, nullOn, route } from "../lib/api";
+import { getJson, route } from "../lib/api";
 import { invalidate, useResource, whileCheap } from "../lib/resource";
 
 export type NeededBy = api.NeededBy;
@@ -8,12 +8,12 @@ export type PrunePlan = api.PrunePlan;
 
 const timeout = 90_000;
 
-/** The needs by deployment. An entry is missing if the token covers only a part of it, or the server is older. */
+/** The needs by deployment. An entry is missing if the token covers only a part of it. */
 export function useNeeds() {
     const load = async (signal: AbortSignal) => {
         const url = route("api", "v1", "deployments", "needs");
-        const listed = await getJson<api.ListNeedsResponse>(url, { signal, timeout }).catch(nullOn("unknown-route"));
-        return new Map(listed?.deployments.map(({ id, needed_by }) => [id, needed_by]));
+        const listed = await getJson<api.ListNeedsResponse>(url, { signal, timeout });
+        return new Map(listed.deployments.map(({ id, needed_by }) => [id, needed_by]));
     };
     return useResource("needs", load, { every: whileCheap });
 }

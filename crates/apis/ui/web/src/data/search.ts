@@ -2,7 +2,7 @@
 import type * as api from "../../../api";
 import type { Narrow } from "../lib/narrow";
 import { type RequestOptions, getJson, route } from "../lib/api";
-import { type Period, isBounded, isWithin, startOf, toParameters } from "../lib/period";
+import { type Period, toParameters } from "../lib/period";
 import { persistently } from "../lib/resource";
 import { type Status, createdAt, newestFirst, withDetails } from "./invocations";
 
@@ -25,8 +25,6 @@ export interface Criteria extends Partial<Period> {
 export type Match = Narrow<api.FoundInvocation, { status: Status }>;
 type Answer = Narrow<api.InvocationSearch, { invocations: Match[] }>;
 
-const maxRepeatedKey = 1000;
-
 type More = Record<string, string | null | undefined>;
 
 /** The query of a search or a plan, without the statuses. Both must select the same invocations. */
@@ -41,18 +39,8 @@ export function toSearch(criteria: Criteria, more: More): URLSearchParams {
 }
 
 function ask(criteria: Criteria, more: More, options: RequestOptions) {
-    const { name, key } = criteria;
-    // Older servers find a key only as a name. A long one does not fit into the address twice.
-    const q = name || (key && key.length <= maxRepeatedKey ? key : undefined);
-    return getJson<Answer>(`${route("api", "v1", "invocations")}?${toSearch(criteria, { q, ...more })}`, options);
+    return getJson<Answer>(`${route("api", "v1", "invocations")}?${toSearch(criteria, more)}`, options);
 }
-
-/** Older servers ignore the parameters for the time, key, scope and incident. */
-const fits = ({ key, scope, incident, ...period }: Criteria, row: Match) =>
-    (!key || row.key === key) &&
-    (!scope || row.scope === scope) &&
-    (!incident || row.incident === incident) &&
-    isWithin(period, createdAt(row));
 
 export interface Newest {
     rows: Match[];
@@ -65,19 +53,16 @@ export interface Newest {
 /** The newest matches. Without a name or a key, the server reads all invocations: never call this on a timer. */
 export async function findNewest(criteria: Criteria, limit: number, options: RequestOptions): Promise<Newest> {
     const statuses = criteria.statuses ?? [undefined];
-    const answers = await Promise.all(
-        statuses.map((status) => ask(criteria, { status, limit: `${limit}`, exact: "true" }, options)),
-    );
+    const answers = await Promise.all(statuses.map((status) => ask(criteria, { status, limit: `${limit}` }, options)));
     // An invocation can change its status between two answers.
     const found = new Map(answers.flatMap((answer) => answer.invocations).map((row) => [row.id, row]));
-    const rows = [...found.values()].filter((row) => fits(criteria, row)).sort(newestFirst);
-    const hasOlder = ({ invocations, count }: Answer) =>
-        invocations.length < (count ?? 0) && invocations.every((row) => createdAt(row) >= startOf(criteria));
+    const rows = [...found.values()].sort(newestFirst);
+    const hasOlder = ({ invocations, count }: Answer) => invocations.length < (count ?? 0);
     const complete = answers.every((answer) => answer.complete);
     return {
         rows: await withDetails(rows.slice(0, limit), options.signal),
         isPartial: !complete || rows.length > limit || answers.some(hasOlder),
-        count: complete && !criteria.key && !isBounded(criteria) ? total(answers) : null,
+        count: complete ? total(answers) : null,
     };
 }
 
@@ -96,14 +81,10 @@ const pageSize = 1000;
 
 export async function countMatches(criteria: Criteria, signal: AbortSignal): Promise<Counted> {
     const count = (status: SearchStatus | undefined) =>
-        persistently(() => ask(criteria, { status, limit: "1", exact: "true" }, { signal, timeout }), signal);
+        persistently(() => ask(criteria, { status, limit: "1" }, { signal, timeout }), signal);
     const answers = await Promise.all((criteria.statuses ?? [undefined]).map(count));
     const newest = Math.max(0, ...answers.flatMap((answer) => answer.invocations).map(createdAt));
-    const counted = { criteria, count: total(answers), newest };
-    if (!criteria.key && !isBounded(criteria)) return counted;
-    let fitting = 0;
-    for await (const page of pagesOf(counted, signal)) fitting += page.length;
-    return { ...counted, count: fitting };
+    return { criteria, count: total(answers), newest };
 }
 
 /** All matches in pages of up to 1000. One pass in the order of their IDs finds each once, even if its status changes. */
@@ -112,7 +93,7 @@ export async function* pagesOf({ criteria, count, newest }: Counted, signal: Abo
     const { statuses = [] } = criteria;
     const status = statuses.length > 1 ? "unfinished" : statuses[0];
     const isWanted = (row: Match) =>
-        fits(criteria, row) && createdAt(row) <= newest && (statuses.length <= 1 || statuses.includes(row.status));
+        createdAt(row) <= newest && (statuses.length <= 1 || statuses.includes(row.status));
     let after: string | null = null;
     do {
         const more = { status, order: "id", limit: `${pageSize}`, after };

@@ -2,7 +2,7 @@
 import type * as api from "../../../api";
 import { getJson, nullOn, route } from "../lib/api";
 import { invalidate, useResource } from "../lib/resource";
-import { countInvocations, getSummary } from "./invocations";
+import { getListed } from "./invocations";
 
 export type Handler = api.HandlerMetadata;
 export type RetryPolicy = api.ServiceRetryPolicyMetadata;
@@ -48,12 +48,11 @@ export async function changeSettings(name: string, changes: Partial<Settings>) {
     invalidate("service");
 }
 
-/** Counts of all services by status, or null while a partition is missing. From memory, or read once from an older server. */
+/** Counts of all services by status, or null while a partition is missing. The server has them in memory. */
 export function useCounts() {
     const load = async (signal: AbortSignal) => {
-        const summary = await getSummary({ limit: 1 }, signal);
-        if (summary) return { counts: summary.complete ? summary.counts : null, isLive: true };
-        return { counts: await countInvocations(signal), isLive: false };
+        const summary = await getListed({ limit: 1 }, signal);
+        return { counts: summary.complete ? summary.counts : null };
     };
-    return useResource("counts", load, { every: (data) => (data?.isLive === false ? 0 : 5000) });
+    return useResource("counts", load, { every: 5000 });
 }

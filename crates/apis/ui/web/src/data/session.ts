@@ -1,7 +1,7 @@
 /** Who the user is, and what the grants allow. Pages offer only that: start at [`may`]. */
 import { signal } from "@preact/signals";
 import type * as api from "../../../api";
-import { getJson, route } from "../lib/api";
+import { type RequestOptions, getJson, hasCode, route } from "../lib/api";
 import { useResource } from "../lib/resource";
 import { belongsTo, keepToken, token } from "../lib/session";
 
@@ -24,7 +24,7 @@ const fields = ["service", "handler", "scope"] as const;
 /** Asks regularly, so that a page without requests of its own also notices the end of the token. */
 export function useSession() {
     const load = async (signal: AbortSignal) => {
-        const found = await getJson<Session>(url, { signal });
+        const found = await getSession({ signal });
         const isSame = JSON.stringify(found) === JSON.stringify(session.peek());
         if (!isSame && belongsTo(JSON.stringify([found.issuer, found.client, found.view]))) session.value = found;
     };
@@ -34,8 +34,21 @@ export function useSession() {
 
 /** Fails unless the server accepts the token. */
 export async function signIn(candidate: string) {
-    await getJson<Session>(url, { token: candidate });
+    await getSession({ token: candidate });
     keepToken(candidate);
+}
+
+const maxTries = 10;
+
+/** During an upgrade, a load balancer can choose a node of 0.8.0, which lacks the route. */
+async function getSession(options: RequestOptions): Promise<Session> {
+    for (let tries = 1; ; tries++) {
+        try {
+            return await getJson<Session>(url, options);
+        } catch (error) {
+            if (!hasCode(error, "unknown-route") || tries === maxTries) throw error;
+        }
+    }
 }
 
 /** Whether a grant covers the whole part. Without a part, that is the cluster. */

@@ -1,6 +1,6 @@
 /** Queries that users write. Start at [`runSql`]. */
 import { ApiError, TimedOut, route, rows, send } from "../lib/api";
-import { parseQueryError } from "../lib/legacy";
+import { parseQueryError } from "../lib/server-texts";
 import { RowSplitter } from "../lib/row-splitter";
 import { type Table, tableOf } from "../values/table";
 

@@ -1,7 +1,7 @@
 /** Which deployments get new invocations: promotions, rollbacks and ramps. Start at [`useTraffic`]. */
 import type * as api from "../../../api";
 import type { Narrow } from "../lib/narrow";
-import { getJson, nullOn, route } from "../lib/api";
+import { getJson, route } from "../lib/api";
 import { invalidate, useResource } from "../lib/resource";
 import { intervalFor } from "./deployments";
 
@@ -16,9 +16,8 @@ export type Release = Narrow<api.Release, { kind: "registered" | "promoted" | "r
 /** Both lists have the oldest first. */
 export type Traffic = Narrow<api.Traffic, { releases: Release[] }>;
 
-/** Null if the server is too old to have it. */
-export function getTraffic(signal?: AbortSignal): Promise<Traffic | null> {
-    return getJson<Traffic>(route("api", "v1", "traffic"), { signal }).catch(nullOn("unknown-route"));
+export function getTraffic(signal?: AbortSignal): Promise<Traffic> {
+    return getJson<Traffic>(route("api", "v1", "traffic"), { signal });
 }
 
 export function useTraffic() {

@@ -41,6 +41,8 @@ export const en = {
         denied: (reason: string) => `Your token does not allow this: ${reason}.`,
         showing: (time: string) => `Showing data from ${time}.`,
         crashed: "This view failed to render.",
+        unknownRoute:
+            "The node does not know this request. If an upgrade is in progress, try again when it is complete.",
         dotName: "The names . and .. cannot be part of an address. Use another name.",
     },
     frame: {
@@ -514,8 +516,6 @@ export const en = {
         emptyFiltered: "No invocation matches these filters",
         clear: "Clear filters",
         shown: (count: number) => plural(count, "invocation"),
-        sample: (count: number) =>
-            `Showing ${plural(count, "match", "matches")}. There may be newer ones that are not listed.`,
         incomplete: "The server is still counting. The list may be incomplete.",
         gaps: "Some partitions did not answer, so the list has gaps. Reload the page to fill them.",
         latestOf: (shown: string, total: string) => `These are the latest ${shown} of ${total} invocations.`,

@@ -43,6 +43,7 @@ export const zh: Messages = {
         denied: (reason) => `您的令牌不允许此操作：${reason}。`,
         showing: (time) => `当前显示 ${time} 的数据。`,
         crashed: "此视图渲染失败。",
+        unknownRoute: "节点无法识别此请求。如果正在升级，请在升级完成后重试。",
         dotName: "名称 . 和 .. 不能出现在地址中。请使用其他名称。",
     },
     frame: {
@@ -498,7 +499,6 @@ export const zh: Messages = {
         emptyFiltered: "没有符合筛选条件的调用",
         clear: "清除筛选",
         shown: (count) => `${number(count)} 个调用`,
-        sample: (count) => `显示 ${number(count)} 个匹配项，可能有更新的调用未列出。`,
         incomplete: "服务器仍在统计，列表可能不完整。",
         gaps: "部分分区没有响应，列表有遗漏。请重新加载页面。",
         latestOf: (shown, total) => `共 ${total} 个调用，这里列出最新的 ${shown} 个。`,

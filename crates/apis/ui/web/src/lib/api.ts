@@ -5,8 +5,8 @@
  * Whether the node responds at all is in `connection.ts`.
  */
 import { signal } from "@preact/signals";
+import type { ErrorCode } from "../../../api";
 import { responded, unresponsive } from "./connection";
-import { type ErrorCode, canMean } from "./legacy";
 import { prefix } from "./router";
 import { authorization, endSession, token } from "./session";
 
@@ -17,7 +17,7 @@ export class ApiError extends Error {
         message: string,
         /** Milliseconds to wait before the next try. */
         readonly retryAfter: number | null = null,
-        /** Such as `version-conflict`. Older servers, proxies and the ingress send none. Test it with [`hasCode`]. */
+        /** Such as `version-conflict`. Proxies and the ingress send none. Test it with [`hasCode`]. */
         readonly code: string | null = null,
     ) {
         super(message);
@@ -135,10 +135,19 @@ export async function getJson<T>(url: string, options?: RequestOptions): Promise
     return (await response.json()) as T;
 }
 
-/** Whether an error has one of these causes. If it has no code, its status decides. */
+/** What the status of an error without a code means. */
+const codesOfStatuses: Record<number, ErrorCode> = {
+    401: "unauthenticated",
+    403: "missing-grant",
+    429: "overloaded",
+    503: "unavailable",
+};
+
+/** Whether an error has one of these causes. */
 export function hasCode(error: unknown, ...codes: ErrorCode[]): boolean {
     if (!(error instanceof ApiError)) return false;
-    return codes.some((code) => (error.code === null ? canMean(error.status, code) : error.code === code));
+    const cause = error.code ?? codesOfStatuses[error.status];
+    return codes.some((code) => code === cause);
 }
 
 /** For `catch`: turns an error with one of these codes into null. */

@@ -20,9 +20,6 @@ export const isBounded = ({ since, until, last }: Partial<Period>): boolean => B
 export const startOf = ({ since = 0, last }: Partial<Period>): number =>
     last ? Date.now() - recentPeriods[last] : since;
 
-export const isWithin = (period: Partial<Period>, at: number): boolean =>
-    at >= startOf(period) && (!period.until || at < period.until);
-
 /** The period in an address. An invalid time leaves its end open. */
 export function periodOf(parameters: URLSearchParams): Period {
     const last = parameters.get("last") ?? "";

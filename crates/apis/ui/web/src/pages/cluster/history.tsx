@@ -15,8 +15,6 @@ export function History({ members }: { members: Member[] }) {
     const t = messages.value.operate;
     const history = useHistory();
     const [isWhole, setWhole] = useState(false);
-    // An older server records no events.
-    if (history.data === null) return null;
     return (
         <section class="card history" aria-label={t.history}>
             <header>
@@ -24,7 +22,7 @@ export function History({ members }: { members: Member[] }) {
             </header>
             <Loaded resource={history} placeholder={<div class="calm">{messages.value.common.loading}</div>}>
                 {(events) => {
-                    const all = toHappenings(events ?? []);
+                    const all = toHappenings(events);
                     const shown = isWhole ? all : all.slice(0, shownAtFirst);
                     return (
                         <>

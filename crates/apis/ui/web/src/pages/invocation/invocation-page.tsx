@@ -9,7 +9,6 @@ import { useDeployments } from "../../data/deployments";
 import {
     type Invocation,
     getRestarts,
-    getRetries,
     isFinal,
     isHeld,
     labelsOf,
@@ -30,7 +29,7 @@ import { type Chain, isWorking, useChain } from "../../data/waiting";
 import { messages } from "../../i18n";
 import { now } from "../../lib/clock";
 import { formatBytes, formatDuration, formatNumber, formatRelative, parseTime } from "../../lib/format";
-import { splitFailure } from "../../lib/legacy";
+import { splitFailure } from "../../lib/server-texts";
 import { dropped, recent } from "../../lib/preferences";
 import { useResource } from "../../lib/resource";
 import { Link } from "../../lib/router";
@@ -55,7 +54,7 @@ export function InvocationPage({ id }: { id: string }) {
     useTitle(target);
     return (
         <Loaded resource={invocation} placeholder={<div class="card loading-block" aria-busy="true" />}>
-            {(data) => (data ? <Details stored={data} /> : <Missing id={id} wasSeen={seen.current === id} />)}
+            {(data) => (data ? <Details invocation={data} /> : <Missing id={id} wasSeen={seen.current === id} />)}
         </Loaded>
     );
 }
@@ -107,12 +106,9 @@ function Missing({ id, wasSeen }: { id: string; wasSeen: boolean }) {
     );
 }
 
-function Details({ stored }: { stored: Invocation }) {
-    const journal = useJournal(stored.id);
-    const chain = useChain(stored.id);
-    // The query of the page lacks this column, because older servers do not have it.
-    const restart = chain.data?.links[0]?.restarted_as;
-    const invocation = useMemo(() => ({ ...stored, restarted_as: restart }), [stored, restart]);
+function Details({ invocation }: { invocation: Invocation }) {
+    const journal = useJournal(invocation.id);
+    const chain = useChain(invocation.id);
     // Both are read again when the journal changed or an attempt failed.
     const version = `${invocation.journal_size} ${invocation.status} ${invocation.retry_count} ${invocation.modified_at}`;
     useEffect(() => {
@@ -392,12 +388,8 @@ function Facts({ invocation, journal }: { invocation: Invocation; journal: Journ
 
 function useAttempts(invocation: Invocation, journal: Journal | undefined): string | null {
     const t = messages.value.invocation;
-    const { id, status, retry_count: started } = invocation;
     const events = journal?.events ?? [];
-    const wasRetried = events.some((event) => event.event_type === "TransientError");
-    const retries = useResource(wasRetried ? `retries:${id}` : null, (signal) => getRetries(id, signal));
-    useEffect(retries.reload, [status, started]);
-    const { count, isExact } = countAttempts(invocation, events, retries.data ?? 0);
+    const { count, isExact } = countAttempts(invocation, events, invocation.retries ?? 0);
     if (isExact) return formatNumber(count);
     if (count > 0) return t.atLeast(formatNumber(count));
     return journal && journal.entries.length > 1 ? t.noRetries : null;

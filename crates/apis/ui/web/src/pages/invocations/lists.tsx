@@ -102,12 +102,11 @@ export function NewestList({ selection, list, explainsEmpty }: NewestProps) {
     }
     return (
         <Loaded resource={resource} placeholder={table(null)}>
-            {({ isSample, isPartial, isLive, complete, total }) => (
+            {({ isPartial, isLive, complete, total }) => (
                 <div class="stack">
                     {!isLive && <Age of={resource} />}
                     {!complete && <Note>{t.incomplete}</Note>}
                     {hasGaps && <Note>{t.gaps}</Note>}
-                    {isSample && <Note>{t.sample(rows?.length ?? 0)}</Note>}
                     {(isPartial || (endsEarly && total === undefined)) && (
                         <Note>
                             {total === undefined ? t.partial(rows?.length ?? 0) : t.partialOf(rows?.length ?? 0, total)}

@@ -37,7 +37,7 @@ export function IncidentsCard() {
             </header>
             <PausedQueues queues={queues} />
             <Loaded resource={incidents} placeholder={<div class="calm" aria-busy="true" />}>
-                {(data) => data && (data.incidents.length > 0 || queues.length === 0) && <List {...data} />}
+                {(data) => (data.incidents.length > 0 || queues.length === 0) && <List {...data} />}
             </Loaded>
             <IncidentHandler />
         </section>

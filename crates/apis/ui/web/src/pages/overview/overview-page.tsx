@@ -9,15 +9,7 @@ import { PartialResults, useCountColumns } from "../../components/service-counts
 import { invocationColumns } from "../../components/status";
 import { type Column, Table } from "../../components/table";
 import { type ClusterStats, useCluster } from "../../data/cluster";
-import {
-    type Count,
-    type Summary,
-    type SummaryQuery,
-    countInvocations,
-    getSummary,
-    newestFirst,
-    searchInvocations,
-} from "../../data/invocations";
+import { type Count, type Summary, type SummaryQuery, getSummary, newestFirst } from "../../data/invocations";
 import { type Overall, useOverall } from "../../data/figures";
 import { describeProblem } from "../../data/problems";
 import { type Service, useServices } from "../../data/services";
@@ -120,13 +112,11 @@ function Sentence({
 }
 
 interface ActivityData {
-    counts: Count[] | null;
+    counts: Count[];
     latest: Summary[];
     /** What waits for something else since long ago, the oldest first. */
     waiting: Summary[];
     complete: boolean;
-    /** From the memory of the server, so that a timer may ask again. */
-    isLive: boolean;
 }
 
 const shownRows = 8;
@@ -138,42 +128,27 @@ type Listed = "suspended" | "pending";
 
 async function loadActivity(signal: AbortSignal): Promise<ActivityData> {
     const all = await getSummary({ limit: shownRows }, signal);
-    if (all) {
-        // Each summary asks all partitions, so the server is not asked for lists that are known to be empty.
-        const list = async (status: Listed, query: SummaryQuery) => {
-            const exist = all.counts.some((row) => row.status === status && row.count > 0);
-            return (exist && (await getSummary({ status, ...query }, signal))?.latest) || [];
-        };
-        const [suspended, pending] = await Promise.all([
-            list("suspended", { limit: shownWaiting, order: "oldest" }),
-            list("pending", { limit: shownWaiting, order: "oldest" }),
-        ]);
-        const since = Date.now() - minWait;
-        const waiting = [...suspended, ...pending].filter((row) => (parseTime(row.created_at) ?? since) < since);
-        return {
-            counts: all.counts,
-            latest: all.latest,
-            waiting: waiting.sort((a, b) => newestFirst(b, a)).slice(0, shownWaiting),
-            complete: all.complete,
-            isLive: true,
-        };
-    }
-    // An older server: read rows, once.
-    const [latest, counts] = await Promise.all([
-        searchInvocations({}, 200, 3, signal),
-        countInvocations(signal).catch(() => null),
+    // Each summary asks all partitions, so the server is not asked for lists that are known to be empty.
+    const list = async (status: Listed, query: SummaryQuery) => {
+        const exist = all.counts.some((row) => row.status === status && row.count > 0);
+        return exist ? (await getSummary({ status, ...query }, signal)).latest : [];
+    };
+    const [suspended, pending] = await Promise.all([
+        list("suspended", { limit: shownWaiting, order: "oldest" }),
+        list("pending", { limit: shownWaiting, order: "oldest" }),
     ]);
+    const since = Date.now() - minWait;
+    const waiting = [...suspended, ...pending].filter((row) => (parseTime(row.created_at) ?? since) < since);
     return {
-        counts,
-        latest: latest.slice(0, shownRows),
-        waiting: [],
-        complete: true,
-        isLive: false,
+        counts: all.counts,
+        latest: all.latest,
+        waiting: waiting.sort((a, b) => newestFirst(b, a)).slice(0, shownWaiting),
+        complete: all.complete,
     };
 }
 
 function Activity({ services }: { services: Service[] | undefined }) {
-    const activity = useResource("activity", loadActivity, { every: (data) => (data?.isLive === false ? 0 : 5000) });
+    const activity = useResource("activity", loadActivity, { every: 5000 });
     const t = messages.value.overview;
     const cause = { title: t.reason, cell: ({ id }: Summary) => <RootCause id={id} /> };
     const linkTo = (row: Summary) => ({ to: ["invocations", row.id] });

@@ -11,7 +11,6 @@ export function ResultsCard() {
     const t = messages.value.figures;
     const range = ranges.find((range) => range === query.value.get("last")) ?? "1h";
     const overall = useOverall(range);
-    if (overall.data === null) return null;
     return (
         <section class="card figures results" aria-label={t.title}>
             <header class="wrap">
@@ -26,7 +25,7 @@ export function ResultsCard() {
                 </div>
             </header>
             <Loaded resource={overall} placeholder={<div class="body waiting" aria-busy="true" />}>
-                {(data) => data && <Content overall={data} />}
+                {(data) => <Content overall={data} />}
             </Loaded>
         </section>
     );

@@ -1,37 +1,7 @@
 /**
- * What has no code, and must be inferred: the errors of older servers, stored failures, and the messages of the SQL
- * engine. No other module decides by the wording of a message, or guesses a cause from a status.
+ * Reads the texts that have no code: stored failures, and the messages of the SQL engine. No other module decides by the
+ * wording of a message.
  */
-
-/** The error codes that the UI acts on, each with the status that a server without codes sends for it. */
-const statuses = {
-    "malformed-request": 400,
-    "invalid-argument": 400,
-    "invalid-query": 400,
-    unauthenticated: 401,
-    "missing-grant": 403,
-    "unknown-route": 404,
-    "not-found": 404,
-    "deployment-not-found": 404,
-    "invocation-not-found": 404,
-    "payload-not-found": 404,
-    "schedule-not-found": 404,
-    "service-not-found": 404,
-    "version-conflict": 409,
-    "unknown-subject": 409,
-    "deployment-has-handler": 409,
-    "deployment-has-invocations": 409,
-    "deployment-has-traffic": 409,
-    overloaded: 429,
-    "not-implemented": 501,
-    "not-provisioned": 503,
-    unavailable: 503,
-};
-
-export type ErrorCode = keyof typeof statuses;
-
-/** Whether an error with this status and without a code can have the cause `code`. */
-export const canMean = (status: number, code: ErrorCode): boolean => statuses[code] === status;
 
 /** Splits `[500 Internal] message\nstack trace`. */
 export function splitFailure(text: string): { code: string | null; message: string; stack: string | null } {
