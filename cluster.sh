@@ -94,8 +94,7 @@ misused() {
 # Sets `binaries`, the folder of abide-server and abidectl. Compiles only where no released ones are.
 find_binaries() {
     check_profile
-    # ABIDE_BINARIES is the former name of ABIDE_BIN.
-    binaries=${ABIDE_BIN:-${ABIDE_BINARIES:-}}
+    binaries=${ABIDE_BIN:-}
     if [[ -n $binaries ]]; then
         binaries=$(cd "$binaries" && pwd) || die "cannot open the folder in ABIDE_BIN"
         [[ -x $binaries/abide-server && -x $binaries/abidectl ]] ||
@@ -154,7 +153,7 @@ load_shape() {
     is_started_once || return 0
     local admin
     read -r nodes ingress_base_port node_base_port admin <"$state/shape"
-    # Earlier versions of this script did not save it.
+    # A folder of release 0.2.0 or earlier lacks it.
     admin_base_port=${admin:-$admin_base_port}
 }
 
@@ -259,9 +258,8 @@ pid_of() {
     local file pid birth
     file=$(pid_file "$1")
     [[ -f $file ]] || return 1
-    read -r pid birth <"$file" || return 1
-    # Earlier versions of this script wrote both into one file.
-    [[ -n $birth ]] || birth=$(cat "${file%.pid}.birth" 2>/dev/null) || return 1
+    read -r pid <"$file" || return 1
+    birth=$(cat "${file%.pid}.birth" 2>/dev/null) || return 1
     [[ $(birth_of "$pid") == "$birth" ]] || return 1
     echo "$pid"
 }
@@ -277,7 +275,7 @@ running_nodes() {
 enter_state() {
     cd "$state"
     # The server would read the variables of this script as its own options.
-    unset ABIDE_PROFILE ABIDE_BIN ABIDE_BINARIES ABIDE_START_SECONDS ABIDE_ADMIN_URL ABIDE_INGRESS_URL
+    unset ABIDE_PROFILE ABIDE_BIN ABIDE_START_SECONDS ABIDE_ADMIN_URL ABIDE_INGRESS_URL
     unset ABIDE_INGRESS_BASE_PORT ABIDE_ADMIN_BASE_PORT ABIDE_NODE_BASE_PORT ABIDE_RELAY_BASE_PORT ABIDE_SERVICES_PORT
 }
 

@@ -16,7 +16,7 @@ run_bench() {
     record_process bench $$
 
     check_profile
-    programs=${ABIDE_BIN:-${ABIDE_BINARIES:-$(build_checkout)}}
+    programs=${ABIDE_BIN:-$(build_checkout)}
     [[ -x $programs/abide-load && -x $programs/abide-bench-endpoint ]] ||
         die "cannot find abide-load and abide-bench-endpoint in $programs: unset ABIDE_BIN to build them"
 

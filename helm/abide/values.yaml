@@ -37,7 +37,7 @@ advertisedAddress: $(POD_NAME).$(SERVICE_NAME).$(POD_NAMESPACE).svc:5122
 config: ""
 
 # Additional environment variables, such as ABIDE_WORKER__TRIM_DELAY_INTERVAL. They override the file. Set
-# ABIDE_TRUSTED_NETWORKS here rather than in `config`, because pods of an earlier version reject a file with an unknown key.
+# ABIDE_TRUSTED_NETWORKS here rather than in `config`, because pods of 0.8.0 reject a file with an unknown key.
 env: []
 envFrom: []
 

@@ -1,4 +1,7 @@
-{{/* `helm upgrade --reuse-values` brings only the values of the former chart. Templates include this first. */}}
+{{/*
+`helm upgrade --reuse-values` keeps the values of the chart that was first installed, through any number of upgrades.
+Templates include this first.
+*/}}
 {{- define "abide.addNewValues" -}}
 {{- $defaults := dict "tls" (dict "mode" "required" "certManager" (dict "issuer" "" "kind" "Issuer")) "access" (dict "mode" "off") "rbac" (dict "create" true) "drainTimeoutSeconds" 900 }}
 {{- range $key, $value := $defaults }}

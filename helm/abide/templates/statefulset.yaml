@@ -116,7 +116,6 @@ spec:
               value: {{ .Values.nodeName | quote }}
             - name: ABIDE_ADVERTISED_ADDRESS
               value: {{ .Values.advertisedAddress | quote }}
-            # Not in the file, which pods of an earlier version read during an upgrade.
             - name: ABIDE_KUBERNETES__STATEFUL_SET
               value: {{ include "abide.fullname" . }}
             - name: ABIDE_KUBERNETES__DRAIN_TIMEOUT
@@ -124,9 +123,8 @@ spec:
             {{- if .Values.dialIn.enabled }}
             - name: ABIDE_DIAL_IN__BIND_PORT
               value: "9060"
-            # Without the scheme, the server would read an IPv6 address in brackets as a list.
             - name: ABIDE_DIAL_IN__ADVERTISED_ADDRESS
-              value: {{ printf "https://%s" (include "abide.dialInAddress" .) | quote }}
+              value: {{ include "abide.dialInAddress" . | quote }}
             {{- end }}
             {{- /* Without a limit, a node would size itself for the whole machine. */}}
             {{- $resources := .Values.resources | default dict }}

@@ -238,7 +238,7 @@ def dial_in(server):
         node = objects["StatefulSet"]["spec"]["template"]["spec"]["containers"][0]
         variables = {entry["name"]: entry["value"] for entry in node["env"] if entry["name"].startswith("ABIDE_DIAL_IN")}
         port = next(port["containerPort"] for port in node["ports"] if port["name"] == "dial-in")
-        expected = {"bind-port": port, "advertised-address": "https://" + (address or f"{inside}:9060")}
+        expected = {"bind-port": port, "advertised-address": address or f"{inside}:9060"}
         found = configuration(objects["ConfigMap"]["data"]["abide.toml"], server, variables).get("dial-in")
         if found != expected:
             raise Invalid(f"the server reads {found} instead of {expected}")
