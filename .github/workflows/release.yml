@@ -25,6 +25,28 @@ jobs:
           path: dist
           overwrite: true
 
+  # Elsewhere the gate uses the published library of RocksDB. Releases compile their own, with options for each platform.
+  gate:
+    needs: common
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm, macos-15-intel, macos-15]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 240
+    steps:
+      - uses: actions/checkout@v6
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.15"
+      - run: rustup toolchain install
+      - run: scripts/test
+        env:
+          ROCKSDB_COMPILE: 1
+
   linux:
     needs: common
     strategy:
@@ -84,8 +106,8 @@ jobs:
           overwrite: true
 
   image:
-    # Nothing is published before all platforms are built.
-    needs: [linux, macos]
+    # Nothing is published before all platforms are tested and built.
+    needs: [gate, linux, macos]
     strategy:
       matrix:
         include:
@@ -168,5 +190,5 @@ jobs:
           merge-multiple: true
       - uses: actions/setup-node@v6
         with:
-          node-version: 24
+          node-version: 26
       - run: scripts/release npm dist
