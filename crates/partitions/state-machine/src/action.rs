@@ -317,8 +317,6 @@ pub enum ScheduleOutcome {
     NotFound,
     /// The schedule has another version than expected; 0 if it does not exist.
     Conflict(u64),
-    /// A node of the cluster does not support schedules.
-    Unsupported,
     /// Too many backfills are already queued.
     Busy,
 }

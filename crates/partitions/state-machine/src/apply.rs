@@ -23,6 +23,7 @@ use crate::invocations::reported::Reported;
 use crate::journal::waits::Waits;
 use crate::keys::{self, Table};
 use crate::legacy::indexed::Indexed;
+use crate::legacy::restrictions::OldVersion;
 use crate::lineage;
 use crate::proto::{self, command::Kind};
 use crate::record::{RecordError, decode_record};
@@ -130,11 +131,6 @@ impl StateMachine {
             heads: Heads::default(),
             decoded: DecodedRows::default(),
         }
-    }
-
-    /// The version that was announced last. 0 until this state machine has applied a record.
-    pub fn version(&self) -> u32 {
-        self.term.map_or(0, |(term, _)| term.version)
     }
 
     /// The leases that the keeper announced last. `None` if there are none, or until this state machine has applied a
@@ -325,7 +321,13 @@ pub(crate) struct Transaction<'a> {
 }
 
 impl Transaction<'_> {
-    fn command(&mut self, command: proto::Command) -> Result<Reply, StoreError> {
+    fn command(&mut self, mut command: proto::Command) -> Result<Reply, StoreError> {
+        if let Some(old) = OldVersion::of(self.term)
+            && let Some(kind) = &mut command.kind
+            && let Some(reply) = old.restrict(kind)
+        {
+            return Ok(reply);
+        }
         match command.kind {
             Some(Kind::Invoke(invoke)) => return self.invoke(invoke),
             Some(Kind::Operate(operate)) => return self.operate(operate),
@@ -334,7 +336,7 @@ impl Transaction<'_> {
                 return self.mutate_entry(*change).map(Reply::OperateOutcome);
             }
             Some(Kind::RestartAsNew(restart)) => return self.restart_as_new(restart),
-            Some(Kind::ChangeSchedule(change)) => return self.change_schedule(*change),
+            Some(Kind::ChangeSchedule(change)) => return self.change_schedule(*change).map(Reply::ScheduleOutcome),
             Some(Kind::ChangeStream(change)) => {
                 return Ok(Reply::Stream(Box::new(self.change_stream(*change)?)));
             }
@@ -365,21 +367,26 @@ impl Transaction<'_> {
             self.term = term;
             self.store.put(keys::table_start(Table::Term), term.to_bytes());
         }
-        if self.has(Feature::Lineage) {
-            lineage::extend(self.store, self.lsn, self.at)?;
-        }
+        self.extend_lineage()?;
         self.begin_names()?;
         self.begin_failures()?;
         self.begin_index()
     }
 
-    /// Whether the announced version of the state machine has `feature`.
+    fn extend_lineage(&mut self) -> Result<(), StoreError> {
+        if !self.has(Feature::Lineage) {
+            return Ok(());
+        }
+        lineage::extend(self.store, self.lsn, self.at)
+    }
+
+    /// Whether the announced version of the state machine has `feature`. A feature up to [`Feature::FLOOR`] is missing
+    /// only while an old log is [replayed](crate::legacy).
     pub(crate) fn has(&self, feature: Feature) -> bool {
         feature.is_in(self.term.version)
     }
 
     /// Calls `work` with the budget of journal rows that this record has left. `work` subtracts the rows that it uses.
-    /// Before version 8, the budget is unlimited.
     pub(crate) fn with_journal_rows<T>(&mut self, work: impl FnOnce(&mut Self, &mut usize) -> T) -> T {
         if !self.has(Feature::BoundedRecords) {
             return work(self, &mut { usize::MAX });
@@ -405,13 +412,19 @@ impl Transaction<'_> {
     /// The time to compare with the end of a retention, to decide whether something has expired. It is `at`, or an
     /// earlier time while the clock is in doubt, so that a wrong clock deletes nothing early.
     pub(crate) fn expiry_cutoff(&self) -> Timestamp {
-        self.expiry.filter(|_| self.has(Feature::WrongClocks)).unwrap_or(self.at)
+        if !self.has(Feature::WrongClocks) {
+            return self.at;
+        }
+        self.expiry.unwrap_or(self.at)
     }
 
     /// While the clock is in doubt, a time after `at` from which the retention of new data is counted. `None` if the
     /// retention starts `at` the time of the record.
     pub(crate) fn retention_start(&self) -> Option<Timestamp> {
-        self.latest.filter(|_| self.has(Feature::WrongClocks))
+        if !self.has(Feature::WrongClocks) {
+            return None;
+        }
+        self.latest
     }
 
     /// Returns the LSN of this record and a new index within it. The pair is unique in this partition, but a recovery

@@ -20,7 +20,7 @@
 //! | [`streams`] | sequences of messages that clients follow |
 //! | `invariants` | what holds for the rows after every command |
 //! | `salvage` | how the rows become consistent again after damage has destroyed some |
-//! | `legacy` | the data of earlier releases |
+//! | `legacy` | the logs and rows of earlier releases |
 //!
 //! **Invariant:** no I/O, clock or randomness. Replicas that apply the same log have the same rows.
 //!

@@ -2,10 +2,8 @@
 //!
 //! The commands of a busy partition repeat the same names and headers, so compression halves what its log writes and
 //! sends. A compressed record is a zero byte, the size of the batch (4 bytes, little endian) and a block of LZ4. No
-//! protobuf message begins with a zero byte, so an older program stops at such a record instead of skipping it. Start
-//! at [`encode_record`].
+//! protobuf message begins with a zero byte, so the two forms cannot be confused. Start at [`encode_record`].
 
-use abide_types::Feature;
 use bytes::Bytes;
 use prost::Message as _;
 
@@ -29,11 +27,10 @@ pub enum RecordError {
     Message(#[from] prost::DecodeError),
 }
 
-/// Encodes a batch as a record. Compresses it if this `version` of the state machine allows that and it saves at least
-/// an eighth.
-pub fn encode_record(batch: &Batch, version: u32) -> Bytes {
+/// Encodes a batch as a record. Compresses it if that saves at least an eighth.
+pub fn encode_record(batch: &Batch) -> Bytes {
     let plain = batch.encode_to_vec();
-    if !Feature::CompressedRecords.is_in(version) || !(BATCH_BYTES_MIN..=BATCH_BYTES_MAX).contains(&plain.len()) {
+    if !(BATCH_BYTES_MIN..=BATCH_BYTES_MAX).contains(&plain.len()) {
         return plain.into();
     }
     let block = lz4_flex::block::compress(&plain);
@@ -80,28 +77,26 @@ mod tests {
     }
 
     #[test]
-    fn a_compressed_record_has_pinned_bytes_and_stops_older_programs() {
+    fn a_compressed_record_has_pinned_bytes_and_is_no_protobuf_message() {
         let record = Bytes::from_static(b"\0\x37\x01\0\0\xcf\x08\x01\x12\xb2\x02\x52\xaf\x02\x0a\xac\x02\x07\x01\0\xff\x13\x60\x07\x07\x07\x07\x07\x07");
-        assert_eq!(encode_record(&batch(vec![7; 300]), 8), record);
+        assert_eq!(encode_record(&batch(vec![7; 300])), record);
         assert!(Batch::decode(record.clone()).is_err());
         assert_eq!(batch_bytes(&record), batch(vec![7; 300]).encoded_len());
         assert_eq!(decode_record(record).unwrap(), batch(vec![7; 300]));
     }
 
     #[test]
-    fn a_record_is_plain_for_version_7_or_if_it_is_tiny_large_or_random() {
+    fn a_record_is_plain_if_it_is_tiny_large_or_random() {
         let random = (0..1000_u64).flat_map(|number| xxhash_rust::xxh3::xxh3_64(&number.to_le_bytes()).to_le_bytes());
-        for (id, version) in
-            [(vec![7; 300], 7), (vec![7; 200], 8), (vec![7; BATCH_BYTES_MAX], 8), (random.collect(), 8)]
-        {
+        for id in [vec![7; 200], vec![7; BATCH_BYTES_MAX], random.collect()] {
             let batch = batch(id);
-            assert_eq!(encode_record(&batch, version), batch.encode_to_vec());
+            assert_eq!(encode_record(&batch), batch.encode_to_vec());
         }
     }
 
     #[test]
     fn a_wrong_size_is_an_error() {
-        let record = encode_record(&batch(vec![7; 300]), 8);
+        let record = encode_record(&batch(vec![7; 300]));
         let size = batch_bytes(&record) as u32;
         for wrong in [0, size - 1, size + 1, u32::MAX] {
             let changed = [&[COMPRESSED], &wrong.to_le_bytes()[..], &record[HEAD_BYTES..]].concat();
@@ -113,7 +108,7 @@ mod tests {
         #[test]
         fn each_batch_is_decoded_as_it_was(id in prop::collection::vec(0..3_u8, 0..3000)) {
             let batch = batch(id);
-            prop_assert_eq!(decode_record(encode_record(&batch, 8)).unwrap(), batch);
+            prop_assert_eq!(decode_record(encode_record(&batch)).unwrap(), batch);
         }
     }
 }

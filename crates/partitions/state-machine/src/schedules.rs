@@ -19,7 +19,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 
-use crate::action::{Action, Reply, ScheduleOutcome};
+use crate::action::{Action, ScheduleOutcome};
 use crate::apply::Transaction;
 use crate::keys::{self, TimerKey, TimerKind};
 use crate::proto::change_schedule::Change;
@@ -54,16 +54,7 @@ impl proto::ScheduleDefinition {
 
 impl Transaction<'_> {
     /// Applies a change by a client.
-    pub(crate) fn change_schedule(&mut self, change: proto::ChangeSchedule) -> Result<Reply, StoreError> {
-        let outcome = if self.has(Feature::Schedules) {
-            self.change_supported_schedule(change)?
-        } else {
-            ScheduleOutcome::Unsupported
-        };
-        Ok(Reply::ScheduleOutcome(outcome))
-    }
-
-    fn change_supported_schedule(&mut self, change: proto::ChangeSchedule) -> Result<ScheduleOutcome, StoreError> {
+    pub(crate) fn change_schedule(&mut self, change: proto::ChangeSchedule) -> Result<ScheduleOutcome, StoreError> {
         let id = schedule_id(&change.name);
         let existing = self.load_schedule(&id)?;
         let version = existing.as_ref().map_or(0, |schedule| schedule.version);
@@ -108,14 +99,15 @@ impl Transaction<'_> {
                 schedule.note.clear();
                 schedule.done_until = self.at.0;
             }
-            Some(Change::Backfill(wanted)) if schedule.backfill.is_some() && self.has(Feature::BackfillQueue) => {
-                schedule.queued_backfills.push(Backfill { running: 0, ..wanted });
-            }
-            Some(Change::Backfill(wanted)) => {
-                // Without the queue, the rest of an earlier one is dropped, except for the run that has started.
+            Some(Change::Backfill(wanted)) if !self.has(Feature::BackfillQueue) => {
+                // The rest of an earlier backfill is dropped, except for the run that has started.
                 let running = schedule.backfill.map_or(0, |backfill| backfill.running);
                 schedule.backfill = Some(Backfill { running, ..wanted });
             }
+            Some(Change::Backfill(wanted)) if schedule.backfill.is_some() => {
+                schedule.queued_backfills.push(Backfill { running: 0, ..wanted });
+            }
+            Some(Change::Backfill(wanted)) => schedule.backfill = Some(Backfill { running: 0, ..wanted }),
             Some(Change::Resume(_)) | None => return,
             Some(Change::Delete(_)) => {
                 self.disarm_schedule(id, &mut schedule);
@@ -155,7 +147,7 @@ impl Transaction<'_> {
         if schedule.position != step.position || schedule.paused {
             return Ok(());
         }
-        if step.rewinds && self.has(Feature::WrongClocks) {
+        if step.rewinds {
             schedule.rewind(step.done_until);
         }
         schedule.done_until = step.done_until.max(schedule.done_until);
@@ -177,8 +169,10 @@ impl Transaction<'_> {
         if ended {
             schedule.queued = 0;
         }
-        let backfill_waits =
-            self.has(Feature::BackfillQueue) && schedule.backfill.is_some_and(|backfill| backfill.running == 0);
+        let mut backfill_waits = schedule.backfill.is_some_and(|backfill| backfill.running == 0);
+        if !self.has(Feature::BackfillQueue) {
+            backfill_waits = false;
+        }
         let due = match (backfill_waits, schedule.problem.is_empty()) {
             (true, true) => self.at.0,
             (false, _) if ended => 0,
@@ -226,7 +220,7 @@ impl Transaction<'_> {
             return;
         };
         let definition = schedule.definition.clone().unwrap_or_default();
-        let time = Some(run.time).filter(|time| self.has(Feature::ScheduledTime) && !time.is_empty());
+        let time = Some(run.time).filter(|time| !time.is_empty());
         let headers = definition.headers_of_run(time);
         let invoke = proto::Invoke {
             id: run.id.clone(),
@@ -271,7 +265,7 @@ impl Transaction<'_> {
                     operation: Operation::Cancel as i32,
                     // An operator may have cancelled the run already. A bulk cancellation lets it finish its
                     // compensation.
-                    is_bulk: self.has(Feature::Compensations),
+                    is_bulk: true,
                     ..Default::default()
                 };
                 self.send(&previous, proto::message::Kind::Operate(cancel));
@@ -291,9 +285,12 @@ impl Transaction<'_> {
     /// The id of the schedule that sends this request, if it starts a workflow. Only the id of a workflow's run can be
     /// the same for two schedules, because it lacks their names.
     pub(crate) fn schedule_of_workflow(&self, invoke: &proto::Invoke) -> Option<Bytes> {
+        if !self.has(Feature::OwnedRuns) {
+            return None;
+        }
         let sink = invoke.sink.as_ref().filter(|sink| sink.kind() == proto::SinkKind::Schedule)?;
         let is_run = invoke.target.as_ref()?.handler_kind() == proto::HandlerKind::Run;
-        (is_run && self.has(Feature::OwnedRuns)).then(|| sink.invocation.clone())
+        is_run.then(|| sink.invocation.clone())
     }
 
     /// Tells a schedule that its input has not run, because another schedule has started the workflow.

@@ -9,7 +9,7 @@ use crate::store::{Store, StoreError};
 
 /// The version of the behaviour that this build implements. An announcement of a higher version
 /// stops the partition. The leader announces a version when all nodes support it.
-pub const VERSION: u32 = 13;
+pub const VERSION: u32 = Feature::LATEST;
 
 /// The random key from which the secrets in the ids of awakeables are derived. Each announcement has a new one.
 pub type SecretKey = [u8; 16];
@@ -54,29 +54,32 @@ impl Term {
     /// Returns the term that begins with an announcement. Returns `None` before version 3, which stores no terms.
     pub(crate) fn after(self, announce: &AnnounceLeader) -> Option<Self> {
         let version = announce.state_machine_version.max(self.version);
+        if !Feature::Terms.is_in(version) {
+            return None;
+        }
         // The number grows by as much as the epoch has grown, so it also skips the terms whose records were lost. In a
         // cluster that was restored from a backup, the epochs start again, while the rows have the old terms. The
         // number then grows by the whole new epoch.
         let passed = announce.epoch.checked_sub(self.epoch).unwrap_or(announce.epoch);
-        Feature::Terms.is_in(version).then_some(Self {
+        let mut next = Self {
             version,
             number: self.number.saturating_add(passed),
             epoch: announce.epoch,
-            keeper_leases: announce
-                .keeper_leases
-                .filter(|_| Feature::KeeperLeases.is_in(version))
-                .or(self.keeper_leases),
-            service_keys: if announce.has_many_service_keys && Feature::Spread.is_in(version) {
-                ServiceKeys::Many
-            } else {
-                self.service_keys
-            },
+            keeper_leases: announce.keeper_leases.or(self.keeper_leases),
+            service_keys: if announce.has_many_service_keys { ServiceKeys::Many } else { self.service_keys },
             secret_key: SecretKey::try_from(&announce.secret_key[..])
                 .ok()
                 .filter(|_| Feature::SecretAwakeables.is_in(version))
                 .or(self.secret_key),
             announced_at: self.announced_at,
-        })
+        };
+        if !Feature::KeeperLeases.is_in(version) {
+            next.keeper_leases = None;
+        }
+        if !Feature::Spread.is_in(version) {
+            next.service_keys = ServiceKeys::Few;
+        }
+        Some(next)
     }
 
     /// Returns the incarnation for an invocation that the record `lsn` creates in this term. Later records get higher

@@ -58,9 +58,6 @@ impl Transaction<'_> {
     /// Adds a completed invocation to the pages for the times at which its rows expire, and returns the last of them.
     /// That page gets `list` if there is one, and otherwise the id. Updates the links in `tally`, which the caller must
     /// save.
-    ///
-    /// Version 7 has no journal pages. It adds the id only for the earlier time, and [`Self::enqueue_again`] adds it
-    /// for the later time after the journal is deleted.
     pub(crate) fn enqueue(
         &mut self,
         id: &InvocationId,
@@ -70,8 +67,12 @@ impl Transaction<'_> {
     ) -> Result<PageLink, StoreError> {
         let only_id = || ExpiryPage { ids: vec![Bytes::from(id)], ..ExpiryPage::default() };
         let mut due = page_time(first_deletion_at(invocation));
-        let last_due = page_time(expires_at(invocation));
-        if due < last_due && self.has(Feature::BoundedHistory) {
+        let mut last_due = page_time(expires_at(invocation));
+        if !self.has(Feature::BoundedHistory) {
+            // Without journal pages, `enqueue_again` adds the id for the later time when the journal is deleted.
+            last_due = due;
+        }
+        if due < last_due {
             let hash = !tally_id.hash;
             let pages = (TallyId { hash, ..tally_id }, tally.last_journals);
             let first = ExpiryPage { is_for_journals: true, ..ExpiryPage::default() };

@@ -25,49 +25,20 @@ use crate::store::StoreError;
 /// The most rows that one timer or one effect of an attempt deletes. A later timer or effect deletes the rest.
 pub(crate) const EXPIRED_ROWS_MAX: usize = 10_000;
 /// A budget without a limit.
-const ALL: usize = usize::MAX;
+pub(crate) const ALL: usize = usize::MAX;
 
 impl Transaction<'_> {
-    /// Applies a `Cleanup`, which has two forms.
-    ///
-    /// Without a list of invocations, the command adds `rows_max` to the allowance of this record's upkeep. Before
-    /// version 7, the leader lists the expired invocations that it has found, and they are deleted here. The leader has
-    /// read an earlier state, so each of them is checked again.
+    /// Applies a `Cleanup`, which adds `rows_max` to the allowance of this record's upkeep.
     pub(crate) fn clean_up(&mut self, cleanup: &proto::Cleanup) -> Result<(), StoreError> {
         if cleanup.completes_names {
             self.complete_names();
         }
-        if cleanup.expired.is_empty() && cleanup.rows_max > 0 {
+        if !cleanup.expired.is_empty() {
+            return self.delete_listed(cleanup);
+        }
+        if cleanup.rows_max > 0 {
             self.allowance.rows += cleanup.rows_max as usize;
             self.note_seen(cleanup.seen);
-        }
-        let mut rows = match cleanup.rows_max {
-            rows if rows > 0 && self.has(Feature::Terms) => rows as usize,
-            _ => ALL,
-        };
-        for expired in &cleanup.expired {
-            if rows == 0 {
-                break;
-            }
-            let Some(id) = InvocationId::from_bytes(&expired.id) else {
-                continue;
-            };
-            let Some(mut invocation) = self.load(&id)? else {
-                continue;
-            };
-            let due = if expired.journal_only { journal_expires_at(&invocation) } else { expires_at(&invocation) };
-            if invocation.incarnation != expired.incarnation
-                || invocation.status() != Status::Completed
-                || self.expiry_cutoff() < due
-            {
-                continue;
-            }
-            if expired.journal_only {
-                self.shorten_journal(&id, &mut invocation, &mut rows)?;
-                self.save(&id, &mut invocation)?;
-            } else {
-                self.delete_invocation_within(&id, invocation, &mut rows)?;
-            }
         }
         Ok(())
     }
@@ -119,7 +90,10 @@ impl Transaction<'_> {
         let Some(timer) = self.expiry_of_workflow(id, invocation) else {
             return;
         };
-        if timer.due == expires_at(invocation) && self.has(Feature::UntimedWorkflows) {
+        if !self.has(Feature::UntimedWorkflows) {
+            return self.arm_timer(timer, invocation);
+        }
+        if timer.due == expires_at(invocation) {
             invocation.expires_without_timer = true;
         } else {
             self.arm_timer(timer, invocation);
@@ -129,7 +103,10 @@ impl Transaction<'_> {
     /// Returns the timer that deletes the state and promises of a completed workflow. Returns `None` if the invocation
     /// is not the run of a workflow, if these rows are deleted already, or if it has no timer.
     pub(crate) fn expiry_of_workflow(&self, id: &InvocationId, invocation: &Invocation) -> Option<TimerKey> {
-        workflow_of(invocation).filter(|_| self.has(Feature::Terms) && !invocation.expires_without_timer)?;
+        if !self.has(Feature::Terms) {
+            return None;
+        }
+        workflow_of(invocation).filter(|_| !invocation.expires_without_timer)?;
         Some(TimerKey {
             due: retained_until(invocation, invocation.completion_retention_ms),
             kind: TimerKind::Expire,
@@ -141,10 +118,7 @@ impl Transaction<'_> {
     /// Deletes the state and promises of a workflow when its timer fires. If there are too many rows, the timer is set
     /// again. After the deletion, new state and promises under the same key belong to the next run.
     pub(crate) fn expire_workflow(&mut self, timer: TimerKey, mut invocation: Invocation) -> Result<(), StoreError> {
-        // While the clock is in doubt, the timer may have fired too early. The rows then remain until the invocation
-        // itself is deleted.
-        let is_early = self.has(Feature::WrongClocks) && self.expiry_cutoff() < timer.due;
-        if invocation.status() != Status::Completed || is_early {
+        if invocation.status() != Status::Completed || self.has_fired_early(&timer) {
             return Ok(());
         }
         if self.delete_workflow(&invocation, &mut { EXPIRED_ROWS_MAX })? {
@@ -154,6 +128,15 @@ impl Transaction<'_> {
             self.arm_timer(timer, &invocation);
         }
         Ok(())
+    }
+
+    /// While the clock is in doubt, the timer of a workflow may fire too early. Its rows then remain until the
+    /// invocation itself is deleted.
+    fn has_fired_early(&self, timer: &TimerKey) -> bool {
+        if !self.has(Feature::WrongClocks) {
+            return false;
+        }
+        self.expiry_cutoff() < timer.due
     }
 
     /// Deletes the state and promises of a [forgotten](crate::is_forgotten) run at once, because a handler or an operator

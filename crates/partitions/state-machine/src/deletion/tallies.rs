@@ -101,7 +101,10 @@ impl Transaction<'_> {
             return Ok(());
         }
         self.store.delete(keys::unfinished(id));
-        let list = if self.has(Feature::RowLists) { RowList::of(self.store, id, row)? } else { None };
+        if !self.has(Feature::RowLists) {
+            return self.count(id, row);
+        }
+        let list = RowList::of(self.store, id, row)?;
         let list = list.map(|list| RowList { is_indexed_failure: self.is_indexed_failure(row), ..list });
         let has_list = list.is_some();
         let page = self.add_to_tally(id, row, list)?;
@@ -113,7 +116,10 @@ impl Transaction<'_> {
     /// exists, or if the handler has fewer than [`CAUSES_MAX`] tallies for this time. Otherwise it is counted with the
     /// other causes.
     pub(crate) fn choose_tally(&self, row: &mut Invocation) -> Result<(), StoreError> {
-        let Some(trouble) = Trouble::of(row).filter(|_| self.has(Feature::BoundedHistory)) else {
+        if !self.has(Feature::BoundedHistory) {
+            return Ok(());
+        }
+        let Some(trouble) = Trouble::of(row) else {
             return Ok(());
         };
         row.set_tally_kind(TallyKind::OwnCause);

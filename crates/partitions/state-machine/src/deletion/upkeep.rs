@@ -31,8 +31,11 @@ impl Transaction<'_> {
 
     /// Does the upkeep with the allowance of this record, and returns how many expired invocations it has deleted.
     pub(crate) fn do_upkeep(&mut self) -> Result<Expired, StoreError> {
+        if !self.has(Feature::History) {
+            return Ok(Expired::default());
+        }
         let Allowance { rows, seen } = std::mem::take(&mut self.allowance);
-        if rows == 0 || !self.has(Feature::History) {
+        if rows == 0 {
             return Ok(Expired::default());
         }
         self.index_earlier(rows)?;

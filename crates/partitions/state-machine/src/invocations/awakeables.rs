@@ -58,6 +58,9 @@ impl Transaction<'_> {
         name: NotificationId,
         signal: proto::Signal,
     ) -> Result<(), StoreError> {
+        if !self.has(Feature::RestartedAwakeables) {
+            return self.answer_only_owner(id, name, signal);
+        }
         let run = if self.has(Feature::SecretAwakeables) {
             tag_from_stored(signal.run, &signal.secret)
         } else {
@@ -103,10 +106,12 @@ impl Transaction<'_> {
 
     /// Whether a completed invocation can still be restarted from one of its steps.
     fn has_steps_to_copy(&self, invocation: &Invocation) -> bool {
-        let is_workflow =
-            invocation.target.as_ref().is_some_and(|target| target.service_kind() == ServiceKind::Workflow);
-        (!is_workflow || self.has(Feature::Repairs))
-            && invocation.pinned.is_some()
+        if !self.has(Feature::Repairs)
+            && invocation.target.as_ref().is_some_and(|target| target.service_kind() == ServiceKind::Workflow)
+        {
+            return false;
+        }
+        invocation.pinned.is_some()
             && invocation.journal_length > 0
             && self.expiry_cutoff() < journal_expires_at(invocation)
     }

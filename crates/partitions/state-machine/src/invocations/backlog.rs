@@ -36,9 +36,6 @@ impl Transaction<'_> {
     /// Appends an invocation to a lane.
     pub(crate) fn defer(&mut self, defer: proto::Defer) -> Result<(), StoreError> {
         let found = self.invoked(&defer.id, defer.incarnation, defer.start)?;
-        if !self.has(Feature::Backlog) {
-            return Ok(());
-        }
         let (Some((id, mut invocation)), Some(lane)) = (found, defer.lane) else {
             return Ok(());
         };
@@ -95,7 +92,10 @@ impl Transaction<'_> {
         let Some(deferred) = &mut invocation.deferred else {
             return Ok(None);
         };
-        if deferred.attempts.is_some() && self.has(Feature::StoredRetries) {
+        if !self.has(Feature::StoredRetries) {
+            deferred.attempts = None;
+        }
+        if deferred.attempts.is_some() {
             invocation.retry =
                 Some(Box::new(proto::Retry { attempts: deferred.attempts.take(), ..Default::default() }));
         }

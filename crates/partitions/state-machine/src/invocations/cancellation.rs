@@ -49,6 +49,11 @@ impl<'a> Canceller<'a> {
         }
     }
 
+    /// Whether the cancellation names the invocation by its id.
+    pub(crate) fn is_named(self) -> bool {
+        matches!(self, Self::Operator | Self::Handler)
+    }
+
     /// Whether a cancellation with this canceller skips the invocation, which has not been cancelled before.
     fn spares(self, invocation: &Invocation) -> bool {
         match self {
@@ -83,11 +88,14 @@ impl Transaction<'_> {
         waits: bool,
         request: Bytes,
     ) -> Result<OperateOutcome, StoreError> {
+        if !self.has(Feature::Compensations) {
+            return self.cancel_without_sparing(id, canceller, waits, request);
+        }
         let Some(mut invocation) = self.load(id)? else {
             return Ok(OperateOutcome::NotFound);
         };
         let is_completed = invocation.status() == Status::Completed;
-        let was_cancelled = invocation.cancelled && self.has(Feature::SingleCancellation);
+        let was_cancelled = invocation.cancelled;
         // In a bulk cancellation, the invocation may have ended already, because its caller passed the cancellation on.
         if has_request(&invocation, &request) || is_completed && was_cancelled && canceller == Canceller::Bulk {
             return Ok(if is_completed { OperateOutcome::Done } else { OperateOutcome::Appended });
@@ -95,41 +103,46 @@ impl Transaction<'_> {
         if is_forgotten(&invocation, self.expiry_cutoff()) {
             return Ok(OperateOutcome::NotFound);
         }
-        let is_named = matches!(canceller, Canceller::Operator | Canceller::Handler);
         if is_completed {
-            if is_named && self.has(Feature::Dismissals) {
+            if canceller.is_named() {
                 self.cancel_late(*id, invocation, canceller)?;
             }
             return Ok(OperateOutcome::AlreadyCompleted);
         }
-        if !was_cancelled && self.has(Feature::Compensations) && canceller.spares(&invocation) {
+        if !was_cancelled && canceller.spares(&invocation) {
             return Ok(OperateOutcome::Spared);
         }
-        if self.has(Feature::Terms) {
-            remember_request(&mut invocation, request);
-        }
-        let is_delivered = !was_cancelled || is_named && invocation.cancelled_directly;
-        if is_delivered && self.has(Feature::Compensations) {
+        remember_request(&mut invocation, request);
+        let is_delivered = !was_cancelled || canceller.is_named() && invocation.cancelled_directly;
+        if is_delivered {
             invocation.set_interruption(canceller.interruption());
         }
         if self.has_not_started(&invocation, waits) {
             return self.end_unstarted(id, invocation);
         }
-        invocation.cancelled_directly |=
-            (is_named || canceller == Canceller::Bulk) && self.has(Feature::SingleCancellation);
+        invocation.cancelled_directly |= canceller.is_named() || canceller == Canceller::Bulk;
         if is_delivered {
-            invocation.cancelled = self.has(Feature::Rules);
-            if let Some(retry) = &mut invocation.retry {
-                retry.delay_ms = 0;
-            }
-            self.recall(id, &mut invocation)?;
-            self.notify(id, &mut invocation, Notification::cancel())?;
+            invocation.cancelled = true;
+            self.deliver_cancellation(id, &mut invocation)?;
         } else if invocation.status() == Status::Paused {
             // No second signal is sent, but the invocation resumes as if one were, so that it can finish.
             self.start(id, &mut invocation);
         }
         self.save(id, &mut invocation)?;
         Ok(OperateOutcome::Appended)
+    }
+
+    /// Appends the cancellation signal, and ends any wait for the next attempt. The caller saves the invocation.
+    pub(crate) fn deliver_cancellation(
+        &mut self,
+        id: &InvocationId,
+        invocation: &mut Invocation,
+    ) -> Result<(), StoreError> {
+        if let Some(retry) = &mut invocation.retry {
+            retry.delay_ms = 0;
+        }
+        self.recall(id, invocation)?;
+        self.notify(id, invocation, Notification::cancel())
     }
 
     /// Dismisses a failed invocation that is cancelled too late. An application knows only the first id, so that
@@ -140,6 +153,9 @@ impl Transaction<'_> {
         mut row: Invocation,
         canceller: Canceller<'_>,
     ) -> Result<(), StoreError> {
+        if !self.has(Feature::Dismissals) {
+            return Ok(());
+        }
         while let Some(proto::outcome::Outcome::Failure(_)) =
             row.outcome.as_ref().and_then(|stored| stored.outcome.as_ref())
             && let Some(next) = InvocationId::from_bytes(&row.restarted_as)
@@ -164,8 +180,14 @@ impl Transaction<'_> {
         }
     }
 
-    fn end_unstarted(&mut self, id: &InvocationId, mut invocation: Invocation) -> Result<OperateOutcome, StoreError> {
-        invocation.cancelled |= self.has(Feature::SingleCancellation);
+    pub(crate) fn end_unstarted(
+        &mut self,
+        id: &InvocationId,
+        mut invocation: Invocation,
+    ) -> Result<OperateOutcome, StoreError> {
+        if self.has(Feature::SingleCancellation) {
+            invocation.cancelled = true;
+        }
         self.limit_retention(&mut invocation);
         let (code, message) = legacy::CANCELED;
         self.complete(id, invocation, proto::Outcome::failed(code, message))?;
@@ -192,8 +214,7 @@ impl Transaction<'_> {
         caller: &Bytes,
     ) -> Result<OperateOutcome, StoreError> {
         // The id in the caller's journal may have been reused by a later run, which must not be killed.
-        let is_meant =
-            |row: &Invocation| caller.is_empty() || !self.has(Feature::SingleCancellation) || works_for(row, caller);
+        let is_meant = |row: &Invocation| caller.is_empty() || works_for(row, caller);
         let Some(mut invocation) = self.load_retained(id)?.filter(is_meant) else {
             return Ok(OperateOutcome::NotFound);
         };
@@ -254,7 +275,7 @@ impl Transaction<'_> {
             let kill = proto::Operate {
                 id: Bytes::from(callee),
                 operation: Operation::Kill as i32,
-                caller: if self.has(Feature::SingleCancellation) { Bytes::from(id) } else { Bytes::new() },
+                caller: Bytes::from(id),
                 ..Default::default()
             };
             self.send(&callee, proto::message::Kind::Operate(kill));

@@ -13,10 +13,7 @@ use crate::term::Term;
 /// The pin to store for one that a leader has `proposed`, if the journal was so far written under `earlier`.
 ///
 /// The leader cannot decide this: the first entry may be applied between its read of the row and its command.
-pub(crate) fn next_pin(term: Term, proposed: Pinned, earlier: Option<&Pinned>) -> Pinned {
-    if !Feature::CodeVersions.is_in(term.version) {
-        return Pinned { code_version: 0, ..proposed };
-    }
+pub(crate) fn next_pin(proposed: Pinned, earlier: Option<&Pinned>) -> Pinned {
     let code_version = earlier.map_or(proposed.code_version, |earlier| earlier.code_version);
     Pinned { code_version, ..proposed }
 }

@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use abide_types::{Feature, InvocationId};
+use abide_types::InvocationId;
 use bytes::Bytes;
 use prost::Message as _;
 
@@ -79,7 +79,7 @@ impl Transaction<'_> {
         if let Some(kind) = record.event.and_then(|event| event.kind) {
             self.append_event(&id, &mut invocation, kind)?;
         }
-        if let Some(retry) = record.retry.filter(|_| self.has(Feature::StoredRetries)) {
+        if let Some(retry) = record.retry {
             self.back_off(&id, &mut invocation, retry)?;
         }
         self.save_unmodified(&id, &invocation)?;

@@ -11,9 +11,10 @@
 use abide_types::{Feature, InvocationId, RunTag};
 use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
-use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
+use xxhash_rust::xxh3::xxh3_128;
 
 use crate::apply::Transaction;
+use crate::legacy;
 use crate::proto::{HandlerKind, Invocation};
 use crate::term::SecretKey;
 
@@ -21,7 +22,7 @@ impl Transaction<'_> {
     /// Sets the random seed and the run tag of a new invocation. The seed is never 0, which older SDKs read as absent.
     pub(crate) fn identify(&self, id: &InvocationId, invocation: &mut Invocation) {
         if !self.has(Feature::DistinctRuns) {
-            invocation.random_seed = seed_of_id(id, self.term.version).max(1);
+            invocation.random_seed = legacy::ids::seed_of(self.term.version, id).max(1);
             return;
         }
         // The time distinguishes clusters, whose incarnations can be equal.
@@ -47,14 +48,4 @@ impl Transaction<'_> {
 fn secret(key: &SecretKey, id: &InvocationId, incarnation: u64) -> Bytes {
     let hasher = Sha256::new().chain_update(key).chain_update(id.to_bytes()).chain_update(incarnation.to_be_bytes());
     Bytes::copy_from_slice(&hasher.finalize()[..RunTag::SECRET_LENGTH])
-}
-
-/// The seed before version 7.
-fn seed_of_id(id: &InvocationId, version: u32) -> u64 {
-    // The first bytes of the UUID can be a time, which is not random, so the whole id is hashed.
-    if Feature::OrderedIds.is_in(version) {
-        return xxh3_64(&id.to_bytes());
-    }
-    let [a, b, c, d, e, f, g, h, ..] = id.uuid();
-    u64::from_be_bytes([h, g, f, e, d, c, b, a]) ^ id.partition_key().0.rotate_left(17)
 }

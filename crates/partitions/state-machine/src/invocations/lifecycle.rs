@@ -135,13 +135,13 @@ impl Transaction<'_> {
         }
         let mut invocation = Invocation {
             target: Some(target.clone()),
-            compensating_caller: self.compensating_caller(&invoke).unwrap_or_default(),
+            compensating_caller: compensating_caller(&invoke).unwrap_or_default(),
             schedule: self.schedule_of_workflow(&invoke).unwrap_or_default(),
             incarnation: self.incarnation(),
             created_at: self.at.0,
             execute_at: invoke.execute_at,
             idempotency_key: invoke.idempotency_key,
-            is_sent: invoke.sink.is_none() && !invoke.invoked_by.is_empty() && self.has(Feature::Repairs),
+            is_sent: invoke.sink.is_none() && !invoke.invoked_by.is_empty(),
             invoked_by: invoke.invoked_by,
             sinks: invoke.sink.into_iter().collect(),
             completion_retention_ms: invoke.completion_retention_ms,
@@ -149,14 +149,17 @@ impl Transaction<'_> {
             failure_retention_ms: self.failure_retention(invoke.failure_retention_ms),
             request_id: invoke.request_id,
             invoked_by_target: invoke.invoked_by_target,
-            standby: invoke.standby.filter(|_| self.has(Feature::StandbyCalls)),
+            standby: invoke.standby,
             subscription: invoke.producer.map(|producer| producer.subscription),
             concurrency_scope: invoke.concurrency_scope,
-            tenant: if self.has(Feature::InheritedTenants) { invoke.tenant } else { String::new() },
+            tenant: invoke.tenant,
             trace: invoke.trace,
-            client: if self.has(Feature::Rules) { invoke.client } else { String::new() },
+            client: invoke.client,
             ..Default::default()
         };
+        if !self.has(Feature::Repairs) {
+            invocation.is_sent = false;
+        }
         self.identify(&id, &mut invocation);
         self.index_creation(&id);
         self.append_input(&id, &mut invocation, invoke.input, shared)?;
@@ -211,11 +214,6 @@ impl Transaction<'_> {
         if self.has(Feature::FailureRetention) { proposed_ms } else { 0 }
     }
 
-    /// Returns the id of the caller if the call is part of a compensation.
-    fn compensating_caller(&self, invoke: &proto::Invoke) -> Option<Bytes> {
-        (invoke.is_compensation && self.has(Feature::Compensations)).then(|| invoke.invoked_by.clone())
-    }
-
     /// Delays the invocation until its start time.
     fn schedule(&mut self, id: &InvocationId, invocation: &mut Invocation) {
         self.set_status(id, invocation, Status::Scheduled);
@@ -259,15 +257,18 @@ impl Transaction<'_> {
             .is_some_and(|schedule| !existing.schedule.is_empty() && existing.schedule != schedule);
         let completed = existing.status() == Status::Completed;
         let outcome = if completed { self.retained_outcome(id, &mut existing)? } else { None };
-        if let Some(caller) = self.compensating_caller(&invoke).filter(|_| !completed) {
+        if let Some(caller) = compensating_caller(&invoke).filter(|_| !completed) {
             existing.compensating_caller = caller;
             self.save_unmodified(id, &existing)?;
         }
         if let Some(sink) = invoke.sink {
             let is_run = invoke.target.as_ref().is_some_and(|target| target.handler_kind() == proto::HandlerKind::Run);
             // A schedule needs the result for its nominal time, even if the workflow for that time was started before.
-            let is_schedule = sink.kind() == proto::SinkKind::Schedule && self.has(Feature::DistinctRuns);
-            if is_run && !is_schedule {
+            let mut may_join_run = sink.kind() == proto::SinkKind::Schedule;
+            if !self.has(Feature::DistinctRuns) {
+                may_join_run = false;
+            }
+            if is_run && !may_join_run {
                 let (code, message) = WORKFLOW_ALREADY_INVOKED;
                 self.respond(sink, Some(proto::Outcome::failed(code, message).into()))?;
             } else if is_taken {
@@ -434,6 +435,11 @@ pub fn is_interruption(row: &Invocation, failure: &proto::Failure) -> bool {
 /// All stored statuses, in the order of their numbers.
 pub const STATUSES: [Status; 6] =
     [Status::Scheduled, Status::Inboxed, Status::Invoked, Status::Suspended, Status::Paused, Status::Completed];
+
+/// Returns the id of the caller if the call is part of a compensation.
+fn compensating_caller(invoke: &proto::Invoke) -> Option<Bytes> {
+    invoke.is_compensation.then(|| invoke.invoked_by.clone())
+}
 
 /// Whether `invoke` is the request that has created the invocation, which its ingress has repeated after a failover.
 fn is_same_request(existing: &Invocation, invoke: &proto::Invoke) -> bool {

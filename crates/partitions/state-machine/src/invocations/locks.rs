@@ -63,11 +63,11 @@ impl Transaction<'_> {
             self.store.delete(lock);
             return Ok(());
         };
-        let mut holder = next_id.to_bytes().to_vec();
-        if self.has(Feature::Terms) {
-            // Store the new holder's position in the inbox, so that the next search begins there. Otherwise that search
-            // would step over all entries that were deleted before.
-            holder.extend_from_slice(&place);
+        // Store the new holder's position in the inbox, so that the next search begins there. Otherwise that search
+        // would step over all entries that were deleted before.
+        let mut holder = [&next_id.to_bytes()[..], &place[..]].concat();
+        if !self.has(Feature::Terms) {
+            holder.truncate(InvocationId::LENGTH);
         }
         self.store.put(lock, holder.into());
         if let Some(mut next) = self.load(&next_id)? {

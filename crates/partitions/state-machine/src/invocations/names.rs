@@ -101,9 +101,6 @@ impl Transaction<'_> {
 
     /// Marks the index as complete: no invocation [lacks its name](lacks_name) any more.
     pub(crate) fn complete_names(&mut self) {
-        if self.has(Feature::Names) {
-            let key = keys::table_start(Table::Name);
-            self.store.put(key, Bytes::from_static(NAMES_COMPLETE));
-        }
+        self.store.put(keys::table_start(Table::Name), Bytes::from_static(NAMES_COMPLETE));
     }
 }

@@ -20,11 +20,8 @@ impl Transaction<'_> {
         let origin = if operate.is_bulk { Canceller::Bulk } else { Canceller::Operator };
         let operated = match operate.operation() {
             Operation::Cancel => self.cancel(&id, origin, operate.waits, operate.request_id)?,
-            Operation::EndCancelled if self.has(Feature::Terms) => self.end_cancelled(&id)?,
-            Operation::EndCancelled => self.cancel(&id, origin, operate.waits, Bytes::new())?,
-            Operation::Kill if operate.as_failure && self.has(Feature::KillsAsFailures) => {
-                self.fail_stuck(&id, operate.last_failure)?
-            }
+            Operation::EndCancelled => self.end_cancelled(&id)?,
+            Operation::Kill if operate.as_failure => self.fail_stuck(&id, operate.last_failure)?,
             Operation::Kill => self.kill(&id, operate.waits, &operate.caller)?,
             Operation::Resume => self.resume(&id, operate.deployment, operate.waits)?,
             Operation::Dismiss => self.dismiss(&id)?,
@@ -65,7 +62,7 @@ impl Transaction<'_> {
                     // An operator can have pinned the invocation before its first step, with a version that was then
                     // rolled back. Only the steps after the input depend on the version.
                     let earlier = invocation.pinned.as_ref().filter(|_| invocation.command_count > 1);
-                    invocation.pinned = Some(next_pin(self.term, *deployment, earlier));
+                    invocation.pinned = Some(next_pin(*deployment, earlier));
                 }
                 self.start(id, &mut invocation);
                 self.save(id, &mut invocation)?;
@@ -77,8 +74,7 @@ impl Transaction<'_> {
     /// Pins the invocation to another deployment. Returns `WrongState` if the invocation has changed since the move was
     /// checked.
     pub(crate) fn move_to(&mut self, order: proto::Move) -> Result<OperateOutcome, StoreError> {
-        let id = InvocationId::from_bytes(&order.id).filter(|_| self.has(Feature::Moves));
-        let Some(id) = id else {
+        let Some(id) = InvocationId::from_bytes(&order.id) else {
             return Ok(OperateOutcome::WrongState);
         };
         let Some(mut invocation) = self.load_retained(&id)? else {
@@ -124,10 +120,11 @@ impl Transaction<'_> {
             Status::Scheduled | Status::Inboxed => Ok(OperateOutcome::WrongState),
             Status::Paused => Ok(OperateOutcome::Done),
             Status::Invoked | Status::Suspended => {
+                if invocation.status() == Status::Invoked {
+                    invocation.awaiting = pause.awaiting;
+                }
                 if !self.has(Feature::StoredAwaits) {
                     invocation.awaiting = Bytes::new();
-                } else if invocation.status() == Status::Invoked {
-                    invocation.awaiting = pause.awaiting;
                 }
                 self.stop(id, &mut invocation, Status::Paused)?;
                 // An attempt can have begun since the proposal.
@@ -258,10 +255,8 @@ impl Transaction<'_> {
     pub(crate) fn has_not_started(&self, invocation: &Invocation, waits: bool) -> bool {
         match invocation.status() {
             Status::Scheduled | Status::Inboxed => true,
-            Status::Invoked => {
-                let can_wait = invocation.concurrency_scope.is_some() || self.has(Feature::Rules);
-                waits && can_wait && invocation.pinned.is_none()
-            }
+            Status::Invoked if !self.has(Feature::Rules) && invocation.concurrency_scope.is_none() => false,
+            Status::Invoked => waits && invocation.pinned.is_none(),
             Status::Suspended | Status::Paused | Status::Completed => false,
         }
     }

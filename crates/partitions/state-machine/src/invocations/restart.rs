@@ -25,8 +25,7 @@ use crate::store::StoreError;
 use crate::values::outcomes::HasOutcome as _;
 
 impl Transaction<'_> {
-    pub(crate) fn restart_as_new(&mut self, mut restart: proto::RestartAsNew) -> Result<Reply, StoreError> {
-        restart.continuation.take_if(|_| !self.has(Feature::Repairs));
+    pub(crate) fn restart_as_new(&mut self, restart: proto::RestartAsNew) -> Result<Reply, StoreError> {
         let (Some(id), Some(new_id)) =
             (InvocationId::from_bytes(&restart.id), InvocationId::from_bytes(&restart.new_id))
         else {
@@ -69,8 +68,10 @@ impl Transaction<'_> {
         let mut journal = Vec::new();
         visit_journal(self.store, id, &old, 0..needed, &mut |entry| journal.push(entry))?;
         let length = (restart.from as usize).saturating_add(1);
-        let owner =
-            (keeps_identity(restart) && self.has(Feature::RestartedAwakeables)).then(|| awakeable_owner(id, &old));
+        let mut owner = keeps_identity(restart).then(|| awakeable_owner(id, &old));
+        if !self.has(Feature::RestartedAwakeables) {
+            owner = None;
+        }
         let mut answers = owner.map_or_else(Answers::default, |owner| answers_to_copy(&journal, length, owner));
         if is_repair(restart) {
             answers.copied.extend((length..journal.len()).filter(|at| is_named_signal(&journal[*at])));
@@ -90,17 +91,8 @@ impl Transaction<'_> {
         let waits = reopened.redirect(&mut copied, self.at.0.saturating_sub(old.completed_at));
         if is_run(&old) {
             self.replace_run(id, old.clone(), &mut new, restart)?;
-        } else if self.has(Feature::MarkedRestarts) && !old.is_restarted {
-            // Move the old invocation out of the tally of its failure. It thereby leaves its incident, so that a second
-            // repair of the incident does not restart it again.
-            self.uncount(id, &old)?;
-            old.is_restarted = true;
-            self.count(id, &old)?;
-            self.save_unmodified(id, &old)?;
-        }
-        if !is_run(&old) && self.has(Feature::Successors) {
-            old.restarted_as = Bytes::from(new_id);
-            self.save_unmodified(id, &old)?;
+        } else {
+            self.mark_restarted(id, &mut old, new_id)?;
         }
         self.index_creation(&new_id);
         match owner {
@@ -121,6 +113,31 @@ impl Transaction<'_> {
         self.start_or_queue(&new_id, &mut new)?;
         self.save(&new_id, &mut new)?;
         Ok(RestartOutcome::Done)
+    }
+
+    /// Notes a restart in the row of its original.
+    fn mark_restarted(
+        &mut self,
+        id: &InvocationId,
+        old: &mut Invocation,
+        new_id: InvocationId,
+    ) -> Result<(), StoreError> {
+        if !self.has(Feature::MarkedRestarts) {
+            return Ok(());
+        }
+        if !old.is_restarted {
+            // Move the old invocation out of the tally of its failure. It thereby leaves its incident, so that a second
+            // repair of the incident does not restart it again.
+            self.uncount(id, old)?;
+            old.is_restarted = true;
+            self.count(id, old)?;
+            self.save_unmodified(id, old)?;
+        }
+        if !self.has(Feature::Successors) {
+            return Ok(());
+        }
+        old.restarted_as = Bytes::from(new_id);
+        self.save_unmodified(id, old)
     }
 
     fn row_of_restart(
@@ -159,11 +176,14 @@ impl Transaction<'_> {
     }
 
     fn pin_of_restart(&self, old: &Invocation, restart: &proto::RestartAsNew) -> Option<proto::Pinned> {
-        let kept = old.pinned.as_ref().filter(|_| keeps_identity(restart) && self.has(Feature::CodeVersions));
+        if !self.has(Feature::CodeVersions) {
+            return restart.deployment.clone();
+        }
+        let kept = old.pinned.as_ref().filter(|_| keeps_identity(restart));
         // The leader names no deployment if the original still ran at the proposal. Without a pin, the first attempt
         // would replay the kept steps under the registered version.
         let proposed = restart.deployment.as_ref().or(kept)?;
-        Some(code_version::next_pin(self.term, proposed.clone(), kept))
+        Some(code_version::next_pin(proposed.clone(), kept))
     }
 
     fn copy_entries(
@@ -180,7 +200,11 @@ impl Transaction<'_> {
         for entry in copied {
             new.command_count += u32::from(entry.rest.is_command());
             let is_output = entry.rest.ty == MessageType::Output.code();
-            if entry.shared.is_some() && self.has(Feature::BoundedRecords) {
+            if !self.has(Feature::BoundedRecords) {
+                self.copy_whole_entry(id, new, entry)?;
+                continue;
+            }
+            if entry.shared.is_some() {
                 // The successful result of the old invocation is the value of its output entry, so the reference can be
                 // copied. Any other large output has to be read.
                 let outcome = shared_outcome.take_if(|_| is_output);
@@ -190,13 +214,25 @@ impl Transaction<'_> {
                     continue;
                 }
             }
-            let entry = self.reads.allowing_values(|| entry.read(self.store))?;
-            if is_output && let Ok(Command::Output(outcome)) = Command::decode(&entry) {
-                self.set_outcome(new, outcome_to_stored(outcome))?;
-            }
-            self.append(id, new, entry)?;
+            self.copy_whole_entry(id, new, entry)?;
         }
         Ok(())
+    }
+
+    /// Appends a copy of an entry, and reads its shared value for that.
+    fn copy_whole_entry(
+        &mut self,
+        id: &InvocationId,
+        new: &mut Invocation,
+        entry: StoredEntry,
+    ) -> Result<(), StoreError> {
+        let entry = self.reads.allowing_values(|| entry.read(self.store))?;
+        if entry.ty == MessageType::Output.code()
+            && let Ok(Command::Output(outcome)) = Command::decode(&entry)
+        {
+            self.set_outcome(new, outcome_to_stored(outcome))?;
+        }
+        self.append(id, new, entry).map(drop)
     }
 }
 

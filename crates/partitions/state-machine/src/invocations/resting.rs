@@ -24,8 +24,6 @@ pub struct Destination {
     pub pinned: Option<DeploymentId>,
     /// The standby whose handler has called it.
     pub standby: Option<DeploymentId>,
-    /// Whether any handler has called it.
-    pub has_caller: bool,
 }
 
 impl Resting {
@@ -49,7 +47,6 @@ impl Destination {
             handler: InvocationTarget { key: None, ..target },
             pinned: row.pinned.as_ref().and_then(|pinned| DeploymentId::from_bytes(&pinned.deployment)),
             standby: row.standby.as_ref().and_then(|standby| DeploymentId::from_bytes(&standby.deployment)),
-            has_caller: !row.invoked_by.is_empty(),
         }
     }
 }

@@ -37,8 +37,7 @@ impl Transaction<'_> {
     /// Gives a new invocation a trace if it needs one, and reports its creation if it is traced. For example, the run of
     /// a schedule and a restart have no request that could bring a trace.
     pub(crate) fn trace_start(&mut self, id: &InvocationId, invocation: &mut Invocation) {
-        let needs_trace = self.is_traced && self.has(Feature::OwnTraces);
-        if needs_trace && invocation.trace.as_deref().and_then(context_of).is_none() {
+        if self.needs_own_trace(invocation) {
             // The time separates the runs of a workflow, which have the same id.
             let trace_id = u128::from_be_bytes(id.uuid()) ^ u128::from(self.at.0);
             let own = TraceContext { trace_id: trace_id.max(1), span_id: 0, sampled: true, state: String::new() };
@@ -49,6 +48,13 @@ impl Transaction<'_> {
         {
             self.actions.push(Action::Created { id: *id, target: target.into(), at: self.at, trace: trace.clone() });
         }
+    }
+
+    fn needs_own_trace(&self, invocation: &Invocation) -> bool {
+        if !self.has(Feature::OwnTraces) {
+            return false;
+        }
+        self.is_traced && invocation.trace.as_deref().and_then(context_of).is_none()
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! A [`Trouble`] is derived from a row, and [`super::reports`] tells its changes. Start at [`Trouble::of`].
 
-use abide_types::{DeploymentId, Feature, InvocationId, Timestamp};
+use abide_types::{DeploymentId, InvocationId, Timestamp};
 
 use crate::action::{OperateOutcome, Trouble, TroubleKind};
 use crate::apply::Transaction;
@@ -103,7 +103,7 @@ impl Transaction<'_> {
         if row.is_dismissed {
             return Ok(OperateOutcome::Done);
         }
-        if Trouble::of(&row).is_none() || !self.has(Feature::Dismissals) {
+        if Trouble::of(&row).is_none() {
             return Ok(OperateOutcome::WrongState);
         }
         self.uncount(id, &row)?;

@@ -30,18 +30,17 @@ impl Transaction<'_> {
         completion_id: u32,
         kind: proto::SinkKind,
     ) -> proto::Sink {
-        let mut sink = proto::Sink {
+        let sink = proto::Sink {
             invocation: Bytes::from(id),
             completion_id,
             kind: kind as i32,
             incarnation: invocation.incarnation,
             ..Default::default()
         };
-        if self.has(Feature::TracedWaiters) {
-            sink.lsn = self.lsn.0;
-            sink.announced_at = self.term.announced_at.0;
+        if !self.has(Feature::TracedWaiters) {
+            return sink;
         }
-        sink
+        proto::Sink { lsn: self.lsn.0, announced_at: self.term.announced_at.0, ..sink }
     }
 
     /// Whether a recovery has discarded the record that created `sink`.
@@ -49,7 +48,10 @@ impl Transaction<'_> {
     /// The handler then runs the step again, and can make another call under the same completion id. For example, it has
     /// lost a call of `reserve`, and now calls `refund`. The result of `reserve` must not complete that call.
     pub(crate) fn is_lost(&self, sink: &proto::Sink) -> Result<bool, StoreError> {
-        if !self.has(Feature::TracedWaiters) || sink.announced_at == self.term.announced_at.0 {
+        if !self.has(Feature::TracedWaiters) {
+            return Ok(false);
+        }
+        if sink.announced_at == self.term.announced_at.0 {
             return Ok(false);
         }
         Ok(Lineage::read(self.store)?.has_lost(sink))
@@ -124,9 +126,11 @@ impl Transaction<'_> {
     /// Adds a waiter for the result. The first [`SINKS_MAX`] waiters are in the row of the invocation. Later ones get
     /// their own rows, so that adding one does not rewrite all others.
     pub(crate) fn add_sink(&mut self, id: &InvocationId, invocation: &mut Invocation, sink: proto::Sink) {
-        if invocation.sinks.len() < SINKS_MAX || !self.has(Feature::Terms) {
-            invocation.sinks.push(sink);
-            return;
+        if !self.has(Feature::Terms) {
+            return invocation.sinks.push(sink);
+        }
+        if invocation.sinks.len() < SINKS_MAX {
+            return invocation.sinks.push(sink);
         }
         invocation.has_more_sinks = true;
         let (lsn, index) = self.unique();

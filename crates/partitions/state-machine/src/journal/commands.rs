@@ -18,9 +18,9 @@ use crate::action::Action;
 use crate::apply::Transaction;
 use crate::convert::{outcome_to_stored, tag_to_stored};
 use crate::invocations::cancellation::calls_compensation;
-use crate::invocations::code_version::next_pin;
 use crate::journal::reads::StoredEntry;
 use crate::keys::{self, TimerKey, TimerKind};
+use crate::legacy;
 use crate::proto::{self, Interruption, Invocation, SinkKind, Status, attempt_effect};
 use crate::state::rows::StateValue;
 use crate::store::StoreError;
@@ -46,13 +46,13 @@ impl Transaction<'_> {
         };
         self.undefer(&id, &mut invocation)?;
         self.span = effects.span;
-        self.state_limits = effects.state_limits.filter(|_| self.has(Feature::StateLimits)).unwrap_or_default();
+        self.state_limits = effects.state_limits.unwrap_or_default();
         for effect in effects.effects {
             use attempt_effect::Kind;
             match effect.kind {
                 Some(Kind::Pinned(pinned)) => {
                     let deployment = Bytes::copy_from_slice(&pinned.deployment);
-                    invocation.pinned.get_or_insert(next_pin(self.term, proto::Pinned { deployment, ..pinned }, None));
+                    invocation.pinned.get_or_insert(proto::Pinned { deployment, ..pinned });
                 }
                 Some(Kind::Command(entry)) => {
                     self.note_progress(&mut invocation);
@@ -96,10 +96,10 @@ impl Transaction<'_> {
                 Some(Kind::ExpireState(used_before)) => {
                     self.expire_state_of(&id, &invocation, used_before)?;
                 }
-                Some(Kind::AwaitsAwakeable(index)) if self.has(Feature::StoredAwaits) => {
+                Some(Kind::AwaitsAwakeable(index)) => {
                     invocation.last_awakeable = invocation.last_awakeable.max(index);
                 }
-                Some(Kind::AwaitsAwakeable(_)) | None => {}
+                None => {}
             }
         }
         self.save_running(&id, invocation);
@@ -136,8 +136,7 @@ impl Transaction<'_> {
     }
 
     fn can_share(&self, sharing: &proto::Sharing) -> Result<bool, StoreError> {
-        let value = sharing.value.as_ref().filter(|_| self.has(Feature::SharedValues));
-        value.map_or(Ok(false), |value| self.is_available(value, &sharing.pieces))
+        sharing.value.as_ref().map_or(Ok(false), |value| self.is_available(value, &sharing.pieces))
     }
 
     /// Like [`Self::command_entry`], for an entry whose large value the leader has cut out. Its payload cannot be
@@ -295,8 +294,7 @@ impl Transaction<'_> {
             }
             Reply::None { at } => (at.0, None, self.trace_of_send(invocation, &callee_id)),
         };
-        let is_compensation =
-            self.has(Feature::Compensations) && calls_compensation(invocation, callee.target.as_ref());
+        let is_compensation = calls_compensation(invocation, callee.target.as_ref());
         // The callee refers to the large parameter that the caller's journal has stored.
         let shared = entry.shared.filter(|shared| shared.size == request.parameter.len() as u64);
         let input = match &shared {
@@ -305,7 +303,7 @@ impl Transaction<'_> {
         };
         let offset = input.len() as u32;
         let shared = shared.map(|value| Box::new(proto::SharedValue { offset, ..*value }));
-        let inherits = concurrency_scope.is_none() && self.has(Feature::InheritedTenants);
+        let inherits = concurrency_scope.is_none();
         let tenant = invocation.concurrency_scope.as_ref().map_or(&invocation.tenant, |scoped| &scoped.scope);
         let invoke = proto::Invoke {
             id: Bytes::from(callee_id),
@@ -322,7 +320,7 @@ impl Transaction<'_> {
             concurrency_scope,
             trace,
             is_compensation,
-            standby: callee.standby.filter(|_| self.has(Feature::StandbyCalls)),
+            standby: callee.standby,
             tenant: if inherits { tenant.clone() } else { String::new() },
             ..Default::default()
         };
@@ -338,8 +336,7 @@ impl Transaction<'_> {
         result: SignalResult,
     ) {
         use proto::signal::Signal;
-        let is_inherited =
-            signal == NotificationId::CANCEL && sender.cancelled && self.has(Feature::SingleCancellation);
+        let is_inherited = signal == NotificationId::CANCEL && sender.cancelled;
         let bulk_sender = if is_inherited && sender.interruption() == Interruption::InBulk {
             Bytes::from(sender_id)
         } else {
@@ -487,13 +484,10 @@ fn id_in(
     idempotency_key: Option<&str>,
     random: u128,
 ) -> InvocationId {
-    if Feature::Spread.is_in(version) {
-        target.id(keys, scope, idempotency_key, random)
-    } else if Feature::OrderedIds.is_in(version) {
-        target.ordered_id(scope, idempotency_key, random)
-    } else {
-        target.hashed_id(scope, idempotency_key, random)
+    if !Feature::Spread.is_in(version) {
+        return legacy::ids::id_of(version, target, scope, idempotency_key, random);
     }
+    target.id(keys, scope, idempotency_key, random)
 }
 
 /// Returns the id of the invocation that `target` describes, by the rules of this `version` of the state machine. The

@@ -111,20 +111,32 @@ impl Transaction<'_> {
         replayed: u32,
     ) -> Result<(), StoreError> {
         invocation.awaiting = awaiting.clone();
-        let mut has_ended = false;
-        if self.has(Feature::StoredAwaits) {
-            invocation.replayed = replayed;
-            if let Ok(tree) = Await::decode(awaiting.clone()) {
-                invocation.last_awakeable = invocation.last_awakeable.max(tree.last_awakeable());
-                has_ended = is_ended_by_last_attempt(self.store, id, invocation, &tree)?;
-            }
-        }
+        let has_ended = self.note_suspension(id, invocation, replayed)?;
         if has_ended || self.should_resume(id, invocation, None)? {
             self.start(id, invocation);
             return Ok(());
         }
         self.stop(id, invocation, Status::Suspended)?;
         self.record_suspension(id, invocation, &awaiting)
+    }
+
+    /// Notes in the row what a suspending attempt has replayed and awaits. Returns whether that attempt has already
+    /// ended the wait.
+    fn note_suspension(
+        &mut self,
+        id: &InvocationId,
+        invocation: &mut Invocation,
+        replayed: u32,
+    ) -> Result<bool, StoreError> {
+        if !self.has(Feature::StoredAwaits) {
+            return Ok(false);
+        }
+        invocation.replayed = replayed;
+        let Ok(tree) = Await::decode(invocation.awaiting.clone()) else {
+            return Ok(false);
+        };
+        invocation.last_awakeable = invocation.last_awakeable.max(tree.last_awakeable());
+        is_ended_by_last_attempt(self.store, id, invocation, &tree)
     }
 
     /// Whether the journal has what the handler awaits.
@@ -181,28 +193,31 @@ impl Transaction<'_> {
             None => return Ok(()),
         };
         if name == NotificationId::CANCEL {
-            // Versions before 3 ignored the request id of a cancellation.
-            let request = if self.has(Feature::Terms) { signal.request_id.clone() } else { Bytes::new() };
-            return self.cancel(&id, Canceller::of(&signal), false, request).map(drop);
+            return self.cancel(&id, Canceller::of(&signal), false, signal.request_id.clone()).map(drop);
         }
-        if name.awakeable().is_some() && self.has(Feature::RestartedAwakeables) {
+        if name.awakeable().is_some() {
             return self.answer_awakeable(&id, name, signal);
         }
-        let Some(mut invocation) = self.load(&id)? else {
-            return Ok(());
-        };
-        let is_for_other_run =
-            name.awakeable().is_some() && signal.run != invocation.run && self.has(Feature::DistinctRuns);
-        if invocation.status() == Status::Completed
-            || is_for_other_run
-            || !remember_request(&mut invocation, signal.request_id)
-        {
+        match self.load(&id)? {
+            Some(invocation) => self.append_signal(&id, invocation, name, signal),
+            None => Ok(()),
+        }
+    }
+
+    /// Appends a signal and saves the invocation, unless it has completed or the request is a repetition.
+    pub(crate) fn append_signal(
+        &mut self,
+        id: &InvocationId,
+        mut invocation: Invocation,
+        name: NotificationId,
+        signal: proto::Signal,
+    ) -> Result<(), StoreError> {
+        if invocation.status() == Status::Completed || !remember_request(&mut invocation, signal.request_id) {
             return Ok(());
         }
         let notification = Notification::signal(name, crate::convert::signal_result(signal.outcome));
-        self.notify(&id, &mut invocation, notification)?;
-        self.save(&id, &mut invocation)?;
-        Ok(())
+        self.notify(id, &mut invocation, notification)?;
+        self.save(id, &mut invocation)
     }
 
     /// Delivers a result to the waiter that its sink names: a handler, a schedule or a stream.
@@ -228,7 +243,7 @@ impl Transaction<'_> {
         {
             return Ok(());
         }
-        invocation.has_interrupted_callee |= response.is_interrupted && self.has(Feature::Compensations);
+        invocation.has_interrupted_callee |= response.is_interrupted;
         let outcome = response.outcome.map(crate::convert::outcome_from_stored);
         let completion_id = sink.completion_id;
         let notification = match (sink.kind(), outcome) {

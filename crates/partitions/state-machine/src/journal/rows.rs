@@ -78,11 +78,14 @@ impl Transaction<'_> {
             packed: Vec::new(),
             shared: stored.shared.clone(),
         };
+        if !self.has(Feature::Packed) {
+            self.store.put(keys::journal(id, index), entry.encode_to_vec().into());
+            return Ok(index);
+        }
         // After a long wait, packing the output would read row 0 from the disk, which costs more than another row.
         let is_cold_end = stored.rest.ty == MessageType::Output.code()
             && invocation.modified_at.saturating_add(COLD_AFTER_MS) <= self.at.0;
-        let may_pack = self.has(Feature::Packed)
-            && entry.shared.is_none()
+        let may_pack = entry.shared.is_none()
             && !is_cold_end
             && index == invocation.packed_entries + 1
             && index <= PACKED_ENTRIES_MAX
@@ -141,7 +144,10 @@ impl Transaction<'_> {
 
     /// Adds a new entry to the index of notifications, if it is a notification and the journal is long.
     fn index_notification(&mut self, id: &InvocationId, invocation: &mut Invocation, index: u32, entry: &StoredEntry) {
-        if index < INDEXED_FROM || !self.has(Feature::BoundedRecords) {
+        if !self.has(Feature::BoundedRecords) {
+            return;
+        }
+        if index < INDEXED_FROM {
             return;
         }
         if invocation.indexed_from == 0 {

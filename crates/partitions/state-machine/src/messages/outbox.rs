@@ -12,6 +12,7 @@ use prost::Message as _;
 use crate::action::Action;
 use crate::apply::{LocalMessage, Transaction};
 use crate::keys;
+use crate::legacy::restrictions::OldVersion;
 use crate::messages::position::{OutboxPosition, Received};
 use crate::proto::{self, message::Kind};
 use crate::store::{Lookup, StoreError};
@@ -71,7 +72,10 @@ fn encode(kind: Kind) -> Vec<u8> {
 impl Transaction<'_> {
     /// Sends `message` to the partition that owns `to`: directly if it is this one, otherwise
     /// through the outbox.
-    pub(crate) fn send(&mut self, to: &InvocationId, message: Kind) {
+    pub(crate) fn send(&mut self, to: &InvocationId, mut message: Kind) {
+        if let Some(old) = OldVersion::of(self.term) {
+            old.restrict_sent(&mut message);
+        }
         let Some(partition) = self.other_partition(to) else {
             return self.local.push_back(LocalMessage { kind: message, shared_input: None });
         };
@@ -93,7 +97,10 @@ impl Transaction<'_> {
         invoke: proto::Invoke,
         shared_input: Option<Box<proto::SharedValue>>,
     ) -> Result<(), StoreError> {
-        let kind = Kind::Invoke(invoke);
+        let mut kind = Kind::Invoke(invoke);
+        if let Some(old) = OldVersion::of(self.term) {
+            old.restrict_sent(&mut kind);
+        }
         match (self.other_partition(to), shared_input) {
             (None, shared_input) => self.local.push_back(LocalMessage { kind, shared_input }),
             (Some(partition), None) => self.add_to_outbox(partition, encode(kind).into()),

@@ -100,7 +100,7 @@ impl Transaction<'_> {
         let kind = change.service_kind();
         let service = &change.service;
         let key = &change.key;
-        if !self.has(Feature::EntryChanges) || service.is_empty() || kind == proto::ServiceKind::Service {
+        if service.is_empty() || kind == proto::ServiceKind::Service {
             return Ok(OperateOutcome::NotFound);
         }
         if let Some(outcome) = self.version_mismatch(&change)? {
@@ -204,7 +204,10 @@ impl Transaction<'_> {
         for entry in &mutation.entries {
             self.put_state(&object, entry.key.as_bytes(), state_value(&entry.value, entry.shared_value.as_ref()))?;
         }
-        if mutation.expires && self.has(Feature::StateLimits) && !mutation.entries.is_empty() {
+        if !self.has(Feature::StateLimits) {
+            return Ok(());
+        }
+        if mutation.expires && !mutation.entries.is_empty() {
             self.put_state_use(&mutation.service, &mutation.key);
         }
         Ok(())

@@ -118,17 +118,7 @@ impl Transaction<'_> {
 
     /// Deletes the state of unused objects. The leader read an earlier state, so each one is checked again.
     pub(crate) fn expire_state(&mut self, expire: &proto::ExpireState) -> Result<(), StoreError> {
-        if !self.has(Feature::StateLimits) {
-            return Ok(());
-        }
-        if self.has(Feature::History) {
-            let key = keys::table_start(keys::Table::StateUse);
-            if expire.position.is_empty() {
-                self.store.delete(key)
-            } else {
-                self.store.put(key, Bytes::copy_from_slice(&expire.position))
-            }
-        }
+        self.store_search_position(&expire.position);
         let mut rows = expire.rows_max as usize;
         for unused in &expire.objects {
             let service = unused.service.as_str();
@@ -145,6 +135,15 @@ impl Transaction<'_> {
         Ok(())
     }
 
+    /// Stores where the leader's search for expired state continues. An empty `position` means that it has ended.
+    fn store_search_position(&mut self, position: &[u8]) {
+        if !self.has(Feature::History) {
+            return;
+        }
+        let key = keys::table_start(keys::Table::StateUse);
+        if position.is_empty() { self.store.delete(key) } else { self.store.put(key, Bytes::copy_from_slice(position)) }
+    }
+
     /// Deletes the expired state of an invocation's object, so that the first attempt of the invocation does not read
     /// it.
     pub(crate) fn expire_state_of(
@@ -153,8 +152,7 @@ impl Transaction<'_> {
         invocation: &Invocation,
         used_before: u64,
     ) -> Result<(), StoreError> {
-        if self.has(Feature::WrongClocks)
-            && has_expired_state(self.store, id, invocation, Timestamp(used_before))?
+        if has_expired_state(self.store, id, invocation, Timestamp(used_before))?
             && let Some(object) = object(invocation)
         {
             self.delete_expired(&object.service, &object.key, &mut { EXPIRED_ROWS_MAX })?;

@@ -34,13 +34,12 @@ impl Transaction<'_> {
             return self.notify_shared(id, invocation, notification, outcome.shared);
         }
         let waiter = self.sink(id, invocation, completion, SinkKind::Promise);
-        if self.has(Feature::Terms) {
-            self.add_waiter(&workflow, name, &waiter)?;
-            if is_new {
-                self.save_promise(&workflow, name, &promise)?;
-            }
-        } else {
+        if !self.has(Feature::Terms) {
             promise.waiters.push(waiter);
+            return self.save_promise(&workflow, name, &promise);
+        }
+        self.add_waiter(&workflow, name, &waiter)?;
+        if is_new {
             self.save_promise(&workflow, name, &promise)?;
         }
         Ok(())
@@ -107,10 +106,8 @@ impl Transaction<'_> {
         }
         let outcome = self.set_outcome(&mut promise, outcome)?;
         let mut waiters = std::mem::take(&mut promise.waiters);
-        if self.has(Feature::Terms) {
-            let prefix = keys::promise_waiters_of(&workflow.name.service, &workflow.name.key, name);
-            waiters.extend(self.take_sink_rows(id, &prefix)?);
-        }
+        let prefix = keys::promise_waiters_of(&workflow.name.service, &workflow.name.key, name);
+        waiters.extend(self.take_sink_rows(id, &prefix)?);
         for waiter in waiters {
             self.respond(waiter, Some(outcome.clone()))?;
         }

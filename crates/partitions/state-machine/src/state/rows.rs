@@ -120,7 +120,8 @@ impl Transaction<'_> {
     pub(crate) fn share_state(&mut self, object: &OpenObject, name: &[u8]) -> Result<Option<StateValue>, StoreError> {
         let key = object.state(name);
         match StateValue::read(self.store, &key)? {
-            Some(StateValue::Inline(value)) if value.len() >= SHARED_BYTES_MIN && self.has(Feature::SharedValues) => {
+            value if !self.has(Feature::SharedValues) => Ok(value),
+            Some(StateValue::Inline(value)) if value.len() >= SHARED_BYTES_MIN => {
                 let value =
                     if self.is_large(value.len()) { self.store_value(&value) } else { self.retain_whole(value)? };
                 self.refer_to(object, key, value.clone())?;

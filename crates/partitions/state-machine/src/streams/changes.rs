@@ -25,7 +25,10 @@ pub(super) const PRODUCERS_MAX: u32 = 10_000;
 impl Transaction<'_> {
     /// Applies a command, unless it is the retry of one that was applied.
     pub(crate) fn change_stream(&mut self, change: ChangeStream) -> Result<StreamReply, StoreError> {
-        let Some(id) = StreamId::from_bytes(&change.id).filter(|_| self.has(Feature::Streams)) else {
+        if !self.has(Feature::Streams) {
+            return Ok(reply(StreamStatus::Unsupported, None));
+        }
+        let Some(id) = StreamId::from_bytes(&change.id) else {
             return Ok(reply(StreamStatus::Unsupported, None));
         };
         let Some(request) = &change.request else {

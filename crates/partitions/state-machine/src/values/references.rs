@@ -78,9 +78,12 @@ impl Transaction<'_> {
         Ok(())
     }
 
-    /// Whether `size` bytes are stored as a shared value instead of in a row. Always `false` before version 8.
+    /// Whether `size` bytes are stored as a shared value instead of in a row.
     pub(crate) fn is_large(&self, size: usize) -> bool {
-        size >= SHARED_BYTES_MIN && self.has(Feature::BoundedRecords)
+        if !self.has(Feature::BoundedRecords) {
+            return false;
+        }
+        size >= SHARED_BYTES_MIN
     }
 
     /// Stores a new value with one reference. Its pieces are named by this record, because hashing them would cost time

@@ -449,9 +449,10 @@ fn a_paused_schedule_starts_nothing_and_continues_from_its_resumption() {
 }
 
 #[test]
-fn schedules_need_a_cluster_that_supports_them() {
+fn version_3_ignores_schedules() {
     let mut world = World::at_version(1, 3);
-    let put = Change::Put(definition(Overlap::Skip));
-    assert_eq!(change(&mut world, None, put), ScheduleOutcome::Unsupported);
+    let change = Some(Change::Put(definition(Overlap::Skip)));
+    let command = state::ChangeSchedule { name: "tick".to_owned(), change, ..Default::default() };
+    assert_eq!(world.apply(PARTITION, Kind::ChangeSchedule(Box::new(command))), Reply::None);
     assert_eq!(row(&world), None);
 }
