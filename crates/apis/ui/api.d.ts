@@ -493,7 +493,7 @@ export type LeftOut = {
     caller_went_on?: boolean;
     id: string;
     message: string;
-    reason: "cancelled" | "restarted" | "caller-restarts" | "part-cancelled" | "part-restarted" | "went-on" | "read-state" | "no-replay" | "retained-failure" | "gone" | "not-failed" | "not-permitted" | "too-large" | "not-finalized" | "not-checked" | "other-steps" | "workflow";
+    reason: "cancelled" | "restarted" | "caller-restarts" | "part-cancelled" | "part-restarted" | "went-on" | "read-state" | "no-replay" | "retained-failure" | "gone" | "not-failed" | "not-permitted" | "too-large" | "not-checked" | "other-steps" | "workflow";
     shape?: string;
     target: string;
 };
@@ -714,7 +714,7 @@ export type RepairQuestion = {
     example: string;
     facts: Array<string>;
     handler: string;
-    reason: "cancelled" | "restarted" | "caller-restarts" | "part-cancelled" | "part-restarted" | "went-on" | "read-state" | "no-replay" | "retained-failure" | "gone" | "not-failed" | "not-permitted" | "too-large" | "not-finalized" | "not-checked" | "other-steps" | "workflow";
+    reason: "cancelled" | "restarted" | "caller-restarts" | "part-cancelled" | "part-restarted" | "went-on" | "read-state" | "no-replay" | "retained-failure" | "gone" | "not-failed" | "not-permitted" | "too-large" | "not-checked" | "other-steps" | "workflow";
     repeated: Array<StepCount>;
     retried: Array<StepCount>;
     shape: string;

@@ -220,7 +220,6 @@ names! {
         NotFailed = "not-failed",
         NotPermitted = "not-permitted",
         TooLarge = "too-large",
-        NotFinalized = "not-finalized",
         NotChecked = "not-checked",
         OtherSteps = "other-steps",
         Workflow = "workflow",

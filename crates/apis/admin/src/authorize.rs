@@ -156,13 +156,12 @@ pub(crate) async fn allow_invocation(
     let Some(info) = found else {
         return context.access.allow(sender, action, &Target::Cluster);
     };
-    let partitions = context.engine.partitions();
-    if partitions.if_allowed(info.clone(), &may_use).await.is_some() {
+    if may_use(&info) {
         return Ok(());
     }
     // The error must not reveal whether a hidden invocation exists, or its handler.
     let may_see = |info: &InvocationInfo| sender.may_in(Action::View, &info.target, info.tenant.as_deref());
-    let visible = partitions.if_allowed(info, &may_see).await.filter(|info| !may_use(info));
+    let visible = Some(info).filter(may_see);
     let handler = visible.as_ref().map(|info| Handler::of_invocation(&info.target, info.tenant.as_deref()));
     context.access.allow(sender, action, &handler.map_or(Target::Cluster, Target::Handler))
 }

@@ -199,11 +199,6 @@ pub(crate) enum ScheduleError {
     Conflict { name: String, expected: u64, actual: u64 },
     #[error("schedule '{0}' cannot queue another backfill: try again when the earlier ones have ended")]
     Busy(String),
-    #[error(
-        "schedules need a newer version on some nodes: upgrade all nodes of the cluster, \
-         then run `abidectl upgrade finalize`"
-    )]
-    Unsupported,
 }
 
 /// Why a deployment was not checked or removed, or an invocation not repaired.
@@ -338,7 +333,7 @@ impl AdminError {
             Self::LimitReached { .. } => Code::LimitReached,
             Self::Serdes(_) => Code::EndpointFailed,
             Self::Store(StoreError::Broken(_)) | Self::UnreadableRows(_) => Code::Internal,
-            Self::ImportsUnsupported | Self::Schedule(ScheduleError::Unsupported) => Code::UpgradeNeeded,
+            Self::ImportsUnsupported => Code::UpgradeNeeded,
             Self::Unavailable(_) | Self::NeedsForce => Code::NotImplemented,
             Self::Store(StoreError::Unavailable(_) | StoreError::TooManyConflicts(_))
             | Self::Routing(_)

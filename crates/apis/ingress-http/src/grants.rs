@@ -67,9 +67,7 @@ impl Grants<'_> {
         let found = partitions.get(id).await;
         let found = found.map_err(|cause| IngressError::Routing { attempted, cause })?;
         let may_call = |info: &InvocationInfo| self.sender.may_in(Action::Call, &info.target, info.tenant.as_deref());
-        if let Some(info) = found
-            && let Some(allowed) = partitions.if_allowed(info, &may_call).await
-        {
+        if let Some(allowed) = found.filter(may_call) {
             return Ok(allowed.tenant);
         }
         self.allow(&Target::Cluster).map(|()| None)

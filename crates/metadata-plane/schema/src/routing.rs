@@ -22,14 +22,6 @@ pub enum Caller {
     Released,
     /// A handler at this standby.
     Standby(DeploymentId),
-    /// A handler at any deployment. Calls record their standby only since version 11 of the state machine.
-    Unknown,
-}
-
-impl Caller {
-    fn may_be_at(self, standby: DeploymentId) -> bool {
-        self == Self::Standby(standby) || self == Self::Unknown
-    }
 }
 
 /// How suitable a deployment is for a handler that the current one lacks, the least suitable first.
@@ -58,7 +50,7 @@ impl Schema {
         let current = self.resolve(service, handler).ok();
         let Some(current) = current.filter(|current| fits(current.service_kind, current.handler_kind)) else {
             let other = self.best_offer(service, handler, |other, service_kind, handler_kind| {
-                let is_allowed = caller.may_be_at(other) || !self.is_unreleased(other, service);
+                let is_allowed = caller == Caller::Standby(other) || !self.is_unreleased(other, service);
                 is_allowed && fits(service_kind, handler_kind)
             });
             return other.map(|other| other.deployment).or_else(|| Some(self.service(service).ok()?.deployment));

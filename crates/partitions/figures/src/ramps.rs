@@ -33,8 +33,7 @@ pub struct RampCount {
     succeeded_ms: u64,
     #[prost(uint64, tag = "13")]
     oldest_ms: u64,
-    /// The handler, as `Service/handler`. It is empty in the counts of older nodes, which count only `attempted` and
-    /// `failing`.
+    /// The handler, as `Service/handler`.
     #[prost(string, tag = "14")]
     handler: String,
     #[prost(uint64, tag = "15")]
@@ -92,7 +91,7 @@ impl RampCount {
         Some((self.candidate.parse().ok()?, Timestamp(self.started_at)))
     }
 
-    /// Adds these counts to `evidence`. Counts without a handler, which come from older nodes, are ignored.
+    /// Adds these counts to `evidence`.
     pub fn add_to(&self, evidence: &mut Evidence) {
         let ramp_counts = RampCounts {
             attempted: self.attempted,
@@ -108,9 +107,7 @@ impl RampCount {
             oldest_ms: self.oldest_ms,
         };
         let side = if self.at_candidate { Side::Candidate } else { Side::Current };
-        if let Ok(stage) = usize::try_from(self.stage)
-            && !self.handler.is_empty()
-        {
+        if let Ok(stage) = usize::try_from(self.stage) {
             evidence.add(self.handler.clone(), stage, side, ramp_counts);
         }
     }

@@ -32,7 +32,7 @@ pub struct Query {
     /// The length of the reported periods.
     #[prost(uint64, tag = "3")]
     pub period_ms: u64,
-    /// Whether to report the series of all services. Older nodes ignore it.
+    /// Whether to report the series of all services.
     #[prost(bool, tag = "4")]
     pub all_services: bool,
 }
@@ -49,7 +49,7 @@ pub struct Report {
     /// The findings of the node that judges the ramps.
     #[prost(message, repeated, tag = "3")]
     pub reviews: Vec<Review>,
-    /// Repeats [`Query::all_services`], so that the empty report of an older node is not taken for an idle node.
+    /// Repeats [`Query::all_services`]. A node of 0.8.0 ignores a report with another value.
     #[prost(bool, tag = "4")]
     pub all_services: bool,
 }
@@ -110,13 +110,13 @@ pub struct Period {
     /// The size of the largest journal.
     #[prost(uint64, tag = "12")]
     pub largest_journal_bytes: u64,
-    /// The longest duration of a completed invocation. 0 in the figures of older nodes.
+    /// The longest duration of a completed invocation.
     #[prost(uint64, tag = "13")]
     pub longest_millis: u64,
-    /// The failed invocations that were cancelled or killed. 0 in the figures of older nodes.
+    /// The failed invocations that were cancelled or killed.
     #[prost(uint64, tag = "14")]
     pub cancelled: u64,
-    /// The shortest duration of a completed invocation. 0 in the figures of older nodes.
+    /// The shortest duration of a completed invocation. 0 in the figures of 0.8.0.
     #[prost(uint64, tag = "15")]
     pub shortest_millis: u64,
 }
@@ -164,8 +164,7 @@ pub async fn collect(client: &PartitionClient, query: &Query) -> Collected {
     });
     let mut all = Report::default();
     let mut answered = BTreeSet::new();
-    let reports = futures::future::join_all(calls).await.into_iter().flatten();
-    for (node, report) in reports.filter(|(_, report)| report.all_services == query.all_services) {
+    for (node, report) in futures::future::join_all(calls).await.into_iter().flatten() {
         answered.insert(node);
         all.series.extend(report.series);
         all.ramps.extend(report.ramps);
@@ -186,7 +185,7 @@ impl Period {
     pub fn add_completion(&mut self, has_failed: bool, millis: u64) {
         self.shortest_millis = self.shortest().map_or(millis, |shortest| shortest.min(millis));
         *(if has_failed { &mut self.failed } else { &mut self.succeeded }) += 1;
-        self.longest_millis = self.longest().max(millis);
+        self.longest_millis = self.longest_millis.max(millis);
         self.millis = self.millis.saturating_add(millis);
         let bucket = BUCKETS_MS.partition_point(|limit| *limit < millis);
         self.durations.resize(self.durations.len().max(bucket + 1), 0);
@@ -198,7 +197,7 @@ impl Period {
         self.shortest_millis = self.shortest().into_iter().chain(other.shortest()).min().unwrap_or_default();
         self.durations.resize(self.durations.len().max(other.durations.len()), 0);
         self.largest_journal_bytes = self.largest_journal_bytes.max(other.largest_journal_bytes);
-        self.longest_millis = self.longest().max(other.longest());
+        self.longest_millis = self.longest_millis.max(other.longest_millis);
         let sums = [
             &mut self.succeeded,
             &mut self.failed,
@@ -233,7 +232,7 @@ impl Period {
     /// `None` if no invocation has completed.
     pub fn quantile(&self, share: f64) -> Option<f64> {
         let shortest = self.shortest()? as f64;
-        let longest = self.longest() as f64;
+        let longest = self.longest_millis as f64;
         let total: f64 = self.durations.iter().map(|count| *count as f64).sum();
         let mut rank = (share * total).ceil();
         if rank >= total {
@@ -256,11 +255,6 @@ impl Period {
 
     fn shortest(&self) -> Option<u64> {
         (!self.durations.is_empty()).then_some(self.shortest_millis)
-    }
-
-    /// A duration that no invocation has exceeded. Without a recorded maximum, that is the sum.
-    fn longest(&self) -> u64 {
-        if self.longest_millis == 0 { self.millis } else { self.longest_millis }
     }
 }
 
@@ -305,12 +299,12 @@ mod tests {
     fn no_quantile_exceeds_the_longest_duration() {
         let mut sum = Period::default();
         let mut period = Period::default();
-        let mut older = Period::default();
+        let mut slower = Period::default();
         (0..10).for_each(|_| period.add_completion(false, 360_000));
         sum.add(&period);
         assert_eq!(sum.quantile(1.0), Some(360_000.0));
-        older.add_completion(false, 400_000);
-        sum.add(&Period { longest_millis: 0, ..older });
+        slower.add_completion(false, 400_000);
+        sum.add(&slower);
         assert_eq!(sum.quantile(1.0), Some(400_000.0));
     }
 }

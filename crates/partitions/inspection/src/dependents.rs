@@ -109,7 +109,7 @@ impl Dependents {
                     {
                         let standby = invoke.standby.and_then(|standby| DeploymentId::from_bytes(&standby.deployment));
                         let handler = InvocationTarget { key: None, ..target };
-                        found.add(Destination { handler, pinned: None, standby, has_caller: true }, None, 1);
+                        found.add(Destination { handler, pinned: None, standby }, None, 1);
                     }
                     Ok(ControlFlow::Continue(()))
                 })
@@ -124,18 +124,13 @@ impl Dependents {
 
     /// Adds invocations whose last attempts went to `attempted_at`.
     fn add(&mut self, destination: Destination, attempted_at: Option<DeploymentId>, count: u64) {
-        let Destination { handler, pinned, standby, has_caller } = destination;
+        let Destination { handler, pinned, standby } = destination;
         if let Some(id) = pinned.or(attempted_at) {
             *self.started.entry(id).or_default().entry(handler.service.clone()).or_default() += count;
         }
         // Until an invocation is pinned, its next attempt can go to another deployment than its last one.
         if pinned.is_none() {
-            let caller = match standby {
-                Some(standby) => Caller::Standby(standby),
-                // The call may be older than the recording of standbys, so it may need one.
-                None if has_caller => Caller::Unknown,
-                None => Caller::Released,
-            };
+            let caller = standby.map_or(Caller::Released, Caller::Standby);
             *self.unpinned.entry((handler, attempted_at, caller)).or_default() += count;
         }
     }

@@ -47,7 +47,6 @@ pub async fn incidents(client: &PartitionClient) -> Result<Incidents, RouteError
     }
     let mut incidents = Incidents { complete: true, ..Incidents::default() };
     for answer in answers {
-        // A leader of an older version answers without these counts, which makes the result incomplete.
         let troubles = answer.ok().and_then(|reply| reply.troubles).unwrap_or_default();
         incidents.complete &= troubles.complete;
         for (part, trouble_sum) in troubles.counts {

@@ -89,7 +89,7 @@ pub struct Attempt {
     pub unanswered: Option<Guard>,
     /// The slot of a runner, which an attempt needs if the processes of its deployment dial in.
     pub runner: Option<abide_dial_in::Slot>,
-    /// The leader and the start that the attempt works for. `None` until all nodes can take the results of orphans.
+    /// The leader and the start that the attempt works for. `None` without a leader, as in a replay.
     pub assignment: Option<abide_orphans::Assignment>,
     /// Whether an earlier attempt may still run at a runner that was absent when the leader looked for it.
     pub may_have_orphan: bool,

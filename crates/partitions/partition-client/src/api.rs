@@ -215,7 +215,7 @@ pub struct RestartOptions {
     pub force: bool,
     /// The id of the new invocation, if a repeated restart must have the same one. Otherwise it is random.
     pub new_id: Option<InvocationId>,
-    /// Needs `Feature::Repairs`.
+    /// The steps that the restart awaits again, and whether it is a repair.
     pub continuation: Option<Box<abide_state_machine::proto::Continuation>>,
 }
 
@@ -299,10 +299,9 @@ pub struct InvocationInfo {
     pub partition: PartitionId,
     /// The handler.
     pub target: InvocationTarget,
-    /// The scope. A leader of an older version reports it only in scans.
+    /// The scope.
     pub scope: Option<String>,
-    /// The scope whose grants cover the invocation: its own, or for a nested call that of its caller. Check grants with
-    /// [`PartitionClient::if_allowed`](crate::PartitionClient::if_allowed), unless the invocation comes from a scan.
+    /// The scope whose grants cover the invocation: its own, or for a nested call that of its caller.
     pub tenant: Option<String>,
     /// The status of the invocation.
     pub status: InvocationStatus,

@@ -40,7 +40,7 @@ impl Request {
             }),
             Self::Attach(invocation) => Kind::Attach(invocation.into()),
             Self::Output(invocation) => Kind::Output(invocation.into()),
-            Self::Propose(command) => command_to_wire(command),
+            Self::Propose(command) => Kind::Propose(state::Command { kind: Some(command) }.encode_to_vec().into()),
             Self::Resume(invocation, deployment) => Kind::Resume(wire::Resume {
                 id: invocation.into(),
                 deployment: Some(deployment_choice_to_wire(deployment)),
@@ -92,6 +92,7 @@ impl Request {
                 let command = decode::<state::Command>(bytes)?.kind;
                 Self::Propose(command.ok_or(Malformed("command"))?)
             }
+            // Version 0.8.0 sends these five commands in fields of their own.
             Kind::Signal(bytes) => Self::Propose(Command::Signal(decode(bytes)?)),
             Kind::Operate(bytes) => Self::Propose(Command::Operate(decode(bytes)?)),
             Kind::MutateState(bytes) => Self::Propose(Command::MutateState(decode(bytes)?)),
@@ -119,21 +120,6 @@ impl Request {
             }
         };
         Ok((partition, request))
-    }
-}
-
-/// Encodes a proposed command. The oldest commands have their own fields, because older leaders accept them only there.
-/// Later commands share the field `Propose`. A client sends those only when the version of the state machine shows that
-/// all nodes support them.
-fn command_to_wire(command: Command) -> wire::request::Kind {
-    use wire::request::Kind;
-    match command {
-        Command::Signal(signal) => Kind::Signal(signal.encode_to_vec().into()),
-        Command::Operate(operate) => Kind::Operate(operate.encode_to_vec().into()),
-        Command::MutateState(change) => Kind::MutateState(change.encode_to_vec().into()),
-        Command::PauseQueue(pause) => Kind::PauseQueue(pause.encode_to_vec().into()),
-        Command::ChangeSchedule(change) => Kind::ChangeSchedule(change.encode_to_vec().into()),
-        later => Kind::Propose(state::Command { kind: Some(later) }.encode_to_vec().into()),
     }
 }
 
@@ -426,13 +412,10 @@ pub fn deployment_of(pinned: &state::Pinned) -> Option<DeploymentId> {
     DeploymentId::from_bytes(&pinned.deployment)
 }
 
-/// Where an invocation comes from. `records_standby` says that its partition is known to have `Feature::StandbyCalls`.
-pub fn caller_of(row: &state::Invocation, records_standby: bool) -> Caller {
-    match row.standby.as_ref().and_then(|standby| DeploymentId::from_bytes(&standby.deployment)) {
-        Some(standby) => Caller::Standby(standby),
-        None if records_standby || row.invoked_by.is_empty() => Caller::Released,
-        None => Caller::Unknown,
-    }
+/// Where an invocation comes from.
+pub fn caller_of(row: &state::Invocation) -> Caller {
+    let standby = row.standby.as_ref().and_then(|standby| DeploymentId::from_bytes(&standby.deployment));
+    standby.map_or(Caller::Released, Caller::Standby)
 }
 
 #[cfg(test)]
@@ -479,21 +462,22 @@ mod tests {
     }
 
     #[test]
-    fn commands_of_released_versions_keep_their_fields() {
+    fn commands_are_read_from_the_fields_of_the_last_release() {
         let commands = [
             (5, Command::Signal(Default::default())),
             (6, Command::Operate(Default::default())),
             (32, Command::MutateState(Default::default())),
             (42, Command::PauseQueue(Default::default())),
             (45, Command::ChangeSchedule(Default::default())),
-            (47, Command::Cleanup(Default::default())),
         ];
         for (field, command) in commands {
-            let encoded = Request::Propose(command.clone()).encode(PartitionId(0));
-            let key = prost::encoding::decode_key(&mut encoded.clone());
-            assert_eq!(key.expect("a field").0, field);
-            let decoded = Request::from_wire(wire::Request::decode(encoded).expect("a request"));
-            assert!(matches!(decoded, Ok((_, Request::Propose(same))) if same == command));
+            let mut released = Vec::new();
+            prost::encoding::bytes::encode(field, &Bytes::new(), &mut released);
+            let current = Request::Propose(command.clone()).encode(PartitionId(0));
+            for encoded in [released.into(), current] {
+                let decoded = Request::from_wire(wire::Request::decode(encoded).expect("a request"));
+                assert!(matches!(decoded, Ok((_, Request::Propose(same))) if same == command), "field {field}");
+            }
         }
     }
 

@@ -100,8 +100,8 @@ impl PartitionClient {
         Ok(page)
     }
 
-    /// Sets or deletes one entry. Needs `Feature::EntryChanges`. If the
-    /// leader fails before it answers, a change without a version may be applied twice.
+    /// Sets or deletes one entry. If the leader fails before it answers, a change without a version may be applied
+    /// twice.
     pub async fn change_entry(&self, change: EntryChange) -> Result<EntryOutcome, RouteError> {
         let partition = change.object.partition(self.partition_count());
         let command = Kind::MutateEntry(Box::new(state::MutateEntry {

@@ -87,21 +87,6 @@ impl PartitionClient {
         known
     }
 
-    /// Returns a result of [`Self::get`] if `may_use` allows it.
-    ///
-    /// Leaders of 0.6.0 and earlier report the tenant only in scans. An invocation without a tenant is therefore read
-    /// again before it is refused, so that tenants keep their access during a rolling upgrade.
-    pub async fn if_allowed(&self, info: InvocationInfo, may_use: MayRead<'_>) -> Option<InvocationInfo> {
-        if may_use(&info) {
-            return Some(info);
-        }
-        if info.tenant.is_some() {
-            return None;
-        }
-        let scanned = self.describe_in(info.partition, vec![info.id]).await.ok()?;
-        scanned.into_iter().find(may_use)
-    }
-
     /// Returns the complete failure with which an invocation has ended, and the memory that is reserved for it. `None`
     /// if the invocation has not failed, or if its result has expired.
     pub async fn whole_failure(&self, id: InvocationId) -> Result<Option<(Failure, HeldMemory)>, RouteError> {

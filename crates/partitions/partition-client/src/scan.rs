@@ -20,9 +20,9 @@ pub struct ScanRequest {
     pub services: Vec<String>,
     /// Only invocations in these states; all if empty.
     pub statuses: Vec<Status>,
-    /// Of the completed invocations, only those with a failure. A leader of an older version returns the others as well.
+    /// Of the completed invocations, only those with a failure. A leader of 0.8.0 returns the others as well.
     pub only_failures: bool,
-    /// Only invocations with a scope. A leader of an older version returns the others as well.
+    /// Only invocations with a scope.
     pub scoped: bool,
     /// The leader may leave out values above this size, which saves reading them. The value of a journal entry, a state
     /// or a promise is then empty, and a failure has only its beginning.

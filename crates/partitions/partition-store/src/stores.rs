@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use abide_types::{Lsn, PartitionId};
@@ -115,7 +115,6 @@ pub struct PartitionStores {
     overlays_bytes: AtomicUsize,
     /// By the name of the column family.
     blobs: Mutex<BTreeMap<String, Arc<Mutex<Blobs>>>>,
-    allows_split_filters: AtomicBool,
     pub(crate) full_disk: FullDisk,
     pub(crate) spill_requests: SpillRequests,
     pub(crate) idle: Mutex<Idle>,
@@ -176,17 +175,11 @@ impl PartitionStores {
             open: Mutex::default(),
             overlays_bytes: AtomicUsize::new(0),
             blobs: Mutex::default(),
-            allows_split_filters: AtomicBool::new(false),
             full_disk: FullDisk::default(),
             spill_requests: SpillRequests::default(),
             idle: Mutex::default(),
             deleted_pieces: Mutex::default(),
         }))
-    }
-
-    /// Writes the files of large partitions in the format of `Feature::SplitFilters` from now on.
-    pub fn allow_split_filters(&self) {
-        self.allows_split_filters.store(true, Ordering::Relaxed);
     }
 
     /// Deletes all rows of a partition that is not open, because it has moved to another node.
@@ -414,10 +407,9 @@ impl PartitionStores {
         self.readers.run(self.reads.fetch_add(1, Ordering::Relaxed), job);
     }
 
-    /// Whether a column family may and should [split its filters](crate::filters).
+    /// Whether a column family should [split its filters](crate::filters).
     pub(crate) fn needs_split_filters(&self, family: &Family<'_>) -> bool {
-        self.allows_split_filters.load(Ordering::Relaxed)
-            && family.table_bytes() >= self.budget.split_filters_from_bytes
+        family.table_bytes() >= self.budget.split_filters_from_bytes
     }
 
     pub(crate) fn scrubber(&self) -> Option<&Scrubber> {

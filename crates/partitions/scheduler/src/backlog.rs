@@ -71,7 +71,7 @@ impl Scheduler {
 
     /// Whether an invocation that joins a lane has to go to the disk.
     pub(crate) fn overflows(&self, entry: &Entry, lane: &Lane) -> bool {
-        if !self.can_defer || lane.clients != Clients::None {
+        if lane.clients != Clients::None {
             return false;
         }
         let in_memory = lane.head.len() + lane.backing_off;

@@ -55,8 +55,6 @@ pub struct Scheduler {
     pub(crate) running: usize,
     /// The number of running attempts of each [holder](Lane::holder) that has any.
     pub(crate) running_of: HashMap<Party, usize>,
-    /// Whether the version of the state machine supports the backlog. If not, all invocations stay in memory.
-    pub can_defer: bool,
     /// Whether the whole cluster is paused, so that nothing starts.
     pub is_paused: bool,
     /// Whether the node has no ordinary slot for this leader, so that only the reserve remains. The reserve is a part
@@ -86,7 +84,6 @@ impl Scheduler {
             callers: Callers::new(limits.calls_min),
             running: 0,
             running_of: HashMap::default(),
-            can_defer: false,
             is_paused: false,
             lacks_slots: false,
             free_reserve: 1.0,

@@ -43,7 +43,6 @@ pub struct TunnelReport {
     /// The attempts that it carries now, including those that are about to start.
     pub running: usize,
     /// How many of them only await a call, and cannot suspend.
-    #[serde(default)]
     pub idle: usize,
 }
 

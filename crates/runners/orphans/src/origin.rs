@@ -85,8 +85,8 @@ impl fmt::Display for Origin {
 
 /// Puts a code version into the number of an attempt.
 ///
-/// A runner of release 0.6.0 parses an origin and writes it again, which would drop a further field. A leader could then
-/// not tell a tail without a version from one that has lost it. To such a runner, the number has no meaning.
+/// A runner parses an origin and writes it again, so a released one would drop a further field. A leader could then not
+/// tell a tail without a version from one that has lost it.
 fn pack(attempt: u64, code_version: Option<CodeVersion>) -> u64 {
     let Some(version) = code_version else { return attempt };
     assert!(attempt < Origin::ATTEMPTS_MAX, "the numbers of attempts leave room for the version");

@@ -102,7 +102,6 @@ pub(super) fn name(reason: Reason) -> Name {
         Reason::NotFailed => Name::NotFailed,
         Reason::NotPermitted => Name::NotPermitted,
         Reason::TooLarge => Name::TooLarge,
-        Reason::NotFinalized => Name::NotFinalized,
         Reason::NotChecked => Name::NotChecked,
         Reason::OtherSteps => Name::OtherSteps,
         Reason::Workflow => Name::Workflow,

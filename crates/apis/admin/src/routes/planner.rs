@@ -9,7 +9,7 @@ use crate::authorize::grant_to_change;
 use crate::context::Context;
 
 fn terms<'a>(context: &Context, may_read: MayRead<'a>) -> Terms<'a> {
-    Terms::new(may_read, true, context.schema())
+    Terms::new(may_read, context.schema())
 }
 
 pub(super) fn planner<'a>(context: &'a Context, may_read: MayRead<'a>) -> Planner<'a> {

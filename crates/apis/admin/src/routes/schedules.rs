@@ -140,7 +140,6 @@ impl Context {
             ScheduleOutcome::Conflict(actual) => {
                 ScheduleError::Conflict { name: name(), expected: expected_version.unwrap_or_default(), actual }
             }
-            ScheduleOutcome::Unsupported => ScheduleError::Unsupported,
             ScheduleOutcome::Busy => ScheduleError::Busy(name()),
         }
         .into())

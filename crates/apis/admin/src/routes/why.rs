@@ -98,7 +98,7 @@ async fn why(
 fn awaited_runners<'a>(schema: &'a Schema, inspected: &Inspected, cause: &Cause) -> Option<&'a String> {
     let info = &inspected.stored.info;
     let blocked = inspected.stored.attempt.blocked;
-    let caller = caller_of(&inspected.stored.row, false);
+    let caller = caller_of(&inspected.stored.row);
     let deployment = info.deployment.or_else(|| schema.deployment_for(&info.id, &info.target, caller))?;
     schema.runners().get(&deployment).filter(|_| matches!(cause, Cause::Limit(_)) && blocked == Some(Blocked::Runner))
 }

@@ -210,7 +210,7 @@ fn a_dropped_handler_runs_on_an_unreleased_deployment_only_for_its_own_calls() {
     let schema = add(&schema, V1, register, &["S/new"]);
     let schema = add(&schema, V2, register_standby, &["S/old"]);
     let schema = add(&schema, V3, register_standby, &["S/old"]);
-    for (caller, expected) in [(Caller::Released, V1), (Caller::Standby(V2), V2), (Caller::Unknown, V3)] {
+    for (caller, expected) in [(Caller::Released, V1), (Caller::Standby(V2), V2), (Caller::Standby(V3), V3)] {
         assert_eq!(schema.deployment_for(&id, &target, caller), Some(expected), "{caller:?}");
     }
 

@@ -58,7 +58,6 @@ pub(super) fn after_repair(root: InvocationId, plan: &Plan) -> Vec<Choice> {
 fn without_doubt(obstacles: &[Obstacle]) -> Vec<Choice> {
     match obstacles[0].reason {
         Reason::NotFailed => Vec::new(),
-        Reason::NotFinalized => vec![Choice::Repair],
         _ => from_step(obstacles).into_iter().chain([Choice::Dismiss]).collect(),
     }
 }

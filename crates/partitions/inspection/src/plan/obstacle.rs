@@ -23,8 +23,6 @@ pub struct Terms<'a> {
     pub may_read: MayRead<'a>,
     /// The grant that the client lacks for an invocation, in words that reveal nothing which it may not see.
     pub missing_grant: Box<dyn Fn(&InvocationInfo) -> String + Send + Sync + 'a>,
-    /// Whether `Feature::Repairs` is in force.
-    pub can_continue: bool,
     /// Names the deployments, and the handlers that do not replay.
     pub schema: Arc<Schema>,
     /// Where the invocations continue.
@@ -80,8 +78,6 @@ pub enum Reason {
     NotPermitted,
     /// The tree exceeds the limits of the planner.
     TooLarge,
-    /// The restart needs a feature that waits for the finalization of an upgrade.
-    NotFinalized,
     /// The replay could not run.
     NotChecked,
     /// The fixed code does not take the kept steps.
@@ -93,8 +89,8 @@ pub enum Reason {
 impl Reason {
     /// Whether a person can accept it.
     pub fn is_doubt(self) -> bool {
-        use Reason::{CallerRestarts, Gone, NoReplay, NotFinalized, NotPermitted, TooLarge, Workflow};
-        !matches!(self, Gone | NotPermitted | NoReplay | TooLarge | NotFinalized | CallerRestarts | Workflow)
+        use Reason::{CallerRestarts, Gone, NoReplay, NotPermitted, TooLarge, Workflow};
+        !matches!(self, Gone | NotPermitted | NoReplay | TooLarge | CallerRestarts | Workflow)
     }
 }
 
@@ -121,16 +117,9 @@ impl From<Obstacle> for NoPlan {
 
 impl<'a> Terms<'a> {
     /// For the latest deployments, without accepted doubts.
-    pub fn new(may_read: MayRead<'a>, can_continue: bool, schema: Arc<Schema>) -> Self {
+    pub fn new(may_read: MayRead<'a>, schema: Arc<Schema>) -> Self {
         let missing_grant = Box::new(|_: &InvocationInfo| "operator".to_owned());
-        Self {
-            may_read,
-            missing_grant,
-            can_continue,
-            schema,
-            deployment: DeploymentChoice::Latest,
-            accepted: Vec::new(),
-        }
+        Self { may_read, missing_grant, schema, deployment: DeploymentChoice::Latest, accepted: Vec::new() }
     }
 
     /// An obstacle at `stored`, which it names only if the client may see it.
@@ -175,11 +164,6 @@ impl<'a> Terms<'a> {
     pub(super) fn no_replay(&self, stored: &Stored) -> Obstacle {
         let text = "does not replay its journal, so it would do all its work again";
         self.obstacle(Reason::NoReplay, stored, text).with_restart(stored, 0)
-    }
-
-    pub(super) fn not_finalized(&self, stored: &Stored) -> Obstacle {
-        let text = "can continue only when all nodes are upgraded and you have run `abidectl upgrade finalize`";
-        self.obstacle(Reason::NotFinalized, stored, text)
     }
 
     pub(super) fn callee_gone(&self, caller: &Stored, step: &Step) -> Obstacle {

@@ -133,10 +133,6 @@ impl Planner<'_> {
         }
         let continuation =
             Continuation { incarnation: member.stored.row.incarnation, reopened, ..Continuation::default() };
-        if self.terms.can_continue {
-            Ok(Some(Box::new(continuation)))
-        } else {
-            Err(self.terms.not_finalized(&member.stored).into())
-        }
+        Ok(Some(Box::new(continuation)))
     }
 }

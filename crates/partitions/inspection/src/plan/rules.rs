@@ -278,11 +278,6 @@ impl<'a> Planning<'a> {
                 });
             }
         }
-        let is_plain = reopened.is_empty() && stored.info.target.service_kind != ServiceKind::Workflow;
-        // An earlier version gives a restart without kept steps other random values, and so another payment key.
-        if !(self.terms.can_continue || is_plain && (from > 0 || steps.unfinished.is_empty())) {
-            return Err(self.terms.not_finalized(stored));
-        }
         let continuation = Continuation {
             incarnation: stored.row.incarnation,
             reopened,
@@ -291,7 +286,7 @@ impl<'a> Planning<'a> {
             accepts_dismissal: stored.row.is_dismissed,
         };
         restart.shape = restart.shape.and_shape(self.doubts.get(&stored.info.id).copied().unwrap_or_default());
-        restart.options.continuation = self.terms.can_continue.then(|| Box::new(continuation));
+        restart.options.continuation = Some(Box::new(continuation));
         self.plan.restarts.insert(stored.info.id, restart);
         Ok(())
     }

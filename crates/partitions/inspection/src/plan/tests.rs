@@ -185,13 +185,13 @@ fn facts_of(tree: &str) -> Facts {
     }
 }
 
-fn terms_of(tree: &str, accepted: &[Reason]) -> Terms<'static> {
+fn terms_of(accepted: &[Reason]) -> Terms<'static> {
     let may_read = &|info: &InvocationInfo| info.idempotency_key.is_none();
-    Terms { accepted: accepted.to_vec(), ..Terms::new(may_read, !tree.contains("OLD"), Arc::default()) }
+    Terms { accepted: accepted.to_vec(), ..Terms::new(may_read, Arc::default()) }
 }
 
 fn plan_of(tree: &str, accepted: &[Reason]) -> Plan {
-    plan(&facts_of(tree), &terms_of(tree, accepted))
+    plan(&facts_of(tree), &terms_of(accepted))
 }
 
 /// The reasons against a repair. Without any, each restart with its last kept entry and the steps that run again.
@@ -273,7 +273,6 @@ fn some_obstacles_cannot_be_accepted() {
         ("a = call:b fail:b throw; b = run:x fail:x throw HIDDEN", Reason::NotPermitted),
         ("s = send:a throw CANCELLED HIDDEN; a = run:x fail:x throw", Reason::NotPermitted),
         ("a = run:x ok:x throw ESCAPED", Reason::NoReplay),
-        ("a = run:x ok:x run:y fail:y throw WORKFLOW OLD", Reason::NotFinalized),
         ("a = call:b fail:b throw; b = call:c fail:c throw; c = call:b fail:b throw", Reason::TooLarge),
         ("a = return", Reason::NotFailed),
     ] {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use abide_probe::flaw::{self, Flaw};
 use abide_schema::{Deployment, HttpVersion, Schema};
 use abide_service_protocol::{ErrorCode, ProtocolVersion, proto};
-use abide_types::{CodeVersion, DeploymentId, Feature, InvocationId, InvocationTarget, TraceContext};
+use abide_types::{CodeVersion, DeploymentId, InvocationId, InvocationTarget, TraceContext};
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, header};
 
@@ -85,7 +85,7 @@ pub(crate) fn plan<'s>(schema: &'s Schema, attempt: &Attempt) -> Result<(Plan, &
     let settings = &handler.settings;
     let code_version = match attempt.pinned {
         Some(pinned) if !flaw::is_planted(Flaw::RegisteredVersionInEachAttempt) => pinned.code_version,
-        _ => handler.code_version.filter(|_| Feature::CodeVersions.is_in(attempt.state_machine)),
+        _ => handler.code_version,
     };
     let plan = Plan {
         deployment: deployment.id,

@@ -345,7 +345,7 @@ impl Session {
             }
             _ => return Ok(None),
         };
-        if service == STREAMS_SERVICE && Feature::Streams.is_in(self.limits.state_machine) {
+        if service == STREAMS_SERVICE {
             // The leader validates a call to a stream, because the calling handler must get a result even if the call
             // is invalid.
             return Ok(Some(ResolvedTarget::of_stream(key, handler)));
@@ -355,16 +355,6 @@ impl Session {
         let resolved = schema
             .resolve_call(self.deployment, service, handler)
             .map_err(|error| AttemptError::coded(ErrorCode::Rt0018, error.to_string()))?;
-        let is_scoped_object = scope.is_some() && resolved.service_kind == ServiceKind::VirtualObject;
-        if is_scoped_object && !Feature::ScopedObjects.is_in(self.limits.state_machine) {
-            return Err(AttemptError::coded(
-                ErrorCode::Rt0017,
-                format!(
-                    "cannot call the object {service} within a scope until the upgrade is finalized: \
-                     run `abidectl upgrade finalize`"
-                ),
-            ));
-        }
         let key = if resolved.service_kind.is_keyed() {
             Some(key.clone())
         } else if key.is_empty() {
@@ -375,8 +365,7 @@ impl Session {
                 format!("cannot call {service} with key '{key}': it is a plain service"),
             ));
         };
-        let is_on_standby =
-            schema.is_unreleased(self.deployment, service) && Feature::StandbyCalls.is_in(self.limits.state_machine);
+        let is_on_standby = schema.is_unreleased(self.deployment, service);
         let standby = is_on_standby.then(|| Box::new(self.deployment));
         Ok(Some(ResolvedTarget { target: resolved.target(key), retention: resolved.retention(idempotent), standby }))
     }

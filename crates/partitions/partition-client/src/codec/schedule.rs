@@ -12,7 +12,6 @@ pub(crate) fn outcome_to_wire(outcome: ScheduleOutcome) -> wire::ScheduleOutcome
         ScheduleOutcome::Done => Kind::Done(empty),
         ScheduleOutcome::NotFound => Kind::NotFound(empty),
         ScheduleOutcome::Conflict(version) => Kind::Conflict(version),
-        ScheduleOutcome::Unsupported => Kind::Unsupported(empty),
         ScheduleOutcome::Busy => Kind::Busy(empty),
     };
     wire::ScheduleOutcome { kind: Some(kind) }
@@ -23,7 +22,6 @@ pub(crate) fn outcome_from_wire(outcome: &wire::ScheduleOutcome) -> Result<Sched
         Some(Kind::Done(_)) => ScheduleOutcome::Done,
         Some(Kind::NotFound(_)) => ScheduleOutcome::NotFound,
         Some(Kind::Conflict(version)) => ScheduleOutcome::Conflict(version),
-        Some(Kind::Unsupported(_)) => ScheduleOutcome::Unsupported,
         Some(Kind::Busy(_)) => ScheduleOutcome::Busy,
         None => return Err(Malformed("schedule outcome")),
     })

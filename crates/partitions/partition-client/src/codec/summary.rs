@@ -110,7 +110,6 @@ fn resting_into_wire(counts: Vec<(Destination, u64)>) -> wire::RestingCounts {
         handler: state::Target::from(&destination.handler).encode_to_vec().into(),
         pinned: deployment_bytes(destination.pinned),
         standby: deployment_bytes(destination.standby),
-        has_caller: destination.has_caller,
         count,
     };
     wire::RestingCounts { counts: counts.into_iter().map(count).collect() }
@@ -123,7 +122,6 @@ fn resting_from_wire(resting: wire::RestingCounts) -> Result<Vec<(Destination, u
             handler: InvocationTarget::from(&handler),
             pinned: deployment_id(&count.pinned).ok(),
             standby: deployment_id(&count.standby).ok(),
-            has_caller: count.has_caller,
         };
         Ok((destination, count.count))
     };

@@ -37,17 +37,14 @@ fn measure(metric: PerfMetric, work: impl FnOnce()) -> u64 {
     context.metric(metric)
 }
 
-/// Stores whose share of the cache is so small that each partition with a file wants split filters.
-pub fn open(dir: &Path, allows_split: bool) -> Arc<PartitionStores> {
+/// Stores with a small cache. With `splits`, a partition's share of it is so small that its first file makes it large.
+pub fn open(dir: &Path, splits: bool) -> Arc<PartitionStores> {
     if !dir.join("CURRENT").exists() {
         drop(PartitionStores::open(dir, StoreOptions::default()).unwrap());
     }
-    let options = StoreOptions { memory_bytes: 2 << 20, expected_partitions: u16::MAX, ..StoreOptions::default() };
-    let stores = PartitionStores::open(dir, options).unwrap();
-    if allows_split {
-        stores.allow_split_filters();
-    }
-    stores
+    let expected_partitions = if splits { u16::MAX } else { 1 };
+    let options = StoreOptions { memory_bytes: 2 << 20, expected_partitions, ..StoreOptions::default() };
+    PartitionStores::open(dir, options).unwrap()
 }
 
 /// Opens the database with the table options of version 0.6.0, which has no prefixes.
@@ -108,7 +105,7 @@ enum Step {
     Flush,
     Compact,
     Reopen {
-        allows_split: bool,
+        splits: bool,
     },
     /// Returns to version 0.6.0, which writes a row to a file of its own and may compact all files.
     Downgrade {
@@ -127,7 +124,7 @@ fn any_step() -> impl Strategy<Value = Step> {
         2 => Just(Step::Spill),
         4 => Just(Step::Flush),
         1 => Just(Step::Compact),
-        1 => any::<bool>().prop_map(|allows_split| Step::Reopen { allows_split }),
+        1 => any::<bool>().prop_map(|splits| Step::Reopen { splits }),
         1 => (any_row(), any::<bool>()).prop_map(|(row, compacts)| Step::Downgrade { row, compacts }),
     ]
 }
@@ -232,7 +229,7 @@ fn run(steps: &[Step]) {
                 if let Step::Downgrade { row, compacts } = step {
                     downgrade(dir.path(), &mut model, row, *compacts);
                 }
-                stores = open(dir.path(), matches!(step, Step::Reopen { allows_split: true }));
+                stores = open(dir.path(), matches!(step, Step::Reopen { splits: true }));
                 store = stores.partition(PARTITION).unwrap();
             }
         }
@@ -275,10 +272,10 @@ fn a_scan_of_an_owner_without_rows_reads_almost_no_file() {
 }
 
 #[test]
-fn a_large_partition_splits_its_filters_only_when_that_is_allowed() {
-    let bytes_of_lookup = |allows_split| {
+fn only_a_large_partition_splits_its_filters() {
+    let bytes_of_lookup = |splits| {
         let dir = tempfile::tempdir().unwrap();
-        let stores = open(dir.path(), allows_split);
+        let stores = open(dir.path(), splits);
         let mut store = stores.partition(PARTITION).unwrap();
         for part in 0..2 {
             (0..100_000).for_each(|owner| store.put(row(0, 2 * owner + part, 0), ""));

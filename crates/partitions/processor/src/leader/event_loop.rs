@@ -143,7 +143,7 @@ impl<'a> Leader<'a> {
 
     /// Leads the partition until this leader is deposed or reassigned, and returns which of the two happened.
     pub(crate) async fn run(mut self) -> Result<StepDown, PartitionError> {
-        announce(&self.partition.context.view(), &mut self.partition, &mut self.parts.attempts.scheduler);
+        announce(&self.partition.context.view(), &mut self.partition);
         let end = self.lead().await;
         if matches!(end, Ok(StepDown::Reassigned)) && self.partition.proposals.lazy_until().is_some() {
             // Append the lazy commands, so that the successor finds them unless it has already fenced the log.
@@ -575,10 +575,7 @@ impl<'a> Leader<'a> {
             let context = self.partition.context;
             let scheduler = &self.parts.attempts.scheduler;
             let clock = || context.times(scheduler.is_paused);
-            // Encode for the applied version, not the proposed one. An older program must be able to read the
-            // announcement of the newer version, because that announcement stops it.
-            let version = self.machine.version();
-            self.partition.proposals.append(self.log.sequencer_mut(), version, clock);
+            self.partition.proposals.append(self.log.sequencer_mut(), clock);
         }
         self.log.send();
     }

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use abide_metadata::{PartitionEntry, View, keys};
-use abide_scheduler::Scheduler;
 use abide_state_machine::{StoreError, VERSION};
 use abide_types::{Feature, NodeId, PartitionId};
 
@@ -37,7 +36,7 @@ impl AppliedMetadata {
             return Ok(None);
         }
         self.view_version = view.version;
-        announce(view, partition, &mut parts.attempts.scheduler);
+        announce(view, partition);
         self.update_rules(view, partition, parts)?;
         let is_paused = view.is_paused();
         if std::mem::replace(&mut parts.attempts.scheduler.is_paused, is_paused) != is_paused {
@@ -100,14 +99,15 @@ impl AppliedMetadata {
 ///
 /// The announcement sets the version of the state machine for all later commands. This is the latest version that all
 /// nodes support, because older followers have to compute the same state.
-pub(crate) fn announce(view: &View, partition: &mut Partition<'_>, scheduler: &mut Scheduler) {
-    let in_force = view.state_machine_in_force();
-    let in_force = in_force.min(VERSION);
+///
+/// Invariant: the version is at least the floor, and a leader does nothing else until its first announcement is
+/// applied. Its commands therefore never meet the older version at which the log may have ended.
+pub(crate) fn announce(view: &View, partition: &mut Partition<'_>) {
+    let in_force = view.state_machine_in_force().clamp(Feature::FLOOR, VERSION);
     if in_force <= partition.version {
         return;
     }
     partition.version = in_force;
     partition.service_keys = view.service_keys();
-    scheduler.can_defer = Feature::Backlog.is_in(in_force);
     partition.announce(None);
 }

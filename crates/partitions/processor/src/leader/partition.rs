@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use abide_partition_store::PartitionStore;
 use abide_state_machine::proto::{AnnounceLeader, Deferred, KeeperLeases, command::Kind};
-use abide_types::{CodeVersion, DeploymentId, Epoch, Feature, InvocationId, PartitionId, ServiceKeys};
+use abide_types::{CodeVersion, DeploymentId, Epoch, InvocationId, PartitionId, ServiceKeys};
 
 use super::deadlines::Deadlines;
 use super::proposals::{Callback, Proposals};
@@ -58,8 +58,7 @@ impl<'a> Partition<'a> {
 
     /// The code version of an invocation of `service` that begins now at `deployment`.
     pub(crate) fn registered_version(&self, deployment: DeploymentId, service: &str) -> Option<CodeVersion> {
-        let version = self.context.schema.borrow().code_version_at(deployment, service);
-        version.filter(|_| Feature::CodeVersions.is_in(self.version))
+        self.context.schema.borrow().code_version_at(deployment, service)
     }
 
     /// Returns how many more timers may fire now. Firings that are proposed but not yet applied count toward the limit.

@@ -267,9 +267,8 @@ impl<'a> Proposals<'a> {
     }
 
     /// Appends the queued commands to the log in as few records as possible, as far as the records in flight allow.
-    /// Does nothing while only lazy commands wait and their time has not come. The records are encoded for `version` of
-    /// the state machine, which the replicas know.
-    pub(crate) fn append(&mut self, sequencer: &mut Sequencer, version: u32, clock: impl Fn() -> Times) {
+    /// Does nothing while only lazy commands wait and their time has not come.
+    pub(crate) fn append(&mut self, sequencer: &mut Sequencer, clock: impl Fn() -> Times) {
         self.lazy_until.take_if(|at| *at <= abide_clock::now());
         if self.lazy_until.is_some() {
             return;
@@ -288,7 +287,7 @@ impl<'a> Proposals<'a> {
                 is_traced: self.options.tracer.is_on(),
                 commands,
             };
-            let payload = encode_record(&batch, version);
+            let payload = encode_record(&batch);
             let appended = Appended { commands: batch.commands.len(), bytes: payload.len() };
             let lsn = sequencer.append(payload);
             self.in_flight.push_back(Record { lsn, batch, callbacks, appended_at: abide_clock::now(), appended });

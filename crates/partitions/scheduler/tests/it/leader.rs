@@ -66,10 +66,8 @@ impl Leader {
     }
 
     pub fn on(node: &Arc<NodeLoad>, limits: Limits, now: Instant) -> Self {
-        let mut scheduler = Scheduler::new(limits, 1, node, now);
-        scheduler.can_defer = true;
         Self {
-            scheduler,
+            scheduler: Scheduler::new(limits, 1, node, now),
             now,
             slots: usize::MAX,
             answers: true,

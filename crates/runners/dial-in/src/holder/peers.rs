@@ -76,7 +76,7 @@ impl Holder {
             verbs::CONTROL => forward(self.pool(name).newest(), request, respond, None).await,
             verbs::CLAIM => {
                 let micros = |header| Duration::from_micros(wire::text(headers, &header).parse().unwrap_or_default());
-                let party = wire::text(headers, &wire::PARTY).parse().ok();
+                let party = wire::text(headers, &wire::PARTY).parse().unwrap_or_default();
                 let claimant = Claimant { party, head_start: micros(wire::HEAD_START), waited: micros(wire::WAITED) };
                 claim(self.pool(name), claimant, respond, &streams).await;
             }

@@ -40,8 +40,7 @@ pub(crate) struct Presence {
     pub(crate) is_needed: bool,
     /// The best runner for control requests: whether its discovery has succeeded, and when it has connected.
     newest: Option<(bool, u64)>,
-    /// See [`Fitness::versions`]. Older nodes do not send it.
-    #[serde(default)]
+    /// See [`Fitness::versions`].
     versions_of_newest: u64,
 }
 
@@ -86,8 +85,8 @@ struct State {
 /// For whom a leader claims a slot.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Claimant {
-    /// Identifies a tenant or a handler in all partitions. Older nodes do not name it.
-    pub party: Option<u64>,
+    /// Identifies a tenant or a handler in all partitions.
+    pub party: u64,
     /// The priority of the party.
     pub head_start: Duration,
     /// How long the party has waited, plus its head start.
@@ -223,8 +222,7 @@ impl Pool {
             if state.first_claim().is_some_and(|(number, _)| *number == queued.1)
                 && let Some(ticket) = self.take(&mut state)
             {
-                let is_of_party =
-                    |claim: &&mut Claim| claimant.party.is_some() && claim.claimant.party == claimant.party;
+                let is_of_party = |claim: &&mut Claim| claim.claimant.party == claimant.party;
                 for claim in state.claims.values_mut().filter(is_of_party) {
                     claim.since = self.micros_before_now(claim.claimant.head_start);
                 }

@@ -116,8 +116,7 @@ impl Holder {
             (if denied.is_temporary() { wire::TRY_AGAIN } else { wire::UNAUTHORIZED }, denied.to_string())
         })?;
         let not_yet = |reason: &str| (wire::TRY_AGAIN, reason.to_owned());
-        let signer =
-            self.signer.get().ok_or_else(|| not_yet("the cluster accepts runners after its upgrade is finalized"))?;
+        let signer = self.signer.get().ok_or_else(|| not_yet("the node is starting"))?;
         if self.draining.is_cancelled() {
             return Err(not_yet("the node is stopping"));
         }

@@ -127,7 +127,7 @@ async fn claim(way: Way, name: &HeaderValue, claimant: Claimant) -> Option<(Way,
     let headers = asking.headers_mut();
     headers.insert(wire::WAITED, HeaderValue::from(claimant.waited.as_micros() as u64));
     headers.insert(wire::HEAD_START, HeaderValue::from(claimant.head_start.as_micros() as u64));
-    headers.extend(claimant.party.map(|party| (wire::PARTY, HeaderValue::from(party))));
+    headers.insert(wire::PARTY, HeaderValue::from(claimant.party));
     let promise = match &way {
         Way::Here(pool) => Promise::Ticket(Arc::clone(pool).claim(claimant).await),
         Way::There(requests) => match requests.fetch(asking).await {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use abide_clock::{sleep, time_of_day};
 use abide_partition_client::PartitionClient;
 use abide_partition_client::api::{
-    AttachOutcome, InvocationStatus, NewInvocation, Operation, Outcome, Produced, Producer, ScheduleOutcome,
+    AttachOutcome, InvocationStatus, NewInvocation, Operation, Outcome, Produced, Producer,
 };
 use abide_partition_client::schedules::{Change, Overlap, ScheduleDefinition, ScheduleTimes};
 use abide_types::{AwakeableId, InvocationId, Timestamp};
@@ -433,8 +433,7 @@ impl Tools {
         let create = |client: PartitionClient, (token, definition): (Token, _)| async move {
             let name = token.to_string();
             let put = Change::Put(definition);
-            let outcome = client.change_schedule(&name, Some(0), put).await.ok();
-            outcome.filter(|outcome| *outcome != ScheduleOutcome::Unsupported)
+            client.change_schedule(&name, Some(0), put).await.ok()
         };
         self.api.request(&(token, definition), create).await;
         while self.items(ticks(token)).await?.len() < runs as usize {

@@ -35,7 +35,7 @@ impl Tools {
 /// Tries once. The workflow's result shows whether that has worked.
 async fn repair(client: PartitionClient, (id, schema): (InvocationId, Arc<Schema>)) -> Option<()> {
     // The payment always fails under its first id, and so also in a replay.
-    let terms = Terms { accepted: vec![Reason::RetainedFailure], ..Terms::new(&|_| true, true, schema) };
+    let terms = Terms { accepted: vec![Reason::RetainedFailure], ..Terms::new(&|_| true, schema) };
     Planner::new(&client, terms).repair(vec![id], &NodeReplays).await;
     Some(())
 }

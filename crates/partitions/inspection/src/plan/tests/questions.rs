@@ -10,7 +10,7 @@ const SAGA: &str = "run:x ok:x run:y fail:y run:r ok:r throw";
 fn question_of(tree: &str) -> Question {
     let facts = facts_of(tree);
     let plan = plan_of(tree, &[]);
-    ask(&facts, &plan, &after_repair(id_of("a"), &plan), &facts.root.stored, &terms_of(tree, &[]))
+    ask(&facts, &plan, &after_repair(id_of("a"), &plan), &facts.root.stored, &terms_of(&[]))
 }
 
 /// A call has the name `/`.

@@ -14,7 +14,7 @@ use abide_schema::{OnMaxAttempts, RetryPolicy, Schema};
 use abide_service_protocol::{Await, ErrorCode};
 use abide_state_machine::StoreError;
 use abide_state_machine::proto::{self as state, attempt_effect, command::Kind, journal_event};
-use abide_types::{CodeVersion, DeploymentId, Feature, InvocationId, STREAMS_SERVICE, Timestamp};
+use abide_types::{CodeVersion, DeploymentId, InvocationId, STREAMS_SERVICE, Timestamp};
 use bytes::Bytes;
 use tokio::sync::watch;
 
@@ -79,7 +79,7 @@ fn sort(partition: &Partition<'_>, active: &mut ActiveInvocation, effects: Vec<E
             Err(NotStored::Released) => sorted.is_released = true,
             Err(NotStored::Read(read)) => sorted.reads.push(read),
             Err(NotStored::OutageWaiter(outage_waiter)) => active.outage_waiter = Some(outage_waiter),
-            Err(NotStored::Awaiting(tree)) => sorted.proposed.extend(note_wait(active, tree, partition.version)),
+            Err(NotStored::Awaiting(tree)) => sorted.proposed.extend(note_wait(active, tree)),
         }
     }
     if sorted.stored {
@@ -169,11 +169,11 @@ fn propose(
 
 /// Remembers what a handler awaits. If that includes a new awakeable, returns an effect that stores this fact, because
 /// the journal has no entry for it.
-fn note_wait(active: &mut ActiveInvocation, tree: Await, version: u32) -> Option<state::AttemptEffect> {
+fn note_wait(active: &mut ActiveInvocation, tree: Await) -> Option<state::AttemptEffect> {
     // Copy the bytes, because a slice would keep the connection's whole buffer alive.
     active.awaiting = Bytes::copy_from_slice(tree.bytes());
     let last = tree.last_awakeable();
-    if last <= active.last_awakeable || !Feature::StoredAwaits.is_in(version) {
+    if last <= active.last_awakeable {
         return None;
     }
     active.last_awakeable = last;
@@ -229,7 +229,7 @@ fn on_failure(
     }
     let result = (next == Next::Fail).then(|| failure.failure.clone());
     shorten_failure(&mut failure);
-    let stored = stored_failure(&failure, partition.version);
+    let stored = stored_failure(&failure);
     let is_repeated = active.last_failure.as_deref() == Some(&stored);
     if !is_repeated {
         active.last_failure = Some(Box::new(stored.clone()));
@@ -244,7 +244,7 @@ fn on_failure(
             // Store the back-off only if the handler has run. Otherwise the attempt does not count, and the next leader
             // may be able to reach the deployment at once.
             let has_run = !matches!(failure.retry, Retry::NotStarted | Retry::Resend);
-            let delay = (has_run && Feature::StoredRetries.is_in(partition.version)).then_some(delay);
+            let delay = has_run.then_some(delay);
             return record_retry(partition, attempts, id, (!is_repeated).then_some(stored), delay);
         }
         Next::Pause => Kind::Pause(state::Pause {

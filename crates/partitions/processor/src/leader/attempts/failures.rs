@@ -2,7 +2,6 @@
 
 use abide_invoker::api::AttemptFailure;
 use abide_state_machine::proto as state;
-use abide_types::Feature;
 use bytes::Bytes;
 
 /// Longer error messages and stack traces are truncated before they are stored. Readers need their beginning.
@@ -22,10 +21,9 @@ pub(super) fn shorten_failure(failure: &mut AttemptFailure) {
 }
 
 /// The stored form of a failure.
-pub(super) fn stored_failure(failure: &AttemptFailure, version: u32) -> state::AttemptFailure {
+pub(super) fn stored_failure(failure: &AttemptFailure) -> state::AttemptFailure {
     let related = &failure.related;
     let has_related = related.index.is_some() || related.name.is_some() || related.ty.is_some();
-    let deployment = failure.deployment.filter(|_| Feature::StoredRetries.is_in(version));
     state::AttemptFailure {
         failure: Some(failure.failure.clone().into()),
         documented_code: failure.code.unwrap_or_default().to_owned(),
@@ -34,7 +32,7 @@ pub(super) fn stored_failure(failure: &AttemptFailure, version: u32) -> state::A
             name: related.name.clone().unwrap_or_default(),
             ty: related.ty.map(Into::into),
         }),
-        deployment: deployment.map(Bytes::from).unwrap_or_default(),
+        deployment: failure.deployment.map(Bytes::from).unwrap_or_default(),
     }
 }
 

@@ -12,10 +12,10 @@ use abide_clock::Instant;
 use abide_metadata::View;
 use abide_partition_client::millis;
 use abide_rpc::proto::partition as wire;
-use abide_scheduler::keeper::{Grant, Keeper, LEASES, LeaseControl, Leases, LimitedSubject, Need, Standing};
+use abide_scheduler::keeper::{Grant, Keeper, LeaseControl, Leases, LimitedSubject, Need, Standing};
 use abide_scheduler::{Claim, Scheduler};
 use abide_state_machine::proto::command::Kind;
-use abide_types::{Epoch, Feature, PartitionId};
+use abide_types::{Epoch, PartitionId};
 
 use crate::leader::deadlines::{Deadline, Deadlines};
 use crate::leader::partition::Partition;
@@ -147,10 +147,7 @@ impl Grants {
     /// Adapts the lengths of the keeper's leases to the current round trips and commit times. Proposes to store new
     /// lengths in the log, so that a successor waits long enough.
     fn adapt_leases(&mut self, partition: &mut Partition<'_>, now: Instant) {
-        // A successor of an older version would not wait for longer leases, so they stay unchanged until all nodes
-        // support them.
-        let can_store = Feature::KeeperLeases.is_in(partition.version);
-        let Some((keeper, leases)) = self.keeper.as_mut().filter(|_| can_store) else {
+        let Some((keeper, leases)) = &mut self.keeper else {
             return;
         };
         let to_store = leases.adapt(partition.context.fabric.longest_round_trip(), now);
@@ -227,7 +224,7 @@ impl Grants {
             subjects,
             keeper: if wait.is_zero() { epoch } else { 0 },
             report_again_ms: report_again.filter(|_| ask.complete).map(millis),
-            lease_ms: Some(millis(leases.used().start)),
+            lease_ms: millis(leases.used().start),
         };
         context.post(from, wire::post::Kind::GrantStarts(answer));
         // The keeper may grant only shortly after a commit, so it proposes a no-op when it needs one. If the queue of
@@ -252,7 +249,7 @@ impl Grants {
             }
             return;
         }
-        let lease = answer.lease_ms.map_or(LEASES.start, Duration::from_millis);
+        let lease = Duration::from_millis(answer.lease_ms);
         for granted in &answer.subjects {
             let grant = Grant {
                 starts: granted.starts,

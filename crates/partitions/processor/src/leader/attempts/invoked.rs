@@ -139,20 +139,14 @@ impl Attempts {
     pub(crate) fn start(&mut self, started: Started<'_>, now: Instant) {
         let id = started.id;
         let start = started.start;
-        let mut holds = 0;
         if let Some(former) = self.active.get(&id) {
-            // Since version 3 of the state machine, starts have numbers, and the effects of former starts change
-            // nothing. Only the backlog then causes the same start twice, and the repetition is ignored. Before version
-            // 3, all starts have the number 0, so the new start must wait for the unapplied effects of the former one.
-            if former.start == start && start.number != 0 {
+            // Only the backlog causes the same start twice. The effects of a former start change nothing.
+            if former.start == start {
                 return;
-            } else if former.start == start {
-                holds = self.scheduler.holds(&id);
             }
             self.remove(&id);
         }
         self.insert(started, start.number > 1, now);
-        (0..holds).for_each(|_| self.scheduler.hold(&id));
         self.scheduler.enqueue(&id);
     }
 

@@ -14,7 +14,7 @@ use abide_schema::Schema;
 use abide_service_protocol::{ProtocolVersion, RawEntry};
 use abide_state_machine::proto::{self as state, Status, attempt_effect, command::Kind};
 use abide_state_machine::{StoreError, Unshared};
-use abide_types::{Feature, InvocationId, InvocationTarget};
+use abide_types::{InvocationId, InvocationTarget};
 use tokio::sync::mpsc;
 
 use super::active::{ActiveInvocation, Phase, Start};
@@ -29,7 +29,7 @@ pub(crate) async fn adopt(
     attempts: &mut Attempts,
     effects: &mpsc::Sender<Effects>,
 ) -> Result<(), StoreError> {
-    let invoker = partition.context.invoker.invoker().filter(|_| Feature::Orphans.is_in(partition.version));
+    let invoker = partition.context.invoker.invoker();
     let Some((invoker, directory)) = invoker.and_then(|invoker| Some((invoker, Arc::clone(invoker.orphans()?)))) else {
         return Ok(());
     };
@@ -51,8 +51,8 @@ pub(crate) async fn adopt(
             directory.dismiss(orphans.to_vec(), Verb::Abort);
             continue;
         };
-        let own = assignment(partition, Start::of(&row)).filter(|_| row.status() == Status::Invoked);
-        let is_current = |orphan: &Orphan| own.is_some_and(|own| own.continues(&orphan.origin.assignment));
+        let own = assignment(partition, Start::of(&row));
+        let is_current = |orphan: &Orphan| row.status() == Status::Invoked && own.continues(&orphan.origin.assignment);
         let (current, stale): (Vec<_>, Vec<_>) = orphans.iter().cloned().partition(is_current);
         directory.dismiss(stale, Verb::Release);
         if !current.is_empty() {
@@ -103,7 +103,7 @@ pub(crate) fn abandon(partition: &Partition<'_>, attempts: &mut Attempts) -> Vec
     let abandon_one = |(id, unapplied): (InvocationId, Vec<&state::AttemptEffect>)| {
         let unused_number = attempts.next_attempt();
         let active = attempts.get_mut(&id)?;
-        let assignment = assignment(partition, active.start)?;
+        let assignment = assignment(partition, active.start);
         let row = read_invocation(partition.store, &id).ok()??;
         let pinned = row.pinned.as_ref().and_then(pinned_deployment);
         let PinnedDeployment { deployment, protocol, code_version } =

@@ -107,7 +107,7 @@ impl Runners {
             for Claim { party, head_start, waited } in
                 scheduler.runners_claims(&subject, abide_clock::now()).take(CLAIMS_MAX)
             {
-                let claimant = Claimant { party: Some(party), head_start, waited };
+                let claimant = Claimant { party, head_start, waited };
                 let new = || claim(Arc::clone(&route), claimant, schema.clone(), subject.clone(), name.clone()).boxed();
                 let claim = former.remove(&(party, head_start)).unwrap_or_else(new);
                 state.claims.insert((party, head_start), claim);

@@ -3,7 +3,7 @@
 use abide_probe::{self as probe, Probe};
 use abide_state_machine::proto::{AttemptEffect, command::Kind};
 use abide_state_machine::{Sharer, StoreError};
-use abide_types::{Feature, InvocationId};
+use abide_types::InvocationId;
 
 use super::active::Start;
 use crate::leader::partition::Partition;
@@ -18,7 +18,7 @@ pub(super) fn share(
     start: Start,
     effects: &mut [AttemptEffect],
 ) -> Result<(), StoreError> {
-    if !effects.iter().any(Sharer::is_large) || !Feature::SharedValues.is_in(partition.version) {
+    if !effects.iter().any(Sharer::is_large) {
         return Ok(());
     }
     let store = &*partition.store;

@@ -8,10 +8,10 @@ use abide_memory::Reservation;
 use abide_orphans::Assignment;
 use abide_partition_client::{caller_of, deployment_of};
 use abide_partition_store::is_corruption;
-use abide_schema::{Caller, RuleBook, Schema, StateLimits};
+use abide_schema::{RuleBook, Schema, StateLimits};
 use abide_state_machine::proto::{self as state, Status, attempt_effect, command::Kind};
 use abide_state_machine::{StoreError, StoredEntry, awakeable_owner, has_expired_state, keys, read_journal};
-use abide_types::{CodeVersion, DeploymentId, Feature, InvocationId, InvocationTarget, Timestamp, error_chain};
+use abide_types::{CodeVersion, DeploymentId, InvocationId, InvocationTarget, Timestamp, error_chain};
 use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
@@ -171,7 +171,7 @@ pub(super) fn prepare(
         run,
         attempt: number,
         target,
-        caller: caller(partition, &row),
+        caller: caller_of(&row),
         idempotency_key: row.idempotency_key,
         pinned: row.pinned.as_ref().and_then(pinned_deployment),
         journal,
@@ -187,7 +187,7 @@ pub(super) fn prepare(
         trace,
         unanswered: None,
         runner: None,
-        assignment: assignment(partition, active.start),
+        assignment: Some(assignment(partition, active.start)),
         may_have_orphan: false,
         accepts_lost_headers: false,
     };
@@ -196,11 +196,10 @@ pub(super) fn prepare(
     attempt
 }
 
-/// What the attempts of a start work for. `None` if they cannot outlive this leader.
-pub(super) fn assignment(partition: &Partition<'_>, start: Start) -> Option<Assignment> {
+/// What the attempts of a start work for.
+pub(super) fn assignment(partition: &Partition<'_>, start: Start) -> Assignment {
     let Start { incarnation, number } = start;
-    let assignment = Assignment { partition: partition.id, epoch: partition.epoch, incarnation, start: number };
-    Feature::Orphans.is_in(partition.version).then_some(assignment)
+    Assignment { partition: partition.id, epoch: partition.epoch, incarnation, start: number }
 }
 
 /// The deployment of an attempt that starts now, and the subject of its runners if it has any.
@@ -212,13 +211,9 @@ fn destination(
     pinned: Option<DeploymentId>,
 ) -> (Option<DeploymentId>, Option<String>) {
     let schema = partition.context.schema.borrow();
-    let deployment = pinned.or_else(|| schema.deployment_for(id, target, caller(partition, row)));
+    let deployment = pinned.or_else(|| schema.deployment_for(id, target, caller_of(row)));
     let service = pinned.is_none().then_some(&*target.service);
     (deployment, deployment.and_then(|deployment| runners::subject_of(&schema, deployment, service)))
-}
-
-fn caller(partition: &Partition<'_>, row: &state::Invocation) -> Caller {
-    caller_of(row, Feature::StandbyCalls.is_in(partition.version))
 }
 
 /// Reads the journal and the eager state for an attempt. Returns `None` if their files are damaged.
@@ -259,7 +254,7 @@ fn expire_state_first(
     row: &state::Invocation,
     target: &InvocationTarget,
 ) -> Result<bool, StoreError> {
-    if target.key.is_none() || !Feature::WrongClocks.is_in(partition.version) {
+    if target.key.is_none() {
         return Ok(false);
     }
     let expiry =

@@ -11,7 +11,7 @@ use abide_schema::Deployment;
 use abide_service_protocol::ProtocolVersion;
 use abide_state_machine::StoreError;
 use abide_state_machine::proto::{self as state, Operation, Status, command::Kind};
-use abide_types::{CodeVersion, Feature, InvocationId};
+use abide_types::{CodeVersion, InvocationId};
 use bytes::Bytes;
 
 use crate::leader::attempts::active::ActiveInvocation;
@@ -86,11 +86,6 @@ pub(crate) fn restart(
     restart: &Restart,
     responder: Responder,
 ) -> Result<(), StoreError> {
-    if restart.continuation.is_some() && !Feature::Repairs.is_in(partition.version) {
-        // An upgrade was just finalized. The client asks again until this leader has announced the new version.
-        responder.answer(Response::NotLeader);
-        return Ok(());
-    }
     let row = read_invocation(partition.store, &restart.id)?;
     let deployment = match row.filter(|row| can_restart(row, restart)) {
         Some(row) => pin(partition, &row, restart.deployment),

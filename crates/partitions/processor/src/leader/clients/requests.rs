@@ -107,7 +107,7 @@ fn on_invoke(
         responder.answer(Response::Stopped("invalid invocation".to_owned()));
         return Ok(());
     };
-    let call = match admit(partition.version, scheduler, &invoke, target, mode).transpose() {
+    let call = match admit(scheduler, &invoke, target, mode).transpose() {
         Ok(call) => call,
         // A request that repeats an accepted one adds no work, and its client must not hear that it was refused.
         Err(_) if read_invocation(partition.store, &id)?.is_some() => None,
@@ -134,17 +134,15 @@ fn on_invoke(
     Ok(())
 }
 
-/// Asks the scheduler whether to admit a call. Returns `None` if the request cannot be refused: it is a send, it is
-/// delayed, or the cluster's version is too old.
+/// Asks the scheduler whether to admit a call. Returns `None` if the request cannot be refused: it is a send, or it is
+/// delayed.
 fn admit(
-    version: u32,
     scheduler: &mut Scheduler,
     invoke: &state::Invoke,
     target: &state::Target,
     mode: Mode,
 ) -> Option<Result<Admitted, Refusal>> {
-    // An older ingress would not understand a refusal.
-    if mode == Mode::Send || invoke.execute_at != 0 || !Feature::Backlog.is_in(version) {
+    if mode == Mode::Send || invoke.execute_at != 0 {
         return None;
     }
     let kind = target.handler_kind();
@@ -183,8 +181,6 @@ fn prepare(partition: &Partition<'_>, attempts: &Attempts, command: &mut Kind) -
                 let attempt = id.and_then(|id| attempts_of(partition, attempts, &id));
                 let retried = attempt.filter(|attempt| attempt.is_retried);
                 operate.last_failure = retried.and_then(|attempt| attempt.failure).map(Box::new);
-                // Replicas of an older version would kill the invocation.
-                return Feature::KillsAsFailures.is_in(partition.version);
             }
         }
         Kind::MutateState(change) => {
@@ -195,13 +191,10 @@ fn prepare(partition: &Partition<'_>, attempts: &Attempts, command: &mut Kind) -
             let (_, service) = keys::scope_and_service(&change.service);
             let limits = state_limits(&partition.context.schema.borrow(), service);
             change.expires = limits.is_some_and(|limits| limits.expires);
-            return Feature::EntryChanges.is_in(partition.version);
         }
         Kind::Move(order) => {
             let attempt = InvocationId::from_bytes(&order.id).and_then(|id| attempts_of(partition, attempts, &id));
             order.runs = attempt.is_some_and(|attempt| attempt.in_flight);
-            // Replicas of an older version could not apply it.
-            return Feature::Moves.is_in(partition.version);
         }
         Kind::Import(_) => return Feature::Imports.is_in(partition.version),
         Kind::FireTimer(fire) => {

@@ -40,7 +40,7 @@ pub(crate) struct Maintenance<'a> {
     snapshots: SnapshotSchedule,
     backup: Backup,
     tickets: Tickets,
-    retention: Retention<'a>,
+    retention: Retention,
     state_expiry: Sweep<'a>,
     /// When trimming and snapshots are considered again.
     next_check: Instant,
@@ -106,8 +106,7 @@ impl<'a> Maintenance<'a> {
         let time = partition.context.expiry();
         let sweep = &mut self.state_expiry;
         let store = &*partition.store;
-        let version = partition.version;
-        if let Some(expire) = state_expiry::step(sweep, store, &schema, version, time, now)? {
+        if let Some(expire) = state_expiry::step(sweep, store, &schema, time, now)? {
             let command = Kind::ExpireState(expire);
             partition.proposals.propose(command, Callback::None);
         }

@@ -127,7 +127,7 @@ impl SnapshotSchedule {
             // While the repository cannot be read, assume that a snapshot is due.
             return scheduled && self.problem.is_some();
         }
-        // Only a new snapshot sets these aside. Until then, an earlier version would delete them.
+        // Only a new snapshot sets these aside.
         if self.unusable.iter().any(|(_, provenance)| provenance.is_set_aside()) {
             return true;
         }

@@ -5,7 +5,7 @@ use abide_partition_client::protocol::Response;
 use abide_rpc::proto::partition as wire;
 use abide_rpc::proto::partition::instance_request::Kind as InstanceRequestKind;
 use abide_state_machine::proto::{self as state, command::Kind};
-use abide_types::{Epoch, Feature, Timestamp};
+use abide_types::{Epoch, Timestamp};
 use prost::Message as _;
 
 use super::instance_changes::InstanceChanges;
@@ -37,10 +37,6 @@ impl Registry {
         let service = &request.service;
         let id = &request.id;
         let command = match request.kind {
-            _ if !Feature::Instances.is_in(partition.version) => {
-                let reason = "a node of the cluster does not support instances of services yet";
-                return responder.answer(Response::Stopped(reason.to_owned()));
-            }
             Some(InstanceRequestKind::Renew(_)) => {
                 return responder.answer(match self.leases.renew(service, id, abide_clock::now()) {
                     Some(state::Instance::USUAL_LEASE) => Response::Done,

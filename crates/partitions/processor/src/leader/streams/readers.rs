@@ -13,7 +13,7 @@ use abide_partition_client::protocol::{Response, STREAM_WAIT_MAX};
 use abide_probe::flaw::{self, Flaw};
 use abide_state_machine::proto::{ChangeStream, ReadStream, StreamOperation, StreamStatus, command::Kind};
 use abide_state_machine::streams::{self, Read, StreamId};
-use abide_types::{Feature, Timestamp, error_chain};
+use abide_types::{Timestamp, error_chain};
 
 use crate::leader::deadlines::Deadline;
 use crate::leader::partition::Partition;
@@ -105,8 +105,7 @@ impl Readers {
 }
 
 fn read(partition: &Partition<'_>, request: &ReadStream) -> Result<(StreamId, Read), String> {
-    let id = StreamId::from_bytes(&request.id).filter(|_| Feature::Streams.is_in(partition.version));
-    let id = id.ok_or("a node of the cluster does not support streams yet")?;
+    let id = StreamId::from_bytes(&request.id).ok_or("invalid stream id")?;
     let read = streams::read(&*partition.store, &id, request, partition.context.expiry());
     Ok((id, read.map_err(|error| error_chain(&error))?))
 }

@@ -7,9 +7,8 @@ use abide_clock::random::HashMap;
 use abide_memory::{MemoryPool, Reservation};
 use abide_partition_client::protocol::Response;
 use abide_partition_client::{Refusal, Responder};
-use abide_state_machine::proto::{ChangeStream, StreamReply, StreamStatus, command::Kind};
+use abide_state_machine::proto::{ChangeStream, command::Kind};
 use abide_state_machine::streams::StreamId;
-use abide_types::Feature;
 
 use crate::leader::partition::Partition;
 use crate::leader::proposals::Callback;
@@ -29,10 +28,8 @@ impl Writers {
         mut change: Box<ChangeStream>,
         responder: Responder,
     ) {
-        let Some(id) = StreamId::from_bytes(&change.id).filter(|_| Feature::Streams.is_in(partition.version)) else {
-            let mut reply = Box::<StreamReply>::default();
-            reply.set_status(StreamStatus::Unsupported);
-            return responder.answer(Response::StreamReply(reply));
+        let Some(id) = StreamId::from_bytes(&change.id) else {
+            return responder.answer(Response::Stopped("invalid stream id".to_owned()));
         };
         let pool = self.0.entry(id).or_insert_with(|| MemoryPool::new("appends", BYTES_MAX));
         let Some(memory) = pool.try_reserve(change.data.len().max(BYTES_MAX / COMMANDS_MAX)) else {

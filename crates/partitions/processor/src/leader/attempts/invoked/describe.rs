@@ -8,7 +8,7 @@ use abide_partition_client::summary::Listed;
 use abide_partition_client::troubles::{Part, TroubleSum};
 use abide_scheduler::Waiting;
 use abide_state_machine::proto as state;
-use abide_types::{DeploymentId, Feature, InvocationId, Timestamp};
+use abide_types::{DeploymentId, InvocationId, Timestamp};
 
 use super::Attempts;
 use crate::leader::attempts::active::{ActiveInvocation, Phase};
@@ -31,21 +31,14 @@ pub(crate) struct Retried<'a> {
 }
 
 impl Attempts {
-    /// Whether an invocation waits for its first attempt in its concurrency scope. Always false before
-    /// `Feature::Waits`, because older commands cannot carry this fact.
+    /// Whether an invocation waits for its first attempt in its concurrency scope.
     pub(crate) fn waits_in_scope(&self, partition: &Partition<'_>, id: &InvocationId) -> bool {
-        Feature::Waits.is_in(partition.version)
-            && self.waits(id, partition.deferred(id).as_deref()) == Some(Waits::InScope)
+        self.waits(id, partition.deferred(id).as_deref()) == Some(Waits::InScope)
     }
 
-    /// Whether an invocation waits for its first attempt in its scope or under any rule. Before `Feature::Rules`,
-    /// commands can carry only a wait in a scope, so only that counts.
+    /// Whether an invocation waits for its first attempt in its scope or under any rule.
     pub(crate) fn waits_to_start(&self, partition: &Partition<'_>, id: &InvocationId) -> bool {
-        if Feature::Rules.is_in(partition.version) {
-            self.waits(id, partition.deferred(id).as_deref()).is_some()
-        } else {
-            self.waits_in_scope(partition, id)
-        }
+        self.waits(id, partition.deferred(id).as_deref()).is_some()
     }
 
     /// Describes the attempts of an invocation, or returns `None` if it is neither in memory nor in the backlog.

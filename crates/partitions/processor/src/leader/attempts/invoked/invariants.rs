@@ -33,11 +33,7 @@ impl Attempts {
             assert_eq!(stored.get(id), Some(&active.start), "{id} runs its last start");
             let holds = self.scheduler.holds(id);
             let unapplied = effects.get(id).copied().unwrap_or(0);
-            // Before version 3 of the state machine, the effects of two starts look the same.
-            assert!(
-                holds == unapplied || active.start.number == 0,
-                "{id} counts {holds} of {unapplied} unapplied effects"
-            );
+            assert_eq!(holds, unapplied, "{id} counts its unapplied effects");
             assert_eq!(
                 matches!(active.phase, Phase::Waiting),
                 self.scheduler.why(id).is_some(),

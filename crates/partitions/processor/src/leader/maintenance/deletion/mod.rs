@@ -3,7 +3,6 @@
 //! `retention` covers completed invocations, and `state_expiry` the state of objects. `sweep` searches a table for rows
 //! that no index lists.
 
-mod legacy;
 pub(crate) mod retention;
 pub(crate) mod state_expiry;
 pub(crate) mod sweep;

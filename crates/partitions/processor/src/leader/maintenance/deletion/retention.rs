@@ -9,13 +9,10 @@ use std::time::Duration;
 
 use abide_clock::Instant;
 use abide_probe::{self as probe, Probe};
-use abide_state_machine::keys::Table;
 use abide_state_machine::proto::{Cleanup, command::Kind};
 use abide_state_machine::{StateMachine, StoreError, Upkeep};
-use abide_types::{Feature, Timestamp};
+use abide_types::Timestamp;
 
-use super::legacy;
-use super::sweep::Sweep;
 use crate::leader::partition::Partition;
 use crate::leader::proposals::Callback;
 use crate::limits::ProcessorOptions;
@@ -32,7 +29,7 @@ const LAG_MAX: Duration = Duration::from_secs(5);
 const SPEED_MIN: f64 = 0.1;
 
 /// The deletion of expired invocations.
-pub(crate) struct Retention<'a> {
+pub(crate) struct Retention {
     pub(crate) next_step: Instant,
     /// For how long the oldest expired invocation has waited for its deletion.
     pub(crate) lag: Duration,
@@ -40,19 +37,15 @@ pub(crate) struct Retention<'a> {
     pub(crate) awaits_read: bool,
     /// The pause after the last `Cleanup`. It is shorter after one that deletes less, so that the rate is the same.
     pause: Duration,
-    /// The search for expired invocations, used only while a node of the cluster is too old for the index by expiry
-    /// time.
-    unindexed: Sweep<'a>,
 }
 
-impl<'a> Retention<'a> {
-    pub(crate) fn new(options: &'a ProcessorOptions, now: Instant) -> Self {
+impl Retention {
+    pub(crate) fn new(options: &ProcessorOptions, now: Instant) -> Self {
         Self {
             next_step: now + options.cleanup_step_interval,
             lag: Duration::ZERO,
             awaits_read: false,
             pause: options.cleanup_step_interval,
-            unindexed: Sweep::new(Table::Invocation, options, now),
         }
     }
 
@@ -75,11 +68,7 @@ impl<'a> Retention<'a> {
         if partition.proposals.commands().any(deletes) {
             return Ok(());
         }
-        let cleanup = if !Feature::History.is_in(partition.version) {
-            let cleanup = legacy::search(&mut self.unindexed, partition.store, time, now)?;
-            self.next_step = self.unindexed.next_step();
-            cleanup
-        } else if let Some(speed) = speed(&upkeep, time, partition.proposals.lacks_space) {
+        let cleanup = if let Some(speed) = speed(&upkeep, time, partition.proposals.lacks_space) {
             pages.refill(partition.store, machine, partition.context.now());
             let deletable = pages.deletable_rows(machine, time);
             self.awaits_read = deletable.is_none();

@@ -4,7 +4,6 @@
 //! expiry. The position of the search is stored, so that the search reaches the last row even if leaders change often.
 
 use std::collections::BTreeMap;
-use std::ops::ControlFlow;
 use std::time::Duration;
 
 use abide_clock::Instant;
@@ -12,7 +11,7 @@ use abide_schema::{Schema, StateExpiry};
 use abide_state_machine::keys::Table;
 use abide_state_machine::proto::{ExpireState, UnusedObject};
 use abide_state_machine::{Store, StoreError, keys, last_state_use};
-use abide_types::{Feature, Timestamp};
+use abide_types::Timestamp;
 
 use crate::leader::maintenance::deletion::sweep::Sweep;
 
@@ -32,7 +31,6 @@ pub(crate) fn step(
     sweep: &mut Sweep<'_>,
     store: &dyn Store,
     schema: &Schema,
-    version: u32,
     time: Timestamp,
     now: Instant,
 ) -> Result<Option<ExpireState>, StoreError> {
@@ -48,21 +46,20 @@ pub(crate) fn step(
         sweep.end_walk(now);
         return Ok(None);
     }
-    search(sweep, store, &limits, Feature::History.is_in(version), now)
+    search(sweep, store, &limits, now)
 }
 
 fn search(
     sweep: &mut Sweep<'_>,
     store: &dyn Store,
     limits: &BTreeMap<&str, Timestamp>,
-    stores_position: bool,
     now: Instant,
 ) -> Result<Option<ExpireState>, StoreError> {
     let stored = store.get(&keys::table_start(Table::StateUse))?;
     sweep.resume(stored.clone());
     let objects = expired(sweep, store, limits, now)?;
     let has_news = match sweep.position() {
-        Some(_) => stores_position && sweep.steps().is_multiple_of(STEPS_A_POSITION),
+        Some(_) => sweep.steps().is_multiple_of(STEPS_A_POSITION),
         None => stored.is_some(),
     };
     Ok((has_news || !objects.is_empty()).then(|| ExpireState {
@@ -79,7 +76,7 @@ fn expired(
     now: Instant,
 ) -> Result<Vec<UnusedObject>, StoreError> {
     let mut found: Vec<UnusedObject> = Vec::new();
-    sweep.step(store, now, |key, _| {
+    sweep.step(store, now, |key| {
         // An object has a row for each state entry. Collect it once, if the state of its service can expire.
         if let Some(object) = keys::parse_object(key)
             && let Some(limit) = limits.get(keys::scope_and_service(object.service).1)
@@ -93,7 +90,6 @@ fn expired(
                 used_before: limit.0,
             });
         }
-        ControlFlow::Continue(())
     })?;
     let mut expired = Vec::new();
     for object in found {
@@ -144,7 +140,7 @@ mod tests {
             let mut sweep = Sweep::new(Table::State, &options, now);
             let mut found = 0;
             for _ in 0..STEPS_A_POSITION + 2 {
-                let Some(command) = search(&mut sweep, &rows, &limits, true, now).unwrap() else {
+                let Some(command) = search(&mut sweep, &rows, &limits, now).unwrap() else {
                     continue;
                 };
                 found += command.objects.len();

@@ -13,8 +13,8 @@ use bytes::Bytes;
 
 use crate::limits::ProcessorOptions;
 
-/// A step ends early after this many bytes, because rows with results or state can be large.
-pub(crate) const BYTES_A_STEP: usize = 1 << 20;
+/// A step ends early after this many bytes, because rows with state can be large.
+const BYTES_A_STEP: usize = 1 << 20;
 /// The longest delay before a new leader's first walk. Waiting for the whole interval could prevent all walks, because
 /// leaders can change more often than that.
 const FIRST_WALK_AFTER: Duration = Duration::from_secs(30);
@@ -71,12 +71,12 @@ impl<'a> Sweep<'a> {
         self.options.cleanup_deleted_rows_max
     }
 
-    /// Passes the next rows to `visit`. If `visit` returns `Break` for a row, the next step begins with that row.
+    /// Passes the keys of the next rows to `visit`.
     pub(crate) fn step(
         &mut self,
         store: &dyn Store,
         now: Instant,
-        mut visit: impl FnMut(&[u8], &Bytes) -> ControlFlow<()>,
+        mut visit: impl FnMut(&[u8]),
     ) -> Result<(), StoreError> {
         self.steps += 1;
         let from = self.at.take();
@@ -85,10 +85,11 @@ impl<'a> Sweep<'a> {
         let mut bytes = 0;
         store.scan(&from, &keys::table_end(self.table), &mut |key, value| {
             let is_full = self.options.cleanup_rows_max <= rows || bytes >= BYTES_A_STEP;
-            if is_full || visit(key, value).is_break() {
+            if is_full {
                 self.at = Some(Bytes::copy_from_slice(key));
                 return ControlFlow::Break(());
             }
+            visit(key);
             rows += 1;
             bytes += value.len();
             ControlFlow::Continue(())
@@ -131,6 +132,7 @@ impl<'a> Sweep<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::leader::tests::MemoryRows;
 
     /// The seconds in which walks begin during a minute. `pause_max` receives the current second.
     fn walks(pause_max: impl Fn(u64) -> Option<u64>) -> Vec<u64> {
@@ -147,6 +149,23 @@ mod tests {
             }
         }
         walks
+    }
+
+    #[test]
+    fn a_step_ends_after_a_large_row() {
+        let mut rows = MemoryRows::default();
+        for key in ["a", "b"] {
+            rows.put(keys::state("Cart", key, b""), vec![0; BYTES_A_STEP].into());
+        }
+        let options = ProcessorOptions::default();
+        let now = abide_clock::now();
+        let mut sweep = Sweep::new(Table::State, &options, now);
+        for key in ["a", "b"] {
+            let mut visited = Vec::new();
+            sweep.step(&rows, now, |key| visited.push(Bytes::copy_from_slice(key))).expect("readable rows");
+            assert_eq!(visited, [keys::state("Cart", key, b"")]);
+        }
+        assert_eq!(sweep.position(), None);
     }
 
     #[test]
