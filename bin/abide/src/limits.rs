@@ -60,9 +60,12 @@ pub(crate) async fn run(server: &Server, options: &Limits, cli: &Cli) -> Result<
     }
 }
 
-/// The rules that pause their subjects now. They only add to other output, so a failed query returns none.
+/// The rules that pause their subjects now. They only add to other output, so a failed query is only reported.
 pub(crate) async fn pauses(server: &Server) -> Vec<Rule> {
-    let mut rules: Vec<Rule> = server.rows(QUERY).await.unwrap_or_default();
+    let mut rules: Vec<Rule> = server.rows(QUERY).await.unwrap_or_else(|failure| {
+        server.warn(&format!("cannot read the pauses: {failure}"));
+        Vec::new()
+    });
     rules.retain(|rule| !rule.disabled && (rule.paused || rule.closed_until > Some(Timestamp::now())));
     rules
 }

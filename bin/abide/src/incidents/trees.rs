@@ -40,11 +40,11 @@ pub(super) async fn examine<'a>(server: &Server, incidents: &'a [Incident]) -> V
             Filter { service: Some(incident.service.clone()), incident: incident.id.clone(), ..Filter::default() };
         let plan = match incident.action.as_ref().map(|action| &*action.operation) {
             Some(operation @ ("repair" | "resume")) if incident.id.is_some() => {
-                timeout_at(deadline, page(server, operation, &filter, &[("replay", Some("false"))])).await.ok()
+                first_page(server, operation, &filter, deadline).await
             }
             _ => None,
         };
-        plans.push(plan.and_then(Result::ok));
+        plans.push(plan);
     }
     let reached = |plan: &Option<Plan>, other: &Incident| plan.as_ref()?.incidents.get(other.id.as_ref()?).copied();
     let all = || incidents.iter().zip(&plans);
@@ -75,6 +75,20 @@ pub(super) async fn examine<'a>(server: &Server, incidents: &'a [Incident]) -> V
         is_whole: plan.as_ref().is_some_and(|plan| plan.next.is_none()),
     });
     trees.collect()
+}
+
+/// The list of incidents is useful without its links, so a plan that fails is only reported.
+async fn first_page(server: &Server, operation: &str, filter: &Filter, deadline: Instant) -> Option<Plan> {
+    let request = page(server, operation, filter, &[("replay", Some("false"))]);
+    match timeout_at(deadline, request).await.ok()? {
+        Ok(plan) => Some(plan),
+        // A client that may only view has no use for a plan.
+        Err(failure) if failure.has_status(403) => None,
+        Err(failure) => {
+            server.warn(&format!("cannot tell which incidents belong together: {failure}"));
+            None
+        }
+    }
 }
 
 impl Trees<'_> {
