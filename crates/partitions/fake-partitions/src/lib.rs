@@ -169,12 +169,6 @@ impl FakePartitions {
         self.state().rows.insert((partition, key), (value, None));
     }
 
-    /// Stores an entry of a state in the first partition.
-    pub fn insert_entry(&self, [service, key, name]: [&str; 3], value: &'static str) {
-        let row = keys::state(service, key, name.as_bytes());
-        self.insert_row(PartitionId(0), row, value.into());
-    }
-
     /// Inserts an invocation that was paused after a failure with this message.
     pub fn insert_paused(&self, id: InvocationId, [service, handler]: [&str; 2], message: &str) {
         let failure = state::Failure { code: 500, message: message.to_owned(), ..Default::default() };

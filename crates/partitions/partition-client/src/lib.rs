@@ -40,7 +40,7 @@ pub mod summary;
 pub mod troubles;
 
 pub use abide_state_machine::cause_of;
-pub use abide_state_machine::{entry_version, state_version};
+pub use abide_state_machine::entry_version;
 pub use abide_types::{Blocked, Refusal, concurrency};
 pub use client::{LocalPartitions, PartitionClient};
 pub use codec::{caller_of, deployment_of, describe, millis};
