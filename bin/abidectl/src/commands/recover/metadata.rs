@@ -63,7 +63,6 @@ mod tests {
             committed: 117,
             applied: 117,
             voters: vec![1, 2, 3],
-            quorum: 2,
             documents: vec![DocumentVersion { key: "nodes".into(), version: 9 }],
             ..MetadataHolding::default()
         }
