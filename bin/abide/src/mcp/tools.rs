@@ -2,26 +2,20 @@
 //!
 //! Tools that change something exist only if the user allows them. Start at [`TOOLS`].
 
-use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use abide_terminal::json_line;
 use clap::FromArgMatches as _;
-use serde_json::value::RawValue;
+use rmcp::model::{self, ToolAnnotations};
 use serde_json::{Map, Value, json};
 
+use super::arguments::Arguments;
+use super::page::page;
 use crate::cli::{self, Cli, Target};
 use crate::commands;
 use crate::server::Server;
 
-/// The arguments of a call as the client has written them. A [`Value`] rounds their numbers.
-pub(super) type Texts = BTreeMap<String, Box<RawValue>>;
-
-/// The longest result. A longer one would fill the memory of an assistant.
-const MAX_RESULT: usize = 100_000;
-
 /// A tool.
-struct Tool {
+pub(super) struct Tool {
     name: &'static str,
     description: &'static str,
     /// The names of the command and its subcommand.
@@ -56,6 +50,8 @@ enum Kind {
     OptionOr(&'static str, &'static str),
     /// An option without a value.
     Switch(&'static str),
+    /// The number of lines to skip in the command's output.
+    Offset,
 }
 
 const fn required(name: &'static str, description: &'static str) -> Parameter {
@@ -69,6 +65,10 @@ const fn optional(name: &'static str, description: &'static str, kind: Kind) -> 
 const ID: Parameter = required("id", "Id of the invocation, which starts with inv_");
 const SCOPE: Parameter =
     optional("scope", "Scope, such as a tenant; each has its own objects", Kind::Option("--scope"));
+
+/// Only for tools that read, because each call runs the command again.
+const OFFSET: Parameter =
+    optional("offset", "Number of lines to skip, to get the rest of a result that was too long", Kind::Offset);
 
 const ACCEPT: Parameter = optional(
     "accept",
@@ -110,7 +110,7 @@ const TOOLS: [Tool; 20] = [
         description: "Lists the registered services with their handlers and settings.",
         command: &["services", "list"],
         effect: Effect::Read,
-        parameters: &[],
+        parameters: &[OFFSET],
     },
     Tool {
         name: "list_invocations",
@@ -129,6 +129,7 @@ const TOOLS: [Tool; 20] = [
             optional("until", "Time before which they were created", Kind::Option("--until")),
             optional("limit", "Number of invocations, by default 50", Kind::OptionOr("--limit", "50")),
             SCOPE,
+            OFFSET,
         ],
     },
     Tool {
@@ -137,7 +138,7 @@ const TOOLS: [Tool; 20] = [
             with the command that repairs each group.",
         command: &["incidents"],
         effect: Effect::Read,
-        parameters: &[optional("service", "Name of a service", Kind::Option("--service"))],
+        parameters: &[optional("service", "Name of a service", Kind::Option("--service")), OFFSET],
     },
     Tool {
         name: "show_invocation",
@@ -152,7 +153,7 @@ const TOOLS: [Tool; 20] = [
             has called, one object for each.",
         command: &["invocations", "why"],
         effect: Effect::Read,
-        parameters: &[ID],
+        parameters: &[ID, OFFSET],
     },
     Tool {
         name: "get_state",
@@ -164,6 +165,7 @@ const TOOLS: [Tool; 20] = [
             optional("key", "Key of the object", Kind::Argument),
             optional("name", "Name of an entry", Kind::Argument),
             SCOPE,
+            OFFSET,
         ],
     },
     Tool {
@@ -173,7 +175,7 @@ const TOOLS: [Tool; 20] = [
             `show tables` and `describe TABLE` list all of them. Always use a limit.",
         command: &["sql"],
         effect: Effect::Read,
-        parameters: &[required("sql", "SQL query")],
+        parameters: &[required("sql", "SQL query"), OFFSET],
     },
     Tool {
         name: "call_handler",
@@ -338,34 +340,30 @@ pub(super) struct Toolbox {
 
 impl Toolbox {
     /// The definitions of all tools that are allowed.
-    pub(super) fn list(&self) -> Vec<Value> {
+    pub(super) fn list(&self) -> Vec<model::Tool> {
         let allowed = TOOLS.iter().filter(|tool| self.allow_changes || tool.effect == Effect::Read);
         allowed.map(Tool::definition).collect()
     }
 
-    /// Runs a tool. The result is text, also in case of an error. `None` if there is no such tool.
-    pub(super) async fn call(&self, name: &str, arguments: &Value, texts: &Texts) -> Option<Result<String, String>> {
-        let tool = TOOLS.iter().find(|tool| tool.name == name)?;
-        Some(self.run(tool, arguments, texts).await)
-    }
-
-    async fn run(&self, tool: &Tool, arguments: &Value, texts: &Texts) -> Result<String, String> {
+    /// Runs a tool. Returns the texts of its result, or that of its error.
+    pub(super) async fn run(&self, tool: &Tool, given: &Arguments) -> Result<Vec<String>, String> {
         if tool.effect != Effect::Read && !self.allow_changes {
             return Err(format!(
                 "{} changes something, which is not allowed; the user has to start `abide mcp --allow-changes`",
                 tool.name
             ));
         }
-        let line = tool.command_line(arguments, texts)?;
+        let line = tool.command_line(given)?;
+        let offset = tool.takes(OFFSET.name).then_some(given.count(OFFSET.name)?);
         let mut cli = cli::command()
             .try_get_matches_from(line)
             .and_then(|matches| Cli::from_arg_matches(&matches))
             .map_err(|error| error.to_string())?;
         cli.target = self.target.clone();
         match commands::output(&self.server, &cli).await {
-            Ok(text) if text.is_empty() => Ok("done, without a result".to_owned()),
-            Ok(text) if arguments[INCIDENT.name].is_string() => Ok(cut(without_single_invocations(text))),
-            Ok(text) => Ok(cut(text)),
+            Ok(text) if text.is_empty() => Ok(vec!["done, without a result".to_owned()]),
+            Ok(text) if given.has(INCIDENT.name) => Ok(page(&without_single_invocations(text), offset)),
+            Ok(text) => Ok(page(&text, offset)),
             Err(failure) => {
                 let mut text = format!("error: {failure}");
                 if let Some(hint) = failure.hint() {
@@ -383,12 +381,21 @@ impl Toolbox {
 }
 
 impl Tool {
-    fn definition(&self) -> Value {
+    pub(super) fn named(name: &str) -> Option<&'static Self> {
+        TOOLS.iter().find(|tool| tool.name == name)
+    }
+
+    fn takes(&self, name: &str) -> bool {
+        self.parameters.iter().any(|parameter| parameter.name == name)
+    }
+
+    fn definition(&self) -> model::Tool {
         let properties = self.parameters.iter().map(|parameter| {
             let mut schema = json!({ "description": parameter.description });
             match parameter.kind {
                 Kind::Argument | Kind::Option(_) | Kind::OptionOr(..) => schema["type"] = json!("string"),
                 Kind::Switch(_) => schema["type"] = json!("boolean"),
+                Kind::Offset => schema["type"] = json!("integer"),
                 // Without a type, the schema allows any value.
                 Kind::Json => {}
             }
@@ -396,44 +403,28 @@ impl Tool {
         });
         let required = self.parameters.iter().filter(|parameter| parameter.is_required);
         let required: Vec<&str> = required.map(|parameter| parameter.name).collect();
-        json!({
-            "name": self.name,
-            "description": self.description,
-            "inputSchema": {
-                "type": "object",
-                "properties": properties.collect::<Map<_, _>>(),
-                "required": required,
-                "additionalProperties": false,
-            },
-            "annotations": {
-                "readOnlyHint": self.effect == Effect::Read,
-                "destructiveHint": self.effect == Effect::Change,
-                "openWorldHint": self.effect == Effect::Change,
-            },
-        })
+        let schema = model::object(json!({
+            "type": "object",
+            "properties": properties.collect::<Map<_, _>>(),
+            "required": required,
+            "additionalProperties": false,
+        }));
+        let changes = self.effect == Effect::Change;
+        let hints = ToolAnnotations::new().read_only(!changes).destructive(changes).open_world(changes);
+        model::Tool::new(self.name, self.description, schema).with_annotations(hints)
     }
 
-    /// Refuses what the schema does not allow. An argument that was ignored, such as `dry_run`, could do harm.
-    fn check(&self, given: &Value) -> Result<(), String> {
-        if !given.is_object() && !given.is_null() {
-            return Err("the arguments must be an object".to_owned());
+    /// Refuses unknown and missing arguments. An argument that was ignored, such as `dry_run`, could do harm.
+    fn check(&self, given: &Arguments) -> Result<(), String> {
+        if let Some(name) = given.names().find(|name| !self.takes(name)) {
+            let known = Vec::from_iter(self.parameters.iter().map(|parameter| parameter.name)).join(", ");
+            return Err(format!("{} has no argument '{name}', so it was not run; it takes: {known}", self.name));
         }
-        for (name, value) in given.as_object().into_iter().flatten() {
-            let Some(parameter) = self.parameters.iter().find(|parameter| parameter.name == name) else {
-                let known = Vec::from_iter(self.parameters.iter().map(|parameter| parameter.name));
-                let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
-                return Err(format!("{} has no argument '{name}', so it was not run; it takes: {known}", self.name));
-            };
-            match (&parameter.kind, value) {
-                (Kind::Json, _) | (_, Value::Null) | (Kind::Switch(_), Value::Bool(_)) => {}
-                // Earlier versions took a number for a text, as in `"limit": 5`.
-                (Kind::Argument | Kind::Option(_) | Kind::OptionOr(..), Value::String(_) | Value::Number(_)) => {}
-                (Kind::Switch(_), _) => return Err(format!("the argument '{name}' must be true or false")),
-                _ => return Err(format!("the argument '{name}' must be a string")),
-            }
+        let has = |parameter: &Parameter| given.has(parameter.name);
+        if let Some(missing) = self.parameters.iter().find(|parameter| parameter.is_required && !has(parameter)) {
+            return Err(format!("the argument '{}' is missing", missing.name));
         }
-        let has = |parameter: &Parameter| !given[parameter.name].is_null();
-        if self.parameters.iter().any(|parameter| parameter.name == INCIDENT.name) && !has(&ID) && !has(&INCIDENT) {
+        if self.takes(INCIDENT.name) && !has(&ID) && !has(&INCIDENT) {
             return Err("the argument 'id' is missing".to_owned());
         }
         let is_plain_repair = self.command.contains(&"--repair") && !has(&ACCEPT);
@@ -444,51 +435,33 @@ impl Tool {
     }
 
     /// The command with its options and arguments.
-    fn command_line(&self, given: &Value, texts: &Texts) -> Result<Vec<String>, String> {
+    fn command_line(&self, given: &Arguments) -> Result<Vec<String>, String> {
         self.check(given)?;
         let mut line: Vec<String> = ["abide", "--json", "--yes"].map(str::to_owned).into();
         line.extend(self.command.iter().copied().map(str::to_owned));
-        let mut arguments = Vec::new();
-        let mut missing = None;
-        for parameter in self.parameters {
-            let value = match &given[parameter.name] {
-                Value::Null if parameter.is_required => {
-                    return Err(format!("the argument '{}' is missing", parameter.name));
+        let mut positional = Vec::new();
+        for Parameter { name, kind, .. } in self.parameters {
+            match *kind {
+                Kind::Argument => positional.push((name, given.text(name)?)),
+                Kind::Json => positional.push((name, given.json(name))),
+                Kind::Option(option) => line.extend(given.text(name)?.map(|text| format!("{option}={text}"))),
+                Kind::OptionOr(option, default) => {
+                    line.push(format!("{option}={}", given.text(name)?.as_deref().unwrap_or(default)));
                 }
-                Value::Null if let Kind::OptionOr(option, default) = parameter.kind => {
-                    line.push(format!("{option}={default}"));
-                    continue;
-                }
-                Value::Null => {
-                    missing = Some(parameter.name);
-                    continue;
-                }
-                value => value,
-            };
-            let text = match value {
-                Value::String(text) => text.clone(),
-                other => other.to_string(),
-            };
-            match parameter.kind {
-                Kind::Option(option) | Kind::OptionOr(option, _) => line.push(format!("{option}={text}")),
-                Kind::Switch(option) if *value == Value::Bool(true) => line.push(option.to_owned()),
-                Kind::Switch(_) => {}
-                Kind::Argument | Kind::Json => {
-                    if let Some(missing) = missing {
-                        return Err(format!("the argument '{missing}' is missing"));
-                    }
-                    arguments.push(match parameter.kind {
-                        Kind::Json => texts
-                            .get(parameter.name)
-                            .map_or_else(|| value.to_string(), |text| json_line(text).trim_end().to_owned()),
-                        _ => text,
-                    });
-                }
+                Kind::Switch(option) => line.extend(given.switch(name)?.then(|| option.to_owned())),
+                Kind::Offset => {}
             }
         }
         // An argument that begins with a dash must not become an option.
         line.push("--".to_owned());
-        line.extend(arguments);
+        let mut skipped = None;
+        for (name, value) in positional {
+            match (value, skipped) {
+                (None, _) => skipped = Some(name),
+                (Some(_), Some(skipped)) => return Err(format!("the argument '{skipped}' is missing")),
+                (Some(value), None) => line.push(value),
+            }
+        }
         Ok(line)
     }
 }
@@ -502,22 +475,13 @@ fn without_single_invocations(text: String) -> String {
     Value::Object(result).to_string()
 }
 
-fn cut(mut text: String) -> String {
-    if text.len() > MAX_RESULT {
-        let end = (0..=MAX_RESULT).rev().find(|end| text.is_char_boundary(*end));
-        text.truncate(end.unwrap_or(0));
-        text.push_str("\n… the rest was cut off; ask for less");
-    }
-    text
-}
-
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
     use super::*;
 
-    fn tool(name: &str) -> &'static Tool {
-        TOOLS.iter().find(|tool| tool.name == name).unwrap()
+    fn command_line(name: &str, given: &Value) -> Result<Vec<String>, String> {
+        Tool::named(name).unwrap().command_line(&Arguments::parse(&given.to_string())?)
     }
 
     #[test]
@@ -535,7 +499,7 @@ mod tests {
                 };
                 (parameter.name.to_owned(), value)
             });
-            let line = tool.command_line(&Value::Object(given.collect()), &Texts::new()).unwrap();
+            let line = command_line(tool.name, &Value::Object(given.collect())).unwrap();
             let parsed = cli::command().try_get_matches_from(&line);
             assert!(parsed.is_ok(), "{line:?}: {}", parsed.unwrap_err());
         }
@@ -544,16 +508,16 @@ mod tests {
     #[test]
     fn arguments_cannot_become_options() {
         let given = json!({ "handler": "--admin=x", "input": "-", "send": false });
-        let line = tool("call_handler").command_line(&given, &Texts::new()).unwrap();
+        let line = command_line("call_handler", &given).unwrap();
         let expected = ["abide", "--json", "--yes", "call", "--", "--admin=x", "\"-\""];
         assert_eq!(line, expected);
     }
 
     #[test]
     fn missing_arguments_are_named() {
-        let missing = tool("get_state").command_line(&json!({ "service": "A", "name": "x" }), &Texts::new());
+        let missing = command_line("get_state", &json!({ "service": "A", "name": "x" }));
         assert_eq!(missing.unwrap_err(), "the argument 'key' is missing");
-        let missing = tool("show_invocation").command_line(&Value::Null, &Texts::new());
+        let missing = command_line("show_invocation", &Value::Null);
         assert_eq!(missing.unwrap_err(), "the argument 'id' is missing");
     }
 
@@ -561,7 +525,7 @@ mod tests {
     fn arguments_outside_the_schema_are_refused() {
         for (name, given, error) in [
             ("restart_invocation", json!({ "id": "inv_1", "dry_run": true }), "has no argument 'dry_run'"),
-            ("list_services", json!({ "scope": "acme" }), "it takes: none"),
+            ("list_services", json!({ "scope": "acme" }), "it takes: offset"),
             ("kill_invocation", json!({ "id": "inv_1", "as_failure": "true" }), "must be true or false"),
             ("repair_invocation", json!({ "id": "inv_1", "accept": ["went-on"] }), "must be a string"),
             ("list_invocations", json!(["paused"]), "must be an object"),
@@ -569,7 +533,7 @@ mod tests {
             ("repair_invocation", json!({ "incident": "inc_1", "accept": "went-on" }), "'shape' is missing"),
             ("dismiss_invocation", json!({ "shape": "7f3a" }), "'id' is missing"),
         ] {
-            let refusal = tool(name).command_line(&given, &Texts::new()).unwrap_err();
+            let refusal = command_line(name, &given).unwrap_err();
             assert!(refusal.contains(error), "{name}: {refusal}");
         }
     }
@@ -577,7 +541,7 @@ mod tests {
     #[test]
     fn only_tools_that_read_are_marked_as_safe() {
         for tool in &TOOLS {
-            let hints = &tool.definition()["annotations"];
+            let hints = &json!(tool.definition().annotations);
             let reads =
                 ["list_", "show_", "explain_", "get_", "query", "plan_"].iter().any(|verb| tool.name.starts_with(verb));
             assert_eq!(hints, &json!({ "readOnlyHint": reads, "destructiveHint": !reads, "openWorldHint": !reads }));
@@ -585,9 +549,7 @@ mod tests {
     }
 
     #[test]
-    fn long_results_are_cut() {
-        let text = cut("ü".repeat(MAX_RESULT));
-        assert!(text.len() < MAX_RESULT + 100);
-        assert!(text.ends_with("ask for less"));
+    fn only_tools_that_read_advise_a_second_call() {
+        assert!(TOOLS.iter().all(|tool| tool.effect == Effect::Read || !tool.takes(OFFSET.name)));
     }
 }

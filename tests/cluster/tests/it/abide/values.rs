@@ -126,8 +126,12 @@ async fn numbers_keep_each_digit() {
         assert!(refused.code == Some(1) && refused.stderr.contains("would change the digits"), "{refused:?}");
         assert!(cluster.tool(0, "metadata get mine --json").await.stdout.contains(numbers));
 
+        let meta = json!({
+            "io.modelcontextprotocol/protocolVersion": "2026-07-28",
+            "io.modelcontextprotocol/clientCapabilities": {},
+        });
         let call = json!({"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params":
-            {"name": "call_handler", "arguments": {"handler": "Mirror/a/bytes", "input": "NUMBERS"}}});
+            {"_meta": meta, "name": "call_handler", "arguments": {"handler": "Mirror/a/bytes", "input": "NUMBERS"}}});
         let call = call.to_string().replace(r#""NUMBERS""#, numbers) + "\n";
         let reply = String::from_utf8(piped(&abide, &["mcp", "--allow-changes"], call.as_bytes())).unwrap();
         assert!(reply.contains(numbers), "{reply}");
