@@ -39,13 +39,11 @@ pub struct Schedule {
     pub claim: Option<Claim>,
     /// When the last run began that has ended.
     ran_at: Option<u64>,
-    /// When the last backup was created. A leader of version 0.2.0 counts the interval from it.
-    tried_at: Option<u64>,
-    /// A leader of version 0.7.0 deletes only the scheduled backups that began by this time. Earlier versions drop it.
+    /// The scheduled backups that began by this time belong to the schedule, even if no list has them.
     known_until: Option<u64>,
-    /// Whether [`OwnBackups`] has all backups of the schedule. Version 0.7.0 and earlier list none, and drop it.
+    /// Whether [`OwnBackups`] has all backups of the schedule. A document of version 0.7.0 or earlier has no list.
     is_listed: bool,
-    /// The ID of a run that such a version has not ended.
+    /// The ID of the run that such a document shows as unfinished.
     unlisted_run: Option<String>,
     /// The backups of other histories at the destination.
     pub(crate) forks: Forks,
@@ -62,7 +60,7 @@ pub struct Schedule {
     damaged_count: usize,
     /// The id and the time of the last backup of an operator or of a former schedule.
     unscheduled: Option<(String, u64)>,
-    /// The destination of that backup. Version 0.6.0 and earlier drop it.
+    /// The destination of that backup. A document of version 0.6.0 or earlier lacks it.
     unscheduled_url: Option<String>,
     is_turned_off: bool,
     /// The number of backups that the last schedule kept. It applies again if the next one does not name a number.
@@ -194,9 +192,9 @@ impl Schedule {
         scheduled.into_iter().chain(self.unscheduled.clone()).max_by_key(|(_, at)| *at)
     }
 
-    /// Adds to `own` the scheduled backups at `url` that older versions have created, and that they would delete.
+    /// Adds to `own` the scheduled backups at `url` from the time before the cluster had a list.
     ///
-    /// This happens once for each destination, and again after an older version has changed this document.
+    /// This happens once for each destination, and again if the stored document is not marked as listed.
     pub fn adopt(&self, own: &mut OwnBackups, url: &str, now: Timestamp) {
         if self.is_listed && own.has(url) {
             return;
@@ -274,7 +272,6 @@ impl Schedule {
         if let Some(claim) = self.claim.clone().filter(|claim| Some(&claim.url) == self.url()) {
             self.last_id = claim.id;
             self.good_at = at;
-            self.tried_at = Some(at);
         }
     }
 
@@ -285,8 +282,6 @@ impl Schedule {
         }
         self.known_until = Some(self.known_until());
         if let Some(census) = &outcome.census {
-            let before_unknown = census.unknown_since.map_or(u64::MAX, |at| at.saturating_sub(1));
-            self.known_until = Some(begun.0.min(before_unknown));
             self.is_listed = true;
             self.unlisted_run = None;
             self.forks = Forks::of(&census.forks);
@@ -409,13 +404,12 @@ mod tests {
         schedule.set(hourly("a"), Timestamp(1));
         run(&mut schedule, "a", HOUR, Some("listing"));
         assert_eq!(schedule.known_until(), 1);
-        // The store may have completed the backup of a failed run.
-        run(&mut schedule, "a", 2 * HOUR, Some("full"));
-        assert_eq!(schedule.known_until(), 2 * HOUR);
+        run(&mut schedule, "a", 2 * HOUR, Some("listing"));
+        assert_eq!(schedule.known_until(), 1);
     }
 
     #[test]
-    fn backups_without_a_list_are_adopted_at_first_and_after_an_older_version_has_run() {
+    fn backups_without_a_list_are_adopted_at_first_and_for_a_stored_document_without_the_mark() {
         let adopted = |schedule: &Schedule, own: &mut OwnBackups, url| {
             schedule.adopt(own, url, Timestamp(9 * HOUR));
             serde_json::to_value(&*own).unwrap()["destinations"][url].to_string()
@@ -433,9 +427,12 @@ mod tests {
         }
         assert!(adopted(&schedule, &mut own, "b").contains(&(9 * HOUR).to_string()));
 
-        run(&mut schedule, "a", 3 * HOUR, None);
-        schedule.begin("interrupted", "a");
-        schedule.is_listed = false;
+        let stored = serde_json::json!({
+            "settings": hourly("a"),
+            "ran_at": 3 * HOUR,
+            "claim": { "id": "interrupted", "url": "a", "renewals": 0 },
+        });
+        let mut schedule: Schedule = serde_json::from_value(stored).unwrap();
         run(&mut schedule, "a", 4 * HOUR, Some("listing"));
         let again = adopted(&schedule, &mut own, "a");
         assert!(

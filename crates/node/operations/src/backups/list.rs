@@ -1,6 +1,4 @@
 //! Keeps the list of the cluster's own backups in the metadata. [`OwnBackups`] says why. Start at [`record`].
-//!
-//! The list is a document of its own, because older versions drop unknown fields when they rewrite the schedule.
 
 use abide_metadata::{Document, Metadata, Txn, View};
 use abide_node_status::backup_schedule::Schedule;

@@ -96,7 +96,7 @@ impl Run<'_> {
         let interrupted = self.abandoned.as_ref().map(|claim| claim.id.as_str());
         let backups = Backups::at(self.repository.destination(url)?);
         backups.abandon(known).await?;
-        // The markers of older versions do not show which side of a fork they belong to.
+        // A marker that version 0.7.0 or earlier has stored does not show which side of a fork it belongs to.
         if is_forked {
             return Ok(());
         }

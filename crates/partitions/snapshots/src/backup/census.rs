@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 use super::backups::Backups;
 use super::known::{ForkCause, KnownBackups};
 use crate::destination::READS_MAX;
-use crate::documents::time_of;
 use crate::error::RepositoryError;
 
 /// What a destination has of a cluster and of its forks.
@@ -20,8 +19,6 @@ pub struct Census {
     pub forks: Vec<Fork>,
     /// The IDs that are not listed, and whose manifest is unreadable.
     pub(super) unreadable: Vec<String>,
-    /// The time of the oldest backup that a schedule without a list would wrongly delete.
-    pub unknown_since: Option<u64>,
 }
 
 /// A backup of a history that has split from that of the cluster.
@@ -50,11 +47,9 @@ impl Census {
         let unlisted = ids.iter().filter(|id| !known.lists(id));
         let reads: Vec<_> = unlisted.map(|id| backups.read_without_documents(id)).collect();
         let found: Vec<_> = stream::iter(reads).buffered(READS_MAX).collect().await;
-        let mut unknown = Vec::new();
         for backup in found.into_iter().flatten() {
             let Ok(manifest) = backup.manifest else {
                 if !known.adopts(&backup.id) {
-                    unknown.push(time_of(&backup.id));
                     census.unreadable.push(backup.id);
                 }
                 continue;
@@ -62,13 +57,9 @@ impl Census {
             let Some(cause) = known.fork(&manifest) else {
                 continue;
             };
-            if manifest.scheduled && manifest.cluster == *known.cluster() {
-                unknown.push(time_of(&backup.id));
-            }
             let address = manifest.ancestry.and_then(|mut ancestry| ancestry.addresses.pop_first());
             census.forks.push(Fork { id: backup.id, cause, address });
         }
-        census.unknown_since = unknown.into_iter().min();
         Ok(census)
     }
 }

@@ -82,8 +82,7 @@ fn config(endpoint: &str) -> String {
 
 /// Makes the next backup due, as if a day had passed.
 async fn make_due(cluster: &Cluster) {
-    let patch = ["/good_at", "/tried_at"].map(|path| json!({ "op": "add", "path": path, "value": 0 }));
-    let patch = json!(patch).to_string();
+    let patch = json!([{ "op": "add", "path": "/good_at", "value": 0 }]).to_string();
     cluster.operator(&["metadata", "patch", "-k", "backups", "-p", &patch, "--yes"]).await;
 }
 

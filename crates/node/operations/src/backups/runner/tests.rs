@@ -203,12 +203,6 @@ async fn a_run_keeps_and_reports_a_backup_that_it_does_not_know() {
         assert!(node.lease(RUN).change(finish).await);
         assert_eq!(node.schedule().status(now()).unwrap().forked_id, unknown);
         assert_eq!(node.archive.times().await, [1, 2, 4]);
-
-        // An older version rewrites the document, and drops the fields that it does not know.
-        let mut document = serde_json::to_value(node.schedule()).unwrap();
-        assert_eq!(document["known_until"], 3);
-        document.as_object_mut().unwrap().remove("is_listed").unwrap();
-        node.commit(Txn::new().put(keys::BACKUPS, document.to_string())).await;
     }
 }
 

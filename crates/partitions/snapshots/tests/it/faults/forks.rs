@@ -165,12 +165,10 @@ async fn a_forgotten_backup_stays_after_its_manifest_is_repaired() {
     let intact = world.bucket.lock().objects[&path].clone();
     world.bucket.lock().damage(&path, Damage::Truncated);
     put_back.run(&[4, 5]).await;
-    assert_eq!(put_back.census().await.unknown_since, Some(3 * HOUR));
     world.bucket.lock().objects.insert(path, intact);
     put_back.run(&[6]).await;
     assert_eq!(world.restorable().await, (vec![3, 5, 6], 0));
     assert_eq!(put_back.forks().await, [(id(3), ForkCause::Unknown)]);
-    assert_eq!(put_back.census().await.unknown_since, Some(3 * HOUR));
 }
 
 #[tokio::test]
