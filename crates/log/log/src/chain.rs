@@ -194,7 +194,8 @@ impl Segment {
 /// An operator's order that allows the next takeover to proceed without a fence quorum of the last
 /// segment.
 ///
-/// The order expires as soon as another segment follows. Only nodes of version 0.5.0 and earlier write one.
+/// The order expires as soon as another segment follows. Only a chain that version 0.5.0 or earlier has stored can
+/// contain one.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct RecoveryOrder {
     /// The segment that the order applies to.

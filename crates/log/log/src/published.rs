@@ -13,7 +13,7 @@ use abide_types::{NodeId, PartitionId};
 use tokio::task::JoinSet;
 
 use crate::chain::{PublishedChain, Segment};
-use crate::client::{CallError, LogClient};
+use crate::client::LogClient;
 
 /// Stores a chain on the log servers of its last two segments. Returns whether a write quorum of the
 /// last segment has it.
@@ -45,9 +45,6 @@ pub(crate) async fn store(
         };
         let counts = match answer {
             Ok(storage) => last.storage(node) == Some(storage),
-            // A log server of an earlier version refuses the call, because it does not store chains. It counts anyway
-            // if it is a voter.
-            Err(CallError::Call { source: abide_rpc::CallError::Refused(_), .. }) => last.storage(node).is_some(),
             Err(error) => {
                 tracing::debug!(%partition, %node, %error, "cannot store the log chain on a replica");
                 false

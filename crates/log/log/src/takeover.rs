@@ -12,7 +12,7 @@
 //! candidate fails before that, it leaves records under an epoch that is not in the chain. They are
 //! never read, and the next candidate fences the segment that is in the chain.
 //!
-//! After the permanent loss of a fence quorum, an operator can order a takeover without it
+//! A stored chain can contain an operator's order to take over without a fence quorum
 //! ([`crate::RecoveryOrder`]). The takeover then waits for all voters that are not declared lost, and
 //! keeps the longest range of records that they hold as if it were committed.
 //!

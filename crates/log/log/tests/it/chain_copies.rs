@@ -22,13 +22,14 @@ fn a_leader_serves_only_after_a_write_quorum_of_its_own_voters_has_the_chain() {
         cluster.write(1, REPLICAS, "a").await;
         cluster.write(2, REPLICAS, "b").await;
         cluster.write(3, REPLICAS, "c").await;
-        cluster.fail(&[2], Fault::OldVersion);
         cluster.fail(&[4, 5], Fault::LosesChains);
         assert_eq!(cluster.inherit(4, &[3, 4, 5]).await, Err("the metadata plane"));
         let copy = cluster.servers.get(1).chain.clone().unwrap();
         assert_eq!(copy.chain, cluster.metadata.chain(), "a former replica learns where the log has moved");
-        cluster.fail(&[4], Fault::OldVersion);
-        assert_eq!(cluster.inherit(5, &[3, 4, 5]).await.unwrap(), "abc");
+        cluster.fail(&[4], Fault::RefusesChains);
+        assert_eq!(cluster.inherit(5, &[3, 4, 5]).await, Err("the metadata plane"));
+        cluster.heal(&[4]);
+        assert_eq!(cluster.inherit(6, &[3, 4, 5]).await.unwrap(), "abc");
     });
 }
 

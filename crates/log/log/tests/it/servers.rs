@@ -29,8 +29,8 @@ pub enum Fault {
     LosesChains,
     /// Requests for its copy of the chain are lost.
     HidesChain,
-    /// It runs a version that does not store chains.
-    OldVersion,
+    /// It refuses to store a chain.
+    RefusesChains,
     /// Requests for records are lost.
     LosesReads,
     /// All reads have this outcome.
@@ -86,7 +86,9 @@ impl Server {
         match (call, &self.fault) {
             (_, Some(Fault::Down)) => Err(CallError::Unreachable),
             (IncomingCall::StoreChain(..), Some(Fault::LosesChains)) => Err(CallError::TimedOut),
-            (IncomingCall::StoreChain(..), Some(Fault::OldVersion)) => Err(CallError::Refused("unknown call".into())),
+            (IncomingCall::StoreChain(..), Some(Fault::RefusesChains)) => {
+                Err(CallError::Refused("invalid epoch".into()))
+            }
             (IncomingCall::Read(..), Some(Fault::LosesReads)) => Err(CallError::TimedOut),
             (IncomingCall::Tail(_), Some(Fault::HidesChain)) => Err(CallError::Broken),
             (IncomingCall::StoreChain(_, chain), _) => Ok(encode_store_chain_reply(self.store_chain(chain))),

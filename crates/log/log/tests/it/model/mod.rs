@@ -25,7 +25,7 @@
 //! - A learner is in no segment. At any time, it may read from any replica what that replica knows to be committed.
 //! - If too many disks are lost for a takeover, an operator may recover the log: fence the remaining replicas, and later
 //!   cut the chain with [`LogChain::continued`]. Records beyond the cut no longer count as committed.
-//! - Version 0.5.0 instead writes an order into the chain, which lets the next takeover make that cut.
+//! - A stored chain may contain a recovery order instead, which lets the next takeover make that cut.
 //!
 //! In small spaces, the model also checks progress: in each state, a new candidate that reaches all
 //! replicas takes over.
@@ -100,7 +100,7 @@ struct Space {
     wipes: usize,
     /// The number of times that an operator may recover the log.
     recoveries: usize,
-    /// The number of recovery orders that a node of version 0.5.0 may write.
+    /// The number of recovery orders that may be stored in the chain.
     orders: usize,
     /// The number of times that a replica may trim its records.
     trims: usize,
@@ -340,7 +340,7 @@ fn a_recovery_must_keep_only_stored_records() {
 }
 
 #[test]
-fn an_order_of_version_0_5_keeps_the_records_of_the_last_disk() {
+fn a_stored_order_keeps_the_records_of_the_last_disk() {
     check("two lost disks, one candidate", Space { wipes: 2, orders: 1, candidates: 1, ..space(1, 0) });
 }
 
@@ -350,8 +350,7 @@ fn replica_sets_may_change() {
     check("changing replicas", Space { sets: sets.clone(), candidates: 1, ..space(1, 1) });
 }
 
-/// A move with a learner replaces a voter in one epoch. An older controller needs two, and a newer one can finish its
-/// move.
+/// A move with a learner replaces a voter in one epoch. A move without one needs two.
 #[test]
 fn moves_with_and_without_learners_lose_nothing() {
     let moves = [

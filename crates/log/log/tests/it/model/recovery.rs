@@ -55,7 +55,7 @@ impl Space {
         Some(())
     }
 
-    /// A node of version 0.5.0 orders a takeover without the lost disks. It writes these fields into the chain.
+    /// Stores an order to take over without the lost disks, with the fields that it has in data of version 0.5.0.
     pub(super) fn order(state: &mut State) -> Option<()> {
         let open = state.segment_without_quorum()?;
         let lost = state.lost_voters(open).into_iter();
