@@ -1,7 +1,7 @@
 //! Reads the clock of a peer and measures the round trip to it.
 //!
 //! A hello and a pong end with the sender's clock and its agreed time: microseconds since 1970 (u64), or 0 for none.
-//! Earlier versions send neither. Start at [`PeerClock::record`].
+//! Start at [`PeerClock::record`].
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -35,13 +35,6 @@ impl PeerClock {
             UNIX_EPOCH.checked_add(Duration::from_micros(micros))
         };
         self.reading = Some(Reading { at: asked + round_trip / 2, round_trip, clock: next(), agreed: next() });
-    }
-
-    /// Records the answer of a version that tells neither the time nor which ping it answers.
-    pub fn record_without_time(&mut self) {
-        if let Some(reading) = &mut self.reading {
-            reading.at = abide_clock::now();
-        }
     }
 
     pub fn reading(&self) -> Option<Reading> {

@@ -83,10 +83,11 @@ impl Link {
                 self.outbox.answered(header.correlation, answer);
             }
             Kind::Error => self.outbox.answered(header.correlation, Err(CallError::Broken)),
-            Kind::Pong => match self.outbox.pinged_at(header.correlation) {
-                Some(asked) => self.clock.lock().record(asked, &payload),
-                None => self.clock.lock().record_without_time(),
-            },
+            Kind::Pong => {
+                if let Some(asked) = self.outbox.pinged_at(header.correlation) {
+                    self.clock.lock().record(asked, &payload);
+                }
+            }
             Kind::Ping => self.outbox.answer(Kind::Pong, 0, 0, Bytes::new()),
             Kind::Message | Kind::Call | Kind::Hello => {
                 return Err("unexpected frame from the accepting node");

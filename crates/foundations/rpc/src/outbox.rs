@@ -396,14 +396,13 @@ impl Outbox {
     pub fn take_ping(&self, batch: &mut Batch) {
         if self.ping.load(Ordering::Relaxed) && self.ping.swap(false, Ordering::Relaxed) {
             let micros = (abide_clock::now() - self.created).as_micros();
-            batch.insert_ping(u64::try_from(micros).unwrap_or(u64::MAX).max(1));
+            batch.insert_ping(u64::try_from(micros).unwrap_or(u64::MAX));
         }
     }
 
     /// When the ping with this correlation ID was sent.
     pub fn pinged_at(&self, correlation: u64) -> Option<Instant> {
-        let since = Some(Duration::from_micros(correlation)).filter(|time| !time.is_zero())?;
-        self.created.checked_add(since)
+        self.created.checked_add(Duration::from_micros(correlation))
     }
 }
 

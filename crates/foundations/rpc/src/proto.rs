@@ -12,7 +12,7 @@ include!(concat!(env!("OUT_DIR"), "/protos.rs"));
 pub use abide::*;
 
 impl cluster::NodeStatus {
-    /// Identifies the program of a node, such as `0.2.0 (3f2a91bc)`. Earlier versions do not report their commit.
+    /// Identifies the program of a node, such as `0.2.0 (3f2a91bc)`. Some builds do not know their commit.
     pub fn version_and_commit(&self) -> String {
         match self.commit.as_str() {
             "" => self.version.clone(),

@@ -39,7 +39,7 @@ pub struct Space {
 }
 
 impl Space {
-    /// Adds the report of a node. Version 0.4.0 and earlier report no room, and can receive any replica.
+    /// Adds the report of a node. A node that does not know its room can receive any replica.
     pub(crate) fn add(&mut self, node: NodeId, report: &ReplicaReport, votes: impl Fn(PartitionId) -> bool) {
         self.room.insert(node, report.room.filter(|_| !flaw::is_planted(Flaw::MovesIgnoreRoom)).unwrap_or(u64::MAX));
         for (partition, bytes) in &report.sizes {

@@ -70,8 +70,8 @@ pub(crate) fn has_replaced(former: &[u64], fingerprint: u64) -> bool {
     fingerprint != 0 && former.contains(&fingerprint)
 }
 
-/// The survivor of the recovery that has replaced `fingerprint`. Versions up to 0.7.0 recorded none, and their
-/// recoveries are accepted without proof.
+/// The survivor of the recovery that has replaced `fingerprint`. The metadata has none for a recovery that version
+/// 0.7.0 or earlier has stored. Such a recovery is accepted without proof.
 pub(crate) fn survivor_of(survivors: &[pb::Survivor], fingerprint: u64) -> Option<&pb::Survivor> {
     survivors.iter().find(|survivor| survivor.former == fingerprint)
 }

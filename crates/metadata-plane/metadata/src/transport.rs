@@ -164,7 +164,7 @@ pub(crate) fn meant_for<T>(mut request: Request<T>, target: NodeId) -> Request<T
     request
 }
 
-/// Rejects a call whose target is not `own`. Older versions do not set the header.
+/// Rejects a call whose target is not `own`. The calls of clients name no target.
 #[allow(clippy::result_large_err, reason = "tonic's handlers return a Status")]
 pub(crate) fn check_target<T>(request: &Request<T>, own: Option<NodeId>) -> Result<(), Status> {
     let Some(said) = request.metadata().get(TARGET_HEADER) else {
@@ -271,7 +271,7 @@ mod tests {
         assert!(check(Some(3), Some(NodeId(3))));
         assert!(!check(Some(3), Some(NodeId(1))));
         assert!(!check(Some(3), None));
-        assert!(check(None, Some(NodeId(1))), "older versions do not set the header");
+        assert!(check(None, Some(NodeId(1))), "the calls of clients name no target");
     }
 
     #[test]

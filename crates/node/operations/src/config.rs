@@ -70,7 +70,7 @@ fn plan(cluster: &ClusterSnapshot, request: &SetConfig) -> Result<Planned<SetCon
     let current = cluster.document.replication;
     let mut after = cluster.clone();
     Arc::make_mut(&mut after.document).replication = wanted;
-    // Entries of earlier versions use the configured quorum. Store the old value in them before it changes.
+    // A stored entry without a quorum uses the configured one. Store the old value in it before it changes.
     for entry in Arc::make_mut(&mut after.table).partitions.values_mut() {
         entry.write_quorum = u8::try_from(entry.quorum(current)).unwrap_or(u8::MAX);
     }

@@ -53,15 +53,7 @@ fn plan(cluster: &ClusterSnapshot, request: &ChangeNode) -> Result<Planned<Chang
         parts.push(NodePlan { node: node.0, name: entry.name.clone(), plan: Some(plan) });
     }
     let effects = if changed.is_empty() { Vec::new() } else { judge(cluster, &after, request, &changed)? };
-    let plans = parts.iter().flat_map(|part| &part.plan);
-    let lines = plans.flat_map(|plan| &plan.lines).chain(&effects);
-    let reply = ChangeNodeReply {
-        plan: Some(Plan { lines: lines.cloned().collect(), nothing_to_do: changed.is_empty() }),
-        node: parts[0].node,
-        name: parts[0].name.clone(),
-        nodes: parts,
-        effects,
-    };
+    let reply = ChangeNodeReply { nodes: parts, effects };
     let after = (!request.dry_run && !changed.is_empty()).then_some(after);
     Ok(Planned { reply, after })
 }

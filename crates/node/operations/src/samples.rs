@@ -6,7 +6,7 @@ use std::sync::Arc;
 use abide_controller::Health;
 use abide_log::{LogChain, Segment, SegmentReplica, StorageId};
 use abide_metadata::{ClusterDocument, NodeEntry, NodeState, PartitionEntry, Replication, Supports};
-use abide_rpc::proto::cluster::{LogStatus, MetadataServerStatus, NodeStatus, ReplicaStatus, SegmentStatus};
+use abide_rpc::proto::cluster::{LogStatus, MetadataServerStatus, NodeStatus, ReplicaStatus, SegmentStatus, VoterSet};
 use abide_types::{Epoch, Generation, Lsn, NodeId, NodeIncarnation, PartitionId, Role};
 
 use crate::cluster_snapshot::ClusterSnapshot;
@@ -108,6 +108,7 @@ pub(crate) fn set_voters(cluster: &mut ClusterSnapshot, voters: &[u32]) {
         status.metadata_server = Some(MetadataServerStatus {
             leader: voters[0],
             voters: voters.to_vec(),
+            voter_sets: vec![VoterSet { voters: voters.to_vec() }],
             ..MetadataServerStatus::default()
         });
     }

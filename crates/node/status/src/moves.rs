@@ -82,7 +82,6 @@ pub(crate) fn planner_input(status: &ClusterStatus, rules: &PartitionRules) -> C
         rules: rules.map(|(partition, stored)| (*partition, rule(stored))).collect(),
         limits: MoveLimits { copies: usize::MAX, takeovers: usize::MAX },
         balances: true,
-        has_learners: true,
         ..Cluster::default()
     };
     for (node, own) in status.nodes.iter().filter_map(|entry| Some((NodeId(entry.node), entry.status.as_ref()?))) {

@@ -22,7 +22,6 @@ use crate::view::Change;
 
 /// The client changes to another server after it has missed this many heartbeats of a watch stream.
 const HEARTBEATS_MISSED_MAX: u32 = 3;
-const SILENCE_MAX_WITHOUT_HEARTBEATS: Duration = Duration::from_secs(24 * 3600);
 
 /// Updates the cache from the server in this process. While that server has no contact with a majority, watches the
 /// other servers instead.
@@ -123,28 +122,25 @@ async fn follow(route: &Route, address: &str) -> Result<(), String> {
             return Err(detail);
         }
     };
-    // Older versions send no heartbeats. Keep-alive detects their failures.
-    let mut silence_max = SILENCE_MAX_WITHOUT_HEARTBEATS;
+    // The first message can have the whole state, so it has no deadline.
+    let mut message = changes.message().await;
     loop {
-        let Ok(message) = abide_clock::timeout(silence_max, changes.message()).await else {
-            tracing::info!(address, "the metadata server is silent; watching another one");
-            return Ok(());
-        };
-        match message {
-            Ok(Some(reply)) => {
-                if reply.heartbeat_ms > 0 {
-                    let interval = Duration::from_millis(reply.heartbeat_ms.into());
-                    silence_max = interval * HEARTBEATS_MISSED_MAX;
-                }
-                apply(route, reply);
-            }
+        let reply = match message {
+            Ok(Some(reply)) => reply,
             Ok(None) => return Ok(()),
             Err(status) => {
                 route.channels.forget_if_broken(address, &status);
                 tracing::debug!(address, %status, "the metadata stream failed");
                 return Ok(());
             }
-        }
+        };
+        let silence_max = Duration::from_millis(reply.heartbeat_ms.into()) * HEARTBEATS_MISSED_MAX;
+        apply(route, reply);
+        let Ok(next) = abide_clock::timeout(silence_max, changes.message()).await else {
+            tracing::info!(address, "the metadata server is silent; watching another one");
+            return Ok(());
+        };
+        message = next;
     }
 }
 

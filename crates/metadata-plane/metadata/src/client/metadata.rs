@@ -184,18 +184,12 @@ impl Metadata {
         Ok(Some(cached.filter(|cached| cached.version == stored.version).unwrap_or(stored)))
     }
 
-    /// Reads keys linearizably, and leaves out those that do not exist. This takes one request. An older server answers
-    /// only the first key, so each further key then needs its own request.
+    /// Reads keys linearizably, and leaves out those that do not exist. This takes one request.
     pub async fn read_all(&self, keys: &[String]) -> Result<BTreeMap<String, Versioned>, MetadataError> {
         let Some((first, further)) = keys.split_first() else {
             return Ok(BTreeMap::new());
         };
-        let mut found = self.find(&Read::new(first, further)).await?;
-        if !found.has_further {
-            let reads: Vec<Read> = further.iter().map(|key| Read::new(key, &[])).collect();
-            let each = futures::future::try_join_all(reads.iter().map(|read| self.find(read))).await?;
-            found.further = each.into_iter().filter_map(|reply| reply.document).collect();
-        }
+        let found = self.find(&Read::new(first, further)).await?;
         Ok(found.document.into_iter().chain(found.further).map(versioned).collect())
     }
 

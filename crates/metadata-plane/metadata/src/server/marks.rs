@@ -59,7 +59,7 @@ impl Core {
     }
 
     /// Compares the marks of `peer` with this directory, and returns the result for the reply. Fails this server if
-    /// `peer` reports that it has diverged. Earlier versions of the program send empty marks.
+    /// `peer` reports that it has diverged.
     pub(super) fn compare_marks(&self, peer: u32, marks: &pb::Marks) -> Memory {
         if marks.memory() == Memory::Diverged {
             self.fail(ServerFailure::Diverged { node: NodeId(peer) });

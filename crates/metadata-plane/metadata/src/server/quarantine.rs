@@ -80,7 +80,7 @@ impl Core {
         }
     }
 
-    /// Where the directory has last run. Versions up to 0.7.0 stored that only in the `nodes` document.
+    /// Where the directory has last run. Data of version 0.7.0 or earlier has that only in the `nodes` document.
     fn former_address(&self) -> String {
         if let Some(place) = self.identity().place {
             return place.address;
@@ -134,9 +134,7 @@ impl Core {
         let pedigree = self.pedigree();
         let last_run_ms = self.progress.borrow().last_run_ms();
         let has_run_since = |restored_at_ms: u64| {
-            // Older versions know no quarantine, so they run in any case.
-            let has_run =
-                |peer: &pb::IdentifyReply| peer.start == 0 || peer.is_registered || restored_at_ms <= peer.last_run_ms;
+            let has_run = |peer: &pb::IdentifyReply| peer.is_registered || restored_at_ms <= peer.last_run_ms;
             restored_at_ms <= last_run_ms || peers.iter().any(|peer| has_run(&peer.reply))
         };
         let is_replacement = |answer: &&Answer| {

@@ -89,8 +89,6 @@ pub struct Holdings {
     pub applied: u64,
     /// The known voters.
     pub voters: Vec<NodeId>,
-    /// The number of voters in a quorum. During a membership change, that of the larger voter set.
-    pub quorum: usize,
     /// One set of voters, or two during a membership change. An election needs a majority of each.
     pub voter_sets: Vec<Vec<NodeId>>,
     /// The key and the version of each document that the server has applied.
@@ -138,7 +136,6 @@ pub(crate) fn holdings(core: &Core) -> io::Result<Holdings> {
         last,
         committed,
         applied,
-        quorum: sets.iter().map(|set| set.len() / 2 + 1).max().unwrap_or(0),
         voter_sets: sets.iter().map(|set| set.iter().copied().map(to_node).collect()).collect(),
         voters: voters.into_iter().collect(),
         documents,

@@ -90,6 +90,10 @@ impl Core {
     /// Tells a server with a former fingerprint of this cluster about the recovery. Records it as foreign if it keeps its
     /// cluster.
     pub(super) async fn present_recovery(&self, other: &Answer) {
+        // A server below the floor would set its data aside without proof, even if this cluster is only its copy.
+        if other.reply.start == 0 {
+            return self.note_other_side(other, Relation::SourceOfRecovery);
+        }
         let recovered = pb::RecoveredCluster {
             fingerprint: self.fingerprint(),
             former: self.former_fingerprints(),
@@ -97,10 +101,6 @@ impl Core {
             survivors: self.survivors(),
             server: self.place().address,
         };
-        if other.reply.start == 0 && !knows_survivor(&other.reply, &recovered) {
-            // Versions up to 0.7.0 give way to any caller.
-            return self.note_other_side(other, Relation::SourceOfRecovery);
-        }
         if other.reply.unproven.contains(&recovered.fingerprint) {
             self.note_other_side(other, Relation::SourceOfRecovery);
         }
@@ -113,14 +113,6 @@ impl Core {
         let server = ForeignServer { fingerprint: other.reply.fingerprint, node: other.reply.node, relation };
         self.foreign.lock().insert(&other.address, server, abide_clock::now());
     }
-}
-
-/// Whether the server of `reply` knows the survivor at the address of the recovery, and is not that survivor itself.
-fn knows_survivor(reply: &pb::IdentifyReply, recovered: &pb::RecoveredCluster) -> bool {
-    survivor_of(&recovered.survivors, reply.fingerprint).is_none_or(|survivor| {
-        let is_there = |server: &pb::ServerAddress| server.node == survivor.node && server.address == survivor.address;
-        reply.node != survivor.node && reply.servers.iter().any(is_there)
-    })
 }
 
 fn standpoint(identity: &pb::IdentityRecord, addresses: &AddressBook) -> Standpoint {

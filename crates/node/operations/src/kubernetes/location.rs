@@ -1,11 +1,10 @@
 //! Finds the region and the zone of this pod, for a node whose `location` is not set. Start at [`of_this_pod`].
 //!
 //! Kubernetes 1.35 copies the topology labels of a machine to its pods, and the StatefulSet passes them on as
-//! variables. With earlier versions, the pod reads the labels of its machine from the API server, if it has the
+//! variables. With an earlier Kubernetes, the pod reads the labels of its machine from the API server, if it has the
 //! permission.
 //!
-//! The variables are not options with the prefix `ABIDE_`. They can be empty, must not override a configured location,
-//! and must not disturb an earlier version of the server that runs with a later chart.
+//! The variables are not options with the prefix `ABIDE_`. They can be empty, and must not override a configured location.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -25,10 +25,16 @@ fn request(change: Change, nodes: &[u32], force: bool) -> ChangeNode {
     }
 }
 
+/// The plan that an operator confirms.
+fn shown(reply: ChangeNodeReply) -> Plan {
+    let parts = reply.nodes.into_iter().filter_map(|part| part.plan);
+    Plan { lines: parts.flat_map(|plan| plan.lines).chain(reply.effects).collect(), ..Plan::default() }
+}
+
 /// The plan or the error as text.
 fn run(cluster: &ClusterSnapshot, change: Change, nodes: &[u32], force: bool) -> String {
     match plan(cluster, &request(change, nodes, force)) {
-        Ok(planned) => planned.reply.plan.unwrap().lines.join("\n") + "\n",
+        Ok(planned) => shown(planned.reply).lines.join("\n") + "\n",
         Err(error) => format!("error: {error}\n"),
     }
 }
@@ -287,13 +293,13 @@ fn a_drain_shows_the_space_and_needs_room() {
 fn a_confirmation_covers_only_the_warnings_that_were_shown() {
     let mut cluster = cluster(4);
     let mut drain = request(Change::Drain, &[1], false);
-    drain.confirmed = plan(&cluster, &drain).unwrap().reply.plan;
+    drain.confirmed = Some(shown(plan(&cluster, &drain).unwrap().reply));
     assert!(plan(&cluster, &drain).is_ok());
 
     set_state(&mut cluster, 4, NodeState::Draining);
     assert!(matches!(plan(&cluster, &drain), Err(OperationError::PlanChanged(_))));
 
     drain.confirmed = None;
-    drain.confirmed = plan(&cluster, &drain).unwrap().reply.plan;
+    drain.confirmed = Some(shown(plan(&cluster, &drain).unwrap().reply));
     assert!(plan(&cluster, &drain).is_ok());
 }

@@ -49,27 +49,13 @@ pub(super) fn holder(copy: &PartitionCopy) -> Option<NodeId> {
     }
 }
 
-/// Which recoveries of its log a store knows.
-#[derive(Clone, Copy)]
-enum Knows {
-    /// All of them, because it follows the log.
-    All,
-    /// Those up to this epoch.
-    UpTo(Epoch),
-}
-
 /// The store of a voter or a learner.
 fn store(facts: &Facts, partition: &PartitionFacts, node: NodeId) -> Option<PartitionCopy> {
     let replica = facts.replica(node, partition.id)?;
-    let (applied, knows) = match replica.store {
-        Some(end) => (Lsn(end.applied), Knows::UpTo(Epoch(end.last_recovery))),
-        // Earlier versions report a position only for a store that follows the log.
-        None if replica.state().has_usable_store() => (Lsn(replica.applied), Knows::All),
-        None => return None,
-    };
+    let end = replica.store?;
     let kind = if replica.damage.is_empty() { Kind::Store } else { Kind::DamagedStore };
-    let copy = PartitionCopy { kind: kind.into(), applied: applied.0, is_proven: true, ..PartitionCopy::default() };
-    is_usable(partition, applied, knows).then_some(copy)
+    let copy = PartitionCopy { kind: kind.into(), applied: end.applied, is_proven: true, ..PartitionCopy::default() };
+    is_usable(partition, Lsn(end.applied), Epoch(end.last_recovery)).then_some(copy)
 }
 
 fn former_store(facts: &Facts, partition: &PartitionFacts, remains: &Remains, node: NodeId) -> Option<PartitionCopy> {
@@ -84,14 +70,12 @@ fn former_store(facts: &Facts, partition: &PartitionFacts, remains: &Remains, no
         is_proven: store.is_proven || cannot_compare && is_of_voter,
         ..PartitionCopy::default()
     };
-    is_usable(partition, Lsn(store.applied), Knows::UpTo(Epoch(store.last_recovery))).then_some(copy)
+    is_usable(partition, Lsn(store.applied), Epoch(store.last_recovery)).then_some(copy)
 }
 
-/// Whether a store has records, and none that an earlier recovery has discarded.
-fn is_usable(partition: &PartitionFacts, applied: Lsn, knows: Knows) -> bool {
-    let mut missed = partition.chain.recoveries().iter().filter(|mark| match knows {
-        Knows::All => false,
-        Knows::UpTo(epoch) => mark.epoch > epoch,
-    });
+/// Whether a store has records, and none that an earlier recovery has discarded. The store knows the recoveries up
+/// to the epoch `last_recovery`.
+fn is_usable(partition: &PartitionFacts, applied: Lsn, last_recovery: Epoch) -> bool {
+    let mut missed = partition.chain.recoveries().iter().filter(|mark| mark.epoch > last_recovery);
     applied > Lsn::ZERO && missed.all(|mark| applied < mark.at)
 }

@@ -24,8 +24,7 @@ pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// What a node says about itself.
 pub(super) struct Answer {
-    /// `None` for an older version without a metadata server.
-    pub(super) name: Option<String>,
+    pub(super) name: String,
     pub(super) directory: Directory,
     /// Set if it waits at a new address.
     pub(super) moved: Option<MovedNode>,
@@ -144,7 +143,7 @@ pub(super) async fn ask(state: &NodeState, address: &str) -> Result<Answer, Stri
         }
         Some(server) => Directory::Metadata(server),
     };
-    Ok(Answer { name: Some(name).filter(|name| !name.is_empty()), directory, moved: survey.moved.pop() })
+    Ok(Answer { name, directory, moved: survey.moved.pop() })
 }
 
 /// Whether `server` shares no fingerprint with this node, neither a current nor a former one. Another cluster can have
@@ -192,7 +191,6 @@ fn holding_of(holdings: Holdings, address: String) -> MetadataHolding {
             .iter()
             .map(|set| VoterSet { voters: set.iter().map(|voter| voter.0).collect() })
             .collect(),
-        quorum: u32::try_from(holdings.quorum).unwrap_or(u32::MAX),
         documents: holdings.documents.into_iter().map(|(key, version)| DocumentVersion { key, version }).collect(),
         is_outdated: holdings.is_outdated,
         last_run_at: holdings.last_run_ms,
@@ -220,11 +218,7 @@ fn best(servers: &[MetadataHolding]) -> Option<&MetadataHolding> {
 fn has_quorum(best: &MetadataHolding, servers: &[MetadataHolding]) -> bool {
     let ids = |voters: &[u32]| voters.iter().copied().map(NodeId).collect::<BTreeSet<_>>();
     let sets = best.voter_sets.iter();
-    let mut quorums: Vec<Quorum> = sets.map(|set| Quorum::majority(ids(&set.voters))).collect();
-    // Older versions report only the union of the sets.
-    if quorums.is_empty() && best.quorum > 0 {
-        quorums.push(Quorum { nodes: ids(&best.voters), needed: best.quorum as usize });
-    }
+    let quorums: Vec<Quorum> = sets.map(|set| Quorum::majority(ids(&set.voters))).collect();
     Quorum::all_met(&quorums, |node| {
         servers
             .iter()
@@ -242,7 +236,7 @@ mod tests {
             fingerprint,
             last: Some(Position { term, node: 1, index }),
             voters: vec![1, 2, 3],
-            quorum: 2,
+            voter_sets: vec![VoterSet { voters: vec![1, 2, 3] }],
             ..MetadataHolding::default()
         }
     }
@@ -272,7 +266,6 @@ mod tests {
     fn a_change_of_the_voters_needs_a_majority_of_both_sets() {
         let changing = |node| MetadataHolding {
             voters: vec![1, 2, 3, 4, 5],
-            quorum: 3,
             voter_sets: Vec::from([vec![1, 2, 3, 4, 5], vec![1, 2, 4, 5]].map(|voters| VoterSet { voters })),
             ..holding(node, 7, 2, 9)
         };
@@ -291,7 +284,8 @@ mod tests {
 
     #[test]
     fn abandoned_servers_do_not_count() {
-        let recovered = MetadataHolding { former: vec![7], voters: vec![3], quorum: 1, ..holding(3, 8, 1, 5) };
+        let voter_sets = vec![VoterSet { voters: vec![3] }];
+        let recovered = MetadataHolding { former: vec![7], voters: vec![3], voter_sets, ..holding(3, 8, 1, 5) };
         let old = [holding(1, 7, 9, 99), holding(2, 7, 9, 99), recovered];
         assert_eq!(judge(&old), (3, true));
     }

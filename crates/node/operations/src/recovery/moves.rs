@@ -58,7 +58,7 @@ async fn refuse_copy(state: &NodeState, change: &AddressChange) -> Result<(), St
     let Ok(answer) = metadata::ask(state, &change.from).await else {
         return Ok(());
     };
-    let has_same_name = answer.name.as_ref() == Some(&state.config.node_name);
+    let has_same_name = answer.name == state.config.node_name;
     let is_empty = matches!(answer.directory, Directory::Empty(_));
     if !has_same_name || is_empty || answer.moved.is_some() {
         return Ok(());

@@ -62,20 +62,15 @@ async fn find_member(
     if let Some(status) = facts.status(node) {
         return if status.phase() == Some(Phase::Starting) { Process::Starting } else { Process::Reports };
     }
-    let mut address = heard_at.unwrap_or(&member.address);
+    let address = heard_at.unwrap_or(&member.address);
     let mut answer = ask_for(state, &member.name, address).await;
     if answer.is_err() && address != member.address {
-        address = &member.address;
-        answer = ask_for(state, &member.name, address).await;
+        answer = ask_for(state, &member.name, &member.address).await;
     }
     let answer = match answer {
         Ok(answer) => answer,
         Err(error) => return Process::Missing(error),
     };
-    // Older versions do not tell their name.
-    if let Some((_, other)) = facts.running().find(|(_, other)| other.address == address) {
-        return Process::Missing(format!("{} answers at {address}", other.name));
-    }
     // A node that is connected has joined, and was only too busy to report.
     let is_connected = state.member.get().is_some_and(|own| own.fabric.connection(node).is_some());
     if !matches!(answer.directory, Directory::Metadata(_)) && is_name_taken(member) && !is_connected {
@@ -87,8 +82,8 @@ async fn find_member(
 /// Asks the process at `address`, which must be the node `name`.
 async fn ask_for(state: &NodeState, name: &str, address: &str) -> Result<Answer, String> {
     let answer = metadata::ask(state, address).await?;
-    match &answer.name {
-        Some(other) if other != name => Err(format!("{other} answers at {address}")),
-        _ => Ok(answer),
+    if answer.name != name {
+        return Err(format!("{} answers at {address}", answer.name));
     }
+    Ok(answer)
 }

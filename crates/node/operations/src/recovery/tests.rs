@@ -139,8 +139,6 @@ fn records_that_an_earlier_recovery_has_discarded_do_not_return() {
         (&[RecoveredAt(71), ProvenFormer(5, 80), FormerKnowsRecovery(5, 3), Empty(4)], "FormerStore 80, log 81..81 of 81, on [5, 4]"),
         (&[RecoveredAt(71), ProvenFormer(5, 70), Empty(4)], "FormerStore 70, log 71..71 of 71, on [5, 4]"),
         (&[RecoveredAt(71), ProvenFormer(5, 71), Empty(4)], "empty, log 1..1 of 71, on [4, 5]"),
-        (&[RecoveredAt(71), OldStore(3, 80), Empty(4)], "Store 80, log 81..81 of 81, on [3, 4]"),
-        (&[RecoveredAt(71), OldStore(3, 80), State(3, "stopped"), Empty(4)], "empty, log 1..1 of 71, on [3, 4]"),
         // A trim point counts only after a later leader has reached the log server.
         (&[RecoveredAt(71), Log(3, 80..90), Promised(3, 3), Empty(4)], "empty, log 1..1 of 71, on [3, 4]"),
         (&[RecoveredAt(71), Log(3, 80..90), Promised(3, 4), Empty(4)], "empty, log 1..1 of 80, on [3, 4]"),

@@ -65,7 +65,7 @@ impl Obstacle {
     }
 }
 
-/// Why `from` has no connection to `to`. `None` if it has one, has not answered, or runs an older version.
+/// Why `from` has no connection to `to`. `None` if it has one, or has not answered.
 pub(super) fn failure(cluster: &ClusterStatus, from: u32, to: u32) -> Option<&LinkFailure> {
     let status = cluster.nodes.iter().find(|node| node.node == from)?.status.as_ref()?;
     status.link_failures.iter().find(|failure| failure.node == to)

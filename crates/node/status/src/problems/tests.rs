@@ -7,7 +7,7 @@ mod survival;
 
 use abide_rpc::proto::cluster::{
     BrokenLink, ClockStatus, ClusterStatus, DiskStatus, LogCopy, MetadataServerStatus, NodeEntry, NodeFailure,
-    NodeStatus, Outage, PanicStatus, PartitionEntry, Problem, ReplicaStatus, SnapshotState,
+    NodeStatus, Outage, PanicStatus, PartitionEntry, Problem, ReplicaStatus, SnapshotState, VoterSet,
 };
 
 use super::find;
@@ -61,6 +61,7 @@ fn node(id: u32) -> NodeEntry {
             metadata_server: Some(MetadataServerStatus {
                 term: 4,
                 voters: vec![1, 2, 3],
+                voter_sets: vec![VoterSet { voters: vec![1, 2, 3] }],
                 ..MetadataServerStatus::default()
             }),
             disk: Some(DiskStatus { is_full: false, free_bytes: Some(10 * GIB), free_bytes_min: GIB }),
@@ -69,6 +70,12 @@ fn node(id: u32) -> NodeEntry {
         }),
         ..NodeEntry::default()
     }
+}
+
+fn set_voters(status: &mut NodeStatus, voters: &[u32]) {
+    let server = status.metadata_server.as_mut().unwrap();
+    server.voters = voters.to_vec();
+    server.voter_sets = vec![VoterSet { voters: voters.to_vec() }];
 }
 
 fn kill(cluster: &mut ClusterStatus, id: u32) {
@@ -124,7 +131,7 @@ fn a_single_node_is_healthy_without_replicas() {
     }
     let status = status(&mut cluster, 1);
     status.replicas[1].role = "leader".to_owned();
-    status.metadata_server.as_mut().unwrap().voters = vec![1];
+    set_voters(status, &[1]);
     assert_eq!(found(&cluster), [""; 0]);
 }
 
@@ -434,7 +441,7 @@ fn each_kind_of_another_cluster_is_reported_once_and_says_which_is_the_original(
         let server = status(&mut cluster, node).metadata_server.as_mut().unwrap();
         server.foreign_addresses = vec!["copy:5122".to_owned(), "n9:5122".to_owned()];
     }
-    // The second node runs an older version, which knows no relations.
+    // Only the first node has learned the relation.
     let relation = abide_types::Relation::RecoveredFromThis as u32;
     let copy = abide_rpc::proto::cluster::RelatedServer { address: "copy:5122".to_owned(), relation };
     status(&mut cluster, 1).metadata_server.as_mut().unwrap().related = vec![copy];

@@ -36,13 +36,8 @@ pub fn voter_sets<'a>(statuses: impl IntoIterator<Item = &'a NodeStatus>) -> Vec
     let servers = statuses.into_iter().filter_map(|status| status.metadata_server.as_ref());
     let servers = servers.filter(|server| !server.voters.is_empty());
     let latest = servers.max_by_key(|server| (server.applied, server.last_log, server.voter_sets.len()));
-    let majority = |voters: &[u32]| Quorum::majority(voters.iter().copied().map(NodeId));
-    match latest {
-        None => Vec::new(),
-        // Older versions report only the union of the sets.
-        Some(server) if server.voter_sets.is_empty() => vec![majority(&server.voters)],
-        Some(server) => server.voter_sets.iter().map(|set| majority(&set.voters)).collect(),
-    }
+    let sets = latest.into_iter().flat_map(|server| &server.voter_sets);
+    sets.map(|set| Quorum::majority(set.voters.iter().copied().map(NodeId))).collect()
 }
 
 impl Layout {

@@ -80,7 +80,7 @@ impl Caller {
         self.metadata().identify(self.request(message)).await.map(drop).map_err(|status| status.code())
     }
 
-    /// Reports that the server's cluster was recovered without it, as version 0.7.0 does.
+    /// Reports that the server's cluster was recovered without it. The recovery has no survivor, so it needs no proof.
     pub(super) async fn supersede(&self) {
         let recovered = pb::RecoveredCluster { fingerprint: 7, former: vec![self.fingerprint], ..Default::default() };
         self.claim(recovered).await;

@@ -106,8 +106,8 @@ fn the_operator_sees_a_change_of_the_voters_that_is_not_applied_yet() {
         let last = machine.last_entry();
         let change = Entry { log_id: log_id(5, last.index + 1), payload };
         Caller::of(&machine).await.append(5, Some(last), &[change]).await.unwrap();
-        assert_eq!(machine.holdings().voter_sets.len(), 2);
-        assert_eq!(machine.holdings().quorum, 3);
+        let sizes: Vec<usize> = machine.holdings().voter_sets.iter().map(Vec::len).collect();
+        assert_eq!(sizes, [3, 5]);
     });
 }
 

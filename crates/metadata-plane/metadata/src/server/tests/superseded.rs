@@ -1,14 +1,22 @@
 //! A server sets its store aside only if its own cluster was recovered without it.
 
 use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use abide_clock::sleep;
 use abide_rpc::proto::metadata as pb;
 use abide_types::{NodeId, Relation};
+use bytes::{BufMut as _, Bytes};
+use http::HeaderMap;
+use prost::Message as _;
+use tonic::Code;
+use tonic::service::Routes;
 
 use super::calls::Caller;
 use super::machine::{Machine, SETTLE_TIME, simulate, survivor, three, until};
 use super::store::DIRECTORY;
+use crate::transport::FINGERPRINT_HEADER;
 use crate::{Disk as _, ServerFailure};
 
 #[test]
@@ -119,6 +127,44 @@ fn a_lost_server_learns_of_the_recovery_after_its_node_was_removed_and_the_survi
         assert_eq!(lost.holdings().node, Some(NodeId(1)), "it knows no running server");
         until("the failure", || matches!(lost.failure(), Some(ServerFailure::Superseded(_)))).await;
     });
+}
+
+#[test]
+fn only_a_server_that_asks_for_proof_is_told_about_a_recovery() {
+    for (start, is_told) in [(0, false), (1, true)] {
+        simulate(async {
+            let [lost, recovered] = lost_and_recovered().await;
+            let fingerprint = recovered.holdings().former[0];
+            let reply = pb::IdentifyReply { name: lost.name.into(), node: 1, fingerprint, start, ..Default::default() };
+            let has_heard = Arc::new(AtomicBool::new(false));
+            lost.network.servers.lock().insert(lost.address, replaced_server(&reply, Arc::clone(&has_heard)));
+            sleep(SETTLE_TIME).await;
+            assert_eq!(has_heard.load(Ordering::Relaxed), is_told);
+            if !is_told {
+                let foreign = recovered.server().conflicts().foreign;
+                assert_eq!(foreign, [(lost.address.to_owned(), Relation::SourceOfRecovery)].into());
+            }
+        });
+    }
+}
+
+/// A server that rejects the calls of the recovered cluster, and answers inquiries with `reply`. It sets `has_heard` when
+/// an inquiry presents a recovery.
+fn replaced_server(reply: &pb::IdentifyReply, has_heard: Arc<AtomicBool>) -> Routes {
+    const FRAME_HEADER_BYTES: usize = 5;
+    let mut frame = vec![0];
+    frame.put_u32(reply.encoded_len().try_into().unwrap());
+    frame.extend(reply.encode_to_vec());
+    let status = |code: Code| [("grpc-status", i32::from(code).to_string())];
+    let answer = move |headers: HeaderMap, body: Bytes| {
+        if headers.contains_key(FINGERPRINT_HEADER) {
+            return std::future::ready((status(Code::FailedPrecondition), Vec::new()));
+        }
+        let request = pb::IdentifyRequest::decode(body.slice(FRAME_HEADER_BYTES..)).unwrap();
+        has_heard.fetch_or(request.recovered.is_some(), Ordering::Relaxed);
+        std::future::ready((status(Code::Ok), frame.clone()))
+    };
+    Routes::default().into_axum_router().fallback(answer).into()
 }
 
 /// Three stopped servers, and a cluster that was recovered from a copy of the first one at the address `c1`.

@@ -67,8 +67,6 @@ pub(super) enum Fact {
     State(u32, &'static str),
     /// The node has not started its replica yet.
     Opening(u32),
-    /// The store of an earlier version, which reports only its position.
-    OldStore(u32, u64),
     /// The node's store has followed the recovery of this epoch.
     KnowsRecovery(u32, u64),
     /// The epoch of the last record in the node's former store.
@@ -224,7 +222,6 @@ pub(super) fn add(facts: &mut Facts, fact: Fact) {
         Promised(node, epoch) => status(facts, node).logs[0].promised = epoch,
         State(node, state) => status(facts, node).replicas[0].state = state.to_owned(),
         Opening(node) => status(facts, node).replicas.clear(),
-        OldStore(node, applied) => status(facts, node).replicas[0].applied = applied,
         KnowsRecovery(node, epoch) => store(facts, node).last_recovery = epoch,
         FormerEpoch(node, epoch) => status(facts, node).former_stores[0].epoch = epoch,
         FormerKnowsRecovery(node, epoch) => status(facts, node).former_stores[0].last_recovery = epoch,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use abide_metadata::Nodes;
-use abide_rpc::proto::recovery::{LogPosition, MetadataHolding, MetadataSurvey, RecoverMetadata};
+use abide_rpc::proto::recovery::{LogPosition, MetadataHolding, MetadataSurvey, RecoverMetadata, VoterSet};
 use abide_types::{NodeId, Role};
 
 use super::losses::Fact::*;
@@ -14,7 +14,9 @@ use crate::recovery::metadata::{has_old_copies, own, survey};
 /// A server with later entries than node 1, according to which most voters are missing.
 fn ahead(cluster: &Cluster, node: u32) -> MetadataHolding {
     let last = Some(LogPosition { term: 99, node: 1, index: 99 });
-    MetadataHolding { last, voters: vec![1, 2, 3, 4, 5], quorum: 3, ..cluster.server(node) }
+    let voters = vec![1, 2, 3, 4, 5];
+    let voter_sets = vec![VoterSet { voters: voters.clone() }];
+    MetadataHolding { last, voters, voter_sets, ..cluster.server(node) }
 }
 
 #[tokio::test]

@@ -2,7 +2,7 @@
 
 use abide_rpc::proto::cluster::{ClusterStatus, HotSpot, Moves, Throughput};
 
-use super::{found, healthy, kill, messages, node, status};
+use super::{found, healthy, kill, messages, node, set_voters, status};
 
 /// N4 copies partition 0 in order to replace N3.
 fn growing() -> ClusterStatus {
@@ -174,7 +174,7 @@ fn a_zone_with_half_of_the_votes_is_named() {
         .for_each(|(node, zone)| node.location = zone.to_owned());
     assert_eq!(found(&cluster), [""; 0]);
     for id in 1..=4 {
-        status(&mut cluster, id).metadata_server.iter_mut().for_each(|server| server.voters.push(4));
+        set_voters(status(&mut cluster, id), &[1, 2, 3, 4]);
     }
     assert_eq!(found(&cluster), ["notice voters-crowded: N4"]);
 }

@@ -5,7 +5,7 @@ use abide_rpc::proto::cluster::Problem;
 use abide_rpc::proto::cluster::{ClusterStatus, LogStatus, SegmentStatus, VoterSet};
 use abide_types::{Epoch, Lsn, NodeId, PartitionId};
 
-use super::{correct_states, find, found, healthy, kill, messages, node, status};
+use super::{correct_states, find, found, healthy, kill, messages, node, set_voters, status};
 use crate::survival::Layout;
 
 #[test]
@@ -102,8 +102,7 @@ fn the_drain_of_the_only_voter_is_advised_to_allow_a_successor() {
     cluster.nodes[3].state = "draining".to_owned();
     status(&mut cluster, 4).replicas.clear();
     for id in 1..=4 {
-        let server = status(&mut cluster, id).metadata_server.as_mut();
-        server.unwrap().voters = vec![4];
+        set_voters(status(&mut cluster, id), &[4]);
     }
     let mut problems = find::all(&cluster).into_iter();
     let problem = problems.find(|problem| problem.code == "node-draining").unwrap();
