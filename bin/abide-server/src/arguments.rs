@@ -131,14 +131,14 @@ impl Arguments {
     /// Loads the configuration from all sources.
     pub(crate) fn config(&self) -> Result<(Config, Vec<Warning>), Box<dyn Error>> {
         let file = self.config_file.as_deref();
-        let (environment, warning) = if self.restate_variables {
+        let (environment, ignored) = if self.restate_variables {
             adopt_restate_variables(file, environment())
         } else {
-            (environment().collect(), None)
+            (environment().collect(), Vec::new())
         };
         let machine = abide_config::Machine::detect();
         let (mut config, mut warnings) = Config::load_without_default_name(machine, file, environment)?;
-        warnings.extend(warning);
+        warnings.extend(ignored);
         self.apply(&mut config);
         if self.container {
             self.apply_container_defaults(&mut config)?;

@@ -35,10 +35,7 @@ pub(crate) fn name_and_value(header: &str) -> Result<(&str, &str), Failure> {
 
 /// The text, or stdin if it is `-`.
 pub(crate) fn text_or_stdin(text: &str) -> Result<String, Failure> {
-    if text != "-" {
-        return Ok(text.trim_start_matches('\u{feff}').to_owned());
-    }
-    abide_input::text::decode(&bytes_or_stdin(text)?).map_err(Failure::Input)
+    abide_input::text::decode(&bytes_or_stdin(text)?).map(String::from).map_err(Failure::Input)
 }
 
 /// Like [`text_or_stdin`], for a value that need not be text, and stays as it is.
@@ -66,6 +63,10 @@ pub(crate) fn check_json(text: &str, what: &str) -> Result<(), Failure> {
         }
         Some('\'' | '“' | '”' | '‘' | '„') => {
             r#"write texts and names in plain double quotes, as in {"name": "Ada"}"#
+        }
+        Some('`') => "remove the fence of Markdown around the JSON",
+        Some('N' | 'I') if rest.starts_with("NaN") || rest.starts_with("Infinity") => {
+            "write null or a text in place of NaN and Infinity; JSON has neither"
         }
         Some(space) if space.is_whitespace() && !space.is_ascii() => {
             "replace the no-break space at that place with a normal one"
@@ -103,6 +104,9 @@ mod tests {
             ("{“a”: 1}", "double quotes, as in {"),
             ("{\"a\":\u{a0}1}", "no-break"),
             ("{\"a\": [1", "bracket"),
+            ("```json\n1\n```", "Markdown"),
+            ("[NaN]", "NaN"),
+            ("[-Infinity]", "Infinity"),
             ("{a:1}", "shell"),
             ("", "shell"),
         ] {

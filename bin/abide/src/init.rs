@@ -34,7 +34,6 @@ const TYPESCRIPT: Template = Template {
         source!("typescript", "service.ts"),
         source!("typescript", "service.test.ts"),
         source!("typescript", "serve.ts"),
-        source!("typescript", "env.ts"),
         source!("typescript", "abide-test.toml"),
         source!("typescript", ".gitignore", "gitignore"),
     ],
@@ -131,7 +130,7 @@ const IGNORED: &str = ".gitignore";
 
 /// Creates a file, or appends the lines that it lacks.
 fn add_lines(path: &Path, content: &str) -> io::Result<()> {
-    let mut text = match fs::read_to_string(path) {
+    let mut text = match abide_input::text::read(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return fs::write(path, content),
         text => text?,
     };

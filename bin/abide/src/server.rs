@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use abide_admin_types::error::CODE_HEADER;
-use abide_input::text;
+use abide_input::{pem, text};
 use abide_terminal::{Rows, note};
 use abide_types::root_cause;
 use bytes::Bytes;
@@ -64,16 +64,9 @@ pub(crate) fn route(parts: &[&str]) -> String {
 
 /// A query string with the parameters that have a value.
 pub(crate) fn parameters(parameters: &[(&str, Option<&str>)]) -> String {
-    let mut query = String::new();
-    for (name, value) in parameters {
-        if let Some(value) = value {
-            query.push(if query.is_empty() { '?' } else { '&' });
-            query.push_str(name);
-            query.push('=');
-            query.extend(utf8_percent_encode(value, PLAIN));
-        }
-    }
-    query
+    let given = parameters.iter().filter_map(|(name, value)| Some((*name, (*value)?)));
+    let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(given).finish();
+    if query.is_empty() { query } else { format!("?{query}") }
 }
 
 /// A text in an SQL query.
@@ -323,10 +316,9 @@ fn invalid(url: String, error: &reqwest::Error) -> Failure {
 
 /// The certificates in a PEM file.
 fn authorities(path: &Path) -> Result<Vec<Certificate>, Failure> {
-    let read = || {
-        let found = Certificate::from_pem_bundle(&text::in_utf8(&std::fs::read(path)?));
-        let found = found.ok().filter(|found| !found.is_empty());
-        found.ok_or_else(|| std::io::Error::other("it contains no certificate"))
+    let read = || -> std::io::Result<_> {
+        let found = pem::certificates(&text::in_utf8(&std::fs::read(path)?)).map_err(std::io::Error::other)?;
+        found.iter().map(|der| Certificate::from_der(der).map_err(std::io::Error::other)).collect()
     };
     read().map_err(Failure::cannot(&format!("read {}", path.display())))
 }

@@ -10,10 +10,7 @@ use crate::server::Server;
 /// Returns the rows as a table or as JSON lines.
 pub(crate) async fn run(server: &Server, query: &str, json: bool) -> Result<String, Failure> {
     let begun = Instant::now();
-    let rows = server
-        .table(query)
-        .await
-        .map_err(|failure| failure.advise(400, "run `abide sql 'show tables'` to see the tables"))?;
+    let rows = server.table(query).await.map_err(|failure| failure.advise(400, hint(query)))?;
     if let Some(error) = &rows.error {
         // Incomplete rows could be mistaken for the result.
         return Err(Failure::Incomplete { error: error.clone() });
@@ -25,4 +22,24 @@ pub(crate) async fn run(server: &Server, query: &str, json: bool) -> Result<Stri
     let took = begun.elapsed().as_millis();
     note!("{}, {took} ms", count(rows.rows.len(), "row"));
     Ok(rows.to_table())
+}
+
+/// What to do about a query that the server has rejected.
+fn hint(query: &str) -> &'static str {
+    if query.contains('\u{a0}') {
+        "replace the no-break spaces (U+00A0) between the words with normal ones"
+    } else {
+        "run `abide sql 'show tables'` to see the tables"
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_query_from_a_web_page_gets_a_hint_about_its_spaces() {
+        assert!(hint("select\u{a0}1").contains("no-break"));
+        assert!(hint("select 1 from nothing").contains("show tables"));
+    }
 }

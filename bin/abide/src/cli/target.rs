@@ -72,7 +72,7 @@ impl Target {
         Self {
             admin: list(|node| &node.admin),
             ingress: list(|node| &node.ingress),
-            token: cluster.token_file.as_ref().and_then(|file| std::fs::read_to_string(file).ok()),
+            token: cluster.token_file.as_ref().and_then(|file| abide_input::text::read(file).ok()),
             cacert: cluster.certificates.as_ref().map(|folder| folder.join("ca.pem")),
         }
     }

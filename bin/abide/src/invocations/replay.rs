@@ -22,7 +22,7 @@ pub(super) async fn export(server: &Server, id: &str) -> Result<String, Failure>
 
 pub(super) async fn replay(options: &Replay, json: bool) -> Result<String, Failure> {
     let unreadable = |source| Failure::Io { what: format!("read the export {}", options.file.display()), source };
-    let content = std::fs::read(&options.file).and_then(|bytes| text::decode(&bytes));
+    let content = text::read(&options.file);
     let export = Facts::from_export(&content.map_err(unreadable)?);
     let (recording, facts) = export.map_err(|error| unreadable(io::Error::other(error)))?;
     let base = base(&options.at, 9080)?;

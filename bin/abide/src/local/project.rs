@@ -1,6 +1,6 @@
 //! The services of the project in the current folder, as `abide-test.toml` lists them. Start at [`listed_services`].
 
-use std::{fs, io};
+use std::io;
 
 use abide_input::text;
 use serde::Deserialize;
@@ -35,7 +35,7 @@ enum Entry {
 
 /// The services in [`FILE`], or none if it does not exist. `default_path` applies to those without a path.
 pub(crate) fn listed_services(default_path: &str) -> Result<Vec<Source>, Failure> {
-    let content = match fs::read(FILE).and_then(|bytes| text::decode(&bytes)) {
+    let content = match text::read(FILE) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         content => content.map_err(Failure::cannot(&format!("read {FILE}")))?,
     };

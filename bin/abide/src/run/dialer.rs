@@ -5,13 +5,13 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use abide_input::pem;
 use abide_renewal::Renewable;
 use abide_rpc::{Dialer, Dialing, Proxy, Stream, Tcp};
 use abide_terminal::note;
 use reqwest::Url;
 use rustls::CertificateError::{BadSignature, UnknownIssuer};
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, RootCertStore};
 use tokio_rustls::TlsConnector;
 
@@ -41,7 +41,7 @@ impl NodeDialer {
     fn connector(&self) -> TlsConnector {
         let roots = match &self.authorities {
             Some(authorities) => authorities.get().expect("the file was usable"),
-            None => Arc::new(roots_of(rustls_native_certs::load_native_certs().certs)),
+            None => Arc::new(system_roots()),
         };
         #[allow(deprecated, reason = "the post-quantum provider needs another C library")]
         let provider = rustls::crypto::ring::default_provider();
@@ -54,17 +54,20 @@ impl NodeDialer {
 }
 
 fn follow(path: &Path) -> io::Result<Renewable<RootCertStore>> {
-    let parse = |contents: &[Vec<u8>]| {
-        let roots = roots_of(CertificateDer::pem_slice_iter(&contents[0]).flatten());
-        if roots.is_empty() { Err(io::Error::other("it contains no certificate")) } else { Ok(roots) }
+    let parse = |contents: &[Vec<u8>]| -> io::Result<_> {
+        let mut roots = RootCertStore::empty();
+        for certificate in pem::certificates(&contents[0]).map_err(io::Error::other)? {
+            roots.add(certificate).map_err(io::Error::other)?;
+        }
+        Ok(roots)
     };
     let authorities = Renewable::load(&path.display().to_string(), vec![path.to_owned()], parse)?;
     Ok(authorities.followed_with(|problem| note!("warning: {problem}")))
 }
 
-fn roots_of<'a>(certificates: impl IntoIterator<Item = CertificateDer<'a>>) -> RootCertStore {
+fn system_roots() -> RootCertStore {
     let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(certificates);
+    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     roots
 }
 

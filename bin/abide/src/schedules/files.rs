@@ -1,10 +1,9 @@
 //! The TOML files of `abide schedules apply`. Start at [`declared`].
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::sync::Arc;
 
-use abide_input::text::{decode, line_of, parse_toml};
+use abide_input::text::{line_of, parse_toml, read};
 use abide_terminal::note;
 use serde_json::Value;
 use serde_json::value::{RawValue, to_raw_value};
@@ -52,9 +51,7 @@ pub(super) fn declared(files: &[String]) -> Result<BTreeMap<String, Declared>, F
     for file in files {
         let text: Arc<str> = Arc::from(match file.as_str() {
             "-" => text_or_stdin("-")?,
-            path => {
-                fs::read(path).and_then(|bytes| decode(&bytes)).map_err(Failure::cannot(&format!("read {path}")))?
-            }
+            path => read(path).map_err(Failure::cannot(&format!("read {path}")))?,
         });
         let invalid = |detail: String| Failure::Usage {
             message: format!("invalid file '{file}': {detail}"),
@@ -154,7 +151,7 @@ mod tests {
     fn a_payload_keeps_its_digits() {
         let payload = |text: &str| {
             let file = tempfile::NamedTempFile::new().unwrap();
-            fs::write(&file, format!("[a]\npayload = {text}")).unwrap();
+            std::fs::write(&file, format!("[a]\npayload = {text}")).unwrap();
             let declared = declared(&[file.path().display().to_string()]);
             declared.map(|declared| declared["a"].payload.as_ref().unwrap().get().to_owned())
         };
@@ -167,7 +164,7 @@ mod tests {
     fn a_field_outside_of_a_schedule_is_rejected() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("schedules.toml");
-        fs::write(&file, "service = 'Greeter'").unwrap();
+        std::fs::write(&file, "service = 'Greeter'").unwrap();
         let failure = declared(&[file.display().to_string()]).unwrap_err();
         assert_eq!(failure.exit_code(), 2);
         assert!(failure.to_string().contains("outside of a table"));

@@ -64,8 +64,7 @@ fn copy_for_nodes(nodes: &[String], from: &Path, to: &Path) -> Result<(), Failur
 
 fn read(folder: &Path, name: &str) -> Result<String, Failure> {
     let path = folder.join(name);
-    let text = fs::read(&path).and_then(|bytes| abide_input::text::decode(&bytes));
-    text.map_err(|source| Failure::File { action: "read", path, source })
+    abide_input::text::read(&path).map_err(|source| Failure::File { action: "read", path, source })
 }
 
 fn init(cluster: &str, folder: &Path) -> Result<String, Failure> {

@@ -9,6 +9,7 @@ use abide_terminal::{json_line, note};
 use json_patch::Patch;
 use serde::Serialize;
 use serde_json::{Value, json};
+use similar::{ChangeTag, TextDiff};
 
 use super::exact_json::ExactJson;
 use crate::cli::{self, Cli};
@@ -121,12 +122,13 @@ fn written(key: &str, version: u64, value: &ExactJson, json: bool) -> String {
 
 /// The argument, or stdin if it is `-`.
 fn given(argument: &str) -> Result<String, Failure> {
-    if argument != "-" {
-        return Ok(argument.trim_start_matches('\u{feff}').to_owned());
-    }
     let mut bytes = Vec::new();
-    std::io::stdin().read_to_end(&mut bytes).map_err(Failure::Input)?;
-    abide_input::text::decode(&bytes).map_err(Failure::Input)
+    if argument == "-" {
+        std::io::stdin().read_to_end(&mut bytes).map_err(Failure::Input)?;
+    } else {
+        bytes.extend(argument.bytes());
+    }
+    abide_input::text::decode(&bytes).map(String::from).map_err(Failure::Input)
 }
 
 fn parse(what: &'static str, text: &str) -> Result<ExactJson, Failure> {
@@ -135,19 +137,10 @@ fn parse(what: &'static str, text: &str) -> Result<ExactJson, Failure> {
 
 /// The added and removed lines.
 fn difference(old: &dyn Display, new: &dyn Display) -> Vec<String> {
-    let lines = |value: &dyn Display| -> Vec<String> { format!("{value:#}").lines().map(str::to_owned).collect() };
-    let old = lines(old);
-    let new = lines(new);
-    let start = old.iter().zip(&new).take_while(|(old, new)| old == new).count();
-    let room = old.len().min(new.len()) - start;
-    let end = old.iter().rev().zip(new.iter().rev()).take(room).take_while(|(old, new)| old == new).count();
-    let marked = |mark: char, lines: &[String]| -> Vec<String> {
-        let changed = &lines[start..lines.len() - end];
-        changed.iter().map(|line| format!("{mark} {line}")).collect()
-    };
-    let mut changes = marked('-', &old);
-    changes.extend(marked('+', &new));
-    changes
+    let [old, new] = [old, new].map(|value| format!("{value:#}\n"));
+    let lines = TextDiff::from_lines(&old, &new);
+    let changes = lines.iter_all_changes().filter(|change| change.tag() != ChangeTag::Equal);
+    changes.map(|change| format!("{} {}", change.tag(), change.value().trim_end())).collect()
 }
 
 fn list(keys: &[String], json: bool) -> String {
@@ -174,6 +167,8 @@ mod tests {
         let old = json!({"a": 1, "b": [1, 2], "c": 3});
         let new = json!({"a": 1, "b": [1, 5, 2], "c": 3});
         assert_eq!(difference(&old, &new), ["+     5,"]);
+        let ends = json!({"a": 0, "b": [1, 2], "c": 4});
+        assert_eq!(difference(&old, &ends), [r#"-   "a": 1,"#, r#"+   "a": 0,"#, r#"-   "c": 3"#, r#"+   "c": 4"#]);
         assert_eq!(difference(&old, &old), [""; 0]);
         assert_eq!(difference(&Value::Null, &json!(1)), ["- null", "+ 1"]);
     }

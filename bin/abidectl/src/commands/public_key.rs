@@ -1,7 +1,7 @@
 //! `abidectl access public-key`: prints the public part of a signing key, which services need before nodes use the key.
 
+use std::io;
 use std::path::Path;
-use std::{fs, io};
 
 use abide_terminal::json_lines;
 use rcgen::{KeyPair, PKCS_ED25519};
@@ -15,7 +15,7 @@ pub(crate) fn run(path: &Path, json: bool) -> Result<String, Failure> {
 }
 
 fn read(path: &Path) -> io::Result<String> {
-    let key = KeyPair::from_pem(&abide_input::text::decode(&fs::read(path)?)?).ok();
+    let key = KeyPair::from_pem(&abide_input::text::read(path)?).ok();
     let key = key.filter(|key| key.is_compatible(&PKCS_ED25519));
     let key = key.ok_or_else(|| io::Error::other("it contains no private Ed25519 key in PEM format"))?;
     Ok(format!("publickeyv1_{}", bs58::encode(key.public_key_raw()).into_string()))

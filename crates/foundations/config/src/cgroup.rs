@@ -1,4 +1,6 @@
 //! Finds out how much memory the process can use. Start at [`available_memory`].
+//!
+//! It reads the files itself, because the tests give it other roots than `/`, and it needs only a few numbers.
 
 use std::fs;
 use std::path::{Component, Path};

@@ -6,7 +6,7 @@
 use std::path::Path;
 
 use abide_input::shape::{self, Shape};
-use abide_input::text::{decode, line_of, parse_toml};
+use abide_input::text::{line_of, parse_toml, read};
 use abide_types::credentials::{is_secret_name, masked_address, masked_text};
 use config::{ConfigError as SourceError, File, FileFormat};
 use toml::Table;
@@ -167,8 +167,7 @@ impl Config {
 }
 
 fn read_file(path: &Path) -> Result<(&Path, String), ConfigError> {
-    let text = std::fs::read(path).and_then(|bytes| decode(&bytes));
-    let text = text.map_err(|source| ConfigError::Read { path: path.to_owned(), source })?;
+    let text = read(path).map_err(|source| ConfigError::Read { path: path.to_owned(), source })?;
     Ok((path, text))
 }
 

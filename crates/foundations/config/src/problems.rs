@@ -56,6 +56,13 @@ pub enum Warning {
     },
     /// Settings for the Restate server do not match an option, or have a value that is invalid here.
     WithoutEquivalent(Vec<String>),
+    /// The configuration file for the Restate server cannot be read or parsed.
+    UnusableFile {
+        /// The value of its variable.
+        path: String,
+        /// What is wrong with it.
+        reason: String,
+    },
     /// A value probably has another meaning than its author intends.
     Doubtful {
         /// File or environment variable with the value.
@@ -90,6 +97,7 @@ impl fmt::Display for Warning {
                     more => write!(f, " and {more} more"),
                 }
             }
+            Self::UnusableFile { path, reason } => write!(f, "ignoring the configuration file {path}: {reason}"),
             Self::Doubtful { origin, key, reading } => write!(f, "{origin}: `{key}` {reading}"),
             Self::NoEquivalent { origin, key } => {
                 write!(f, "{origin}: ignoring `{key}`, which has no equivalent")

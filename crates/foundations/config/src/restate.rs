@@ -2,13 +2,14 @@
 //!
 //! Many options of both servers have the same name and meaning. Start at [`adopt_restate_variables`].
 
-use std::fs;
 use std::path::Path;
 
+use abide_input::text::{parse_toml, read};
 use toml::{Table, Value};
 
 use crate::problems::Warning;
 use crate::root::Config;
+use crate::secrets::without_source_line;
 use crate::variables::{PREFIX, sets_list};
 
 const RESTATE_PREFIX: &str = "RESTATE_";
@@ -31,10 +32,10 @@ const TOP_LEVEL_INVOKER_OPTIONS: [&str; 5] = [
 pub fn adopt_restate_variables(
     path: Option<&Path>,
     environment: impl IntoIterator<Item = (String, String)>,
-) -> (Vec<(String, String)>, Option<Warning>) {
+) -> (Vec<(String, String)>, Vec<Warning>) {
     let (mut restate, mut accepted): (Vec<_>, Vec<_>) =
         environment.into_iter().partition(|(name, _)| name.starts_with(RESTATE_PREFIX));
-    add_file(&mut restate);
+    let mut warnings = Vec::from_iter(add_file(&mut restate).err());
     let mut candidates: Vec<_> = restate.into_iter().map(translate).collect();
     candidates.retain(|(name, _)| accepted.iter().all(|(other, _)| other != name));
     candidates.sort_unstable();
@@ -54,23 +55,26 @@ pub fn adopt_restate_variables(
         }
     }
     let ignored: Vec<_> = candidates.into_iter().map(|(name, _)| name.replacen(PREFIX, RESTATE_PREFIX, 1)).collect();
-    let warning = (!ignored.is_empty()).then_some(Warning::WithoutEquivalent(ignored));
-    (accepted, warning)
+    if !ignored.is_empty() {
+        warnings.push(Warning::WithoutEquivalent(ignored));
+    }
+    (accepted, warnings)
 }
 
 /// Replaces the variable with the path of a file by the options in the file. Other variables have priority over them.
-fn add_file(variables: &mut Vec<(String, String)>) {
-    let path = variables.iter().position(|(name, _)| name == RESTATE_FILE_VARIABLE);
-    let Some(path) = path else { return };
-    let text = fs::read_to_string(&variables[path].1);
-    let Some(file) = text.ok().and_then(|text| text.parse::<Table>().ok()) else {
-        return;
+fn add_file(variables: &mut Vec<(String, String)>) -> Result<(), Warning> {
+    let Some(index) = variables.iter().position(|(name, _)| name == RESTATE_FILE_VARIABLE) else {
+        return Ok(());
     };
-    variables.swap_remove(path);
+    let (_, path) = variables.swap_remove(index);
+    let unusable = |reason| Warning::UnusableFile { path: path.clone(), reason };
+    let text = read(&path).map_err(|error| unusable(error.to_string()))?;
+    let file: Table = parse_toml(&text).map_err(|problem| unusable(without_source_line(&problem)))?;
     let mut options = Vec::new();
     flatten(RESTATE_PREFIX, &file, &mut options);
     options.retain(|(name, _)| variables.iter().all(|(other, _)| other != name));
     variables.append(&mut options);
+    Ok(())
 }
 
 fn flatten(prefix: &str, table: &Table, options: &mut Vec<(String, String)>) {

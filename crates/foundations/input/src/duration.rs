@@ -1,4 +1,6 @@
 //! Durations, such as `10s`, `1h 2m`, `5 Minutes` and `PT10S`.
+//!
+//! `jiff` reads the standard formats. The rest is read here, because it rejects `1.5 Days`, capitals and other orders.
 
 use std::fmt::Write as _;
 use std::time::Duration;

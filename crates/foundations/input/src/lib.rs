@@ -11,6 +11,7 @@ pub mod names;
 pub mod network;
 pub mod number;
 pub mod origin;
+pub mod pem;
 mod rate;
 pub mod shape;
 mod size;

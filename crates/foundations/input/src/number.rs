@@ -1,4 +1,6 @@
 //! Whole numbers, such as `1200`, `1,200` and `1200.0`. Start at [`parse`].
+//!
+//! Libraries for numbers need a locale, while this parser rejects what two locales would read differently.
 
 use std::num::{NonZeroU32, NonZeroU64};
 use std::ops::RangeInclusive;

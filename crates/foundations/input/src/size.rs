@@ -1,11 +1,10 @@
-//! Sizes, such as `32 MiB`, `2Gi` and `4096`.
+//! Sizes, such as `32 MiB`, `2Gi` and `4096`. As in Kubernetes, only units with an `i` are powers of 1024.
 
 use std::fmt;
 use std::str::FromStr;
 
+use bytesize::{ByteSize, Unit};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
-
-use crate::decimal::Decimal;
 
 /// A size in bytes, such as `32 MiB`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -15,9 +14,6 @@ pub struct ByteCount(pub u64);
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("invalid size '{0}': use a format such as 32 MiB, 512MB or 4096")]
 pub struct ByteCountError(pub String);
-
-/// The prefixes of units, by their power.
-const PREFIXES: [&str; 5] = ["", "k", "m", "g", "t"];
 
 impl ByteCount {
     /// `count` times 1024 bytes.
@@ -36,15 +32,12 @@ impl ByteCount {
     }
 }
 
+/// The exact size, in the largest unit that divides it. `bytesize` would round a dumped configuration.
 impl fmt::Display for ByteCount {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let largest = [("TiB", 40), ("GiB", 30), ("MiB", 20), ("KiB", 10)]
-            .into_iter()
-            .find(|(_, shift)| self.0 != 0 && self.0.is_multiple_of(1 << shift));
-        match largest {
-            Some((unit, shift)) => write!(f, "{} {unit}", self.0 >> shift),
-            None => write!(f, "{} B", self.0),
-        }
+        let mut units = [Unit::TebiByte, Unit::GibiByte, Unit::MebiByte, Unit::KibiByte].into_iter();
+        let unit = units.find(|unit| self.0 != 0 && self.0.is_multiple_of(unit.bytes())).unwrap_or(Unit::Byte);
+        write!(f, "{} {}", self.0 / unit.bytes(), unit.symbol())
     }
 }
 
@@ -52,24 +45,12 @@ impl FromStr for ByteCount {
     type Err = ByteCountError;
 
     fn from_str(text: &str) -> Result<Self, ByteCountError> {
-        let bytes = || {
-            let (count, unit) = Decimal::split(text.trim())?;
-            count.times(bytes_of(&unit.to_ascii_lowercase())?)
-        };
-        bytes().map(Self).ok_or_else(|| ByteCountError(text.to_owned()))
+        // A copied size can have a no-break space, and one from a file a line break.
+        let size = text.replace(char::is_whitespace, " ").parse::<ByteSize>();
+        // The parser returns the maximum for any larger size.
+        let size = size.ok().filter(|size| *size < ByteSize::MAX);
+        size.map(|size| Self(size.as_u64())).ok_or_else(|| ByteCountError(text.to_owned()))
     }
-}
-
-/// The bytes of a unit. As in Kubernetes, only those with an `i` are powers of 1024.
-fn bytes_of(unit: &str) -> Option<u64> {
-    let mut ends = ["bytes", "byte", "b", ""].into_iter();
-    let prefix = ends.find_map(|end| unit.strip_suffix(end))?;
-    let (prefix, base) = match prefix.strip_suffix('i') {
-        Some(prefix) if !prefix.is_empty() => (prefix, 1024_u64),
-        _ => (prefix, 1000),
-    };
-    let (power, _) = (0..).zip(PREFIXES).find(|(_, known)| *known == prefix)?;
-    Some(base.pow(power))
 }
 
 impl Serialize for ByteCount {
@@ -124,8 +105,9 @@ mod tests {
         assert_eq!(bytes("2G"), 2_000_000_000);
         assert_eq!(bytes("2Gi"), 2 << 30);
         assert_eq!(bytes("512Mi\r"), 512 << 20);
-        assert_eq!(bytes("1_000 bytes"), 1000);
-        for wrong in ["", "MiB", "1 MiBs", "-1", "1..5 MB", "1.", "99999999 TiB", "1e3", "1,024 MB", "1 iB"] {
+        assert_eq!(bytes("32\u{a0}MiB"), 32 << 20);
+        assert_eq!(bytes("2.01 kB"), 2010);
+        for wrong in ["", "MiB", "1 MiBs", "-1", "1..5 MB", "1_000", "99999999 TiB", "1e3", "1,024 MB", "1 iB"] {
             assert_eq!(wrong.parse::<ByteCount>(), Err(ByteCountError(wrong.to_owned())));
         }
     }

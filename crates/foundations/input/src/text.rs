@@ -1,31 +1,44 @@
-//! Removes what editors, shells and clipboards add to a text.
+//! Decodes the files of users, and removes what editors, shells and clipboards add to a text. Start at [`decode`].
 
 use std::borrow::Cow;
+use std::path::Path;
+use std::{fs, io};
 
 use serde::de::DeserializeOwned;
 use toml::de::DeTable;
 
 const EXCERPT_CHARACTERS_MAX: usize = 100;
 
-/// The content of a file in UTF-8, without a byte order mark. With such a mark, it can also be in UTF-16.
-pub fn in_utf8(bytes: &[u8]) -> Cow<'_, [u8]> {
-    let (units, unit): (_, fn([u8; 2]) -> u16) = match bytes {
-        [0xEF, 0xBB, 0xBF, rest @ ..] => return Cow::Borrowed(rest),
-        [0xFF, 0xFE, rest @ ..] => (rest.as_chunks(), u16::from_le_bytes),
-        [0xFE, 0xFF, rest @ ..] => (rest.as_chunks(), u16::from_be_bytes),
-        _ => return Cow::Borrowed(bytes),
-    };
-    let (units, odd): (&[[u8; 2]], _) = units;
-    match char::decode_utf16(units.iter().copied().map(unit)).collect::<Result<String, _>>() {
-        Ok(text) if odd.is_empty() => Cow::Owned(text.into_bytes()),
-        // Its parser reports the error.
-        _ => Cow::Borrowed(bytes),
+/// The text in the bytes of a file. They are UTF-8, unless a byte order mark says UTF-16. The mark is removed.
+///
+/// # Errors
+/// The file has another encoding, which cannot be told from its bytes.
+pub fn decode(bytes: &[u8]) -> io::Result<Cow<'_, str>> {
+    let (text, encoding, is_malformed) = encoding_rs::UTF_8.decode(bytes);
+    if is_malformed {
+        let line = text.lines().take_while(|line| !line.contains(char::REPLACEMENT_CHARACTER)).count() + 1;
+        let reason = format!("line {line} is not valid {}: save the text as UTF-8", encoding.name());
+        return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
     }
+    Ok(text)
 }
 
-/// Like [`in_utf8`], as a text.
-pub fn decode(bytes: &[u8]) -> std::io::Result<String> {
-    String::from_utf8(in_utf8(bytes).into_owned()).map_err(std::io::Error::other)
+/// Reads a file, and [decodes](decode) it.
+///
+/// # Errors
+/// The file is unreadable, or has another encoding.
+pub fn read(path: impl AsRef<Path>) -> io::Result<String> {
+    decode(&fs::read(path)?).map(Cow::into_owned)
+}
+
+/// Like [`decode`], for a parser that judges other bytes itself: a key store is binary, and the comments in a PEM file
+/// can have any encoding.
+pub fn in_utf8(bytes: &[u8]) -> Cow<'_, [u8]> {
+    match decode(bytes) {
+        Ok(Cow::Borrowed(text)) => Cow::Borrowed(text.as_bytes()),
+        Ok(Cow::Owned(text)) => Cow::Owned(text.into_bytes()),
+        Err(_) => Cow::Borrowed(bytes),
+    }
 }
 
 /// The text without white space and a pair of quotes around it.
@@ -59,12 +72,8 @@ pub fn of_header(bytes: &[u8]) -> Cow<'_, str> {
 
 /// The text as one argument of a command that users copy into a shell.
 pub fn shell_word(text: &str) -> String {
-    let is_plain = |letter: char| letter.is_alphanumeric() || "+-./:@_".contains(letter);
-    if !text.is_empty() && text.chars().all(is_plain) {
-        text.to_owned()
-    } else {
-        format!("'{}'", text.replace('\'', r"'\''"))
-    }
+    let quoted = shlex::Quoter::new().allow_nul(true).quote(text);
+    quoted.expect("only a NUL can be refused").into_owned()
 }
 
 /// A token that may have been copied with the scheme of its header.
@@ -76,7 +85,7 @@ pub fn token(text: &str) -> &str {
     }
 }
 
-/// Parses TOML. The error also names an invisible character in its line, which text from a web page often has.
+/// Parses TOML. The error also names what text from a web page often has: an invisible character, or a code fence.
 pub fn parse_toml<T: DeserializeOwned>(text: &str) -> Result<T, String> {
     toml::from_str(text).map_err(|error| {
         let before = text.get(..error.span().map_or(0, |span| span.start)).unwrap_or_default();
@@ -87,6 +96,7 @@ pub fn parse_toml<T: DeserializeOwned>(text: &str) -> Result<T, String> {
         match line.chars().find(is_invisible).map(u32::from) {
             Some(0xA0) => format!("{error}this line has a no-break space (U+00A0): replace it with a normal one"),
             Some(code) => format!("{error}this line has the invisible character U+{code:04X}: replace it with a space"),
+            None if line.starts_with("```") => format!("{error}this line is a fence of Markdown: remove it"),
             None => error.to_string(),
         }
     })
@@ -116,9 +126,23 @@ mod tests {
     #[test]
     fn marks_of_the_byte_order_are_removed() {
         for bytes in [&b"{}"[..], b"\xEF\xBB\xBF{}", b"\xFF\xFE{\0}\0", b"\xFE\xFF\0{\0}"] {
+            assert_eq!(decode(bytes).ok().as_deref(), Some("{}"));
             assert_eq!(&*in_utf8(bytes), b"{}");
         }
-        assert!(decode(b"\xFF\xFE{").is_err());
+    }
+
+    #[test]
+    fn another_encoding_is_reported_with_its_line() {
+        let reason = |bytes: &[u8]| decode(bytes).expect_err("the bytes are malformed").to_string();
+        assert_eq!(reason(b"a = 1\r\n# M\xFCller"), "line 2 is not valid UTF-8: save the text as UTF-8");
+        assert_eq!(reason(b"\xFF\xFE{"), "line 1 is not valid UTF-16LE: save the text as UTF-8");
+        assert_eq!(&*in_utf8(b"\x30\x82\xFC"), b"\x30\x82\xFC");
+    }
+
+    #[test]
+    fn a_shell_reads_a_quoted_word_as_one_argument() {
+        let words = ["s3://bucket/a-b", "", "a b", "$HOME", "it's"].map(shell_word);
+        assert_eq!(words, ["s3://bucket/a-b", "''", "'a b'", "'$HOME'", "\"it's\""]);
     }
 
     #[test]
@@ -131,6 +155,14 @@ mod tests {
     fn a_copied_token_loses_its_surroundings() {
         for text in ["abc", "abc\r\n", "Bearer abc", "\"bearer  abc\"", "\u{feff}abc"] {
             assert_eq!(token(text), "abc");
+        }
+    }
+
+    #[test]
+    fn an_error_names_what_was_copied_from_a_web_page() {
+        for (text, cause) in [("a =\u{a0}1", "no-break space"), ("```toml\na = 1\n```", "fence of Markdown")] {
+            let error = parse_toml::<toml::Table>(text).expect_err("the text is not TOML");
+            assert!(error.contains(cause), "{error}");
         }
     }
 

@@ -1,4 +1,6 @@
 //! Times, such as `2027-01-31T09:00:00Z`, `2027-01-31 09:00`, `tomorrow 9am` and `1h ago`. Start at [`parse`].
+//!
+//! `jiff` reads the standard formats. Words are read here, because `interim` misreads `tomorrow 12pm`.
 
 mod context;
 mod words;

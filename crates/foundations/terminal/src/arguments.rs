@@ -35,11 +35,11 @@ fn with_hyphen_values(command: Command) -> Command {
 ///
 /// # Errors
 /// A comment without a further line is rather a mistyped option.
-pub fn query(text: &str) -> Result<String, &'static str> {
+pub fn query(text: &str) -> Result<String, String> {
     if text.starts_with('-') && !text.contains('\n') {
-        return Err("this is neither an option nor a query");
+        return Err("this is neither an option nor a query".to_owned());
     }
-    Ok(text.trim_start_matches('\u{feff}').to_owned())
+    abide_input::text::decode(text.as_bytes()).map(String::from).map_err(|error| error.to_string())
 }
 
 /// Prints the help or the error of a parser, and exits. An error does not repeat the credentials in an argument.

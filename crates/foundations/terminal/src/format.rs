@@ -1,5 +1,6 @@
 //! Numbers, times and sizes as text.
 
+use bytesize::ByteSize;
 use jiff::fmt::rfc2822;
 use jiff::{SignedDuration, Timestamp, tz::TimeZone};
 
@@ -47,20 +48,7 @@ pub fn time(millis: u64) -> String {
 
 /// A size such as `17 B` or `4.2 MiB`.
 pub fn size(bytes: u64) -> String {
-    let units = ["KiB", "MiB", "GiB", "TiB"];
-    if bytes < 1024 {
-        return format!("{bytes} B");
-    }
-    let mut value = bytes as f64 / 1024.0;
-    let mut unit = units[0];
-    for larger in &units[1..] {
-        if value < 1024.0 {
-            break;
-        }
-        value /= 1024.0;
-        unit = larger;
-    }
-    format!("{value:.1} {unit}")
+    ByteSize(bytes).to_string()
 }
 
 /// The time `millis` ago, in the format from the command line.
@@ -119,7 +107,7 @@ mod tests {
         assert_eq!(size(1023), "1023 B");
         assert_eq!(size(1536), "1.5 KiB");
         assert_eq!(size(5 << 30), "5.0 GiB");
-        assert_eq!(size(1 << 50), "1024.0 TiB");
+        assert_eq!(size(1 << 50), "1.0 PiB");
     }
 
     #[test]

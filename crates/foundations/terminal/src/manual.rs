@@ -27,24 +27,12 @@ pub fn examples(command: &Command, program: &str) -> Vec<String> {
     own.chain(visible(command).flat_map(|sub| examples(sub, program))).collect()
 }
 
-/// Splits a line into arguments at the spaces outside of quotes.
+/// Splits a line into arguments, as a shell does.
+///
+/// # Panics
+/// A quote is not closed.
 pub fn words(line: &str) -> Vec<String> {
-    let mut words = Vec::new();
-    let mut word = None::<String>;
-    let mut quote = None;
-    for character in line.chars() {
-        match (quote, character) {
-            (None, ' ') => words.extend(word.take()),
-            (None, '"' | '\'') => {
-                quote = Some(character);
-                word = word.or(Some(String::new()));
-            }
-            (Some(open), _) if open == character => quote = None,
-            _ => word.get_or_insert_default().push(character),
-        }
-    }
-    words.extend(word);
-    words
+    shlex::split(line).unwrap_or_else(|| panic!("a quote is not closed: {line}"))
 }
 
 /// The subcommands that the help lists.

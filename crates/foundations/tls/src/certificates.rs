@@ -4,6 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use abide_input::pem::{self, PemError};
 use abide_renewal::{Renewable, Unreadable};
 use parking_lot::RwLock;
 use rustls::client::WebPkiServerVerifier;
@@ -50,7 +51,7 @@ pub enum CertificateError {
         /// The expected content.
         expected: &'static str,
     },
-    /// Certificate and key do not match, or are not supported.
+    /// A certificate is damaged or not supported, or does not match its key.
     #[error("cannot use {}: {reason}", path.display())]
     Unusable {
         /// The file with the certificate.
@@ -290,9 +291,8 @@ fn has_aes() -> bool {
 }
 
 fn certificates(path: &Path, content: &[u8]) -> Result<Vec<CertificateDer<'static>>, CertificateError> {
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(content).collect();
-    match found {
-        Ok(found) if !found.is_empty() => Ok(found),
-        _ => Err(CertificateError::Format { path: path.to_owned(), expected: "certificate" }),
-    }
+    pem::certificates(content).map_err(|error| match error {
+        PemError::Empty => CertificateError::Format { path: path.to_owned(), expected: "certificate" },
+        _ => CertificateError::Unusable { path: path.to_owned(), reason: error.to_string() },
+    })
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use abide_clock::{Instant, now};
 use abide_types::error_chain;
-use jsonwebtoken::jwk::{Jwk, PublicKeyUse};
+use jsonwebtoken::jwk::Jwk;
 use jsonwebtoken::{Algorithm, DecodingKey};
 use parking_lot::RwLock;
 use serde::Deserialize;
@@ -162,7 +162,7 @@ fn is_over(requested_at: Option<Instant>) -> bool {
 }
 
 /// The keys of a set with which signatures can be verified. Others are ignored, because a set can
-/// contain keys for other purposes, and types that are newer than this server.
+/// contain keys for other purposes, and types that are newer than this server. The log names the latter.
 fn parse(document: &[u8], issuer: &str) -> Result<Vec<PublicKey>, KeySourceError> {
     #[derive(Deserialize)]
     struct Document {
@@ -170,13 +170,23 @@ fn parse(document: &[u8], issuer: &str) -> Result<Vec<PublicKey>, KeySourceError
     }
     let document: Document = serde_json::from_slice(document)
         .map_err(|error| KeySourceError::Format(format!("the keys of {issuer}"), error))?;
-    let parse = |key: Value| {
-        let algorithm = key.get("alg").and_then(Value::as_str).map(str::to_owned);
-        let key = serde_json::from_value::<Jwk>(key).ok()?;
-        let purpose = &key.common.public_key_use;
-        let is_for_signatures = matches!(purpose, None | Some(PublicKeyUse::Signature));
-        is_for_signatures.then_some(())?;
-        Some(PublicKey { key: DecodingKey::from_jwk(&key).ok()?, id: key.common.key_id, algorithm })
-    };
-    Ok(document.keys.into_iter().filter_map(parse).collect())
+    let mut keys = Vec::new();
+    for (index, key) in document.keys.iter().enumerate() {
+        if key.get("use").is_some_and(|purpose| !purpose.is_null() && purpose != "sig") {
+            continue;
+        }
+        match public_key(key) {
+            Some(key) => keys.push(key),
+            None => {
+                tracing::warn!(issuer, position = index + 1, "ignoring a key that is invalid or of an unknown type")
+            }
+        }
+    }
+    Ok(keys)
+}
+
+fn public_key(key: &Value) -> Option<PublicKey> {
+    let algorithm = key.get("alg").and_then(Value::as_str).map(str::to_owned);
+    let key = Jwk::deserialize(key).ok()?;
+    Some(PublicKey { key: DecodingKey::from_jwk(&key).ok()?, id: key.common.key_id, algorithm })
 }

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use abide_input::text;
+use abide_input::{pem, text};
 use abide_renewal::Renewable;
 use abide_types::credentials::masked_address;
 use reqwest::redirect::Policy;
@@ -46,13 +46,16 @@ pub(crate) struct AccessFiles {
 
 impl AccessFiles {
     pub(crate) fn follow(issuer: &str, access: KeyAccess) -> Self {
-        let authorities = |contents: &[Vec<u8>]| match Certificate::from_pem_bundle(&contents[0]) {
-            Ok(found) if !found.is_empty() => Ok(found),
-            _ => Err("it contains no certificate in PEM format".to_owned()),
+        let authorities = |contents: &[Vec<u8>]| -> Result<Vec<Certificate>, String> {
+            let found = pem::certificates(&contents[0]).map_err(|error| error.to_string())?;
+            found.iter().map(|der| Certificate::from_der(der).map_err(|error| error.to_string())).collect()
         };
-        let token = |contents: &[Vec<u8>]| match text::token(&String::from_utf8_lossy(&contents[0])) {
-            "" => Err("it is empty".to_owned()),
-            token => Ok(token.to_owned()),
+        let token = |contents: &[Vec<u8>]| {
+            let content = text::decode(&contents[0]).map_err(|error| error.to_string())?;
+            match text::token(&content) {
+                "" => Err("it is empty".to_owned()),
+                token => Ok(token.to_owned()),
+            }
         };
         let name = |option: &str| format!("the `{option}` of the issuer {}", masked_address(issuer));
         let KeyAccess { authority_file, token_file } = access;
@@ -183,13 +186,20 @@ async fn read_file(path: &Path) -> Result<Vec<u8>, KeySourceError> {
     if read.map_err(cannot)? > DOCUMENT_BYTES_MAX {
         Err(KeySourceError::TooLarge(path.display().to_string()))
     } else {
-        Ok(document)
+        Ok(text::decode(&document).map_err(cannot)?.as_bytes().to_vec())
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_file_with_keys_can_have_a_byte_order_mark() {
+        let file = tempfile::NamedTempFile::new().expect("a temporary file");
+        std::fs::write(&file, b"\xFF\xFE{\0}\0").expect("the file is writable");
+        assert_eq!(read_file(file.path()).await.ok(), Some(b"{}".to_vec()));
+    }
 
     #[test]
     fn keys_are_not_requested_without_tls() {

@@ -270,7 +270,7 @@ fn variables_of_test_harnesses_set_options_with_the_same_name() {
         ("RESTATE_WORKER__INVOKER__INACTIVITY_TIMEOUT", "0s"),
         ("HOME", "/root"),
     ]);
-    let (environment, warning) = adopt_restate_variables(None, environment);
+    let (environment, ignored) = adopt_restate_variables(None, environment);
     let (config, warnings) = Config::load(None, environment).unwrap();
     assert_eq!(config.base_dir.to_str(), Some("/abide-data"));
     assert_eq!(config.default_num_partitions, 1);
@@ -286,7 +286,7 @@ fn variables_of_test_harnesses_set_options_with_the_same_name() {
     assert_eq!(key, Some(Path::new("/key.pem")));
     assert_eq!(warnings, []);
     assert_eq!(
-        warning.unwrap().to_string(),
+        ignored[0].to_string(),
         "ignoring settings without an equivalent option: RESTATE_BIFROST__DEFAULT_PROVIDER, \
          RESTATE_ROCKSDB_TOTAL_MEMORY_SIZE, RESTATE_WORKER__INGRESS__BIND_ADDRESS"
     );
@@ -307,7 +307,7 @@ fn a_configuration_file_for_restate_sets_options_with_the_same_name() {
     file.write_all(text.as_bytes()).unwrap();
     let environment =
         owned(&[("RESTATE_CONFIG", file.path().to_str().unwrap()), ("RESTATE_DEFAULT_NUM_PARTITIONS", "3")]);
-    let (environment, warning) = adopt_restate_variables(None, environment);
+    let (environment, ignored) = adopt_restate_variables(None, environment);
     let (config, _) = Config::load(None, environment).unwrap();
     let endpoint = config.tracing_endpoint.as_deref();
     assert_eq!(endpoint, Some("http://jaeger:4317"));
@@ -316,7 +316,7 @@ fn a_configuration_file_for_restate_sets_options_with_the_same_name() {
     let abort_timeout = config.worker.invoker.abort_timeout;
     assert_eq!(abort_timeout, Duration::from_secs(180));
     assert_eq!(
-        warning.unwrap().to_string(),
+        ignored[0].to_string(),
         "ignoring settings without an equivalent option: RESTATE_TRACING_FILTER, \
          RESTATE_WORKER__INVOKER__NO_SUCH_OPTION"
     );
@@ -633,4 +633,17 @@ fn a_destination_with_a_password_is_refused() {
     let error = error_message("", &[("ABIDE_WORKER__SNAPSHOTS__DESTINATION", "s3://KEY:a/b@bucket/prefix")]);
     assert!(error.contains("'s3://***@bucket/prefix'") && error.contains("remove the user"), "{error}");
     load("", &[("ABIDE_WORKER__SNAPSHOTS__DESTINATION", "s3://bucket/team@example.com")]).unwrap();
+}
+
+#[test]
+fn a_file_for_restate_is_decoded_or_ignored_with_the_reason() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let adopted = |content: &[u8]| {
+        std::fs::write(&file, content).unwrap();
+        adopt_restate_variables(None, owned(&[("RESTATE_CONFIG", file.path().to_str().unwrap())]))
+    };
+    let utf_16 = Vec::from_iter("\u{feff}default-num-partitions = 3".encode_utf16().flat_map(u16::to_le_bytes));
+    assert_eq!(adopted(&utf_16), (owned(&[("ABIDE_DEFAULT_NUM_PARTITIONS", "3")]), Vec::new()));
+    let (_, ignored) = adopted(b"# M\xFCller");
+    assert!(ignored[0].to_string().ends_with("line 1 is not valid UTF-8: save the text as UTF-8"), "{ignored:?}");
 }

@@ -11,7 +11,8 @@ pub fn follow_key(config: &Config) -> Result<Option<Renewable<String>>, String> 
         return Ok(None);
     };
     let parse = |contents: &[Vec<u8>]| {
-        let text = str::from_utf8(&contents[0]).map_err(|error| error.to_string())?.trim();
+        let text = abide_input::text::decode(&contents[0]).map_err(|error| error.to_string())?;
+        let text = text.trim();
         let hint = "it is too short; create one with `openssl rand -hex 32`";
         BackupKey::new(text).map(|_| text.to_owned()).ok_or_else(|| hint.to_owned())
     };
