@@ -2,8 +2,7 @@
 
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
-use yasna::tags::TAG_UTCTIME;
-use yasna::{ASN1Result, BERReader, Tag};
+use x509_parser::prelude::{ASN1Time, X509Certificate, parse_x509_certificate};
 
 /// The longest notice: 30 days.
 const NOTICE_MS_MAX: u64 = 30 * 24 * 3_600_000;
@@ -31,7 +30,7 @@ impl Lifetime {
     /// That of the first certificate in a PEM text. `None` if it cannot be read.
     pub fn of_pem(text: &[u8]) -> Option<Self> {
         let certificate = CertificateDer::from_pem_slice(text).ok()?;
-        fields(&certificate).ok().map(|fields| fields.lifetime)
+        parse(&certificate).as_ref().map(Self::of)
     }
 
     /// Whether the last quarter has begun, and at most 30 days are left. Tools such as cert-manager renew a certificate
@@ -39,54 +38,30 @@ impl Lifetime {
     pub fn is_ending(self, now: u64) -> bool {
         self.until.saturating_sub(now) <= (self.until.saturating_sub(self.from) / 4).min(NOTICE_MS_MAX)
     }
+
+    fn of(certificate: &X509Certificate<'_>) -> Self {
+        let millis = |time: ASN1Time| u64::try_from(time.timestamp()).unwrap_or_default() * 1000;
+        let validity = certificate.validity();
+        Self { from: millis(validity.not_before), until: millis(validity.not_after) }
+    }
 }
 
 impl Lifetimes {
     pub(crate) fn of(chain: &[CertificateDer<'_>], authorities: &[CertificateDer<'_>]) -> Self {
-        let chain: Vec<Fields> = chain.iter().flat_map(|certificate| fields(certificate)).collect();
-        let authorities = authorities.iter().flat_map(|certificate| fields(certificate));
-        let signers =
-            authorities.filter(|authority| chain.iter().any(|certificate| certificate.issuer == authority.subject));
+        let chain = Vec::from_iter(chain.iter().filter_map(|certificate| parse(certificate)));
+        let authorities = authorities.iter().filter_map(|certificate| parse(certificate));
+        let signers = authorities.filter(|authority| {
+            chain.iter().any(|certificate| certificate.issuer().as_raw() == authority.subject().as_raw())
+        });
         Self {
-            certificate: chain.iter().map(|certificate| certificate.lifetime).min_by_key(|lifetime| lifetime.until),
-            authority: signers.map(|signer| signer.lifetime).min_by_key(|lifetime| lifetime.until),
+            certificate: chain.iter().map(Lifetime::of).min_by_key(|lifetime| lifetime.until),
+            authority: signers.map(|signer| Lifetime::of(&signer)).min_by_key(|lifetime| lifetime.until),
         }
     }
 }
 
-/// The parts of a `TBSCertificate` (RFC 5280, 4.1) that rustls does not expose.
-struct Fields {
-    issuer: Vec<u8>,
-    lifetime: Lifetime,
-    subject: Vec<u8>,
-}
-
-fn fields(certificate: &[u8]) -> ASN1Result<Fields> {
-    let parts = yasna::parse_der(certificate, |reader| reader.collect_sequence_of(|part| part.read_der()))?;
-    yasna::parse_der(parts.first().map_or(&[], Vec::as_slice), |signed| {
-        signed.read_sequence(|fields| {
-            let _version =
-                fields.read_optional(|field| field.read_tagged(Tag::context(0), |version| version.read_u8()))?;
-            let _serial = fields.next().read_der()?;
-            let _algorithm = fields.next().read_der()?;
-            let issuer = fields.next().read_der()?;
-            let lifetime = fields
-                .next()
-                .read_sequence(|times| Ok(Lifetime { from: time(times.next())?, until: time(times.next())? }))?;
-            let subject = fields.next().read_der()?;
-            while fields.read_optional(|field| field.read_der())?.is_some() {}
-            Ok(Fields { issuer, lifetime, subject })
-        })
-    })
-}
-
-fn time(reader: BERReader<'_, '_>) -> ASN1Result<u64> {
-    let seconds = if reader.lookahead_tag()? == TAG_UTCTIME {
-        reader.read_utctime()?.datetime().unix_timestamp()
-    } else {
-        reader.read_generalized_time()?.datetime().unix_timestamp()
-    };
-    Ok(u64::try_from(seconds).unwrap_or_default() * 1000)
+fn parse(der: &[u8]) -> Option<X509Certificate<'_>> {
+    parse_x509_certificate(der).ok().map(|(_, certificate)| certificate)
 }
 
 #[cfg(test)]

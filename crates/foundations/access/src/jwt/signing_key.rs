@@ -1,6 +1,7 @@
 //! Private keys that sign tokens. Start at [`SigningKey::sign`].
 
 use jsonwebtoken::{Algorithm, EncodingKey, Header};
+use pkcs8::PrivateKeyInfo;
 use ring::signature::{Ed25519KeyPair, KeyPair as _, RsaKeyPair};
 use serde::Serialize;
 
@@ -37,7 +38,8 @@ impl SigningKey {
     /// The bytes are not such a key.
     pub fn rsa(pkcs8: &[u8]) -> Result<Self, SigningError> {
         let pair = RsaKeyPair::from_pkcs8(pkcs8).map_err(error)?;
-        let pkcs1 = pkcs1_of(pkcs8).ok_or_else(|| error("unknown layout of the key"))?;
+        // `jsonwebtoken` takes the PKCS#1 key inside.
+        let pkcs1 = PrivateKeyInfo::try_from(pkcs8).map_err(error)?.private_key;
         let key = EncodingKey::from_rsa_der(pkcs1);
         Ok(Self::new(Algorithm::RS256, key, pair.public_key().as_ref()))
     }
@@ -66,15 +68,6 @@ impl SigningKey {
     pub fn sign(&self, claims: &impl Serialize) -> Result<String, SigningError> {
         jsonwebtoken::encode(&self.header, claims, &self.key).map_err(error)
     }
-}
-
-/// The PKCS#1 key inside a valid PKCS#8 key, which is the format that `jsonwebtoken` defines for RSA.
-/// For all sizes that `ring` accepts, it is an octet string after 22 bytes of version and algorithm.
-fn pkcs1_of(pkcs8: &[u8]) -> Option<&[u8]> {
-    let [0x04, 0x82, high, low, rest @ ..] = pkcs8.get(22..)? else {
-        return None;
-    };
-    rest.get(..usize::from(u16::from_be_bytes([*high, *low])))
 }
 
 fn error(reason: impl std::fmt::Display) -> SigningError {

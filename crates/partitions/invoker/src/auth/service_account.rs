@@ -7,9 +7,9 @@ use std::time::SystemTime;
 
 use abide_access::jwt::SigningKey;
 use abide_renewal::Renewable;
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use reqwest::{Client, RequestBuilder};
+use rustls::pki_types::PrivatePkcs8KeyDer;
+use rustls::pki_types::pem::PemObject as _;
 use serde::Deserialize;
 use serde_json::json;
 
@@ -41,13 +41,12 @@ impl ServiceAccount {
         }
         let invalid = |reason: &dyn std::fmt::Display| format!("invalid key file {}: {reason}", path.display());
         let file: File = serde_json::from_slice(json).map_err(|error| invalid(&error))?;
-        let pem = file.private_key.lines();
-        let pem: String = pem.filter(|line| !line.starts_with("-----")).collect();
-        let key = STANDARD.decode(pem.trim()).map_err(|error| invalid(&error))?;
+        let key = PrivatePkcs8KeyDer::from_pem_slice(file.private_key.as_bytes());
+        let key = key.map_err(|_| invalid(&"`private_key` is not a PKCS#8 key in PEM format"))?;
         Ok(Self {
             email: file.client_email,
             token_url: file.token_uri,
-            key: SigningKey::rsa(&key).map_err(|error| invalid(&error))?,
+            key: SigningKey::rsa(key.secret_pkcs8_der()).map_err(|error| invalid(&error))?,
         })
     }
 
