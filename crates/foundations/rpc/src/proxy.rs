@@ -1,8 +1,8 @@
 //! Connects to deployments or to nodes through an HTTP proxy.
 //!
 //! Each connection uses a tunnel (`CONNECT`), because proxies forward neither HTTP/2 without TLS nor bidirectional
-//! streams. The proxy support of `hyper-util` is not used: it hides the proxy's status, and does not apply the
-//! exception `*` to IP addresses.
+//! streams. `hyper-util` matches the exceptions. Its `Tunnel` is not used, because it drops the bytes that arrive with
+//! the proxy's response, such as the first frame of an HTTP/2 server, and it hides each status except 407.
 
 use std::net::IpAddr;
 
@@ -10,6 +10,7 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use http::Uri;
 use http::uri::Scheme;
+use hyper_util::client::proxy::matcher::Matcher;
 use ipnet::IpNet;
 use percent_encoding::percent_decode_str;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -42,16 +43,9 @@ pub struct Proxy {
 /// Hosts that do not use the proxy, at one port or at all.
 #[derive(Clone, PartialEq, Eq)]
 struct Exception {
-    hosts: Hosts,
+    /// An entry of a [`Matcher`], which knows no ports.
+    hosts: String,
     port: Option<u16>,
-}
-
-#[derive(Clone, PartialEq, Eq)]
-enum Hosts {
-    All,
-    /// A name and its subdomains.
-    Domain(String),
-    Range(IpNet),
 }
 
 impl std::fmt::Debug for Proxy {
@@ -88,8 +82,11 @@ impl Proxy {
 
     /// Whether to use the proxy for `host`.
     pub fn is_for(&self, host: &str, port: u16) -> bool {
-        let host = host.trim_end_matches('.').to_ascii_lowercase();
-        !self.exceptions.iter().any(|exception| exception.covers(&host, port))
+        let exceptions = self.exceptions.iter().filter(|exception| exception.port.is_none_or(|own| own == port));
+        let hosts = Vec::from_iter(exceptions.map(|exception| exception.hosts.as_str())).join(",");
+        let matcher = Matcher::builder().all(authority(&self.host, self.port)).no(hosts).build_lossy();
+        let destination = format!("http://{}", authority(host, port)).parse::<Uri>();
+        destination.ok().is_none_or(|destination| matcher.intercept(&destination).is_some())
     }
 
     /// Opens a tunnel to a host and port.
@@ -101,7 +98,7 @@ impl Proxy {
         let failed = |what: &str| format!("the proxy {host}:{port} {what}");
         let broken = |error: std::io::Error| failed(&format!("is unreachable: {error}"));
         let mut stream = TcpStream::connect((host.as_str(), *port)).await.map_err(broken)?;
-        let target = if to.contains(':') { format!("[{to}]:{to_port}") } else { format!("{to}:{to_port}") };
+        let target = authority(to, to_port);
         let mut request = format!("CONNECT {target} HTTP/1.1\r\nhost: {target}\r\n");
         if let Some(credentials) = &self.credentials {
             request.push_str(&format!("proxy-authorization: Basic {credentials}\r\n"));
@@ -128,38 +125,27 @@ impl Proxy {
 
 impl Exception {
     fn parse(text: &str) -> Option<Self> {
-        if let Some(hosts) = Hosts::parse(text) {
+        if let Some(hosts) = hosts(text) {
             return Some(Self { hosts, port: None });
         }
-        let (hosts, port) = text.rsplit_once(':')?;
-        Some(Self { hosts: Hosts::parse(hosts)?, port: Some(port.parse().ok()?) })
-    }
-
-    fn covers(&self, host: &str, port: u16) -> bool {
-        let has_host = match &self.hosts {
-            Hosts::All => true,
-            Hosts::Domain(domain) => {
-                host.strip_suffix(domain).is_some_and(|front| front.is_empty() || front.ends_with('.'))
-            }
-            Hosts::Range(range) => host.parse().is_ok_and(|address: IpAddr| range.contains(&address)),
-        };
-        has_host && self.port.is_none_or(|own| own == port)
+        let (name, port) = text.rsplit_once(':')?;
+        Some(Self { hosts: hosts(name)?, port: Some(port.parse().ok()?) })
     }
 }
 
-impl Hosts {
-    fn parse(text: &str) -> Option<Self> {
-        let bare = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text);
-        if let Ok(range) = bare.parse().or_else(|_| bare.parse::<IpAddr>().map(IpNet::from)) {
-            return Some(Self::Range(range));
-        }
-        let domain = text.trim_start_matches('*').trim_matches('.');
-        match text {
-            "*" => Some(Self::All),
-            _ if domain.is_empty() || domain.contains(['/', '@', ':']) => None,
-            _ => Some(Self::Domain(domain.to_ascii_lowercase())),
-        }
+/// Checks an entry for a [`Matcher`], which would take any text for a domain.
+fn hosts(text: &str) -> Option<String> {
+    let bare = text.trim_matches(['[', ']']);
+    if text == "*" || bare.parse::<IpNet>().is_ok() || bare.parse::<IpAddr>().is_ok() {
+        return Some(bare.to_owned());
     }
+    let domain = text.trim_start_matches('*').trim_matches('.');
+    let is_valid = !domain.is_empty() && !domain.contains(['/', '@', ':']);
+    is_valid.then(|| domain.to_owned())
+}
+
+fn authority(host: &str, port: u16) -> String {
+    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
 #[cfg(test)]
@@ -189,6 +175,8 @@ mod tests {
         }
         let none = Proxy::new("http://p:1/", &owned(&["*"])).unwrap();
         assert!(!none.is_for("anything", 80));
+        assert!(!none.is_for("10.0.0.1", 80));
+        assert!(Proxy::new("[::1]:3128", &[]).unwrap().is_for("fd00::2", 80));
     }
 
     #[test]
