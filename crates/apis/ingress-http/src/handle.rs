@@ -20,7 +20,7 @@ use abide_streams::Streams;
 use abide_types::{AwakeableId, Feature, InvocationId, InvocationTarget, Timestamp, with_mark};
 use bytes::Bytes;
 use http::request::Parts;
-use http::{HeaderValue, Method, Request, Version, header};
+use http::{HeaderValue, Request, Version, header};
 use metrics::Gauge;
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 
@@ -38,7 +38,7 @@ use crate::plan::{self, Arrival, Callee, Operation};
 use crate::registry::{self, Registry};
 use crate::response::{self, Response};
 use crate::status::NodeStatus;
-use crate::{cors, trace};
+use crate::trace;
 
 /// The state that all requests share.
 pub(crate) struct IngressService {
@@ -112,13 +112,8 @@ impl IngressService {
     /// Handles one request and returns its response.
     pub(crate) async fn respond(&self, request: Request<RequestBody>, client: &ClientInfo) -> Response {
         let (mut parts, body) = request.into_parts();
-        let origin = cors::origin(&parts.headers);
         if announced_length(&parts).is_some_and(|length| length > self.options.request_bytes_max as u64) {
-            let response = response::content_length_exceeded();
-            return if origin.is_some() { cors::allow(origin, response) } else { response };
-        }
-        if parts.method == Method::OPTIONS {
-            return cors::preflight(&parts.headers, origin);
+            return response::content_length_exceeded();
         }
         let start = Instant::now();
         let mut series = self.metrics.unknown.clone();
@@ -135,14 +130,14 @@ impl IngressService {
             Err(error) => (rejection(&parts, &error), RequestOutcome::of_error(&error)),
         };
         series.record(outcome, start);
-        cors::allow(origin, response)
+        response
     }
 
     /// The response to a request that a page of another website has caused. The page cannot read it.
     pub(crate) fn refuse_page(&self, error: &IngressError) -> Response {
         tracing::debug!(%error, "request of a web page rejected");
         self.metrics.unknown.record(RequestOutcome::of_error(error), Instant::now());
-        cors::allow(None, response::error(error))
+        response::error(error)
     }
 
     /// Rejects a request that arrives too early after others, or at a node that must not serve any.

@@ -10,27 +10,11 @@ pub(crate) fn decode_segment(text: &str) -> Result<Cow<'_, str>, Utf8Error> {
     percent_decode_str(text).decode_utf8()
 }
 
-/// Decodes the value of a query parameter, where `+` is a space.
-fn decode_value(text: &str) -> Result<Cow<'_, str>, Utf8Error> {
-    if !text.contains('+') {
-        return percent_decode_str(text).decode_utf8();
-    }
-    let text = text.replace('+', " ");
-    let decoded = percent_decode_str(&text).decode_utf8()?;
-    Ok(Cow::Owned(decoded.into_owned()))
-}
-
-/// The value of the first parameter with this name, ignoring case.
+/// The value of the first parameter with this name, ignoring case. Invalid UTF-8 becomes the replacement character,
+/// which the parsers of all parameters reject.
 pub(crate) fn parameter<'a>(query: Option<&'a str>, name: &str) -> Option<Cow<'a, str>> {
-    query?.split('&').find_map(|pair| {
-        let (found, value) = pair.split_once('=').unwrap_or((pair, ""));
-        if !found.eq_ignore_ascii_case(name) {
-            return None;
-        }
-        // The parsers of all parameters reject the replacement character, and therefore invalid
-        // UTF-8.
-        Some(decode_value(value).unwrap_or(Cow::Borrowed("\u{FFFD}")))
-    })
+    let mut pairs = form_urlencoded::parse(query?.as_bytes());
+    pairs.find(|(found, _)| found.eq_ignore_ascii_case(name)).map(|(_, value)| value)
 }
 
 #[cfg(test)]
@@ -53,7 +37,7 @@ mod tests {
             assert_eq!(decode_segment(text).unwrap(), expected);
         }
         assert!(decode_segment("%ff").is_err());
-        assert_eq!(decode_value("1h+2m%201s").unwrap(), "1h 2m 1s");
+        assert_eq!(parameter(Some("delay=1h+2m%201s"), "delay").unwrap(), "1h 2m 1s");
     }
 
     #[test]

@@ -17,9 +17,9 @@ use crate::error::IngressError;
 /// A response with a complete body.
 pub(crate) type Response = http::Response<Full<Bytes>>;
 
-const ID: HeaderName = HeaderName::from_static("x-restate-id");
-const ERROR_SOURCE: HeaderName = HeaderName::from_static("x-restate-error-source");
-const EXPIRES: HeaderName = HeaderName::from_static("idempotency-expires");
+pub(crate) const ID: HeaderName = HeaderName::from_static("x-restate-id");
+pub(crate) const ERROR_SOURCE: HeaderName = HeaderName::from_static("x-restate-error-source");
+pub(crate) const EXPIRES: HeaderName = HeaderName::from_static("idempotency-expires");
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 
 /// The origin of an error. An error of the invocation is its durable result, so that a retry

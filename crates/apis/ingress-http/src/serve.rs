@@ -1,5 +1,6 @@
 //! Serves a port or a Unix socket. Start at [`Ingress::serve`].
 
+use std::future::ready;
 use std::sync::Arc;
 
 use abide_access::{Action, Target};
@@ -10,19 +11,20 @@ use abide_listener::{
 use abide_partition_client::PartitionClient;
 use abide_schema::Schema;
 use abide_tls::Tls;
+use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use http::{Method, Request, Response};
-use http_body_util::{Either, Full};
-use hyper::body::Bytes;
+use http::{Request, Response, header};
+use http_body_util::Either;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use crate::cors::{self, Body};
 use crate::error::IngressError;
 use crate::handle::{IngressService, Port, is_health_check};
 use crate::options::IngressOptions;
+use crate::response;
 use crate::status::NodeStatus;
 use crate::trace::Client;
-use crate::{cors, response};
 
 /// The HTTP ingress.
 pub struct Ingress {
@@ -123,26 +125,11 @@ impl Requests {
         let shutdown = self.port.shutdown.clone();
         ingestion.respond(request, sender, shutdown).await
     }
-}
 
-impl Handler for Requests {
-    type Body = Either<Full<Bytes>, tonic::body::Body>;
-
-    async fn respond(&self, mut request: Request<RequestBody>, client: &ClientInfo) -> Response<Self::Body> {
-        // Monitors send the headers of a browser, and a health check runs nothing.
-        if let Err(foreign) = self.ingress.service.options.websites.check(&request, client.address)
-            && (cors::origin(request.headers()).is_some() || !is_health_check(request.uri().path()))
-        {
-            return self.ingress.service.refuse_page(&foreign).map(Either::Left);
-        }
-        if Ingestion::is_for(&request) {
-            let response = Box::pin(self.ingest(request, client)).await;
-            return response.map(Either::Right);
-        }
+    /// Handles a request to a stream or to any other route of HTTP.
+    async fn route(&self, mut request: Request<RequestBody>, client: &ClientInfo) -> Response<Body> {
         let service = &self.ingress.service;
-        if let Some(path) = abide_streams::route(request.uri().path())
-            && request.method() != Method::OPTIONS
-        {
+        if let Some(path) = abide_streams::route(request.uri().path()) {
             let response = Box::pin(service.respond_to_stream(request, path, (client, &self.port))).await;
             return response.map(|body| match body {
                 Either::Left(complete) => Either::Left(complete),
@@ -154,15 +141,42 @@ impl Handler for Requests {
         }
         service.respond(request, client).await.map(Either::Left)
     }
+}
 
-    fn refusal(&self, request: &Request<RequestBody>) -> Option<Response<Self::Body>> {
+impl Handler for Requests {
+    type Body = Body;
+
+    async fn respond(&self, request: Request<RequestBody>, client: &ClientInfo) -> Response<Body> {
+        // Monitors send the headers of a browser, and a health check runs nothing.
+        if let Err(foreign) = self.ingress.service.options.websites.check(&request, client.address)
+            && (request.headers().contains_key(header::ORIGIN) || !is_health_check(request.uri().path()))
+        {
+            return cors::vary(self.ingress.service.refuse_page(&foreign).map(Either::Left));
+        }
+        if Ingestion::is_for(&request) {
+            let response = Box::pin(self.ingest(request, client)).await;
+            return response.map(Either::Right);
+        }
+        if cors::applies_to(&request) {
+            return cors::allow(request, |request| self.route(request, client)).await;
+        }
+        cors::vary(self.route(request, client).await)
+    }
+
+    fn refusal(&self, request: &Request<RequestBody>) -> Option<Response<Body>> {
         if is_health_check(request.uri().path()) {
             return None;
         }
+        let refusal = || response::error(&IngressError::TooManyConnections).map(Either::Left);
         let is_allowed = self.ingress.service.options.websites.check(request, None).is_ok();
-        let origin = cors::origin(request.headers()).filter(|_| is_allowed);
-        let refusal = response::error(&IngressError::TooManyConnections);
-        Some(cors::allow(origin, refusal).map(Either::Left))
+        if !is_allowed || !cors::applies_to(request) {
+            return Some(cors::vary(refusal()));
+        }
+        let mut head = Request::new(());
+        head.method_mut().clone_from(request.method());
+        head.headers_mut().clone_from(request.headers());
+        let readable = cors::allow(head, |_| ready(refusal())).now_or_never();
+        Some(readable.expect("neither the layer nor the refusal waits"))
     }
 }
 

@@ -23,11 +23,23 @@ pub(crate) const TRUE: HeaderValue = HeaderValue::from_static("true");
 pub(crate) const NO_STORE: HeaderValue = HeaderValue::from_static("no-store");
 
 /// The headers that the scripts of other websites may read.
-const EXPOSED: HeaderValue = HeaderValue::from_static(
-    "stream-next-offset, stream-up-to-date, stream-closed, stream-cursor, stream-ttl, stream-expires-at, \
-     stream-sse-data-encoding, producer-epoch, producer-seq, producer-expected-seq, producer-received-seq, \
-     abide-message-count, abide-first-message, etag, location, retry-after",
-);
+pub const EXPOSED: [HeaderName; 15] = [
+    NEXT_OFFSET,
+    UP_TO_DATE,
+    CLOSED,
+    CURSOR,
+    TTL,
+    EXPIRES_AT,
+    DATA_ENCODING,
+    PRODUCER_EPOCH,
+    PRODUCER_SEQ,
+    EXPECTED_SEQ,
+    RECEIVED_SEQ,
+    MESSAGE_COUNT,
+    FIRST_MESSAGE,
+    header::ETAG,
+    header::LOCATION,
+];
 
 /// Adds the headers that each response about a stream needs, also an error.
 ///
@@ -39,9 +51,6 @@ pub fn protect(response: &mut HeaderMap) {
     // Other websites can still read it with CORS, but cannot embed it as a script.
     response.insert(HeaderName::from_static("cross-origin-resource-policy"), HeaderValue::from_static("same-origin"));
     response.entry(header::CACHE_CONTROL).or_insert(NO_STORE);
-    if response.contains_key(header::ACCESS_CONTROL_ALLOW_ORIGIN) {
-        response.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, EXPOSED);
-    }
 }
 
 /// Sets a header, unless the text is not a valid value.

@@ -19,7 +19,7 @@ mod response;
 mod service;
 
 pub use error::StreamError;
-pub use headers::protect;
+pub use headers::{EXPOSED, protect};
 pub use request::{Request, route};
 pub use response::{Body, Response};
 pub use service::{Exchange, Streams};

@@ -11,7 +11,6 @@ use abide_partition_client::streams::{
 use bytes::Bytes;
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, header};
-use percent_encoding::percent_decode_str;
 
 use crate::error::StreamError;
 use crate::events::LAST_ID;
@@ -124,9 +123,8 @@ struct Query<'a>(&'a str);
 
 impl<'a> Query<'a> {
     fn get(self, name: &str) -> Result<Option<Cow<'a, str>>, StreamError> {
-        let pairs = self.0.split('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
-        let mut values =
-            pairs.filter(|(key, _)| *key == name).map(|(_, value)| percent_decode_str(value).decode_utf8_lossy());
+        let pairs = form_urlencoded::parse(self.0.as_bytes());
+        let mut values = pairs.filter(|(key, _)| key == name).map(|(_, value)| value);
         match (values.next(), values.next()) {
             (value, None) => Ok(value),
             (_, Some(_)) => Err(invalid(format!("query: '{name}' is given twice"))),

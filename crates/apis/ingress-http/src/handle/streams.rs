@@ -16,7 +16,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::{IngressService, announced_length, rejection};
 use crate::admission::{Kind, parties_of_stream};
-use crate::cors;
 use crate::error::IngressError;
 use crate::metrics::{RequestOutcome, Series};
 
@@ -49,7 +48,7 @@ impl IngressService {
         let mut arrived = Arrived { parts, body, client, port, series };
         let result = self.execute_on_stream(&mut arrived, path).await;
         let Arrived { parts, series, .. } = arrived;
-        let (response, outcome) = match result {
+        let (mut response, outcome) = match result {
             Ok(response) if response.status().is_server_error() => (response, RequestOutcome::IngressError),
             Ok(response) if response.status().is_client_error() => (response, RequestOutcome::RequestError),
             Ok(response) => (response, RequestOutcome::Completed),
@@ -61,7 +60,6 @@ impl IngressService {
             }
         };
         series.record(outcome, start);
-        let mut response = cors::allow(cors::origin(&parts.headers), response);
         abide_streams::protect(response.headers_mut());
         response
     }

@@ -140,10 +140,10 @@ async fn a_call_over_http_1_returns_the_documented_headers() {
             HTTP/1.1 200 OK
             content-type: application/json
             x-restate-id: inv_1…
-            access-control-allow-origin: http://x
-            access-control-expose-headers: x-restate-id, x-restate-error-source, idempotency-expires, retry-after, www-authenticate
             vary: origin, access-control-request-method, access-control-request-headers
             access-control-allow-credentials: true
+            access-control-allow-origin: http://x
+            access-control-expose-headers: x-restate-id,x-restate-error-source,idempotency-expires,retry-after,www-authenticate,stream-next-offset,stream-up-to-date,stream-closed,stream-cursor,stream-ttl,stream-expires-at,stream-sse-data-encoding,producer-epoch,producer-seq,producer-expected-seq,producer-received-seq,abide-message-count,abide-first-message,etag,location
             connection: close
             content-length: 5
 
@@ -157,8 +157,7 @@ async fn a_call_over_http_1_returns_the_documented_headers() {
             HTTP/1.1 404 Not Found
             content-type: application/json
             x-restate-error-source: ingress
-            vary: origin, access-control-request-method, access-control-request-headers
-            access-control-allow-credentials: true
+            vary: origin
             connection: close
             content-length: 122
 
@@ -194,12 +193,11 @@ async fn a_preflight_request_is_allowed() {
         &response,
         expect![[r#"
             HTTP/1.1 200 OK
+            access-control-allow-credentials: true
+            vary: origin, access-control-request-method, access-control-request-headers
             access-control-allow-methods: POST
             access-control-allow-headers: idempotency-key,content-type
             access-control-allow-origin: http://x.com
-            access-control-expose-headers: x-restate-id, x-restate-error-source, idempotency-expires, retry-after, www-authenticate
-            vary: origin, access-control-request-method, access-control-request-headers
-            access-control-allow-credentials: true
             connection: close
             content-length: 0
 
@@ -219,6 +217,28 @@ async fn only_allowed_websites_can_send_requests_and_read_responses() {
             assert_eq!(response.contains(&header), is_allowed, "{response}");
             assert!(response.starts_with(if is_allowed { "HTTP/1.1 200" } else { "HTTP/1.1 403" }), "{response}");
         }
+    }
+}
+
+#[tokio::test]
+async fn a_page_can_read_that_its_body_is_too_large_or_its_rate_too_high() {
+    let rate = Arc::new(RateLimiter::new(RateOptions { per_client: NonZeroU32::new(1), ..Default::default() }));
+    let options = IngressOptions { rate, request_bytes_max: 4, ..allowing("https://shop.example") };
+    let running = start(&FakePartitions::new(4), options).await;
+    let head = "POST /greeter/greet HTTP/1.1\nhost: x\norigin: https://shop.example\nconnection: close\n";
+    for (rest, status) in [("content-length: 5\n\n12345", "HTTP/1.1 413"), ("\n", "HTTP/1.1 429")] {
+        // On a busy machine, a second can pass between two requests.
+        let refused = tokio::time::timeout(TIMEOUT, async {
+            loop {
+                let response = running.exchange(&format!("{head}{rest}")).await;
+                if response.starts_with(status) {
+                    return response;
+                }
+            }
+        });
+        let refused = refused.await.expect("a request is refused");
+        assert!(refused.contains("\naccess-control-allow-origin: https://shop.example\n"), "{refused}");
+        assert!(refused.contains(",retry-after,"), "{refused}");
     }
 }
 
