@@ -302,23 +302,22 @@ impl<T: DeserializeOwned> Query<T> {
     fn beside(parts: &mut Parts, others: &'static [&'static str]) -> Result<Self, Rejection> {
         let mut uri = parts.uri.clone();
         if let (Some(query), Shape::Fields(known)) = (uri.query(), shape::at::<T>(&[])) {
-            let mut pairs = Vec::new();
-            for pair in query.split('&').filter(|pair| !pair.is_empty()) {
-                let (written, value) = pair.split_at(pair.find('=').unwrap_or(pair.len()));
-                let name = respell(written, known);
-                if name.is_none() && respell(written, others).is_none() {
-                    Warnings::of(parts).add_unknown("parameter", written, known);
+            let mut pairs = form_urlencoded::Serializer::new(String::new());
+            for (written, value) in form_urlencoded::parse(query.as_bytes()) {
+                let name = respell(&written, known);
+                if name.is_none() && respell(&written, others).is_none() {
+                    Warnings::of(parts).add_unknown("parameter", &written, known);
                 }
-                pairs.push(match name.map(|name| (name, shape::at::<T>(&[name]))) {
+                match name.map(|name| (name, shape::at::<T>(&[name]))) {
                     Some((name, Shape::Whole { min, max })) => {
-                        let number = whole("parameter", name, value.trim_start_matches('='), min..=max);
-                        let status = StatusCode::BAD_REQUEST;
-                        format!("{name}={}", number.map_err(|text| Rejection { status, text })?)
+                        let number = whole("parameter", name, &value, min..=max);
+                        let number = number.map_err(|text| Rejection { status: StatusCode::BAD_REQUEST, text })?;
+                        pairs.append_pair(name, &number.to_string())
                     }
-                    _ => [name.unwrap_or(written), value].concat(),
-                });
+                    _ => pairs.append_pair(name.unwrap_or(&written), &value),
+                };
             }
-            let corrected = format!("/?{}", pairs.join("&"));
+            let corrected = format!("/?{}", pairs.finish());
             uri = Uri::try_from(corrected).unwrap_or(uri);
         }
         Ok(Self(axum::extract::Query::try_from_uri(&uri)?.0))

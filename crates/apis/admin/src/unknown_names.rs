@@ -93,10 +93,9 @@ impl Change {
 
     fn check_query(&self, query: &str) -> Result<(), Rejection> {
         let known = self.parameter_names();
-        let pairs = query.split('&').filter(|pair| !pair.is_empty());
-        let mut names = pairs.map(|pair| pair.split_once('=').map_or(pair, |(name, _)| name));
+        let mut names = form_urlencoded::parse(query.as_bytes()).map(|(name, _)| name);
         match names.find(|name| respell(name, &known).is_none()) {
-            Some(name) => Err(Rejection { status: StatusCode::BAD_REQUEST, text: unknown("parameter", name, &known) }),
+            Some(name) => Err(Rejection { status: StatusCode::BAD_REQUEST, text: unknown("parameter", &name, &known) }),
             None => Ok(()),
         }
     }

@@ -60,12 +60,10 @@ impl Account {
             #[serde(default)]
             expires_in: Value,
         }
-        let mut body = "grant_type=client_credentials".to_owned();
-        if let Some(scope) = &self.scope {
-            let encoded = percent_encoding::utf8_percent_encode(scope, percent_encoding::NON_ALPHANUMERIC);
-            body.push_str("&scope=");
-            body.extend(encoded);
-        }
+        let body = form_urlencoded::Serializer::new(String::new())
+            .append_pair("grant_type", "client_credentials")
+            .extend_pairs(self.scope.iter().map(|scope| ("scope", scope)))
+            .finish();
         let response = http
             .post(&self.endpoint)
             .basic_auth(&self.client_id, Some(&self.client_secret))

@@ -1,4 +1,6 @@
 //! Chooses among the local clusters, and among the nodes of the chosen one. Start at [`find`].
+//!
+//! The probe needs only a status. The blocking client of `reqwest` cannot run within the runtime of the tools.
 
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{TcpStream, ToSocketAddrs as _};

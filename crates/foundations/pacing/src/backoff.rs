@@ -1,4 +1,6 @@
 //! Pauses between retries. They are random, so that tasks that failed together do not retry together.
+//!
+//! A library for retries would not take its randomness from `abide-clock`, so the simulation could not replay it.
 
 use std::ops::Range;
 use std::time::Duration;

@@ -1,4 +1,6 @@
 //! The one text that a runner needs to connect. Start at [`ConnectKey`].
+//!
+//! Issued keys have their values without any escapes, so `form_urlencoded` would change an address with `%` or `+`.
 
 use std::str::FromStr;
 

@@ -108,7 +108,7 @@ async fn requests_to_a_deployment_have_an_id_token() {
 
     let asked = asked.lock().unwrap().clone();
     assert_eq!(asked.len(), 1, "the token is used again: {asked:?}");
-    assert!(asked[0].starts_with("audience=http%3A%2F%2F127%2E0%2E0%2E1"));
+    assert!(asked[0].starts_with("audience=http%3A%2F%2F127.0.0.1"));
 }
 
 /// Runs `openssl` in a folder.

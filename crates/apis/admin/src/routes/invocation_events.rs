@@ -72,10 +72,10 @@ async fn watch(
     Ok(Sse::new(events).keep_alive(KeepAlive::default()))
 }
 
-/// Reads `id=…&id=…`. Ids need no encoding.
+/// Reads `id=…&id=…`.
 fn parse_ids(query: &str) -> Result<Vec<InvocationId>, AdminError> {
-    let ids = query.split('&').filter_map(|part| part.strip_prefix("id="));
-    let mut ids = ids.map(parse_id).collect::<Result<Vec<_>, _>>()?;
+    let ids = form_urlencoded::parse(query.as_bytes()).filter(|(name, _)| name == "id");
+    let mut ids = ids.map(|(_, id)| parse_id(&id)).collect::<Result<Vec<_>, _>>()?;
     ids.sort_unstable();
     ids.dedup();
     match ids.len() {

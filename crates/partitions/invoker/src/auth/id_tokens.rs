@@ -120,9 +120,9 @@ impl IdTokens {
             let issued = text(request).await?;
             return Ok(parse::<Issued>(&issued)?.id_token);
         }
-        let audience = percent_encoding::utf8_percent_encode(audience, percent_encoding::NON_ALPHANUMERIC);
-        let path = format!("identity?audience={audience}&format=full");
-        self.metadata(&path).await
+        let parameters = [("audience", audience), ("format", "full")];
+        let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(parameters).finish();
+        self.metadata(&format!("identity?{query}")).await
     }
 
     async fn of_account(&self, account: &str, audience: &str) -> Result<String, String> {

@@ -7,7 +7,7 @@ use http::Request;
 use http::header::CONTENT_TYPE;
 use object_store::aws::{AwsAuthorizer, AwsCredential};
 use object_store::client::{HttpClient, HttpRequestBody};
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::Deserialize;
 
 use crate::auth::credential_cache::{Credential, CredentialCache};
 use crate::lambda::environment::{Environment, Service};
@@ -65,10 +65,9 @@ async fn assume(
 ) -> Result<AwsCredential, LambdaError> {
     let node = of_node(environment).await?;
     let failed = |reason: String| LambdaError::Role { role: role.to_owned(), reason };
-    let form = format!(
-        "Action=AssumeRole&Version=2011-06-15&RoleSessionName=abide&RoleArn={}",
-        utf8_percent_encode(role, NON_ALPHANUMERIC)
-    );
+    let parameters =
+        [("Action", "AssumeRole"), ("Version", "2011-06-15"), ("RoleSessionName", "abide"), ("RoleArn", role)];
+    let form = form_urlencoded::Serializer::new(String::new()).extend_pairs(parameters).finish();
     let url = format!("{}/", environment.url(Service::Sts, region));
     let mut request = Request::post(url)
         .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
@@ -83,24 +82,50 @@ async fn assume(
     let body = response.into_body().bytes().await;
     let body = body.map_err(|error| failed(error.to_string()))?;
     let body = String::from_utf8_lossy(&body);
-    let field = |name: &str| element(&body, name);
     if !status.is_success() {
-        let message = field("Message").unwrap_or("no explanation");
+        let refusal = quick_xml::de::from_str::<ErrorResponse>(&body);
+        let message = refusal.map_or_else(|_| "no explanation".to_owned(), |refusal| refusal.error.message);
         return Err(failed(format!("AWS answered {status}: {message}")));
     }
-    match (field("AccessKeyId"), field("SecretAccessKey"), field("SessionToken")) {
-        (Some(key_id), Some(secret_key), Some(token)) => Ok(AwsCredential {
-            key_id: key_id.to_owned(),
-            secret_key: secret_key.to_owned(),
-            token: Some(token.to_owned()),
-        }),
-        _ => Err(failed("the response has no credentials".to_owned())),
-    }
+    // The error of the parser could quote a secret.
+    let response = quick_xml::de::from_str::<AssumeRoleResponse>(&body);
+    let response = response.map_err(|_| failed("the response has no credentials".to_owned()))?;
+    let RoleCredentials { access_key_id, secret_access_key, session_token } = response.assume_role_result.credentials;
+    Ok(AwsCredential {
+        key_id: access_key_id.trim().to_owned(),
+        secret_key: secret_access_key.trim().to_owned(),
+        token: Some(session_token.trim().to_owned()),
+    })
 }
 
-/// The text of the first XML element with this name. Escapes are not decoded, because credentials contain none.
-fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
-    let (_, rest) = xml.split_once(&format!("<{name}>"))?;
-    let (text, _) = rest.split_once(&format!("</{name}>"))?;
-    Some(text.trim())
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct AssumeRoleResponse {
+    assume_role_result: AssumeRoleResult,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct AssumeRoleResult {
+    credentials: RoleCredentials,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct RoleCredentials {
+    access_key_id: String,
+    secret_access_key: String,
+    session_token: String,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct ErrorResponse {
+    error: ErrorDetails,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct ErrorDetails {
+    message: String,
 }

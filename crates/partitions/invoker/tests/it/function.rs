@@ -65,7 +65,7 @@ impl Aws {
             check_signature(&head, &body, "KEY", "secret");
             assert!(body.starts_with(b"Action=AssumeRole&"));
             self.assumed.fetch_add(1, Ordering::Relaxed);
-            let text = "<AssumeRoleResponse><Credentials><AccessKeyId>ROLE</AccessKeyId><SecretAccessKey>other</SecretAccessKey><SessionToken>token</SessionToken></Credentials></AssumeRoleResponse>";
+            let text = "<AssumeRoleResponse xmlns='https://sts.amazonaws.com/doc/2011-06-15/'><AssumeRoleResult><Credentials><AccessKeyId>ROLE</AccessKeyId><SecretAccessKey>other</SecretAccessKey><SessionToken>token</SessionToken></Credentials></AssumeRoleResult></AssumeRoleResponse>";
             return Ok(Response::new(text.into()));
         }
         assert_eq!(
