@@ -32,7 +32,10 @@ fn the_archive_and_the_npm_package_run_the_server() {
     let release = files(&unpacked, "").remove(0);
     assert_is_this_version(&release.join("bin/abide-server"));
     let notices = fs::read_to_string(release.join("NOTICES")).unwrap();
-    assert!(notices.contains("Jason Miller") && notices.contains("Tokio Contributors"));
+    // A package of the web UI, a crate, the NOTICE file of a crate, and the C libraries inside two crates.
+    for author in ["Jason Miller", "Tokio Contributors", "Apache Arrow", "LevelDB Authors", "Magnus Edenhill"] {
+        assert!(notices.contains(author), "{author} is not named");
+    }
     first_call(&release.join("bin/abide"), "python", "sh start.sh");
     first_call(&release.join("bin/abide"), "rust", "cargo run");
 
